@@ -5,6 +5,7 @@
 
 mod feed;
 mod frame;
+mod relay;
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};

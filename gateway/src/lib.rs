@@ -19,6 +19,7 @@ mod lanes;
 mod link;
 mod metrics;
 mod origin;
+mod outlet;
 mod pages;
 pub mod process;
 mod quotas;

@@ -66,6 +66,7 @@ pub(crate) struct Metrics {
     pub(crate) tail_frames: Counter,
     pub(crate) tail_frame_bytes: Gauge,
     pub(crate) tail_deliveries: Counter,
+    pub(crate) tail_relayed: Counter,
     pub(crate) tail_lagged: Counter,
     pub(crate) change_feeds: Gauge,
     pub(crate) selections: Gauge,
@@ -182,6 +183,10 @@ impl Metrics {
                 "Memory used by encoded events; limit ursula_gateway_tail_frame_budget_bytes",
             ),
             tail_deliveries: counter("ursula_gateway_tail_deliveries_total", "Events delivered, counted per reader"),
+            tail_relayed: counter(
+                "ursula_gateway_tail_relayed_total",
+                "Deliveries that a relay wrote, which cost the least CPU",
+            ),
             tail_lagged: counter(
                 "ursula_gateway_tail_lagged_total",
                 "Times a live reader fell behind the buffered events",

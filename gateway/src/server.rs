@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use http::header::CONNECTION;
-use http::{HeaderValue, Version};
+use http::{HeaderValue, Method, Version};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper::{Request, Response};
@@ -33,6 +33,7 @@ use ursula_common::workers::{Workers, accept};
 use crate::app::{App, Gateway};
 use crate::handlers;
 use crate::origin::Peer;
+use crate::outlet::SharedSocket;
 use lingering::LingeringSocket;
 use operations::Operations;
 use response_body::ResponseBody;
@@ -246,9 +247,14 @@ impl Connection {
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let Connection { gateway, server, peer, access, watcher } = self;
+        let (socket, outlet) = SharedSocket::new(socket);
         let socket = WatchedRequests::new(socket, &watchdog);
         let activity = watchdog.clone();
-        let service = service_fn(move |request: Request<Incoming>| {
+        let service = service_fn(move |mut request: Request<Incoming>| {
+            // Only HTTP/1.1 has chunked responses.
+            if request.method() == Method::GET && request.version() == Version::HTTP_11 {
+                request.extensions_mut().insert(outlet.clone());
+            }
             let (in_flight, gateway, access) = (activity.request(), gateway.clone(), access.clone());
             async move {
                 let is_http1 = request.version() < Version::HTTP_2;

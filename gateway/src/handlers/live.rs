@@ -24,6 +24,7 @@ use super::read::page_alone;
 use crate::app::App;
 use crate::budget::Reservation;
 use crate::hub::{Content, Form, Frame, Reader, Step};
+use crate::outlet::Outlet;
 use crate::pages::{Extent, Page};
 pub(super) use pace::{Due, Pace};
 
@@ -114,7 +115,12 @@ fn event_page(format: Format, limit: Option<u64>) -> Extent {
 /// Sends stored and new records as server-sent events. An `EventSource` gives up after any status but 200, so
 /// transient errors are waited out within the response.
 /// The response ends when `token` expires.
-pub(super) async fn events(gateway: &Arc<App>, parts: ReadParts, token: Option<Arc<Token>>) -> Answer<Body> {
+pub(super) async fn events(
+    gateway: &Arc<App>,
+    parts: ReadParts,
+    token: Option<Arc<Token>>,
+    outlet: Option<Outlet>,
+) -> Answer<Body> {
     if let Reconnect::AfterEnd { is_polyfill } = parts.reconnect {
         return Ok(sse::stop_reconnects(is_polyfill).map(Body::from));
     }
@@ -134,6 +140,7 @@ pub(super) async fn events(gateway: &Arc<App>, parts: ReadParts, token: Option<A
         gateway: gateway.clone(),
         form: Form { kind, format },
         left: parts.limit,
+        outlet: outlet.filter(|_| parts.limit.is_none()),
         is_within_character: false,
         parts,
         stream,
@@ -185,6 +192,8 @@ struct Events {
     form: Form,
     /// What is left of the limit.
     left: Option<u64>,
+    /// The connection, if a relay may write to it.
+    outlet: Option<Outlet>,
     /// Whether the last page ended before the end of its first character.
     is_within_character: bool,
     parts: ReadParts,
@@ -358,16 +367,12 @@ impl Events {
     /// Waits for the next frame, a heartbeat or the end of the response. The outer `None` ends the response; the
     /// inner `None` continues with the next state.
     async fn follow(&mut self, mut reader: Box<Reader>) -> Option<Option<Bytes>> {
-        let from = self.sent;
-        let begins_whole = reader.next() == from;
-        let step = tokio::select! {
-            step = reader.step() => Some(step),
-            () = self.pace.interrupted() => None,
-        };
-        let Some(step) = step else {
+        let begins_whole = reader.next() == self.sent;
+        let Some(step) = self.next_step(&mut reader).await else {
             self.state = ReadState::Follow(reader);
             return self.heartbeat();
         };
+        let from = self.sent;
         match step {
             Step::CatchUp => self.state = ReadState::CatchUp,
             Step::Ended(error) => self.state = ReadState::Failed(error),
@@ -386,10 +391,32 @@ impl Events {
         Some(None)
     }
 
+    /// Waits for a step that no relay can take for this reader. `None` if a heartbeat or the end may be due.
+    async fn next_step(&mut self, reader: &mut Reader) -> Option<Step> {
+        if let Some(outlet) = self.outlet.as_ref().filter(|_| reader.next() == self.sent && !self.has_own_cursor()) {
+            let relayed = reader.relay(outlet, self.pace.interrupted()).await;
+            self.sent = reader.next();
+            if let Some(time) = relayed.sent_at {
+                self.pace.sent_at(time);
+            }
+            if relayed.is_interrupted {
+                return None;
+            }
+        }
+        tokio::select! {
+            step = reader.step() => Some(step),
+            () = self.pace.interrupted() => None,
+        }
+    }
+
+    /// Whether the client needs a later cursor than shared frames have.
+    fn has_own_cursor(&self) -> bool {
+        self.parts.cursor.is_some_and(|own| own >= cursor::next(self.gateway.clock.now(), None, 1))
+    }
+
     /// The shared bytes of a frame, or own ones if the reader has received a part of it or has a cursor of its own.
     fn frame(&self, frame: &Frame, from: Offset) -> Bytes {
-        let own_cursor = self.parts.cursor.is_some_and(|own| own >= cursor::next(self.gateway.clock.now(), None, 1));
-        if frame.start == from && !own_cursor {
+        if frame.start == from && !self.has_own_cursor() {
             return frame.events.clone();
         }
         Frame::new(self.form, frame.unread(from), self.cursor(), frame.up_to_date, frame.closed).events

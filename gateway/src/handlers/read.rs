@@ -31,7 +31,9 @@ pub(super) async fn serve(
     head: http::request::Parts,
 ) -> Response<Body> {
     if parts.live == Live::Sse {
-        return respond_with(live::events(gateway, parts, caller.token().cloned()).await);
+        return respond_with(
+            live::events(gateway, parts, caller.token().cloned(), head.extensions.get().cloned()).await,
+        );
     }
     if !head.headers.contains_key(ACCEPT_ENCODING) {
         return page(gateway, &parts).await;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use futures_util::StreamExt;
 use tokio::sync::{Notify, watch};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tracing::debug;
 use ursula_common::metrics::OpenGauge;
 use ursula_common::{Clock, ContentType, Error, Offset};
@@ -17,10 +17,12 @@ use ursula_protocol::{Format, cursor};
 
 use super::FeedKey;
 use super::frame::{Content, Form, Frame};
+use super::relay::{Relay, Relays};
 use crate::budget::{Budget, Reservation};
 use crate::cluster::{Cluster, Tail};
 use crate::link::{check_records, record_ends};
 use crate::metrics::Metrics;
+use crate::outlet::Outlet;
 
 /// Frames that a feed buffers for readers that are slightly behind.
 const BUFFER_BYTES_MAX: usize = 1 << 20;
@@ -49,6 +51,7 @@ pub(crate) struct Feed {
     /// Counts changes of `buffer`.
     news: watch::Sender<u64>,
     readers: AtomicUsize,
+    relays: Relays,
     unused: Notify,
     budget: Budget,
     metrics: Arc<Metrics>,
@@ -89,6 +92,16 @@ pub(crate) struct Reader {
     next: Offset,
     /// Whether the reader knows that it is up to date, from the last frame or the page before it.
     sent_up_to_date: bool,
+    /// Keeps the relay of this thread running between two waits.
+    relay: Option<Arc<Relay>>,
+}
+
+/// The result of [`Reader::relay`].
+#[derive(Default)]
+pub(crate) struct Relayed {
+    /// The time of the last write to the client.
+    pub(crate) sent_at: Option<Instant>,
+    pub(crate) is_interrupted: bool,
 }
 
 impl Feed {
@@ -114,6 +127,7 @@ impl Feed {
             buffer: Mutex::new(buffer),
             news: watch::channel(0).0,
             readers: AtomicUsize::new(0),
+            relays: Relays::default(),
             unused: Notify::new(),
             budget,
             metrics,
@@ -122,6 +136,35 @@ impl Feed {
 
     pub(crate) fn readers(&self) -> usize {
         self.readers.load(Ordering::SeqCst)
+    }
+
+    /// Reports each later change of the buffered frames.
+    pub(super) fn subscribe(&self) -> watch::Receiver<u64> {
+        self.news.subscribe()
+    }
+
+    /// The frames that bring a reader from `from` up to date. `None` if the reader needs more than these frames as they are, or if
+    /// their events exceed `bytes_max`.
+    pub(super) fn frames_to_tail(&self, from: Offset, bytes_max: usize) -> Option<Vec<Arc<Frame>>> {
+        let buffer = self.lock();
+        let (mut frames, mut next, mut bytes) = (Vec::new(), from, 0);
+        for frame in buffer.frames.range(buffer.index_at(from)..) {
+            bytes += frame.events.len();
+            if frame.start != next || frame.closed || bytes > bytes_max {
+                return None;
+            }
+            next = frame.next;
+            frames.push(frame.clone());
+        }
+        let is_up_to_date = next >= buffer.next && frames.last().is_none_or(|last| last.up_to_date);
+        (is_up_to_date && buffer.ended.is_none()).then_some(frames)
+    }
+
+    /// Counts frames that a relay has written, and their stored bytes.
+    pub(super) fn count_relayed(&self, deliveries: u64, bytes: u64) {
+        self.metrics.tail_relayed.increment(deliveries);
+        self.metrics.tail_deliveries.increment(deliveries);
+        self.metrics.delivered_bytes.increment(bytes);
     }
 
     /// Frames the events of the node. Returns `true` when the stream has ended, `false` when the feed has had no
@@ -315,10 +358,9 @@ impl Feed {
 }
 
 impl FrameBuffer {
-    /// The buffered frame that contains or begins at `from`.
-    fn frame_at(&self, from: Offset) -> Option<&Arc<Frame>> {
-        let index = self.frames.partition_point(|frame| frame.next <= from && !frame.closed);
-        self.frames.get(index)
+    /// The index of the first buffered frame that a reader at `from` needs.
+    fn index_at(&self, from: Offset) -> usize {
+        self.frames.partition_point(|frame| frame.next <= from && !frame.closed)
     }
 }
 
@@ -327,12 +369,24 @@ impl Reader {
         feed.readers.fetch_add(1, Ordering::SeqCst);
         feed.metrics.tail_readers.increment(1.0);
         // Subscribed before the first check, so that no change is missed in between.
-        Reader { news: feed.news.subscribe(), feed, next: from, sent_up_to_date: true }
+        Reader { news: feed.subscribe(), feed, next: from, sent_up_to_date: true, relay: None }
     }
 
     /// The offset after the last frame.
     pub(crate) fn next(&self) -> Offset {
         self.next
+    }
+
+    /// Lets the relay of this thread write frames to the client, and moves past them. Returns when the next step is for the
+    /// caller, or when `interrupted` does. If the future is dropped, the response must end.
+    pub(crate) async fn relay(&mut self, outlet: &Outlet, interrupted: impl Future<Output = ()>) -> Relayed {
+        if !self.sent_up_to_date {
+            return Relayed::default();
+        }
+        let relay = self.relay.get_or_insert_with(|| self.feed.relays.local(&self.feed));
+        let (progress, is_interrupted) = relay.serve(&self.feed, outlet, self.next, interrupted).await;
+        self.next = progress.next;
+        Relayed { sent_at: progress.sent_at, is_interrupted }
     }
 
     /// Waits for the next step, and moves past its frame.
@@ -350,7 +404,7 @@ impl Reader {
 
     fn try_step(&mut self) -> Option<Step> {
         let buffer = self.feed.lock();
-        let frame = buffer.frame_at(self.next).cloned();
+        let frame = buffer.frames.get(buffer.index_at(self.next)).cloned();
         let (next, ended) = (buffer.next, buffer.ended.clone());
         let told = buffer.up_to_date.clone().filter(|told| !self.sent_up_to_date && told.next == self.next);
         drop(buffer);

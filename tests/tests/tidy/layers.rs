@@ -25,7 +25,7 @@ const LAYERS: [(&str, &[&str]); 2] = [
     (
         "gateway/src",
         &[
-            "access/address budget jitter origin requests traced",
+            "access/address budget jitter origin outlet requests traced",
             "config metrics link view",
             "lanes cluster",
             "access failures hub pages changes companions folds quotas subscriptions server/lingering",

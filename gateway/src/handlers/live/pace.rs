@@ -57,7 +57,12 @@ impl Pace {
 
     /// Notes that the client receives something.
     pub(in crate::handlers) fn sent(&mut self) {
-        self.silent_since = Instant::now();
+        self.sent_at(Instant::now());
+    }
+
+    /// Notes when the client last received something.
+    pub(in crate::handlers) fn sent_at(&mut self, time: Instant) {
+        self.silent_since = time;
     }
 
     /// Returns when something may be due.

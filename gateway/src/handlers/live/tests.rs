@@ -1,5 +1,7 @@
 //! Event streams and long polls against a fake node.
 
+mod relayed;
+
 use std::time::Duration;
 
 use http::{Request, Response};
@@ -97,10 +99,12 @@ impl Client {
 
     /// The data of the events that are available now.
     async fn data(&mut self) -> String {
-        let pieces = self.take(1000).await.concat();
-        let lines = pieces.lines().filter_map(|line| line.strip_prefix("data:"));
-        lines.filter(|line| !line.starts_with('{')).collect()
+        data_of(&self.take(1000).await.concat())
     }
+}
+
+fn data_of(events: &str) -> String {
+    events.lines().filter_map(|line| line.strip_prefix("data:")).filter(|line| !line.starts_with('{')).collect()
 }
 
 #[tokio::test(start_paused = true)]
