@@ -11,12 +11,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use futures_util::future::join_all;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 use ursula_common::limits::QUOTA_WAIT;
 use ursula_common::verb::{BucketSettings, Op, OpResult, StreamInfo};
 use ursula_common::{BucketName, Error, GroupId, NodeId, Offset, StreamId, StreamKey, StreamName};
+use ursula_proto::admin::v1::FoldReport;
 use ursula_proto::in_process::Messages;
 use ursula_proto::{NodeChannel, TargetRef, v1};
 
@@ -349,6 +351,12 @@ impl Cluster {
         let Inner { views, jitter, metrics, .. } = &*self.0;
         let call = |candidate| call(candidate).boxed();
         GroupRead { views, group, deadline: self.deadline(), jitter, metrics, call: &call }.answer().await
+    }
+
+    /// Sends the activity of this gateway's folds to every node. Failures do not matter: the next report replaces this one.
+    pub(crate) async fn report_folds(&self, report: &FoldReport) {
+        let view = self.0.views.get();
+        drop(join_all(view.links().map(|(_, link)| link.report_folds(report.clone()))).await);
     }
 
     fn deadline(&self) -> Instant {

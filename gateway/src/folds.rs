@@ -6,11 +6,13 @@
 //!
 //! Appends never wait for this: programs run on threads of their own, and nothing here runs in a storage node.
 
+mod activity;
 mod compute;
 mod failure;
 mod lease;
 mod programs;
 mod publish;
+mod report;
 mod states;
 mod tables;
 
@@ -33,6 +35,8 @@ use crate::cluster::Cluster;
 use crate::config::GatewayConfig;
 use crate::metrics::Metrics;
 use crate::pages::{Extent, PageReader};
+use activity::Activity;
+use compute::Job;
 pub(crate) use failure::FoldFailure;
 use programs::{Program, Programs};
 use states::{State, StateKey, States};
@@ -50,6 +54,7 @@ struct Inner {
     pages: PageReader,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
+    activity: Activity,
     tables: Tables,
     programs: Programs,
     states: States,
@@ -101,6 +106,7 @@ impl Folds {
             cluster,
             pages,
             clock,
+            activity: Activity::new(metrics.clone()),
             metrics,
             tables: Tables::default(),
             programs: Programs::default(),
@@ -112,12 +118,14 @@ impl Folds {
             snapshot_after_bytes: config.fold_snapshot_after_bytes,
         }));
         tokio::spawn(publish::run(Arc::downgrade(&folds.0)));
+        tokio::spawn(report::run(Arc::downgrade(&folds.0)));
         folds
     }
 
     /// Updates the metrics of states.
     pub(crate) fn report(&self) {
-        let Inner { metrics, states, .. } = &*self.0;
+        let Inner { activity, metrics, states, .. } = &*self.0;
+        activity.report();
         metrics.fold_state_bytes.set(states.bytes() as f64);
         metrics.fold_computations.set(states.computations() as f64);
     }
@@ -136,12 +144,18 @@ impl Folds {
         let program = match self.program(&key.bucket, &fold).await {
             Ok(program) => program,
             // The last state that was published is still valid.
-            Err(FoldFailure::Refused(reason)) => return self.published(key, info, fold, &reason).await,
+            Err(FoldFailure::Refused(reason)) => {
+                self.0.activity.failed(key, &fold, bytes_after_snapshot(&info), &reason.to_string());
+                return self.published(key, info, fold, &reason).await;
+            }
             Err(failure) => return Err(failure),
         };
         let until = self.position(key, &info, from).await?;
-        let state = self.state(key, &info, &program, until).await?;
-        Ok(StreamState { info, fold, program: Some(program), state })
+        let at = (until < info.tail).then_some(until);
+        let key = StateKey { stream: key.clone(), id: info.id, digest: program.digest.clone(), at };
+        let job = Job { key, info, fold, program, until };
+        let state = self.state(&job).await?;
+        Ok(StreamState { info: job.info, fold: job.fold, program: Some(job.program), state })
     }
 
     /// The newest snapshot of a fold, if no other state can be computed for this `reason`.
@@ -181,38 +195,31 @@ impl Folds {
         }
     }
 
-    /// The state up to `until`, from the cache if possible. Concurrent requests for a state compute it once, and the
-    /// computation goes on when its clients are gone.
-    async fn state(
-        &self,
-        key: &StreamKey,
-        info: &StreamInfo,
-        program: &Arc<Program>,
-        until: Offset,
-    ) -> Result<Arc<State>, FoldFailure> {
-        let at = (until < info.tail).then_some(until);
-        let state_key = StateKey { stream: key.clone(), id: info.id, digest: program.digest.clone(), at };
-        let now = self.0.clock.now();
-        let is_current = move |state: &State| match &state.problem {
+    /// A state, from the cache if possible. Concurrent requests for a state compute it once, and the computation goes on when
+    /// its clients are gone.
+    async fn state(&self, job: &Job) -> Result<Arc<State>, FoldFailure> {
+        let (now, until) = (self.0.clock.now(), job.until);
+        let is_current = move |state: &Arc<State>| match &state.problem {
             None => state.at >= until,
             Some(_) => now.since(state.since) < RETRY_AFTER,
         };
-        if let Some(state) = self.0.states.get(&state_key).filter(|state| is_current(state)) {
-            return Ok(state);
+        let cached = self.0.states.get(&job.key);
+        if let Some(state) = cached.clone().filter(is_current) {
+            return self.account(job, Ok(state));
         }
-        let (folds, program, info) = (self.clone(), program.clone(), info.clone());
-        let computation = self.0.states.begin(&state_key).ok_or(Error::Overloaded)?;
+        let computation = self.0.states.begin(&job.key).ok_or(Error::Overloaded)?;
+        if job.key.at.is_none() {
+            let bytes = cached.map_or(bytes_after_snapshot(&job.info), |state| until.0.saturating_sub(state.at.0));
+            self.0.activity.waits(&job.key.stream, &job.fold, bytes);
+        }
+        let (folds, job) = (self.clone(), job.clone());
         let work = async move {
             let _turn = computation.turn().await;
-            if let Some(state) = folds.0.states.get(&state_key).filter(|state| is_current(state)) {
-                return Ok(state);
-            }
-            let state = Arc::new(folds.compute(&state_key, &info, &program, until).await?);
-            if let Some(problem) = &state.problem {
-                warn!(stream = %state_key.stream, at = %state.at, problem = &**problem, "a fold stopped before the end of a stream");
-            }
-            folds.0.states.insert(state_key.clone(), state.clone());
-            Ok::<_, FoldFailure>(state)
+            let state = match folds.0.states.get(&job.key).filter(is_current) {
+                Some(state) => Ok(state),
+                None => folds.compute(&job).await.map(|state| folds.keep(&job.key, state)),
+            };
+            folds.account(&job, state)
         };
         match timeout(self.0.patience, tokio::spawn(work)).await {
             Err(_) => Err(Rejection::StatePending.into()),
@@ -220,6 +227,37 @@ impl Folds {
             Ok(Ok(state)) => state,
         }
     }
+
+    /// Caches a new state, and logs its problem.
+    fn keep(&self, key: &StateKey, state: State) -> Arc<State> {
+        if let Some(problem) = &state.problem {
+            warn!(stream = %key.stream, at = %state.at, problem = &**problem, "a fold stopped before the end of a stream");
+        }
+        let state = Arc::new(state);
+        self.0.states.insert(key.clone(), state.clone());
+        state
+    }
+
+    /// Notes for operators whether the fold has reached the tail, and passes the result on.
+    fn account(&self, job: &Job, result: Result<Arc<State>, FoldFailure>) -> Result<Arc<State>, FoldFailure> {
+        let (Job { key, info, fold, .. }, activity) = (job, &self.0.activity);
+        match result.as_deref() {
+            _ if key.at.is_some() => {}
+            Ok(State { at, problem: Some(problem), .. }) => {
+                activity.failed(&key.stream, fold, info.tail.0.saturating_sub(at.0), problem);
+            }
+            Err(FoldFailure::Refused(reason)) => {
+                activity.failed(&key.stream, fold, bytes_after_snapshot(info), &reason.to_string());
+            }
+            Ok(_) | Err(FoldFailure::Stored(_)) => activity.done(&key.stream, fold),
+        }
+        result
+    }
+}
+
+/// The bytes of a stream that no snapshot covers.
+fn bytes_after_snapshot(info: &StreamInfo) -> u64 {
+    info.tail.0.saturating_sub(info.snapshot.as_ref().map_or(info.earliest, |snapshot| snapshot.at).0)
 }
 
 #[cfg(test)]

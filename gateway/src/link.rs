@@ -10,8 +10,9 @@ use ursula_common::verb::{BucketSettings, ReadFrom, SnapshotInfo, StreamInfo};
 use ursula_common::{
     BucketName, ClusterId, ContentType, Error, GroupId, Millis, NodeId, Offset, RecordEnd, StreamId, StreamName, wire,
 };
+use ursula_proto::admin::v1::FoldReport;
 use ursula_proto::in_process::{self, Messages};
-use ursula_proto::{NodeChannel, NodeClient, TargetRef, from_status, is_unknown_call, node_client, v1};
+use ursula_proto::{NodeChannel, NodeClient, TargetRef, admin_client, from_status, is_unknown_call, node_client, v1};
 
 use crate::traced;
 
@@ -205,6 +206,11 @@ impl NodeLink {
     pub(crate) async fn keep_changes(&self, time: Millis) -> Result<(), Error> {
         let request = v1::KeepChangesRequest { time_ms: time.0 };
         self.client().keep_changes(request).await.map(drop).map_err(unless_unknown)
+    }
+
+    /// Leaves the activity of this gateway's folds at the node.
+    pub(crate) async fn report_folds(&self, report: FoldReport) -> Result<(), Error> {
+        admin_client(self.0.channel.clone()).report_folds(report).await.map(drop).map_err(unless_unknown)
     }
 
     /// A stream and its snapshots.

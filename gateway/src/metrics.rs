@@ -1,5 +1,6 @@
 //! The metrics of a gateway. Labels have few values; the name of a stream is never a label.
 
+mod folds;
 mod subscriptions;
 
 use std::collections::BTreeMap;
@@ -14,6 +15,7 @@ use ursula_tls::HandshakeFailure;
 
 use crate::config::GatewayConfig;
 use crate::requests::{Operation, Requests};
+pub(crate) use folds::FoldMetrics;
 use subscriptions::SubscriptionMetrics;
 
 const OLD_NAMES: [OldName; 7] = [
@@ -78,6 +80,7 @@ pub(crate) struct Metrics {
     pub(crate) folded_bytes: Counter,
     pub(crate) fold_seconds: Histogram,
     pub(crate) fold_snapshots: Counter,
+    pub(crate) folds_reported: Gauge,
     pub(crate) quotas_used: Gauge,
     /// By the name of the quota.
     quotas_exceeded: BTreeMap<&'static str, Counter>,
@@ -214,6 +217,7 @@ impl Metrics {
             fold_seconds: registry
                 .histogram("ursula_gateway_fold_seconds", "Time to compute a state that was not cached"),
             fold_snapshots: counter("ursula_gateway_fold_snapshots_total", "States published as snapshots of streams"),
+            folds_reported: gauge("ursula_gateway_folds_reported", "Folds with series of their own; limit 512"),
             quotas_used: gauge("ursula_gateway_quotas_used", "Buckets and tokens whose quotas are in use; limit 65536"),
             quotas_exceeded: Quota::NAMES.map(quota_exceeded).into(),
             registry,

@@ -1,6 +1,8 @@
 //! The gRPC service for operators: reports the status of the node, lets it join a cluster, and passes changes to the
 //! meta group.
 
+mod fold_reports;
+
 use std::sync::Arc;
 
 use futures_util::future::join_all;
@@ -18,6 +20,7 @@ use crate::object_store::ObjectStore;
 use crate::peers::reach;
 use crate::platform::Connect;
 use crate::replicas::{Progress, ReplicaCommand, ReplicaStatus, Role};
+pub(crate) use fold_reports::FoldReports;
 
 /// The service of one node. Cheap to clone.
 #[derive(Clone)]
@@ -27,6 +30,7 @@ pub(crate) struct AdminService {
     dir: Option<DataDir>,
     object_store: Option<ObjectStore>,
     connect: Arc<Connect>,
+    fold_reports: FoldReports,
 }
 
 impl AdminService {
@@ -35,8 +39,9 @@ impl AdminService {
         dir: Option<DataDir>,
         object_store: Option<ObjectStore>,
         connect: Arc<Connect>,
+        fold_reports: FoldReports,
     ) -> AdminService {
-        AdminService { controller, dir, object_store, connect }
+        AdminService { controller, dir, object_store, connect, fold_reports }
     }
 
     /// The usage of the disk, if it is known. A disk that hangs is not asked again.
@@ -75,7 +80,13 @@ impl v1::admin_server::Admin for AdminService {
             store_failing: self.object_store.as_ref().map(ObjectStore::is_failing),
             unfit: hosting.fitness().reasons(),
             clock_ahead_ms: hosting.fitness().clock_ahead_ms(),
+            fold_reports: self.fold_reports.all(),
         }))
+    }
+
+    async fn report_folds(&self, request: Request<v1::FoldReport>) -> Result<Response<v1::ReportFoldsReply>, Status> {
+        self.fold_reports.insert(request.into_inner()).map_err(to_status)?;
+        Ok(Response::new(v1::ReportFoldsReply {}))
     }
 
     async fn condition(&self, _: Request<v1::ConditionRequest>) -> Result<Response<v1::ConditionReply>, Status> {

@@ -17,7 +17,7 @@ use ursula_proto::{Dialer, NodeChannel};
 use ursula_tls::ClusterTls;
 use ursula_wal::RecoveredGroup;
 
-use crate::admin::AdminService;
+use crate::admin::{AdminService, FoldReports};
 use crate::cluster::{ClusterController, Identity};
 use crate::config::{Formation, NodeConfig, StoreLocation};
 use crate::core::{Core, CoreConfig, CoreDisk, NodeSignals};
@@ -50,6 +50,7 @@ struct Inner {
     workers: Workers,
     dir: Option<DataDir>,
     traces: Traces,
+    fold_reports: FoldReports,
     object_store: Option<ObjectStore>,
     connect: Arc<Connect>,
     /// For connections of other processes.
@@ -176,6 +177,7 @@ impl Node {
             workers,
             dir,
             traces,
+            fold_reports: FoldReports::default(),
             object_store,
             connect: platform.connect,
             tls,
@@ -342,7 +344,8 @@ impl Node {
     /// The gRPC services of this node, for its listener and for [`Node::channel`].
     pub(crate) fn routes(&self) -> Routes {
         let Inner { directory, metrics, peers, cluster, dir, object_store, connect, traces, .. } = &*self.0;
-        let admin = AdminService::new(cluster.clone(), dir.clone(), object_store.clone(), connect.clone());
+        let reports = self.0.fold_reports.clone();
+        let admin = AdminService::new(cluster.clone(), dir.clone(), object_store.clone(), connect.clone(), reports);
         let node = NodeService::new(directory.clone(), cluster.clone(), metrics.clone(), traces.clone());
         let for_us = for_this_node(cluster.clone());
         Routes::new(InterceptedService::new(ursula_proto::node_server(node), for_us))

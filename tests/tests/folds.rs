@@ -3,6 +3,7 @@
 mod modules;
 mod problems;
 mod publishing;
+mod status;
 
 use std::collections::BTreeMap;
 

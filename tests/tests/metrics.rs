@@ -80,6 +80,10 @@ fn table_of(metrics: &BTreeMap<String, Metric>, prefix: &str) -> String {
 fn every_metric_is_documented() {
     let server = Server::dev();
     assert_eq!(server.request("PUT", "/v1/stream/counted", &[("Content-Type", "text/plain")], "x").status, 201);
+    // A fold has series once it has run.
+    assert_eq!(server.request("PUT", "/default/__ds/folds/count?prefix=", &[], "count").status, 201);
+    assert_eq!(server.request("PUT", "/v1/stream/folded", &[("Content-Type", "application/json")], "1").status, 201);
+    assert_eq!(server.request("GET", "/v1/stream/folded/state", &[], "").status, 200);
     let (gateway, node) = (fetch(&server.gateway_metrics_url), fetch(&server.node_metrics_url));
     let shared = gateway.iter().filter(|(name, _)| node.contains_key(*name));
     let parts = [

@@ -9,6 +9,7 @@ use ursula_common::error::Retry;
 use ursula_common::verb::{ReadFrom, SnapshotInfo, StreamInfo};
 use ursula_common::{ContentType, Error, Offset, StreamKey, json, pieces};
 use ursula_folds::{Cause, FoldError, Input, Instance};
+use ursula_protocol::fold::FoldEntry;
 use ursula_protocol::respond::{self, Part};
 use ursula_protocol::{Format, Rejection};
 
@@ -23,6 +24,17 @@ const PAGE_BYTES: usize = 1 << 20;
 /// How long a page is read again when no storage node can serve it, and the pause between two attempts.
 const RETRY_TIME: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// A state to compute.
+#[derive(Clone)]
+pub(super) struct Job {
+    pub(super) key: StateKey,
+    /// The stream when the state was requested.
+    pub(super) info: StreamInfo,
+    pub(super) fold: FoldEntry,
+    pub(super) program: Arc<Program>,
+    pub(super) until: Offset,
+}
 
 /// A program that has folded a stream up to an offset.
 struct Begun {
@@ -41,17 +53,12 @@ struct Range {
 
 impl Folds {
     /// Computes the state of a stream up to `until`, or to the event that stops the fold.
-    pub(super) async fn compute(
-        &self,
-        key: &StateKey,
-        info: &StreamInfo,
-        program: &Program,
-        until: Offset,
-    ) -> Result<State, FoldFailure> {
+    pub(super) async fn compute(&self, job: &Job) -> Result<State, FoldFailure> {
+        let (Job { key, info, program, .. }, until) = (job, job.until);
         let _permit = self.0.running.acquire().await.map_err(|_| Error::Unavailable)?;
         let since = Instant::now();
         let base = self.base(key, info, until).await?;
-        let begun = match self.begin(program, info, base).await? {
+        let begun = match self.begin(job, base).await? {
             Ok(begun) => begun,
             Err(state) => return Ok(state),
         };
@@ -61,7 +68,7 @@ impl Folds {
         while let Some(Range { start, next: end, pieces }) = next.take() {
             let page = respond::part(&info.content_type, pieces, Part { is_first: true, is_last: true });
             let page = pieces::join(&page);
-            let folding = self.0.threads.run(move || {
+            let folding = self.run(job, move || {
                 let folded = instance.fold(&page);
                 (instance, folded)
             });
@@ -69,7 +76,7 @@ impl Folds {
             let reading =
                 async { if end < until { Some(self.range(&key.stream, info, end, until).await) } else { None } };
             let (folded, following) = tokio::join!(folding, reading);
-            let (back, folded) = folded.ok_or(Error::Unavailable)?;
+            let (back, folded) = folded?;
             instance = back;
             at = match &folded {
                 Ok(()) => end,
@@ -81,7 +88,7 @@ impl Folds {
                 Err(error) => problem = Some(self.problem(&error)),
             }
         }
-        let saved = self.0.threads.run(move || instance.save()).await.ok_or(Error::Unavailable)?;
+        let saved = self.run(job, move || instance.save()).await?;
         self.0.metrics.fold_seconds.record(since.elapsed().as_secs_f64());
         let (content, at, problem) = match (saved, base) {
             (Ok(content), _) => (content, at, problem),
@@ -92,14 +99,21 @@ impl Folds {
         Ok(State { content, content_type, at, problem, is_foreign: false, since: self.0.clock.now() })
     }
 
+    /// Calls the program on a background thread, and charges the time to its fold.
+    async fn run<T: Send + 'static>(&self, job: &Job, call: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
+        let timed = self.0.threads.run(move || {
+            let since = Instant::now();
+            (call(), since.elapsed())
+        });
+        let (result, time) = timed.await.ok_or(Error::Unavailable)?;
+        self.0.activity.ran(&job.key.stream.bucket, &job.fold, time);
+        Ok(result)
+    }
+
     /// Loads a known state. A program that cannot load it begins at the start of the stream. If that is gone, the old state is
     /// the result, with the problem.
-    async fn begin(
-        &self,
-        program: &Program,
-        info: &StreamInfo,
-        base: Option<State>,
-    ) -> Result<Result<Begun, State>, FoldFailure> {
+    async fn begin(&self, job: &Job, base: Option<State>) -> Result<Result<Begun, State>, FoldFailure> {
+        let Job { info, program, .. } = job;
         if let Some(base) = base.as_ref().filter(|base| base.is_foreign && !program.is_module()) {
             // A module can load what its earlier version saved. The state of another built-in fold means something else.
             self.0.metrics.fold_failed(Cause::State.name());
@@ -109,12 +123,12 @@ impl Folds {
         }
         let (fold, limits, input) = (program.fold.clone(), self.0.limits, Input::of(info.content_type.as_str()));
         let content = base.as_ref().map(|base| base.content.clone());
-        let starting = self.0.threads.run(move || {
+        let starting = self.run(job, move || {
             let mut instance = fold.start(input, &limits)?;
             let loaded = content.map_or(Ok(()), |content| instance.load(&content));
             Ok::<_, FoldError>((instance, loaded))
         });
-        let started = starting.await.ok_or(Error::Unavailable)?;
+        let started = starting.await?;
         let (instance, loaded) = started.map_err(|error| self.refusal(program, &error))?;
         Ok(match (base, loaded) {
             (Some(base), Ok(())) => Ok(Begun { instance, at: base.at, state: Some(base.content) }),

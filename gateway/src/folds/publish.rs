@@ -19,7 +19,7 @@ use ursula_common::{BucketName, Error, GroupId, Millis, Selection, StreamKey, St
 use ursula_protocol::fold::FoldTable;
 
 use super::lease::Lease;
-use super::{FoldFailure, Folds, Inner, programs};
+use super::{FoldFailure, Folds, Inner, bytes_after_snapshot, programs};
 use crate::companions;
 
 /// Interval of the searches, and the least time between two snapshots of a stream.
@@ -107,17 +107,20 @@ impl Folds {
         let selection = Selection::new(bucket.clone(), parts.collect());
         let digests: BTreeMap<&str, String> =
             table.folds.iter().map(|fold| (fold.name.as_str(), programs::digest(&fold.version))).collect();
-        let is_due = |name: &StreamName, info: &StreamInfo| {
-            let digest = table.select(name.as_str()).and_then(|fold| digests.get(fold.name.as_str()));
-            digest.is_some_and(|digest| self.is_due(info, digest))
+        let if_due = |(name, info): (StreamName, StreamInfo)| {
+            let fold = table.select(name.as_str())?;
+            self.is_due(&info, digests.get(fold.name.as_str())?).then(|| {
+                let key = StreamKey { bucket: bucket.clone(), name };
+                self.0.activity.waits(&key, fold, bytes_after_snapshot(&info));
+                key
+            })
         };
         let mut due = Vec::new();
         for group in 1..=cluster.data_groups().await? {
             let mut from = String::new();
             loop {
                 let page = cluster.list_changed(GroupId(group as u32), &selection, since, &from).await?;
-                let streams = page.streams.into_iter().filter(|(name, info)| is_due(name, info));
-                due.extend(streams.map(|(name, _)| StreamKey { bucket: bucket.clone(), name }));
+                due.extend(page.streams.into_iter().filter_map(if_due));
                 match page.next {
                     Some(next) => from = next,
                     None => break,

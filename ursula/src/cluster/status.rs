@@ -1,5 +1,7 @@
 //! `ursula cluster status`: prints the state of a cluster once, or repeatedly.
 
+mod folds;
+
 use std::num::NonZeroU32;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -98,6 +100,7 @@ pub(crate) fn text(view: &View, paint: Paint) -> String {
         let change = change_in_progress(view, *id, paint);
         line(format!("{name:<7}{leader}{term:<6}{replicas:<14}{lag:>7}{offload_lag:>15}  {change}"));
     }
+    folds::lines(view, paint).into_iter().for_each(&mut line);
     for report in reports(view) {
         line(String::new());
         line(paint.bad(report));
@@ -219,6 +222,7 @@ pub(crate) fn value(view: &View) -> Value {
         "version": view.cluster.version,
         "nodes": members(view).map(node).collect::<Vec<_>>(),
         "groups": view.cluster.groups.iter().map(group).collect::<Vec<_>>(),
+        "folds": folds::values(view),
         "problems": problems(view),
     })
 }

@@ -6,7 +6,7 @@ use clap::Parser;
 use ursula_common::cluster::{Cluster, GroupRecord, NodeRecord, NodeState};
 use ursula_common::placement::{SlotTable, plan::plan};
 use ursula_common::{ClusterId, GroupId};
-use ursula_proto::admin::v1::{Disk, GroupStatus, NodeStatus, Progress, Role, Voters};
+use ursula_proto::admin::v1::{Disk, FoldReport, FoldStatus, GroupStatus, NodeStatus, Progress, Role, Voters};
 use ursula_proto::{Dialer, PROTOCOL, PROTOCOL_MIN};
 
 use super::paint::{Color, Paint, size};
@@ -224,4 +224,27 @@ fn exit_codes() {
 fn prints_sizes_with_units() {
     let sizes = [0, 1023, 1024, 1536, 200 << 20, 5 << 40].map(size);
     assert_eq!(sizes, ["0 B", "1023 B", "1.0 KiB", "1.5 KiB", "200 MiB", "5.0 TiB"]);
+}
+
+#[test]
+fn the_status_combines_the_folds_of_all_gateways() {
+    let fold =
+        |name: &str, busy_ms| FoldStatus { bucket: "shop".into(), name: name.into(), busy_ms, ..FoldStatus::default() };
+    let problem = Some("a/1: trap:\n\x1b[2J".to_owned());
+    let failing = FoldStatus { lag_bytes: 8, failing_streams: 2, problem, ..fold("failing", 100) };
+    let reports = vec![
+        FoldReport { gateway: 1, folds: vec![fold("cheap", 300), fold("dear", 1000), failing.clone()] },
+        FoldReport { gateway: 2, folds: vec![fold("dear", 500), failing] },
+    ];
+    let mut view = view(3, 2);
+    view.nodes.values_mut().flatten().for_each(|node| node.fold_reports = reports.clone());
+    let text = status::text(&view, Paint::new(Color::Never));
+    let expected = "
+fold                                      busy       lag  failing  problem
+shop/failing                             0.2 s       8 B        2  a/1: trap:  [2J
+shop/dear                                1.5 s       0 B        0
+shop/cheap                               0.3 s       0 B        0
+";
+    assert!(text.ends_with(expected), "{text}");
+    assert_eq!(status::problems(&view), [""; 0], "the program of a user is no problem of the cluster");
 }

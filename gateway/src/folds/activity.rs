@@ -1,0 +1,142 @@
+//! What each fold costs this gateway, how far it lags and where it fails: for metrics and `ursula cluster status`. It has no
+//! influence on any state.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::time::Instant;
+use ursula_common::{BucketName, StreamKey, StreamName};
+use ursula_proto::admin::v1::FoldStatus;
+use ursula_protocol::fold::{FoldEntry, FoldTable};
+
+use crate::metrics::{FoldMetrics, Metrics};
+
+/// Further folds have no series of their own, and are not reported.
+const FOLDS_MAX: usize = 512;
+/// The lagging streams that are counted for each fold.
+const STREAMS_MAX: usize = 256;
+/// A stream no longer counts after this time without a computation: it may have been deleted.
+const FORGET_AFTER: Duration = Duration::from_secs(3600);
+/// The longest reason of a failure, in characters.
+const PROBLEM_CHARS_MAX: usize = 200;
+
+/// The activity of all folds, by bucket and name.
+pub(super) struct Activity {
+    folds: Mutex<BTreeMap<(BucketName, String), FoldActivity>>,
+    metrics: Arc<Metrics>,
+}
+
+struct FoldActivity {
+    /// `None` after the fold was removed. The entry stays, because its series do.
+    version: Option<String>,
+    busy: Duration,
+    lagging: BTreeMap<StreamName, Lag>,
+    metrics: FoldMetrics,
+}
+
+/// The part of a stream whose state is needed and not computed.
+struct Lag {
+    bytes: u64,
+    problem: Option<String>,
+    noted_at: Instant,
+}
+
+impl Activity {
+    pub(super) fn new(metrics: Arc<Metrics>) -> Activity {
+        Activity { folds: Mutex::default(), metrics }
+    }
+
+    /// Adds the time for which a fold occupied a thread.
+    pub(super) fn ran(&self, bucket: &BucketName, fold: &FoldEntry, time: Duration) {
+        self.update(bucket, fold, |activity| activity.busy += time);
+    }
+
+    /// Notes bytes of a stream that wait for the fold. An earlier problem stays until the fold gets further.
+    pub(super) fn waits(&self, key: &StreamKey, fold: &FoldEntry, bytes: u64) {
+        self.update(&key.bucket, fold, |activity| {
+            let problem = activity.lagging.remove(&key.name).and_then(|lag| lag.problem);
+            activity.note(&key.name, bytes, problem);
+        });
+    }
+
+    /// Notes that the fold stopped this many bytes before the tail of a stream.
+    pub(super) fn failed(&self, key: &StreamKey, fold: &FoldEntry, bytes: u64, problem: &str) {
+        let problem = Some(problem.chars().take(PROBLEM_CHARS_MAX).collect());
+        self.update(&key.bucket, fold, |activity| activity.note(&key.name, bytes, problem));
+    }
+
+    /// Notes that nothing of a stream waits for the fold.
+    pub(super) fn done(&self, key: &StreamKey, fold: &FoldEntry) {
+        self.update(&key.bucket, fold, |activity| drop(activity.lagging.remove(&key.name)));
+    }
+
+    /// The buckets of all folds that were not removed.
+    pub(super) fn buckets(&self) -> Vec<BucketName> {
+        let folds = self.lock();
+        let existing = folds.iter().filter(|(_, activity)| activity.version.is_some());
+        let mut buckets: Vec<BucketName> = existing.map(|((bucket, _), _)| bucket.clone()).collect();
+        buckets.dedup();
+        buckets
+    }
+
+    /// Forgets the streams of folds that were removed or replaced.
+    pub(super) fn retain(&self, bucket: &BucketName, table: &FoldTable) {
+        for ((_, name), activity) in self.lock().iter_mut().filter(|((of, _), _)| of == bucket) {
+            activity.set_version(table.get(name).map(|fold| fold.version.as_str()));
+        }
+    }
+
+    /// Updates the metrics, and returns the same figures for the folds that exist.
+    pub(super) fn report(&self) -> Vec<FoldStatus> {
+        let mut folds = self.lock();
+        self.metrics.folds_reported.set(folds.len() as f64);
+        let status = |((bucket, name), activity): (&(BucketName, String), &mut FoldActivity)| {
+            activity.lagging.retain(|_, lag| lag.noted_at.elapsed() < FORGET_AFTER);
+            let failing = || activity.lagging.iter().filter_map(|(stream, lag)| Some((stream, lag.problem.as_ref()?)));
+            let status = FoldStatus {
+                bucket: bucket.to_string(),
+                name: name.clone(),
+                busy_ms: activity.busy.as_millis() as u64,
+                lag_bytes: activity.lagging.values().map(|lag| lag.bytes).sum(),
+                failing_streams: failing().count() as u64,
+                problem: failing().next().map(|(stream, problem)| format!("{stream}: {problem}")),
+            };
+            activity.metrics.set(&status);
+            activity.version.is_some().then_some(status)
+        };
+        folds.iter_mut().filter_map(status).collect()
+    }
+
+    fn update(&self, bucket: &BucketName, fold: &FoldEntry, change: impl FnOnce(&mut FoldActivity)) {
+        let (mut folds, key) = (self.lock(), (bucket.clone(), fold.name.clone()));
+        if folds.len() >= FOLDS_MAX && !folds.contains_key(&key) {
+            return;
+        }
+        let activity = folds.entry(key).or_insert_with(|| {
+            let metrics = FoldMetrics::new(&self.metrics.registry, bucket.as_str(), &fold.name);
+            FoldActivity { version: None, busy: Duration::ZERO, lagging: BTreeMap::new(), metrics }
+        });
+        activity.set_version(Some(&fold.version));
+        change(activity);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<(BucketName, String), FoldActivity>> {
+        self.folds.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl FoldActivity {
+    fn set_version(&mut self, version: Option<&str>) {
+        if self.version.as_deref() != version {
+            self.version = version.map(str::to_owned);
+            self.lagging.clear();
+        }
+    }
+
+    fn note(&mut self, stream: &StreamName, bytes: u64, problem: Option<String>) {
+        if self.lagging.len() < STREAMS_MAX || self.lagging.contains_key(stream) {
+            self.lagging.insert(stream.clone(), Lag { bytes, problem, noted_at: Instant::now() });
+        }
+    }
+}
