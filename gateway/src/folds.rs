@@ -153,8 +153,13 @@ impl Folds {
         let until = self.position(key, &info, from).await?;
         let at = (until < info.tail).then_some(until);
         let key = StateKey { stream: key.clone(), id: info.id, digest: program.digest.clone(), at };
-        let job = Job { key, info, fold, program, until };
-        let state = self.state(&job).await?;
+        let mut job = Job { key, info, fold, program, until };
+        let mut state = self.state(&job).await?;
+        if state.at > until && from != ReadFrom::Now {
+            // The position was the tail a moment ago, but another request has folded later appends.
+            job.key.at = Some(until);
+            state = self.state(&job).await?;
+        }
         Ok(StreamState { info: job.info, fold: job.fold, program: Some(job.program), state })
     }
 

@@ -70,6 +70,18 @@ async fn computes_a_state_once() {
 }
 
 #[tokio::test]
+async fn the_state_at_an_offset_has_no_later_events() {
+    let world = World::new("sum");
+    let folds = &world.gateway.app().folds;
+    let read = folds.read(&world.key, ReadFrom::Now, false).await.expect("a state");
+    // What a concurrent request leaves in the cache after another append.
+    let key =
+        StateKey { stream: world.key.clone(), id: read.info.id, digest: programs::digest("sum").into(), at: None };
+    folds.keep(&key, State { content: "10".into(), at: Offset(8), ..State::clone(&read.state) });
+    assert_eq!(world.read(ReadFrom::At(Offset(6))).await, Ok(("6".to_owned(), 6)));
+}
+
+#[tokio::test]
 async fn begins_with_a_snapshot_of_the_same_program() {
     let world = World::new("sum");
     world.publish(1, 2, format!("application/json; fold={}", programs::digest("sum")), "100");
