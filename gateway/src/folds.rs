@@ -61,6 +61,8 @@ struct Inner {
     threads: BackgroundThreads,
     /// Each computation holds an instance of its program.
     running: Semaphore,
+    /// How many of these permits one program may have or wait for.
+    running_per_program: usize,
     limits: Limits,
     /// How long a request waits for a state.
     patience: Duration,
@@ -113,6 +115,7 @@ impl Folds {
             states: States::new(config.fold_cache_bytes),
             threads: BackgroundThreads::new(config.fold_threads),
             running: Semaphore::new(2 * config.fold_threads),
+            running_per_program: config.fold_threads,
             limits: config.fold_limits(),
             patience: config.op_timeout(),
             snapshot_after_bytes: config.fold_snapshot_after_bytes,

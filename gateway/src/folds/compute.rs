@@ -55,6 +55,7 @@ impl Folds {
     /// Computes the state of a stream up to `until`, or to the event that stops the fold.
     pub(super) async fn compute(&self, job: &Job) -> Result<State, FoldFailure> {
         let (Job { key, info, program, .. }, until) = (job, job.until);
+        let _turn = program.running.acquire().await.map_err(|_| Error::Unavailable)?;
         let _permit = self.0.running.acquire().await.map_err(|_| Error::Unavailable)?;
         let since = Instant::now();
         let base = self.base(key, info, until).await?;

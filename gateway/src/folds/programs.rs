@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::{Bytes, BytesMut};
 use sha2::{Digest, Sha256};
+use tokio::sync::Semaphore;
 use ursula_common::verb::ReadFrom;
 use ursula_common::{BucketName, ContentType, Error, StreamKey, StreamName};
 use ursula_folds::{Fold, FoldError};
@@ -24,12 +25,14 @@ pub(crate) struct Program {
     pub(super) fold: Fold,
     /// Identifies the program in entity tags and content types.
     pub(super) digest: Arc<str>,
+    /// Limits the computations of this program, so that its streams wait for each other and not in front of other folds.
+    pub(super) running: Semaphore,
 }
 
 impl Program {
-    pub(super) fn new(fold: Fold) -> Program {
+    pub(super) fn new(fold: Fold, running_max: usize) -> Program {
         let digest = digest(fold.id()).into();
-        Program { fold, digest }
+        Program { fold, digest, running: Semaphore::new(running_max) }
     }
 
     /// Whether the program is a module, not a built-in fold.
@@ -69,7 +72,8 @@ impl Programs {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).get(version).cloned()
     }
 
-    fn insert(&self, version: &str, program: Arc<Program>) {
+    /// Keeps a program, unless a concurrent request was faster. Returns the kept one.
+    fn insert(&self, version: &str, program: Program) -> Arc<Program> {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if known.len() >= PROGRAMS_MAX {
             known.retain(|_, program| Arc::strong_count(program) > 1);
@@ -77,7 +81,7 @@ impl Programs {
         if known.len() >= PROGRAMS_MAX {
             known.clear();
         }
-        known.insert(version.to_owned(), program);
+        known.entry(version.to_owned()).or_insert_with(|| Arc::new(program)).clone()
     }
 }
 
@@ -115,9 +119,8 @@ impl Folds {
                 Err(error) => return Err(error.into()),
             },
         };
-        let program = Arc::new(Program::new(compiled.map_err(|error| failed(error.to_string()))?));
-        self.0.programs.insert(&entry.version, program.clone());
-        Ok(program)
+        let fold = compiled.map_err(|error| failed(error.to_string()))?;
+        Ok(self.0.programs.insert(&entry.version, Program::new(fold, self.0.running_per_program)))
     }
 
     /// Compiles a module on a thread of its own.

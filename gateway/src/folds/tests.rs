@@ -112,7 +112,7 @@ async fn a_trimmed_stream_keeps_the_state_of_an_earlier_fold() {
 
 #[test]
 fn the_type_of_a_snapshot_names_its_program() {
-    let program = Program::new(ursula_folds::Fold::parse("count").expect("a fold"));
+    let program = Program::new(ursula_folds::Fold::parse("count").expect("a fold"), 1);
     let marked = program.marked_type();
     assert_eq!(programs::marker(&marked), Some(&*program.digest));
     assert_eq!(programs::unmarked(&marked).as_str(), program.fold.content_type());

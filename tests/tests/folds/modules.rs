@@ -88,6 +88,30 @@ fn harmful_modules_stop_without_effect_on_others() {
 }
 
 #[test]
+fn the_streams_of_a_slow_module_do_not_queue_before_other_folds() {
+    const STREAMS: usize = 300;
+    let server = Server::dev();
+    let mut http = server.connect();
+    push(&server, "good", "", "count");
+    push(&server, "slow", "slow/", adder("(loop $forever (br $forever))"));
+    add(&mut http, "PUT", "/v1/stream/good", &json!([0]));
+    (0..STREAMS).for_each(|number| _ = add(&mut http, "PUT", &format!("/v1/stream/slow/{number}"), &json!([9])));
+    let ask = |number| {
+        let mut http = server.connect();
+        http.send_request("GET", &format!("/v1/stream/slow/{number}/state"), &[], "");
+        http
+    };
+    let _waiting: Vec<_> = (0..STREAMS).map(ask).collect();
+    let queued = || server.gateway_metrics().value("ursula_gateway_fold_computations") as usize;
+    eventually("a long queue", || (queued() > STREAMS * 3 / 4).then_some(()));
+    let read = eventually("a state", || {
+        Some(http.request("GET", "/v1/stream/good/state", &[], "")).filter(|read| read.status == 200)
+    });
+    assert_eq!(value(&read), json!(1));
+    assert!(queued() > STREAMS / 4, "the other fold did not wait for the queue");
+}
+
+#[test]
 fn a_module_can_be_removed_while_it_is_in_use() {
     let server = Server::tiers();
     let mut http = server.connect();
