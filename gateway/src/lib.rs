@@ -14,6 +14,7 @@ mod failures;
 mod folds;
 mod handlers;
 mod hub;
+mod internal_log;
 mod jitter;
 mod lanes;
 mod link;

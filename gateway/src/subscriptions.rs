@@ -9,7 +9,6 @@ mod feeds;
 mod hooks;
 mod keeper;
 mod keys;
-mod log;
 mod registry;
 mod role;
 mod store;

@@ -11,14 +11,15 @@ use tokio::time::Instant;
 use tracing::debug;
 use ursula_common::error::Retry;
 use ursula_common::limits::LIST_ITEMS_MAX;
-use ursula_common::verb::{Append, Create, Created, Lifetime, Op, ReadFrom, Reply, Retention, Trim};
-use ursula_common::{BucketName, ContentType, Error, Millis, Offset, StreamKey, StreamName, json, pieces};
+use ursula_common::verb::{Create, Lifetime, Op, Retention};
+use ursula_common::{BucketName, ContentType, Error, Millis, Offset, StreamKey, StreamName, json};
 use ursula_folds::Fold;
 use ursula_protocol::Rejection;
 use ursula_protocol::fold::{FoldEntry, FoldTable, PushFoldParts};
 
 use super::programs::{MODULES, module_key};
 use super::{FoldFailure, Folds};
+use crate::internal_log::{InternalLog, LogPart};
 
 /// Older tables are read again when they are needed.
 const AGE_MAX: Duration = Duration::from_secs(3);
@@ -29,8 +30,9 @@ const ATTEMPTS: usize = 50;
 /// A module that no table names is deleted after this time: the push that uploaded it has failed.
 const UNUSED_MAX: Duration = Duration::from_secs(3600);
 
-/// The kind of the internal streams with tables.
+/// The kind and the id of the internal streams with tables.
 const TABLE: &str = "folds";
+const TABLE_ID: &str = "table";
 
 /// The tables that were read recently.
 #[derive(Default)]
@@ -68,7 +70,7 @@ impl Tables {
 
 /// The key of the stream with the table of a bucket.
 pub(super) fn table_key(bucket: &BucketName) -> StreamKey {
-    let name = StreamName::internal(TABLE, "table").expect("invariant: a valid name");
+    let name = StreamName::internal(TABLE, TABLE_ID).expect("invariant: a valid name");
     StreamKey { bucket: bucket.clone(), name }
 }
 
@@ -164,38 +166,18 @@ impl Folds {
 
     /// The table of a bucket, and the tail of its stream if there is one.
     async fn read_table(&self, bucket: &BucketName) -> Result<(FoldTable, Option<Offset>), Error> {
-        let key = table_key(bucket);
-        let mut from = match self.0.cluster.describe(&key).await {
-            Ok(info) => info.earliest,
+        let LogPart { stored, next } = match self.log(bucket)?.read(None).await {
             Err(Error::StreamNotFound) => return Ok((FoldTable::default(), None)),
-            Err(error) => return Err(error),
+            read => read?,
         };
-        let mut table = None;
-        loop {
-            let page = match self.0.pages.read(&key, ReadFrom::At(from), false).await {
-                Err(Error::OffsetGone { earliest, .. }) if earliest > from => {
-                    from = earliest;
-                    continue;
-                }
-                page => page?,
-            };
-            let stored = pieces::join(&page.pieces);
-            // Usually there is one message, because earlier ones are trimmed.
-            let ends: Vec<usize> = json::message_ends(&stored).collect();
-            if let Some(end) = ends.last() {
-                let start = ends.iter().rev().nth(1).copied().unwrap_or(0);
-                table = Some(stored.slice(start..end - 1));
-            }
-            if page.next >= page.info.tail || page.next == page.start {
-                if table.is_none() && !page.is_proven() {
-                    // A replica that lags does not have the table yet.
-                    return Err(Error::Unavailable);
-                }
-                let table = table.map_or(Some(FoldTable::default()), |message| FoldTable::parse(&message));
-                return Ok((table.ok_or(Error::UpgradePending)?, Some(page.next)));
-            }
-            from = page.next;
-        }
+        // Usually there is one message, because earlier ones are trimmed.
+        let last = json::message_ends(&stored).fold(0..0, |before, end| before.end..end);
+        let table = stored[last].strip_suffix(b",").map_or(Some(FoldTable::default()), FoldTable::parse);
+        Ok((table.ok_or(Error::UpgradePending)?, Some(next)))
+    }
+
+    fn log(&self, bucket: &BucketName) -> Result<InternalLog, Error> {
+        InternalLog::new(&self.0.cluster, bucket, TABLE, TABLE_ID)
     }
 
     /// Changes the table of a bucket. Calls `change` again if another gateway has changed it meanwhile.
@@ -204,11 +186,10 @@ impl Folds {
         bucket: &BucketName,
         change: impl Fn(&mut FoldTable) -> Result<T, Rejection>,
     ) -> Result<T, FoldFailure> {
-        let key = table_key(bucket);
         for _ in 0..ATTEMPTS {
             let (mut table, tail) = self.read_table(bucket).await?;
             let changed = change(&mut table)?;
-            match self.store_table(&key, &table, tail).await {
+            match self.store_table(bucket, &table, tail).await {
                 Ok(true) => {
                     self.0.tables.insert(bucket, table);
                     return Ok(changed);
@@ -221,31 +202,17 @@ impl Folds {
     }
 
     /// Stores a table after `tail`, or in a new stream. Returns whether it was stored.
-    async fn store_table(&self, key: &StreamKey, table: &FoldTable, tail: Option<Offset>) -> Result<bool, Error> {
+    async fn store_table(&self, bucket: &BucketName, table: &FoldTable, tail: Option<Offset>) -> Result<bool, Error> {
         let mut message = table.message();
         // As JSON messages are stored.
         message.push(b',');
-        let content_type = Some(ContentType::parse("application/json"));
-        let op = match tail {
-            None => Op::Create(new_stream(key.clone(), content_type, message.into(), false)),
-            Some(_) => Op::Append(Append {
-                key: key.clone(),
-                content_type,
-                body: message.into(),
-                close: false,
-                producer: None,
-                stream_seq: None,
-                expected_offset: tail,
-            }),
-        };
-        let reply = self.0.cluster.submit(&op).await?;
-        if let Some(to) = tail {
-            let trim = Op::Trim(Trim { key: key.clone(), to, cut: None });
-            if let Err(error) = self.0.cluster.submit(&trim).await {
-                debug!(stream = %key, %error, "old fold tables stay until the next change");
-            }
+        let log = self.log(bucket)?;
+        let Some(tail) = tail else { return log.create(message, None).await.map(|(is_new, _)| is_new) };
+        log.append(message, tail).await?;
+        if let Err(error) = log.trim(tail).await {
+            debug!(%bucket, %error, "old fold tables stay until the next change");
         }
-        Ok(!matches!(reply, Reply::Created(Created { new: false, .. })))
+        Ok(true)
     }
 
     /// Whether the module of a fold exists, if the fold needs one.
@@ -266,8 +233,16 @@ impl Folds {
     async fn upload_module(&self, bucket: &BucketName, module: Bytes) -> Result<String, Error> {
         let digest: String = Sha256::digest(&module).iter().take(8).map(|byte| format!("{byte:02x}")).collect();
         let name = format!("{:016x}-{digest}-{:016x}", self.0.clock.now().0, rand::random::<u64>());
-        let content_type = Some(ContentType::parse("application/wasm"));
-        let create = new_stream(module_key(bucket, &name)?, content_type, module, true);
+        let create = Create {
+            key: module_key(bucket, &name)?,
+            content_type: Some(ContentType::parse("application/wasm")),
+            lifetime: Lifetime::Forever,
+            retention: Retention::default(),
+            closed: true,
+            body: module,
+            fork: None,
+            numbered: true,
+        };
         self.0.cluster.submit(&Op::Create(create)).await.map(|_| name)
     }
 
@@ -295,18 +270,5 @@ impl Folds {
             }
             Ok::<_, Error>(())
         });
-    }
-}
-
-fn new_stream(key: StreamKey, content_type: Option<ContentType>, body: Bytes, closed: bool) -> Create {
-    Create {
-        key,
-        content_type,
-        lifetime: Lifetime::Forever,
-        retention: Retention::default(),
-        closed,
-        body,
-        fork: None,
-        numbered: true,
     }
 }

@@ -10,8 +10,8 @@ use tracing::{error, info};
 use ursula_common::{BucketName, Clock, Error, Offset};
 use ursula_webhooks::{KeyRing, Secret};
 
-use super::log::{InternalLog, LogPart};
 use crate::cluster::Cluster;
+use crate::internal_log::{InternalLog, LogPart};
 
 /// Interval in which the log is read. A new key must be known everywhere before it signs, which takes ten minutes.
 const INTERVAL: Duration = Duration::from_secs(60);

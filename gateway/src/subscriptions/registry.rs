@@ -8,8 +8,8 @@ use ursula_common::{BucketName, Error, StreamName};
 use ursula_subscriptions::SubscriptionId;
 
 use super::Subscriptions;
-use super::log::InternalLog;
 use super::store::{KIND, SubscriptionKey};
+use crate::internal_log::InternalLog;
 
 /// The kind of the streams that name buckets.
 const BUCKETS: &str = "subscribed";

@@ -9,8 +9,8 @@ use tokio::time::{Instant, timeout};
 use tracing::{debug, info};
 use ursula_common::{BucketName, Error, Offset};
 
-use super::log::{InternalLog, LogPart};
 use super::{Subscriptions, keeper};
+use crate::internal_log::{InternalLog, LogPart};
 
 const KIND: &str = "waker";
 const ID: &str = "all";

@@ -7,8 +7,8 @@ use quick_cache::sync::Cache;
 use ursula_common::{BucketName, ClusterId, Error, Offset};
 use ursula_subscriptions::{Context, Event, Refusal, State, SubscriptionId, Tails, Transition, decode, encode};
 
-use super::log::InternalLog;
 use super::{Failed, Subscriptions};
+use crate::internal_log::InternalLog;
 
 /// The kind of the internal streams with logs of subscriptions.
 pub(super) const KIND: &str = "subscriptions";

@@ -27,7 +27,7 @@ const LAYERS: [(&str, &[&str]); 2] = [
         &[
             "access/address budget jitter origin outlet requests traced",
             "config metrics link view",
-            "lanes cluster",
+            "lanes cluster internal_log",
             "access failures hub pages changes companions folds quotas subscriptions server/lingering",
             "audit app handlers server process",
         ],
