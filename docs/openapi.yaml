@@ -77,6 +77,10 @@ paths:
           in: header
           description: How many snapshots are retained.
           schema: { type: integer, minimum: 1, maximum: 100, default: 1 }
+        - name: Stream-Fold
+          in: header
+          description: The fold of the bucket that computes the state of the stream.
+          schema: { type: string, pattern: "^[A-Za-z0-9_.-]{1,64}$" }
         - name: Stream-Forked-From
           in: header
           description: Path or URL of the stream that this one is a fork of.
@@ -290,6 +294,7 @@ paths:
             Stream-Retention-Max-Bytes: { schema: { type: integer } }
             Stream-Retention-Snapshot: { schema: { type: string, enum: ["true"] } }
             Stream-Retention-Max-Snapshots: { schema: { type: integer } }
+            Stream-Fold: { description: The fold that the stream chose, schema: { type: string } }
             ETag: { $ref: "#/components/headers/ETag" }
             Cache-Control: { $ref: "#/components/headers/Cache-Control" }
         "304":
@@ -507,10 +512,13 @@ paths:
       parameters:
         - name: prefix
           in: query
-          required: true
           description: The names of the streams begin with this. Of several folds, the one with the longest prefix applies.
           allowEmptyValue: true
           schema: { type: string }
+        - name: opt-in
+          in: query
+          description: The fold is for streams that choose it with `Stream-Fold`. A request has either this or `prefix`.
+          schema: { type: string, enum: ["true"] }
         - $ref: "#/components/parameters/Content-Encoding"
       requestBody:
         description: The text of a built-in fold, such as `latest by /id`, or a WASM module.
@@ -1368,7 +1376,7 @@ components:
       required: [name, prefix, version]
       properties:
         name: { type: string }
-        prefix: { type: string, description: The names of its streams begin with this. }
+        prefix: { type: [string, "null"], description: The names of its streams begin with this. Null for an opt-in fold. }
         version: { type: string, description: "The text of a built-in fold, or the SHA-256 of a module." }
     FoldList:
       type: object

@@ -28,7 +28,7 @@ use ursula_common::{Clock, Error, Millis, Offset, StreamKey};
 use ursula_folds::Limits;
 use ursula_protocol::Format;
 use ursula_protocol::Rejection;
-use ursula_protocol::fold::FoldEntry;
+use ursula_protocol::fold::{FoldEntry, FoldName, chosen};
 use ursula_protocol::respond::StateHead;
 
 use crate::cluster::Cluster;
@@ -135,15 +135,27 @@ impl Folds {
 
     /// Whether a fold of the bucket belongs to a stream of this name. False if that cannot be found out.
     pub(crate) async fn has_fold(&self, key: &StreamKey) -> bool {
-        self.table(&key.bucket).await.is_ok_and(|table| table.select(key.name.as_str()).is_some())
+        let Ok(table) = self.table(&key.bucket).await else { return false };
+        table.select(key.name.as_str(), None).is_some()
+            || table.folds.iter().any(|fold| fold.prefix.is_none())
+                && self.0.cluster.describe(key).await.is_ok_and(|info| chosen(&info.content_type).is_some())
+    }
+
+    /// Checks that a new stream may choose this fold, which another gateway may have stored a moment ago.
+    pub(crate) async fn check_choice(&self, key: &StreamKey, fold: &FoldName) -> Result<(), FoldFailure> {
+        if self.table(&key.bucket).await?.check_choice(key.name.as_str(), fold).is_err() {
+            self.0.cluster.describe_bucket(&key.bucket).await?;
+            self.newest_table(&key.bucket).await?.check_choice(key.name.as_str(), fold)?;
+        }
+        Ok(())
     }
 
     /// The state of a stream at its tail or at an earlier position; counts as an access if `touch`.
     pub(crate) async fn read(&self, key: &StreamKey, from: ReadFrom, touch: bool) -> Result<StreamState, FoldFailure> {
         let table = self.table(&key.bucket).await?;
-        let selected = table.select(key.name.as_str()).cloned();
         let info = self.0.cluster.describe_with_touch(key, touch).await?;
-        let fold = selected.ok_or(Rejection::StateNotFound)?;
+        let fold =
+            table.select(key.name.as_str(), chosen(&info.content_type)).cloned().ok_or(Rejection::StateNotFound)?;
         let program = match self.program(&key.bucket, &fold).await {
             Ok(program) => program,
             // The last state that was published is still valid.

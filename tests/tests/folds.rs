@@ -1,5 +1,6 @@
 //! Folds of whole servers: states at any position, live, as snapshots, and after failures of programs and processes.
 
+mod choice;
 mod modules;
 mod problems;
 mod publishing;

@@ -181,6 +181,9 @@ struct Settings {
     /// Keep this many snapshots instead of one.
     #[arg(long, value_name = "NUMBER")]
     max_snapshots: Option<u8>,
+    /// Let this fold of the bucket compute the state of the stream.
+    #[arg(long, value_name = "NAME")]
+    fold: Option<String>,
     /// Create a fork of this stream, which is in the same bucket.
     #[arg(long, value_name = "NAME")]
     fork_of: Option<String>,
@@ -314,7 +317,7 @@ fn say(text: &str) {
 }
 
 /// The headers that `ursula stream head` prints, and their names in the output.
-const SHOWN: [(&str, &str); 11] = [
+const SHOWN: [(&str, &str); 12] = [
     ("content-type", "content_type"),
     ("stream-next-offset", "next_offset"),
     ("stream-earliest-offset", "earliest_offset"),
@@ -326,6 +329,7 @@ const SHOWN: [(&str, &str); 11] = [
     ("stream-retention-max-snapshots", "max_snapshots"),
     ("stream-retention-snapshot", "begins_at_snapshot"),
     ("stream-snapshot-offset", "snapshot_offset"),
+    ("stream-fold", "fold"),
 ];
 
 fn about(properties: &Properties) -> (String, Value) {
@@ -366,6 +370,7 @@ impl Settings {
             max_age: self.max_age.map(Duration::from_secs),
             max_bytes: self.max_bytes,
             max_snapshots: self.max_snapshots.map(u32::from),
+            fold: self.fold.clone(),
             fork_of: self.fork_of.clone(),
             fork_offset: self.fork_offset.as_deref().map(Offset::from),
             ..ursula_client::Settings::default()

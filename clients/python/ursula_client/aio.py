@@ -160,6 +160,7 @@ class AsyncStream:
         retention_max_bytes: int | None = None,
         retention_snapshot: bool = False,
         retention_max_snapshots: int | None = None,
+        fold: str | None = None,
     ) -> None:
         """Creates the stream, unless it exists with the same settings. Times are in seconds.
 
@@ -170,6 +171,7 @@ class AsyncStream:
             retention_max_bytes: the oldest records beyond this size are trimmed.
             retention_snapshot: what is older than the newest snapshot is trimmed.
             retention_max_snapshots: how many snapshots are kept, 1 by default.
+            fold: the fold of the bucket with which the server computes the state of the stream.
         """
         headers = {
             "content-type": self.content_type,
@@ -179,6 +181,7 @@ class AsyncStream:
             "stream-retention-max-bytes": retention_max_bytes,
             "stream-retention-snapshot": "true" if retention_snapshot else None,
             "stream-retention-max-snapshots": retention_max_snapshots,
+            "stream-fold": fold,
         }
         await self._session.ask("PUT", self._path, {name: str(value) for name, value in headers.items() if value is not None})
 

@@ -108,6 +108,7 @@ class Stream:
         retention_max_bytes: int | None = None,
         retention_snapshot: bool = False,
         retention_max_snapshots: int | None = None,
+        fold: str | None = None,
     ) -> None:
         """Creates the stream, unless it exists with the same settings. Times are in seconds.
 
@@ -118,6 +119,7 @@ class Stream:
             retention_max_bytes: the oldest records beyond this size are trimmed.
             retention_snapshot: what is older than the newest snapshot is trimmed.
             retention_max_snapshots: how many snapshots are kept, 1 by default.
+            fold: the fold of the bucket with which the server computes the state of the stream.
         """
         portal.call(
             self._stream.create(
@@ -127,6 +129,7 @@ class Stream:
                 retention_max_bytes=retention_max_bytes,
                 retention_snapshot=retention_snapshot,
                 retention_max_snapshots=retention_max_snapshots,
+                fold=fold,
             )
         )
 

@@ -38,6 +38,8 @@ pub struct Settings {
     pub trims_at_snapshot: bool,
     /// How many snapshots the server keeps; by default only the newest.
     pub max_snapshots: Option<u32>,
+    /// The fold of the bucket with which the server computes the state of the stream.
+    pub fold: Option<String>,
     /// Creates a fork: a stream that begins with the records of this stream in the same bucket.
     pub fork_of: Option<String>,
     /// Where the fork leaves its source; by default at the tail.
@@ -236,6 +238,7 @@ impl Settings {
             ("stream-retention-max-bytes", self.max_bytes.map(|bytes| bytes.to_string())),
             ("stream-retention-snapshot", self.trims_at_snapshot.then(|| "true".to_owned())),
             ("stream-retention-max-snapshots", self.max_snapshots.map(|count| count.to_string())),
+            ("stream-fold", self.fold.clone()),
             ("stream-forked-from", self.fork_of.as_ref().map(|name| path_of(bucket, name))),
             ("stream-fork-offset", fork.map(|offset| offset.known().to_owned())),
             (

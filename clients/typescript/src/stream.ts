@@ -27,6 +27,8 @@ export interface StreamOptions {
   maxBytes?: number
   /** What is older than the newest snapshot is trimmed. */
   trimsAtSnapshot?: boolean
+  /** The fold of the bucket with which the server computes the state of the stream. */
+  fold?: string
 }
 
 /** What the server says about a stream. */
@@ -92,7 +94,7 @@ export class Stream<T = unknown, S = never> {
 
   /** Creates the stream, if it does not exist. The first message does the same. */
   async create(): Promise<void> {
-    const { type, ttlSeconds, expiresAt, maxAgeSeconds, maxBytes, trimsAtSnapshot } = this.options
+    const { type, ttlSeconds, expiresAt, maxAgeSeconds, maxBytes, trimsAtSnapshot, fold } = this.options
     await this.#put({
       "content-type": type ?? "application/json",
       "stream-ttl": ttlSeconds,
@@ -100,6 +102,7 @@ export class Stream<T = unknown, S = never> {
       "stream-retention-max-age": maxAgeSeconds,
       "stream-retention-max-bytes": maxBytes,
       "stream-retention-snapshot": trimsAtSnapshot || undefined,
+      "stream-fold": fold,
     })
   }
 

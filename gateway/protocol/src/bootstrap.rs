@@ -18,6 +18,7 @@ use serde::Serialize;
 use ursula_common::ContentType;
 use ursula_common::verb::SnapshotInfo;
 
+use crate::fold::plain_type;
 use crate::headers::{CACHE_CONTROL, CONTENT_TYPE};
 use crate::multipart::Multipart;
 use crate::respond::{self, PageHead};
@@ -155,7 +156,7 @@ impl Bootstrap {
         match self {
             Bootstrap::Multipart(multipart) => multipart.part(&respond::page_part(head)),
             Bootstrap::Json(json) => {
-                let content_type = head.content_type.as_str();
+                let content_type = plain_type(&head.content_type);
                 let start = match json.has_snapshot {
                     true => json.finish() + ",\"stream\":",
                     false => "{\"snapshot\":null,\"stream\":".to_owned(),

@@ -9,9 +9,11 @@ use ursula_common::verb::{Create, ForkFrom, Lifetime, Op, Retention};
 use ursula_common::{ContentType, Millis, Offset, StreamKey};
 
 use crate::body::{self, StoredBody};
+use crate::fold::{self, FoldName};
 use crate::headers::{
-    self, STREAM_EXPIRES_AT, STREAM_FORK_OFFSET, STREAM_FORK_SUB_OFFSET, STREAM_FORKED_FROM, STREAM_RETENTION_MAX_AGE,
-    STREAM_RETENTION_MAX_BYTES, STREAM_RETENTION_MAX_SNAPSHOTS, STREAM_RETENTION_SNAPSHOT, STREAM_TTL,
+    self, STREAM_EXPIRES_AT, STREAM_FOLD, STREAM_FORK_OFFSET, STREAM_FORK_SUB_OFFSET, STREAM_FORKED_FROM,
+    STREAM_RETENTION_MAX_AGE, STREAM_RETENTION_MAX_BYTES, STREAM_RETENTION_MAX_SNAPSHOTS, STREAM_RETENTION_SNAPSHOT,
+    STREAM_TTL,
 };
 use crate::{Rejection, Route, request, route};
 
@@ -20,6 +22,8 @@ use crate::{Rejection, Route, request, route};
 pub struct CreateParts {
     /// The stream to create.
     pub key: StreamKey,
+    /// The fold that the stream chooses. It takes effect with [`CreateParts::choose_fold`].
+    pub fold: Option<FoldName>,
     content_type: Option<ContentType>,
     lifetime: Lifetime,
     retention: Retention,
@@ -37,7 +41,8 @@ impl CreateParts {
         if fork.is_none() && retention.max_snapshots == Some(1) {
             retention.max_snapshots = None;
         }
-        Ok(CreateParts { key, content_type, lifetime, retention, closed, fork })
+        let fold = headers::single(headers, STREAM_FOLD)?.map(FoldName::parse).transpose()?;
+        Ok(CreateParts { key, fold, content_type, lifetime, retention, closed, fork })
     }
 
     /// Whether the request names a number of snapshots, which earlier storage nodes do not know.
@@ -61,16 +66,28 @@ impl CreateParts {
         }
     }
 
-    /// The source stream, if its type must be known before `body` can be stored: a fork without a type inherits that of
-    /// its source. Then call [`CreateParts::set_content_type`].
+    /// The source stream, if its type must be known before `body` or a fold can be stored: a fork without a type inherits
+    /// that of its source. Then call [`CreateParts::set_content_type`].
     pub fn needs_source_type(&self, body: &Bytes) -> Option<&StreamKey> {
-        let fork = self.fork.as_ref().filter(|_| self.content_type.is_none() && !body.is_empty())?;
+        let fork =
+            self.fork.as_ref().filter(|_| self.content_type.is_none() && (!body.is_empty() || self.fold.is_some()))?;
         Some(&fork.source)
     }
 
     /// Sets the content type, as if the client had sent it.
     pub fn set_content_type(&mut self, content_type: ContentType) {
         self.content_type = Some(content_type);
+    }
+
+    /// Stores the chosen fold, if there is one, with the final content type.
+    ///
+    /// # Errors
+    /// If both together are too long.
+    pub fn choose_fold(&mut self) -> Result<(), Rejection> {
+        if let Some(name) = &self.fold {
+            self.content_type = Some(fold::stored_type(&self.content_type.take().unwrap_or_default(), name)?);
+        }
+        Ok(())
     }
 
     /// Checks the body, which may be empty, and converts it to its stored form.

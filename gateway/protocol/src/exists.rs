@@ -5,6 +5,7 @@ use http::Response;
 use ursula_common::verb::{Create, Lifetime, Retention, StreamInfo};
 use ursula_common::{ContentType, Error, Offset};
 
+use crate::fold::{chosen, plain_type};
 use crate::refuse;
 
 /// The response to a conflicting create request; `found` is the existing stream, if it can still be read.
@@ -54,8 +55,11 @@ fn differences(create: &Create, found: &StreamInfo) -> Vec<Difference> {
         wanted => wanted.clone().unwrap_or_default(),
     };
     if !content_type.same_media_type(&found.content_type) {
-        let show = |content_type: &ContentType| Some(content_type.as_str().to_owned());
+        let show = |content_type: &ContentType| text(plain_type(content_type));
         compare("Content-Type", show(&found.content_type), show(&content_type));
+    }
+    if let Some(fold) = chosen(&content_type) {
+        compare("Stream-Fold", chosen(&found.content_type).and_then(text), text(fold));
     }
     if !is_fork || create.lifetime != Lifetime::Forever {
         let (there, wanted) = (lifetime(&found.lifetime), lifetime(&create.lifetime));

@@ -1,6 +1,8 @@
 //! Folds: requests that push, list and remove them, requests for the states that they compute, and the table in which a
 //! bucket keeps them.
 
+mod choice;
+
 use http::HeaderMap;
 use serde::{Deserialize, Serialize};
 use ursula_common::limits::STREAM_NAME_BYTES_MAX;
@@ -8,8 +10,10 @@ use ursula_common::name::is_internal;
 use ursula_common::verb::ReadFrom;
 use ursula_common::{BucketName, Offset, StreamKey};
 
-use crate::headers::{self, LAST_EVENT_ID};
+use crate::headers::{self, LAST_EVENT_ID, STREAM_FOLD};
 use crate::{IfNoneMatch, Reconnect, Rejection, accepts_events, at, query, read, sse};
+pub use choice::chosen;
+pub(crate) use choice::{plain_type, stored_type};
 
 /// The most folds of a bucket.
 pub const FOLDS_MAX: usize = 100;
@@ -46,20 +50,28 @@ pub struct PushFoldParts {
     pub bucket: BucketName,
     /// The name of the fold. An existing fold is replaced.
     pub name: FoldName,
-    /// The streams of the fold: all whose names begin with this.
-    pub prefix: String,
+    /// The streams of the fold: all whose names begin with this. `None`: those that choose it.
+    pub prefix: Option<String>,
 }
 
 impl PushFoldParts {
     pub(crate) fn parse(bucket: BucketName, name: FoldName, text: Option<&str>) -> Result<Self, Rejection> {
         let wrong = |problem| Rejection::InvalidQuery { name: "prefix", problem };
-        // Without this rule a new version that is pushed without the prefix would apply to the whole bucket.
-        let missing = wrong("is missing: send what the names of the streams begin with, or prefix= for all streams");
-        let prefix = query::text(text, "prefix")?.ok_or(missing)?;
-        if prefix.len() > STREAM_NAME_BYTES_MAX {
-            return Err(wrong("is longer than a stream name can be"));
+        let prefix = query::text(text, "prefix")?;
+        match (&prefix, query::text(text, "opt-in")?.as_deref()) {
+            // With a default, a new version that is pushed without its prefix would apply to other streams.
+            (None, None) => Err(wrong(
+                "is missing: send what the names of the streams begin with, prefix= for all streams, or \
+                 opt-in=true for streams that choose the fold",
+            )),
+            (Some(prefix), None) if prefix.len() > STREAM_NAME_BYTES_MAX => {
+                Err(wrong("is longer than a stream name can be"))
+            }
+            (Some(_), None) | (None, Some("true")) => Ok(PushFoldParts { bucket, name, prefix }),
+            (_, Some(_)) => {
+                Err(Rejection::InvalidQuery { name: "opt-in", problem: "must be true, and excludes prefix" })
+            }
         }
-        Ok(PushFoldParts { bucket, name, prefix })
     }
 }
 
@@ -133,13 +145,20 @@ impl StateParts {
 pub struct FoldEntry {
     /// The name.
     pub name: String,
-    /// The names of its streams begin with this.
-    pub prefix: String,
+    /// The names of its streams begin with this. `None` for an opt-in fold, which streams choose.
+    pub prefix: Option<String>,
     /// What identifies the program and its version: the text of a built-in fold, or the digest of a module.
     pub version: String,
     /// Names the stream with the module. `None` for a built-in fold.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub module: Option<String>,
+}
+
+impl FoldEntry {
+    /// Whether the fold may compute the state of this stream. Internal streams have no state, because they contain secrets.
+    fn admits(&self, stream: &str) -> bool {
+        !is_internal(stream) && self.prefix.as_ref().is_none_or(|prefix| stream.starts_with(prefix))
+    }
 }
 
 /// All folds of a bucket. Each change is stored as a whole table, so the last message of its stream is enough.
@@ -165,10 +184,22 @@ impl FoldTable {
         self.folds.iter().find(|fold| fold.name == name)
     }
 
-    /// The fold of a stream: the one with the longest matching prefix. Internal streams have none, because they contain secrets.
-    pub fn select(&self, stream: &str) -> Option<&FoldEntry> {
-        let matching = self.folds.iter().filter(|fold| !is_internal(stream) && stream.starts_with(&fold.prefix));
-        matching.max_by_key(|fold| fold.prefix.len())
+    /// The fold of a stream: the one that it has [`chosen`], or without a choice the one with the longest matching prefix.
+    pub fn select(&self, stream: &str, chosen: Option<&str>) -> Option<&FoldEntry> {
+        let is_candidate = |fold: &&FoldEntry| chosen.map_or(fold.prefix.is_some(), |name| fold.name == name);
+        let matching = self.folds.iter().filter(is_candidate).filter(|fold| fold.admits(stream));
+        matching.max_by_key(|fold| fold.prefix.as_ref().map(String::len))
+    }
+
+    /// Checks that a new stream may choose this fold.
+    ///
+    /// # Errors
+    /// If there is no such fold, or its prefix excludes the stream.
+    pub fn check_choice(&self, stream: &str, fold: &FoldName) -> Result<(), Rejection> {
+        match self.get(fold.as_str()).ok_or(Rejection::FoldNotFound)?.admits(stream) {
+            true => Ok(()),
+            false => Err(headers::invalid(STREAM_FOLD, "names a fold for another prefix: push one with opt-in=true")),
+        }
     }
 
     /// Adds a fold, or replaces the one with its name. Returns the replaced one.
@@ -176,7 +207,8 @@ impl FoldTable {
     /// # Errors
     /// If the table is full, or another fold has the same prefix.
     pub fn put(&mut self, entry: FoldEntry) -> Result<Option<FoldEntry>, Rejection> {
-        if let Some(other) = self.folds.iter().find(|fold| fold.prefix == entry.prefix && fold.name != entry.name) {
+        let mut others = self.folds.iter().filter(|fold| fold.prefix.is_some() && fold.name != entry.name);
+        if let Some(other) = others.find(|fold| fold.prefix == entry.prefix) {
             return Err(Rejection::FoldPrefixTaken { name: other.name.clone() });
         }
         match self.folds.binary_search_by(|fold| fold.name.cmp(&entry.name)) {

@@ -69,7 +69,6 @@ names! {
         RETRY_AFTER = "retry-after";
         STREAM_CURSOR = "stream-cursor";
         STREAM_EARLIEST_OFFSET = "stream-earliest-offset";
-        STREAM_FOLD = "stream-fold";
         STREAM_FOLD_ERROR = "stream-fold-error";
         STREAM_FOLD_VERSION = "stream-fold-version";
         STREAM_NEXT_OFFSET = "stream-next-offset";
@@ -98,6 +97,7 @@ names! {
         REPR_DIGEST = "repr-digest";
         STREAM_CLOSED = "stream-closed";
         STREAM_EXPIRES_AT = "stream-expires-at";
+        STREAM_FOLD = "stream-fold";
         STREAM_RETENTION_MAX_AGE = "stream-retention-max-age";
         STREAM_RETENTION_MAX_BYTES = "stream-retention-max-bytes";
         STREAM_RETENTION_MAX_SNAPSHOTS = "stream-retention-max-snapshots";

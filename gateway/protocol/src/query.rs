@@ -7,7 +7,7 @@ use percent_encoding::percent_decode_str;
 use crate::{Rejection, path};
 
 /// The query parameters that the server reads. It ignores all others.
-pub const PARAMETERS: [&str; 14] = [
+pub const PARAMETERS: [&str; 15] = [
     ACCESS_TOKEN,
     "after",
     "at",
@@ -20,6 +20,7 @@ pub const PARAMETERS: [&str; 14] = [
     "live",
     "missing",
     "offset",
+    "opt-in",
     "prefix",
     "stream",
 ];

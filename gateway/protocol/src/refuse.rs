@@ -3,9 +3,10 @@
 use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode};
 use serde::Serialize;
-use ursula_common::Offset;
 use ursula_common::error::{Error, Retry};
+use ursula_common::{ContentType, Offset};
 
+use crate::fold::plain_type;
 use crate::headers::{
     ACCEPT_ENCODING, ALLOW, CACHE_CONTROL, CONTENT_TYPE, ETAG, PRODUCER_EPOCH, PRODUCER_EXPECTED_SEQ,
     PRODUCER_RECEIVED_SEQ, RETRY_AFTER, STREAM_CLOSED, STREAM_EARLIEST_OFFSET, STREAM_NEXT_OFFSET,
@@ -38,7 +39,11 @@ pub struct ErrorCode(pub &'static str);
 
 /// The response for a failed request.
 pub fn error(error: &Error, context: Context) -> Response<Bytes> {
-    error_with_message(error, context, &error.to_string())
+    let mut shown = error.clone();
+    if let Error::ContentTypeMismatch { expected } | Error::ForkContentTypeMismatch { expected } = &mut shown {
+        *expected = ContentType::parse(plain_type(expected));
+    }
+    error_with_message(error, context, &shown.to_string())
 }
 
 /// Like [`error`], with a more specific message.

@@ -60,9 +60,7 @@ pub enum Rejection {
     #[error("the bucket has no fold with this name: GET /<bucket>/__ds/folds lists them")]
     FoldNotFound,
     /// No fold of the bucket belongs to the stream.
-    #[error(
-        "the stream has no state, because no fold has a prefix of its name: push one to /<bucket>/__ds/folds/<fold>"
-    )]
+    #[error("the stream has no state, because no fold applies to it: push one to /<bucket>/__ds/folds/<fold>")]
     StateNotFound,
     /// The body of the request is no fold, or breaks a limit.
     #[error("the body is not a usable fold: {0}")]

@@ -12,10 +12,11 @@ use serde::Serialize;
 use ursula_common::verb::{Appended, Created, Lifetime, ReadFrom, Retention, StreamInfo};
 use ursula_common::{ContentType, GroupId, Millis, Offset, StreamId};
 
+use crate::fold::{chosen, plain_type};
 use crate::headers::{
     ACCEPT_ENCODING, ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, CACHE_CONTROL, CONTENT_TYPE,
     CROSS_ORIGIN_RESOURCE_POLICY, ETAG, HOST, LOCATION, PRODUCER_EPOCH, PRODUCER_SEQ, STREAM_CLOSED, STREAM_CURSOR,
-    STREAM_EARLIEST_OFFSET, STREAM_EXPIRES_AT, STREAM_NEXT_OFFSET, STREAM_RETENTION_MAX_AGE,
+    STREAM_EARLIEST_OFFSET, STREAM_EXPIRES_AT, STREAM_FOLD, STREAM_NEXT_OFFSET, STREAM_RETENTION_MAX_AGE,
     STREAM_RETENTION_MAX_BYTES, STREAM_RETENTION_MAX_SNAPSHOTS, STREAM_RETENTION_SNAPSHOT, STREAM_SNAPSHOT_OFFSET,
     STREAM_TTL, STREAM_UP_TO_DATE, VARY, X_CONTENT_TYPE_OPTIONS,
 };
@@ -61,7 +62,7 @@ pub(crate) fn offset(offset: Offset) -> HeaderValue {
 }
 
 fn content_type(content_type: &ContentType) -> HeaderValue {
-    HeaderValue::from_str(content_type.as_str()).unwrap_or(HeaderValue::from_static(ContentType::DEFAULT))
+    HeaderValue::from_str(plain_type(content_type)).unwrap_or(HeaderValue::from_static(ContentType::DEFAULT))
 }
 
 /// The response of the liveness probe.
@@ -151,6 +152,9 @@ pub fn head(info: &StreamInfo, group: GroupId, uri: &Uri, sent: &HeaderMap) -> R
     }
     if let Some(snapshots) = info.retention.max_snapshots {
         headers.insert(STREAM_RETENTION_MAX_SNAPSHOTS, u16::from(snapshots).into());
+    }
+    if let Some(fold) = chosen(&info.content_type).and_then(|fold| HeaderValue::from_str(fold).ok()) {
+        headers.insert(STREAM_FOLD, fold);
     }
     if let Some(snapshot) = &info.snapshot {
         headers.insert(STREAM_SNAPSHOT_OFFSET, offset(snapshot.at));

@@ -16,7 +16,7 @@ use ursula_common::error::Retry;
 use ursula_common::selection::Part;
 use ursula_common::verb::{Op, PublishSnapshot, ReadFrom, Reply, SnapshotCondition, StreamInfo};
 use ursula_common::{BucketName, Error, GroupId, Millis, Selection, StreamKey, StreamName};
-use ursula_protocol::fold::FoldTable;
+use ursula_protocol::fold::{FoldTable, chosen};
 
 use super::lease::Lease;
 use super::{FoldFailure, Folds, Inner, bytes_after_snapshot, programs};
@@ -103,12 +103,13 @@ impl Folds {
     /// The streams that changed since a time and have enough new bytes for a snapshot.
     async fn find_due(&self, bucket: &BucketName, table: &FoldTable, since: Millis) -> Result<Vec<StreamKey>, Error> {
         let cluster = &self.0.cluster;
-        let parts = table.folds.iter().map(|fold| Part::prefix(fold.prefix.clone()));
+        // Any stream may have chosen an opt-in fold.
+        let parts = table.folds.iter().map(|fold| Part::prefix(fold.prefix.clone().unwrap_or_default()));
         let selection = Selection::new(bucket.clone(), parts.collect());
         let digests: BTreeMap<&str, String> =
             table.folds.iter().map(|fold| (fold.name.as_str(), programs::digest(&fold.version))).collect();
         let if_due = |(name, info): (StreamName, StreamInfo)| {
-            let fold = table.select(name.as_str())?;
+            let fold = table.select(name.as_str(), chosen(&info.content_type))?;
             self.is_due(&info, digests.get(fold.name.as_str())?).then(|| {
                 let key = StreamKey { bucket: bucket.clone(), name };
                 self.0.activity.waits(&key, fold, bytes_after_snapshot(&info));

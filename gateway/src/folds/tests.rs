@@ -20,7 +20,7 @@ struct World {
 }
 
 fn entry(version: &str) -> FoldEntry {
-    FoldEntry { name: "fold".to_owned(), prefix: String::new(), version: version.to_owned(), module: None }
+    FoldEntry { name: "fold".to_owned(), prefix: Some(String::new()), version: version.to_owned(), module: None }
 }
 
 impl World {

@@ -1,8 +1,9 @@
 //! Handlers of streams: create, append, close, trim, delete and describe.
 
 use axum::body::Body;
-use ursula_common::verb::{Op, Reply, Trim};
+use ursula_common::verb::{Created, Op, Reply, Trim};
 use ursula_common::{ContentType, Error, StreamKey};
+use ursula_protocol::fold::chosen;
 use ursula_protocol::{self as protocol, AppendParts, CreateParts, Rejection, respond};
 
 use super::upload::{self, Upload};
@@ -66,11 +67,25 @@ pub(super) async fn create(gateway: &App, mut parts: CreateParts, head: &http::r
         parts.set_content_type(info.content_type);
     }
     let stored = parts.store(bytes)?;
+    let fold = parts.fold.clone();
+    if let Some(fold) = &fold {
+        gateway.folds.check_choice(&parts.key, fold).await?;
+        parts.choose_fold()?;
+    }
     if parts.has_max_snapshots() {
         gateway.cluster.await_max_snapshots().await?;
     }
     let op = parts.into_op(stored);
-    match gateway.cluster.submit(&op).await {
+    // Storage nodes compare all settings of an existing stream except its fold.
+    let has_other_fold =
+        |found: &Created| fold.as_ref().is_some_and(|fold| chosen(&found.content_type) != Some(fold.as_str()));
+    let reply = match gateway.cluster.submit(&op).await {
+        Ok(Reply::Created(found)) if has_other_fold(&found) => {
+            Err(Error::StreamExists { tail: found.tail, closed: found.closed })
+        }
+        reply => reply,
+    };
+    match reply {
         Ok(Reply::Created(created)) => Ok(respond::created(&created, location(gateway, head))),
         Ok(_) => Err(Refusal::unexpected_reply()),
         Err(error @ Error::StreamExists { .. }) => {

@@ -16,7 +16,7 @@ pub(super) fn await_snapshot(server: &Server, path: &str, after: Option<&str>) -
 }
 
 /// A file with settings of a gateway that publishes early.
-fn eager() -> (TempDir, String) {
+pub(super) fn eager() -> (TempDir, String) {
     let folder = TempDir::new().expect("a folder");
     let file = folder.path().join("gateway.toml");
     std::fs::write(&file, "fold_snapshot_after_bytes = 10\n").expect("a file");

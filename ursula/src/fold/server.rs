@@ -34,8 +34,11 @@ pub(super) struct PushFlags {
     #[arg(long)]
     name: Option<String>,
     /// The fold computes the states of streams whose names begin with this; '' stands for all.
-    #[arg(long)]
-    prefix: String,
+    #[arg(long, required_unless_present = "opt_in")]
+    prefix: Option<String>,
+    /// The fold computes the states of streams that choose it: `ursula stream create --fold`.
+    #[arg(long, conflicts_with = "prefix")]
+    opt_in: bool,
     #[command(flatten)]
     engine: EngineFlags,
     #[command(flatten)]
@@ -80,7 +83,7 @@ pub(super) fn run(flags: &CommonFlags, work: impl Future<Output = Result<Printed
 }
 
 pub(super) async fn push(flags: &PushFlags) -> Result<Printed, Failure> {
-    let PushFlags { fold, name, prefix, engine, common } = flags;
+    let PushFlags { fold, name, prefix, engine, common, .. } = flags;
     let path = Path::new(fold);
     let is_file = path.is_file() || ["wasm", "js", "mjs"].iter().any(|kind| path.extension() == Some(kind.as_ref()));
     let (body, default) = match is_file {
@@ -91,13 +94,17 @@ pub(super) async fn push(flags: &PushFlags) -> Result<Printed, Failure> {
         false => (Bytes::from(fold.clone()), fold.split_whitespace().next().map(str::to_owned)),
     };
     let name = name.clone().or(default).unwrap_or_default();
-    let path = format!("{}?prefix={}", fold_path(common, &name), encoded(prefix));
+    let (query, streams) = match prefix {
+        Some(prefix) => (format!("prefix={}", encoded(prefix)), format!("with the prefix '{prefix}'")),
+        None => ("opt-in=true".to_owned(), "that choose it".to_owned()),
+    };
+    let path = format!("{}?{query}", fold_path(common, &name));
     let mut request = Request::new(Method::PUT, path, Repeat::Idempotent);
     request.body = body;
     let response = common.server.client()?.send(&request).await?;
     let pushed: Value = serde_json::from_slice(&response.body).map_err(|error| unexpected(&error))?;
     let version = pushed["version"].as_str().unwrap_or_default();
-    Ok(Printed(format!("pushed {name} for streams with the prefix '{prefix}': {version}"), vec![pushed.clone()]))
+    Ok(Printed(format!("pushed {name} for streams {streams}: {version}"), vec![pushed.clone()]))
 }
 
 #[derive(Deserialize)]
@@ -111,7 +118,7 @@ pub(super) async fn list(flags: &ListFlags) -> Result<Printed, Failure> {
     let Folds { folds } = serde_json::from_slice(&response.body).map_err(|error| unexpected(&error))?;
     let line = |fold: &Value| {
         let text = |name: &str| fold[name].as_str().unwrap_or_default();
-        format!("{:<20}  {:<20}  {}\n", text("name"), text("prefix"), text("version"))
+        format!("{:<20}  {:<20}  {}\n", text("name"), fold["prefix"].as_str().unwrap_or("(opt-in)"), text("version"))
     };
     Ok(Printed(folds.iter().map(line).collect(), folds))
 }

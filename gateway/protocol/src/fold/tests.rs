@@ -7,7 +7,7 @@ use super::*;
 use crate::{Request, parse};
 
 fn entry(name: &str, prefix: &str) -> FoldEntry {
-    FoldEntry { name: name.to_owned(), prefix: prefix.to_owned(), version: "count".to_owned(), module: None }
+    FoldEntry { name: name.to_owned(), prefix: Some(prefix.to_owned()), version: "count".to_owned(), module: None }
 }
 
 fn table(folds: &[(&str, &str)]) -> FoldTable {
@@ -21,11 +21,11 @@ fn table(folds: &[(&str, &str)]) -> FoldTable {
 #[test]
 fn the_longest_prefix_selects_the_fold() {
     let table = table(&[("runs", "agent/"), ("all", ""), ("one", "agent/run-7")]);
-    let select = |stream| table.select(stream).map(|fold| fold.name.as_str());
+    let select = |stream| table.select(stream, None).map(|fold| fold.name.as_str());
     assert_eq!(select("agent/run-7"), Some("one"));
     assert_eq!(select("agent/run-8"), Some("runs"));
     assert_eq!(select("agen"), Some("all"));
-    assert_eq!(self::table(&[("runs", "agent/")]).select("agent"), None);
+    assert_eq!(self::table(&[("runs", "agent/")]).select("agent", None), None);
 }
 
 #[test]
@@ -33,9 +33,10 @@ fn internal_streams_have_no_fold() {
     let table = table(&[("all", ""), ("internal", "~ds/")]);
     for (kind, id) in [("subscriptions", "s"), ("webhook-keys", "all"), ("folds", "table")] {
         let name = ursula_common::StreamName::internal(kind, id).expect("a name");
-        assert_eq!(table.select(name.as_str()), None, "{name}");
+        assert_eq!(table.select(name.as_str(), None), None, "{name}");
+        assert_eq!(table.select(name.as_str(), Some("all")), None, "{name}");
     }
-    assert_eq!(table.select("~ds/a").map(|fold| fold.name.as_str()), Some("internal"), "an ordinary stream");
+    assert_eq!(table.select("~ds/a", None).map(|fold| fold.name.as_str()), Some("internal"), "an ordinary stream");
 }
 
 #[test]
@@ -107,7 +108,10 @@ fn a_live_client_continues_after_the_state_that_it_has() {
 fn a_push_names_its_streams() {
     let push = |path: &str| request(Method::PUT, path, &[]);
     let Ok(Request::PushFold(parts)) = push("/v1/stream/__ds/folds/usage?prefix=a%2Fb") else { panic!("no push") };
-    assert_eq!((parts.bucket.as_str(), parts.name.as_str(), &*parts.prefix), ("default", "usage", "a/b"));
+    assert_eq!(
+        (parts.bucket.as_str(), parts.name.as_str(), parts.prefix.as_deref()),
+        ("default", "usage", Some("a/b"))
+    );
     assert!(matches!(push("/logs/__ds/folds/usage"), Err(Rejection::InvalidQuery { name: "prefix", .. })));
     assert!(matches!(push("/logs/__ds/folds/a%20b?prefix="), Err(Rejection::FoldName)));
     assert!(matches!(push("/logs/__ds/folds/?prefix="), Err(Rejection::FoldName)));

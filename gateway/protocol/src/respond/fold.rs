@@ -87,13 +87,13 @@ struct Folds<'a> {
 #[derive(Serialize)]
 struct Fold<'a> {
     name: &'a str,
-    prefix: &'a str,
+    prefix: Option<&'a str>,
     version: &'a str,
 }
 
 impl<'a> From<&'a FoldEntry> for Fold<'a> {
     fn from(entry: &'a FoldEntry) -> Fold<'a> {
-        Fold { name: &entry.name, prefix: &entry.prefix, version: &entry.version }
+        Fold { name: &entry.name, prefix: entry.prefix.as_deref(), version: &entry.version }
     }
 }
 
