@@ -50,7 +50,7 @@ pub struct Options {
     pub unclaimed: u32,
     /// Gateways.
     pub gateways: u32,
-    /// Whether nodes have data directories; several nodes form a cluster with `ursula cluster init`. Otherwise
+    /// Whether nodes have data directories, and form a cluster with `ursula cluster init`. Otherwise
     /// everything is in memory, on at most one node.
     pub durable: bool,
     /// Gives the last node a disk of this size, which can fill up and fail.
@@ -173,7 +173,7 @@ impl Cluster {
         let (nodes, gateways): (Vec<Member>, Vec<Member>) =
             members.into_iter().partition(|member| matches!(member, Member::Node(_)));
         cluster.start_members(&nodes);
-        if cluster.options.nodes > 1 {
+        if cluster.options.nodes > 0 && cluster.options.durable {
             cluster.form();
         }
         cluster.start_members(&gateways);

@@ -2,14 +2,12 @@
 
 mod choice;
 mod modules;
+mod positions;
 mod problems;
 mod publishing;
 mod status;
 
-use std::collections::BTreeMap;
-
 use serde_json::{Value, json};
-use tempfile::TempDir;
 use ursula_tests::{Events, Http, Response, Server, run};
 
 const JSON: (&str, &str) = ("Content-Type", "application/json");
@@ -141,60 +139,4 @@ fn live_readers_get_each_new_state() {
     assert_eq!(next(json!(5)), (end, "end".to_owned()));
     assert_eq!(events.next_event(), None, "the response ends with the stream");
     assert_eq!(again.next_event().map(|event| event.data).as_deref(), Some("5"));
-}
-
-/// What a separate program computes: the sum of each key after each message, with the offset there.
-fn fold_apart(server: &Server, path: &str) -> Vec<(String, Value)> {
-    let records = server.request("GET", &format!("{path}?format=records"), &[], "").text();
-    let mut sums = BTreeMap::<String, i64>::new();
-    let after = |line: &str| {
-        let record: Value = serde_json::from_str(line).expect("a record");
-        let (key, amount) = (&record["data"]["key"], &record["data"]["amount"]);
-        *sums.entry(key.as_str().expect("a key").to_owned()).or_default() += amount.as_i64().expect("a number");
-        (record["next"].as_str().expect("an offset").to_owned(), json!(sums))
-    };
-    records.lines().map(after).collect()
-}
-
-/// Random numbers that are the same in each run.
-fn numbers(seed: u64) -> impl Iterator<Item = usize> {
-    std::iter::successors(Some(seed), |last| {
-        Some(last.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407))
-    })
-    .map(|number| (number >> 33) as usize)
-}
-
-#[test]
-fn the_state_at_random_positions_equals_a_separate_fold() {
-    let dir = TempDir::new().expect("a folder");
-    let dir = dir.path().to_str().expect("text").to_owned();
-    let config = TempDir::new().expect("a folder");
-    let file = config.path().join("ursula.toml");
-    std::fs::write(&file, "[gateway]\nfold_snapshot_after_bytes = 20000\n").expect("a file");
-    let flags = ["--data-dir", &dir, "--config", file.to_str().expect("text")];
-    let path = "/v1/stream/sums";
-    let mut server = Server::dev_with(&flags);
-    push(&server, "sums", "", "sum /amount by /key");
-    let mut http = server.connect();
-    let created = http.request("PUT", path, &[JSON, ("Stream-Retention-Max-Snapshots", "20")], "");
-    assert_eq!(created.status, 201, "{}", created.text());
-    for round in 0..3 {
-        let mut amounts = numbers(round);
-        let mut message =
-            || json!({ "key": format!("k{}", amounts.next().expect("endless") % 7), "amount": amounts.next() });
-        for _ in 0..40 {
-            add(&mut http, "POST", path, &(0..25).map(|_| message()).collect());
-        }
-        let expected = fold_apart(&server, path);
-        assert_eq!(expected.len(), 1000 * (round as usize + 1));
-        for at in numbers(round + 100).take(70).map(|number| number % expected.len()).chain([expected.len() - 1]) {
-            let (offset, sums) = &expected[at];
-            assert_eq!(value(&state(&server, &format!("{path}/state?offset={offset}"))), *sums, "{offset}");
-        }
-        assert_eq!(value(&state(&server, &format!("{path}/state"))), expected[expected.len() - 1].1);
-        publishing::await_snapshot(&server, path, None);
-        drop((http, server));
-        server = Server::dev_with(&flags);
-        http = server.connect();
-    }
 }
