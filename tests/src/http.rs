@@ -190,11 +190,19 @@ impl Http {
     /// # Panics
     /// If the connection is refused.
     pub fn connect(url: &str) -> Http {
+        Http::try_connect(url).unwrap_or_else(|error| panic!("no connection to {url}: {error}"))
+    }
+
+    /// The same for a server that may be down.
+    ///
+    /// # Errors
+    /// If the connection is refused.
+    pub fn try_connect(url: &str) -> io::Result<Http> {
         let (host, _) = address_of(url);
-        let stream = TcpStream::connect(host).unwrap_or_else(|error| panic!("no connection to {host}: {error}"));
-        stream.set_read_timeout(Some(PATIENCE)).expect("a socket takes a timeout");
-        stream.set_nodelay(true).expect("a socket takes options");
-        Http { stream, tls: None, host: host.to_owned(), decoder: Decoder::default() }
+        let stream = TcpStream::connect(host)?;
+        stream.set_read_timeout(Some(PATIENCE))?;
+        stream.set_nodelay(true)?;
+        Ok(Http { stream, tls: None, host: host.to_owned(), decoder: Decoder::default() })
     }
 
     /// Performs a TLS handshake. Everything that follows is encrypted.

@@ -31,7 +31,7 @@ pub use garage::Garage;
 pub use http::{Decoder, Head, Http, Response, address_of};
 pub use metrics::Metrics;
 pub use moto::Moto;
-pub use process::{Process, program, run};
+pub use process::{Process, program, raise_open_files, run};
 pub use proxy::{Flow, Identify, Link, Proxy};
 pub use python::python;
 pub use server::Server;

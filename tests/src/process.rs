@@ -7,7 +7,9 @@ use std::process::{Child, ChildStdin, Command, ExitStatus, Output, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
+use rustix::process::{
+    Pid, Resource, Rlimit, Signal, WaitId, WaitIdOptions, getrlimit, kill_process, setrlimit, waitid,
+};
 
 use crate::{PATIENCE, eventually};
 
@@ -35,6 +37,15 @@ pub fn program(name: &str) -> PathBuf {
     let program = profile.join(name);
     assert!(program.exists(), "{} is not there: build it with `cargo build --workspace --bins`", program.display());
     program
+}
+
+/// Raises the limit of open files to the hard one, for this process and the servers that it starts.
+///
+/// # Panics
+/// If the system refuses that.
+pub fn raise_open_files() {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("a limit up to the hard one");
 }
 
 /// Runs a program of this workspace until it exits; `timeout` terminates a program that does not. See

@@ -3,15 +3,12 @@
 
 use std::io;
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use ursula_tests::{Decoder, EventParser, PATIENCE, Server, address_of, eventually};
+use ursula_tests::{Decoder, EventParser, PATIENCE, Server, address_of, eventually, raise_open_files};
 
 const READERS: usize = 1000;
-/// Sockets of the readers and some spare files.
-const OPEN_FILES_MIN: u64 = READERS as u64 + 200;
 const EVENTS: usize = 50;
 const STREAM: &str = "/v1/stream/fanout/news";
 const TEXT: (&str, &str) = ("Content-Type", "text/plain");
@@ -55,14 +52,6 @@ fn a_thousand_readers_share_one_tail_and_every_frame() {
     let wrong: Vec<_> = results.iter().filter(|result| result.as_ref().ok() != Some(&events)).collect();
     assert!(wrong.is_empty(), "{} readers missed something, such as {:?}", wrong.len(), wrong[0]);
     eventually("the tail to be closed", || (value("ursula_gateway_tail_upstreams") == 0.0).then_some(()));
-}
-
-/// Raises the limit for this process and the servers that it starts.
-fn raise_open_files() {
-    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    if current.is_some_and(|current| current < OPEN_FILES_MIN) {
-        setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("a limit up to the hard one");
-    }
 }
 
 /// Reads the stream live until its end, and returns the data of its events. A control event must follow each.

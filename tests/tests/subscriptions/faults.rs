@@ -1,17 +1,22 @@
 //! Many workers share many streams while leaders and gateways are killed: every acknowledged append reaches a worker, and only
-//! one worker has each lease.
+//! one worker has each lease. Workers claim only when they are woken, so a lost wake-up fails the test.
 
-use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
+use std::time::Duration;
 
 use serde_json::{Value, json};
-use ursula_tests::{Cluster, Http, Member, Options, Proxy, Response, eventually};
+use ursula_tests::{Cluster, Http, Member, Options, Response, Stopwatch, eventually, raise_open_files};
 
 const ROOT: &str = "/v1/stream";
 /// Short, so that the work of a killed gateway is soon given to another worker.
 const LEASE_MS: u32 = 2000;
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// Together they append up to 250 messages a second.
+const WRITERS: usize = 10;
+const APPEND_PAUSE: Duration = Duration::from_millis(40);
 
 struct Plan {
     workers: usize,
@@ -22,146 +27,207 @@ struct Plan {
     kills: usize,
 }
 
-/// What workers and the writer know.
+/// What workers and writers know. Times count from the start of the test.
 struct Shared {
-    url: String,
-    /// Acknowledged messages, and those that workers have read.
-    written: Mutex<BTreeSet<u64>>,
-    read: Mutex<BTreeSet<u64>>,
+    clock: Stopwatch,
+    gateways: Mutex<Vec<String>>,
+    next_message: AtomicUsize,
+    /// When each message was acknowledged, and when a worker first read it.
+    written: Mutex<BTreeMap<usize, Duration>>,
+    read: Mutex<BTreeMap<usize, Duration>>,
     /// Subscription and generation of each lease.
     leases: Mutex<BTreeSet<(usize, u64)>>,
     is_over: AtomicBool,
 }
 
-fn note<T: Ord>(set: &Mutex<BTreeSet<T>>, value: T) -> bool {
-    set.lock().unwrap_or_else(PoisonError::into_inner).insert(value)
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Shared {
-    /// The response; `None` if the gateway or the connection failed.
-    fn ask(&self, method: &str, path: &str, token: &str, body: &str) -> Option<Response> {
-        let mut http = Http::connect(&self.url);
-        let length = body.len();
-        let head = format!("{method} {ROOT}/{path} HTTP/1.1\r\nHost: h\r\nContent-Type: application/json\r\n");
-        let request = format!("{head}Authorization: Bearer {token}\r\nContent-Length: {length}\r\n\r\n{body}");
+/// Ends the clients, also when the test fails.
+struct StopOnDrop<'a>(&'a Shared);
+
+impl Drop for StopOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.is_over.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Keeps a connection, and changes to the next gateway when that fails.
+struct Client<'a> {
+    shared: &'a Shared,
+    gateway: usize,
+    http: Option<Http>,
+}
+
+impl Client<'_> {
+    fn attempt(&mut self, request: &str) -> Option<Response> {
+        let mut http = self.http.take().or_else(|| {
+            self.gateway += 1;
+            let gateways = lock(&self.shared.gateways).clone();
+            Http::try_connect(&format!("http://{}", gateways[self.gateway % gateways.len()])).ok()
+        })?;
         http.try_send(request).ok()?;
-        http.try_response(false).ok().filter(|response| response.status < 500)
+        let response = http.try_response(false).ok()?;
+        self.http = Some(http);
+        Some(response)
     }
 
-    /// Repeats a request that may be repeated until it succeeds.
-    fn insist(&self, method: &str, path: &str, body: &str) {
-        eventually(path, || self.ask(method, path, "", body).filter(|response| response.status < 300));
+    /// Repeats a request until the cluster answers it. `None` when the test is over.
+    fn ask(&mut self, method: &str, path: &str, token: &str, body: &str) -> Option<Response> {
+        let head = format!("{method} {ROOT}/{path} HTTP/1.1\r\nHost: h\r\nContent-Type: application/json\r\n");
+        let request = format!("{head}Authorization: Bearer {token}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+        while !self.shared.is_over.load(Ordering::Relaxed) {
+            match self.attempt(&request) {
+                Some(response) if response.status < 500 => return Some(response),
+                _ => thread::sleep(RETRY_PAUSE),
+            }
+        }
+        None
     }
 
-    fn work(&self, subscription: usize) -> Option<()> {
+    /// The same for a request that must succeed.
+    fn demand(&mut self, method: &str, path: &str, body: &str) -> Option<Response> {
+        self.ask(method, path, "", body)
+            .inspect(|response| assert!(response.status < 300, "{path}: {}", response.text()))
+    }
+
+    /// Tries to work after each wake-up of a subscription, like all its other workers.
+    fn follow(&mut self, subscription: usize) -> Option<()> {
+        let mut offset = "-1".to_owned();
+        loop {
+            let wakes = self.demand("GET", &format!("wakes/{subscription}?offset={offset}&live=long-poll"), "")?;
+            offset = wakes.header("stream-next-offset").expect("an offset").to_owned();
+            if wakes.status == 200 {
+                self.work(subscription)?;
+            }
+        }
+    }
+
+    fn work(&mut self, subscription: usize) -> Option<()> {
         let path = format!("__ds/subscriptions/s{subscription}");
         let answer = self.ask("POST", &format!("{path}/claim"), "", r#"{"worker":"w"}"#)?;
         let claimed: Value = serde_json::from_slice(&answer.body).expect("JSON");
         if answer.status != 200 {
             let code = claimed["error"]["code"].as_str().unwrap_or_default();
             assert!(matches!(code, "ALREADY_CLAIMED" | "NO_PENDING_WORK"), "{}", answer.text());
-            return None;
+            return Some(());
         }
         let generation = claimed["generation"].as_u64().expect("a number");
-        assert!(note(&self.leases, (subscription, generation)), "two workers have lease {generation} of {path}");
+        assert!(
+            lock(&self.shared.leases).insert((subscription, generation)),
+            "two workers have lease {generation} of {path}"
+        );
+        let text = |value: &Value| value.as_str().expect("text").to_owned();
         let mut acks = Vec::new();
         for link in claimed["streams"].as_array().expect("links").iter().filter(|link| link["has_pending"] == true) {
-            let (stream, from) = (link["path"].as_str()?, link["acked_offset"].as_str()?);
-            let page = self.ask("GET", &format!("{stream}?offset={from}"), "", "")?;
-            let messages: Vec<u64> = serde_json::from_slice(&page.body).expect("numbers");
-            messages.into_iter().for_each(|message| _ = note(&self.read, message));
-            acks.push(json!({ "stream": stream, "offset": page.header("stream-next-offset")? }));
+            let (stream, from) = (text(&link["path"]), text(&link["acked_offset"]));
+            let page = self.demand("GET", &format!("{stream}?offset={from}"), "")?;
+            for message in serde_json::from_slice::<Vec<usize>>(&page.body).expect("numbers") {
+                lock(&self.shared.read).entry(message).or_insert(self.shared.clock.elapsed());
+            }
+            acks.push(json!({ "stream": stream, "offset": page.header("stream-next-offset") }));
         }
         let wake_id = &claimed["wake_id"];
         let ack = json!({ "wake_id": wake_id, "generation": generation, "acks": acks, "done": true }).to_string();
-        let send = || self.ask("POST", &format!("{path}/ack"), claimed["token"].as_str()?, &ack);
+        let mut send = || self.ask("POST", &format!("{path}/ack"), &text(&claimed["token"]), &ack);
         if send()?.status == 200 {
             assert_eq!(send()?.status, 409, "a worker without the lease must not acknowledge");
         }
         Some(())
     }
+
+    /// Appends to all streams in turn, and creates each before its first message.
+    fn write(&mut self, plan: &Plan) -> Option<()> {
+        let messages = std::iter::repeat_with(|| self.shared.next_message.fetch_add(1, Ordering::Relaxed));
+        for message in messages.take_while(|message| *message < plan.appends) {
+            let number = message % (plan.subscriptions * plan.streams);
+            let path = format!("run-{}/{}", number / plan.streams, number % plan.streams);
+            // The writer of the first message may still be on its way.
+            if !lock(&self.shared.written).contains_key(&number) {
+                self.demand("PUT", &path, "")?;
+            }
+            self.demand("POST", &path, &message.to_string())?;
+            lock(&self.shared.written).insert(message, self.shared.clock.elapsed());
+            thread::sleep(APPEND_PAUSE);
+        }
+        Some(())
+    }
 }
 
-fn run(plan: &Plan) {
-    let gateway_flags = ["--long-poll-timeout-ms", "500"].map(str::to_owned).into();
-    let mut cluster = Cluster::start(Options { gateway_flags, ..Options::default() });
-    let link = Arc::default();
-    let front = Proxy::start(move |_| Some(Arc::clone(&link)));
-    let lead = |cluster: &Cluster| {
-        let gateways = cluster.gateways().into_iter().flatten().map(|address| address.parse().expect("an address"));
-        front.lead_to(&gateways.collect::<Vec<_>>());
+/// Kills gateways and leaders in turn, evenly spread over the appends.
+fn disturb(cluster: &mut Cluster, shared: &Shared, plan: &Plan) {
+    let await_appends = |count| {
+        for reached in 0..count {
+            eventually("an append", || (lock(&shared.written).len() > reached).then_some(()));
+        }
     };
-    lead(&cluster);
-    let shared = Shared {
-        url: format!("http://{}", front.address()),
+    for turn in 0..plan.kills {
+        await_appends(plan.appends * (turn + 1) / (plan.kills + 1));
+        let victim = match turn % 2 {
+            0 => Member::Gateway(1 + turn as u32 / 2 % 2),
+            _ => Member::Node(cluster.leader().unwrap_or(1)),
+        };
+        cluster.kill(victim);
+        cluster.start_member(victim);
+        *lock(&shared.gateways) = cluster.gateways().into_iter().flatten().collect();
+        cluster.wait_until_ready();
+    }
+    await_appends(plan.appends);
+}
+
+#[expect(clippy::print_stdout, reason = "the delays are a measurement, not a condition")]
+fn run(plan: &Plan) {
+    raise_open_files();
+    let gateway_flags = ["--long-poll-timeout-ms", "20000"].map(str::to_owned).into();
+    let cluster = Cluster::start(Options { gateway_flags, ..Options::default() });
+    let shared = &Shared {
+        clock: Stopwatch::start(),
+        gateways: Mutex::new(cluster.gateways().into_iter().flatten().collect()),
+        next_message: AtomicUsize::new(0),
         written: Mutex::default(),
         read: Mutex::default(),
         leases: Mutex::default(),
         is_over: AtomicBool::new(false),
     };
-    shared.insist("PUT", "wakes", "");
+    let client = |gateway| Client { shared, gateway, http: None };
+    let mut setup = client(0);
     for number in 0..plan.subscriptions {
-        let pattern = format!("run-{number}/*");
-        let body = json!({ "type": "pull-wake", "wake_stream": "wakes", "pattern": pattern, "lease_ttl_ms": LEASE_MS });
-        shared.insist("PUT", &format!("__ds/subscriptions/s{number}"), &body.to_string());
+        let (pattern, wakes) = (format!("run-{number}/*"), format!("wakes/{number}"));
+        let body = json!({ "type": "pull-wake", "wake_stream": wakes, "pattern": pattern, "lease_ttl_ms": LEASE_MS });
+        setup.demand("PUT", &wakes, "");
+        setup.demand("PUT", &format!("__ds/subscriptions/s{number}"), &body.to_string());
     }
     thread::scope(|scope| {
-        let shared = &shared;
+        // The end of the cluster also ends the long polls.
+        let (mut cluster, _stop) = (cluster, StopOnDrop(shared));
         for worker in 0..plan.workers {
-            scope.spawn(move || {
-                for turn in 0.. {
-                    if shared.is_over.load(Ordering::Relaxed) {
-                        return;
-                    }
-                    if shared.work((worker + turn) % plan.subscriptions).is_none() {
-                        shared.ask("GET", "wakes?offset=now&live=long-poll", "", "");
-                    }
-                }
-            });
+            scope.spawn(move || client(worker / plan.subscriptions).follow(worker % plan.subscriptions));
         }
-        let writer = scope.spawn(move || {
-            for message in 0..plan.appends {
-                let (subscription, stream) =
-                    (message % plan.subscriptions, message / plan.subscriptions % plan.streams);
-                let path = format!("run-{subscription}/{stream}");
-                if message < plan.subscriptions * plan.streams {
-                    shared.insist("PUT", &path, "");
-                }
-                let answer = shared.ask("POST", &path, "", &message.to_string());
-                if answer.is_some_and(|answer| answer.status == 204) {
-                    note(&shared.written, message as u64);
-                }
-            }
-        });
+        for writer in 0..WRITERS {
+            scope.spawn(move || client(writer).write(plan));
+        }
         // In this thread, because processes end with the thread that started them.
-        for turn in 0..plan.kills {
-            let victim = match turn % 2 {
-                0 => Member::Gateway(1 + turn as u32 / 2 % 2),
-                _ => Member::Node(cluster.leader().unwrap_or(1)),
-            };
-            cluster.kill(victim);
-            cluster.start_member(victim);
-            lead(&cluster);
-            cluster.wait_until_ready();
-        }
-        writer.join().expect("the writer");
-        let missing = || {
-            let written = shared.written.lock().unwrap_or_else(PoisonError::into_inner);
-            let read = shared.read.lock().unwrap_or_else(PoisonError::into_inner);
-            written.difference(&read).count()
-        };
-        eventually("workers to read every message", || (missing() == 0).then_some(()));
-        shared.is_over.store(true, Ordering::Relaxed);
+        disturb(&mut cluster, shared, plan);
+        eventually("workers to read every message", || (lock(&shared.read).len() == plan.appends).then_some(()));
     });
-    assert!(shared.written.into_inner().is_ok_and(|written| written.len() > plan.appends / 2));
+    let read = lock(&shared.read);
+    let mut delays: Vec<_> =
+        lock(&shared.written).iter().map(|(message, at)| read[message].saturating_sub(*at)).collect();
+    delays.sort();
+    let [median, p99, longest] = [50, 99, 100].map(|percent| delays[(delays.len() - 1) * percent / 100]);
+    let leases = lock(&shared.leases).len();
+    println!(
+        "{leases} leases; from append to worker, outages included: median {median:.2?}, p99 {p99:.2?}, longest {longest:.2?}"
+    );
 }
 
 #[test]
 fn workers_share_streams_while_processes_are_killed() {
-    run(&Plan { workers: 4, subscriptions: 6, streams: 5, appends: 600, kills: 2 });
+    run(&Plan { workers: 12, subscriptions: 6, streams: 5, appends: 600, kills: 2 });
 }
 
 #[test]
 fn nightly_a_thousand_workers_share_ten_thousand_streams_while_processes_are_killed() {
-    run(&Plan { workers: 1000, subscriptions: 1000, streams: 10, appends: 30_000, kills: 10 });
+    run(&Plan { workers: 1000, subscriptions: 500, streams: 20, appends: 30_000, kills: 10 });
 }
