@@ -4,7 +4,7 @@ import { UrsulaError, refusal } from "./errors.js"
 import { content, isJson, isText, message, parseRecord } from "./events.js"
 import type { Event, RecordJson, Snapshot } from "./events.js"
 import { Connection, pause } from "./http.js"
-import type { Http, Retries } from "./http.js"
+import type { Answer, Http, Retries } from "./http.js"
 import { EventParser, Lines } from "./lines.js"
 import { begin, end, place, plus, query, text } from "./position.js"
 import type { Place, Position } from "./position.js"
@@ -171,15 +171,37 @@ export async function readSnapshot<S>(
   signal?: AbortSignal,
 ): Promise<Snapshot<S> | undefined> {
   try {
-    const { headers, body } = await http.send(`${url}/snapshot${query}`, { signal })
-    const type = headers.get("content-type") ?? ""
-    const offset = headers.get("stream-snapshot-offset") ?? ""
-    const data = (await content(type, body)) as S
-    return { kind: "snapshot", data, type, offset, next: offset, time: undefined }
+    return await snapshotOf(await http.send(`${url}/snapshot${query}`, { signal }), "stream-snapshot-offset")
   } catch (error) {
     if (error instanceof UrsulaError && error.code === "snapshot_not_found") return undefined
     throw error
   }
+}
+
+/** What a fold of the server has computed from the messages before `next`. */
+export interface FoldedState<S> extends Snapshot<S> {
+  /** The text of a built-in fold, or the digest of a module. Absent if an earlier version computed the state. */
+  version: string | undefined
+  /** Why the fold stopped before the tail. */
+  problem: string | undefined
+}
+
+export async function readState<S>(http: Http, url: string): Promise<FoldedState<S> | undefined> {
+  try {
+    const answer = await http.send(url)
+    const [version, problem] = ["version", "error"].map((name) => answer.headers.get(`stream-fold-${name}`) ?? undefined)
+    return { ...(await snapshotOf<S>(answer, "stream-next-offset")), version, problem }
+  } catch (error) {
+    // Servers without folds answer 501.
+    if (error instanceof UrsulaError && (error.code === "state_not_found" || error.status === 501)) return undefined
+    throw error
+  }
+}
+
+async function snapshotOf<S>({ headers, body }: Answer, offsetHeader: string): Promise<Snapshot<S>> {
+  const type = headers.get("content-type") ?? ""
+  const offset = headers.get(offsetHeader) ?? ""
+  return { kind: "snapshot", data: (await content(type, body)) as S, type, offset, next: offset, time: undefined }
 }
 
 /** The messages from a position on, until the stream is closed. */

@@ -6,8 +6,8 @@ import type { Answer, Http } from "./http.js"
 import { Content, Events } from "./iterable.js"
 import { end, query } from "./position.js"
 import type { Place, Position } from "./position.js"
-import { follow, read, readSnapshot } from "./reader.js"
-import type { FollowOptions, ReadOptions } from "./reader.js"
+import { follow, read, readSnapshot, readState } from "./reader.js"
+import type { FoldedState, FollowOptions, ReadOptions } from "./reader.js"
 import { State } from "./state.js"
 import type { Fold, StateOptions } from "./state.js"
 import { Writer } from "./writer.js"
@@ -90,6 +90,11 @@ export class Stream<T = unknown, S = never> {
   /** The state that `fold` computes from the messages, now and at any position. */
   state<V>(fold: Fold<V, T>, initial: V, options: StateOptions = {}): State<V, T> {
     return new State(this.#target, fold, initial, options)
+  }
+
+  /** The current state that a fold of the server has computed, or nothing if the stream has no fold. */
+  folded(): Promise<FoldedState<S> | undefined> {
+    return readState(this.#target.http, `${this.#folder}__ds/state/${encodeName(this.name)}`)
   }
 
   /** Creates the stream, if it does not exist. The first message does the same. */

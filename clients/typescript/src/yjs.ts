@@ -1,7 +1,8 @@
 // Synchronizes a Yjs document and the presence of its editors through one stream.
 //
 // A message has a Yjs update or the presence of an editor, both in base64. Updates may arrive twice and in any order, so an
-// edit only has to be sent until it is stored. Snapshots replace old updates.
+// edit only has to be sent until it is stored. Snapshots replace old updates: those of the server if the stream has the
+// fold `yjs`, otherwise those of editors.
 
 import { Awareness, applyAwarenessUpdate, encodeAwarenessUpdate, removeAwarenessStates } from "y-protocols/awareness"
 import * as Y from "yjs"
@@ -9,7 +10,7 @@ import * as Y from "yjs"
 import type { Ursula } from "./client.js"
 import { UrsulaError } from "./errors.js"
 import { fromBase64, toBase64 } from "./events.js"
-import type { Event } from "./events.js"
+import type { Event, Snapshot } from "./events.js"
 import { pause } from "./http.js"
 import type { Stream } from "./stream.js"
 import type { Writer } from "./writer.js"
@@ -64,6 +65,8 @@ export class YjsProvider {
   #count = 0
   #snapshot: string | undefined
   #isCompacting = false
+  /** Whether the server publishes the snapshots. */
+  #isFolded = false
 
   /** Uses the stream `name`, which the first edit creates. */
   constructor(
@@ -110,7 +113,7 @@ export class YjsProvider {
     const { signal } = this.#stop
     for (;;) {
       try {
-        const snapshot = await this.#stream.snapshot()
+        const snapshot = await this.#newestState()
         const events = await this.#stream.read({ from: snapshot ?? "start", signal })
         return snapshot ? [snapshot, ...events] : events
       } catch (error) {
@@ -119,6 +122,18 @@ export class YjsProvider {
         if (error.retry === "no") throw error
       }
     }
+  }
+
+  /** The document as the server has folded it, or else the newest snapshot. */
+  async #newestState(): Promise<Snapshot<Uint8Array> | undefined> {
+    const state = await this.#stream.folded().catch((error) => {
+      if (!(error instanceof UrsulaError) || error.code !== "fold_failed") throw error
+      return undefined
+    })
+    // A fold neither continues from the snapshot of an editor nor replaces it, so its state may lack trimmed updates.
+    const snapshot = await this.#stream.snapshot()
+    this.#isFolded = state?.version === "yjs" && !state.problem && (!snapshot || snapshot.type.includes("; fold="))
+    return this.#isFolded ? state : snapshot
   }
 
   /** Applies what is stored, and sends what the document has beyond that, such as edits while the page was offline. */
@@ -218,13 +233,16 @@ export class YjsProvider {
     }
   }
 
-  /** Publishes the document as a snapshot, unless another client did. */
+  /** Publishes the document as a snapshot, unless the server or another client does. */
   async #compact(): Promise<void> {
-    if (this.#isCompacting) return
+    if (this.#isCompacting || this.#isFolded) return
     this.#isCompacting = true
     try {
       await pause(Math.random() * COMPACT_WITHIN_MS, this.#stop.signal)
       const { snapshot } = await this.#stream.info()
+      // The stream or its fold may be newer than this provider.
+      if (this.#snapshot === undefined) await this.#newestState()
+      if (this.#isFolded) return
       if (snapshot === this.#snapshot) {
         this.#snapshot = this.#next
         await this.#stream.publish(this.#next, Y.encodeStateAsUpdate(this.doc), SNAPSHOT_TYPE)

@@ -3,11 +3,12 @@ import assert from "node:assert/strict"
 import { before, suite, test } from "node:test"
 import type { TestContext } from "node:test"
 
+import type { ClientOptions } from "ursula-client"
 import { YjsProvider } from "ursula-client/yjs"
 import type { YjsOptions } from "ursula-client/yjs"
 import * as Y from "yjs"
 
-import { Proxy, Server, clientOf, eventually, freshName, suiteOwner } from "./lib/processes.js"
+import { Proxy, Server, clientOf, eventually, freshName, pushFold, suiteOwner } from "./lib/processes.js"
 
 suite("yjs", () => {
   const owner = suiteOwner()
@@ -19,8 +20,8 @@ suite("yjs", () => {
     proxy = await Proxy.start(owner, server.url)
   })
 
-  function open(t: TestContext, name: string, options: YjsOptions = {}, doc = new Y.Doc()) {
-    const provider = new YjsProvider(clientOf(proxy), name, doc, options)
+  function open(t: TestContext, name: string, options: YjsOptions = {}, doc = new Y.Doc(), client: ClientOptions = {}) {
+    const provider = new YjsProvider(clientOf(proxy, client), name, doc, options)
     t.after(() => provider.destroy())
     return { provider, doc, text: doc.getText("body") }
   }
@@ -125,6 +126,46 @@ suite("yjs", () => {
     assert.equal(late.text.toString(), a.text.toString())
     late.text.insert(0, "reply ")
     await eventually(() => a.text.toString().startsWith("reply 0 1 2 "))
+  })
+
+  test("a document with a fold opens from its state, and editors leave snapshots to the server", async (t) => {
+    const name = freshName()
+    await pushFold(server, name, "yjs")
+    const requests: string[] = []
+    const spy: typeof fetch = (url, init) => {
+      requests.push(`${init?.method} ${url}`)
+      return fetch(url, init)
+    }
+    const a = open(t, name, { compactEvery: 2 }, new Y.Doc(), { fetch: spy })
+    await a.provider.loaded
+    requests.length = 0
+    await eventually(async () => {
+      a.text.insert(a.text.length, "x")
+      await a.provider.flush()
+      return requests.some((request) => request.includes("/snapshot"))
+    }, "the time to compact")
+    const late = open(t, name, {}, new Y.Doc(), { fetch: spy })
+    requests.length = 0
+    await late.provider.loaded
+    assert.equal(late.text.toString(), a.text.toString())
+    assert.ok(!requests.some((request) => request.includes("offset=-1")), `${requests}`)
+    assert.equal((await clientOf(server).stream(name).info()).snapshot, undefined)
+  })
+
+  test("a later fold does not hide what an editor has compacted", async (t) => {
+    const name = freshName()
+    const a = open(t, name)
+    a.text.insert(0, "early")
+    await a.provider.flush()
+    const stream = clientOf(server).stream<unknown, Uint8Array>(name)
+    await stream.publish((await stream.info()).next, Y.encodeStateAsUpdate(a.doc), "application/x-yjs-update")
+    await eventually(async () => (await stream.info()).earliest !== undefined, "a trim of old updates")
+    assert.equal(await stream.folded(), undefined)
+    await pushFold(server, name, "yjs")
+    assert.equal((await stream.folded())?.version, "yjs")
+    const late = open(t, name)
+    await late.provider.loaded
+    assert.equal(late.text.toString(), "early")
   })
 
   test("reports why it has stopped", async (t) => {

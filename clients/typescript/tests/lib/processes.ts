@@ -198,6 +198,13 @@ export async function subscribe({ url }: { url: string }, id: string, subscripti
   assert.equal(response.status, 201, await response.text())
 }
 
+/** Pushes a built-in fold for streams with a prefix. */
+export async function pushFold({ url }: { url: string }, prefix: string, fold: string): Promise<void> {
+  const address = `${url}/v1/stream/__ds/folds/${prefix.replaceAll("/", "-")}?prefix=${prefix}`
+  const response = await fetch(address, { method: "PUT", body: fold })
+  assert.equal(response.status, 201, await response.text())
+}
+
 /** A port where nothing listens. */
 export async function freePort(): Promise<number> {
   const server = createServer().listen(0, "127.0.0.1")
