@@ -28,7 +28,7 @@ def install(crate):
 
 
 def build_plainly():
-    """Builds without profile-guided optimisation, which takes half the time, to compare commits."""
+    """Builds without profile-guided optimisation, which takes half the time and needs no llvm-tools."""
     run("cargo", "build", "--quiet", "--release", "-p", "ursula")
     for name, server in SERVERS.items():
         if server.program == OURS:
@@ -62,24 +62,25 @@ def against(contest, commit, program):
 
 
 def measure(server, loads, seconds, peaks):
-    """Runs the loads on a newly started server, one after the other."""
+    """Runs the loads on a newly started server, one after the other. A load that fails has no figures."""
     figures = {}
     with Running(SERVERS[server]) as running:
         for load in loads:
             kind, *peer = load.split()
+            if peer and peer[0] not in peaks:
+                continue
             half = round(peaks[peer[0]] / 2) if peer else None
             arguments = LOADS[kind].format(seconds=seconds, half=half).split()
             pids = ",".join(map(str, running.pids()))
             generator = [SERVERS["ours-memory"].program, "bench"]
             command = [*generator, *arguments, "--url", running.url, "--server-pid", pids, "--output", "json"]
             output = subprocess.run([*command, *SERVERS[server].arguments], stdout=subprocess.PIPE, text=True)
-            if not output.stdout:
-                raise SystemExit(f"{server}: {load}: no result")
+            if output.returncode or json.loads(output.stdout).get("errors"):
+                print(f"  {server}: {load}: failed, so it has no figures: {output.stdout.strip()}", file=sys.stderr)
+                continue
             figures[load] = json.loads(output.stdout)
             if load == "append":
                 peaks[server] = figures[load]["appends_per_s"]
-            if output.returncode or figures[load].get("errors"):
-                print(f"  {server}: {load}: some requests failed, so the speed does not count", file=sys.stderr)
             shown = {name: figures[load].get(name) for name in ("appends_per_s", "read_mib_per_s", "p50_ms", "p99_ms")}
             print(f"  {server}: {load}: {json.dumps({name: value for name, value in shown.items() if value})}", file=sys.stderr)
     return figures
@@ -92,6 +93,7 @@ def main():
     parser.add_argument("--rounds", type=int, default=3, help="measurements of each server")
     parser.add_argument("--seconds", type=int, default=5, help="duration of each load; with 2, all rows take 10 minutes")
     parser.add_argument("--against", metavar="REV", help="compare with the server of another commit instead of the peers")
+    parser.add_argument("--plain", action="store_true", help="build our server without profile-guided optimisation, like the peers")
     parser.add_argument("--results", default=ROOT / "bench" / "results", help="directory for the results")
     options = parser.parse_args()
     chosen = {name: CONTESTS[name] for name in options.rows.split(",")}
@@ -101,6 +103,8 @@ def main():
         build_plainly()
         revision = build_revision(options.against)
         chosen = {name: against(contest, *revision) for name, contest in chosen.items()}
+    elif options.plain:
+        build_plainly()
     else:
         run(ROOT / "deploy" / "build")
     for crate in {SERVERS[server].crate for contest in chosen.values() for server in contest.servers()} - {None}:

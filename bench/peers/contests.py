@@ -80,14 +80,22 @@ CONTESTS = {
     ),
     "alone-memory": Contest("ours-memory", (Aim("alone", "p50_ms", ("durable-streams-memory",), at_most=1.2),)),
     "alone-fsync": Contest("ours-fsync", (Aim("alone", "p50_ms", ("durable-streams-fsync",), at_most=1.2),)),
-    "sse": Contest("ours-memory", (Aim("sse", "p99_ms", ("ursula-memory",), at_most=0.6),)),
+    "sse": Contest(
+        "ours-memory",
+        (
+            Aim("sse", "p99_ms", ("ursula-memory",), at_most=0.6),
+            Aim("sse", "p99_ms", ("ursula-memory", "durable-streams-memory"), at_most=0.85),
+            Aim("sse", "server_cpu_us_per_event", ("ursula-memory",), at_most=0.5),
+            Aim("sse", "server_cpu_us_per_event", ("durable-streams-memory",), at_most=0.5),
+        ),
+    ),
     "sse-cluster": Contest("ours-cluster", (Aim("sse", "p99_ms", ("ursula-3",), at_most=0.8),)),
     "rooms": Contest(
-        "ours-memory", (Aim("rooms", "p99_ms", ("ursula-memory", "durable-streams-memory"), at_most=1),)
+        "ours-memory", (Aim("rooms", "p99_ms", ("ursula-memory", "durable-streams-memory"), at_most=0.9),)
     ),
     "catchup": Contest(
         "ours-memory",
-        (Aim("catchup", "read_mib_per_s", ("ursula-memory", "durable-streams-memory"), at_least=1),),
+        (Aim("catchup", "read_mib_per_s", ("ursula-memory", "durable-streams-memory"), at_least=1.2),),
     ),
     "footprint": Contest(
         "ours-fsync", (Aim("footprint", "server_rss_after_mib", ("durable-streams-fsync",), at_most=1.5),)

@@ -8,31 +8,34 @@ import statistics
 import subprocess
 from pathlib import Path
 
-from contests import LOADS
+from contests import LOADS, Aim, Contest
 from servers import ROOT, SERVERS, VERSIONS
 
-
-def ratios(aim, ours, rounds):
-    """One ratio for each round, so that both sides were measured within the same minutes."""
-    figure = lambda figures, server: figures[server][aim.load][aim.figure]
-    return [figure(figures, ours) / aim.best([figure(figures, peer) for peer in aim.peers]) for figures in rounds]
+# The figures of one round, by server, load and name. Failed loads are missing.
+Round = dict[str, dict[str, dict[str, float]]]
 
 
-def table(contest, rounds):
-    lines = ["| load | figure | ours | peer | | ratio | spread | aim | |", "|---|---|---|---|---|---|---|---|---|"]
-    for aim in contest.aims:
-        found = ratios(aim, contest.ours, rounds)
-        ratio = statistics.median(found)
-        median = {
-            server: statistics.median(figures[server][aim.load][aim.figure] for figures in rounds)
-            for server in (contest.ours, *aim.peers)
-        }
-        peer = min(aim.peers, key=lambda peer: abs(median[peer] - aim.best([median[peer] for peer in aim.peers])))
-        lines.append(
-            f"| {aim.load} | {aim.figure} | {median[contest.ours]:,.6g} | {median[peer]:,.6g} | {peer} "
-            f"| **{ratio:.2f}** | {min(found):.2f} to {max(found):.2f} | {aim} | {aim.verdict(ratio)} |"
-        )
-    return "\n".join(lines)
+def row(aim: Aim, ours: str, rounds: list[Round]) -> str:
+    """Takes one ratio for each round, so that both sides were measured within the same minutes. A server that failed the load
+    in any round does not count."""
+    values = {server: [figures[server].get(aim.load, {}).get(aim.figure, 0) for figures in rounds] for server in (ours, *aim.peers)}
+    failed = [server for server, found in values.items() if not all(found)]
+    peers = [peer for peer in aim.peers if peer not in failed]
+    note = f" ({', '.join(failed)} failed)" if failed else ""
+    if ours in failed or not peers:
+        return f"| {aim.load} | {aim.figure} | | | | | | {aim} | unavailable{note} |"
+    ratios = [own / aim.best([values[peer][number] for peer in peers]) for number, own in enumerate(values[ours])]
+    ratio = statistics.median(ratios)
+    best, peer = aim.best([(statistics.median(values[peer]), peer) for peer in peers])
+    return (
+        f"| {aim.load} | {aim.figure} | {statistics.median(values[ours]):,.6g} | {best:,.6g} | {peer} "
+        f"| **{ratio:.2f}** | {min(ratios):.2f} to {max(ratios):.2f} | {aim} | {aim.verdict(ratio)}{note} |"
+    )
+
+
+def table(contest: Contest, rounds: list[Round]) -> str:
+    head = ["| load | figure | ours | peer | | ratio | spread | aim | |", "|---|---|---|---|---|---|---|---|---|"]
+    return "\n".join([*head, *(row(aim, contest.ours, rounds) for aim in contest.aims)])
 
 
 def git(*arguments):
@@ -59,6 +62,7 @@ def save(folder, name, contest, seconds, rounds):
     known = json.loads(path.read_text()) if path.exists() else {}
     servers = {name: {"promise": SERVERS[name].promise, "commands": SERVERS[name].commands} for name in contest.servers()}
     loads = {kind: LOADS[kind] for kind in {aim.load.split()[0] for aim in contest.aims}}
-    known[name] = {**provenance(), "servers": servers, "loads": loads, "seconds": seconds, "rounds": rounds}
+    build = SERVERS[contest.ours].program.parent.name
+    known[name] = {**provenance(), "build": build, "servers": servers, "loads": loads, "seconds": seconds, "rounds": rounds}
     path.write_text(json.dumps(known, indent=1) + "\n")
     return path
