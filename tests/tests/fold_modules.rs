@@ -91,7 +91,23 @@ fn assemblyscript() -> (TempDir, PathBuf) {
 #[test]
 fn a_fold_in_assemblyscript_works() {
     let (_guard, folder) = assemblyscript();
-    test(&folder.join("fold.wasm"), &folder, &[]);
+    let module = folder.join("fold.wasm");
+    test(&module, &folder, &[]);
+    // Its parser reads eight bytes at a time and caches keys, so keys have every length, with escapes at every position.
+    let event = |n: usize| {
+        let key = format!("{}{}{}", "k".repeat(n % 61), [r#"\""#, r"\\", "é", r"\u00e9", "#]"][n % 5], n % 2);
+        match n % 3 {
+            0 => format!(r#"{{"cents":{n},"custom":{{"cents":["{key}"]}},"customer":"{key}"}}"#),
+            _ => format!(r#"{{ "customer" : "{key}", "cents": -{n}, "note": "{key}" }}"#),
+        }
+    };
+    let events = folder.join("many.json");
+    fs::write(&events, (0..700).map(event).collect::<Vec<_>>().join("\n")).expect("a file");
+    let state = |program: &OsStr| {
+        let output = fold(&[OsStr::new("test"), program, events.as_os_str(), OsStr::new("--output=json")]);
+        serde_json::from_str::<serde_json::Value>(&output).expect("JSON")["state"].as_object().expect("totals").clone()
+    };
+    assert_eq!(state(module.as_os_str()), state(OsStr::new("sum /cents by /customer")));
 }
 
 #[test]

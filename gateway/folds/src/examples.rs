@@ -4,10 +4,11 @@
 pub type File = (&'static str, &'static str);
 
 /// An AssemblyScript project, which `npm install && npm run build` compiles to `fold.wasm`.
-pub const ASSEMBLYSCRIPT: [File; 4] = [
+pub const ASSEMBLYSCRIPT: [File; 5] = [
     ("package.json", include_str!("../examples/assemblyscript/package.json")),
     ("assembly/index.ts", include_str!("../examples/assemblyscript/assembly/index.ts")),
     ("assembly/json.ts", include_str!("../examples/assemblyscript/assembly/json.ts")),
+    ("assembly/keys.ts", include_str!("../examples/assemblyscript/assembly/keys.ts")),
     ("assembly/state.ts", include_str!("../examples/assemblyscript/assembly/state.ts")),
 ];
 

@@ -7,7 +7,8 @@ let reason = ""
 
 /** Makes room for a page or a state, which `fold` and `load` release. */
 export function alloc(length: i32): usize {
-  return heap.alloc(length)
+  // Texts are read eight bytes at a time, also at the end.
+  return heap.alloc(length + 8)
 }
 
 /** Folds a page: a JSON array of events. */

@@ -21,7 +21,7 @@ export function next(value: usize): usize {
 
 /** The value of a name. */
 export function valueOf(name: usize): usize {
-  return skip(skip(end(name)) + 1)
+  return skip(skip(endOfString(name + 1)) + 1)
 }
 
 export function isObject(value: usize): bool {
@@ -29,16 +29,18 @@ export function isObject(value: usize): bool {
 }
 
 /** The value of a member of an object. Members that are asked for in their order are found fastest. */
-export function get(value: usize, member: string): usize {
+@inline export function get(value: usize, member: string): usize {
   if (!isObject(value)) return 0
   const known = value == object ? found : 0
-  return search(value, known ? next(known) : first(value), member) || (known ? search(value, first(value), member) : 0)
+  const characters = changetype<usize>(member)
+  const later = known ? search(value, next(known), characters, member.length) : 0
+  return later || search(value, first(value), characters, member.length)
 }
 
-function search(value: usize, name: usize, member: string): usize {
+function search(value: usize, name: usize, characters: usize, length: usize): usize {
   for (; name; name = next(found)) {
     found = valueOf(name)
-    if (equals(name, member)) {
+    if (equals(name, characters, length)) {
       object = value
       return found
     }
@@ -88,18 +90,20 @@ export function quote(text: string): string {
   return result + text.substring(copied) + '"'
 }
 
-function equals(name: usize, text: string): bool {
-  for (let i = 0; i < text.length; i++) if (load<u8>(name + 1 + i) != text.charCodeAt(i)) return false
-  return load<u8>(name + 1 + text.length) == 0x22
+/** Whether a name consists of these characters of a string. Positions cost less than strings, which the garbage collector tracks. */
+@inline function equals(name: usize, characters: usize, length: usize): bool {
+  let i: usize = 0
+  while (i < length && load<u8>(name + i, 1) == load<u16>(characters + 2 * i)) i++
+  return i == length && load<u8>(name + i, 1) == 0x22
 }
 
-function skip(at: usize): usize {
+@inline function skip(at: usize): usize {
   while (load<u8>(at) <= 0x20) at++
   return at
 }
 
 /** The position after a value. */
-function end(value: usize): usize {
+export function end(value: usize): usize {
   let at = value
   let depth = 0
   if (value == object) {
@@ -110,8 +114,7 @@ function end(value: usize): usize {
   do {
     const byte = load<u8>(at++)
     if (byte == 0x22) {
-      for (; load<u8>(at) != 0x22; at++) if (load<u8>(at) == 0x5c) at++
-      at++
+      at = endOfString(at)
     } else if (byte == 0x7b || byte == 0x5b) {
       depth++
     } else if (byte == 0x7d || byte == 0x5d) {
@@ -122,4 +125,19 @@ function end(value: usize): usize {
     }
   } while (depth)
   return at
+}
+
+/** The position after the string whose content begins here. Looks for a quote or a backslash in eight bytes at a time. */
+@inline function endOfString(at: usize): usize {
+  while (true) {
+    const bytes = load<u64>(at)
+    // The subtraction sets the highest bit of the first byte that is zero.
+    const zeros = ((bytes ^ 0x2222222222222222) - 0x0101010101010101) | ((bytes ^ 0x5c5c5c5c5c5c5c5c) - 0x0101010101010101)
+    const hits = zeros & ~bytes & 0x8080808080808080
+    at += <usize>(ctz(hits) >> 3)
+    if (!hits) continue
+    if (load<u8>(at) == 0x22) break
+    at += 2
+  }
+  return at + 1
 }
