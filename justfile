@@ -118,6 +118,24 @@ bench-clients *rounds:
     cd clients/typescript && npm ci --silent && npm run --silent build:tests
     bench/clients.sh {{ rounds }}
 
+# Reads by time in 100,000 events of one hour: `just bench-times --store s3://BUCKET/PREFIX`. Goal: 20 ms from memory, 200 ms from the store
+bench-times *flags:
+    cargo build --release -p ursula
+    python3 -B bench/times.py {{ flags }}
+
+# Events per second of built-in folds and these modules, reads of states, appends beside harmful modules, a Yjs document in a browser
+bench-folds *modules:
+    cargo build --release -p ursula
+    bench/folds.sh {{ modules }}
+    python3 -B bench/states.py
+    cd clients/typescript && npm ci --silent && npm ci --silent --prefix guides && npm run --silent build:tests
+    URSULA_PROGRAM=target/release/ursula node clients/typescript/target/bench-yjs.js
+
+# Time from an append to one of 1,000 workers while leaders and gateways are killed. Goal: at most 5 s after service resumes
+bench-workers:
+    cargo build --release -p ursula -p ursula-gateway -p ursula-storage-node
+    cargo test --release -p ursula-tests --test it -- --nocapture nightly_a_thousand_workers
+
 # Check licences, versions and origins of dependencies; needs cargo-deny
 deny:
     cargo deny check

@@ -1,6 +1,5 @@
 // The package as users get it: small, without dependencies, and with all that it needs.
 import assert from "node:assert/strict"
-import { execFileSync } from "node:child_process"
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
@@ -10,18 +9,11 @@ import { fileURLToPath } from "node:url"
 import { gzipSync } from "node:zlib"
 
 import { Browser, chromium, serve } from "./lib/browser.js"
-import { install } from "./lib/guides.js"
+import { bundle, install } from "./lib/guides.js"
 import { Server, clientOf, freshName } from "./lib/processes.js"
 
 const folder = fileURLToPath(new URL("..", import.meta.url))
-const guides = join(folder, "guides")
 const BUNDLE_BYTES_MAX = 12_000
-
-function bundle(entry: string, ...flags: string[]): string {
-  const esbuild = join(guides, "node_modules/.bin/esbuild")
-  const args = [entry, "--bundle", "--minify", "--format=esm", "--log-level=warning", ...flags]
-  return execFileSync(esbuild, args, { cwd: guides, encoding: "utf8", maxBuffer: 1 << 26 })
-}
 
 function temporary(t: TestContext): string {
   const path = mkdtempSync(join(tmpdir(), "ursula-package-"))

@@ -22,6 +22,13 @@ function run(program: string, args: string[], folder: string): string {
 /** Whether each guide gets an empty folder, and runs its own commands to install packages. That takes a minute. */
 export const isFresh = process.env["GUIDES"] === "fresh"
 
+/** Bundles a module with the installed packages, for a browser. */
+export function bundle(entry: string, ...flags: string[]): string {
+  const esbuild = join(guides, "node_modules/.bin/esbuild")
+  const args = [entry, "--bundle", "--minify", "--format=esm", "--log-level=warning", ...flags]
+  return execFileSync(esbuild, args, { cwd: guides, encoding: "utf8", maxBuffer: 1 << 26 })
+}
+
 /** Packs this library into a file. Returns its path. */
 export function pack(folder: string): string {
   const args = ["pack", "--json", "--ignore-scripts", "--pack-destination", folder]
