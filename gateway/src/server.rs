@@ -40,9 +40,8 @@ use response_body::ResponseBody;
 use tls::Opened;
 use watchdog::{Limits, Watchdog, WatchedRequests, WatchedWrites};
 
-/// The largest request head, and the most headers in it.
+/// The largest request head. The limit of 100 headers is hyper's default: an explicit one slows its parser.
 const HEAD_BYTES_MAX: usize = 64 << 10;
-const HEADERS_MAX: usize = 100;
 /// Concurrent requests on one HTTP/2 connection.
 const HTTP2_STREAMS_MAX: u32 = 1000;
 /// Interval of pings on HTTP/2 connections, and the time to answer one.
@@ -171,7 +170,7 @@ async fn accept_all(
 
 fn server() -> auto::Builder<TokioExecutor> {
     let mut server = auto::Builder::new(TokioExecutor::new());
-    server.http1().max_headers(HEADERS_MAX).max_buf_size(HEAD_BYTES_MAX).half_close(false);
+    server.http1().max_buf_size(HEAD_BYTES_MAX).half_close(false);
     server
         .http2()
         .timer(TokioTimer::new())
