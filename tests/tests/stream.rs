@@ -10,6 +10,9 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use ursula_tests::{Flow, Link, Proxy, Server, address_of, eventually, program, run};
 
+/// More than the buffer of a pipe holds.
+const LONG_BYTES: usize = 1 << 20;
+
 /// A running `ursula stream` whose standard input stays open.
 struct Shell {
     child: Child,
@@ -317,6 +320,36 @@ fn a_tail_resumes_without_gaps_or_duplicates() {
         assert_eq!((code, rest.as_str()), (130, ""), "{err}");
         assert!(err.contains(&format!("next offset {at}")), "{err}");
     }
+}
+
+/// A tail that is in the middle of a record which no pipe has room for. Also returns the offsets before and after the record.
+fn blocked_tail(server: &Server) -> (Shell, [String; 2]) {
+    done(&server.base_url, &["create", "long", "--content-type", "text/plain"]);
+    let before = tail_of(server, "long");
+    server.request("POST", "/v1/stream/long", &[("Content-Type", "text/plain")], "x".repeat(LONG_BYTES));
+    let mut tail = Shell::start(&server.base_url, &["tail", "long", "--offset", &before]);
+    tail.written(1);
+    (tail, [before, tail_of(server, "long")])
+}
+
+#[test]
+fn an_interrupted_tail_completes_its_output_up_to_the_reported_offset() {
+    let server = Server::dev();
+    let (tail, [_, after]) = blocked_tail(&server);
+    tail.interrupt();
+    let (code, rest, err) = tail.end();
+    assert_eq!((code, 1 + rest.len(), err.trim()), (130, LONG_BYTES, &*format!("next offset {after}")));
+}
+
+#[test]
+fn an_interrupted_tail_reports_a_blocked_output() {
+    let server = Server::dev();
+    let (mut tail, [before, _]) = blocked_tail(&server);
+    tail.interrupt();
+    eventually("the command to end", || tail.child.try_wait().expect("a child"));
+    let (code, _, err) = tail.end();
+    assert_eq!(code, 130, "{err}");
+    assert!(err.starts_with(&format!("next offset {before}; the output is blocked")), "{err}");
 }
 
 #[test]

@@ -212,12 +212,12 @@ async fn dispatch(arguments: &StreamArguments, output: &Output) -> Result<(), Fa
     let client = &arguments.server.client()?;
     let (text, value) = match &arguments.command {
         StreamCommand::Ls { prefix, report } => {
-            return until_stopped(list(client, prefix, report.output), || "interrupted".to_owned()).await;
+            return until_stopped(list(client, prefix, report.output), async || "interrupted".to_owned()).await;
         }
         StreamCommand::Read { name, offset, at: time, flags } => {
             let sink = Sink::new();
             let reader = Reader::new(client, name, &sink, offset, time.as_deref());
-            let read = until_stopped(reader.read(flags), || at(&reader.next(), false)).await;
+            let read = until_stopped(reader.read(flags), async || interrupted(&reader).await).await;
             let closed = read.map_err(|failure| reader.reached(failure))?;
             say(&at(&reader.next(), closed));
             return Ok(());
@@ -225,26 +225,27 @@ async fn dispatch(arguments: &StreamArguments, output: &Output) -> Result<(), Fa
         StreamCommand::Tail { name, offset, at: time } => {
             let sink = Sink::new();
             let reader = Reader::new(client, name, &sink, offset, time.as_deref());
-            let followed = until_stopped(reader.follow(), || at(&reader.next(), false)).await;
+            let followed = until_stopped(reader.follow(), async || interrupted(&reader).await).await;
             followed.map_err(|failure| reader.reached(failure))?;
             say(&at(&reader.next(), true));
             return Ok(());
         }
         StreamCommand::Snapshots { name, report } => {
             let stream = client.stream(name);
-            return until_stopped(snapshot::list(client, &stream, report.output), || "interrupted".to_owned()).await;
+            return until_stopped(snapshot::list(client, &stream, report.output), async || "interrupted".to_owned())
+                .await;
         }
         StreamCommand::Snapshot { name, wanted } => {
             let (stream, sink) = (client.stream(name), Sink::new());
             let read = snapshot::read(client, &stream, wanted, &sink);
-            let offset = until_stopped(read, || "interrupted before the end of the snapshot".to_owned()).await?;
+            let offset = until_stopped(read, async || "interrupted before the end of the snapshot".to_owned()).await?;
             say(&at(&offset, false));
             return Ok(());
         }
         StreamCommand::State { name, wanted } => {
             let (stream, sink) = (client.stream(name), Sink::new());
             let read = state::read(client, &stream, wanted, &sink);
-            let offset = until_stopped(read, || "interrupted before the end of the state".to_owned()).await?;
+            let offset = until_stopped(read, async || "interrupted before the end of the state".to_owned()).await?;
             say(&at(&offset, false));
             return Ok(());
         }
@@ -257,7 +258,7 @@ async fn dispatch(arguments: &StreamArguments, output: &Output) -> Result<(), Fa
         StreamCommand::Append { name, flags, .. } => {
             let (stream, progress) = (client.stream(name), lines::Progress::default());
             let work = append::append(client, &stream, flags, &progress);
-            let stopped = || progress.after("interrupted, appends in flight may be stored");
+            let stopped = async || progress.after("interrupted, appends in flight may be stored");
             let lines::Stored { records, next } = until_stopped(work, stopped).await?;
             let what = if records == 1 { "1 record".to_owned() } else { format!("{records} records") };
             let next_text = next.as_ref().map(|next| format!(", next offset {next}")).unwrap_or_default();
@@ -287,16 +288,31 @@ async fn dispatch(arguments: &StreamArguments, output: &Output) -> Result<(), Fa
     Ok(())
 }
 
-/// Completes `work`, or fails with the text of `stopped` when a signal stops the process.
+/// Completes `work`, or fails with the text of `stopped` when a signal stops the process. The work continues while `stopped` waits.
 async fn until_stopped<T>(
     work: impl Future<Output = Result<T, Failure>>,
-    stopped: impl FnOnce() -> String,
+    stopped: impl AsyncFnOnce() -> String,
 ) -> Result<T, Failure> {
     let stop = cli::stop_signal().map_err(|error| Failure::refused(error.to_string()))?;
+    let stopped = async {
+        stop.await;
+        stopped().await
+    };
     tokio::select! {
         biased;
         done = work => done,
-        () = stop => Err(Failure::of(End::Interrupted, stopped())),
+        text = stopped => Err(Failure::of(End::Interrupted, text)),
+    }
+}
+
+/// The message of a reader that a signal stops.
+async fn interrupted(reader: &Reader<'_>) -> String {
+    let is_complete = reader.finish_printing().await;
+    let position = at(&reader.next(), false);
+    if is_complete {
+        position
+    } else {
+        format!("{position}; the output is blocked, and ends with a part of what follows")
     }
 }
 

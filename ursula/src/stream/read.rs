@@ -2,10 +2,13 @@
 
 use std::borrow::Cow;
 use std::cell::RefCell;
+use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Args;
 use http::Method;
+use tokio::sync::Mutex;
+use tokio::time::timeout;
 use ursula_client::request::{Repeat, Request, encoded};
 use ursula_client::{Client, ContentKind as Kind, Offset, Stream};
 
@@ -16,6 +19,8 @@ use crate::cluster::failure::{End, Failure};
 const PAGE: u64 = 4 << 20;
 /// Requests pages of this many objects, which are larger than small records.
 const PAGE_RECORDS: u64 = 10_000;
+/// How long a signal waits for output that the next program of a pipeline does not take.
+const PRINT_PATIENCE: Duration = Duration::from_secs(5);
 
 /// What `ursula stream read` prints.
 #[derive(Debug, Args)]
@@ -38,6 +43,8 @@ pub(super) struct Reader<'a> {
     time: Option<String>,
     /// The offset after the printed content; empty until the first response to a read from a time.
     next: RefCell<String>,
+    /// Locked while the output may be ahead of `next`.
+    printing: Mutex<()>,
 }
 
 /// The response to a read.
@@ -59,7 +66,8 @@ impl Reader<'_> {
         time: Option<&str>,
     ) -> Reader<'a> {
         let (time, began) = (time.map(str::to_owned), if time.is_some() { String::new() } else { offset.to_owned() });
-        Reader { client, stream: client.stream(name), sink, next: RefCell::new(began.clone()), began, time }
+        let (next, printing) = (RefCell::new(began.clone()), Mutex::default());
+        Reader { client, stream: client.stream(name), sink, began, time, next, printing }
     }
 
     /// The query parameter with the current position.
@@ -74,6 +82,11 @@ impl Reader<'_> {
     /// The offset after the printed content.
     pub(super) fn next(&self) -> String {
         self.next.borrow().clone()
+    }
+
+    /// Waits until the output ends at [`Reader::next`]. False if the output is blocked.
+    pub(super) async fn finish_printing(&self) -> bool {
+        timeout(PRINT_PATIENCE, self.printing.lock()).await.is_ok()
     }
 
     /// Adds to a failure where to continue.
@@ -150,6 +163,7 @@ impl Reader<'_> {
 
     /// Prints the content before the offset `next`.
     async fn print(&self, printed: &[u8], next: String) -> Result<(), Failure> {
+        let _printing = self.printing.lock().await;
         self.sink.write(printed).await?;
         self.next.replace(next);
         Ok(())
