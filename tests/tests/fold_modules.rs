@@ -1,13 +1,14 @@
 //! Folds as their authors use them: `ursula fold` with the examples in each language, the same module in a browser, and
-//! Yjs documents compared with Yjs. Compilers that are not there are left out.
+//! Yjs documents compared with Yjs. `.ci/run nightly` installs the compilers that the nightly tests need.
 
 use std::ffi::OsStr;
-use std::fs::{self, File};
+use std::fs::{self, File, Permissions};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use tempfile::TempDir;
-use ursula_tests::{Server, eventually, run};
+use ursula_tests::{Server, eventually, program, run};
 
 use super::browser::{browse, chromium};
 
@@ -27,11 +28,6 @@ fn succeed(command: &mut Command) -> String {
     let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
     assert!(output.status.success(), "{command:?} failed:\n{}", text(&output));
     text(&output)
-}
-
-/// Whether a compiler is there, which this command finds out.
-fn has(name: &str, args: &[&str]) -> bool {
-    Command::new(name).args(args).output().is_ok_and(|output| output.status.success())
 }
 
 /// Runs `ursula fold` and returns its output.
@@ -54,9 +50,9 @@ fn new(language: &str) -> (TempDir, PathBuf) {
 
 /// Tests a fold with the events beside it.
 #[track_caller]
-fn test(module: &Path, folder: &Path, flags: &[&OsStr]) {
+fn test(module: &Path, folder: &Path) {
     let events = folder.join("events.json");
-    let output = fold(&[&[OsStr::new("test"), module.as_os_str(), events.as_os_str()][..], flags].concat());
+    let output = fold(&[OsStr::new("test"), module.as_os_str(), events.as_os_str()]);
     assert!(TOTALS.iter().all(|total| output.contains(total)), "{output}");
 }
 
@@ -92,7 +88,7 @@ fn assemblyscript() -> (TempDir, PathBuf) {
 fn a_fold_in_assemblyscript_works() {
     let (_guard, folder) = assemblyscript();
     let module = folder.join("fold.wasm");
-    test(&module, &folder, &[]);
+    test(&module, &folder);
     // Its parser reads eight bytes at a time and caches keys, so keys have every length, with escapes at every position.
     let event = |n: usize| {
         let key = format!("{}{}{}", "k".repeat(n % 61), [r#"\""#, r"\\", "é", r"\u00e9", "#]"][n % 5], n % 2);
@@ -111,45 +107,51 @@ fn a_fold_in_assemblyscript_works() {
 }
 
 #[test]
-fn a_fold_in_rust_works() {
-    let args = ["--print", "target-libdir", "--target", "wasm32-unknown-unknown"];
-    let libraries = Command::new("rustc").args(args).output().expect("rustc runs");
-    if !Path::new(text(&libraries).trim()).exists() {
-        println!("left out: the target wasm32-unknown-unknown is not installed");
-        return;
-    }
+fn nightly_online_a_fold_in_rust_works() {
     let (_guard, folder) = new("rust");
     let target = "wasm32-unknown-unknown";
     let mut cargo = Command::new("cargo");
     cargo.args(["build", "--release", "--target", target]).current_dir(&folder).env("CARGO_TARGET_DIR", "target");
+    cargo.envs(std::env::var_os("URSULA_TEST_WASM_RUSTC").map(|rustc| ("RUSTC", rustc)));
     succeed(cargo.env_remove("RUSTC_WORKSPACE_WRAPPER").env_remove("RUSTFLAGS"));
-    test(&folder.join("target").join(target).join("release/fold.wasm"), &folder, &[]);
+    test(&folder.join("target").join(target).join("release/fold.wasm"), &folder);
+}
+
+/// Tests the script of a new fold, with these environment variables.
+fn test_script(folder: &Path, variables: &[(&str, &Path)]) -> Output {
+    let mut ursula = Command::new(program("ursula"));
+    ursula.args(["fold", "test", "fold.js", "events.json"]).current_dir(folder).env_remove("URSULA_JAVASCRIPT");
+    ursula.envs(variables.iter().copied()).output().expect("it runs")
 }
 
 #[test]
-fn a_fold_in_javascript_works() {
-    if !has("wasm-ld", &["--version"]) || !Path::new("/usr/include/wasm32-wasi").exists() {
-        println!("left out: clang, lld or wasi-libc is not installed");
-        return;
-    }
-    let folder = root().join("gateway/folds/javascript");
-    let sources = ["build", "engine.c"].map(|name| fs::read(folder.join(name)).expect("a source")).concat();
-    // Takes half a minute, so it is kept until its sources change.
-    let [engine, built] =
-        ["javascript.wasm", "javascript.sources"].map(|name| Path::new(env!("CARGO_TARGET_TMPDIR")).join(name));
-    if fs::read(&built).ok() != Some(sources.clone()) {
-        succeed(Command::new(folder.join("build")).arg(&engine));
-        fs::write(&built, sources).expect("a note of what is built");
-    }
-    let flags = [OsStr::new("--javascript"), engine.as_os_str()];
+fn a_script_names_the_missing_compilers_of_its_engine() {
     let (_guard, folder) = new("javascript");
-    let script = folder.join("fold.js");
-    test(&script, &folder, &flags);
-    let refused = |text: &str| {
-        fs::write(&script, text).expect("a script");
-        let events = folder.join("events.json");
-        let args = [OsStr::new("fold"), OsStr::new("test"), script.as_os_str(), events.as_os_str(), flags[0], flags[1]];
-        String::from_utf8(run("ursula", &args, &[]).stderr).expect("text")
+    let clang = folder.join("clang");
+    fs::write(&clang, "#!/bin/sh\nexit 1\n").expect("a file");
+    fs::set_permissions(&clang, Permissions::from_mode(0o755)).expect("a program");
+    let path = format!("{}:{}", folder.display(), std::env::var("PATH").expect("a path"));
+    let output = test_script(&folder, &[("XDG_CACHE_HOME", &folder), ("PATH", Path::new(&path))]);
+    assert_eq!(output.status.code(), Some(1));
+    assert!(
+        text(&output).contains("error: cannot build the engine for JavaScript: it needs Cargo, and clang"),
+        "{}",
+        text(&output)
+    );
+    assert_eq!(fs::read_dir(folder.join("ursula")).expect("the cache").count(), 0);
+}
+
+#[test]
+fn nightly_online_a_fold_in_javascript_works() {
+    let (_guard, folder) = new("javascript");
+    let cache = folder.join("cache");
+    let first = test_script(&folder, &[("XDG_CACHE_HOME", &cache)]);
+    assert!(first.status.success() && TOTALS.iter().all(|total| text(&first).contains(total)), "{}", text(&first));
+    assert!(text(&first).contains("building the engine"), "{}", text(&first));
+    let refused = |script: &str| {
+        fs::write(folder.join("fold.js"), script).expect("a script");
+        // The engine is built once, so no compiler is needed.
+        text(&test_script(&folder, &[("XDG_CACHE_HOME", &cache), ("PATH", &folder)]))
     };
     let cases = [
         ("function reduce(", "fold.js: the module cannot start: SyntaxError: "),

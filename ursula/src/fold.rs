@@ -1,9 +1,10 @@
 //! `ursula fold`: creates and tests folds, which needs no server, and pushes them to one.
 
+mod engine;
 mod new;
 mod server;
 
-use std::env;
+use std::fmt::Display;
 use std::fs;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -15,9 +16,11 @@ use rand::Rng;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tokio::time::Instant;
+use ursula_common::encoding;
 use ursula_folds::javascript::pack;
 use ursula_folds::{Fold, Input, Limits, check};
 
+use self::engine::EngineFlags;
 use crate::cluster::failure::Failure;
 use crate::cluster::output::Output;
 use crate::format::Format;
@@ -59,15 +62,6 @@ struct TestFlags {
     output: Format,
 }
 
-/// Where the engine for folds in JavaScript is.
-#[derive(Debug, Default, Args)]
-pub(crate) struct EngineFlags {
-    /// The engine for scripts, which gateway/folds/javascript/build creates. By default ursula-javascript.wasm beside this
-    /// program.
-    #[arg(long, env = "URSULA_JAVASCRIPT", value_name = "FILE")]
-    javascript: Option<PathBuf>,
-}
-
 /// How long the speed is measured.
 const MEASURED: Duration = Duration::from_millis(200);
 
@@ -92,7 +86,7 @@ pub(crate) fn run(FoldArguments { command }: &FoldArguments) -> ExitCode {
 fn test(flags: &TestFlags) -> Result<(String, Value), Failure> {
     let limits = Limits::default();
     let fold = find(&flags.fold, &flags.engine, &limits)?;
-    let text = read(&flags.events)?;
+    let text = read_text(&flags.events)?;
     let events = events(&text).map_err(|error| Failure::refused(format!("{}: {error}", flags.events.display())))?;
     let mut random = rand::rng();
     let state = check(&fold, &events, &limits, |below| random.random_range(0..below))
@@ -130,30 +124,28 @@ fn find(text: &str, engine: &EngineFlags, limits: &Limits) -> Result<Fold, Failu
 
 /// The module in a file. A script becomes a module.
 pub(crate) fn module(path: &Path, engine: &EngineFlags) -> Result<Vec<u8>, Failure> {
-    let unreadable = |path: &Path, error| Failure::refused(format!("cannot read {}: {error}", path.display()));
     if path.extension().is_none_or(|extension| extension != "js" && extension != "mjs") {
-        return fs::read(path).map_err(|error| unreadable(path, error));
+        return read(path);
     }
-    let script = fs::read_to_string(path).map_err(|error| unreadable(path, error))?;
-    let beside = || env::current_exe().unwrap_or_default().with_file_name("ursula-javascript.wasm");
-    let file = engine.javascript.clone().unwrap_or_else(beside);
-    let engine = fs::read(&file).map_err(|error| {
-        let file = file.display();
-        let hint = "folds in JavaScript need the engine, which gateway/folds/javascript/build creates";
-        Failure::refused(format!("cannot read {file}: {error}; {hint}"))
-    })?;
-    pack(&engine, &script).map_err(|error| Failure::refused(format!("{}: {error}", path.display())))
+    // The version of a fold is the digest of its module, which must not depend on the editor. Line ends mean nothing in JavaScript.
+    let script = read_text(path)?.replace("\r\n", "\n");
+    pack(&read(&engine.find_or_build()?)?, &script)
+        .map_err(|error| Failure::refused(format!("{}: {error}", path.display())))
 }
 
-fn read(path: &Path) -> Result<String, Failure> {
-    let mut text = String::new();
-    let read = if path == Path::new("-") {
-        io::stdin().read_to_string(&mut text)
-    } else {
-        fs::File::open(path).and_then(|mut file| file.read_to_string(&mut text))
-    };
-    read.map_err(|error| Failure::refused(format!("cannot read {}: {error}", path.display())))?;
-    Ok(text)
+/// Reads a file; - is standard input.
+fn read(path: &Path) -> Result<Vec<u8>, Failure> {
+    let mut bytes = Vec::new();
+    let read = if path == Path::new("-") { io::stdin().read_to_end(&mut bytes).map(|_| bytes) } else { fs::read(path) };
+    read.map_err(|error| unreadable(path, &error))
+}
+
+fn read_text(path: &Path) -> Result<String, Failure> {
+    encoding::decode(&read(path)?).map_err(|error| unreadable(path, &error))
+}
+
+fn unreadable(path: &Path, error: &dyn Display) -> Failure {
+    Failure::refused(format!("cannot read {}: {error}", path.display()))
 }
 
 /// The elements of the only array, or all values.

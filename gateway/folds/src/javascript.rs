@@ -1,9 +1,22 @@
 //! Folds in JavaScript: writes a script into the engine that `javascript/build` creates. The result is a module like any other.
 
+use sha2::{Digest, Sha256};
+
 use crate::error::{Cause, FoldError};
+use crate::examples::File;
+
+/// The files from which the command `bash build FILE` creates the engine.
+pub const ENGINE_SOURCES: [File; 2] =
+    [("build", include_str!("../javascript/build")), ("engine.c", include_str!("../javascript/engine.c"))];
 
 /// What stands before the place of the script in the engine.
 const MARK: &[u8] = b"URSULA-FOLD-SCRIPT\n";
+
+/// Changes with [`ENGINE_SOURCES`].
+pub fn engine_version() -> String {
+    let digest = Sha256::digest(ENGINE_SOURCES.map(|(_, text)| text).concat());
+    digest[..6].iter().map(|byte| format!("{byte:02x}")).collect()
+}
 
 /// Creates a module that runs a script with a function `reduce(state, event)`.
 ///

@@ -9,7 +9,7 @@ fn flags(fold: &str, events: &Path) -> TestFlags {
         fold: fold.to_owned(),
         events: events.to_owned(),
         write: None,
-        engine: EngineFlags::default(),
+        engine: EngineFlags { javascript: Some(events.with_file_name("engine.wasm")) },
         output: Format::Json,
     }
 }
@@ -27,6 +27,31 @@ fn tests_a_built_in_fold() {
     assert_eq!(fs::read_to_string(state).expect("the state"), totals);
 }
 
+/// A text as other editors save it: with a byte order mark, with CRLF, and in UTF-16.
+fn variants(text: &str) -> [Vec<u8>; 3] {
+    let marked = format!("\u{feff}{text}");
+    let utf16 = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    [marked.into(), text.replace('\n', "\r\n").into(), utf16]
+}
+
+#[test]
+fn reads_events_and_scripts_as_editors_save_them() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let [events, script, engine] = ["events.json", "fold.js", "engine.wasm"].map(|name| folder.path().join(name));
+    let flags = flags("sum /cents by /customer", &events);
+    for bytes in variants(EVENTS.1) {
+        fs::write(&events, bytes).expect("events");
+        assert_eq!(test(&flags).expect("valid events").1["state"]["Zoë 👋"], 9_007_199_254_740_991_u64);
+    }
+    let text = "// Zoë\nfunction reduce() {}\n";
+    let room = [&b"URSULA-FOLD-SCRIPT\n"[..], &[0; 64]].concat();
+    fs::write(engine, &room).expect("a file");
+    for bytes in variants(text) {
+        fs::write(&script, bytes).expect("a script");
+        assert_eq!(module(&script, &flags.engine).expect("a module"), pack(&room, text).expect("a module"));
+    }
+}
+
 #[test]
 fn explains_what_is_wrong() {
     let folder = tempfile::tempdir().expect("a folder");
@@ -37,10 +62,7 @@ fn explains_what_is_wrong() {
     let script = folder.path().join("fold.js").display().to_string();
     fs::write(&script, "").expect("a file");
     let cases = [
-        (
-            &*script,
-            "ursula-javascript.wasm: No such file or directory (os error 2); folds in JavaScript need the engine",
-        ),
+        (&*script, "engine.wasm: No such file or directory"),
         ("sum /a", "event 2: the value is a string, not a number"),
         ("total", "\"total\" is not a built-in fold: use one of "),
         ("missing.wasm", "there is no file missing.wasm"),
