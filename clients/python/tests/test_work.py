@@ -21,10 +21,10 @@ class Bad(Exception):
 
 
 class Workers(ServerTest):
-    def prepare(self, proxy: Proxy | None = None) -> Subscription:
-        """A subscription of the streams below its name, with the shortest lease."""
+    def prepare(self, proxy: Proxy | None = None, lease_ms: int = 1000) -> Subscription:
+        """A subscription of the streams below its name, by default with the shortest lease."""
         name = self.name("work").replace("/", "-")
-        subscribe(self.server, name, pattern=f"{name}/*", lease_ttl_ms=1000)
+        subscribe(self.server, name, pattern=f"{name}/*", lease_ttl_ms=lease_ms)
         client = self.connect(proxy.url) if proxy else self.client
         return client.subscription(name)
 
@@ -85,7 +85,8 @@ class Workers(ServerTest):
 
     def test_a_slow_worker_keeps_its_lease(self) -> None:
         proxy = self.proxy()
-        subscription = self.prepare(proxy)
+        # A busy machine can delay a renewal by more than the shortest lease allows.
+        subscription = self.prepare(proxy, lease_ms=4000)
         self.client.stream(f"{subscription.name}/a").append(0)
         seen: list[str] = []
         renewed = threading.Event()

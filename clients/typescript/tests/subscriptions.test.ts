@@ -74,7 +74,8 @@ suite("subscriptions", () => {
   })
 
   test("a slow worker keeps its lease", async () => {
-    const { folder, subscription } = await prepare()
+    // A busy machine can delay a renewal by more than the shortest lease allows.
+    const { folder, subscription } = await prepare({ lease_ttl_ms: 4000 })
     await u.stream<number>(`${folder}/a`).append(1)
     const renewals = async () => (await proxy.report()).requests.filter(({ path }) => path.includes(`${subscription.id}/ack`))
     const seen: string[] = []

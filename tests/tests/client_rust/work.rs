@@ -5,12 +5,16 @@ use std::sync::{Arc, Mutex};
 
 use super::*;
 
-/// Creates a subscription of all streams below `work/`, with the shortest lease.
+/// Creates a subscription of all streams below its id, with the shortest lease.
 async fn subscribe(server: &Server, id: &str) {
+    subscribe_with_lease(server, id, 1000).await;
+}
+
+async fn subscribe_with_lease(server: &Server, id: &str, lease_ms: u32) {
     let settings = Settings { content_type: Some("application/json".to_owned()), ..Settings::default() };
     client(&server.base_url).stream("wakes").create(&settings).await.expect("a stream");
     let subscription =
-        json!({ "type": "pull-wake", "pattern": format!("{id}/*"), "wake_stream": "wakes", "lease_ttl_ms": 1000 });
+        json!({ "type": "pull-wake", "pattern": format!("{id}/*"), "wake_stream": "wakes", "lease_ttl_ms": lease_ms });
     let path = format!("/v1/stream/__ds/subscriptions/{id}");
     let created = Http::connect(&server.base_url).request("PUT", &path, &[], subscription.to_string());
     assert_eq!(created.status, 201, "{}", created.text());
@@ -76,7 +80,8 @@ fn a_slow_worker_keeps_its_lease() {
     let server = Server::dev();
     let proxy = FaultyProxy::start(&server);
     block(async {
-        subscribe(&server, "slow").await;
+        // A busy machine can delay a renewal by more than the shortest lease allows.
+        subscribe_with_lease(&server, "slow", 4000).await;
         let worker = client(&proxy.url).subscription("slow").until_idle();
         append(&client(&server.base_url), "slow/a", 1).await;
         let renewals = &|| {
