@@ -185,6 +185,17 @@ export class Stream<T = unknown, S = never> {
     return readSnapshot(this.#target, text)
   }
 
+  /** The content type of the newest snapshot, without downloading it. Nothing if the stream or the snapshot does not exist. */
+  async snapshotType(): Promise<string | undefined> {
+    try {
+      const { headers } = await this.#target.http.send(`${this.url}/snapshot`, { method: "HEAD" })
+      return headers.get("content-type") ?? ""
+    } catch (error) {
+      if (error instanceof UrsulaError && error.status === 404) return undefined
+      throw error
+    }
+  }
+
   /** Publishes the state of the stream up to an offset: the `next` of the last message that it contains. */
   async publish(next: string, state: S, type = "application/json"): Promise<void> {
     const body = state instanceof Uint8Array ? state : JSON.stringify(state)

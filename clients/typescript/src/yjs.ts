@@ -113,7 +113,7 @@ export class YjsProvider {
     const { signal } = this.#stop
     for (;;) {
       try {
-        const snapshot = await this.#newestState()
+        const snapshot = (await this.#foldedState()) ?? (await this.#stream.snapshot())
         const events = await this.#stream.read({ from: snapshot ?? "start", signal })
         return snapshot ? [snapshot, ...events] : events
       } catch (error) {
@@ -124,16 +124,16 @@ export class YjsProvider {
     }
   }
 
-  /** The document as the server has folded it, or else the newest snapshot. */
-  async #newestState(): Promise<Snapshot<Uint8Array> | undefined> {
+  /** The document as the server has folded it, if it does. */
+  async #foldedState(): Promise<Snapshot<Uint8Array> | undefined> {
     const state = await this.#stream.folded().catch((error) => {
       if (!(error instanceof UrsulaError) || error.code !== "fold_failed") throw error
       return undefined
     })
     // A fold neither continues from the snapshot of an editor nor replaces it, so its state may lack trimmed updates.
-    const snapshot = await this.#stream.snapshot()
-    this.#isFolded = state?.version === "yjs" && !state.problem && (!snapshot || snapshot.type.includes("; fold="))
-    return this.#isFolded ? state : snapshot
+    const hasEditorSnapshot = async () => (await this.#stream.snapshotType())?.includes("; fold=") === false
+    this.#isFolded = state?.version === "yjs" && !state.problem && !(await hasEditorSnapshot())
+    return this.#isFolded ? state : undefined
   }
 
   /** Applies what is stored, and sends what the document has beyond that, such as edits while the page was offline. */
@@ -241,7 +241,7 @@ export class YjsProvider {
       await pause(Math.random() * COMPACT_WITHIN_MS, this.#stop.signal)
       const { snapshot } = await this.#stream.info()
       // The stream or its fold may be newer than this provider.
-      if (this.#snapshot === undefined) await this.#newestState()
+      if (this.#snapshot === undefined) await this.#foldedState()
       if (this.#isFolded) return
       if (snapshot === this.#snapshot) {
         this.#snapshot = this.#next

@@ -148,7 +148,7 @@ suite("yjs", () => {
     requests.length = 0
     await late.provider.loaded
     assert.equal(late.text.toString(), a.text.toString())
-    assert.ok(!requests.some((request) => request.includes("offset=-1")), `${requests}`)
+    assert.ok(!requests.some((request) => /offset=-1|^GET .*\/snapshot/.test(request)), `${requests}`)
     assert.equal((await clientOf(server).stream(name).info()).snapshot, undefined)
   })
 
