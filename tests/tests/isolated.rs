@@ -1,19 +1,19 @@
-//! The official tests of subscriptions, in a network that has only loopback: one of them registers an address of a private
-//! network, which a faulty server would call.
+//! The whole official suite, in a network that has only loopback: one of its tests of subscriptions registers an address of a
+//! private network, which a faulty server would call.
 
 use std::process::Command;
-use std::sync::Arc;
 
 use tempfile::TempDir;
-use ursula_tests::{Cluster, Options, Proxy, Server};
+use ursula_tests::Server;
 
-use super::{ROOT, Target, filtered_suite, install, run, text, turn};
+use super::{Access, CONFORMANCE, ROOT, Target, base_url, cluster, install, run, suite, text, turn};
 
 /// Set in the process that runs in such a network.
 const MARK: &str = "URSULA_TEST_HAS_ONLY_LOOPBACK";
-/// The optional tests of the suite, which sends webhooks to programs on this machine.
-const TESTS: &str = "Reserved subscription APIs";
-const COUNT: usize = 6;
+/// With the optional tests of subscriptions.
+const COUNT: usize = CONFORMANCE + 6;
+/// The suite receives webhooks on this machine.
+const WEBHOOKS: &str = "webhook_loopback = true\n";
 
 /// Runs a test of this program again in a network of its own. Returns whether this process is the one that runs there.
 fn has_only_loopback(test: &str) -> bool {
@@ -31,36 +31,26 @@ fn has_only_loopback(test: &str) -> bool {
 }
 
 #[test]
-fn subscriptions_of_one_process() {
-    if !has_only_loopback("isolated::subscriptions_of_one_process") {
+fn conformance_of_one_process() {
+    if !has_only_loopback("isolated::conformance_of_one_process") {
         return;
     }
     let _turn = turn();
     let folder = TempDir::new().expect("a folder");
     let config = folder.path().join("config.toml");
-    std::fs::write(&config, "[gateway]\nwebhook_loopback = true\n").expect("a file");
+    std::fs::write(&config, format!("[gateway]\n{WEBHOOKS}")).expect("a file");
     let server = Server::dev_with(&["--config", config.to_str().expect("a path of text")]);
-    let target = Target { base_url: &server.base_url, token: "", has_subscriptions: true };
-    filtered_suite("subscriptions", target, "conformance", ROOT, TESTS, COUNT);
+    suite("dev", Target { has_subscriptions: true, ..Target::from(&server.base_url) }, "conformance", ROOT, COUNT);
 }
 
-/// Three nodes and two gateways, which take turns.
 #[test]
-fn subscriptions_of_a_cluster() {
-    if !has_only_loopback("isolated::subscriptions_of_a_cluster") {
+fn conformance_of_a_cluster_with_tokens() {
+    if !has_only_loopback("isolated::conformance_of_a_cluster_with_tokens") {
         return;
     }
     let _turn = turn();
-    let link = Arc::default();
-    let front = Proxy::start(move |_| Some(Arc::clone(&link)));
-    let base_url = format!("http://{}", front.address());
-    let folder = TempDir::new().expect("a folder");
-    let config = folder.path().join("config.toml");
-    std::fs::write(&config, format!("webhook_loopback = true\npublic_url = \"{base_url}\"\n")).expect("a file");
-    let gateway_flags = vec!["--config".to_owned(), config.to_str().expect("a path of text").to_owned()];
-    let cluster = Cluster::start(Options { gateway_flags, ..Options::default() });
-    let gateways = cluster.gateways().into_iter().flatten().map(|address| address.parse().expect("an address"));
-    front.lead_to(&gateways.collect::<Vec<_>>());
-    let target = Target { base_url: &base_url, token: "", has_subscriptions: true };
-    filtered_suite("subscriptions-cluster", target, "conformance", ROOT, TESTS, COUNT);
+    let access = Access::new();
+    let (_cluster, front) = cluster(&access, WEBHOOKS);
+    let base_url = base_url(&front);
+    suite("cluster", Target { has_subscriptions: true, ..access.target(&base_url) }, "conformance", ROOT, COUNT);
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 use ursula_tests::{Cluster, Member, Options, Proxy, Server, StallWatch, program};
 
-/// Tests of each suite. A suite that grows or shrinks must be looked at.
+/// Tests of each suite, without the optional ones of subscriptions. A suite that grows or shrinks must be looked at.
 const CONFORMANCE: usize = 332;
 const CLIENT: usize = 26;
 const YJS: usize = 7;
@@ -129,12 +129,6 @@ fn run_suite(name: &str, target: Target<'_>, project: &str, root: &str, pattern:
 const ROOT: &str = "/v1/stream";
 
 #[test]
-fn conformance_of_one_process() {
-    let _turn = turn();
-    suite("dev", &Server::dev().base_url, "conformance", ROOT, CONFORMANCE);
-}
-
-#[test]
 fn nightly_conformance_of_two_processes() {
     let _turn = turn();
     suite("tiers", &Server::tiers().base_url, "conformance", ROOT, CONFORMANCE);
@@ -198,13 +192,15 @@ impl Access {
 }
 
 /// Three nodes and two gateways that need a token, behind a proxy that distributes connections to the gateways in turn.
-fn cluster(access: &Access) -> (Cluster, Proxy) {
-    let keys = access.folder.path().join("key.json");
-    let gateway_flags = ["--long-poll-timeout-ms", "1000", "--token-keys", keys.to_str().expect("a path of text")];
-    let gateway_flags = gateway_flags.map(str::to_owned).into();
-    let cluster = Cluster::start(Options { gateway_flags, ..Options::default() });
+/// `settings` are lines of the configuration file of the gateways.
+fn cluster(access: &Access, settings: &str) -> (Cluster, Proxy) {
     let link = Arc::default();
     let front = Proxy::start(move |_| Some(Arc::clone(&link)));
+    let [keys, config] = ["key.json", "gateway.toml"].map(|name| access.folder.path().join(name).display().to_string());
+    fs::write(&config, format!("public_url = \"{}\"\n{settings}", base_url(&front))).expect("a file");
+    let gateway_flags = ["--long-poll-timeout-ms", "1000", "--token-keys", &keys, "--config", &config];
+    let cluster =
+        Cluster::start(Options { gateway_flags: gateway_flags.map(str::to_owned).into(), ..Options::default() });
     let gateways = cluster.gateways().into_iter().flatten().map(|address| address.parse().expect("an address"));
     front.lead_to(&gateways.collect::<Vec<_>>());
     (cluster, front)
@@ -214,16 +210,8 @@ fn base_url(front: &Proxy) -> String {
     format!("http://{}", front.address())
 }
 
-#[test]
-fn conformance_of_a_cluster_with_tokens() {
-    let _turn = turn();
-    let access = Access::new();
-    let (_cluster, front) = cluster(&access);
-    suite("cluster", access.target(&base_url(&front)), "conformance", ROOT, CONFORMANCE);
-}
-
 /// Excludes tests that let streams expire within one or two seconds, and give a request half a second: a leader election
-/// takes longer. The cluster above passes them.
+/// takes longer. A cluster without faults passes them.
 const WITHOUT_DEADLINES: &str = "^(?!.*(TTL Expiration Behavior|Fork - TTL and Expiry))";
 const DEADLINES: usize = 23;
 /// Between two kills.
@@ -235,7 +223,7 @@ const DOWN: Duration = Duration::from_secs(2);
 fn nightly_conformance_of_a_cluster_whose_leaders_are_killed() {
     let _turn = turn();
     let access = Access::new();
-    let (mut cluster, front) = cluster(&access);
+    let (mut cluster, front) = cluster(&access, "");
     let base_url = base_url(&front);
     thread::scope(|scope| {
         let run = scope.spawn(|| {
