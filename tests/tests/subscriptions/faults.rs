@@ -35,6 +35,8 @@ struct Shared {
     /// When each message was acknowledged, and when a worker first read it.
     written: Mutex<BTreeMap<usize, Duration>>,
     read: Mutex<BTreeMap<usize, Duration>>,
+    /// When a leader was killed, and when the cluster first acknowledged an append that was sent after that.
+    outages: Mutex<Vec<(Duration, Option<Duration>)>>,
     /// Subscription and generation of each lease.
     leases: Mutex<BTreeSet<(usize, u64)>>,
     is_over: AtomicBool,
@@ -147,8 +149,13 @@ impl Client<'_> {
             if !lock(&self.shared.written).contains_key(&number) {
                 self.demand("PUT", &path, "")?;
             }
+            let sent = self.shared.clock.elapsed();
             self.demand("POST", &path, &message.to_string())?;
-            lock(&self.shared.written).insert(message, self.shared.clock.elapsed());
+            let acknowledged = self.shared.clock.elapsed();
+            lock(&self.shared.written).insert(message, acknowledged);
+            if let Some((_, end)) = lock(&self.shared.outages).last_mut().filter(|(killed, _)| *killed < sent) {
+                end.get_or_insert(acknowledged);
+            }
             thread::sleep(APPEND_PAUSE);
         }
         Some(())
@@ -169,6 +176,9 @@ fn disturb(cluster: &mut Cluster, shared: &Shared, plan: &Plan) {
             _ => Member::Node(cluster.leader().unwrap_or(1)),
         };
         cluster.kill(victim);
+        if matches!(victim, Member::Node(_)) {
+            lock(&shared.outages).push((shared.clock.elapsed(), None));
+        }
         cluster.start_member(victim);
         *lock(&shared.gateways) = cluster.gateways().into_iter().flatten().collect();
         cluster.wait_until_ready();
@@ -176,7 +186,6 @@ fn disturb(cluster: &mut Cluster, shared: &Shared, plan: &Plan) {
     await_appends(plan.appends);
 }
 
-#[expect(clippy::print_stdout, reason = "the delays are a measurement, not a condition")]
 fn run(plan: &Plan) {
     raise_open_files();
     let gateway_flags = ["--long-poll-timeout-ms", "20000"].map(str::to_owned).into();
@@ -187,6 +196,7 @@ fn run(plan: &Plan) {
         next_message: AtomicUsize::new(0),
         written: Mutex::default(),
         read: Mutex::default(),
+        outages: Mutex::default(),
         leases: Mutex::default(),
         is_over: AtomicBool::new(false),
     };
@@ -211,15 +221,25 @@ fn run(plan: &Plan) {
         disturb(&mut cluster, shared, plan);
         eventually("workers to read every message", || (lock(&shared.read).len() == plan.appends).then_some(()));
     });
-    let read = lock(&shared.read);
-    let mut delays: Vec<_> =
-        lock(&shared.written).iter().map(|(message, at)| read[message].saturating_sub(*at)).collect();
-    delays.sort();
-    let [median, p99, longest] = [50, 99, 100].map(|percent| delays[(delays.len() - 1) * percent / 100]);
-    let leases = lock(&shared.leases).len();
-    println!(
-        "{leases} leases; from append to worker, outages included: median {median:.2?}, p99 {p99:.2?}, longest {longest:.2?}"
-    );
+    report(shared);
+}
+
+/// Prints how long messages waited for a worker. The death of a gateway is no outage, because the other one serves.
+#[expect(clippy::print_stdout, reason = "the delays are a measurement, not a condition")]
+fn report(shared: &Shared) {
+    let (written, read) = (lock(&shared.written), lock(&shared.read));
+    let resumed: Vec<Duration> = lock(&shared.outages).iter().filter_map(|(_, end)| *end).collect();
+    println!("{} leases, {} outages", lock(&shared.leases).len(), resumed.len());
+    for (since, resumed) in [("the append", &[][..]), ("the append or the end of an outage", &resumed)] {
+        let delay = |(message, written): (&usize, &Duration)| {
+            let served = resumed.iter().rfind(|end| **end <= read[message]).unwrap_or(written);
+            read[message].saturating_sub(*written.max(served))
+        };
+        let mut delays: Vec<Duration> = written.iter().map(delay).collect();
+        delays.sort();
+        let [median, p99, longest] = [50, 99, 100].map(|percent| delays[(delays.len() - 1) * percent / 100]);
+        println!("from {since} to a worker: median {median:.2?}, p99 {p99:.2?}, longest {longest:.2?}");
+    }
 }
 
 #[test]
