@@ -1,8 +1,14 @@
-//! Finds the process at the other end of a local connection through `/proc`. A proxy can identify its sources this
-//! way without support in the programs.
+//! Finds the process at the other end of a local connection. A proxy can identify its sources this way without support in the
+//! programs.
+
+#[cfg(target_os = "linux")]
+mod diag;
 
 use std::fs;
-use std::net::{IpAddr, SocketAddr, TcpStream};
+use std::net::TcpStream;
+
+#[cfg(target_os = "linux")]
+use diag::inode;
 
 /// The process among `pids` that opened the connection behind `stream`; `None` if it is none of them, or has closed
 /// the connection.
@@ -12,21 +18,10 @@ pub fn owner(stream: &TcpStream, pids: &[u32]) -> Option<u32> {
     pids.iter().copied().find(|pid| holds(*pid, &socket))
 }
 
-/// The inode of the socket with this local address.
-fn inode(local: SocketAddr, remote: SocketAddr) -> Option<u64> {
-    let (local, remote) = (kernel_form(local)?, kernel_form(remote)?);
-    let table = fs::read_to_string("/proc/net/tcp").ok()?;
-    table.lines().find_map(|line| {
-        let mut fields = line.split_whitespace().skip(1);
-        let here = fields.next() == Some(&local) && fields.next() == Some(&remote);
-        here.then(|| fields.nth(6)?.parse().ok())?
-    })
-}
-
-/// An address as the kernel prints it.
-fn kernel_form(address: SocketAddr) -> Option<String> {
-    let IpAddr::V4(ip) = address.ip() else { return None };
-    Some(format!("{:08X}:{:04X}", u32::from_ne_bytes(ip.octets()), address.port()))
+/// The tests run only on Linux, but the workspace compiles elsewhere.
+#[cfg(not(target_os = "linux"))]
+fn inode(_local: std::net::SocketAddr, _remote: std::net::SocketAddr) -> Option<u32> {
+    None
 }
 
 fn holds(pid: u32, socket: &str) -> bool {
