@@ -143,7 +143,9 @@ impl Decoder {
                 Some(Rest::Bytes(ref mut left)) => {
                     let taken = (*left).min(self.input.len());
                     *left -= taken;
-                    body.extend(self.input.drain(..taken));
+                    // `extend` would copy byte by byte, because tests are not optimised.
+                    body.extend_from_slice(&self.input[..taken]);
+                    self.input.drain(..taken);
                     return Ok((body, *left == 0));
                 }
                 Some(Rest::Chunk(0)) => {

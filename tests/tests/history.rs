@@ -57,7 +57,7 @@ fn append(http: &mut Http, stream: usize, number: usize) {
 /// Reads all streams page by page, and compares their content.
 fn check(http: &mut Http, records: usize) {
     for stream in 0..STREAMS {
-        let expected: Vec<u8> = (0..records).flat_map(|number| record(stream, number)).collect();
+        let expected = (0..records).map(|number| record(stream, number)).collect::<Vec<_>>().concat();
         let (mut content, mut offset) = (Vec::new(), "-1".to_owned());
         while content.len() < expected.len() {
             let target = format!("{}?offset={offset}", path(stream));
@@ -206,7 +206,7 @@ fn wait_until_offloaded(cluster: &Cluster) {
 /// The same with an independent S3 server.
 #[test]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
-fn offloads_to_an_independent_s3_server() {
+fn nightly_offloads_to_an_independent_s3_server() {
     let moto = Moto::start();
     offloads_and_restarts([moto.endpoint(), Moto::BUCKET, "eu-central-1"], S3::CREDENTIALS);
 }

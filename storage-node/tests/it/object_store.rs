@@ -1,5 +1,6 @@
 //! A node with an object store: bytes are offloaded and leave the log, and reads stay the same.
 
+use std::collections::HashSet;
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
@@ -41,7 +42,8 @@ async fn start(config: NodeConfig) -> World {
 
 /// Bytes that reveal their stream and position.
 fn record(stream: usize, number: usize, len: usize) -> Vec<u8> {
-    (0..len).map(|at| (at * 7 + number * 13 + stream * 101) as u8).collect()
+    let period: Vec<u8> = (0..256).map(|at| (at * 7 + number * 13 + stream * 101) as u8).collect();
+    period.repeat(len.div_ceil(period.len()))[..len].to_vec()
 }
 
 async fn fill(world: &mut World, keys: &[StreamKey], contents: &mut [Vec<u8>], count: usize, len: usize) {
@@ -118,11 +120,16 @@ async fn reads_offloaded_bytes_after_they_leave_the_log() {
 fn rot(dir: &Path, bytes: &[u8]) -> usize {
     let groups = fs::read_dir(dir.join("objects/packs")).expect("there are packs").flatten();
     let files = groups.flat_map(|group| fs::read_dir(group.path()).expect("a folder").flatten());
+    // Each copy contains a whole probe of the object. A search at every position would take a minute.
+    let (stride, probe_bytes) = (bytes.len() / 2, 32);
+    let probes: HashSet<&[u8]> = bytes.windows(probe_bytes).collect();
     let rotten = files.filter(|file| {
         let mut object = fs::read(file.path()).expect("an object");
-        let found = object.windows(bytes.len()).position(|window| window == bytes);
-        found.is_some_and(|at| {
-            object[at + bytes.len() / 2] ^= 1;
+        let found = object
+            .chunks(stride)
+            .position(|chunk| chunk.get(..probe_bytes).is_some_and(|probe| probes.contains(probe)));
+        found.is_some_and(|chunk| {
+            object[chunk * stride] ^= 1;
             fs::write(file.path(), object).is_ok()
         })
     });

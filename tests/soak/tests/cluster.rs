@@ -45,7 +45,7 @@ fn nightly_keeps_everything_after_leaders_are_killed() {
 }
 
 #[test]
-fn switches_to_tls_between_processes_and_back_without_a_failed_append() {
+fn nightly_switches_to_tls_between_processes_and_back_without_a_failed_append() {
     good(options(&[Kind::SwitchTls], 1, 5000));
 }
 
