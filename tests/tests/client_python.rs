@@ -32,7 +32,7 @@ fn tests_of_the_python_client_pass() {
 /// From the repository, as users do, into a wheel, and from there into an environment without anything else, where a guide
 /// works.
 #[test]
-fn the_python_client_installs_from_the_repository() {
+fn online_the_python_client_installs_from_the_repository() {
     let folder = tempfile::tempdir().expect("a folder");
     let folder = folder.path();
     run(folder, Command::new("python3").args(["-m", "venv", "python"]));

@@ -8,6 +8,6 @@ fn tests_of_the_typescript_client_pass() {
 }
 
 #[test]
-fn nightly_the_typescript_client_installs_and_its_guides_begin_in_an_empty_folder() {
+fn nightly_online_the_typescript_client_installs_and_its_guides_begin_in_an_empty_folder() {
     TypeScriptClient::install().npm(&["run", "test:install"]);
 }

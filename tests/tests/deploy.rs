@@ -31,7 +31,7 @@ fn run(command: &mut Command) -> String {
 }
 
 #[test]
-fn nightly_the_module_fits_the_schema_of_its_provider() {
+fn nightly_online_the_module_fits_the_schema_of_its_provider() {
     let provider = Path::new(env!("CARGO_TARGET_TMPDIR")).join(PROVIDER_FILE);
     if !provider.exists() {
         let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder");

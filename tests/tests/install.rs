@@ -16,10 +16,7 @@ fn shell(folder: &Path, command: &str) -> String {
     let target = program("").parent().expect("the folder of all profiles").join("install");
     let mut bash = Command::new("bash");
     bash.args(["-euo", "pipefail", "-c", &command]).current_dir(folder).env("CARGO_TARGET_DIR", target);
-    for name in ["RUSTC_WORKSPACE_WRAPPER", "CLIPPY_ARGS"] {
-        bash.env_remove(name);
-    }
-    let output = bash.output().expect("bash runs");
+    let output = bash.env_remove("RUSTC_WORKSPACE_WRAPPER").output().expect("bash runs");
     assert!(output.status.success(), "{command} fails:\n{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).expect("text")
 }
@@ -32,7 +29,7 @@ fn documented(document: &str) -> String {
 }
 
 #[test]
-fn nightly_the_server_and_the_rust_client_install_from_the_repository() {
+fn nightly_online_the_server_and_the_rust_client_install_from_the_repository() {
     let folder = tempfile::tempdir().expect("a folder");
     let folder = folder.path();
     // Without optimisation, which takes most of the time.
