@@ -16,7 +16,7 @@ thread_local! {
 /// Makes room for a page or a state, which `fold` and `load` release.
 #[no_mangle]
 pub extern "C" fn alloc(length: usize) -> *mut u8 {
-    Box::into_raw(vec![0; length].into_boxed_slice()).cast()
+    Box::into_raw(vec![0_u8; length].into_boxed_slice()).cast()
 }
 
 /// Folds a page: a JSON array of events.
