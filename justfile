@@ -50,6 +50,11 @@ bench-peers *flags:
 bench-against revision *flags:
     python3 bench/peers --against {{ revision }} {{ flags }}
 
+# CPU time and pack size of appends, compared with a program that `bench-against` has built: `just bench-costs target/against/ursula-COMMIT`
+bench-costs program *flags:
+    cargo build --release -p ursula
+    python3 -B bench/costs.py {{ program }} {{ flags }}
+
 # Load on a cluster of processes that are killed, frozen and cut off; checks every response: `just soak --minutes 60`
 soak *flags:
     cargo build --release --workspace --bins

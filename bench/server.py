@@ -57,9 +57,13 @@ class Server:
     node_operations: str
 
     def node_metric(self, name: str) -> float:
-        """The sum over all labels."""
-        text = Client(self.node_operations).send("GET", "/metrics").body.decode()
-        return sum(map(float, re.findall(rf"^{name}(?:{{.*}})? (\S+)$", text, re.M)))
+        return metric(self.node_operations, name)
+
+
+def metric(address: str, name: str) -> float:
+    """The sum over all labels."""
+    text = Client(address).send("GET", "/metrics").body.decode()
+    return sum(map(float, re.findall(rf"^{name}(?:{{.*}})? (\S+)$", text, re.M)))
 
 
 def wait_for(what: str, condition: Callable[[], object]) -> None:

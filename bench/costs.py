@@ -1,0 +1,102 @@
+"""Compares the cost of appends with that of another build: CPU time, and bytes in packs.
+
+Both servers run at the same time on one processor with the same load, so a machine whose speed varies slows both alike. That shows
+differences of one percent, which runs in turn cannot.
+"""
+
+import argparse
+import contextlib
+import dataclasses
+import json
+import os
+import re
+import statistics
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from server import ANY_PORT, TARGET, URSULA, metric, wait_for
+
+# Streams, and bytes of a record.
+PACKED = [(500, 256), (1, 100), (1, 24)]
+
+
+@dataclasses.dataclass(frozen=True)
+class Dev:
+    """A running `ursula dev`."""
+
+    pid: int
+    url: str
+    node_operations: str
+    folder: Path
+
+
+@contextlib.contextmanager
+def dev(program: Path, flags: str) -> Iterator[Dev]:
+    """Runs a server on the first processor. {dir} in the flags is an empty directory."""
+    with tempfile.TemporaryDirectory(prefix="costs-", dir=TARGET) as name, open(log := Path(name, "log"), "w") as output:
+        listen = [word for flag in ("listen", "operations-listen", "node-operations-listen") for word in (f"--{flag}", ANY_PORT)]
+        command = ["taskset", "-c", "0", str(program), "dev", *listen, *flags.format(dir=name).split()]
+        with subprocess.Popen(command, stdout=output, stderr=output) as child:
+            try:
+                banner = lambda: re.search(r"streams on (\S+).*http://(\S+)/metrics \(storage", log.read_text(), re.S)
+                wait_for(str(program), lambda: banner() or child.poll() is not None)
+                if not (found := banner()):
+                    raise SystemExit(log.read_text())
+                yield Dev(child.pid, found[1], found[2], Path(name))
+            finally:
+                child.kill()
+
+
+def append(servers: list[Dev], load: str) -> list[dict[str, Any]]:
+    """Puts the same load on all servers at once, from the last processor."""
+    generator = ["taskset", "-c", str((os.cpu_count() or 1) - 1), str(URSULA), "bench", "append", *load.split(), "--output", "json"]
+    commands = [[*generator, "--url", server.url, "--server-pid", str(server.pid)] for server in servers]
+    children = [subprocess.Popen(command, stdout=subprocess.PIPE) for command in commands]
+    results = [json.loads(child.communicate()[0]) for child in children]
+    if any(result["errors"] for result in results):
+        raise SystemExit(f"appends failed: {results}")
+    return results
+
+
+def compare_cpu(programs: list[Path], name: str, flags: str, rounds: int) -> None:
+    ratios = []
+    for number in range(rounds):
+        # The order of the starts changes with each round.
+        order = -1 if number % 2 else 1
+        with contextlib.ExitStack() as stack:
+            servers = [stack.enter_context(dev(program, flags)) for program in programs[::order]]
+            ours, other = append(servers, "--streams 500 --connections 64 --bytes 256 --warmup 1s --duration 5s")[::order]
+        ratios.append(ours["server_cpu_us_per_append"] / other["server_cpu_us_per_append"])
+    print(f"CPU for each append, {name}: {statistics.median(ratios):.3f} ({min(ratios):.3f} to {max(ratios):.3f})", flush=True)
+
+
+def offloaded_bytes(server: Dev) -> int:
+    # Earlier builds know only this name of the metric.
+    wait_for("the offload", lambda: metric(server.node_operations, "ursula_node_unpacked_streams") == 0)
+    return sum(file.stat().st_size for file in server.folder.glob("store/**/packs/*/*"))
+
+
+def compare_packs(programs: list[Path], streams: int, size: int) -> None:
+    with contextlib.ExitStack() as stack:
+        servers = [stack.enter_context(dev(program, "--data-dir {dir}/data --store file://{dir}/store")) for program in programs]
+        results = append(servers, f"--streams {streams} --bytes {size} --rate 2000 --warmup 0s --duration 8s")
+        ours, other = (offloaded_bytes(server) / result["appends"] for server, result in zip(servers, results))
+    print(f"bytes in packs, {streams} streams with records of {size} bytes: {ours / other:.3f} ({ours:.1f} for each record)", flush=True)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("other", type=Path, help="the program `ursula` of the other build")
+    parser.add_argument("--rounds", type=int, default=5)
+    options = parser.parse_args()
+    programs = [URSULA, options.other]
+    compare_cpu(programs, "in memory", "", options.rounds)
+    compare_cpu(programs, "synced", "--data-dir {dir}/data --store none", options.rounds)
+    for streams, size in PACKED:
+        compare_packs(programs, streams, size)
+
+
+main()
