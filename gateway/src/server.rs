@@ -7,14 +7,17 @@ mod proxy;
 mod response_body;
 mod tls;
 mod watchdog;
+mod when_woken;
 
 use std::convert::Infallible;
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use axum::body::Body;
+use futures_util::FutureExt;
 use http::header::CONNECTION;
 use http::{HeaderValue, Method, Version};
 use hyper::body::Incoming;
@@ -22,10 +25,9 @@ use hyper::service::service_fn;
 use hyper::{Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
-use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tracing::{debug, info, warn};
 use ursula_common::metrics::OpenGauge;
 use ursula_common::workers::{Workers, accept};
@@ -39,6 +41,7 @@ use operations::Operations;
 use response_body::ResponseBody;
 use tls::Opened;
 use watchdog::{Limits, Watchdog, WatchedRequests, WatchedWrites};
+use when_woken::when_woken;
 
 /// The largest request head. The limit of 100 headers is hyper's default: an explicit one slows its parser.
 const HEAD_BYTES_MAX: usize = 64 << 10;
@@ -46,6 +49,9 @@ const HEAD_BYTES_MAX: usize = 64 << 10;
 const HTTP2_STREAMS_MAX: u32 = 1000;
 /// Interval of pings on HTTP/2 connections, and the time to answer one.
 const HTTP2_PING: Duration = Duration::from_secs(20);
+
+/// Tells connections of clients to drain. Each has a receiver until it ends.
+type Open = watch::Sender<bool>;
 
 /// What a connection gives access to.
 #[derive(Clone)]
@@ -57,10 +63,10 @@ enum Access {
 }
 
 impl Access {
-    async fn answer(self, peer: Option<Peer>, request: Request<Body>) -> Response<Body> {
+    async fn answer(&self, peer: Option<Peer>, request: Request<Body>) -> Response<Body> {
         match self {
-            Access::Clients(gateway) => handlers::serve(&gateway, peer, request).await,
-            Access::Operators(operations) => operations.answer(request).await,
+            Access::Clients(gateway) => handlers::serve(gateway, peer, request).await,
+            Access::Operators(operations) => Box::pin(operations.clone().answer(request)).await,
             Access::Nothing => handlers::require_https(),
         }
     }
@@ -82,7 +88,7 @@ pub async fn serve(
     gateway.subscriptions.start();
     let operators = Access::Operators(Operations::new(gateway));
     let operations = tokio::spawn(accept_all(gateway.clone(), operations, Workers::here(), operators, None));
-    let open = Arc::new(GracefulShutdown::new());
+    let open = Open::new(false);
     let shutdown = async {
         shutdown.await;
         gateway.leaving.store(true, Ordering::Relaxed);
@@ -101,22 +107,16 @@ pub async fn serve(
 }
 
 /// Lets connections finish their requests. Live reads end because the gateway is draining.
-async fn drain(gateway: &App, open: Arc<GracefulShutdown>) {
-    let Some(open) = Arc::into_inner(open) else { return };
-    info!(connections = open.count(), "draining");
+async fn drain(gateway: &App, open: Open) {
+    info!(connections = open.receiver_count(), "draining");
+    open.send_replace(true);
     let time = gateway.config.drain_timeout();
-    if tokio::time::timeout(time, open.shutdown()).await.is_err() {
+    if tokio::time::timeout(time, open.closed()).await.is_err() {
         warn!("closing connections that did not finish in time");
     }
 }
 
-async fn accept_all(
-    gateway: Arc<App>,
-    listener: TcpListener,
-    workers: Workers,
-    access: Access,
-    open: Option<Arc<GracefulShutdown>>,
-) {
+async fn accept_all(gateway: Arc<App>, listener: TcpListener, workers: Workers, access: Access, open: Option<Open>) {
     let places = Arc::new(Semaphore::new(gateway.config.connections_max.min(Semaphore::MAX_PERMITS)));
     let server = Arc::new(server());
     let is_for_clients = open.is_some();
@@ -130,14 +130,9 @@ async fn accept_all(
         // as a trusted proxy. In both cases the header is optional.
         let optional = gateway.config.proxy_protocol;
         let announced = is_for_clients && optional && gateway.trusted.trusts(from.ip());
-        let watcher = open.as_deref().map(GracefulShutdown::watcher);
-        let mut connection = Connection {
-            gateway: gateway.clone(),
-            server: server.clone(),
-            peer: None,
-            access: access.clone(),
-            watcher,
-        };
+        let drain = open.as_ref().map(Open::subscribe);
+        let mut connection =
+            Connection { gateway: gateway.clone(), server: server.clone(), peer: None, access: access.clone(), drain };
         let counted = OpenGauge::new(gateway.metrics.connections.clone());
         workers.next().spawn(async move {
             let Ok(mut socket) = TcpStream::from_std(socket) else { return };
@@ -188,7 +183,7 @@ where
 {
     let gateway = gateway.app().clone();
     let access = Access::Clients(gateway.clone());
-    Connection { gateway, server: Arc::new(server()), peer: None, access, watcher: None }.serve(socket).await;
+    Connection { gateway, server: Arc::new(server()), peer: None, access, drain: None }.serve(socket).await;
 }
 
 /// What serves the requests of a connection.
@@ -197,7 +192,7 @@ struct Connection {
     server: Arc<auto::Builder<TokioExecutor>>,
     peer: Option<Peer>,
     access: Access,
-    watcher: Option<Watcher>,
+    drain: Option<watch::Receiver<bool>>,
 }
 
 impl Connection {
@@ -245,17 +240,19 @@ impl Connection {
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        let Connection { gateway, server, peer, access, watcher } = self;
+        let Connection { gateway, server, peer, access, mut drain } = self;
         let (socket, outlet) = SharedSocket::new(socket);
         let socket = WatchedRequests::new(socket, &watchdog);
-        let activity = watchdog.clone();
+        let (activity, shared) = (watchdog.clone(), Arc::new((gateway, access)));
         let service = service_fn(move |mut request: Request<Incoming>| {
             // Only HTTP/1.1 has chunked responses.
             if request.method() == Method::GET && request.version() == Version::HTTP_11 {
                 request.extensions_mut().insert(outlet.clone());
             }
-            let (in_flight, gateway, access) = (activity.request(), gateway.clone(), access.clone());
-            async move {
+            let (in_flight, shared) = (activity.request(), shared.clone());
+            // Boxed: hyper would copy the whole future for each request, and keep its memory between requests.
+            Box::pin(async move {
+                let (gateway, access) = &*shared;
                 let is_http1 = request.version() < Version::HTTP_2;
                 let mut response = access.answer(peer, request.map(Body::new)).await;
                 if is_http1 && gateway.is_leaving() {
@@ -264,20 +261,19 @@ impl Connection {
                 let (mut head, body) = response.into_parts();
                 let body = ResponseBody::new(body, in_flight, &mut head.extensions);
                 Ok::<_, Infallible>(Response::from_parts(head, body))
-            }
+            })
         });
-        let connection = server.serve_connection(TokioIo::new(socket), service).into_owned();
-        let served = async {
-            match watcher {
-                Some(watcher) => watcher.watch(connection).await,
-                None => connection.await,
+        let mut connection = pin!(server.serve_connection(TokioIo::new(socket), service).into_owned());
+        let mut expired = pin!(when_woken(watchdog.expired()));
+        let mut draining =
+            pin!(when_woken(async { drain.as_mut()?.wait_for(|drains| *drains).await.ok().map(drop) }).fuse());
+        loop {
+            tokio::select! {
+                biased;
+                Some(()) = &mut draining => connection.as_mut().graceful_shutdown(),
+                () = &mut expired => return debug!("closed a connection after a timeout"),
+                result = &mut connection => return result.unwrap_or_else(|error| debug!(%error, "connection failed")),
             }
-        };
-        tokio::select! {
-            result = served => if let Err(error) = result {
-                debug!(%error, "connection failed");
-            },
-            () = watchdog.expired() => debug!("closed a connection after a timeout"),
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Closes connections that send no request, do not finish a request head, or do not read their response. Each
-//! connection has one timer that fires rarely, instead of one that is set and cleared for each request.
+//! connection has one timer that fires rarely, instead of one that is set and cleared for each request. Requests do not read
+//! the clock: a limit counts from the first check after them.
 
 use std::io;
 use std::pin::Pin;
@@ -39,9 +40,8 @@ struct Inner {
     requests: AtomicUsize,
     /// Whether bytes have arrived since the last request.
     head_begun: AtomicBool,
-    /// When `requests` or `head_begun` changed last, or a blocked client accepted bytes, in milliseconds after
-    /// `opened_at`.
-    since_ms: AtomicU64,
+    /// Whether `requests` or `head_begun` has changed since the last check, or a blocked client has accepted bytes.
+    was_active: AtomicBool,
     /// Since when the client accepts no bytes, in milliseconds after `opened_at`; [`NEVER`] while it does.
     blocked_since_ms: AtomicU64,
     /// On HTTP/2, frames arrive between requests, so bytes do not mark the start of a head.
@@ -58,7 +58,7 @@ impl Inner {
     }
 
     fn touch(&self) {
-        self.since_ms.store(self.now_ms(), Ordering::Relaxed);
+        self.was_active.store(true, Ordering::Relaxed);
     }
 
     /// Whether the connection is idle between two requests. Never true for HTTP/2.
@@ -68,18 +68,22 @@ impl Inner {
             && !self.is_http2.load(Ordering::Relaxed)
     }
 
-    fn is_expired(&self) -> bool {
+    /// The time until a limit is exceeded; `None` if none applies. `active_at` is the last check that found activity.
+    fn time_left(&self, active_at: &mut Instant) -> Option<Duration> {
         // Checked first: hyper may still send the end of a response whose body it has taken.
         let blocked_since = self.blocked_since_ms.load(Ordering::Relaxed);
         if blocked_since != NEVER {
-            return u128::from(self.now_ms().saturating_sub(blocked_since)) >= self.limits.write.as_millis();
+            let waited = Duration::from_millis(self.now_ms().saturating_sub(blocked_since));
+            return Some(self.limits.write.saturating_sub(waited));
         }
-        if self.requests.load(Ordering::Relaxed) > 0 {
-            return false;
+        if self.requests.load(Ordering::Acquire) > 0 {
+            return None;
+        }
+        if self.was_active.swap(false, Ordering::Relaxed) {
+            *active_at = Instant::now();
         }
         let limit = if self.head_begun.load(Ordering::Relaxed) { self.limits.header } else { self.limits.idle };
-        let waited = self.now_ms().saturating_sub(self.since_ms.load(Ordering::Relaxed));
-        u128::from(waited) >= limit.as_millis()
+        Some(limit.saturating_sub(active_at.elapsed()))
     }
 
     fn record_write<T>(&self, written: &Poll<T>) {
@@ -103,7 +107,7 @@ impl Watchdog {
             opened_at: Instant::now(),
             requests: AtomicUsize::new(0),
             head_begun: AtomicBool::new(false),
-            since_ms: AtomicU64::new(0),
+            was_active: AtomicBool::new(false),
             blocked_since_ms: AtomicU64::new(NEVER),
             is_http2: AtomicBool::new(false),
         }))
@@ -120,8 +124,13 @@ impl Watchdog {
     pub(super) async fn expired(&self) {
         let Limits { header, idle, write } = self.0.limits;
         let interval = (header.min(idle).min(write) / 4).clamp(Duration::from_millis(10), CHECK_INTERVAL_MAX);
-        while !self.0.is_expired() {
-            sleep(interval).await;
+        // The time of a TLS handshake does not count.
+        let mut active_at = Instant::now();
+        loop {
+            match self.0.time_left(&mut active_at).unwrap_or(interval) {
+                Duration::ZERO => return,
+                left => sleep(left.min(interval)).await,
+            }
         }
     }
 }
@@ -132,7 +141,7 @@ pub(super) struct InFlightRequest(Arc<Inner>);
 impl Drop for InFlightRequest {
     fn drop(&mut self) {
         self.0.touch();
-        self.0.requests.fetch_sub(1, Ordering::Relaxed);
+        self.0.requests.fetch_sub(1, Ordering::Release);
     }
 }
 
@@ -146,8 +155,6 @@ pub(super) struct WatchedRequests<S> {
 
 impl<S> WatchedRequests<S> {
     pub(super) fn new(socket: S, watchdog: &Watchdog) -> WatchedRequests<S> {
-        // The time of a TLS handshake does not count.
-        watchdog.0.touch();
         let busy_poll = BusyPoll::new(Arc::as_ptr(&watchdog.0).addr());
         WatchedRequests { socket, watchdog: watchdog.clone(), busy_poll }
     }
