@@ -7,29 +7,43 @@
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker, ready};
 
 use bytes::{Buf, Bytes};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+/// A connection of any kind.
+pub(crate) trait Socket: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Socket for S {}
+
 /// The side of a socket that hyper uses.
 pub(crate) struct SharedSocket<S> {
-    shared: Arc<Mutex<Shared<S>>>,
+    /// The socket until the outlet needs it. Most connections never need a lock.
+    own: Option<S>,
+    outlet: Outlet,
 }
 
 /// Writes to the connection of a chunked response while its body is pending. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Outlet(Arc<Mutex<Shared<dyn AsyncWrite + Send + Unpin>>>);
+pub(crate) struct Outlet(Arc<Slot>);
 
-struct Shared<S: ?Sized> {
+struct Slot {
+    /// Whether the next flush moves the socket to `shared`.
+    is_wanted: AtomicBool,
+    shared: Mutex<Shared>,
+}
+
+struct Shared {
     /// Whether no bytes wait in hyper, in `rest` or in TLS.
     is_flushed: bool,
     /// What the socket has not accepted of the outlet's last chunk.
     rest: Bytes,
     /// The error of a write of the outlet, which hyper gets with its next write or flush.
     failure: Option<io::ErrorKind>,
-    socket: S,
+    socket: Box<dyn Socket>,
 }
 
 /// Bytes of a body in the chunked transfer coding, ready for any number of connections.
@@ -61,12 +75,13 @@ impl EncodedChunk {
 impl Outlet {
     /// Refuses chunks until hyper has flushed. The response body must call this whenever it begins to wait.
     pub(crate) fn require_flush(&self) {
-        lock(&self.0).is_flushed = false;
+        self.0.is_wanted.store(true, Ordering::Relaxed);
+        self.lock().is_flushed = false;
     }
 
     /// Writes a chunk without waiting.
     pub(crate) fn send(&self, EncodedChunk(chunk): &EncodedChunk) -> Sent {
-        let mut shared = lock(&self.0);
+        let mut shared = self.lock();
         if !shared.is_flushed {
             return Sent::Refused;
         }
@@ -79,9 +94,13 @@ impl Outlet {
         }
         Sent::Queued
     }
+
+    fn lock(&self) -> MutexGuard<'_, Shared> {
+        self.0.shared.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
-impl<S: AsyncWrite + Unpin + ?Sized> Shared<S> {
+impl Shared {
     /// Writes what the outlet has left. Precedes each other use of the write side.
     fn poll_rest(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.is_flushed = false;
@@ -107,52 +126,68 @@ impl<S: AsyncWrite + Unpin + ?Sized> Shared<S> {
     }
 }
 
-impl<S: AsyncWrite + Send + Unpin + 'static> SharedSocket<S> {
+impl<S: Socket> SharedSocket<S> {
     pub(crate) fn new(socket: S) -> (SharedSocket<S>, Outlet) {
-        let shared = Arc::new(Mutex::new(Shared { is_flushed: false, rest: Bytes::new(), failure: None, socket }));
-        (SharedSocket { shared: shared.clone() }, Outlet(shared))
+        let shared =
+            Shared { is_flushed: false, rest: Bytes::new(), failure: None, socket: Box::new(tokio::io::empty()) };
+        let outlet = Outlet(Arc::new(Slot { is_wanted: AtomicBool::new(false), shared: Mutex::new(shared) }));
+        (SharedSocket { own: Some(socket), outlet: outlet.clone() }, outlet)
     }
-}
 
-impl<S: AsyncRead + Unpin> AsyncRead for SharedSocket<S> {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut lock(&self.shared).socket).poll_read(cx, buffer)
-    }
-}
-
-impl<S: AsyncWrite + Unpin> AsyncWrite for SharedSocket<S> {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let mut shared = lock(&self.shared);
+    /// Uses the write side, after the rest of the outlet's last chunk.
+    fn poll_writer<T>(
+        &mut self,
+        cx: &mut Context<'_>,
+        write: impl FnOnce(Pin<&mut dyn Socket>, &mut Context<'_>) -> Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
+        if let Some(socket) = &mut self.own {
+            return write(Pin::new(socket), cx);
+        }
+        let mut shared = self.outlet.lock();
         ready!(shared.poll_rest(cx))?;
-        Pin::new(&mut shared.socket).poll_write(cx, bytes)
+        write(Pin::new(&mut *shared.socket), cx)
+    }
+}
+
+impl<S: Socket> AsyncRead for SharedSocket<S> {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        match &mut self.own {
+            Some(socket) => Pin::new(socket).poll_read(cx, buffer),
+            None => Pin::new(&mut self.outlet.lock().socket).poll_read(cx, buffer),
+        }
+    }
+}
+
+impl<S: Socket> AsyncWrite for SharedSocket<S> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_writer(cx, |socket, cx| socket.poll_write(cx, bytes))
     }
 
     fn poll_write_vectored(
-        self: Pin<&mut Self>,
+        mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let mut shared = lock(&self.shared);
-        ready!(shared.poll_rest(cx))?;
-        Pin::new(&mut shared.socket).poll_write_vectored(cx, parts)
+        self.poll_writer(cx, |socket, cx| socket.poll_write_vectored(cx, parts))
     }
 
     fn is_write_vectored(&self) -> bool {
-        lock(&self.shared).socket.is_write_vectored()
+        self.own.as_ref().map_or_else(|| self.outlet.lock().socket.is_write_vectored(), S::is_write_vectored)
     }
 
     /// hyper calls this at the end of each poll of the connection, once its own buffer is empty.
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        lock(&self.shared).poll_flush(cx)
+        let SharedSocket { own, outlet } = self.get_mut();
+        if let Some(socket) = own.take_if(|_| outlet.0.is_wanted.load(Ordering::Relaxed)) {
+            outlet.lock().socket = Box::new(socket);
+        }
+        match own {
+            Some(socket) => Pin::new(socket).poll_flush(cx),
+            None => outlet.lock().poll_flush(cx),
+        }
     }
 
-    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let mut shared = lock(&self.shared);
-        ready!(shared.poll_rest(cx))?;
-        Pin::new(&mut shared.socket).poll_shutdown(cx)
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.poll_writer(cx, |socket, cx| socket.poll_shutdown(cx))
     }
-}
-
-fn lock<S: ?Sized>(shared: &Mutex<Shared<S>>) -> MutexGuard<'_, Shared<S>> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
