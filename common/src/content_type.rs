@@ -60,7 +60,8 @@ fn is_token(byte: u8) -> bool {
 }
 
 fn media_type(text: &str) -> &str {
-    text.split(';').next().unwrap_or_default().trim()
+    // For a text as short as this, the general search of `str` takes longer.
+    text[..text.bytes().position(|byte| byte == b';').unwrap_or(text.len())].trim()
 }
 
 #[cfg(test)]

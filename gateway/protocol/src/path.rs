@@ -154,6 +154,9 @@ fn of_stream(bucket: &str, name: &str) -> Result<Route, Rejection> {
 /// Decodes percent-encoded text.
 pub(crate) fn decode(text: &str) -> Result<Cow<'_, str>, Rejection> {
     let mut rest = text.as_bytes();
+    if !rest.contains(&b'%') {
+        return Ok(Cow::Borrowed(text));
+    }
     while let Some(at) = rest.iter().position(|byte| *byte == b'%') {
         match rest[at..] {
             [_, high, low, ..] if high.is_ascii_hexdigit() && low.is_ascii_hexdigit() => rest = &rest[at + 3..],
