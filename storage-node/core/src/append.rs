@@ -11,7 +11,14 @@ use crate::{Effect, State, StreamEvent, producers, trim};
 /// Appends, closes, or both.
 pub(crate) fn append(state: &mut State, append: Append, effects: &mut Vec<Effect>) -> Result<Reply, Error> {
     let (now, evicts) = (state.now, state.eviction.is_enabled);
-    let (stream, packs, shares) = state.live_stream_and_more(&append.key, effects)?;
+    // Usually nothing has expired, and one lookup is enough.
+    let (stream, packs, shares) = match state.stream_and_more(&append.key)? {
+        (stream, ..) if stream.due(now) || stream.has_expired_records(now) => {
+            state.expire_if_due(&append.key, effects);
+            state.stream_and_more(&append.key)?
+        }
+        found => found,
+    };
     let (tail, slot) = match check(stream, &append, now, evicts) {
         Ok(Checked::Known(known)) => return Ok(Reply::Appended(known)),
         Ok(Checked::New(tail, slot)) => (tail, slot),

@@ -199,17 +199,16 @@ impl State {
 
     /// The live stream of this name. If its time is over, the stream ends first.
     pub(crate) fn live_stream(&mut self, key: &StreamKey, effects: &mut Vec<Effect>) -> Result<&mut Stream, Error> {
-        self.live_stream_and_more(key, effects).map(|(stream, ..)| stream)
+        self.expire_if_due(key, effects);
+        self.stream_and_more(key).map(|(stream, ..)| stream)
     }
 
     /// The live stream, together with the packs that must note its change, and the shares of its bucket: a second lookup
-    /// would be expensive.
-    pub(crate) fn live_stream_and_more(
+    /// would be expensive. Its time may be over.
+    pub(crate) fn stream_and_more(
         &mut self,
         key: &StreamKey,
-        effects: &mut Vec<Effect>,
     ) -> Result<(&mut Stream, Option<&mut Packs>, &mut Shares), Error> {
-        self.expire_if_due(key, effects);
         let bucket = self.buckets.get_mut(&key.bucket).ok_or(Error::BucketNotFound)?;
         let stream = bucket.streams.get_mut(&key.name).ok_or(Error::StreamNotFound)?;
         match stream.presence {
