@@ -101,7 +101,11 @@ impl<'a> Scanner<'a> {
 /// What a JSON string contains; `None` if the value is not a string.
 pub(crate) fn string(value: &str) -> Option<Cow<'_, str>> {
     let inner = value.strip_prefix('"')?.strip_suffix('"')?;
-    if inner.contains('\\') { serde_json::from_str(value).ok().map(Cow::Owned) } else { Some(Cow::Borrowed(inner)) }
+    // Most strings are so short that the general search of `str` takes longer.
+    match inner.bytes().any(|byte| byte == b'\\') {
+        true => serde_json::from_str(value).ok().map(Cow::Owned),
+        false => Some(Cow::Borrowed(inner)),
+    }
 }
 
 /// Appends a text as a JSON string.
@@ -155,6 +159,9 @@ impl Pointer {
 
     /// The value in a valid JSON text that the pointer names.
     pub(crate) fn find<'a>(&self, text: &'a str) -> Option<&'a str> {
+        if self.tokens.is_empty() {
+            return Some(text.trim_ascii());
+        }
         let mut scanner = Scanner::new(text);
         for token in &self.tokens {
             let found = match scanner.peek()? {

@@ -1,5 +1,6 @@
 //! [`Document`]: a JSON document to which events are merged (RFC 7386).
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use super::Accumulate;
@@ -18,7 +19,14 @@ pub(super) struct Document {
 enum Node {
     Object(BTreeMap<Box<str>, Node>),
     /// Any other value, as it was written.
-    Value(Box<str>),
+    Value(String),
+}
+
+/// A parsed event. It borrows its texts, because most of them replace a value of the same size.
+enum Patch<'a> {
+    /// Members in the order of their names. Each name occurs once.
+    Object(Vec<(Cow<'a, str>, Patch<'a>)>),
+    Value(&'a str),
 }
 
 impl Default for Document {
@@ -31,7 +39,7 @@ impl Accumulate for Document {
     const NULL_REMOVES: bool = true;
 
     fn add(&mut self, value: &str) -> Result<(), String> {
-        let patch = Node::parse(&mut Scanner::new(value), 0)?;
+        let patch = Patch::parse(&mut Scanner::new(value), 0)?;
         self.root.merge(patch, &mut self.bytes);
         Ok(())
     }
@@ -41,7 +49,7 @@ impl Accumulate for Document {
     }
 
     fn read(json: &str) -> Result<Self, String> {
-        let root = Node::parse(&mut Scanner::new(json), 0)?;
+        let root = Node::from(Patch::parse(&mut Scanner::new(json), 0)?);
         Ok(Document { bytes: root.bytes(), root })
     }
 
@@ -50,28 +58,51 @@ impl Accumulate for Document {
     }
 }
 
-impl Node {
-    fn parse(scanner: &mut Scanner<'_>, depth: usize) -> Result<Node, String> {
+impl<'a> Patch<'a> {
+    fn parse(scanner: &mut Scanner<'a>, depth: usize) -> Result<Patch<'a>, String> {
         if scanner.peek() != Some(b'{') {
-            return Ok(Node::Value(scanner.value().into()));
+            return Ok(Patch::Value(scanner.value()));
         }
         if depth == DEPTH_MAX {
             return Err(format!("objects are nested more than {DEPTH_MAX} times"));
         }
-        let mut members = BTreeMap::new();
+        let mut members = Vec::new();
         while let Some(name) = scanner.name() {
             let name = string(name).ok_or("a name is not valid")?;
-            members.insert(name.into(), Node::parse(scanner, depth + 1)?);
+            members.push((name, Patch::parse(scanner, depth + 1)?));
         }
-        Ok(Node::Object(members))
+        // Of equal names the last one counts.
+        members.reverse();
+        members.sort_by(|(one, _), (other, _)| one.cmp(other));
+        members.dedup_by(|(later, _), (first, _)| later == first);
+        Ok(Patch::Object(members))
     }
+}
 
+impl From<Patch<'_>> for Node {
+    fn from(patch: Patch<'_>) -> Node {
+        match patch {
+            Patch::Object(members) => {
+                Node::Object(members.into_iter().map(|(name, member)| (name.into(), member.into())).collect())
+            }
+            Patch::Value(value) => Node::Value(value.to_owned()),
+        }
+    }
+}
+
+impl Node {
     /// Merges a patch, and keeps the size of the document up to date.
-    fn merge(&mut self, patch: Node, bytes: &mut usize) {
-        let Node::Object(changes) = patch else {
-            *bytes = *bytes - self.bytes() + patch.bytes();
-            *self = patch;
-            return;
+    fn merge(&mut self, patch: Patch<'_>, bytes: &mut usize) {
+        let changes = match patch {
+            Patch::Object(changes) => changes,
+            Patch::Value(value) => {
+                *bytes = *bytes - self.bytes() + value.len();
+                match self {
+                    Node::Value(old) if old.len() == value.len() => value.clone_into(old),
+                    _ => *self = Node::Value(value.to_owned()),
+                }
+                return;
+            }
         };
         if let Node::Value(value) = self {
             *bytes = *bytes - value.len() + 2;
@@ -79,18 +110,18 @@ impl Node {
         }
         let Node::Object(members) = self else { return };
         for (name, change) in changes {
-            if matches!(&change, Node::Value(value) if &**value == "null") {
-                if let Some(removed) = members.remove(&name) {
+            if matches!(change, Patch::Value("null")) {
+                if let Some(removed) = members.remove(&*name) {
                     *bytes -= member_bytes(&name, &removed);
                 }
-                continue;
+            } else if let Some(member) = members.get_mut(&*name) {
+                member.merge(change, bytes);
+            } else {
+                let mut member = Node::Object(BTreeMap::new());
+                *bytes += member_bytes(&name, &member);
+                member.merge(change, bytes);
+                members.insert(name.into(), member);
             }
-            let member = members.entry(name).or_insert_with_key(|name| {
-                let empty = Node::Object(BTreeMap::new());
-                *bytes += member_bytes(name, &empty);
-                empty
-            });
-            member.merge(change, bytes);
         }
     }
 

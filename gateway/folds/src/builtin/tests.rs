@@ -73,6 +73,7 @@ fn merges_documents() {
         ("{}", r#"{"a":{"bb":{"ccc":null}}}"#, r#"{"a":{"bb":{}}}"#),
         (r#"{"a":"foo"}"#, r#""bar""#, r#""bar""#),
         ("[1,2]", r#"{"a":"b","c":null}"#, r#"{"a":"b"}"#),
+        ("{}", r#"{"b":{"x":1},"a":1,"b":{"y":2},"a":null}"#, r#"{"b":{"y":2}}"#),
     ];
     for (document, patch, expected) in cases {
         let mut instance = start("merge");
