@@ -16,8 +16,9 @@ use crate::{Input, State};
 
 /// How many bytes of events a module gets at once.
 const PAGE_BYTES: usize = 64 << 10;
-/// How many bytes of events are kept before the state is saved, beside twice its size.
-const KEPT_BYTES: usize = 1 << 20;
+/// How many bytes of events are kept before the state is saved, beside twice its size. A module saves a byte much more slowly
+/// than it folds one.
+const KEPT_BYTES: usize = 3 << 20;
 
 /// The state of a stream with a module.
 pub(crate) struct Running {
