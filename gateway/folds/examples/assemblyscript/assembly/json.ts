@@ -1,5 +1,5 @@
 // Reads JSON where it lies in memory. A value is the position of its first byte, and 0 is none. The server sends valid JSON
-// only, so nothing here checks it.
+// only, so nothing here checks it. Calls are slow in an interpreter, so functions for each event are inlined.
 
 /** The object in which `get` found a member last, and the value of this member. The next search begins there. */
 let object: usize = 0
@@ -14,17 +14,17 @@ export function first(value: usize): usize {
 }
 
 /** The element after another one, or the name after the value of another one. */
-export function next(value: usize): usize {
+@inline export function next(value: usize): usize {
   const at = skip(end(value))
   return load<u8>(at) == 0x2c ? skip(at + 1) : 0
 }
 
 /** The value of a name. */
-export function valueOf(name: usize): usize {
+@inline export function valueOf(name: usize): usize {
   return skip(skip(endOfString(name + 1)) + 1)
 }
 
-export function isObject(value: usize): bool {
+@inline export function isObject(value: usize): bool {
   return load<u8>(value) == 0x7b
 }
 
@@ -37,7 +37,7 @@ export function isObject(value: usize): bool {
   return later || search(value, first(value), characters, member.length)
 }
 
-function search(value: usize, name: usize, characters: usize, length: usize): usize {
+@inline function search(value: usize, name: usize, characters: usize, length: usize): usize {
   for (; name; name = next(found)) {
     found = valueOf(name)
     if (equals(name, characters, length)) {
@@ -49,7 +49,7 @@ function search(value: usize, name: usize, characters: usize, length: usize): us
 }
 
 /** An integer; the digits before the point of another number. */
-export function integer(value: usize): i64 {
+@inline export function integer(value: usize): i64 {
   const isNegative = load<u8>(value) == 0x2d
   let result: i64 = 0
   for (let at = isNegative ? value + 1 : value; load<u8>(at) - 0x30 < 10; at++) result = result * 10 + (load<u8>(at) - 0x30)

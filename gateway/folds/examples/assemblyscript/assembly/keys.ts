@@ -13,7 +13,7 @@ const numbers = new Map<string, i32>()
 export const keys = new Array<string>()
 
 /** The number of a key, which is a JSON value. A new key gets the next number. */
-export function numberOf(key: usize): i32 {
+@inline export function numberOf(key: usize): i32 {
   const length = end(key) - key
   if (length > KEY_BYTES_MAX) return find(key)
   let hash: u64 = 0
