@@ -78,13 +78,14 @@ impl Document {
         Ok(())
     }
 
-    /// Drops deleted content, joins items, and makes `bytes` exact.
-    fn tidy(&mut self) {
+    /// Drops deleted content, joins items, and makes `bytes` exact. Returns the document as one update.
+    fn tidy(&mut self) -> Vec<u8> {
         for (client, Client { items, .. }) in &mut self.clients {
             *items = compacted(*client, std::mem::take(items), self.deletes.of(*client));
         }
-        self.compacted = self.encode().len();
-        self.bytes = self.compacted;
+        let update = self.encode();
+        (self.compacted, self.bytes) = (update.len(), update.len());
+        update
     }
 
     /// One update with the whole document. The clients are in the order in which Yjs writes them.
@@ -123,14 +124,13 @@ impl Reduce for Document {
     }
 
     fn save(&mut self) -> Vec<u8> {
-        self.tidy();
-        self.encode()
+        self.tidy()
     }
 
     fn load(&mut self, state: &[u8]) -> Result<(), String> {
-        let mut loaded = Document::new(self.update.clone());
+        // A saved state is compact.
+        let mut loaded = Document { bytes: 0, compacted: state.len(), ..Document::new(self.update.clone()) };
         loaded.apply(state).map_err(|Invalid| "it is not an update of Yjs in version 1".to_owned())?;
-        loaded.tidy();
         *self = loaded;
         Ok(())
     }

@@ -14,6 +14,11 @@ impl Ranges {
         if start == end {
             return;
         }
+        // The usual case: a client continues.
+        if let Some(mut last) = self.0.last_entry().filter(|last| *last.get() == start) {
+            *last.get_mut() = end;
+            return;
+        }
         // Each range is removed once, so adding many is not slow.
         while let Some((known, known_end)) = self.0.range(..=end).next_back().map(|(start, end)| (*start, *end)) {
             if known_end < start {
