@@ -67,9 +67,13 @@ export function toBase64(bytes: Uint8Array): string {
 }
 
 /** The content of a response by its type: a JSON value, text, or bytes. */
-export async function content(type: string, body: Blob): Promise<unknown> {
-  if (isJson(type)) return JSON.parse(await body.text())
-  return isText(type) ? body.text() : new Uint8Array(await body.arrayBuffer())
+export function content(type: string, body: Uint8Array): unknown {
+  if (isJson(type)) return parseJson(body)
+  return isText(type) ? new TextDecoder().decode(body) : body
+}
+
+export function parseJson(body: Uint8Array): any {
+  return JSON.parse(new TextDecoder().decode(body))
 }
 
 export function isJson(type: string): boolean {

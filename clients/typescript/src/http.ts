@@ -34,7 +34,7 @@ export interface Request {
 export interface Answer {
   status: number
   headers: Headers
-  body: Blob
+  body: Uint8Array
 }
 
 const PATIENCE_MS = 300_000
@@ -85,6 +85,19 @@ export class Connection {
     }
   }
 
+  /** The whole body. Not a `Blob`, which a browser would pass to another process and back. */
+  async bytes(response: Response): Promise<Uint8Array> {
+    const parts: Uint8Array[] = []
+    for await (const part of this.body(response)) parts.push(part)
+    const whole = new Uint8Array(parts.reduce((length, part) => length + part.length, 0))
+    let at = 0
+    for (const part of parts) {
+      whole.set(part, at)
+      at += part.length
+    }
+    return whole
+  }
+
   end(): void {
     this.caller?.removeEventListener("abort", this.#abort)
     this.#controller.abort()
@@ -110,9 +123,7 @@ export class Http {
       const connection = new Connection(request.signal)
       try {
         const response = await this.open(url, request, connection)
-        const parts: BlobPart[] = []
-        for await (const part of connection.body(response)) parts.push(part as BlobPart)
-        return { status: response.status, headers: response.headers, body: new Blob(parts) }
+        return { status: response.status, headers: response.headers, body: await connection.bytes(response) }
       } catch (error) {
         await retries.after(error)
       } finally {

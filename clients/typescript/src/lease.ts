@@ -1,6 +1,7 @@
 // The lease of a worker: renewed while it works, and ended with what it has done.
 
 import { UrsulaError } from "./errors.js"
+import { parseJson } from "./events.js"
 import type { Event } from "./events.js"
 import type { Answer, Request } from "./http.js"
 import type { Bucket } from "./many.js"
@@ -129,7 +130,7 @@ export class Lease {
     const { body } = await this.#post("ack", { acks, done }, patienceMs)
     for (const [stream, offset] of sent) if (this.#done.get(stream) === offset) this.#done.delete(stream)
     this.#extend(since)
-    return JSON.parse(await body.text()).next_wake
+    return parseJson(body).next_wake
   }
 
   /** Gives the rest of the work to another worker. */

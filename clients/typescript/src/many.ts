@@ -1,7 +1,7 @@
 // Follows many streams of a bucket on one connection.
 
 import { UrsulaError } from "./errors.js"
-import { message, parseRecord } from "./events.js"
+import { message, parseJson, parseRecord } from "./events.js"
 import type { Message } from "./events.js"
 import { Connection, pause } from "./http.js"
 import type { Http } from "./http.js"
@@ -159,7 +159,7 @@ export async function* list({ http, url }: Bucket, prefix: string, signal?: Abor
   do {
     const more = after === undefined ? "" : `&after=${encodeURIComponent(after)}`
     const { body } = await http.send(`${url}?list&prefix=${encodeURIComponent(prefix)}${more}`, { signal })
-    const page: { streams: { name: string }[]; next?: string } = JSON.parse(await body.text())
+    const page: { streams: { name: string }[]; next?: string } = parseJson(body)
     for (const { name } of page.streams) yield name
     after = page.next
   } while (after !== undefined)

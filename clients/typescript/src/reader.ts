@@ -130,11 +130,10 @@ function needsRecords(headers: Headers, until: Place | undefined, next: string):
 /** A page of a server without `format=records`. Positions of messages are counted from its start. */
 async function* plain(connection: Connection, response: Response, from: string): AsyncGenerator<RecordJson[], void> {
   const { headers } = response
-  const parts: BlobPart[] = []
-  for await (const part of connection.body(response)) parts.push(part as BlobPart)
-  if (parts.length === 0) return
+  const body = await connection.bytes(response)
+  if (body.length === 0) return
   const type = headers.get("content-type") ?? ""
-  const data = await content(type, new Blob(parts))
+  const data = content(type, body)
   const messages = isJson(type) ? (data as unknown[]) : [data]
   const start = from === "-1" ? (headers.get("stream-earliest-offset") ?? START) : from
   const after = headers.get("stream-next-offset") ?? ""
@@ -171,7 +170,7 @@ export async function readSnapshot<S>(
   signal?: AbortSignal,
 ): Promise<Snapshot<S> | undefined> {
   try {
-    return await snapshotOf(await http.send(`${url}/snapshot${query}`, { signal }), "stream-snapshot-offset")
+    return snapshotOf(await http.send(`${url}/snapshot${query}`, { signal }), "stream-snapshot-offset")
   } catch (error) {
     if (error instanceof UrsulaError && error.code === "snapshot_not_found") return undefined
     throw error
@@ -190,7 +189,7 @@ export async function readState<S>(http: Http, url: string): Promise<FoldedState
   try {
     const answer = await http.send(url)
     const [version, problem] = ["version", "error"].map((name) => answer.headers.get(`stream-fold-${name}`) ?? undefined)
-    return { ...(await snapshotOf<S>(answer, "stream-next-offset")), version, problem }
+    return { ...snapshotOf<S>(answer, "stream-next-offset"), version, problem }
   } catch (error) {
     // Servers without folds answer 501.
     if (error instanceof UrsulaError && (error.code === "state_not_found" || error.status === 501)) return undefined
@@ -198,10 +197,10 @@ export async function readState<S>(http: Http, url: string): Promise<FoldedState
   }
 }
 
-async function snapshotOf<S>({ headers, body }: Answer, offsetHeader: string): Promise<Snapshot<S>> {
+function snapshotOf<S>({ headers, body }: Answer, offsetHeader: string): Snapshot<S> {
   const type = headers.get("content-type") ?? ""
   const offset = headers.get(offsetHeader) ?? ""
-  return { kind: "snapshot", data: (await content(type, body)) as S, type, offset, next: offset, time: undefined }
+  return { kind: "snapshot", data: content(type, body) as S, type, offset, next: offset, time: undefined }
 }
 
 /** The messages from a position on, until the stream is closed. */

@@ -1,6 +1,7 @@
 // A handle of one stream, with everything that can be done with it.
 
 import { UrsulaError } from "./errors.js"
+import { parseJson } from "./events.js"
 import type { Event, Snapshot } from "./events.js"
 import type { Answer, Http } from "./http.js"
 import { Content, Events } from "./iterable.js"
@@ -136,7 +137,7 @@ export class Stream<T = unknown, S = never> {
     // Only positions of servers without `format=records` are not exact already. A page there has one append.
     while (skip > 0) {
       const { headers, body } = await this.#target.http.send(`${this.url}?offset=${offset}&limit=1`)
-      const { length } = JSON.parse(await body.text())
+      const { length } = parseJson(body)
       if (length > skip || length === 0) break
       skip -= length
       offset = headers.get("stream-next-offset") ?? ""

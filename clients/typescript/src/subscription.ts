@@ -1,6 +1,7 @@
 // The workers of a subscription: they wait for a wake-up, claim it, and handle its messages.
 
 import { UrsulaError } from "./errors.js"
+import { parseJson } from "./events.js"
 import { pause } from "./http.js"
 import { Lease, isOneOf, post } from "./lease.js"
 import type { Handler } from "./lease.js"
@@ -65,7 +66,7 @@ export class Subscription<T = unknown, S = never> {
       const since = Date.now()
       try {
         const { body } = await post(this.bucket, `${this.#url}/claim`, { worker }, { signal })
-        const claim = JSON.parse(await body.text())
+        const claim = parseJson(body)
         generation = claim.generation
         if (await new Lease(this.bucket, this.#url, claim, since).work(handler, signal)) continue
       } catch (error) {
@@ -80,7 +81,7 @@ export class Subscription<T = unknown, S = never> {
   async #wakes(signal?: AbortSignal): Promise<Source & { from: string }> {
     const { http, urlOf } = this.bucket
     const { body } = await http.send(this.#url, { signal })
-    const { type, wake_stream: name } = JSON.parse(await body.text())
+    const { type, wake_stream: name } = parseJson(body)
     if (type !== "pull-wake") throw new UrsulaError("wrong_type", `${this.id} is a ${type}: it has no workers`)
     const url = urlOf(name)
     const { headers } = await http.send(`${url}?offset=now`, { signal })
