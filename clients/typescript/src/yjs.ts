@@ -80,7 +80,6 @@ export class YjsProvider {
     // An editor can be offline for any time.
     this.#writer = this.#stream.writer(undefined, { patienceMs: Infinity, signal })
     this.awareness = options.awareness ?? new Awareness(doc)
-    doc.on("update", this.#onUpdate)
     this.awareness.on("update", this.#onPresence)
     globalThis.addEventListener?.("pagehide", this.#hide)
     this.loaded = this.#load()
@@ -113,7 +112,10 @@ export class YjsProvider {
     const { signal } = this.#stop
     for (;;) {
       try {
-        const snapshot = (await this.#foldedState()) ?? (await this.#stream.snapshot())
+        const state = await this.#foldedState()
+        signal.throwIfAborted()
+        if (state) return [state]
+        const snapshot = await this.#stream.snapshot()
         const events = await this.#stream.read({ from: snapshot ?? "start", signal })
         return snapshot ? [snapshot, ...events] : events
       } catch (error) {
@@ -124,7 +126,7 @@ export class YjsProvider {
     }
   }
 
-  /** The document as the server has folded it, if it does. */
+  /** The document up to the tail as the server has folded it, if it does. */
   async #foldedState(): Promise<Snapshot<Uint8Array> | undefined> {
     const state = await this.#stream.folded().catch((error) => {
       if (!(error instanceof UrsulaError) || error.code !== "fold_failed") throw error
@@ -141,6 +143,8 @@ export class YjsProvider {
     const stored = await this.#stored()
     const wasEmpty = Y.encodeStateVector(this.doc).length === 1
     this.#apply(stored)
+    // With an earlier listener, Yjs would encode the whole document for it. Edits until now are a part of what is missing.
+    if (!this.#stop.signal.aborted) this.doc.on("update", this.#onUpdate)
     this.status = "saved"
     const missing = wasEmpty ? undefined : missingIn(stored, this.doc)
     if (missing) this.#onUpdate(missing, undefined)
@@ -174,8 +178,7 @@ export class YjsProvider {
   }
 
   #onUpdate = (update: Uint8Array, origin: unknown): void => {
-    // Edits of a document that is not loaded yet are a part of what is missing then.
-    if (origin === this || this.status === "loading" || this.status === "failed") return
+    if (origin === this || this.status === "failed") return
     this.#edits.push(update)
     this.#write()
   }
