@@ -7,13 +7,16 @@ ursula=${CARGO_TARGET_DIR:-$root/target}/${PROFILE:-release}/ursula
 events=$(mktemp)
 trap 'rm -f "$events"' EXIT
 
-# speed FOLD: of the events in the file
+# speed FOLD: of the events in the file; the median of five runs
 speed() {
-  local result
-  result=$("$ursula" fold test "$1" "$events" --output json)
+  local rates
+  mapfile -t rates < <(for _ in 1 2 3 4 5; do
+    "$ursula" fold test "$1" "$events" --output json | sed 's/.*"events_per_second":\([0-9]*\).*/\1/'
+  done | sort -n)
+  ((${#rates[@]} == 5))
   # The name of a module, or a built-in fold with its slashes.
   [[ -f $1 ]] && set -- "${1##*/}"
-  printf '%-40s %9s\n' "$1" "$(sed 's/.*"events_per_second":\([0-9]*\).*/\1/' <<<"$result")"
+  printf '%-40s %9s (%s to %s)\n' "$1" "${rates[2]}" "${rates[0]}" "${rates[4]}"
 }
 
 awk 'BEGIN { for (i = 0; i < 100000; i++)
