@@ -252,7 +252,7 @@ impl Content {
 fn decode(decoder: &mut Decoder, bytes: &[u8], is_end: bool) -> String {
     let mut text = String::with_capacity(decoder.max_utf8_buffer_length(bytes.len()).unwrap_or_default());
     let (_, read, _) = decoder.decode_to_string(bytes, &mut text, is_end);
-    debug_assert_eq!(read, bytes.len(), "there is room for everything");
+    assert_eq!(read, bytes.len(), "invariant: there is room for everything");
     text
 }
 
