@@ -23,13 +23,8 @@ promtool() {
     "$(. ./.env && echo "$PROMETHEUS_IMAGE")" "$@"
 }
 
-# Each alert needs a section in the runbook, too.
 rules_are_right() {
-  local section
-  for section in $(sed -n 's|.*runbook_url: docs/runbook.md#||p' compose/prometheus/alerts.yml); do
-    grep -qix "## $section" docs/runbook.md || { echo "the runbook has no section $section"; return 1; }
-  done
-  promtool check config /etc/prometheus/prometheus.yml && promtool test rules /etc/prometheus/alerts_test.yml
+  tests/compose/runbook && promtool check config /etc/prometheus/prometheus.yml && promtool test rules /etc/prometheus/alerts_test.yml
 }
 
 up() {
