@@ -89,7 +89,7 @@ fn log_files(cluster: &Cluster, node: u32) -> usize {
 
 #[test]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
-fn offloaded_streams_stay_readable() {
+fn nightly_offloaded_streams_stay_readable() {
     let s3 = S3::start();
     let mut cluster = start(&s3);
     let mut http = connect(&cluster, 0);

@@ -9,7 +9,6 @@ use serde_json::Value;
 use ursula_test_s3::{Fault, S3};
 use ursula_tests::{Cluster, Http, Member, Metrics, Options, Process, eventually, run};
 
-const STREAMS: usize = 2_500;
 /// Number of streams for tests that need few.
 const FEW: usize = 100;
 /// Streams with appends until the end.
@@ -298,10 +297,20 @@ fn wait_for_packs(cluster: &Cluster) {
 #[test]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn a_new_cluster_restores_everything_from_the_object_store() {
+    restores_everything(400);
+}
+
+#[test]
+#[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
+fn nightly_a_new_cluster_restores_thousands_of_streams() {
+    restores_everything(2_500);
+}
+
+fn restores_everything(streams: usize) {
     let s3 = S3::start();
     s3.faults().plan(&[Fault::OddList], 1);
     let mut old = start(&s3, OLD, 3, "5");
-    create_all(&old, 0..STREAMS);
+    create_all(&old, 0..streams);
     shared(&old, 0..BUSY, |http, number| assert_eq!(http.request("PUT", &busy(number), &[TEXT], "").status, 201));
     wait_for_packs(&old);
     let before_load = now_ms();
@@ -319,16 +328,15 @@ fn a_new_cluster_restores_everything_from_the_object_store() {
     let new = start(&s3, NEW, 2, "3");
     let target = |at: &[&str]| target(&s3, &new, at);
     let (planned, plan) = command(&s3, &["restore"], &target(&["--dry-run"]));
-    assert!(planned && plan["streams"] == STREAMS + BUSY, "{plan}");
+    assert!(planned && plan["streams"] == streams + BUSY, "{plan}");
     assert_eq!(connect(&new, 0).request("HEAD", &path(0), &[], "").status, 404, "nothing was restored yet");
     let (restored, report) = command(&s3, &["restore"], &target(&[]));
     assert!(
-        restored && report["streams"] == STREAMS + BUSY && report["left_out"] == Value::Array(Vec::new()),
+        restored && report["streams"] == streams + BUSY && report["left_out"] == Value::Array(Vec::new()),
         "{report}"
     );
-    println!("{STREAMS} streams: {report}");
 
-    shared(&new, 0..STREAMS, check);
+    shared(&new, 0..streams, check);
     let mut http = connect(&new, 0);
     let mut kept = 0;
     for stream in 0..BUSY {
@@ -344,7 +352,7 @@ fn a_new_cluster_restores_everything_from_the_object_store() {
     }
     assert!(kept > 0, "some of the load is there");
     // Producers continue.
-    let produced = (0..STREAMS).find(|number| Kind::of(*number) == Kind::Produced).expect("one");
+    let produced = (0..streams).find(|number| Kind::of(*number) == Kind::Produced).expect("one");
     assert_eq!(produce(&mut http, produced, 2), 204, "it was there before");
     assert_eq!(produce(&mut http, produced, 4), 409, "one is missing");
     assert_eq!(produce(&mut http, produced, 3), 200);

@@ -215,7 +215,7 @@ fn most_memory(process: u32) -> usize {
 }
 
 #[test]
-fn a_large_snapshot_needs_little_memory() {
+fn nightly_a_large_snapshot_needs_little_memory() {
     let budgets = tempfile::NamedTempFile::new().expect("a file");
     // The smallest budgets that a gateway accepts, each smaller than the snapshot.
     let settings = "upload_bytes_max = 16777216\npage_bytes_max = 20971520\nsnapshot_bytes_max = 83886080\n";

@@ -50,7 +50,7 @@ fn reports_nothing_for_two_tiers_with_faults() {
 }
 
 #[test]
-fn reports_a_server_that_loses_its_memory() {
+fn nightly_reports_a_server_that_loses_its_memory() {
     let kinds = [Kind::KillNode];
     // Writers can be stopped by the loss, so their appends may never be enough.
     let options = RunOptions { fatal: true, time: Duration::from_secs(20), ..options(1, &kinds) };
