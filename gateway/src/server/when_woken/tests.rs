@@ -1,3 +1,5 @@
+//! When the future is polled, and which task is woken.
+
 use std::sync::atomic::AtomicUsize;
 
 use futures_util::FutureExt;
