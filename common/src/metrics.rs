@@ -1,5 +1,6 @@
 //! A registry of metrics. Nothing is global: two nodes in one process have two registries.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use metrics::{Counter, Gauge, Histogram, Key, Label, Level, Metadata, Recorder};
@@ -122,18 +123,20 @@ impl Registry {
         let handle = self.recorder.handle();
         handle.run_upkeep();
         let mut text = handle.render();
-        let old: Vec<String> = self.old_names.iter().filter_map(|(old, series)| repeated(&text, series, old)).collect();
-        text.extend(old);
+        // An empty line separates the metrics. Each has a line with its type, followed by its series.
+        let metrics = text.split("\n\n").filter_map(|metric| metric.split_once("# TYPE ")?.1.split_once(' '));
+        let metrics: BTreeMap<&str, &str> = metrics.collect();
+        let old: String = self.old_names.iter().filter_map(|(old, series)| repeated(&metrics, series, old)).collect();
+        text.push_str(&old);
         text
     }
 }
 
-/// The lines of a series under its old name; `None` if there is no such series.
-fn repeated(text: &str, series: &str, old: &str) -> Option<String> {
-    let name = series.split('{').next().unwrap_or_default();
-    let kind = format!("# TYPE {name} ");
-    let kind = text.lines().find_map(|line| line.strip_prefix(&kind))?;
-    let values = text.lines().filter_map(|line| line.strip_prefix(series));
+/// The lines of a series under its old name; `None` if there is no such series. `metrics` has the type and the series of each
+/// name.
+fn repeated(metrics: &BTreeMap<&str, &str>, series: &str, old: &str) -> Option<String> {
+    let (kind, lines) = metrics.get(series.split('{').next()?)?.split_once('\n')?;
+    let values = lines.lines().filter_map(|line| line.strip_prefix(series));
     let values = values.filter(|rest| rest.starts_with([' ', '{'])).map(|rest| format!("{old}{rest}\n"));
     let values: String = values.collect();
     (!values.is_empty()).then(|| format!("# HELP {old} Old name of {series}\n# TYPE {old} {kind}\n{values}\n"))
