@@ -15,7 +15,7 @@ mod tests;
 
 use std::fmt;
 
-use sha2::{Digest, Sha256};
+use ring::digest::{SHA256, digest};
 use ursula_common::packs::PackRef;
 use ursula_common::{ClusterId, GroupId, Millis, Offset, StreamId};
 
@@ -95,7 +95,8 @@ pub type Hash = [u8; 32];
 
 /// The hash of a whole object.
 pub fn hash(body: &[u8]) -> Hash {
-    Sha256::digest(body).into()
+    // Without instructions for SHA in the processor, `ring` is faster than `sha2`.
+    digest(&SHA256, body).as_ref().try_into().expect("SHA-256 has 32 bytes")
 }
 
 /// The head of a pack.
