@@ -4,7 +4,7 @@
 #![expect(unsafe_code, reason = "functions of the C library have raw pointers")]
 
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Instant;
 
 use libc::{c_int, c_long, c_uint, c_void, clockid_t, size_t, ssize_t, timespec};
@@ -17,6 +17,16 @@ const BEGIN_SECONDS: i64 = 1_000_000;
 static BEGIN: OnceLock<Instant> = OnceLock::new();
 static RANDOM: AtomicU64 = AtomicU64::new(0);
 static RUNS: AtomicU64 = AtomicU64::new(0);
+/// The clock in seconds during [`hurried`], and otherwise zero.
+static HURRIED: AtomicI64 = AtomicI64::new(0);
+
+/// Does work that waits for the clock in a busy loop, without the wait: each reading advances the clock by a second.
+pub(crate) fn hurried<T>(work: impl FnOnce() -> T) -> T {
+    HURRIED.store(BEGIN_SECONDS, Ordering::SeqCst);
+    let result = work();
+    HURRIED.store(0, Ordering::SeqCst);
+    result
+}
 
 /// From now on, the seed determines all randomness of this process, and the time is that of the calling tokio
 /// runtime.
@@ -52,12 +62,16 @@ fn now() -> timespec {
 #[unsafe(no_mangle)]
 #[inline(never)]
 unsafe extern "C" fn clock_gettime(clock: clockid_t, to: *mut timespec) -> c_int {
-    if !runs() {
+    let time = if runs() {
+        now()
+    } else if HURRIED.load(Ordering::SeqCst) != 0 {
+        timespec { tv_sec: HURRIED.fetch_add(1, Ordering::SeqCst), tv_nsec: 0 }
+    } else {
         // SAFETY: the caller upholds what the system call requires.
         return unsafe { libc::syscall(libc::SYS_clock_gettime, clock, to) } as c_int;
-    }
+    };
     // SAFETY: the caller promises that `to` can be written.
-    unsafe { to.write(now()) };
+    unsafe { to.write(time) };
     0
 }
 

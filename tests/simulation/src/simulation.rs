@@ -97,9 +97,9 @@ impl LoadControl {
 /// If no thread can be started, or the simulation panics.
 #[expect(clippy::disallowed_methods, reason = "a new thread initializes its randomness from the seed")]
 pub fn simulate(plan: &Plan) -> Outcome {
-    // The first registry of a process calibrates the CPU clock, which needs real time.
+    // The first registry of a process calibrates the CPU clock in a busy loop, until 200 ms have passed. Nothing uses the result.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
-    drop(runtime.block_on(async { Registry::new() }));
+    drop(runtime.block_on(async { determinism::hurried(Registry::new) }));
     determinism::begin(plan.seed);
     let plan = plan.clone();
     std::thread::spawn(move || run(&plan)).join().expect("the simulation panicked")
