@@ -198,6 +198,11 @@ fn is_log(file: &Path) -> bool {
 
 /// The number of bits up to the last byte that is not zero.
 fn used_bits(disk: &FaultIo, file: &Path) -> u64 {
-    let last = disk.contents(file).and_then(|bytes| bytes.iter().rposition(|byte| *byte != 0));
-    last.map_or(0, |last| (last as u64 + 1) * 8)
+    let contents = disk.contents(file).unwrap_or_default();
+    let mut used = &contents[..];
+    // Most of a preallocated file is empty, and whole blocks are compared much faster than bytes.
+    while let Some(before) = used.strip_suffix(&[0; 4096]) {
+        used = before;
+    }
+    used.iter().rposition(|byte| *byte != 0).map_or(0, |last| (last as u64 + 1) * 8)
 }
