@@ -107,7 +107,7 @@ fn path(file: &NamedTempFile) -> &str {
 }
 
 #[test]
-fn one_process() {
+fn nightly_one_process() {
     let file = settings("[gateway]\n");
     println!("{} rows", answers(&Server::dev_with(&["--config", path(&file)])));
 }

@@ -64,7 +64,7 @@ async fn an_s3_server_passes_the_suite() {
 }
 
 #[tokio::test]
-async fn an_independent_server_passes_the_suite() {
+async fn nightly_an_independent_server_passes_the_suite() {
     let moto = Moto::start();
     suite(&store(moto.endpoint(), Moto::BUCKET, "any", None).await).await;
 }
