@@ -11,7 +11,7 @@ dev *flags:
 verify:
     ./.ci/run
 
-# The same with everything that takes hours: all deployments, all faults, 1,300 seeds, all mutants
+# The same with everything that takes hours: all deployments, all faults, 2,000 seeds, all mutants
 nightly:
     ./.ci/run nightly
 
