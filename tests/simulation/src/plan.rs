@@ -151,6 +151,7 @@ impl Plan {
             rate: Some(choose(&[30, 60]) as f64),
             // Large records fill segments and memory.
             doublings: choose(&[0, 0, 4, 5]) as u32,
+            planned_outage: Duration::ZERO,
         };
         let mut plan = Plan {
             seed,
@@ -218,6 +219,9 @@ impl Plan {
             // Enough load for an accident, which takes long.
             plan.load =
                 LoadOptions { lifetimes: 1, lives: 0, followers: 1, rate: Some(30.0), doublings: 0, ..plan.load };
+            if let Some(Accident::Hang { disks: Disks::All, time, .. }) = plan.accident {
+                plan.load.planned_outage = time;
+            }
         }
         plan
     }

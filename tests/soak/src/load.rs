@@ -67,6 +67,8 @@ pub struct LoadOptions {
     pub rate: Option<f64>,
     /// The number of times that the usual record size is doubled; at most 15.
     pub doublings: u32,
+    /// How long a fault is meant to stop the whole cluster. Requests are repeated for that much longer.
+    pub planned_outage: Duration,
 }
 
 impl Default for LoadOptions {
@@ -86,6 +88,7 @@ impl Default for LoadOptions {
             records_max: 10_000,
             rate: None,
             doublings: 0,
+            planned_outage: Duration::ZERO,
         }
     }
 }
@@ -100,6 +103,11 @@ impl LoadOptions {
         let is_offloaded = self.offloaded && index % OFFLOADED_EVERY == OFFLOADED_EVERY - 1;
         let bucket = if is_offloaded { OFFLOADED } else { "v1/stream" };
         format!("/{bucket}/soak-{}/{index}-{incarnation}", self.seed)
+    }
+
+    /// How long a request is repeated.
+    fn outage_max(&self) -> Duration {
+        OUTAGE_MAX + self.planned_outage
     }
 
     /// The retention of the streams in a slot.
@@ -219,7 +227,7 @@ pub(crate) struct Shared {
 const PATIENCE: Duration = Duration::from_secs(5);
 /// The pause after a failed request.
 const PAUSE: Duration = Duration::from_millis(20);
-/// The longest accepted outage.
+/// The longest accepted outage, beside a planned one.
 const OUTAGE_MAX: Duration = Duration::from_secs(60);
 
 impl Shared {
@@ -234,8 +242,8 @@ impl Shared {
     /// Repeats a change until its outcome is known. Also returns whether all earlier copies were certainly not
     /// applied.
     async fn settle(&self, client: &mut Client, request: &Request<'_>) -> (Answer, bool) {
-        let mut clean = true;
-        let settled = timeout(OUTAGE_MAX, async {
+        let (mut clean, outage_max) = (true, self.options.outage_max());
+        let settled = timeout(outage_max, async {
             loop {
                 let answer = Answer::of(client.request(request, PATIENCE).await);
                 match answer {
@@ -247,7 +255,7 @@ impl Shared {
                 sleep(PAUSE).await;
             }
         });
-        let answer = settled.await.unwrap_or(Answer::Other(format!("nothing for {OUTAGE_MAX:?}")));
+        let answer = settled.await.unwrap_or(Answer::Other(format!("nothing for {outage_max:?}")));
         (answer, clean)
     }
 

@@ -10,7 +10,7 @@ use tokio::time::{Duration, sleep, timeout};
 use crate::answer::Answer;
 use crate::client::{Client, Request};
 use crate::load::publish::Publisher;
-use crate::load::{OUTAGE_MAX, PAUSE, Shared, Stream, count};
+use crate::load::{PAUSE, Shared, Stream, count};
 use crate::violation::{Violation, ViolationKind};
 
 /// The pause between two changes.
@@ -76,7 +76,7 @@ impl Shared {
     /// Reads trimmed records until they are gone: a replica without a lease may still serve them.
     async fn read_below(&self, client: &mut Client, stream: &Stream, from: u64) -> Result<(), Violation> {
         let path = format!("{}?offset={}", stream.path, stream.offset(from));
-        let told = timeout(OUTAGE_MAX, async {
+        let told = timeout(self.options.outage_max(), async {
             loop {
                 let asked = self.ask(client, stream, &Request::new("GET", &path)).await?;
                 let Some((since, response)) = asked else { return Ok(()) };

@@ -11,7 +11,7 @@ use crate::answer::{Answer, Done};
 use crate::client::{Client, Request};
 use crate::ledger::Shot;
 use crate::load::read::SNAPSHOT;
-use crate::load::{OUTAGE_MAX, PATIENCE, PAUSE, Shared, Slot, Stream};
+use crate::load::{PATIENCE, PAUSE, Shared, Slot, Stream};
 use crate::record::place;
 use crate::violation::{Violation, ViolationKind};
 
@@ -179,7 +179,8 @@ impl Shared {
     /// Reads the newest snapshot of a stream.
     pub(crate) async fn look_at_snapshot(&self, client: &mut Client, stream: &Stream) -> Result<(), Violation> {
         let path = format!("{}/snapshot", stream.path);
-        let looked = timeout(OUTAGE_MAX, async {
+        let outage_max = self.options.outage_max();
+        let looked = timeout(outage_max, async {
             loop {
                 let since = stream.ledger().since();
                 let response = client.request(&Request::new("GET", &path), PATIENCE).await;
@@ -211,6 +212,6 @@ impl Shared {
         });
         looked
             .await
-            .unwrap_or_else(|_| Err(Violation::new(ViolationKind::Unexpected, format!("no answer for {OUTAGE_MAX:?}"))))
+            .unwrap_or_else(|_| Err(Violation::new(ViolationKind::Unexpected, format!("no answer for {outage_max:?}"))))
     }
 }

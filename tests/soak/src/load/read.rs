@@ -9,7 +9,7 @@ use ursula_tests::Response;
 
 use crate::client::{Client, Request};
 use crate::ledger::{Page, Since};
-use crate::load::{OUTAGE_MAX, PATIENCE, PAUSE, Shared, Stream, count};
+use crate::load::{PATIENCE, PAUSE, Shared, Stream, count};
 use crate::record::place;
 use crate::violation::{Violation, ViolationKind};
 
@@ -104,7 +104,8 @@ impl Shared {
         stream: &Stream,
         request: &Request<'_>,
     ) -> Result<Option<(Since, Response)>, Violation> {
-        let asked = timeout(OUTAGE_MAX, async {
+        let outage_max = self.options.outage_max();
+        let asked = timeout(outage_max, async {
             loop {
                 let since = stream.ledger().since();
                 let response = client.request(request, PATIENCE).await;
@@ -135,7 +136,7 @@ impl Shared {
         });
         asked
             .await
-            .unwrap_or_else(|_| Err(Violation::new(ViolationKind::Unexpected, format!("no answer for {OUTAGE_MAX:?}"))))
+            .unwrap_or_else(|_| Err(Violation::new(ViolationKind::Unexpected, format!("no answer for {outage_max:?}"))))
     }
 
     /// Reads pages from `from` to the tail. Returns the tail and the first offset from which every record was read.
