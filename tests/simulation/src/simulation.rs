@@ -23,6 +23,8 @@ use crate::{determinism, gateway, network};
 const TICK: Duration = Duration::from_millis(5);
 /// Timeout until the cluster is formed.
 const FORMED_MAX: Duration = Duration::from_secs(60);
+/// How long new faults may keep the load from creating its streams. Frequent power losses leave no time for that.
+const START_UNDER_FAULTS_MAX: Duration = Duration::from_secs(20);
 /// Timeout until everything has ended after the last fault.
 const END_MAX: Duration = Duration::from_secs(120);
 /// Capacity of a socket; never reached.
@@ -123,7 +125,10 @@ fn run(plan: &Plan) -> Outcome {
     // Stops at the first violation: a cluster that has violated a guarantee may not end.
     let is_good = |world: &World| world.violations.is_empty() && desk.is_good();
     world.step_until(Duration::MAX, |world, _| {
-        nemesis.act(world);
+        match desk.found().is_some() || world.sim.elapsed() < begun + START_UNDER_FAULTS_MAX {
+            true => nemesis.act(world),
+            false => nemesis.run_scheduled(world),
+        }
         if let Some(packs) = &plan.packs {
             world.objects.inject_faults(packs, world.sim.elapsed() - begun);
         }
