@@ -1,4 +1,4 @@
-//! The queue of a group: batches, refusals because of load, expiry, and held replies.
+//! A group in memory: batches, refusals because of load, expiry, held replies, and reads without a leader.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -7,14 +7,17 @@ use bytes::Bytes;
 use tokio::task::{LocalSet, spawn_local};
 use ursula_common::clock::ManualClock;
 use ursula_common::packs::PackRef;
-use ursula_common::verb::{Ack, Append, BucketStep, CommitPack, Create, Lifetime, OpResult, Reply, Retention};
+use ursula_common::verb::{
+    Ack, Append, BucketStep, CommitPack, Create, Lifetime, OpResult, ReadFrom, Reply, Retention,
+};
 use ursula_common::workers::Workers;
-use ursula_common::{BucketName, ContentType, Millis, NodeId};
+use ursula_common::{BucketName, ContentType, Millis, NodeId, Offset};
 
 use super::*;
-use crate::hot::HotBuffer;
+use crate::hot::{Ends, HotBuffer};
 use crate::peers::Peers;
 use crate::raft::Storage;
+use crate::reads::{self, Read};
 
 const GROUP: GroupId = GroupId(1);
 
@@ -125,6 +128,37 @@ async fn a_deposed_leader_refuses_held_replies() {
         assert_eq!(world.group.held_len(), 1, "it leads, and no pack has what was before");
         world.group.clear_leader_state();
         assert_eq!((answer.await, world.group.held_len()), (Ok(Err(Error::OutcomeUnknown)), 0));
+    })
+    .await;
+}
+
+/// The name may belong to a later stream, which only the leader knows.
+#[tokio::test]
+async fn a_replica_that_does_not_lead_reads_only_at_offsets_that_identify_the_stream() {
+    with_group(usize::MAX, async |world| {
+        world.serve();
+        for op in [create(Lifetime::Forever), append(Bytes::from_static(b"one")), append(Bytes::from_static(b"two"))] {
+            assert!(matches!(world.enqueue(op).await, Ok(Ok(_))));
+        }
+        world.group.replica.stop().await;
+        let read = async |from: ReadFrom| {
+            let read = Read {
+                key: key(),
+                inherited: None,
+                from,
+                until: None,
+                bytes_max: 100,
+                within_bytes: None,
+                touch: false,
+                applied_is_enough: true,
+                ends: Ends::Last,
+            };
+            reads::read(&world.group, &read).await.map(|done| (done.range.pieces.concat(), done.proven))
+        };
+        assert_eq!(read(ReadFrom::At(Offset(3))).await, Ok((b"two".to_vec(), false)));
+        for from in [ReadFrom::Start, ReadFrom::At(Offset::ZERO), ReadFrom::Now, ReadFrom::Time(Millis(0))] {
+            assert!(matches!(read(from).await, Err(Error::NotLeader { .. })), "{from:?}");
+        }
     })
     .await;
 }

@@ -5,6 +5,7 @@ mod changes;
 mod cluster;
 mod durable;
 mod forks;
+mod gate;
 mod hangs;
 mod lifetimes;
 mod memory;

@@ -8,8 +8,9 @@ use std::sync::Arc;
 use tempfile::TempDir;
 use ursula_common::clock::SystemClock;
 use ursula_common::{Error, Offset, StreamKey};
-use ursula_storage_node::NodeConfig;
+use ursula_storage_node::{Formation, Node, NodeConfig, Platform};
 
+use crate::gate::{Gate, Mood};
 use crate::world::{BINARY, GROUPS, Range, World, eventually, key, within};
 
 const SEGMENT_BYTES: u64 = 24 << 20;
@@ -113,6 +114,36 @@ async fn reads_offloaded_bytes_after_they_leave_the_log() {
     let lost = world.read(&damaged, Range::from(from.0)).await.map(drop);
     assert_eq!(lost, Err(Error::HistoryDamaged { from, until }));
     assert!(world.content(&damaged, until.0).await == block, "what comes after it");
+    check(&world, &keys, &contents).await;
+}
+
+#[tokio::test]
+async fn keeps_bytes_in_the_log_until_they_are_offloaded() {
+    let (dir, gate) = (TempDir::new().expect("a directory"), Gate::new());
+    let start = async |log_bytes: u64| {
+        let config = NodeConfig { store: None, log_retain_bytes: Some(log_bytes), ..config(dir.path()) };
+        let platform = Platform { store: Some(gate.clone()), ..Platform::system(Arc::new(SystemClock)) };
+        World::around(within(Node::start_on(&config, Formation::Alone, platform)).await.expect("a node")).await
+    };
+    let (keys, mut contents) = ([key("stream")], [Vec::new()]);
+    let records_of_a_segment = (SEGMENT_BYTES >> 20) as usize;
+    let mut world = start(100 * SEGMENT_BYTES).await;
+    world.create(&keys[0], BINARY).await;
+    fill(&mut world, &keys, &mut contents, records_of_a_segment + 1, 1 << 20).await;
+    let offloaded = contents[0].len();
+    eventually("packs with everything", async || world.metric("ursula_node_store_bytes") > offloaded as f64).await;
+    gate.set(Mood::Away);
+    fill(&mut world, &keys, &mut contents, 2 * records_of_a_segment, 1 << 20).await;
+    within(world.node.stop()).await.expect("a stop");
+
+    // Now the first two segments exceed what is retained, and the node decides about both at once.
+    let has_segment = |number: u64| dir.path().join(format!("data/log/{number:016}.log")).exists();
+    assert!((1..=4).all(has_segment));
+    let world = start(LOG_BYTES).await;
+    eventually("a log without the offloaded segment", async || !has_segment(1)).await;
+    assert!(world.content(&keys[0], offloaded as u64).await == contents[0][offloaded..], "the log has the rest");
+    gate.set(Mood::Open);
+    eventually("a log without the second segment", async || !has_segment(2)).await;
     check(&world, &keys, &contents).await;
 }
 

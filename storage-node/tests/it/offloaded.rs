@@ -1,14 +1,9 @@
 //! Buckets with `ack=offloaded`: no reply is sent before the offload, whatever happens in the meantime.
 
-use std::fmt;
-use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use tempfile::TempDir;
-use tokio::sync::watch;
-use ursula_cold::store::{Answer, Listed, MemoryStore, Name, Put, Store, StoreError};
 use ursula_common::clock::SystemClock;
 use ursula_common::cluster::{ClusterChange, NodeState};
 use ursula_common::verb::{Ack, Append, Op, Producer, Reply, Trim};
@@ -16,73 +11,10 @@ use ursula_common::{BucketName, Error, GroupId, NodeId, Offset, StreamKey};
 use ursula_storage_node::{Formation, Node, NodeConfig, Platform};
 
 use super::cluster::Cluster;
+use super::gate::{Gate, Mood};
 use super::world::{BINARY, GROUPS, Lane, OpResult, World, append, appended, close, create, created, eventually, fork};
 
 const HELD: &str = "ursula_node_held_answers";
-
-/// How the test store treats packs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Mood {
-    Open,
-    /// Writes hang.
-    Slow,
-    /// Every request fails at once.
-    Away,
-}
-
-/// A store in memory with a switchable [`Mood`].
-struct Gate {
-    inner: MemoryStore,
-    mood: watch::Sender<Mood>,
-}
-
-impl Gate {
-    fn new() -> Arc<Gate> {
-        Arc::new(Gate { inner: MemoryStore::default(), mood: watch::channel(Mood::Open).0 })
-    }
-
-    fn set(&self, mood: Mood) {
-        self.mood.send_replace(mood);
-    }
-
-    fn ask<'a, T: Send + 'a>(&'a self, work: Answer<'a, T>) -> Answer<'a, T> {
-        let is_away = *self.mood.borrow() == Mood::Away;
-        let away = || Err(StoreError::Unavailable("the test says so".to_owned()));
-        Box::pin(async move { if is_away { away() } else { work.await } })
-    }
-}
-
-impl fmt::Debug for Gate {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Gate").finish_non_exhaustive()
-    }
-}
-
-impl Store for Gate {
-    fn put<'a>(&'a self, name: &'a Name, body: Bytes) -> Answer<'a, Put> {
-        Box::pin(async move {
-            let mut mood = self.mood.subscribe();
-            drop(mood.wait_for(|mood| *mood != Mood::Slow).await);
-            self.ask(self.inner.put(name, body)).await
-        })
-    }
-
-    fn get<'a>(&'a self, name: &'a Name, range: Range<u64>) -> Answer<'a, Bytes> {
-        self.ask(self.inner.get(name, range))
-    }
-
-    fn size<'a>(&'a self, name: &'a Name) -> Answer<'a, u64> {
-        self.ask(self.inner.size(name))
-    }
-
-    fn delete<'a>(&'a self, name: &'a Name) -> Answer<'a, ()> {
-        self.ask(self.inner.delete(name))
-    }
-
-    fn list<'a>(&'a self, folder: &'a Name, after: Option<&'a Name>) -> Answer<'a, Vec<Listed>> {
-        self.ask(self.inner.list(folder, after))
-    }
-}
 
 fn bucket() -> BucketName {
     BucketName::parse("safe").expect("a name")

@@ -9,6 +9,7 @@ use ursula_common::NodeId;
 
 use super::super::Error;
 use super::world::{GROUP, Mode, SIZES, World, command, with_nodes, with_voters};
+use crate::data_dir::Tombstone;
 
 fn set(nodes: &[u64]) -> BTreeSet<NodeId> {
     nodes.iter().copied().map(NodeId).collect()
@@ -69,6 +70,28 @@ async fn removes_a_learner() {
         sleep(Duration::from_secs(5)).await;
         assert_eq!((world.journal(1), world.journal(2)), (vec![1, 2], vec![1]));
         assert!(replica.status(GROUP).learners.is_empty());
+    })
+    .await;
+}
+
+/// The replica has forgotten the later leader, so the earlier one could form a quorum with it.
+#[tokio::test(start_paused = true)]
+async fn a_removed_replica_follows_no_leader_from_before_its_removal() {
+    with_nodes(3, 1, async |world| {
+        world.replica(1).initialize([1, 2].map(NodeId)).await.expect("a group");
+        world.append(1).await;
+        let leader = world.leader().await;
+        let replica = world.replica(leader).clone();
+        let removal = Tombstone { group: GROUP.0, term: replica.led_term().expect("it leads") + 1, last: 1 };
+        world.replica(3).disk.as_ref().expect("a disk").dir.write_tombstone(removal).expect("a tombstone");
+        let dead = world.kill(3).await;
+        world.restart(dead).await;
+        replica.add_learner(NodeId(3)).await.expect("a learner");
+        sleep(Duration::from_secs(5)).await;
+        assert_eq!(world.journal(3), [0; 0]);
+        replica.transfer_leader(NodeId(3 - leader)).await.expect("transferred");
+        world.append(2).await;
+        assert_eq!(world.agreed(&[1, 2, 3], 2).await, [1, 2]);
     })
     .await;
 }
