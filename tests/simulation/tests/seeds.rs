@@ -51,18 +51,19 @@ parts! {
     seeds_of_part_10_pass = 9;
 }
 
-/// Later seeds that a change must pass too.
-const SELECTED: [u64; 2] = [
-    // The disk of a follower hangs.
-    300, // A replica that had lost its log followed a leader of an earlier term.
-    536,
-];
+#[test]
+fn passes_when_the_disk_of_a_follower_hangs() {
+    assert_eq!(failures(300, 1), [0; 0]);
+}
 
 #[test]
-fn selected_seeds_pass() {
-    for seed in SELECTED {
-        assert_eq!(failures(seed, 1), [0; 0]);
-    }
+fn nightly_passes_when_all_disks_hang_for_two_minutes() {
+    assert_eq!(failures(1_798_257_900, 1), [0; 0]);
+}
+
+#[test]
+fn nightly_passes_when_power_losses_delay_the_start_of_the_load() {
+    assert_eq!(failures(1_798_257_826, 1), [0; 0]);
 }
 
 /// The fingerprint of all messages of a seed, and the number of events.
