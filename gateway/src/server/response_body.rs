@@ -15,8 +15,10 @@ use super::watchdog::InFlightRequest;
 use crate::budget::Reservation;
 use crate::quotas::ReaderPermits;
 
-/// The largest chunk given to the connection at once.
-const CHUNK_BYTES_MAX: usize = 256 << 10;
+/// The largest chunk given to the connection at once. Each write ends with a short segment and wakes the client.
+const CHUNK_BYTES_MAX: usize = 1 << 20;
+/// The largest chunk that may be the last one, which the connection keeps after the reservation has ended.
+const LAST_CHUNK_BYTES_MAX: usize = 256 << 10;
 
 /// A response body that keeps its request in flight, the memory of its page reserved, and the permits of a live reader taken.
 /// It hands out limited chunks: hyper buffers all that it can get, and would drop the body long before the client has received
@@ -45,7 +47,9 @@ impl HttpBody for ResponseBody {
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Chunk>, axum::Error>>> {
         let mut chunk = Chunk::default();
         // A body with a known size is complete, so its frames may be joined. Events are flushed one by one.
-        let is_whole = HttpBody::size_hint(&self.body).exact().is_some();
+        let left = HttpBody::size_hint(&*self).exact().map(|left| usize::try_from(left).unwrap_or(usize::MAX));
+        let before_last = left.unwrap_or(0).saturating_sub(LAST_CHUNK_BYTES_MAX);
+        let bytes_max = before_last.clamp(LAST_CHUNK_BYTES_MAX, CHUNK_BYTES_MAX);
         loop {
             if self.rest.is_empty() {
                 match Pin::new(&mut self.body).poll_frame(cx) {
@@ -56,9 +60,9 @@ impl HttpBody for ResponseBody {
                     Poll::Pending => return Poll::Pending,
                 }
             }
-            let len = self.rest.len().min(CHUNK_BYTES_MAX - chunk.remaining());
+            let len = self.rest.len().min(bytes_max - chunk.remaining());
             chunk.push(self.rest.split_to(len));
-            if !is_whole || chunk.remaining() == CHUNK_BYTES_MAX {
+            if left.is_none() || chunk.remaining() == bytes_max {
                 break;
             }
         }

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt};
 use http_body::{Body as HttpBody, Frame, SizeHint};
+use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 use tracing::debug;
 use ursula_common::error::Retry;
@@ -107,7 +108,8 @@ impl RemainingPages {
             if let Some(piece) = self.page.next() {
                 return Ok(Some(piece));
             }
-            // The previous page has been sent, since the connection asks for more.
+            // Ends the chunk that is being gathered. The page has been sent when the connection asks for the next chunk.
+            yield_now().await;
             self.reserved = None;
             if self.next >= self.end {
                 return Ok(None);

@@ -46,7 +46,9 @@ async fn sends_pages_in_large_chunks_and_events_one_by_one() {
     };
     let piece = |len: usize| Bytes::from(vec![b'x'; len]);
     let page = crate::pages::body([70, 300, 100, 30, 20].map(|kib: usize| piece(kib << 10)).to_vec());
-    assert_eq!(lengths(page).await, [256 << 10, 256 << 10, 8 << 10]);
+    assert_eq!(lengths(page).await, [264 << 10, 256 << 10]);
+    let page = crate::pages::body(vec![piece(64 << 10); 48]);
+    assert_eq!(lengths(page).await, [1 << 20, 1 << 20, 768 << 10, 256 << 10]);
     let events = futures_util::stream::iter([2, 3, 4].map(|len| Ok::<_, axum::Error>(piece(len))));
     assert_eq!(lengths(Body::from_stream(events)).await, [2, 3, 4]);
 }

@@ -1,5 +1,6 @@
 //! Reads of streams longer than a page, against a fake node.
 
+use futures_util::FutureExt as _;
 use http::{Request, Response};
 use http_body_util::BodyExt;
 use ursula_common::clock::ManualClock;
@@ -89,6 +90,20 @@ async fn a_read_returns_everything_up_to_the_tail() {
         drop(body);
         assert_eq!(world.held(), 0);
     }
+}
+
+/// The connection gathers pieces until the body is pending, and holds them until they are sent.
+#[tokio::test(start_paused = true)]
+async fn a_page_stays_reserved_while_its_last_piece_is_gathered() {
+    let world = World::new("text/plain", 2);
+    let mut body = world.get("?format=records", &[]).await.into_body();
+    let mut lines = 0;
+    while lines < 2 {
+        let piece = body.frame().await.expect("a frame").expect("no error").into_data().expect("data");
+        lines += piece.iter().filter(|byte| **byte == b'\n').count();
+    }
+    assert!(body.frame().now_or_never().is_none() && world.held() >= RECORD);
+    assert!(body.frame().await.is_none() && world.held() == 0);
 }
 
 #[tokio::test(start_paused = true)]
