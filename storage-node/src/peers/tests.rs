@@ -290,6 +290,17 @@ fn node_on(id: u64, path: &std::path::Path) -> (World, DataDir) {
     (world, dir)
 }
 
+/// Ends a node as completely as its process would. A link that is still opening could learn of the next start, and count on.
+async fn end(world: World, dir: DataDir) {
+    let peers = Arc::downgrade(&world.peers.0);
+    drop(world);
+    while peers.strong_count() > 0 {
+        sleep(Duration::from_millis(1)).await;
+    }
+    dir.runtime().finish().await;
+    dir.release();
+}
+
 /// Grants every vote of node 1 at node 2, and returns the first reply or the final refusal.
 async fn asks(one: &World, two: &mut World) -> Result<Body, PeerError> {
     let respond = async {
@@ -319,7 +330,7 @@ async fn refuses_an_outdated_copy_until_it_recovers() {
         let (one, dir) = node_on(1, &path);
         one.peers.set(NodeId(2), two.address(kept.identity().incarnation));
         assert_eq!(asks(&one, &mut two).await, Ok(granted()), "life {life}");
-        dir.release();
+        end(one, dir).await;
         if life == 0 {
             let copied = std::process::Command::new("cp").arg("-a").args([&path, &old]).status().expect("cp runs");
             assert!(copied.success());
@@ -333,7 +344,7 @@ async fn refuses_an_outdated_copy_until_it_recovers() {
         assert!(refused.to_string().contains("which had counted to 2"), "{refused}");
         let unsafe_start = one.peers.check_recovered(GroupId(1), &ursula_wal::RecoveredGroup::default()).await;
         assert!(unsafe_start.is_err_and(|error| error.to_string().contains("is not accepted by the other nodes")));
-        dir.release();
+        end(one, dir).await;
     }
     // At the known address the node learns that its copy is outdated, and recovers.
     let (one, dir) = node_on(1, &old);
