@@ -7,6 +7,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::watch;
 use ursula_cold::store::{Answer, Listed, MemoryStore, Name, Put, Store, StoreError};
+use ursula_common::clock::SystemClock;
+use ursula_storage_node::{Formation, Node, NodeConfig, Platform};
+
+use crate::world::{World, within};
 
 /// How the test store treats packs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,6 +31,12 @@ pub(crate) struct Gate {
 impl Gate {
     pub(crate) fn new() -> Arc<Gate> {
         Arc::new(Gate { inner: MemoryStore::default(), mood: watch::channel(Mood::Open).0 })
+    }
+
+    /// Starts a node that uses this store.
+    pub(crate) async fn start_node(self: &Arc<Gate>, config: NodeConfig) -> World {
+        let platform = Platform { store: Some(self.clone()), ..Platform::system(Arc::new(SystemClock)) };
+        World::around(within(Node::start_on(&config, Formation::Alone, platform)).await.expect("a node")).await
     }
 
     pub(crate) fn set(&self, mood: Mood) {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use tempfile::TempDir;
 use ursula_common::clock::SystemClock;
 use ursula_common::{Error, Offset, StreamKey};
-use ursula_storage_node::{Formation, Node, NodeConfig, Platform};
+use ursula_storage_node::NodeConfig;
 
 use crate::gate::{Gate, Mood};
 use crate::world::{BINARY, GROUPS, Range, World, eventually, key, within};
@@ -121,9 +121,7 @@ async fn reads_offloaded_bytes_after_they_leave_the_log() {
 async fn keeps_bytes_in_the_log_until_they_are_offloaded() {
     let (dir, gate) = (TempDir::new().expect("a directory"), Gate::new());
     let start = async |log_bytes: u64| {
-        let config = NodeConfig { store: None, log_retain_bytes: Some(log_bytes), ..config(dir.path()) };
-        let platform = Platform { store: Some(gate.clone()), ..Platform::system(Arc::new(SystemClock)) };
-        World::around(within(Node::start_on(&config, Formation::Alone, platform)).await.expect("a node")).await
+        gate.start_node(NodeConfig { store: None, log_retain_bytes: Some(log_bytes), ..config(dir.path()) }).await
     };
     let (keys, mut contents) = ([key("stream")], [Vec::new()]);
     let records_of_a_segment = (SEGMENT_BYTES >> 20) as usize;

@@ -8,7 +8,7 @@ use ursula_common::clock::SystemClock;
 use ursula_common::cluster::{ClusterChange, NodeState};
 use ursula_common::verb::{Ack, Append, Op, Producer, Reply, Trim};
 use ursula_common::{BucketName, Error, GroupId, NodeId, Offset, StreamKey};
-use ursula_storage_node::{Formation, Node, NodeConfig, Platform};
+use ursula_storage_node::{Formation, Node, NodeConfig};
 
 use super::cluster::Cluster;
 use super::gate::{Gate, Mood};
@@ -39,9 +39,7 @@ fn config(dir: &Path) -> NodeConfig {
 /// A node with such a bucket, and its store.
 async fn start(dir: &Path) -> (World, Arc<Gate>) {
     let gate = Gate::new();
-    let platform = Platform { store: Some(gate.clone()), ..Platform::system(Arc::new(SystemClock)) };
-    let node = Node::start_on(&config(dir), Formation::Alone, platform).await.expect("a node");
-    let mut world = World::around(node).await;
+    let mut world = gate.start_node(config(dir)).await;
     let new = Op::CreateBucket(bucket(), Ack::Offloaded);
     let mut made = world.submit(new.clone()).await;
     while made == Err(Error::StoreUnavailable) {
