@@ -12,21 +12,21 @@ use ursula_common::traces::Traces;
 use ursula_protocol::Cors;
 use ursula_tls::{Acceptor, ClusterTls, Validity};
 
-use crate::access::Access;
 use crate::budget::Budget;
-use crate::changes::ChangeHub;
+use crate::cluster::pages::PageReader;
+use crate::cluster::view::Connect;
 use crate::cluster::{Cluster, Seed};
 use crate::config::GatewayConfig;
-use crate::failures::FailureLog;
-use crate::folds::Folds;
-use crate::hub::Hub;
+use crate::http::access::Access;
+use crate::http::failures::FailureLog;
+use crate::http::origin::TrustedProxies;
+use crate::http::quotas::Quotas;
+use crate::http::server::lingering::LingerPool;
+use crate::live::changes::ChangeHub;
+use crate::live::hub::Hub;
 use crate::metrics::Metrics;
-use crate::origin::TrustedProxies;
-use crate::pages::PageReader;
-use crate::quotas::Quotas;
-use crate::server::lingering::LingerPool;
-use crate::subscriptions::{Hooks, Subscriptions, Webhooks, WebhooksOff};
-use crate::view::Connect;
+use crate::services::folds::Folds;
+use crate::services::subscriptions::{Hooks, Subscriptions, Webhooks, WebhooksOff};
 
 /// A gateway. Cheap to clone; clones share one state.
 #[derive(Clone)]

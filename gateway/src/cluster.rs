@@ -2,9 +2,16 @@
 
 mod bucket_settings;
 mod changes;
-mod follow;
+pub(crate) mod companions;
 mod hedged_read;
+pub(crate) mod jitter;
+pub(crate) mod lanes;
+pub(crate) mod link;
 mod outage;
+pub(crate) mod pages;
+mod topology;
+pub(crate) mod traced;
+pub(crate) mod view;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,15 +29,15 @@ use ursula_proto::admin::v1::FoldReport;
 use ursula_proto::in_process::Messages;
 use ursula_proto::{NodeChannel, TargetRef, v1};
 
-use crate::jitter::Jitter;
-use crate::lanes::{Lanes, SessionClass};
-use crate::link::{NewFeature, NodeLink, RangeRequest, ReadRange, StreamSnapshots};
 use crate::metrics::Metrics;
-use crate::view::{Connect, SharedView, View};
 use bucket_settings::SettingsCache;
 pub(crate) use changes::WantedChanges;
-use follow::TopologyFollower;
 use hedged_read::{GroupRead, ReadCandidate};
+use jitter::Jitter;
+use lanes::{Lanes, SessionClass};
+use link::{NewFeature, NodeLink, RangeRequest, ReadRange, StreamSnapshots};
+use topology::TopologyFollower;
+use view::{Connect, SharedView, View};
 
 /// A node that the gateway asks for the topology first.
 pub struct Seed {

@@ -13,9 +13,9 @@ use ursula_folds::Limits;
 use ursula_tls::CertificateFiles;
 use ursula_webhooks::Policy;
 
-use crate::access::address;
 use crate::budget::PAGE_BUDGET_BYTES_MIN;
-use crate::origin::TrustedProxies;
+use crate::http::access::address;
+use crate::http::origin::TrustedProxies;
 
 cluster_settings! {
     /// The settings of a gateway.

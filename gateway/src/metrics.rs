@@ -14,7 +14,7 @@ use ursula_protocol::Quota;
 use ursula_tls::HandshakeFailure;
 
 use crate::config::GatewayConfig;
-use crate::requests::{Operation, Requests};
+use crate::http::requests::{Operation, Requests};
 pub(crate) use folds::FoldMetrics;
 use subscriptions::SubscriptionMetrics;
 

@@ -3,7 +3,7 @@
 //! It starts at the known leader and follows the hint of each reply. After a few hops it gives up, because the caller
 //! retries. Every request may arrive twice.
 //!
-//! Gateways find leaders in other ways: `gateway/src/lanes` keeps ops in order and in flight while it searches, and
+//! Gateways find leaders in other ways: `gateway/src/cluster/lanes` keeps ops in order and in flight while it searches, and
 //! `gateway/src/cluster/hedged_read.rs` hedges reads.
 
 use std::time::Duration;

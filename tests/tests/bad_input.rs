@@ -34,7 +34,7 @@ const TIMEOUTS: &str = "header_timeout_ms = 2000\nbody_timeout_ms = 2000\n";
 
 /// Codes that no row can cause: they need 10 PB in a stream, 100 folds, retention, an object store, a fault between the tiers, a
 /// concurrent request, a node of an older version, the token of a claim, or an operator. The codes of tokens have their own table in
-/// `gateway/src/access/tests.rs`.
+/// `gateway/src/http/access/tests.rs`.
 const OUT_OF_REACH: [&str; 26] = [
     "FENCED",
     "INVALID_OFFSET",

@@ -14,8 +14,8 @@ use ursula_common::verb::{Ack, BucketLimits, BucketSettings, ConfigureBucket, Op
 use ursula_common::{BucketName, Error};
 
 use super::Cluster;
-use crate::lanes::SessionClass;
-use crate::link::NewFeature;
+use crate::cluster::lanes::SessionClass;
+use crate::cluster::link::NewFeature;
 
 /// Older settings are looked up again when they are needed.
 const AGE_MAX: Duration = Duration::from_secs(10);

@@ -11,8 +11,8 @@ use ursula_common::{ClusterId, CommitPosition, Error, GroupId, Millis, NodeId, S
 use ursula_proto::v1;
 
 use super::{Cluster, ReadCandidate, Tail};
-use crate::link::{ChangedPage, NodeLink};
-use crate::view::View;
+use crate::cluster::link::{ChangedPage, NodeLink};
+use crate::cluster::view::View;
 
 /// What a feed with changes of a group should have.
 pub(crate) struct WantedChanges {

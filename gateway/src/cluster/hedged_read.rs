@@ -13,10 +13,10 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use ursula_common::verb::ReadFrom;
 use ursula_common::{Error, GroupId, NodeId};
 
-use crate::jitter::Jitter;
-use crate::link::{NodeLink, RangeRequest, ReadRange};
+use crate::cluster::jitter::Jitter;
+use crate::cluster::link::{NodeLink, RangeRequest, ReadRange};
+use crate::cluster::view::{SharedView, View};
 use crate::metrics::Metrics;
-use crate::view::{SharedView, View};
 
 /// Hedge delay: a node that is silent for this long does not stop the read from going to another node.
 const HEDGE_DELAY: Duration = Duration::from_millis(500);

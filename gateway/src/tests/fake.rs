@@ -21,9 +21,9 @@ use super::changes::{self, FakeChanges};
 use super::lane::{FakeLane, LaneCall};
 use super::stored::{Stored, Tail};
 use crate::cluster::Seed;
-use crate::link::NodeLink;
+use crate::cluster::link::NodeLink;
+use crate::cluster::view::Connect;
 use crate::tests::within;
-use crate::view::Connect;
 
 /// The bucket whose ops wait for the object store.
 pub(crate) const OFFLOADED: &str = "offloaded";

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{assert_none, files, read};
 
-/// Modules from the lowest to the highest, a layer on each line. An entry below a module, such as `server/lingering`, gives a file
+/// Modules from the lowest to the highest, a layer on each line. An entry below a module, such as `http/origin`, gives a file
 /// a place of its own.
 const LAYERS: [(&str, &[&str]); 2] = [
     (
@@ -25,11 +25,12 @@ const LAYERS: [(&str, &[&str]); 2] = [
     (
         "gateway/src",
         &[
-            "access/address budget jitter origin outlet requests traced",
-            "config metrics link view",
-            "lanes cluster internal_log",
-            "access failures hub pages changes companions folds quotas subscriptions server/lingering",
-            "audit app handlers server process",
+            "http/access/address budget cluster/jitter http/origin live/outlet http/requests cluster/traced",
+            "config metrics cluster/link cluster/view",
+            "cluster/lanes cluster cluster/pages cluster/companions",
+            "live services",
+            "http/access http/failures http/quotas http/server/lingering",
+            "http/audit app http/handlers http/server http process",
         ],
     ),
 ];

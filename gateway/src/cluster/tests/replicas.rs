@@ -1,7 +1,7 @@
 //! Several nodes: which topology counts, and which node answers a read when the leader cannot.
 
 use super::*;
-use crate::pages::{Page, PageReader};
+use crate::cluster::pages::{Page, PageReader};
 use crate::tests::{Mode, Role, Stored, nodes, topology_of};
 
 const TEXT: &str = "text/plain";

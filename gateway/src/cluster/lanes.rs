@@ -1,0 +1,400 @@
+//! Sends ops to the storage nodes, and retries them until they are answered.
+//!
+//! Ops are numbered in a session of their group, not of a node. An op without an answer is sent again under its
+//! number, to the leader of that moment, and is applied once. One task owns all sessions and one lane to each node,
+//! and sends all queued ops in one frame.
+
+mod lane;
+mod session;
+mod window;
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::{BoxStream, SelectAll};
+use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::task::yield_now;
+use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio_stream::wrappers::WatchStream;
+use ursula_common::limits::{FRAME_OPS_MAX, SESSION_RESULTS_MAX};
+use ursula_common::verb::{Op, OpResult};
+use ursula_common::wire::{self, reply};
+use ursula_common::{Error, GroupId, NodeId};
+use ursula_proto::v1;
+
+use crate::budget::Budget;
+use crate::cluster::jitter::Jitter;
+use crate::cluster::traced;
+use crate::cluster::view::{SharedView, View};
+use crate::metrics::Metrics;
+use lane::{Lane, LaneEvent, QueueSpace};
+use session::{ReplyKind, Session};
+use window::{LaneId, Pending};
+
+/// Pending ops of a gateway.
+const OPS_MAX: usize = 64 << 10;
+/// Ops of one session in the gateway; at most half of them are in flight.
+const SESSION_OPS_MAX: usize = 2 * SESSION_RESULTS_MAX;
+/// Interval of probes, retries and reconnects while ops are pending.
+const TICK: Duration = Duration::from_millis(10);
+/// Ticks between two checks of the deadlines.
+const DEADLINE_TICKS: u32 = 5;
+
+/// A handle to all lanes of a gateway. Cheap to clone; the lanes close with the last handle.
+#[derive(Debug, Clone)]
+pub(crate) struct Lanes {
+    /// Bounded by `budget`.
+    queue: mpsc::UnboundedSender<(SessionKey, Pending)>,
+    budget: Budget,
+}
+
+/// Ops that wait for something outside their group have a session of their own. A group answers a session in log
+/// order, so they would delay the others.
+type SessionKey = (GroupId, SessionClass);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum SessionClass {
+    /// The group decides alone.
+    Local,
+    /// The bucket has a quota of streams or stored bytes: the group may have to ask what is left of it.
+    Limited,
+    /// May wait for other groups or for the object store.
+    Remote,
+}
+
+impl SessionClass {
+    /// The class of an op in a bucket that does not wait for the object store.
+    pub(crate) fn of(op: &Op) -> SessionClass {
+        match op {
+            Op::Create(create) if create.fork.is_some() => SessionClass::Remote,
+            Op::CreateBucket(..) | Op::ConfigureBucket(_) | Op::DeleteBucket(_) => SessionClass::Remote,
+            _ => SessionClass::Local,
+        }
+    }
+}
+
+impl Lanes {
+    /// Starts the task that sends ops to the nodes in `views`. `bytes_max` limits the bytes of all pending ops.
+    /// `leaderless` is notified when a group has had no leader for a while.
+    pub(crate) fn start(
+        views: SharedView,
+        bytes_max: usize,
+        leaderless: Arc<Notify>,
+        jitter: Jitter,
+        metrics: Arc<Metrics>,
+    ) -> Lanes {
+        let (queue, ops) = mpsc::unbounded_channel();
+        let budget = Budget::new(bytes_max);
+        tokio::spawn(Dispatcher::new(views, budget.clone(), leaderless, jitter, metrics).run(ops));
+        Lanes { queue, budget }
+    }
+
+    /// Submits an op and waits for its answer until `deadline`.
+    ///
+    /// # Errors
+    /// The error of the group; [`Error::NotLeader`] if the group no longer exists; [`Error::Overloaded`] if too many
+    /// ops are pending; at the deadline [`Error::Unavailable`] if no node can have applied the op, and otherwise
+    /// [`Error::OutcomeUnknown`].
+    pub(crate) async fn submit(&self, to: (GroupId, SessionClass), op: &Op, deadline: Instant) -> OpResult {
+        let (reply, answer) = oneshot::channel();
+        let encoded = wire::encode_op(op);
+        let mut reserved = self.budget.open();
+        if self.budget.reservations() > OPS_MAX || !reserved.grow(encoded.len()) {
+            return Err(Error::Overloaded);
+        }
+        let (op, since) = (encoded.into(), Instant::now());
+        let traceparent = traced::parent();
+        let pending = Pending {
+            op,
+            traceparent,
+            since,
+            deadline,
+            reply,
+            _reserved: reserved,
+            unknown_attempts: 0,
+            attempt: None,
+        };
+        self.queue.send((to, pending)).map_err(|_| Error::Unavailable)?;
+        answer.await.unwrap_or(Err(Error::OutcomeUnknown))
+    }
+
+    /// Updates the metrics of pending ops.
+    pub(crate) fn report(&self, metrics: &Metrics) {
+        metrics.window_ops.set(self.budget.reservations() as f64);
+        metrics.window_bytes.set(self.budget.bytes() as f64);
+    }
+}
+
+/// What the dispatcher handles besides new ops and ticks.
+enum Event {
+    /// The view of the cluster has changed.
+    View,
+    Lane(LaneId, LaneEvent),
+    /// A lane can take another frame.
+    QueueSpace,
+}
+
+type Events = BoxStream<'static, Event>;
+
+struct Dispatcher {
+    views: SharedView,
+    view: Arc<View>,
+    sessions: Vec<Session>,
+    by_key: BTreeMap<SessionKey, usize>,
+    by_id: HashMap<u64, usize>,
+    lanes: BTreeMap<NodeId, Lane>,
+    events: SelectAll<Events>,
+    space: Arc<QueueSpace>,
+    budget: Budget,
+    leaderless: Arc<Notify>,
+    jitter: Jitter,
+    metrics: Arc<Metrics>,
+    ticks: u32,
+}
+
+impl Dispatcher {
+    fn new(
+        views: SharedView,
+        budget: Budget,
+        leaderless: Arc<Notify>,
+        jitter: Jitter,
+        metrics: Arc<Metrics>,
+    ) -> Dispatcher {
+        let space = Arc::<QueueSpace>::default();
+        // Also delivers the view that is already known.
+        let news = WatchStream::new(views.subscribe()).map(|_| Event::View).boxed();
+        let events = [news, space.clone().events()].into_iter().collect();
+        Dispatcher {
+            views,
+            view: Arc::default(),
+            sessions: Vec::new(),
+            by_key: BTreeMap::new(),
+            by_id: HashMap::new(),
+            lanes: BTreeMap::new(),
+            events,
+            space,
+            budget,
+            leaderless,
+            jitter,
+            metrics,
+            ticks: 0,
+        }
+    }
+
+    async fn run(mut self, mut ops: mpsc::UnboundedReceiver<(SessionKey, Pending)>) {
+        let mut tick = interval(TICK);
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut taken = Vec::new();
+        loop {
+            tokio::select! {
+                biased;
+                _ = tick.tick(), if self.needs_ticks() => self.tick(Instant::now()),
+                Some(event) = self.events.next() => match event {
+                    Event::View => self.follow_view(),
+                    Event::Lane(lane, event) => self.handle_lane_event(lane, event),
+                    Event::QueueSpace => {}
+                },
+                count = ops.recv_many(&mut taken, FRAME_OPS_MAX) => if count == 0 {
+                    return;
+                },
+            }
+            // The task yields once before it drains the queue, so that runnable producers join the frame. With
+            // nothing in flight an op leaves at once.
+            if self.lanes.values().any(Lane::has_in_flight) {
+                yield_now().await;
+            }
+            let space = FRAME_OPS_MAX - taken.len();
+            taken.extend(std::iter::from_fn(|| ops.try_recv().ok()).take(space));
+            let now = Instant::now();
+            taken.drain(..).for_each(|(key, pending)| self.push(key, pending, now));
+            self.flush();
+        }
+    }
+
+    /// Whether timers are needed: an op is pending, or a lane is not open.
+    fn needs_ticks(&self) -> bool {
+        self.budget.reservations() > 0 || self.lanes.values().any(|lane| !lane.is_open())
+    }
+
+    fn push(&mut self, key: SessionKey, pending: Pending, now: Instant) {
+        let index = *self.by_key.entry(key).or_insert_with(|| {
+            let session = Session::new(key.0, self.jitter.clone());
+            self.by_id.insert(session.id().0, self.sessions.len());
+            self.sessions.push(session);
+            self.sessions.len() - 1
+        });
+        let session = &mut self.sessions[index];
+        if session.window.len() >= SESSION_OPS_MAX {
+            // The caller may have gone.
+            drop(pending.reply.send(Err(Error::Overloaded)));
+            return;
+        }
+        session.window.push(pending);
+        if session.target().is_none() {
+            self.follow_leader(index, now);
+            self.sessions[index].search_if_silent(now);
+        }
+        self.enqueue(index);
+    }
+
+    /// Queues a session at the lane of its target if it has ops to send.
+    fn enqueue(&mut self, index: usize) {
+        let session = &mut self.sessions[index];
+        let Some(node) = session.target().filter(|_| session.window.next_unsent().is_some()) else { return };
+        if let Some(lane) = self.lanes.get_mut(&node) {
+            lane.enqueue(index, session);
+        }
+    }
+
+    fn follow_leader(&mut self, index: usize, now: Instant) {
+        if let Some(again) = self.sessions[index].follow_leader(&self.view, now) {
+            self.metrics.leaders_followed.increment(1);
+            self.metrics.resent_moved.increment(again as u64);
+            self.enqueue(index);
+        }
+    }
+
+    fn follow_view(&mut self) {
+        let now = Instant::now();
+        self.view = self.views.get();
+        let changed = |(node, lane): (&NodeId, &Lane)| {
+            self.view.link(*node).is_none_or(|link| !link.is(&lane.link)).then_some(*node)
+        };
+        for node in self.lanes.iter().filter_map(changed).collect::<Vec<_>>() {
+            self.lanes.remove(&node);
+            self.requeue_ops_of(node, now);
+        }
+        for (node, link) in self.view.links() {
+            self.lanes.entry(node).or_insert_with(|| Lane::new(node, link.clone(), now));
+        }
+        self.open_lanes(now);
+        for index in 0..self.sessions.len() {
+            self.follow_leader(index, now);
+            if self.view.placement(self.sessions[index].group).is_none() {
+                self.sessions[index].window.fail_unapplied();
+            }
+        }
+    }
+
+    fn handle_lane_event(&mut self, id: LaneId, event: LaneEvent) {
+        let Some(lane) = self.lanes.get_mut(&id.node).filter(|lane| lane.is(id)) else { return };
+        let now = Instant::now();
+        match event {
+            LaneEvent::Opened => {
+                lane.opened();
+                for index in 0..self.sessions.len() {
+                    self.sessions[index].clear_suspect(id.node);
+                    self.follow_leader(index, now);
+                }
+            }
+            LaneEvent::Replies(batch) => {
+                lane.update_credit(&batch);
+                batch.sessions.into_iter().for_each(|replies| self.handle_replies(id, replies, now));
+            }
+            LaneEvent::WrongNode | LaneEvent::Lost => {
+                lane.close(now);
+                if let LaneEvent::WrongNode = event
+                    && let Some(link) = self.views.reconnect(id.node)
+                {
+                    lane.link = link;
+                }
+                self.requeue_ops_of(id.node, now);
+            }
+        }
+    }
+
+    fn handle_replies(&mut self, lane: LaneId, replies: v1::SessionReplies, now: Instant) {
+        // Replies for an unknown session are ignored.
+        let Some(&index) = self.by_id.get(&replies.session) else { return };
+        let group = self.sessions[index].group;
+        for v1::SequencedReply { seq, outcome } in replies.replies {
+            let decoded = reply::decode(&outcome);
+            if let Ok(Err(Error::NotLeader { leader, term })) = decoded {
+                self.views.observe_leader(group, lane.node, leader, term);
+            }
+            // A malformed reply would be malformed again after a retry.
+            let kind = decoded.map_or(ReplyKind::Final(Err(Error::OutcomeUnknown)), ReplyKind::of);
+            let action = self.sessions[index].handle_reply(lane, seq, kind, now);
+            self.metrics.resent_undone.increment(u64::from(action.retried));
+            if action.not_leader {
+                self.view = self.views.get();
+                self.metrics.resent_not_leader.increment(self.sessions[index].mark_not_leader(lane.node, now) as u64);
+                self.follow_leader(index, now);
+            }
+            if action.found_leader {
+                let term = self.views.confirm_leader(group, lane.node);
+                self.view = self.views.get();
+                self.metrics
+                    .resent_moved
+                    .increment(self.sessions[index].probe_found_leader(lane.node, term, now) as u64);
+            }
+        }
+        self.enqueue(index);
+    }
+
+    /// Requeues the ops that are in flight at a node, for that node or another one.
+    fn requeue_ops_of(&mut self, node: NodeId, now: Instant) {
+        for index in 0..self.sessions.len() {
+            self.metrics.resent_lane_lost.increment(self.sessions[index].mark_not_leader(node, now) as u64);
+            self.follow_leader(index, now);
+        }
+    }
+
+    fn tick(&mut self, now: Instant) {
+        self.ticks = self.ticks.wrapping_add(1);
+        if self.ticks.is_multiple_of(DEADLINE_TICKS) {
+            self.sessions.iter_mut().for_each(|session| session.window.expire(now));
+        }
+        let silent = self.lanes.iter().filter(|(_, lane)| lane.open_timed_out(now)).map(|(node, _)| *node);
+        for node in silent.collect::<Vec<_>>() {
+            self.lanes.entry(node).and_modify(|lane| lane.close(now));
+            self.requeue_ops_of(node, now);
+        }
+        self.open_lanes(now);
+        for index in 0..self.sessions.len() {
+            self.maintain_session(index, now);
+        }
+    }
+
+    /// Reopens closed lanes that have waited long enough.
+    fn open_lanes(&mut self, now: Instant) {
+        let opening = self.lanes.values_mut().filter_map(|lane| lane.open(now, &self.space));
+        self.events.extend(opening);
+    }
+
+    fn maintain_session(&mut self, index: usize, now: Instant) {
+        let session = &mut self.sessions[index];
+        if session.window.len() == 0 && session.target().is_some() {
+            return;
+        }
+        session.search_if_silent(now);
+        if session.is_leaderless(now) {
+            self.leaderless.notify_one();
+        }
+        if session.take_backoff_elapsed(now) {
+            self.follow_leader(index, now);
+        }
+        if let Some(node) = self.sessions[index].next_probe(&self.view, now)
+            && let Some(lane) = self.lanes.get_mut(&node)
+            && let Some(id) = lane.send_probe(&mut self.sessions[index], &self.space)
+        {
+            self.metrics.scouts.increment(1);
+            self.sessions[index].probe_sent(id, now);
+        }
+        self.enqueue(index);
+    }
+
+    fn flush(&mut self) {
+        let now = Instant::now();
+        for lane in self.lanes.values_mut() {
+            for ops in lane.flush(&mut self.sessions, &self.space, now) {
+                self.metrics.frame_ops.record(ops as f64);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

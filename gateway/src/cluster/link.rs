@@ -1,0 +1,287 @@
+//! The gRPC link to one storage node, and the calls that only read.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::StreamExt;
+use tonic::{Request, Status, Streaming};
+use ursula_common::traces::TRACEPARENT;
+use ursula_common::verb::{BucketSettings, ReadFrom, SnapshotInfo, StreamInfo};
+use ursula_common::{
+    BucketName, ClusterId, ContentType, Error, GroupId, Millis, NodeId, Offset, RecordEnd, StreamId, StreamName, wire,
+};
+use ursula_proto::admin::v1::FoldReport;
+use ursula_proto::in_process::{self, Messages};
+use ursula_proto::{NodeChannel, NodeClient, TargetRef, admin_client, from_status, is_unknown_call, node_client, v1};
+
+use crate::cluster::traced;
+
+/// A link to one node. Cheap to clone; the connection closes with the last clone.
+#[derive(Debug, Clone)]
+pub(crate) struct NodeLink(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    address: String,
+    channel: NodeChannel,
+    client: NodeClient,
+}
+
+/// A range of stored bytes, with the stream at that moment.
+#[derive(Debug)]
+pub(crate) struct ReadRange {
+    pub(crate) info: StreamInfo,
+    pub(crate) start: Offset,
+    pub(crate) next: Offset,
+    pub(crate) pieces: Vec<Bytes>,
+    /// The records that end in the range, if the request asks for them.
+    pub(crate) records: Vec<RecordEnd>,
+    /// Whether the leader confirmed `info`. If not, the stream may have more than its tail says.
+    pub(crate) proven: bool,
+}
+
+/// A part of the streams that changed.
+#[derive(Debug)]
+pub(crate) struct ChangedPage {
+    pub(crate) streams: Vec<(StreamName, StreamInfo)>,
+    /// Where the search continues.
+    pub(crate) next: Option<String>,
+}
+
+/// The snapshots of a stream, with the stream at that moment.
+#[derive(Debug)]
+pub(crate) struct StreamSnapshots {
+    pub(crate) info: StreamInfo,
+    /// Oldest first, each with the time of its upload.
+    pub(crate) snapshots: Vec<(SnapshotInfo, Millis)>,
+}
+
+/// What storage nodes of earlier versions do not know.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum NewFeature {
+    /// The op [`ConfigureBucket`](ursula_common::verb::Op::ConfigureBucket).
+    BucketSettings,
+    /// Streams with several snapshots.
+    MaxSnapshots,
+}
+
+/// A range to read.
+#[derive(Debug, Clone)]
+pub(crate) struct RangeRequest {
+    pub(crate) target: TargetRef,
+    pub(crate) from: ReadFrom,
+    pub(crate) until: Option<Offset>,
+    pub(crate) bytes_max: usize,
+    /// Unless the stream has JSON, the range ends within this many bytes if its first record does.
+    pub(crate) within_bytes: Option<u64>,
+    pub(crate) with_records: bool,
+    pub(crate) touch: bool,
+    /// Whether a replica that does not lead may answer.
+    pub(crate) applied_is_enough: bool,
+}
+
+impl NodeLink {
+    pub(crate) fn new(address: String, channel: NodeChannel) -> NodeLink {
+        NodeLink(Arc::new(Inner { address, client: node_client(channel.clone()), channel }))
+    }
+
+    pub(crate) fn address(&self) -> &str {
+        &self.0.address
+    }
+
+    /// A link over the same channel that only reaches this node of this cluster, and fails if the address belongs to
+    /// another one.
+    pub(crate) fn with_identity(&self, cluster: ClusterId, node: NodeId) -> NodeLink {
+        let channel = ursula_proto::addressed_to(self.0.channel.clone(), cluster, node);
+        NodeLink::new(self.0.address.clone(), channel)
+    }
+
+    pub(crate) fn client(&self) -> NodeClient {
+        self.0.client.clone()
+    }
+
+    /// Whether both are clones of one link.
+    pub(crate) fn is(&self, other: &NodeLink) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
+    pub(crate) async fn describe(&self, target: TargetRef, touch: bool) -> Result<StreamInfo, Error> {
+        let request = v1::DescribeRequest { target: Some(target.into()), touch };
+        self.client().describe(traced(request)).await.map_err(|status| from_status(&status))?.into_inner().try_into()
+    }
+
+    pub(crate) async fn read(&self, range: RangeRequest) -> Result<ReadRange, Error> {
+        let request = v1::ReadRequest {
+            target: Some(range.target.into()),
+            from: Some(range.from.into()),
+            bytes_max: range.bytes_max as u64,
+            until: range.until.map(|until| until.0),
+            touch: range.touch,
+            applied_is_enough: range.applied_is_enough,
+            with_records: range.with_records,
+            within_bytes: range.within_bytes,
+        };
+        let mut request = traced(request);
+        in_process::accept(&mut request);
+        let answer = self.client().read(request).await.map_err(|status| from_status(&status))?;
+        let mut chunks = in_process::response_messages(answer);
+        let v1::ReadChunk { head, mut pieces, mut records } = next(&mut chunks).await?.ok_or(Error::Unavailable)?;
+        let head = head.ok_or(Error::Malformed)?;
+        while let Some(chunk) = next(&mut chunks).await? {
+            pieces.extend(chunk.pieces);
+            records.extend(chunk.records);
+        }
+        pieces.retain(|piece| !piece.is_empty());
+        let info: StreamInfo = head.info.ok_or(Error::Malformed)?.try_into()?;
+        if range.with_records && !pieces.is_empty() {
+            check_records(&info.content_type, &records)?;
+        }
+        Ok(ReadRange {
+            info,
+            start: Offset(head.start),
+            next: Offset(head.next),
+            pieces,
+            records: record_ends(records),
+            proven: head.proven,
+        })
+    }
+
+    pub(crate) async fn tail(
+        &self,
+        target: TargetRef,
+        stream: StreamId,
+        from: Offset,
+        tell_up_to_date: bool,
+        with_records: bool,
+    ) -> Result<Messages<v1::TailEvent>, Error> {
+        let request = v1::TailRequest {
+            target: Some(target.into()),
+            from: from.0,
+            stream_id: stream.0,
+            tell_up_to_date,
+            with_records,
+        };
+        let mut request = Request::new(request);
+        in_process::accept(&mut request);
+        Ok(in_process::response_messages(self.client().tail(request).await.map_err(|status| from_status(&status))?))
+    }
+
+    pub(crate) async fn list(
+        &self,
+        group: GroupId,
+        bucket: &BucketName,
+        prefix: &str,
+        after: &str,
+        limit: u32,
+    ) -> Result<Vec<StreamName>, Error> {
+        let request = v1::ListRequest {
+            group: group.0,
+            bucket: bucket.to_string(),
+            prefix: prefix.to_owned(),
+            after: after.to_owned(),
+            limit,
+        };
+        let listed = self.client().list(request).await.map_err(|status| from_status(&status))?.into_inner();
+        listed.items.iter().map(|item| StreamName::parse(&item.name).map_err(|_| Error::Malformed)).collect()
+    }
+
+    /// Changes of selected streams after a position. The first event tells where they begin.
+    pub(crate) async fn follow(&self, request: v1::FollowRequest) -> Result<Messages<v1::FollowEvent>, Error> {
+        let mut request = Request::new(request);
+        in_process::accept(&mut request);
+        Ok(in_process::response_messages(self.client().follow(request).await.map_err(unless_unknown)?))
+    }
+
+    /// Selected streams that changed since a time, and the first name of the next search.
+    pub(crate) async fn list_changed(&self, request: v1::ListChangedRequest) -> Result<ChangedPage, Error> {
+        let found = self.client().list_changed(request).await.map_err(unless_unknown)?.into_inner();
+        let stream = |v1::ListItem { name, info }| -> Result<_, Error> {
+            let name = StreamName::parse(&name).map_err(|_| Error::Malformed)?;
+            Ok((name, info.ok_or(Error::Malformed)?.try_into()?))
+        };
+        Ok(ChangedPage { streams: found.items.into_iter().map(stream).collect::<Result<_, _>>()?, next: found.next })
+    }
+
+    /// Makes the node remember recent changes, and moves the time of the groups that it leads up to `time`.
+    pub(crate) async fn keep_changes(&self, time: Millis) -> Result<(), Error> {
+        let request = v1::KeepChangesRequest { time_ms: time.0 };
+        self.client().keep_changes(request).await.map(drop).map_err(unless_unknown)
+    }
+
+    /// Leaves the activity of this gateway's folds at the node.
+    pub(crate) async fn report_folds(&self, report: FoldReport) -> Result<(), Error> {
+        admin_client(self.0.channel.clone()).report_folds(report).await.map(drop).map_err(unless_unknown)
+    }
+
+    /// A stream and its snapshots.
+    pub(crate) async fn list_snapshots(&self, target: TargetRef, touch: bool) -> Result<StreamSnapshots, Error> {
+        let request = v1::ListSnapshotsRequest { target: Some(target.into()), touch };
+        let listed = self.client().list_snapshots(traced(request)).await.map_err(unless_unknown)?;
+        let v1::ListSnapshotsReply { info, snapshots } = listed.into_inner();
+        let snapshot = |v1::ListedSnapshot { snapshot, time_ms }| {
+            Ok((snapshot.ok_or(Error::Malformed)?.try_into()?, Millis(time_ms)))
+        };
+        let snapshots = snapshots.into_iter().map(snapshot).collect::<Result<_, Error>>()?;
+        Ok(StreamSnapshots { info: info.ok_or(Error::Malformed)?.try_into()?, snapshots })
+    }
+
+    /// The settings of a bucket. Also whether all nodes know a new feature.
+    pub(crate) async fn describe_bucket(
+        &self,
+        bucket: &BucketName,
+        feature: Option<NewFeature>,
+    ) -> Result<(BucketSettings, bool), Error> {
+        let request = v1::DescribeBucketRequest {
+            bucket: bucket.to_string(),
+            will_configure: feature == Some(NewFeature::BucketSettings),
+            will_set_max_snapshots: feature == Some(NewFeature::MaxSnapshots),
+        };
+        let described = self.client().describe_bucket(request).await.map_err(|status| from_status(&status))?;
+        let v1::DescribeBucketReply { ack, settings, can_configure, can_set_max_snapshots } = described.into_inner();
+        let settings = match settings.is_empty() {
+            true => BucketSettings::new(wire::decode_ack(ack)?),
+            false => wire::decode_settings(&settings)?,
+        };
+        Ok((settings, can_configure || can_set_max_snapshots))
+    }
+
+    pub(crate) async fn watch_topology(&self, have_version: u64) -> Result<Streaming<v1::Topology>, Status> {
+        let request = v1::WatchTopologyRequest { have_version };
+        Ok(self.client().watch_topology(request).await?.into_inner())
+    }
+}
+
+/// Decodes the records of a range.
+pub(crate) fn record_ends(records: Vec<v1::Record>) -> Vec<RecordEnd> {
+    records.into_iter().map(|record| RecordEnd { end: Offset(record.end), time: Millis(record.time_ms) }).collect()
+}
+
+/// Checks that a range which is not empty lists its records. Nodes of earlier versions do not know them. Only JSON shows
+/// its messages without them.
+///
+/// # Errors
+/// [`Error::UpgradePending`].
+pub(crate) fn check_records(content_type: &ContentType, records: &[v1::Record]) -> Result<(), Error> {
+    match records.is_empty() && !content_type.is_json() {
+        true => Err(Error::UpgradePending),
+        false => Ok(()),
+    }
+}
+
+/// The error of a call that nodes of earlier versions do not know.
+fn unless_unknown(status: Status) -> Error {
+    if is_unknown_call(&status) { Error::UpgradePending } else { from_status(&status) }
+}
+
+/// A request with the trace context of the HTTP request that caused it.
+fn traced<T>(message: T) -> Request<T> {
+    let mut request = Request::new(message);
+    if let Some(parent) = traced::parent().and_then(|parent| parent.parse().ok()) {
+        request.metadata_mut().insert(TRACEPARENT, parent);
+    }
+    request
+}
+
+async fn next<M>(messages: &mut Messages<M>) -> Result<Option<M>, Error> {
+    messages.next().await.transpose().map_err(|status| from_status(&status))
+}

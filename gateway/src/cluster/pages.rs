@@ -1,0 +1,396 @@
+//! Pages of a stream. A page of a fork begins with the bytes that the fork inherited from its source.
+
+mod body;
+mod limited;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use metrics::Counter;
+use tokio::time::timeout;
+use ursula_common::limits::PAGE_BYTES_MAX;
+use ursula_common::verb::{ForkLink, ReadFrom, StreamInfo};
+use ursula_common::{Error, GroupId, Millis, Offset, RecordEnd, StreamKey, pieces};
+use ursula_protocol::Format;
+use ursula_protocol::records::{Items, Lines};
+use ursula_protocol::respond::PageHead;
+use ursula_protocol::sse::DataKind;
+
+use crate::budget::{Budget, Reservation};
+use crate::cluster::Cluster;
+use crate::cluster::link::{RangeRequest, ReadRange};
+pub(crate) use body::body;
+
+/// The size of a page that lists its records, so that the list of the smallest records fits the memory of a page, too.
+const LISTED_BYTES_MAX: usize = 256 << 10;
+
+/// A range of a stream. It begins and ends at record boundaries or between messages, except that text can begin anywhere.
+#[derive(Debug)]
+pub(crate) struct Page {
+    pub(crate) group: GroupId,
+    pub(crate) info: StreamInfo,
+    pub(crate) start: Offset,
+    pub(crate) next: Offset,
+    pub(crate) pieces: Vec<Bytes>,
+    pub(crate) format: Format,
+    /// The records that end in the page, for [`Format::Records`].
+    pub(crate) records: Vec<RecordEnd>,
+    /// How much of the limit the page has used.
+    pub(crate) used: u64,
+    /// See [`Page::is_proven`].
+    proven: bool,
+    /// Its share of the memory for pages, kept until the client has received the bytes.
+    pub(crate) reserved: Reservation,
+}
+
+impl Page {
+    /// Whether the leader confirmed `info`. If not, the stream may go on after the page.
+    pub(crate) fn is_proven(&self) -> bool {
+        self.proven
+    }
+
+    /// Whether the page reaches the tail.
+    pub(crate) fn up_to_date(&self) -> bool {
+        self.proven && self.next >= self.info.tail
+    }
+
+    /// Whether the page reaches the end of a closed stream.
+    pub(crate) fn closed(&self) -> bool {
+        self.up_to_date() && self.info.closed
+    }
+
+    /// The response head for this page.
+    pub(crate) fn head(&self, from: ReadFrom, cursor: Option<u64>) -> PageHead {
+        PageHead {
+            group: self.group,
+            stream: self.info.id,
+            content_type: self.info.content_type.clone(),
+            format: self.format,
+            from,
+            start: self.start,
+            next: self.next,
+            up_to_date: self.up_to_date(),
+            closed: self.closed(),
+            earliest: self.info.earliest,
+            lifetime: self.info.lifetime.clone(),
+            retention: self.info.retention,
+            is_continued: false,
+            cursor,
+        }
+    }
+
+    /// The response head for everything from the start of this page to the tail.
+    pub(crate) fn whole_head(&self, from: ReadFrom) -> PageHead {
+        let (up_to_date, closed) = (self.proven, self.proven && self.info.closed);
+        PageHead { next: self.info.tail, up_to_date, closed, ..self.head(from, None) }
+    }
+
+    /// The same page with other content, which begins at its start.
+    pub(crate) fn with_content(self, next: Offset, data: Bytes, records: Vec<RecordEnd>) -> Page {
+        Page { next, pieces: vec![data], records, ..self }
+    }
+
+    /// How its events present the data.
+    pub(crate) fn kind(&self) -> DataKind {
+        DataKind::of(&self.info.content_type)
+    }
+
+    /// Takes its messages or records.
+    pub(crate) fn take_items(&mut self) -> Items {
+        let stored = pieces::join(&std::mem::take(&mut self.pieces));
+        Items::new(self.kind(), self.start, stored, std::mem::take(&mut self.records))
+    }
+
+    /// Takes its messages or records as lines.
+    pub(crate) fn take_lines(&mut self) -> Lines {
+        Lines::new(self.kind(), self.take_items())
+    }
+
+    fn bytes(&self) -> usize {
+        self.pieces.iter().map(Bytes::len).sum()
+    }
+
+    fn memory_bytes(&self) -> usize {
+        self.bytes() + self.records.len() * size_of::<RecordEnd>()
+    }
+
+    fn extend(&mut self, range: ReadRange) {
+        self.next = range.next;
+        self.pieces.extend(range.pieces);
+        self.records.extend(range.records);
+    }
+}
+
+/// What a page lists, and where it ends at the latest.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Extent {
+    /// The page ends with the record that reaches this size; at most [`PAGE_BYTES_MAX`].
+    pub(crate) bytes_max: usize,
+    /// A record boundary that the page does not cross.
+    pub(crate) until: Option<Offset>,
+    /// [`Format::Records`] needs a list of the records.
+    pub(crate) format: Format,
+    /// See [`ReadParts::limit`](ursula_protocol::ReadParts::limit).
+    pub(crate) limit: Option<u64>,
+}
+
+impl Extent {
+    /// The largest page.
+    pub(crate) fn of(format: Format) -> Extent {
+        let bytes_max = match format {
+            Format::Content => PAGE_BYTES_MAX,
+            Format::Records => LISTED_BYTES_MAX,
+        };
+        Extent { bytes_max, until: None, format, limit: None }
+    }
+
+    /// The largest page within a limit.
+    pub(crate) fn within(limit: Option<u64>, format: Format) -> Extent {
+        match limit {
+            None => Extent::of(format),
+            Some(_) => Extent { limit, bytes_max: PAGE_BYTES_MAX, ..Extent::of(format) },
+        }
+    }
+}
+
+/// Reads pages within a memory budget. Cheap to clone.
+///
+/// A read reserves memory for the largest page, and keeps what its page needs until the client has received it. So slow
+/// readers of large streams share a bound, and small pages cost little.
+#[derive(Clone)]
+pub(crate) struct PageReader {
+    cluster: Cluster,
+    budget: Budget,
+    /// How long a read waits for memory.
+    timeout: Duration,
+    delivered: Counter,
+}
+
+impl PageReader {
+    /// `delivered` counts the bytes of the pages.
+    pub(crate) fn new(cluster: Cluster, bytes_max: usize, timeout: Duration, delivered: Counter) -> PageReader {
+        PageReader { cluster, budget: Budget::new(bytes_max), timeout, delivered }
+    }
+
+    /// Memory that pages use.
+    pub(crate) fn bytes(&self) -> usize {
+        self.budget.bytes()
+    }
+
+    /// Reads about [`PAGE_BYTES_MAX`] from `from` on; counts as an access if `touch`.
+    ///
+    /// # Errors
+    /// Those of the groups, or [`Error::Overloaded`] if there is no memory for a page.
+    pub(crate) async fn read(&self, key: &StreamKey, from: ReadFrom, touch: bool) -> Result<Page, Error> {
+        self.read_within(key, from, touch, Extent::of(Format::Content)).await
+    }
+
+    /// Like [`PageReader::read`], for another page.
+    ///
+    /// # Errors
+    /// Those of [`PageReader::read`].
+    pub(crate) async fn read_within(
+        &self,
+        key: &StreamKey,
+        from: ReadFrom,
+        touch: bool,
+        extent: Extent,
+    ) -> Result<Page, Error> {
+        // A single record may make a page larger; most do not.
+        let reserved = timeout(self.timeout, self.budget.reserve(PAGE_BYTES_MAX)).await;
+        let reserved = reserved.map_err(|_| Error::Overloaded)?;
+        let mut page = match extent.limit {
+            None => assemble(&self.cluster, key, from, touch, extent, reserved).await?,
+            // Boxed, because most reads have no limit, and their future would be larger.
+            Some(limit) => Box::pin(self.read_limited(key, from, touch, extent, limit, reserved)).await?,
+        };
+        page.reserved.shrink_to(page.memory_bytes());
+        self.delivered.increment(page.bytes() as u64);
+        Ok(page)
+    }
+}
+
+/// Reads a page from every stream that has a part of it. Of a JSON stream the page begins with the message that contains
+/// the offset.
+async fn assemble(
+    cluster: &Cluster,
+    key: &StreamKey,
+    from: ReadFrom,
+    touch: bool,
+    extent: Extent,
+    reserved: Reservation,
+) -> Result<Page, Error> {
+    let mut page = assemble_records(cluster, key, from, touch, extent, reserved).await?;
+    if let ReadFrom::At(at) = from {
+        page.skip_messages(at);
+    }
+    Ok(page)
+}
+
+/// Like [`assemble`], but the page begins with the record that contains the offset, except for text.
+async fn assemble_records(
+    cluster: &Cluster,
+    key: &StreamKey,
+    from: ReadFrom,
+    touch: bool,
+    extent: Extent,
+    reserved: Reservation,
+) -> Result<Page, Error> {
+    let Extent { until, format, .. } = extent;
+    let own = |from: ReadFrom, room: Room, touch: bool| {
+        cluster.read(key, None, move |target| RangeRequest {
+            target,
+            from,
+            until,
+            bytes_max: room.bytes_max,
+            within_bytes: room.within_bytes,
+            with_records: format == Format::Records,
+            touch,
+            // Only a leader knows the tail, and has all records of a time.
+            applied_is_enough: !matches!(from, ReadFrom::Now | ReadFrom::Time(_)),
+        })
+    };
+    let room = Room::new(&extent);
+    let (group, range) = match from {
+        ReadFrom::Time(time) => {
+            let found = own(from, room, touch).await.map_err(|error| upgrade_pending(&error))?;
+            match found.1.info.fork.as_ref().filter(|fork| found.1.start < fork.at) {
+                // Inherited records may be of this time, too.
+                Some(fork) => {
+                    let start = inherited_start(cluster, fork, time).await?.max(found.1.info.earliest);
+                    own(ReadFrom::At(start), room, false).await?
+                }
+                None => found,
+            }
+        }
+        ReadFrom::Start | ReadFrom::Now | ReadFrom::At(_) => own(from, room, touch).await?,
+    };
+    let ReadRange { info, start, next, pieces, records, proven } = range;
+    let mut page = Page { group, info, start, next, pieces, format, records, used: 0, proven, reserved };
+    let Some(mut fork) = page.info.fork.clone().filter(|fork| page.next < fork.at) else { return Ok(page) };
+    fork.at = until.map_or(fork.at, |until| until.min(fork.at));
+    while page.next < fork.at {
+        let Some(room) = Room::after(&page, &extent) else { return Ok(page) };
+        let range = match inherited(cluster, &fork, page.next, room, format).await {
+            // The next page reports the error.
+            Err(Error::HistoryDamaged { .. }) if !page.pieces.is_empty() => return Ok(page),
+            range => range?,
+        };
+        if range.next == page.next {
+            // Inherited bytes exist as long as the fork does: it was deleted just now, or its source lost them.
+            return Err(Error::Unavailable);
+        }
+        if page.pieces.is_empty() {
+            page.start = range.start;
+        } else if !room.has(&range) {
+            return Ok(page);
+        }
+        page.extend(range);
+    }
+    if page.next == fork.at
+        && until != Some(page.next)
+        && let Some(room) = Room::after(&page, &extent)
+    {
+        let (_, range) = match own(ReadFrom::At(page.next), room, false).await {
+            Err(Error::HistoryDamaged { .. }) if !page.pieces.is_empty() => return Ok(page),
+            range => range?,
+        };
+        if range.info.id == page.info.id {
+            (page.info, page.proven) = (range.info.clone(), range.proven);
+            if page.pieces.is_empty() || room.has(&range) {
+                page.extend(range);
+            }
+        }
+    }
+    Ok(page)
+}
+
+/// The size of the next range of a page.
+#[derive(Debug, Clone, Copy)]
+struct Room {
+    bytes_max: usize,
+    /// For a limit in bytes, which only the first record of a page may exceed.
+    within_bytes: Option<u64>,
+}
+
+impl Room {
+    fn new(extent: &Extent) -> Room {
+        let within_bytes = extent.limit.filter(|_| extent.format == Format::Content);
+        Room { bytes_max: extent.bytes_max, within_bytes }
+    }
+
+    /// What `page` has left. `None` if it is full.
+    fn after(page: &Page, extent: &Extent) -> Option<Room> {
+        let Room { bytes_max, within_bytes } = Room::new(extent);
+        let bytes = page.bytes();
+        let within_bytes = within_bytes.filter(|_| !page.info.content_type.is_json());
+        let within_bytes = within_bytes.map(|most| most.saturating_sub(bytes as u64));
+        (bytes < bytes_max && within_bytes != Some(0)).then(|| Room { bytes_max: bytes_max - bytes, within_bytes })
+    }
+
+    fn has(self, range: &ReadRange) -> bool {
+        self.within_bytes.is_none_or(|most| range.next.0 - range.start.0 <= most)
+    }
+}
+
+/// The start of the first inherited record at or after a commit time, or where the fork's own records begin.
+async fn inherited_start(cluster: &Cluster, fork: &ForkLink, time: Millis) -> Result<Offset, Error> {
+    let mut link = fork.clone();
+    loop {
+        let until = Some(link.at);
+        let request = |target| RangeRequest {
+            target,
+            from: ReadFrom::Time(time),
+            until,
+            // Only the position is needed.
+            bytes_max: 0,
+            within_bytes: None,
+            with_records: false,
+            touch: false,
+            applied_is_enough: false,
+        };
+        let read = cluster.read(&link.source, Some(link.source_id), request).await;
+        let (_, range) = read.map_err(|error| upgrade_pending(&error))?;
+        match range.info.fork.filter(|further| range.start < further.at) {
+            Some(further) => link = ForkLink { at: further.at.min(link.at), ..further },
+            None => return Ok(range.start.min(link.at)),
+        }
+    }
+}
+
+/// The error of a search for a time. A node of an earlier version cannot decode the request.
+fn upgrade_pending(error: &Error) -> Error {
+    if *error == Error::Malformed { Error::UpgradePending } else { error.clone() }
+}
+
+/// Reads inherited bytes from the source that owns them, which may be several forks away.
+async fn inherited(
+    cluster: &Cluster,
+    fork: &ForkLink,
+    from: Offset,
+    room: Room,
+    format: Format,
+) -> Result<ReadRange, Error> {
+    let mut link = fork.clone();
+    loop {
+        let until = Some(link.at);
+        let request = |target| RangeRequest {
+            target,
+            from: ReadFrom::At(from),
+            until,
+            bytes_max: room.bytes_max,
+            within_bytes: room.within_bytes,
+            with_records: format == Format::Records,
+            touch: false,
+            applied_is_enough: true,
+        };
+        let (_, range) = cluster.read(&link.source, Some(link.source_id), request).await?;
+        match range.info.fork.clone().filter(|further| from < further.at) {
+            Some(further) => link = ForkLink { at: further.at.min(link.at), ..further },
+            None => return Ok(range),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,285 @@
+//! Handles client requests: `ursula_protocol` parses a request, the cluster executes it, and `ursula_protocol` builds
+//! the response.
+
+mod buckets;
+mod encoding;
+mod folds;
+mod follow;
+mod limited;
+mod live;
+mod producers;
+mod read;
+mod snapshots;
+mod state;
+mod streams;
+mod subscriptions;
+mod upload;
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{Request as HttpRequest, State};
+use bytes::Bytes;
+use futures_util::future::Either;
+use http::{HeaderValue, Response, Version};
+use tokio::time::Instant;
+use ursula_common::Error;
+use ursula_common::metrics::OpenGauge;
+use ursula_common::traces::TRACEPARENT;
+use ursula_protocol::{self as protocol, Context, ErrorCode, Rejection, Request, respond};
+
+use crate::app::App;
+use crate::cluster::traced;
+use crate::http::access::Caller;
+use crate::http::audit::Change;
+use crate::http::failures::RequestInfo;
+use crate::http::origin::Peer;
+use crate::http::requests::Operation;
+
+/// The outcome of a handler.
+type Answer<B = Bytes> = Result<Response<B>, Refusal>;
+
+/// An error response.
+#[derive(Debug)]
+struct Refusal(Response<Bytes>);
+
+impl From<Error> for Refusal {
+    /// Only errors of appends depend on the request.
+    fn from(error: Error) -> Refusal {
+        Refusal(protocol::error(&error, Context::default()))
+    }
+}
+
+impl From<Rejection> for Refusal {
+    fn from(rejection: Rejection) -> Refusal {
+        Refusal(protocol::rejection(&rejection))
+    }
+}
+
+impl Refusal {
+    /// A reply of another kind than its op has leaves the outcome unknown.
+    fn unexpected_reply() -> Refusal {
+        Error::OutcomeUnknown.into()
+    }
+
+    /// Closes the connection after the response.
+    fn closing(self) -> Refusal {
+        Refusal(upload::closing(self.0))
+    }
+}
+
+/// The response of a handler.
+fn respond_with<B: Into<Body>>(answer: Answer<B>) -> Response<Body> {
+    match answer {
+        Ok(response) => response.map(Into::into),
+        Err(Refusal(response)) => response.map(Body::from),
+    }
+}
+
+/// Serves one client request. `peer` is where the request came from. `ursula_protocol` interprets the path, so there
+/// is no router.
+pub(crate) async fn serve(gateway: &Arc<App>, peer: Option<Peer>, request: HttpRequest) -> Response<Body> {
+    let since = Instant::now();
+    let _in_flight = OpenGauge::new(gateway.metrics.requests_under_way.clone());
+    let (mut head, body) = request.into_parts();
+    let in_query = protocol::take_query_token(&mut head.uri);
+    let mut is_private = !matches!(in_query, Ok(None));
+    let info = RequestInfo::new(&gateway.trusted, peer, &head);
+    let host = if head.version == Version::HTTP_11 { protocol::check_host(&head.headers) } else { Ok(()) };
+    let parsed = host.and_then(|()| protocol::parse(&head.method, &head.uri, &head.headers));
+    let parsed = match state::may_be_state(&head) {
+        true => Box::pin(state::resolve(gateway, parsed, &head, in_query.as_ref().ok().cloned().flatten())).await,
+        false => parsed,
+    };
+    let operation = Operation::of(&parsed);
+    let (parsed, caller) = match (parsed, in_query) {
+        (parsed, Ok(_)) if gateway.access.is_open() => (parsed, Caller::Anybody),
+        (Ok(request), Ok(in_query)) => {
+            match gateway.access.admit(&request, &head.headers, in_query, gateway.clock.now()).await {
+                Ok(caller) => (Ok(request), caller),
+                Err(rejection) => (Err(rejection), Caller::Anybody),
+            }
+        }
+        (Err(rejection), _) | (Ok(_), Err(rejection)) => (Err(rejection), Caller::Anybody),
+    };
+    is_private |= caller.token().is_some();
+    let change = match gateway.config.has_audit_log() {
+        true => parsed.as_ref().ok().and_then(Change::of),
+        false => None,
+    };
+    let traceparent = match gateway.config.otlp_endpoint {
+        Some(_) => head.headers.get(TRACEPARENT).and_then(|parent| parent.to_str().ok()),
+        None => None,
+    };
+    let span = gateway.traces.request(operation.name(), traceparent);
+    let origin = gateway.cors.origin(&head.headers);
+    let mut response = match span {
+        None => dispatch(gateway, parsed, peer, &caller, head, body).await,
+        Some(mut span) => {
+            let answer = dispatch(gateway, parsed, peer, &caller, head, body);
+            let response = Box::pin(traced::scope(span.traceparent(), answer)).await;
+            span.note("http.response.status_code", i64::from(protocol::status_number(response.status())));
+            if protocol::is_own_failure(response.status()) {
+                span.fail(response.extensions().get::<ErrorCode>().map_or("unknown", |code| code.0));
+            }
+            response
+        }
+    };
+    if is_private {
+        respond::keep_private(response.headers_mut());
+    }
+    if let Some(change) = change {
+        change.log(&caller, &info, &response);
+    }
+    if let Some(origin) = origin {
+        gateway.cors.apply(origin, response.headers_mut());
+    }
+    gateway.metrics.answered(operation, response.status(), since);
+    // A failed readiness probe is not an error, and probes repeat.
+    if operation == Operation::Probe { response } else { gateway.failures.note(info, since, response) }
+}
+
+/// Handles a request within its quotas. Most requests have none. Not an `async fn`, whose future would contain the
+/// request a second time.
+fn dispatch<'a>(
+    gateway: &'a Arc<App>,
+    parsed: Result<Request, Rejection>,
+    peer: Option<Peer>,
+    caller: &'a Caller,
+    head: http::request::Parts,
+    body: Body,
+) -> impl Future<Output = Response<Body>> + 'a {
+    let quotas = parsed.as_ref().ok().and_then(|request| limited::quotas(gateway, request, caller));
+    match (quotas, parsed) {
+        (Some(quotas), Ok(request)) => {
+            Either::Left(Box::pin(limited::serve(gateway, quotas, request, peer, caller, head, body)))
+        }
+        (_, parsed) => Either::Right(handle(gateway, parsed, peer, caller, head, body)),
+    }
+}
+
+async fn handle(
+    gateway: &Arc<App>,
+    parsed: Result<Request, Rejection>,
+    peer: Option<Peer>,
+    caller: &Caller,
+    mut head: http::request::Parts,
+    body: Body,
+) -> Response<Body> {
+    match parsed {
+        Ok(Request::Append(parts)) => {
+            let body = decode_body(gateway, &head, body);
+            respond_with(streams::append(gateway, parts, body).await)
+        }
+        // A future is as large as the largest future that it awaits, and is copied when the request begins. So the
+        // rest is boxed.
+        parsed => {
+            if let Some(peer) = peer {
+                head.extensions.insert(peer);
+            }
+            Box::pin(dispatch_others(gateway, parsed, caller, head, body)).await
+        }
+    }
+}
+
+async fn dispatch_others(
+    gateway: &Arc<App>,
+    parsed: Result<Request, Rejection>,
+    caller: &Caller,
+    head: http::request::Parts,
+    body: Body,
+) -> Response<Body> {
+    match parsed {
+        Ok(Request::Create(parts)) => {
+            let body = decode_body(gateway, &head, body);
+            respond_with(streams::create(gateway, parts, &head, body).await)
+        }
+        Ok(Request::Control(parts)) => {
+            let body = decode_body(gateway, &head, body);
+            respond_with(subscriptions::serve(gateway, parts, caller, body).await)
+        }
+        Ok(Request::PublishSnapshot(parts)) => respond_with(snapshots::publish(gateway, parts, &head, body).await),
+        Ok(Request::PushFold(parts)) => respond_with(folds::push(gateway, parts, &head, body).await),
+        without_body => {
+            let skipped = upload::skip(&head.headers, body, gateway.config.body_timeout()).await;
+            let response = match without_body {
+                Err(rejection) => respond_with::<Bytes>(Err(rejection.into())),
+                Ok(Request::Read(parts)) => read::serve(gateway, parts, caller, head).await,
+                Ok(Request::List(list)) => respond_with(buckets::list(gateway, list, caller).await),
+                Ok(Request::Follow(parts)) => respond_with(follow::events(gateway, parts, caller).await),
+                Ok(Request::ReadSnapshot(parts)) => respond_with(snapshots::read(gateway, &parts, &head).await),
+                Ok(Request::Bootstrap(key, form)) => respond_with(snapshots::bootstrap(gateway, key, form).await),
+                Ok(Request::State(parts)) => respond_with(state::read(gateway, parts, caller, &head).await),
+                Ok(request) => respond_with(handle_small(gateway, request, &head).await),
+            };
+            if skipped { response } else { upload::closing(response) }
+        }
+    }
+}
+
+/// The request body, decompressed if the client compressed it.
+fn decode_body(gateway: &App, head: &http::request::Parts, body: Body) -> Body {
+    match encoding::is_encoded(&head.headers) {
+        false => body,
+        true => encoding::decode(&head.headers, body, &gateway.uploads, None),
+    }
+}
+
+/// Refuses a request that came without TLS to an address that needs it, and closes the connection.
+pub(crate) fn require_https() -> Response<Body> {
+    respond_with::<Bytes>(Err(Refusal::from(Rejection::HttpsRequired).closing()))
+}
+
+/// Serves `/health` and `/ready` on the operations listener.
+pub(crate) async fn serve_probe(State(gateway): State<Arc<App>>, request: HttpRequest) -> Response<Body> {
+    let (head, _) = request.into_parts();
+    respond_with(match protocol::parse(&head.method, &head.uri, &head.headers) {
+        Ok(request @ (Request::Health | Request::Ready)) => handle_small(&gateway, request, &head).await,
+        Ok(_) => Err(Rejection::NotFound.into()),
+        Err(rejection) => Err(rejection.into()),
+    })
+}
+
+/// Handles requests without a body and with a small response.
+async fn handle_small(gateway: &App, request: Request, head: &http::request::Parts) -> Answer {
+    match request {
+        Request::Health => Ok(respond::health()),
+        Request::Ready => Ok(respond::ready(gateway.cluster.is_ready() && !gateway.is_leaving())),
+        Request::Preflight => Ok(protocol::preflight(&head.headers)),
+        Request::CreateBucket(parts) => buckets::create(gateway, parts, head).await,
+        Request::ChangeBucket(bucket, change) => buckets::change(gateway, bucket, change).await,
+        Request::DescribeBucket(bucket) => buckets::describe(gateway, bucket).await,
+        Request::DeleteBucket(bucket) => buckets::delete(gateway, bucket).await,
+        Request::Delete(key) => streams::delete(gateway, key).await,
+        Request::Trim(trim) => streams::trim(gateway, trim).await,
+        Request::Head(key) => streams::head(gateway, key, head).await,
+        Request::RemoveSnapshot(remove) => snapshots::remove(gateway, remove).await,
+        Request::HeadSnapshot(parts) => snapshots::head(gateway, &parts, head).await,
+        Request::ListSnapshots(key) => snapshots::list(gateway, &key).await,
+        Request::ListFolds(bucket) => folds::list(gateway, &bucket).await,
+        Request::DescribeFold(bucket, fold) => folds::describe(gateway, &bucket, &fold).await,
+        Request::RemoveFold(bucket, fold) => folds::remove(gateway, &bucket, &fold).await,
+        // Handled elsewhere.
+        Request::List(_)
+        | Request::Follow(_)
+        | Request::Create(_)
+        | Request::Append(_)
+        | Request::Control(_)
+        | Request::Read(_)
+        | Request::PublishSnapshot(_)
+        | Request::ReadSnapshot(_)
+        | Request::PushFold(_)
+        | Request::State(_)
+        | Request::Bootstrap(..) => Err(Rejection::NotFound.into()),
+    }
+}
+
+/// The URL of a created resource.
+fn location(gateway: &App, head: &http::request::Parts) -> Option<HeaderValue> {
+    let forwarded = gateway.trusted.scheme(head.extensions.get().copied(), &head.headers);
+    let scheme = forwarded.or(gateway.tls.is_some().then_some("https"));
+    respond::location(gateway.config.public_url.as_deref(), scheme, &head.uri, &head.headers)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,83 @@
+//! Handlers of buckets: create, change, describe, delete, and list streams.
+
+use ursula_common::verb::{BucketChange, BucketSettings, ConfigureBucket, Op, Reply};
+use ursula_common::{BucketName, Error};
+use ursula_protocol::{CreateBucketParts, ListParts, respond};
+
+use super::{Answer, Refusal, location};
+use crate::app::App;
+use crate::http::access::Caller;
+
+pub(super) async fn create(gateway: &App, parts: CreateBucketParts, head: &http::request::Parts) -> Answer {
+    let CreateBucketParts { bucket, ack, settings: change } = parts;
+    let created = match change == BucketChange::default() {
+        // Storage nodes of earlier versions know this op.
+        true => gateway.cluster.submit(&Op::CreateBucket(bucket.clone(), ack)).await,
+        false => {
+            let configure = ConfigureBucket { bucket: bucket.clone(), create: Some(ack), change };
+            gateway.cluster.configure_bucket(configure).await
+        }
+    };
+    let Reply::Bucket(new) = created? else { return Err(Refusal::unexpected_reply()) };
+    let settings = match new {
+        true => BucketSettings::new(ack).changed(change),
+        // An existing bucket can have more settings than the request names.
+        false => gateway.cluster.describe_bucket(&bucket).await?,
+    };
+    gateway.cluster.note_bucket_settings(&bucket, settings);
+    Ok(respond::bucket_created(&bucket, settings, new, location(gateway, head)))
+}
+
+pub(super) async fn change(gateway: &App, bucket: BucketName, change: BucketChange) -> Answer {
+    let configure = ConfigureBucket { bucket: bucket.clone(), create: None, change };
+    match gateway.cluster.configure_bucket(configure).await? {
+        Reply::BucketSettings(settings) => {
+            gateway.cluster.note_bucket_settings(&bucket, settings);
+            Ok(respond::bucket(&bucket, settings))
+        }
+        _ => Err(Refusal::unexpected_reply()),
+    }
+}
+
+pub(super) async fn describe(gateway: &App, bucket: BucketName) -> Answer {
+    let settings = gateway.cluster.describe_bucket(&bucket).await?;
+    Ok(respond::bucket(&bucket, settings))
+}
+
+pub(super) async fn delete(gateway: &App, bucket: BucketName) -> Answer {
+    let op = Op::DeleteBucket(bucket.clone());
+    let mut deleted = gateway.cluster.submit(&op).await;
+    // The folds of a bucket are deleted with it.
+    if deleted == Err(Error::BucketNotEmpty) && gateway.folds.clear_bucket(&bucket).await? {
+        deleted = gateway.cluster.submit(&op).await;
+    }
+    deleted?;
+    Ok(respond::deleted())
+}
+
+/// Lists the streams that the caller can read.
+pub(super) async fn list(gateway: &App, list: ListParts, caller: &Caller) -> Answer {
+    let after = list.after.as_deref().unwrap_or_default();
+    let parts = caller.readable(&list.bucket, &list.prefix);
+    if parts.is_empty() {
+        gateway.cluster.describe_bucket(&list.bucket).await?;
+    }
+    let (mut names, mut has_more) = (Vec::new(), false);
+    // In the order of names, because no part contains another one.
+    for part in parts {
+        let room = list.limit - names.len() as u32;
+        // After a full page it only matters whether another name follows.
+        let (mut found, is_cut) = gateway.cluster.list(&list.bucket, &part.prefix, after, room.max(1)).await?;
+        if part.is_name {
+            found.retain(|name| name.as_str() == part.prefix);
+        }
+        has_more = if room == 0 { !found.is_empty() } else { is_cut && !part.is_name };
+        if room > 0 {
+            names.extend(found);
+        }
+        if has_more {
+            break;
+        }
+    }
+    Ok(respond::list(&list.bucket, &names, has_more))
+}

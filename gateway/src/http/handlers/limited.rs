@@ -1,0 +1,118 @@
+//! Requests of tokens and buckets with quotas: counts them, and refuses what exceeds a quota at little cost.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use http::request::Parts;
+use http::{HeaderMap, Response};
+use http_body::Body as _;
+use tokio::time::sleep;
+use ursula_common::BucketName;
+use ursula_common::limits::APPEND_BYTES_MAX;
+use ursula_protocol::{self as protocol, Live, Quota, Rejection, Request, sse};
+
+use super::{handle, upload};
+use crate::app::App;
+use crate::http::access::Caller;
+use crate::http::origin::Peer;
+use crate::http::quotas::{Limits, Owner, RequestQuotas};
+
+/// A refusal is sent after this time: a client that ignores `Retry-After` sends its next request at once.
+const REFUSAL_DELAY: Duration = Duration::from_millis(100);
+/// Longer bodies of refused requests are not read. Their connections close instead.
+const SKIPPED_BYTES_MAX: usize = 64 << 10;
+
+/// The quotas of a request; `None` if there are none.
+pub(super) fn quotas<'a>(gateway: &'a App, request: &Request, caller: &Caller) -> Option<RequestQuotas<'a>> {
+    let token = caller.token().map(|token| (Owner::of(token), Limits::from(&token.limits)));
+    let bucket = counted_bucket(request).and_then(|bucket| {
+        let settings = gateway.cluster.bucket_settings(bucket)?;
+        Some((Owner::Bucket(bucket), Limits::from(&settings.limits)))
+    });
+    gateway.quotas.find(token, bucket)
+}
+
+/// The bucket whose quotas count a request. They do not count requests for the bucket itself, so that its quotas can always be
+/// changed.
+fn counted_bucket(request: &Request) -> Option<&BucketName> {
+    match request {
+        Request::Health | Request::Ready | Request::Preflight => None,
+        Request::CreateBucket(_)
+        | Request::ChangeBucket(..)
+        | Request::DescribeBucket(_)
+        | Request::DeleteBucket(_) => None,
+        Request::List(list) => Some(&list.bucket),
+        Request::Control(parts) => Some(&parts.bucket),
+        Request::Follow(parts) => Some(parts.selection.bucket()),
+        Request::Create(parts) => Some(&parts.key.bucket),
+        Request::Append(parts) => Some(&parts.key.bucket),
+        Request::Delete(key) | Request::Head(key) => Some(&key.bucket),
+        Request::ListSnapshots(key) | Request::Bootstrap(key, _) => Some(&key.bucket),
+        Request::Trim(trim) => Some(&trim.key.bucket),
+        Request::Read(parts) => Some(&parts.key.bucket),
+        Request::PublishSnapshot(parts) => Some(&parts.key.bucket),
+        Request::RemoveSnapshot(remove) => Some(&remove.key.bucket),
+        Request::HeadSnapshot(parts) | Request::ReadSnapshot(parts) => Some(&parts.key.bucket),
+        Request::ListFolds(bucket) | Request::DescribeFold(bucket, _) | Request::RemoveFold(bucket, _) => Some(bucket),
+        Request::PushFold(parts) => Some(&parts.bucket),
+        Request::State(parts) => Some(&parts.key.bucket),
+    }
+}
+
+/// Handles a request if it is within its quotas.
+pub(super) async fn serve(
+    gateway: &Arc<App>,
+    quotas: RequestQuotas<'_>,
+    request: Request,
+    peer: Option<Peer>,
+    caller: &Caller,
+    head: Parts,
+    body: Body,
+) -> Response<Body> {
+    let live = match &request {
+        Request::Read(parts) => parts.live,
+        Request::Follow(_) => Live::Sse,
+        Request::State(parts) if parts.is_live => Live::Sse,
+        _ => Live::No,
+    };
+    let length = body.size_hint().exact();
+    // Longer bodies are refused without being read, whatever the quota is.
+    let bytes_max = gateway.config.snapshot_bytes_max.max(APPEND_BYTES_MAX as u64);
+    let counted = length.map(|length| if length > bytes_max { 0 } else { length });
+    let permits = match quotas.take(counted, live != Live::No) {
+        Ok(permits) => permits,
+        Err(exceeded) => return refuse(gateway, &quotas, exceeded, live, &head, body).await,
+    };
+    let body = if length.is_none() { quotas.count(body) } else { body };
+    let mut response = handle(gateway, Ok(request), peer, caller, head, body).await;
+    quotas.add_to(response.headers_mut());
+    if !permits.is_empty() {
+        response.extensions_mut().insert(permits);
+    }
+    response
+}
+
+async fn refuse(
+    gateway: &App,
+    quotas: &RequestQuotas<'_>,
+    exceeded: Quota,
+    live: Live,
+    head: &Parts,
+    body: Body,
+) -> Response<Body> {
+    let skipped = upload::skip_at_most(SKIPPED_BYTES_MAX, &head.headers, body, gateway.config.body_timeout()).await;
+    sleep(REFUSAL_DELAY).await;
+    let wait = exceeded.wait.max(Duration::from_secs(1));
+    let mut limits = HeaderMap::new();
+    quotas.add_exceeded_to(&mut limits, &exceeded);
+    let rejection = Rejection::QuotaExceeded(exceeded);
+    let refusal = match live == Live::Sse && protocol::accepts_events(&head.headers) {
+        // At different times, so that not all of them come back together.
+        true => sse::come_back(wait.mul_f64(rand::random_range(1.0..1.5)), &rejection),
+        false => protocol::rejection(&rejection),
+    };
+    let mut response = refusal.map(Body::from);
+    response.headers_mut().extend(limits);
+    if skipped { response } else { upload::closing(response) }
+}

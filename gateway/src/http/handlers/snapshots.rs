@@ -1,0 +1,135 @@
+//! Handlers of stream snapshots: publish, read and remove. The bytes of a snapshot are a companion stream, which
+//! clients cannot name.
+
+mod bootstrap;
+mod content;
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use bytes::Bytes;
+use http::HeaderValue;
+use http::request::Parts;
+use sha2::{Digest, Sha256};
+use ursula_common::limits::PAGE_BYTES_MAX;
+use ursula_common::verb::{Op, RemoveSnapshot, Reply};
+use ursula_common::{Error, StreamKey};
+use ursula_protocol::{PublishParts, Rejection, SnapshotParts, WantedSnapshot, respond};
+
+use super::encoding::{self, SentDigest};
+use super::upload::{self, BodyReader, Upload};
+use super::{Answer, Refusal, location};
+use crate::app::App;
+use crate::cluster::companions;
+pub(super) use bootstrap::bootstrap;
+
+pub(super) async fn publish(gateway: &Arc<App>, parts: PublishParts, head: &Parts, body: Body) -> Answer {
+    if let Err(refusal) = check_early(gateway, &parts).await {
+        let skipped = upload::skip(&head.headers, body, gateway.config.body_timeout()).await;
+        return Err(if skipped { refusal } else { refusal.closing() });
+    }
+    let upload = companions::new_upload();
+    let companion = parts.key.companion(upload);
+    let published = store_and_publish(gateway, parts, upload, head, body).await;
+    if published.is_err() {
+        // The upload would expire by itself. If the snapshot was published after all, the deletion does nothing.
+        let gateway = gateway.clone();
+        tokio::spawn(async move { drop(gateway.cluster.submit(&Op::Delete(companion)).await) });
+    }
+    published
+}
+
+/// Refuses a snapshot before it is uploaded, if that is possible. The group decides at the end.
+async fn check_early(gateway: &App, parts: &PublishParts) -> Result<(), Refusal> {
+    parts.check_length(gateway.config.snapshot_bytes_max)?;
+    let info = gateway.cluster.describe(&parts.key).await?;
+    let at = parts.at.within(info.tail);
+    match info.snapshot {
+        Some(newest) if at < newest.at => Err(Error::SnapshotStale { newest: newest.at }.into()),
+        // The time of a snapshot is that of its upload, so it must not cover what is appended meanwhile.
+        _ if at > info.tail && at.first() == info.tail.first() => Err(Error::OffsetInvalid.into()),
+        _ => Ok(()),
+    }
+}
+
+async fn store_and_publish(gateway: &App, mut parts: PublishParts, upload: u64, head: &Parts, body: Body) -> Answer {
+    let sent = encoding::is_encoded(&head.headers).then(SentDigest::default);
+    let body = match &sent {
+        Some(_) => encoding::decode(&head.headers, body, &gateway.uploads, sent.clone()),
+        None => body,
+    };
+    let (bytes, digest) = store(gateway, parts.key.companion(upload), body).await?;
+    if let Some(sent) = sent {
+        parts.accept_encoded_digest(&sent.digest());
+    }
+    let op = parts.into_op(upload, bytes, digest)?;
+    match gateway.cluster.submit(&op).await? {
+        Reply::SnapshotPublished { new, at } => Ok(respond::published(new, at, &digest, location(gateway, head))),
+        _ => Err(Refusal::unexpected_reply()),
+    }
+}
+
+/// Stores a body in a companion stream; returns its length and SHA-256.
+async fn store(gateway: &App, key: StreamKey, body: Body) -> Result<(u64, [u8; 32]), Refusal> {
+    let bytes_max = gateway.config.snapshot_bytes_max;
+    let mut body = BodyReader::new(&gateway.uploads, body, gateway.config.body_timeout());
+    let (mut tail, mut bytes, mut sha_256) = (None, 0, Sha256::new());
+    loop {
+        // At most as large as a page, so that readers get the same pieces.
+        let room = usize::try_from(bytes_max - bytes).unwrap_or(usize::MAX).min(PAGE_BYTES_MAX);
+        let Upload { bytes: piece, reserved: _reserved } = body.next(room).await?;
+        bytes += piece.len() as u64;
+        if bytes == bytes_max && body.has_more() {
+            return Err(Refusal::from(Rejection::SnapshotTooLarge { bytes_max }).closing());
+        }
+        sha_256.update(&piece);
+        let stored = companions::add(&gateway.cluster, &key, tail, piece).await.map_err(Refusal::from);
+        tail = Some(if body.has_more() { stored.map_err(Refusal::closing)? } else { stored? });
+        if !body.has_more() {
+            return Ok((bytes, sha_256.finalize().into()));
+        }
+    }
+}
+
+pub(super) async fn remove(gateway: &App, remove: RemoveSnapshot) -> Answer {
+    gateway.cluster.submit(&Op::RemoveSnapshot(remove)).await?;
+    Ok(respond::deleted())
+}
+
+pub(super) async fn head(gateway: &App, parts: &SnapshotParts, head: &Parts) -> Answer {
+    describe(gateway, parts, head, false).await
+}
+
+pub(super) async fn list(gateway: &App, key: &StreamKey) -> Answer {
+    Ok(respond::snapshots(&gateway.cluster.list_snapshots(key, false).await?.snapshots))
+}
+
+/// The head of a snapshot, or 304 if the client has it.
+async fn describe(gateway: &App, parts: &SnapshotParts, head: &Parts, touch: bool) -> Answer {
+    let (_, found) = content::find(gateway, &parts.key, parts.wanted, touch, &[]).await?;
+    let info = found.ok_or(Error::SnapshotNotFound)?;
+    let response = respond::snapshot(&info, &parts.if_none_match, chosen_location(gateway, parts, head).as_ref());
+    Ok(response.map(|()| Bytes::new()))
+}
+
+pub(super) async fn read(gateway: &Arc<App>, parts: &SnapshotParts, head: &Parts) -> Answer<Body> {
+    if !parts.if_none_match.is_empty() {
+        let described = describe(gateway, parts, head, true).await?;
+        if !described.status().is_success() {
+            return Ok(described.map(Body::from));
+        }
+    }
+    let (_, opened) = content::open(gateway, &parts.key, parts.wanted).await?;
+    let (info, content) = opened.ok_or(Error::SnapshotNotFound)?;
+    let response = respond::snapshot(&info, &parts.if_none_match, chosen_location(gateway, parts, head).as_ref());
+    let is_wanted = response.status().is_success();
+    Ok(response.map(|()| if is_wanted { content.into_body() } else { Body::empty() }))
+}
+
+/// The URL of the snapshots, if the server chose one of them.
+fn chosen_location(gateway: &App, parts: &SnapshotParts, head: &Parts) -> Option<HeaderValue> {
+    location(gateway, head).filter(|_| !matches!(parts.wanted, WantedSnapshot::At(_)))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,279 @@
+//! Serves a gateway on its sockets until shutdown, then drains the connections.
+
+mod busy_poll;
+pub(crate) mod lingering;
+mod operations;
+mod proxy;
+mod response_body;
+mod tls;
+mod watchdog;
+mod when_woken;
+
+use std::convert::Infallible;
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use axum::body::Body;
+use futures_util::FutureExt;
+use http::header::CONNECTION;
+use http::{HeaderValue, Method, Version};
+use hyper::body::Incoming;
+use hyper::service::service_fn;
+use hyper::{Request, Response};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::server::conn::auto;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Semaphore, watch};
+use tracing::{debug, info, warn};
+use ursula_common::metrics::OpenGauge;
+use ursula_common::workers::{Workers, accept};
+
+use crate::app::{App, Gateway};
+use crate::http::handlers;
+use crate::http::origin::Peer;
+use crate::live::outlet::SharedSocket;
+use lingering::LingeringSocket;
+use operations::Operations;
+use response_body::ResponseBody;
+use tls::Opened;
+use watchdog::{Limits, Watchdog, WatchedRequests, WatchedWrites};
+use when_woken::when_woken;
+
+/// The largest request head. The limit of 100 headers is hyper's default: an explicit one slows its parser.
+const HEAD_BYTES_MAX: usize = 64 << 10;
+/// Concurrent requests on one HTTP/2 connection.
+const HTTP2_STREAMS_MAX: u32 = 1000;
+/// Interval of pings on HTTP/2 connections, and the time to answer one.
+const HTTP2_PING: Duration = Duration::from_secs(20);
+
+/// Tells connections of clients to drain. Each has a receiver until it ends.
+type Open = watch::Sender<bool>;
+
+/// What a connection gives access to.
+#[derive(Clone)]
+enum Access {
+    Clients(Arc<App>),
+    Operators(Operations),
+    /// Each request is refused, because the client did not use TLS.
+    Nothing,
+}
+
+impl Access {
+    async fn answer(&self, peer: Option<Peer>, request: Request<Body>) -> Response<Body> {
+        match self {
+            Access::Clients(gateway) => handlers::serve(gateway, peer, request).await,
+            Access::Operators(operations) => Box::pin(operations.clone().answer(request)).await,
+            Access::Nothing => handlers::require_https(),
+        }
+    }
+}
+
+/// Serves clients on `listener` and operators on `operations` until `shutdown` completes. Client connections are
+/// spread over `workers`.
+///
+/// # Errors
+/// None at this time: a failing listener is retried.
+pub async fn serve(
+    gateway: Gateway,
+    listener: TcpListener,
+    operations: TcpListener,
+    workers: Workers,
+    shutdown: impl Future<Output = ()>,
+) -> io::Result<()> {
+    let gateway = gateway.app();
+    gateway.subscriptions.start();
+    let operators = Access::Operators(Operations::new(gateway));
+    let operations = tokio::spawn(accept_all(gateway.clone(), operations, Workers::here(), operators, None));
+    let open = Open::new(false);
+    let shutdown = async {
+        shutdown.await;
+        gateway.leaving.store(true, Ordering::Relaxed);
+        gateway.subscriptions.leave().await;
+        tokio::time::sleep(gateway.config.drain_delay()).await;
+    };
+    tokio::select! {
+        () = accept_all(gateway.clone(), listener, workers, Access::Clients(gateway.clone()), Some(open.clone())) => {}
+        () = shutdown => {}
+    }
+    gateway.draining.send_replace(true);
+    drain(gateway, open).await;
+    gateway.traces.clone().stop().await;
+    operations.abort();
+    Ok(())
+}
+
+/// Lets connections finish their requests. Live reads end because the gateway is draining.
+async fn drain(gateway: &App, open: Open) {
+    info!(connections = open.receiver_count(), "draining");
+    open.send_replace(true);
+    let time = gateway.config.drain_timeout();
+    if tokio::time::timeout(time, open.closed()).await.is_err() {
+        warn!("closing connections that did not finish in time");
+    }
+}
+
+async fn accept_all(gateway: Arc<App>, listener: TcpListener, workers: Workers, access: Access, open: Option<Open>) {
+    let places = Arc::new(Semaphore::new(gateway.config.connections_max.min(Semaphore::MAX_PERMITS)));
+    let server = Arc::new(server());
+    let is_for_clients = open.is_some();
+    loop {
+        let Ok(place) = places.clone().acquire_owned().await else { return };
+        let (socket, from) = accept(&listener).await;
+        // Converted, so that the runtime that serves the connection can register it.
+        let Ok(socket) = socket.into_std() else { continue };
+        // A load balancer sends the header also before its health checks of the operations listener, where operators
+        // send none. With preserved client addresses (`preserve_client_ip` of AWS), the load balancer does not appear
+        // as a trusted proxy. In both cases the header is optional.
+        let optional = gateway.config.proxy_protocol;
+        let announced = is_for_clients && optional && gateway.trusted.trusts(from.ip());
+        let drain = open.as_ref().map(Open::subscribe);
+        let mut connection =
+            Connection { gateway: gateway.clone(), server: server.clone(), peer: None, access: access.clone(), drain };
+        let counted = OpenGauge::new(gateway.metrics.connections.clone());
+        workers.next().spawn(async move {
+            let Ok(mut socket) = TcpStream::from_std(socket) else { return };
+            let gateway = &connection.gateway;
+            let mut peer = Peer(from.ip());
+            if announced {
+                match proxy::take(&mut socket, gateway.config.header_timeout()).await {
+                    Ok(client) => peer = client.map_or(peer, Peer),
+                    Err(error) => {
+                        debug!(%from, %error, "closed a connection without a PROXY protocol header");
+                        gateway.metrics.unannounced.increment(1);
+                        return;
+                    }
+                }
+            } else if optional && let Err(error) = proxy::skip(&mut socket, gateway.config.header_timeout()).await {
+                debug!(%from, %error, "closed a connection without a request");
+                return;
+            }
+            connection.peer = Some(peer);
+            if is_for_clients && connection.gateway.tls.is_some() {
+                // Boxed, so that connections without TLS need no memory for it.
+                Box::pin(connection.serve_tls(socket)).await;
+            } else {
+                connection.serve(socket).await;
+            }
+            drop((place, counted));
+        });
+    }
+}
+
+fn server() -> auto::Builder<TokioExecutor> {
+    let mut server = auto::Builder::new(TokioExecutor::new());
+    server.http1().max_buf_size(HEAD_BYTES_MAX).half_close(false);
+    server
+        .http2()
+        .timer(TokioTimer::new())
+        .keep_alive_interval(HTTP2_PING)
+        .keep_alive_timeout(HTTP2_PING)
+        .max_concurrent_streams(HTTP2_STREAMS_MAX)
+        .max_header_list_size(HEAD_BYTES_MAX as u32);
+    server
+}
+
+/// Serves clients on one connection of any kind until it ends.
+pub async fn serve_socket<S>(gateway: Gateway, socket: S)
+where
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+{
+    let gateway = gateway.app().clone();
+    let access = Access::Clients(gateway.clone());
+    Connection { gateway, server: Arc::new(server()), peer: None, access, drain: None }.serve(socket).await;
+}
+
+/// What serves the requests of a connection.
+struct Connection {
+    gateway: Arc<App>,
+    server: Arc<auto::Builder<TokioExecutor>>,
+    peer: Option<Peer>,
+    access: Access,
+    drain: Option<watch::Receiver<bool>>,
+}
+
+impl Connection {
+    /// Serves a connection without TLS.
+    async fn serve<S>(self, socket: S)
+    where
+        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    {
+        let watchdog = self.watchdog();
+        let socket = self.watch(socket, &watchdog);
+        self.serve_http(socket, watchdog).await;
+    }
+
+    /// Serves a connection after a TLS handshake.
+    async fn serve_tls(mut self, socket: TcpStream) {
+        let watchdog = self.watchdog();
+        let opened = tls::open(&self.gateway, socket, |socket| self.watch(socket, &watchdog)).await;
+        match opened {
+            Some(Opened::Tls(socket)) => self.serve_http(socket, watchdog).await,
+            Some(Opened::Plain(socket)) => {
+                self.access = Access::Nothing;
+                self.serve_http(socket, watchdog).await;
+            }
+            None => {}
+        }
+    }
+
+    fn watchdog(&self) -> Watchdog {
+        let config = &self.gateway.config;
+        Watchdog::new(Limits {
+            header: config.header_timeout(),
+            idle: config.idle_timeout(),
+            write: config.write_timeout(),
+        })
+    }
+
+    fn watch<S>(&self, socket: S, watchdog: &Watchdog) -> WatchedWrites<LingeringSocket<S>>
+    where
+        S: AsyncRead + Unpin + Send + 'static,
+    {
+        WatchedWrites::new(LingeringSocket::new(socket, self.gateway.linger_pool.clone()), watchdog)
+    }
+
+    async fn serve_http<S>(self, socket: S, watchdog: Watchdog)
+    where
+        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    {
+        let Connection { gateway, server, peer, access, mut drain } = self;
+        let (socket, outlet) = SharedSocket::new(socket);
+        let socket = WatchedRequests::new(socket, &watchdog);
+        let (activity, shared) = (watchdog.clone(), Arc::new((gateway, access)));
+        let service = service_fn(move |mut request: Request<Incoming>| {
+            // Only HTTP/1.1 has chunked responses.
+            if request.method() == Method::GET && request.version() == Version::HTTP_11 {
+                request.extensions_mut().insert(outlet.clone());
+            }
+            let (in_flight, shared) = (activity.request(), shared.clone());
+            // Boxed: hyper would copy the whole future for each request, and keep its memory between requests.
+            Box::pin(async move {
+                let (gateway, access) = &*shared;
+                let is_http1 = request.version() < Version::HTTP_2;
+                let mut response = access.answer(peer, request.map(Body::new)).await;
+                if is_http1 && gateway.is_leaving() {
+                    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+                }
+                let (mut head, body) = response.into_parts();
+                let body = ResponseBody::new(body, in_flight, &mut head.extensions);
+                Ok::<_, Infallible>(Response::from_parts(head, body))
+            })
+        });
+        let mut connection = pin!(server.serve_connection(TokioIo::new(socket), service).into_owned());
+        let mut expired = pin!(when_woken(watchdog.expired()));
+        let mut draining =
+            pin!(when_woken(async { drain.as_mut()?.wait_for(|drains| *drains).await.ok().map(drop) }).fuse());
+        loop {
+            tokio::select! {
+                biased;
+                Some(()) = &mut draining => connection.as_mut().graceful_shutdown(),
+                () = &mut expired => return debug!("closed a connection after a timeout"),
+                result = &mut connection => return result.unwrap_or_else(|error| debug!(%error, "connection failed")),
+            }
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! The operations listener: metrics, probes, settings and logs.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::State;
+use axum::routing::{get, post};
+use http::header::{AUTHORIZATION, CONTENT_TYPE};
+use http::{HeaderValue, Request, Response, Uri};
+use tower::ServiceExt;
+use ursula_common::operations_token::{OperationsToken, TokenProblem};
+use ursula_common::{config, logs, metrics, process};
+use ursula_protocol::{self as protocol, Context, Rejection};
+
+use crate::app::App;
+use crate::http::handlers;
+
+/// The pages, and the token that they need.
+#[derive(Clone)]
+pub(super) struct Operations {
+    routes: Router,
+    token: OperationsToken,
+}
+
+impl Operations {
+    pub(super) fn new(gateway: &Arc<App>) -> Operations {
+        Operations { routes: routes(gateway), token: gateway.operations_token.clone() }
+    }
+
+    pub(super) async fn answer(self, request: Request<Body>) -> Response<Body> {
+        let authorization = request.headers().get(AUTHORIZATION).map(HeaderValue::as_bytes);
+        match self.token.admit(request.uri().path(), authorization) {
+            Ok(()) => Box::pin(self.routes.oneshot(request)).await.unwrap_or_else(|never| match never {}),
+            Err(TokenProblem::Missing) => protocol::rejection(&Rejection::TokenMissing).map(Body::from),
+            Err(problem @ TokenProblem::Wrong) => {
+                let refused = Rejection::TokenRefused { code: "token_malformed", message: problem.to_string() };
+                protocol::rejection(&refused).map(Body::from)
+            }
+        }
+    }
+}
+
+fn routes(gateway: &Arc<App>) -> Router {
+    let app = gateway.clone();
+    let open = match gateway.config.is_open_to_network() {
+        true => "# The server is open: everybody who reaches it can read, write and delete all streams.\n",
+        false => "",
+    };
+    let settings = format!("{open}{}", config::shown(&gateway.config));
+    Router::new()
+        .route(
+            "/metrics",
+            get(move || std::future::ready(([(CONTENT_TYPE, metrics::CONTENT_TYPE)], app.render_metrics()))),
+        )
+        .route("/settings", get(move || std::future::ready(settings.clone())))
+        .route("/process", get(async || process::page()))
+        .route("/webhook-keys", post(rotate_webhook_keys))
+        .route("/log", get(async || logs::recent()).put(set_log_filter))
+        .fallback(handlers::serve_probe)
+        .with_state(gateway.clone())
+}
+
+async fn rotate_webhook_keys(State(gateway): State<Arc<App>>) -> Response<Body> {
+    match gateway.subscriptions.rotate_keys().await {
+        Ok(keys) => protocol::control::jwks(keys).map(Body::from),
+        Err(error) => protocol::error(&error, Context::default()).map(Body::from),
+    }
+}
+
+async fn set_log_filter(uri: Uri) -> Response<Body> {
+    match logs::set_filter(uri.query()) {
+        Ok(said) => Response::new(Body::from(said)),
+        Err(problem) => protocol::rejection(&Rejection::InvalidQuery { name: "filter", problem }).map(Body::from),
+    }
+}

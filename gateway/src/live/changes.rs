@@ -1,0 +1,101 @@
+//! Clients that follow many streams: one feed for each group of the cluster, whatever the number of readers and streams.
+//!
+//! ```text
+//! group feeds -> board: which selections contain the stream? -> changes of a selection, framed once -> its readers
+//! ```
+//!
+//! A reader has a position in each group. What it needs from before the feeds, or did not take in time, it reads from the
+//! storage nodes at its own speed (`missing.rs`).
+//!
+//! Invariant: an event has an id only if the client has everything before the positions in that id.
+
+mod board;
+mod feeds;
+pub(crate) mod index;
+mod missing;
+mod reader;
+mod search;
+mod selected;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::watch;
+use ursula_common::{Clock, Error, Selection};
+
+use crate::budget::Budget;
+use crate::cluster::Cluster;
+use crate::cluster::pages::PageReader;
+use crate::metrics::Metrics;
+use board::Board;
+pub(crate) use missing::{Missing, MissingChanges, MissingPart};
+pub(crate) use reader::{Reader, Start, Step};
+
+/// Interval in which storage nodes are asked to remember changes, and unused selections are removed.
+const KEEP_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The changes of all groups, for all readers of a gateway. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct ChangeHub(Arc<Inner>);
+
+struct Inner {
+    board: Mutex<Board>,
+    /// Counts new selections and new feeds.
+    news: watch::Sender<u64>,
+    cluster: Cluster,
+    pages: PageReader,
+    /// The memory for events that readers have not taken.
+    budget: Budget,
+    clock: Arc<dyn Clock>,
+    metrics: Arc<Metrics>,
+}
+
+impl ChangeHub {
+    /// `budget` limits the buffered events.
+    pub(crate) fn new(
+        cluster: Cluster,
+        pages: PageReader,
+        budget: Budget,
+        clock: Arc<dyn Clock>,
+        metrics: Arc<Metrics>,
+    ) -> ChangeHub {
+        let (board, news) = (Mutex::default(), watch::channel(0).0);
+        ChangeHub(Arc::new(Inner { board, news, cluster, pages, budget, clock, metrics }))
+    }
+
+    /// Updates the metric of selections.
+    pub(crate) fn report(&self) {
+        self.0.metrics.selections.set(self.board().len() as f64);
+    }
+
+    /// Follows a selection. The first reader opens the feeds.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`] if the cluster is not known yet.
+    pub(crate) async fn follow(&self, selection: Selection, start: Start) -> Result<Reader, Error> {
+        let groups = self.0.cluster.data_groups().await?;
+        let (reader, started) = {
+            let mut board = self.board();
+            let started = board.start(groups, self.0.clock.now());
+            let joined = board.join(&selection, &self.0.budget);
+            // Under the lock, since selections without readers may be removed.
+            (Reader::new(self.clone(), joined, start), started)
+        };
+        if let Some(run) = started {
+            tokio::spawn(feeds::run(self.clone(), groups, run));
+        }
+        self.notify();
+        Ok(reader)
+    }
+
+    fn notify(&self) {
+        self.0.news.send_modify(|count| *count = count.wrapping_add(1));
+    }
+
+    fn board(&self) -> MutexGuard<'_, Board> {
+        self.0.board.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,156 @@
+//! Changes since a time, found by a search through the selected streams of a group. For readers that were away for longer
+//! than storage nodes remember changes, and for those that begin in the past.
+//!
+//! The search shows what the streams have now. It cannot find removed streams, and may repeat that a stream was created,
+//! trimmed or closed.
+
+use std::collections::VecDeque;
+
+use ursula_common::verb::{ReadFrom, StreamInfo};
+use ursula_common::{Error, Millis, Offset, Selection, StreamKey, StreamName, pieces};
+use ursula_protocol::Format;
+use ursula_protocol::follow::Search;
+use ursula_protocol::follow::events::{Events, StreamChange};
+
+use super::ChangeHub;
+use super::feeds::group_id;
+use crate::cluster::pages::{Extent, Page};
+
+/// See the documentation of the module.
+pub(super) struct StreamSearch {
+    /// The stream that is being sent, or the first name that was not searched.
+    progress: Search,
+    /// Streams that were found, the first of them perhaps partly sent.
+    found: VecDeque<(StreamName, StreamInfo)>,
+    /// Whether `found` has the last streams.
+    is_complete: bool,
+}
+
+impl StreamSearch {
+    pub(super) fn new(progress: Search) -> StreamSearch {
+        StreamSearch { progress, found: VecDeque::new(), is_complete: false }
+    }
+
+    /// Where another search continues.
+    pub(super) fn progress(&self) -> Search {
+        self.progress.clone()
+    }
+
+    /// The next events; `None` at the end. Records that were committed after `until` are left to the feed.
+    pub(super) async fn next(
+        &mut self,
+        hub: &ChangeHub,
+        selection: &Selection,
+        until: Millis,
+    ) -> Result<Option<Events>, Error> {
+        loop {
+            let Some((name, info)) = self.found.front() else {
+                if self.is_complete {
+                    return Ok(None);
+                }
+                let Search { group, since, name, .. } = &self.progress;
+                let page = hub.0.cluster.list_changed(group_id(*group), selection, *since, name).await?;
+                self.is_complete = page.next.is_none();
+                self.found = page.streams.into_iter().filter(|(name, _)| !name.is_internal()).collect();
+                if self.found.is_empty()
+                    && let Some(next) = page.next
+                {
+                    self.pass(next);
+                }
+                continue;
+            };
+            if name.as_str() != self.progress.name {
+                (self.progress.name, self.progress.offset) = (name.to_string(), Offset::ZERO);
+            }
+            let key = StreamKey { bucket: selection.bucket().clone(), name: name.clone() };
+            let (events, next) = self.read(hub, &key, info, until).await?;
+            match next {
+                Some(next) => self.progress.offset = next,
+                None => {
+                    self.found.pop_front();
+                    // The first name after this one.
+                    self.pass(format!("{}\0", key.name));
+                }
+            }
+            if !events.is_empty() {
+                return Ok(Some(events));
+            }
+        }
+    }
+
+    /// Continues with the first name that is not before this one.
+    fn pass(&mut self, name: String) {
+        (self.progress.name, self.progress.offset) = (name, Offset::ZERO);
+    }
+
+    /// Reads a page of a stream. Returns its events, and where the next page begins if there is one.
+    async fn read(
+        &self,
+        hub: &ChangeHub,
+        key: &StreamKey,
+        info: &StreamInfo,
+        until: Millis,
+    ) -> Result<(Events, Option<Offset>), Error> {
+        let Search { since, offset, .. } = self.progress;
+        // Readers of a fork do not get what it inherited.
+        let own = info.fork.as_ref().map_or(info.tail.first(), |fork| fork.at).max(info.earliest);
+        let is_first = offset == Offset::ZERO;
+        let mut from = match since {
+            _ if !is_first => ReadFrom::At(offset),
+            Millis(0) => ReadFrom::At(own),
+            since => ReadFrom::Time(since),
+        };
+        let mut change = StreamChange {
+            stream: key.name.as_str(),
+            created: None,
+            trimmed: (is_first && info.earliest > info.tail.first()).then_some(info.earliest),
+            records: None,
+            closed: info.closed.then_some(info.tail),
+            deleted: None,
+        };
+        let mut events = Events::default();
+        if own == info.tail {
+            change.created = (is_first && change.trimmed.is_none()).then_some(own);
+            events.add(change);
+            return Ok((events, None));
+        }
+        let page = loop {
+            match hub.0.pages.read_within(key, from, false, Extent::of(Format::Records)).await {
+                Ok(page) if page.info.id != info.id => return Ok((events, None)),
+                Ok(page) if page.start < own => from = ReadFrom::At(own),
+                Ok(page) => break page,
+                // The feed reports what has happened to the stream since it was found.
+                Err(Error::StreamNotFound | Error::StreamGone) => return Ok((events, None)),
+                Err(Error::OffsetGone { earliest, .. }) if earliest > offset => return Ok((events, Some(earliest))),
+                // Readers of the stream get the error.
+                Err(Error::HistoryDamaged { until, .. }) if until > offset => return Ok((events, Some(until))),
+                Err(error) => return Err(error),
+            }
+        };
+        change.created = (is_first && page.start == own && change.trimmed.is_none()).then_some(own);
+        let next = page.next;
+        let is_cut = add_records(&mut change, page, until);
+        let has_more = !is_cut && next < info.tail;
+        if is_cut || has_more {
+            change.closed = None;
+        }
+        events.add(change);
+        Ok((events, has_more.then_some(next)))
+    }
+}
+
+/// Adds the records of a page that were committed up to `until`. Returns whether there are later ones.
+fn add_records(change: &mut StreamChange<'_>, mut page: Page, until: Millis) -> bool {
+    let later = page.records.iter().position(|record| record.time > until);
+    if let Some(later) = later {
+        let mut records = std::mem::take(&mut page.records);
+        records.truncate(later);
+        let end = records.last().map_or(page.start, |record| record.end);
+        let stored = pieces::join(&page.pieces).slice(..(end.0 - page.start.0) as usize);
+        page = page.with_content(end, stored, records);
+    }
+    if page.next > page.start {
+        change.records = Some((page.kind(), page.take_items()));
+    }
+    later.is_some()
+}

@@ -1,0 +1,351 @@
+//! Readers of selections against fake nodes with one group.
+
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use ursula_common::BucketName;
+use ursula_common::clock::ManualClock;
+use ursula_common::selection::Part;
+use ursula_proto::v1;
+use ursula_protocol::follow::{FollowPosition, Origin};
+
+use super::*;
+use crate::tests::{FakeChanges, FakeNode, Role, nodes, quiet, topology_of, within};
+
+const BUCKET: &str = "default";
+
+struct World {
+    hub: ChangeHub,
+    changes: Arc<FakeChanges>,
+    nodes: Vec<FakeNode>,
+}
+
+impl World {
+    fn new() -> World {
+        World::with_budget(usize::MAX)
+    }
+
+    /// Three nodes with the same group; the first leads it.
+    fn with_budget(bytes_max: usize) -> World {
+        let (nodes, connect) = nodes(3);
+        let changes = nodes[0].changes();
+        for node in &nodes {
+            node.share_changes(&changes);
+            node.announce(topology_of(1, &[1, 2, 3], Some(1), 1));
+        }
+        World { hub: hub(&nodes, connect, bytes_max), changes, nodes }
+    }
+
+    async fn follow(&self, parts: &[Part], start: Start) -> Client {
+        Client::follow(&self.hub, parts, start).await
+    }
+
+    fn metric(&self, name: &str) -> f64 {
+        let text = self.hub.0.metrics.registry.render();
+        let line =
+            text.lines().find(|line| line.split(' ').next() == Some(name)).unwrap_or_else(|| panic!("no {name}"));
+        line.rsplit(' ').next().and_then(|value| value.parse().ok()).expect("a number")
+    }
+}
+
+/// A gateway with a hub of its own.
+fn hub(nodes: &[FakeNode], connect: Arc<crate::cluster::view::Connect>, bytes_max: usize) -> ChangeHub {
+    let metrics = crate::tests::metrics();
+    let seeds = nodes.iter().map(FakeNode::seed).collect();
+    let cluster = Cluster::start(seeds, connect, 1, Duration::from_secs(5), usize::MAX, metrics.clone());
+    let pages = PageReader::new(cluster.clone(), 64 << 20, Duration::from_secs(5), metrics.delivered_bytes.clone());
+    ChangeHub::new(cluster, pages, Budget::new(bytes_max), Arc::new(ManualClock::default()), metrics)
+}
+
+fn selection(parts: &[Part]) -> Selection {
+    Selection::new(BucketName::default_bucket(), parts.to_vec())
+}
+
+fn all() -> [Part; 1] {
+    [Part::prefix("")]
+}
+
+/// A client that keeps the ids of events.
+struct Client {
+    hub: ChangeHub,
+    selection: Selection,
+    reader: Reader,
+    ids: Vec<String>,
+}
+
+impl Client {
+    async fn follow(hub: &ChangeHub, parts: &[Part], start: Start) -> Client {
+        let selection = selection(parts);
+        let reader = within(hub.follow(selection.clone(), start)).await.expect("a cluster");
+        within(reader.wait_for_feeds()).await.expect("feeds");
+        Client { hub: hub.clone(), selection, reader, ids: Vec::new() }
+    }
+
+    /// The data of the events that are available now, as `stream:text`.
+    async fn take(&mut self) -> Vec<String> {
+        let mut taken = Vec::new();
+        loop {
+            let step = tokio::select! {
+                biased;
+                step = self.reader.step() => step,
+                () = quiet() => return taken,
+            };
+            match step {
+                Step::Events(events) => taken.extend(self.read(&events)),
+                Step::Missing(missing) => {
+                    let mut parts = self.hub.read_missing(&self.selection, &missing);
+                    while let Some(part) = within(parts.next()).await {
+                        let MissingPart { events, at, search } = part.expect("changes");
+                        self.reader.reached(missing.group, at, search);
+                        let token = self.reader.token();
+                        taken.extend(self.read(&events.finish(token.as_deref())));
+                    }
+                    self.reader.caught_up(&missing);
+                }
+            }
+        }
+    }
+
+    fn read(&mut self, events: &[u8]) -> Vec<String> {
+        let text = std::str::from_utf8(events).expect("text");
+        let mut taken = Vec::new();
+        for event in text.split_terminator("\n\n") {
+            let field = |name: &str| event.lines().find_map(|line| line.strip_prefix(name)).map(str::to_owned);
+            self.ids.extend(field("id:"));
+            let Some(data) = field("data:") else { continue };
+            let data: serde_json::Value = serde_json::from_str(&data).expect("JSON");
+            let what = data["data"].as_str().map_or_else(|| field("event: ").expect("a type"), str::to_owned);
+            taken.push(format!("{}:{what}", data["stream"].as_str().unwrap_or_default()));
+        }
+        taken
+    }
+
+    /// Where another connection continues.
+    fn resume(&mut self) -> Start {
+        let token = self.ids.last().cloned().or_else(|| self.reader.token()).expect("a position");
+        resume(&token)
+    }
+}
+
+fn resume(token: &str) -> Start {
+    let bucket = BucketName::default_bucket();
+    Start::After(FollowPosition::parse(token, &Origin { cluster: None, bucket: &bucket }, 1).expect("a token"))
+}
+
+#[tokio::test(start_paused = true)]
+async fn readers_share_one_feed_and_every_frame() {
+    let world = World::new();
+    let mut clients = Vec::new();
+    for _ in 0..20 {
+        clients.push(world.follow(&all(), Start::Now).await);
+    }
+    for text in ["one", "two"] {
+        world.changes.append(BUCKET, "a", 0, text);
+        for client in &mut clients {
+            assert_eq!(client.take().await, [format!("a:{text}")]);
+        }
+    }
+    assert_eq!(world.changes.feeds().len(), 1);
+    let metrics = ["change_feeds", "selection_readers", "tail_frames_total", "tail_deliveries_total"];
+    let metrics = metrics.map(|name| world.metric(&format!("ursula_gateway_{name}")));
+    assert_eq!(metrics, [1.0, 20.0, 2.0, 40.0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_reader_gets_only_its_selection() {
+    let world = World::new();
+    let mut agents = world.follow(&[Part::prefix("agent/")], Start::Now).await;
+    world.changes.append(BUCKET, "agent/1", 0, "one");
+    // The feed is opened again with both selections, and misses nothing.
+    let mut some = world.follow(&[Part::name("agent/1"), Part::name("user/1")], Start::Now).await;
+    for (bucket, name) in [(BUCKET, "agent/1"), (BUCKET, "agent/2"), (BUCKET, "user/1"), ("other", "agent/1")] {
+        world.changes.append(bucket, name, 3, "two");
+    }
+    assert_eq!(agents.take().await, ["agent/1:one", "agent/1:two", "agent/2:two"]);
+    assert_eq!(some.take().await, ["agent/1:one", "agent/1:two", "user/1:two"], "the first one arrived after it began");
+    let feeds = world.changes.feeds();
+    assert_eq!(feeds.len(), 2);
+    assert_eq!(feeds[1].selections[0].parts.len(), 2, "one feed for both");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_continues_at_another_gateway() {
+    let world = World::new();
+    let (other_nodes, connect) = nodes(3);
+    for node in &other_nodes {
+        node.share_changes(&world.changes);
+        node.announce(topology_of(1, &[1, 2, 3], Some(1), 1));
+    }
+    let other = hub(&other_nodes, connect, usize::MAX);
+    let mut first = world.follow(&all(), Start::Now).await;
+    world.changes.append(BUCKET, "a", 0, "one");
+    assert_eq!(first.take().await, ["a:one"]);
+    let start = first.resume();
+    drop(first);
+    world.changes.append(BUCKET, "a", 3, "two");
+    world.changes.append(BUCKET, "b", 0, "two");
+    // The other gateway has no feed yet, then one that is ahead of the client.
+    for _ in 0..2 {
+        let mut second = Client::follow(&other, &all(), start.clone()).await;
+        assert_eq!(second.take().await, ["a:two", "b:two"], "nothing is missing or repeated");
+    }
+    world.changes.append(BUCKET, "a", 6, "three");
+    let mut third = Client::follow(&other, &all(), start).await;
+    assert_eq!(third.take().await, ["a:two", "b:two", "a:three"]);
+    // A token from before any change, by time alone.
+    let past = Start::After(FollowPosition::at(ursula_common::Millis(20), 1));
+    assert_eq!(Client::follow(&other, &all(), past).await.take().await, ["a:two", "b:two", "a:three"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_may_be_ahead_of_a_gateway() {
+    let world = World::new();
+    let mut slow = world.follow(&all(), Start::Now).await;
+    let mut fast = world.follow(&all(), Start::Now).await;
+    world.changes.append(BUCKET, "a", 0, "one");
+    assert_eq!(fast.take().await, ["a:one"]);
+    let (bucket, ahead) =
+        (BucketName::default_bucket(), ursula_common::CommitPosition { index: 3, time: ursula_common::Millis(30) });
+    let ahead = FollowPosition { groups: vec![ahead], search: None }.text(&Origin { cluster: None, bucket: &bucket });
+    let mut client = world.follow(&all(), resume(&ahead)).await;
+    for text in ["two", "three", "four"] {
+        world.changes.append(BUCKET, "a", 0, text);
+    }
+    assert_eq!(slow.take().await.len(), 4);
+    assert_eq!(client.take().await, ["a:four"], "it has the others");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lagging_reader_catches_up_without_gaps() {
+    let world = World::with_budget(10_000);
+    let (mut slow, mut fast) = (world.follow(&all(), Start::Now).await, world.follow(&all(), Start::Now).await);
+    let mut expected = Vec::new();
+    for round in 0..50 {
+        for number in 0..10 {
+            let text = format!("{round}/{number} {}", "x".repeat(100));
+            world.changes.append(BUCKET, "a", 0, &text);
+            expected.push(format!("a:{text}"));
+        }
+        let new = fast.take().await;
+        assert!(expected.ends_with(&new) && new.len() == 10);
+        assert!(world.hub.0.budget.bytes() <= 10_000);
+        if round % 7 == 6 {
+            assert_eq!(slow.take().await, std::mem::take(&mut expected));
+        }
+    }
+    assert!(world.metric("ursula_gateway_tail_lagged_total") >= 5.0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn older_changes_are_found_in_the_streams() {
+    let world = World::new();
+    let a = world.nodes[0].store("a", "text/plain");
+    ["one", "two", "three"].iter().for_each(|record| a.append(record.as_bytes()));
+    let b = world.nodes[0].store("b", "text/plain");
+    b.append(b"all");
+    b.close();
+    let (bucket, name) = (BUCKET.to_owned(), "a".to_owned());
+    let fork = v1::Fork { bucket, name, source_id: 1, anchor: 3, sub_offset: 0, at: 3, depth: 1 };
+    world.nodes[0].store_fork("c", "text/plain", fork).append(b"own");
+    // The group is at 2.5 s. The third record was committed after 3 s.
+    for _ in 0..250 {
+        world.changes.append("other", "x", 0, "");
+    }
+    world.changes.forget();
+    let start = Start::After(FollowPosition::at(ursula_common::Millis(0), 1));
+    let mut client = world.follow(&all(), start).await;
+    let found = client.take().await;
+    assert_eq!(found, ["a:created", "a:one", "a:two", "b:created", "b:all", "b:closed", "c:created", "c:own"]);
+    assert_eq!(world.metric("ursula_gateway_selection_searches_total"), 1.0);
+    // Another connection continues the search.
+    let mut left = Vec::new();
+    for id in std::mem::take(&mut client.ids) {
+        let rest = world.follow(&all(), resume(&id)).await.take().await;
+        assert!(found.ends_with(&rest), "{rest:?}");
+        left.push(rest.len());
+    }
+    assert_eq!(left, [8, 5, 2, 0]);
+    world.changes.append(BUCKET, "a", 6, "three");
+    assert_eq!(client.take().await, ["a:three"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn resumes_lost_feeds_and_follows_the_leader() {
+    let world = World::new();
+    let mut client = world.follow(&all(), Start::Now).await;
+    let mut texts = Vec::new();
+    for round in 0..12u64 {
+        let text = format!("{round}");
+        world.changes.append(BUCKET, "a", round, &text);
+        texts.push(format!("a:{text}"));
+        match round % 4 {
+            0 => world.changes.break_feeds(),
+            1 => {
+                let leader = round / 4 + 2;
+                world.nodes[0].announce(topology_of(1, &[1, 2, 3], Some(leader.min(3)), leader));
+            }
+            _ => {}
+        }
+        tokio::time::sleep(Duration::from_millis(30 * round)).await;
+        if round % 3 == 2 {
+            // A lost feed is opened again after a pause.
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            assert_eq!(client.take().await, std::mem::take(&mut texts));
+        }
+    }
+    assert!(world.changes.feeds().len() >= 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_are_asked_to_remember_changes_while_there_are_readers() {
+    let world = World::new();
+    let mut client = world.follow(&all(), Start::Now).await;
+    let index = world.changes.append(BUCKET, "a", 0, "one");
+    client.take().await;
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    let kept = || world.changes.kept.lock().expect("no panic").len();
+    assert_eq!(
+        world.changes.kept.lock().expect("no panic").last(),
+        Some(&(10 * index)),
+        "groups are moved up to the last change"
+    );
+    assert!(kept() >= 9, "three nodes, each second");
+    drop(client);
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    let asked = kept();
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    assert_eq!(kept(), asked);
+    assert_eq!((world.metric("ursula_gateway_change_feeds"), world.hub.board().len()), (0.0, 0));
+    // The next reader starts again.
+    let mut client = world.follow(&all(), Start::Now).await;
+    world.changes.append(BUCKET, "a", 3, "two");
+    assert_eq!(client.take().await, ["a:two"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_selections_share_a_feed_with_the_whole_bucket() {
+    let world = World::new();
+    let mut clients = Vec::new();
+    for number in 0..300 {
+        let selection = selection(&[Part::prefix(format!("{number:03}/"))]);
+        clients.push(within(world.hub.follow(selection, Start::Now)).await.expect("a reader"));
+    }
+    for client in &clients {
+        within(client.wait_for_feeds()).await.expect("feeds");
+    }
+    let feeds = world.changes.feeds();
+    assert!(feeds.len() <= 3, "{} feeds", feeds.len());
+    assert_eq!(feeds.last().expect("a feed").selections[0].parts, [v1::SelectionPart::default()]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn refuses_while_a_node_runs_an_earlier_version() {
+    let world = World::new();
+    world.changes.be_old(true);
+    let reader = within(world.hub.follow(selection(&all()), Start::Now)).await.expect("a cluster");
+    assert_eq!(within(reader.wait_for_feeds()).await, Err(Error::UpgradePending));
+    world.changes.be_old(false);
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(within(reader.wait_for_feeds()).await, Ok(()));
+    world.nodes[0].play(Role::Follows { leader: Some(2), term: 2 });
+}

@@ -1,0 +1,436 @@
+//! The live tail of one stream, for all its readers in this gateway that want the same events.
+
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use bytes::BytesMut;
+use futures_util::StreamExt;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep};
+use tracing::debug;
+use ursula_common::metrics::OpenGauge;
+use ursula_common::{Clock, ContentType, Error, Offset};
+use ursula_proto::{from_status, v1};
+use ursula_protocol::{Format, cursor};
+
+use super::FeedKey;
+use super::frame::{Content, Form, Frame};
+use super::relay::{Relay, Relays};
+use crate::budget::{Budget, Reservation};
+use crate::cluster::link::{check_records, record_ends};
+use crate::cluster::{Cluster, Tail};
+use crate::live::outlet::Outlet;
+use crate::metrics::Metrics;
+
+/// Frames that a feed buffers for readers that are slightly behind.
+const BUFFER_BYTES_MAX: usize = 1 << 20;
+/// How long a feed without readers keeps its tail open.
+const LINGER: Duration = Duration::from_secs(1);
+/// Pause before a lost tail is reopened.
+const REOPEN_PAUSE: Duration = Duration::from_millis(100);
+
+/// How long a replica serves a tail before the gateway tries the leader again.
+const RETURN_TO_LEADER_AFTER: Duration = Duration::from_secs(5);
+
+/// Why a tail ended.
+enum TailEnd {
+    /// The stream has ended.
+    Ended,
+    /// Another node should serve the tail.
+    Moved,
+    Failed(Error),
+}
+
+/// The state that all readers of one stream share.
+pub(crate) struct Feed {
+    content_type: ContentType,
+    form: Form,
+    buffer: Mutex<FrameBuffer>,
+    /// Counts changes of `buffer`.
+    news: watch::Sender<u64>,
+    readers: AtomicUsize,
+    relays: Relays,
+    unused: Notify,
+    budget: Budget,
+    metrics: Arc<Metrics>,
+}
+
+/// Frames for readers, and what comes after them.
+struct FrameBuffer {
+    frames: VecDeque<Arc<Frame>>,
+    /// The memory of the frames.
+    reserved: Reservation,
+    /// The offset of the next frame.
+    next: Offset,
+    /// Bytes after `next` that cannot be framed yet: a part of a character.
+    rest: BytesMut,
+    /// Whether the last event said that the feed is up to date. A lagging replica cannot say so; the leader is asked
+    /// when the tail is back there.
+    sent_up_to_date: bool,
+    /// The event that says so, for readers that already have the last frame.
+    up_to_date: Option<Arc<Frame>>,
+    /// Why there are no more frames.
+    ended: Option<Error>,
+}
+
+/// What a reader does next.
+pub(crate) enum Step {
+    /// Send this frame. It may begin before the reader's position.
+    Frame(Arc<Frame>),
+    /// Read pages: the next frame is no longer buffered.
+    CatchUp,
+    /// The stream is gone.
+    Ended(Error),
+}
+
+/// The position of one reader in a feed.
+pub(crate) struct Reader {
+    feed: Arc<Feed>,
+    news: watch::Receiver<u64>,
+    next: Offset,
+    /// Whether the reader knows that it is up to date, from the last frame or the page before it.
+    sent_up_to_date: bool,
+    /// Keeps the relay of this thread running between two waits.
+    relay: Option<Arc<Relay>>,
+}
+
+/// The result of [`Reader::relay`].
+#[derive(Default)]
+pub(crate) struct Relayed {
+    /// The time of the last write to the client.
+    pub(crate) sent_at: Option<Instant>,
+    pub(crate) is_interrupted: bool,
+}
+
+impl Feed {
+    pub(super) fn new(
+        content_type: &ContentType,
+        format: Format,
+        from: Offset,
+        budget: Budget,
+        metrics: Arc<Metrics>,
+    ) -> Feed {
+        let buffer = FrameBuffer {
+            frames: VecDeque::new(),
+            reserved: budget.open(),
+            next: from,
+            rest: BytesMut::new(),
+            sent_up_to_date: true,
+            up_to_date: None,
+            ended: None,
+        };
+        Feed {
+            content_type: content_type.clone(),
+            form: Form::new(content_type, format),
+            buffer: Mutex::new(buffer),
+            news: watch::channel(0).0,
+            readers: AtomicUsize::new(0),
+            relays: Relays::default(),
+            unused: Notify::new(),
+            budget,
+            metrics,
+        }
+    }
+
+    pub(crate) fn readers(&self) -> usize {
+        self.readers.load(Ordering::SeqCst)
+    }
+
+    /// Reports each later change of the buffered frames.
+    pub(super) fn subscribe(&self) -> watch::Receiver<u64> {
+        self.news.subscribe()
+    }
+
+    /// The frames that bring a reader from `from` up to date. `None` if the reader needs more than these frames as they are, or if
+    /// their events exceed `bytes_max`.
+    pub(super) fn frames_to_tail(&self, from: Offset, bytes_max: usize) -> Option<Vec<Arc<Frame>>> {
+        let buffer = self.lock();
+        let (mut frames, mut next, mut bytes) = (Vec::new(), from, 0);
+        for frame in buffer.frames.range(buffer.index_at(from)..) {
+            bytes += frame.events.len();
+            if frame.start != next || frame.closed || bytes > bytes_max {
+                return None;
+            }
+            next = frame.next;
+            frames.push(frame.clone());
+        }
+        let is_up_to_date = next >= buffer.next && frames.last().is_none_or(|last| last.up_to_date);
+        (is_up_to_date && buffer.ended.is_none()).then_some(frames)
+    }
+
+    /// Counts frames that a relay has written, and their stored bytes.
+    pub(super) fn count_relayed(&self, deliveries: u64, bytes: u64) {
+        self.metrics.tail_relayed.increment(deliveries);
+        self.metrics.tail_deliveries.increment(deliveries);
+        self.metrics.delivered_bytes.increment(bytes);
+    }
+
+    /// Frames the events of the node. Returns `true` when the stream has ended, `false` when the feed has had no
+    /// readers for a while.
+    pub(crate) async fn pump(&self, cluster: &Cluster, feed: &FeedKey, clock: &dyn Clock, metrics: &Metrics) -> bool {
+        tokio::select! {
+            ended = self.pump_until_end(cluster, feed, clock, metrics) => ended,
+            () = self.wait_until_unused() => false,
+        }
+    }
+
+    async fn pump_until_end(
+        &self,
+        cluster: &Cluster,
+        (key, stream, format): &FeedKey,
+        clock: &dyn Clock,
+        metrics: &Metrics,
+    ) -> bool {
+        let (mut avoid, with_records) = (None, *format == Format::Records);
+        loop {
+            let tell = !self.lock().sent_up_to_date;
+            let opened = cluster.tail(key, *stream, self.next(), tell, with_records, avoid.take()).await;
+            let failed = match opened {
+                Ok(tail) => {
+                    metrics.tail_upstreams_opened.increment(1);
+                    let _open = OpenGauge::new(metrics.tail_upstreams.clone());
+                    let source = tail.source;
+                    match self.drain(cluster, tail, clock).await {
+                        TailEnd::Ended => return true,
+                        TailEnd::Moved => {
+                            metrics.tails_moved.increment(1);
+                            continue;
+                        }
+                        TailEnd::Failed(error) => {
+                            if let Error::NotLeader { leader, term } = error {
+                                cluster.observe_leader(&source, leader, term);
+                            }
+                            avoid = Some(source.node);
+                            error
+                        }
+                    }
+                }
+                Err(error) => error,
+            };
+            match failed {
+                Error::Unavailable | Error::NotLeader { .. } | Error::Overloaded => {
+                    debug!(error = %failed, "tail lost");
+                    sleep(REOPEN_PAUSE).await;
+                }
+                // The next bytes were trimmed. Readers that need them get the error with a page; the others continue.
+                Error::OffsetGone { earliest, .. } if earliest > self.next() => {
+                    avoid = None;
+                    let mut buffer = self.lock();
+                    buffer.next = earliest;
+                    buffer.rest.clear();
+                    drop(buffer);
+                    self.notify();
+                }
+                error => {
+                    self.lock().ended = Some(error);
+                    self.notify();
+                    return true;
+                }
+            }
+        }
+    }
+
+    /// The offset at which the tail continues.
+    fn next(&self) -> Offset {
+        let buffer = self.lock();
+        Offset(buffer.next.0 + buffer.rest.len() as u64)
+    }
+
+    /// Frames the events of one tail until it ends or should move to another node.
+    async fn drain(&self, cluster: &Cluster, tail: Tail, clock: &dyn Clock) -> TailEnd {
+        let Tail { mut events, source } = tail;
+        let moved = cluster.leader_changed(&source);
+        let back = async {
+            match source.is_replica() {
+                true => sleep(RETURN_TO_LEADER_AFTER).await,
+                false => std::future::pending().await,
+            }
+        };
+        tokio::pin!(moved, back);
+        loop {
+            tokio::select! {
+                biased;
+                event = events.next() => match event {
+                    // Whichever node serves the tail, it must continue without a gap or a repetition.
+                    Some(Ok(event)) if event.start != self.next().0 => return TailEnd::Failed(Error::Unavailable),
+                    Some(Ok(event)) => match self.take(event, clock) {
+                        Ok(true) => return TailEnd::Ended,
+                        Ok(false) => {}
+                        Err(error) => return TailEnd::Failed(error),
+                    },
+                    None => return TailEnd::Failed(Error::Unavailable),
+                    Some(Err(status)) => return TailEnd::Failed(from_status(&status)),
+                },
+                () = &mut moved => return TailEnd::Moved,
+                () = &mut back => return TailEnd::Moved,
+            }
+        }
+    }
+
+    /// Frames one event; returns whether it was the last one.
+    ///
+    /// # Errors
+    /// [`Error::UpgradePending`] if the node does not list records.
+    fn take(&self, event: v1::TailEvent, clock: &dyn Clock) -> Result<bool, Error> {
+        if self.form.format == Format::Records && !event.data.is_empty() {
+            check_records(&self.content_type, &event.records)?;
+        }
+        let mut buffer = self.lock();
+        let data = if buffer.rest.is_empty() {
+            event.data
+        } else {
+            buffer.rest.extend_from_slice(&event.data);
+            buffer.rest.split().freeze()
+        };
+        let whole = self.form.frameable(&data, event.closed);
+        buffer.rest.extend_from_slice(&data[whole..]);
+        let records = record_ends(event.records);
+        let mut content = Content { start: buffer.next, data: data.slice(..whole), records };
+        let was_up_to_date = std::mem::replace(&mut buffer.sent_up_to_date, event.up_to_date);
+        if self.form.has_too_many_items(&content) {
+            content = Content::none(content.next());
+            buffer.next = content.start;
+            if !event.closed {
+                buffer.up_to_date = None;
+                drop(buffer);
+                self.notify();
+                return Ok(false);
+            }
+        }
+        let is_news = event.closed || (event.up_to_date && !was_up_to_date);
+        if content.data.is_empty() && !is_news {
+            return Ok(false);
+        }
+        let cursor = cursor::next(clock.now(), None, 1);
+        let frame = Frame::new(self.form, content, cursor, event.up_to_date, event.closed);
+        buffer.up_to_date = None;
+        if frame.data.is_empty() && !frame.closed {
+            buffer.up_to_date = Some(Arc::new(frame));
+            drop(buffer);
+            self.notify();
+            return Ok(false);
+        }
+        self.metrics.tail_frames.increment(1);
+        buffer.next = frame.next;
+        self.keep(&mut buffer, frame);
+        drop(buffer);
+        self.notify();
+        Ok(event.closed)
+    }
+
+    fn keep(&self, buffer: &mut FrameBuffer, frame: Frame) {
+        // The end of a stream always stays buffered, since readers wait for it here. They can read everything else as
+        // pages.
+        let closed = frame.closed;
+        buffer.reserved.force_grow(frame.memory_bytes());
+        buffer.frames.push_back(Arc::new(frame));
+        while buffer.reserved.bytes() > BUFFER_BYTES_MAX || self.budget.is_exceeded() {
+            let needed = usize::from(closed || !self.budget.is_exceeded());
+            if buffer.frames.len() <= needed {
+                break;
+            }
+            let oldest = buffer.frames.pop_front().map_or(0, |frame| frame.memory_bytes());
+            buffer.reserved.shrink_to(buffer.reserved.bytes() - oldest);
+        }
+    }
+
+    async fn wait_until_unused(&self) {
+        loop {
+            if self.readers() == 0 {
+                sleep(LINGER).await;
+                if self.readers() == 0 {
+                    return;
+                }
+            }
+            self.unused.notified().await;
+        }
+    }
+
+    fn notify(&self) {
+        self.news.send_modify(|count| *count = count.wrapping_add(1));
+    }
+
+    fn lock(&self) -> std::sync::MutexGuard<'_, FrameBuffer> {
+        self.buffer.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl FrameBuffer {
+    /// The index of the first buffered frame that a reader at `from` needs.
+    fn index_at(&self, from: Offset) -> usize {
+        self.frames.partition_point(|frame| frame.next <= from && !frame.closed)
+    }
+}
+
+impl Reader {
+    pub(super) fn new(feed: Arc<Feed>, from: Offset) -> Reader {
+        feed.readers.fetch_add(1, Ordering::SeqCst);
+        feed.metrics.tail_readers.increment(1.0);
+        // Subscribed before the first check, so that no change is missed in between.
+        Reader { news: feed.subscribe(), feed, next: from, sent_up_to_date: true, relay: None }
+    }
+
+    /// The offset after the last frame.
+    pub(crate) fn next(&self) -> Offset {
+        self.next
+    }
+
+    /// Lets the relay of this thread write frames to the client, and moves past them. Returns when the next step is for the
+    /// caller, or when `interrupted` does. If the future is dropped, the response must end.
+    pub(crate) async fn relay(&mut self, outlet: &Outlet, interrupted: impl Future<Output = ()>) -> Relayed {
+        if !self.sent_up_to_date {
+            return Relayed::default();
+        }
+        let relay = self.relay.get_or_insert_with(|| self.feed.relays.local(&self.feed));
+        let (progress, is_interrupted) = relay.serve(&self.feed, outlet, self.next, interrupted).await;
+        self.next = progress.next;
+        Relayed { sent_at: progress.sent_at, is_interrupted }
+    }
+
+    /// Waits for the next step, and moves past its frame.
+    pub(crate) async fn step(&mut self) -> Step {
+        loop {
+            self.news.mark_unchanged();
+            if let Some(step) = self.try_step() {
+                return step;
+            }
+            if self.news.changed().await.is_err() {
+                return Step::Ended(Error::Unavailable);
+            }
+        }
+    }
+
+    fn try_step(&mut self) -> Option<Step> {
+        let buffer = self.feed.lock();
+        let frame = buffer.frames.get(buffer.index_at(self.next)).cloned();
+        let (next, ended) = (buffer.next, buffer.ended.clone());
+        let told = buffer.up_to_date.clone().filter(|told| !self.sent_up_to_date && told.next == self.next);
+        drop(buffer);
+        match frame.or(told) {
+            Some(frame) if frame.start <= self.next => {
+                self.feed.metrics.tail_deliveries.increment(1);
+                self.feed.metrics.delivered_bytes.increment(frame.next.0.saturating_sub(self.next.0));
+                self.next = frame.next;
+                self.sent_up_to_date = frame.up_to_date;
+                Some(Step::Frame(frame))
+            }
+            Some(_) => {
+                self.feed.metrics.tail_lagged.increment(1);
+                Some(Step::CatchUp)
+            }
+            None if self.next < next => Some(Step::CatchUp),
+            None => ended.map(Step::Ended),
+        }
+    }
+}
+
+impl Drop for Reader {
+    fn drop(&mut self) {
+        self.feed.metrics.tail_readers.decrement(1.0);
+        if self.feed.readers.fetch_sub(1, Ordering::SeqCst) == 1 {
+            self.feed.unused.notify_one();
+        }
+    }
+}

@@ -1,0 +1,196 @@
+//! Writes new frames of a feed to the sockets of all its readers on one thread, from one task.
+//!
+//! A relay handles only the common case: small, whole frames for clients that keep up. In every other case it releases the
+//! reader, whose own task continues at the same position.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::thread::{self, ThreadId};
+
+use tokio::sync::{oneshot, watch};
+use tokio::task::coop::unconstrained;
+use tokio::task::{AbortHandle, yield_now};
+use tokio::time::Instant;
+use ursula_common::Offset;
+
+use super::feed::Feed;
+use crate::live::outlet::{EncodedChunk, Outlet, Sent};
+
+/// The most bytes of events in one write. They are copied once, and a slow client keeps them in memory.
+const BATCH_BYTES_MAX: usize = 32 << 10;
+/// Writes before the other tasks of the thread have their turn.
+const WRITES_PER_TURN: usize = 128;
+
+/// The relays of one feed.
+#[derive(Default)]
+pub(super) struct Relays(Mutex<Vec<(ThreadId, Weak<Relay>)>>);
+
+/// See the module. Ends with its last reader.
+pub(super) struct Relay {
+    members: Arc<Mutex<Members>>,
+    task: AbortHandle,
+}
+
+#[derive(Default)]
+struct Members {
+    by_id: BTreeMap<u64, Member>,
+    next_id: u64,
+}
+
+/// A reader that waits while the relay writes for it.
+struct Member {
+    outlet: Outlet,
+    progress: Progress,
+    /// Dropped to release the reader.
+    release: Option<oneshot::Sender<()>>,
+}
+
+/// What a reader has received.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Progress {
+    pub(super) next: Offset,
+    /// The time of the relay's last write.
+    pub(super) sent_at: Option<Instant>,
+}
+
+/// What the relay does for the readers at one position.
+enum Action {
+    Wait,
+    Release,
+    Send { chunk: EncodedChunk, frames: u64, next: Offset },
+}
+
+impl Relays {
+    /// The relay of the calling thread; starts it if there is none.
+    pub(super) fn local(&self, feed: &Arc<Feed>) -> Arc<Relay> {
+        let (mut relays, here) = (lock(&self.0), thread::current().id());
+        relays.retain(|(_, relay)| relay.strong_count() > 0);
+        relays.iter().filter(|(thread, _)| *thread == here).find_map(|(_, relay)| relay.upgrade()).unwrap_or_else(
+            || {
+                let members = Arc::<Mutex<Members>>::default();
+                // With tokio's budget, writes to a ready socket would be pending after a while.
+                let task = tokio::spawn(unconstrained(run(feed.clone(), feed.subscribe(), members.clone())));
+                let relay = Arc::new(Relay { members, task: task.abort_handle() });
+                relays.push((here, Arc::downgrade(&relay)));
+                relay
+            },
+        )
+    }
+}
+
+impl Relay {
+    /// Writes the frames after `next` to `outlet`, until the relay releases the reader or `interrupted` returns. Also returns
+    /// whether it was interrupted. If the future is dropped, the position is lost and the response must end.
+    pub(super) async fn serve(
+        &self,
+        feed: &Feed,
+        outlet: &Outlet,
+        next: Offset,
+        interrupted: impl Future<Output = ()>,
+    ) -> (Progress, bool) {
+        outlet.require_flush();
+        let (release, released) = oneshot::channel();
+        let progress = Progress { next, sent_at: None };
+        let membership =
+            Membership::new(&self.members, Member { outlet: outlet.clone(), progress, release: Some(release) });
+        // Joins, then reads, then waits: the relay may have passed on a frame just before.
+        let is_interrupted = feed.frames_to_tail(next, 0).is_some()
+            && tokio::select! {
+                _ = released => false,
+                () = interrupted => true,
+            };
+        (membership.end().expect("invariant: only its membership removes a member"), is_interrupted)
+    }
+}
+
+impl Drop for Relay {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+/// Removes a member when it is dropped.
+struct Membership<'a> {
+    members: &'a Mutex<Members>,
+    id: u64,
+}
+
+impl Membership<'_> {
+    fn new(members: &Mutex<Members>, member: Member) -> Membership<'_> {
+        let mut all = lock(members);
+        let id = all.next_id;
+        all.next_id += 1;
+        all.by_id.insert(id, member);
+        Membership { members, id }
+    }
+
+    fn end(&self) -> Option<Progress> {
+        lock(self.members).by_id.remove(&self.id).map(|member| member.progress)
+    }
+}
+
+impl Drop for Membership<'_> {
+    fn drop(&mut self) {
+        self.end();
+    }
+}
+
+async fn run(feed: Arc<Feed>, mut news: watch::Receiver<u64>, members: Arc<Mutex<Members>>) {
+    while news.changed().await.is_ok() {
+        // Readers that join later look at the feed themselves.
+        let mut ids = 0..lock(&members).next_id;
+        while !ids.is_empty() {
+            ids.start = {
+                let mut members = lock(&members);
+                let mut rest = members.by_id.range_mut(ids.clone());
+                write(&feed, rest.by_ref().take(WRITES_PER_TURN).map(|(_, member)| member));
+                rest.next().map_or(ids.end, |(id, _)| *id)
+            };
+            if !ids.is_empty() || news.has_changed().is_ok_and(|has_changed| has_changed) {
+                yield_now().await;
+            }
+        }
+    }
+}
+
+/// Brings members to the tail of the feed, or releases them.
+fn write<'a>(feed: &Feed, members: impl Iterator<Item = &'a mut Member>) {
+    let sent_at = Some(Instant::now());
+    let (mut deliveries, mut bytes) = (0, 0);
+    // Neighbours nearly always have the same position.
+    let mut last: Option<(Offset, Action)> = None;
+    for member in members.filter(|member| member.release.is_some()) {
+        let from = member.progress.next;
+        last.take_if(|(position, _)| *position != from);
+        match &last.get_or_insert_with(|| (from, Action::at(feed, from))).1 {
+            Action::Wait => {}
+            Action::Release => member.release = None,
+            Action::Send { chunk, frames, next } => {
+                let sent = member.outlet.send(chunk);
+                if sent != Sent::Refused {
+                    member.progress = Progress { next: *next, sent_at };
+                    deliveries += frames;
+                    bytes += next.0 - from.0;
+                }
+                if sent != Sent::Whole {
+                    member.release = None;
+                }
+            }
+        }
+    }
+    feed.count_relayed(deliveries, bytes);
+}
+
+impl Action {
+    fn at(feed: &Feed, from: Offset) -> Action {
+        let Some(frames) = feed.frames_to_tail(from, BATCH_BYTES_MAX) else { return Action::Release };
+        match frames.last().zip(EncodedChunk::new(frames.iter().map(|frame| &*frame.events))) {
+            Some((last, chunk)) => Action::Send { chunk, frames: frames.len() as u64, next: last.next },
+            None => Action::Wait,
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

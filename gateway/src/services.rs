@@ -1,0 +1,5 @@
+//! Background services of a gateway, and the internal streams in which all gateways keep their shared state.
+
+pub(crate) mod folds;
+pub(crate) mod internal_log;
+pub(crate) mod subscriptions;

@@ -1,0 +1,120 @@
+//! Internal streams: logs in which all gateways keep state together. Storage nodes treat them like any other stream.
+
+use bytes::Bytes;
+use ursula_common::limits::PAGE_BYTES_MAX;
+use ursula_common::verb::{Append, Create, Lifetime, Op, ReadFrom, Reply, Retention, Trim};
+use ursula_common::{BucketName, ContentType, Error, Offset, StreamKey, StreamName};
+
+use crate::cluster::Cluster;
+use crate::cluster::link::RangeRequest;
+
+/// A log. Its records are JSON messages, each with a comma at its end.
+pub(crate) struct InternalLog {
+    cluster: Cluster,
+    key: StreamKey,
+}
+
+/// Records, and the offset after them.
+pub(crate) struct LogPart {
+    pub(crate) stored: Vec<u8>,
+    pub(crate) next: Offset,
+}
+
+impl InternalLog {
+    /// The log of a kind with an id, which must be valid in a name.
+    ///
+    /// # Errors
+    /// [`Error::Malformed`].
+    pub(crate) fn new(cluster: &Cluster, bucket: &BucketName, kind: &str, id: &str) -> Result<InternalLog, Error> {
+        let name = StreamName::internal(kind, id).map_err(|_| Error::Malformed)?;
+        Ok(InternalLog { cluster: cluster.clone(), key: StreamKey { bucket: bucket.clone(), name } })
+    }
+
+    /// Creates the log with its first records. Returns whether it is new, and its end.
+    ///
+    /// # Errors
+    /// Those of the group.
+    pub(crate) async fn create(&self, stored: Vec<u8>, max_bytes: Option<u64>) -> Result<(bool, Offset), Error> {
+        let create = Create {
+            key: self.key.clone(),
+            content_type: Some(json()),
+            lifetime: Lifetime::Forever,
+            retention: Retention { max_bytes, ..Retention::default() },
+            closed: false,
+            body: stored.into(),
+            fork: None,
+            numbered: true,
+        };
+        match self.cluster.submit(&Op::Create(create)).await? {
+            Reply::Created(created) => Ok((created.new, created.tail)),
+            _ => Err(Error::OutcomeUnknown),
+        }
+    }
+
+    /// Reads everything after an offset, or without one the whole log. The leader confirms that nothing is missing.
+    ///
+    /// # Errors
+    /// Those of the group, such as [`Error::OffsetGone`] for an offset that was trimmed or is of an earlier log.
+    pub(crate) async fn read(&self, after: Option<Offset>) -> Result<LogPart, Error> {
+        let mut from = after.map_or(ReadFrom::Start, ReadFrom::At);
+        let mut stored = Vec::new();
+        loop {
+            let request = |target| RangeRequest {
+                target,
+                from,
+                until: None,
+                bytes_max: PAGE_BYTES_MAX,
+                within_bytes: None,
+                with_records: false,
+                touch: false,
+                applied_is_enough: false,
+            };
+            let (_, range) = self.cluster.read(&self.key, None, request).await?;
+            range.pieces.iter().for_each(|piece| stored.extend_from_slice(piece));
+            if range.next >= range.info.tail {
+                return Ok(LogPart { stored, next: range.next });
+            }
+            from = ReadFrom::At(range.next);
+        }
+    }
+
+    /// Appends records if the log ends at `expected`. Returns its new end.
+    ///
+    /// # Errors
+    /// [`Error::OffsetMismatch`] if another gateway was faster, and those of the group.
+    pub(crate) async fn append(&self, stored: Vec<u8>, expected: Offset) -> Result<Offset, Error> {
+        let append = Append {
+            key: self.key.clone(),
+            content_type: Some(json()),
+            body: Bytes::from(stored),
+            close: false,
+            producer: None,
+            stream_seq: None,
+            expected_offset: Some(expected),
+        };
+        match self.cluster.submit(&Op::Append(append)).await? {
+            Reply::Appended(appended) => Ok(appended.tail),
+            _ => Err(Error::OutcomeUnknown),
+        }
+    }
+
+    /// Removes the records before an offset.
+    ///
+    /// # Errors
+    /// Those of the group.
+    pub(crate) async fn trim(&self, to: Offset) -> Result<(), Error> {
+        self.cluster.submit(&Op::Trim(Trim { key: self.key.clone(), to, cut: None })).await.map(drop)
+    }
+
+    /// Deletes the log.
+    ///
+    /// # Errors
+    /// Those of the group.
+    pub(crate) async fn delete(&self) -> Result<(), Error> {
+        self.cluster.submit(&Op::Delete(self.key.clone())).await.map(drop)
+    }
+}
+
+fn json() -> ContentType {
+    ContentType::parse("application/json")
+}
