@@ -188,6 +188,10 @@ impl Board {
         let complete = self.groups.iter().map(|group| group.version).min().unwrap_or_default();
         let mut tokens: HashMap<BucketName, Option<String>> = HashMap::new();
         for (changes, events) in events {
+            // An older feed has a part of a new selection at best, and its readers have not compared their positions yet.
+            if changes.version > self.groups[group].version {
+                continue;
+            }
             let bucket = changes.selection.bucket();
             let positions = (changes.version <= complete).then(|| self.positions.clone());
             let token = match &positions {

@@ -162,10 +162,23 @@ async fn each_reader_gets_only_its_selection() {
         world.changes.append(bucket, name, 3, "two");
     }
     assert_eq!(agents.take().await, ["agent/1:one", "agent/1:two", "agent/2:two"]);
-    assert_eq!(some.take().await, ["agent/1:one", "agent/1:two", "user/1:two"], "the first one arrived after it began");
+    assert_eq!(some.take().await, ["agent/1:two", "user/1:two"]);
     let feeds = world.changes.feeds();
     assert_eq!(feeds.len(), 2);
     assert_eq!(feeds[1].selections[0].parts.len(), 2, "one feed for both");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_selection_gets_its_history_beside_a_busy_feed() {
+    let world = World::new();
+    let _dashboard = world.follow(&[Part::prefix("room/")], Start::Now).await;
+    world.changes.append(BUCKET, "room/1", 0, "old");
+    quiet().await;
+    // The feed of the dashboard passes this change on before it is opened again with both selections.
+    world.changes.append(BUCKET, "room/1", 3, "new");
+    let start = Start::After(FollowPosition::at(ursula_common::Millis(0), 1));
+    let mut user = world.follow(&[Part::name("room/1")], start).await;
+    assert_eq!(user.take().await, ["room/1:old", "room/1:new"]);
 }
 
 #[tokio::test(start_paused = true)]
