@@ -78,6 +78,8 @@ impl Reader {
             is_behind: false,
             search,
         };
+        // A token has room for one search, so that one ends before any other group catches up.
+        reader.resume_search();
         reader.meet_all(&positions);
         reader
     }
@@ -208,6 +210,14 @@ impl Reader {
         Some(events.clone())
     }
 
+    /// Continues the search of an earlier connection.
+    fn resume_search(&mut self) {
+        let Some(group) = self.search.as_ref().map(|search| search.group) else { return };
+        if let Some(own) = self.at.get(group).copied().flatten() {
+            self.missing.push_back(Missing { group, from: own, until: own, search: self.search.clone() });
+        }
+    }
+
     /// Compares the position of the client with that of each group whose feed has the selection.
     fn meet_all(&mut self, positions: &[Option<CommitPosition>]) {
         for (group, feed) in positions.iter().enumerate() {
@@ -219,18 +229,14 @@ impl Reader {
 
     /// From `feed` on the entries have the changes of a group.
     fn meet(&mut self, group: usize, feed: CommitPosition) {
-        let search = self.search.clone().filter(|search| search.group == group);
         match self.at.get(group).copied().flatten() {
             None => self.set(group, feed),
             Some(own) if own.reaches(&feed) => {
                 if own != feed {
                     self.ahead.insert(group, own);
                 }
-                if search.is_some() {
-                    self.missing.push_back(Missing { group, from: own, until: own, search });
-                }
             }
-            Some(own) => self.missing.push_back(Missing { group, from: own, until: feed, search }),
+            Some(own) => self.missing.push_back(Missing { group, from: own, until: feed, search: None }),
         }
     }
 

@@ -283,6 +283,30 @@ async fn older_changes_are_found_in_the_streams() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_resumed_search_ends_before_an_earlier_group_catches_up() {
+    let world = World::new();
+    // The fake nodes show the same changes and streams in both groups.
+    let mut topology = topology_of(2, &[1, 2, 3], Some(1), 1);
+    topology.groups.push(v1::Group { id: 2, ..topology.groups[1].clone() });
+    world.nodes.iter().for_each(|node| node.announce(topology.clone()));
+    world.nodes[0].store("a", "text/plain").append(b"old");
+    for _ in 0..250 {
+        world.changes.append("other", "x", 0, "");
+    }
+    let at = ursula_common::CommitPosition { index: 250, time: ursula_common::Millis(2500) };
+    let search = Some(ursula_protocol::follow::Search { group: 1, ..Default::default() });
+    world.changes.append(BUCKET, "b", 0, "new");
+    let mut first = world.follow(&all(), Start::After(FollowPosition { groups: vec![at; 2], search })).await;
+    let events = first.take().await;
+    assert_eq!(events, ["a:created", "a:old", "b:new", "b:new"], "the search comes first");
+    let bucket = BucketName::default_bucket();
+    let position =
+        FollowPosition::parse(&first.ids[0], &Origin { cluster: None, bucket: &bucket }, 2).expect("a token");
+    let rest = world.follow(&all(), Start::After(position)).await.take().await;
+    assert_eq!(rest, events[2..]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn resumes_lost_feeds_and_follows_the_leader() {
     let world = World::new();
     let mut client = world.follow(&all(), Start::Now).await;
