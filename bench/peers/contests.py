@@ -59,11 +59,15 @@ def appends(*peers, **bound):
 
 
 CONTESTS = {
-    "memory": Contest("ours-memory", appends("ursula-memory", at_least=1.8)),
+    "memory": Contest(
+        "ours-memory",
+        (*appends("ursula-memory", at_least=1.8), Aim("append", "appends_per_s", ("durable-streams-memory",))),
+    ),
     "fsync": Contest(
         "ours-fsync",
         (
             *appends("ursula-fsync", at_least=4),
+            Aim("append", "appends_per_s", ("durable-streams-fsync",)),
             Aim("append", "server_cpu_us_per_append", ("durable-streams-fsync",), at_most=1),
             *appends("durable-streams-fsync", at_least=1)[1:],
         ),
