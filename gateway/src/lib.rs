@@ -10,6 +10,7 @@
 //! | `cluster` | the client of the storage nodes |
 
 mod app;
+mod backoff;
 mod budget;
 mod cluster;
 mod config;

@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::time::{Instant, sleep};
-use ursula_common::error::Retry;
+use tokio::time::Instant;
 use ursula_common::verb::{ReadFrom, SnapshotInfo, StreamInfo};
 use ursula_common::{ContentType, Error, Offset, StreamKey, json, pieces};
 use ursula_folds::{Cause, FoldError, Input, Instance};
@@ -16,14 +15,14 @@ use ursula_protocol::{Format, Rejection};
 use super::programs::{self, Program};
 use super::states::{State, StateKey};
 use super::{FoldFailure, Folds};
+use crate::backoff::Backoff;
 use crate::cluster::companions;
 use crate::cluster::pages::Extent;
 
 /// A call of a program gets about this much, so that other computations have their turn.
 const PAGE_BYTES: usize = 1 << 20;
-/// How long a page is read again when no storage node can serve it, and the pause between two attempts.
+/// How long a page is read again when no storage node can serve it.
 const RETRY_TIME: Duration = Duration::from_secs(10);
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// A state to compute.
 #[derive(Clone)]
@@ -191,15 +190,7 @@ impl Folds {
 
     /// Reads a part of a stream that begins at `at` and ends at `until` at the latest.
     async fn range(&self, key: &StreamKey, info: &StreamInfo, at: Offset, until: Offset) -> Result<Range, Error> {
-        let retry_until = Instant::now() + RETRY_TIME;
-        loop {
-            match self.try_range(key, info, at, until).await {
-                Err(error) if error.retry() == Retry::Later && Instant::now() < retry_until => {
-                    sleep(RETRY_PAUSE).await;
-                }
-                range => return range,
-            }
-        }
+        Backoff::NODES.retry(RETRY_TIME, || self.try_range(key, info, at, until)).await
     }
 
     async fn try_range(&self, key: &StreamKey, info: &StreamInfo, at: Offset, until: Offset) -> Result<Range, Error> {
