@@ -142,6 +142,11 @@ impl Gateway {
         &self.0
     }
 
+    /// Begins to wake the workers of subscriptions whenever no other gateway does. [`serve`](crate::serve) does this itself.
+    pub fn start_waking(&self) {
+        self.0.subscriptions.start();
+    }
+
     /// Whether clients use TLS.
     pub fn has_tls(&self) -> bool {
         self.0.tls.is_some()

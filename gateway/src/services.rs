@@ -2,4 +2,6 @@
 
 pub(crate) mod folds;
 pub(crate) mod internal_log;
+pub(crate) mod lease;
+pub(crate) mod register;
 pub(crate) mod subscriptions;

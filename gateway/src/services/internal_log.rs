@@ -12,6 +12,7 @@ use crate::cluster::link::RangeRequest;
 pub(crate) struct InternalLog {
     cluster: Cluster,
     key: StreamKey,
+    lifetime: Lifetime,
 }
 
 /// Records, and the offset after them.
@@ -27,7 +28,15 @@ impl InternalLog {
     /// [`Error::Malformed`].
     pub(crate) fn new(cluster: &Cluster, bucket: &BucketName, kind: &str, id: &str) -> Result<InternalLog, Error> {
         let name = StreamName::internal(kind, id).map_err(|_| Error::Malformed)?;
-        Ok(InternalLog { cluster: cluster.clone(), key: StreamKey { bucket: bucket.clone(), name } })
+        let key = StreamKey { bucket: bucket.clone(), name };
+        Ok(InternalLog { cluster: cluster.clone(), key, lifetime: Lifetime::Forever })
+    }
+
+    /// A log in a companion of this one. It does not count as a stream, and ends with this log or when it has not been written
+    /// for `ttl_seconds`.
+    pub(crate) fn companion(&self, number: u64, ttl_seconds: u64) -> InternalLog {
+        let (cluster, key) = (self.cluster.clone(), self.key.companion(number));
+        InternalLog { cluster, key, lifetime: Lifetime::Ttl(ttl_seconds) }
     }
 
     /// Creates the log with its first records. Returns whether it is new, and its end.
@@ -38,7 +47,7 @@ impl InternalLog {
         let create = Create {
             key: self.key.clone(),
             content_type: Some(json()),
-            lifetime: Lifetime::Forever,
+            lifetime: self.lifetime.clone(),
             retention: Retention { max_bytes, ..Retention::default() },
             closed: false,
             body: stored.into(),
@@ -112,6 +121,32 @@ impl InternalLog {
     /// Those of the group.
     pub(crate) async fn delete(&self) -> Result<(), Error> {
         self.cluster.submit(&Op::Delete(self.key.clone())).await.map(drop)
+    }
+}
+
+/// What a register needs of a log, so that tests can replace it. See the methods of [`InternalLog`].
+pub(crate) trait Log {
+    async fn create(&self, stored: Vec<u8>, max_bytes: Option<u64>) -> Result<(bool, Offset), Error>;
+    async fn read(&self, after: Option<Offset>) -> Result<LogPart, Error>;
+    async fn append(&self, stored: Vec<u8>, expected: Offset) -> Result<Offset, Error>;
+    async fn trim(&self, to: Offset) -> Result<(), Error>;
+}
+
+impl Log for InternalLog {
+    async fn create(&self, stored: Vec<u8>, max_bytes: Option<u64>) -> Result<(bool, Offset), Error> {
+        InternalLog::create(self, stored, max_bytes).await
+    }
+
+    async fn read(&self, after: Option<Offset>) -> Result<LogPart, Error> {
+        InternalLog::read(self, after).await
+    }
+
+    async fn append(&self, stored: Vec<u8>, expected: Offset) -> Result<Offset, Error> {
+        InternalLog::append(self, stored, expected).await
+    }
+
+    async fn trim(&self, to: Offset) -> Result<(), Error> {
+        InternalLog::trim(self, to).await
     }
 }
 

@@ -8,25 +8,23 @@ use std::time::Duration;
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
-use tracing::debug;
 use ursula_common::error::Retry;
 use ursula_common::limits::LIST_ITEMS_MAX;
 use ursula_common::verb::{Create, Lifetime, Op, Retention};
-use ursula_common::{BucketName, ContentType, Error, Millis, Offset, StreamKey, StreamName, json};
+use ursula_common::{BucketName, ContentType, Error, Millis, StreamKey, StreamName};
 use ursula_folds::Fold;
 use ursula_protocol::Rejection;
 use ursula_protocol::fold::{FoldEntry, FoldTable, PushFoldParts};
 
 use super::programs::{MODULES, module_key};
 use super::{FoldFailure, Folds};
-use crate::services::internal_log::{InternalLog, LogPart};
+use crate::services::internal_log::InternalLog;
+use crate::services::register::{Record, Register};
 
 /// Older tables are read again when they are needed.
 const AGE_MAX: Duration = Duration::from_secs(3);
 /// Cached tables.
 const TABLES_MAX: usize = 4096;
-/// Attempts to change a table that others change at the same time.
-const ATTEMPTS: usize = 50;
 /// A module that no table names is deleted after this time: the push that uploaded it has failed.
 const UNUSED_MAX: Duration = Duration::from_secs(3600);
 
@@ -68,6 +66,21 @@ impl Tables {
     }
 }
 
+impl Record for FoldTable {
+    /// A table that cannot be parsed is from a later version.
+    fn parse(message: &[u8]) -> Result<FoldTable, Error> {
+        if message.is_empty() {
+            Ok(FoldTable::default())
+        } else {
+            FoldTable::parse(message).ok_or(Error::UpgradePending)
+        }
+    }
+
+    fn message(&self) -> Vec<u8> {
+        FoldTable::message(self)
+    }
+}
+
 /// The key of the stream with the table of a bucket.
 pub(super) fn table_key(bucket: &BucketName) -> StreamKey {
     let name = StreamName::internal(TABLE, TABLE_ID).expect("invariant: a valid name");
@@ -85,7 +98,7 @@ impl Folds {
             return Ok(table);
         }
         match self.read_table(bucket).await {
-            Ok((table, _)) => Ok(self.0.tables.insert(bucket, table)),
+            Ok(table) => Ok(self.0.tables.insert(bucket, table)),
             // Without the storage nodes it cannot change either.
             Err(error) if error.retry() == Retry::Later => self.0.tables.get(bucket, Duration::MAX).ok_or(error),
             Err(error) => Err(error),
@@ -164,19 +177,12 @@ impl Folds {
         Ok(true)
     }
 
-    /// The table of a bucket, and the tail of its stream if there is one.
-    async fn read_table(&self, bucket: &BucketName) -> Result<(FoldTable, Option<Offset>), Error> {
-        let LogPart { stored, next } = match self.log(bucket)?.read(None).await {
-            Err(Error::StreamNotFound) => return Ok((FoldTable::default(), None)),
-            read => read?,
-        };
-        // Usually there is one message, because earlier ones are trimmed.
-        let last = json::message_ends(&stored).fold(0..0, |before, end| before.end..end);
-        let table = stored[last].strip_suffix(b",").map_or(Some(FoldTable::default()), FoldTable::parse);
-        Ok((table.ok_or(Error::UpgradePending)?, Some(next)))
+    async fn read_table(&self, bucket: &BucketName) -> Result<FoldTable, Error> {
+        let register = Register::<FoldTable>::new(self.log(bucket)?, None);
+        Ok(register.read().await?.map(|table| table.value).unwrap_or_default())
     }
 
-    fn log(&self, bucket: &BucketName) -> Result<InternalLog, Error> {
+    pub(super) fn log(&self, bucket: &BucketName) -> Result<InternalLog, Error> {
         InternalLog::new(&self.0.cluster, bucket, TABLE, TABLE_ID)
     }
 
@@ -186,33 +192,14 @@ impl Folds {
         bucket: &BucketName,
         change: impl Fn(&mut FoldTable) -> Result<T, Rejection>,
     ) -> Result<T, FoldFailure> {
-        for _ in 0..ATTEMPTS {
-            let (mut table, tail) = self.read_table(bucket).await?;
+        let change = |table: Option<FoldTable>| {
+            let mut table = table.unwrap_or_default();
             let changed = change(&mut table)?;
-            match self.store_table(bucket, &table, tail).await {
-                Ok(true) => {
-                    self.0.tables.insert(bucket, table);
-                    return Ok(changed);
-                }
-                Ok(false) | Err(Error::OffsetMismatch { .. } | Error::StreamNotFound | Error::StreamExists { .. }) => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
-        Err(Error::Overloaded.into())
-    }
-
-    /// Stores a table after `tail`, or in a new stream. Returns whether it was stored.
-    async fn store_table(&self, bucket: &BucketName, table: &FoldTable, tail: Option<Offset>) -> Result<bool, Error> {
-        let mut message = table.message();
-        // As JSON messages are stored.
-        message.push(b',');
-        let log = self.log(bucket)?;
-        let Some(tail) = tail else { return log.create(message, None).await.map(|(is_new, _)| is_new) };
-        log.append(message, tail).await?;
-        if let Err(error) = log.trim(tail).await {
-            debug!(%bucket, %error, "old fold tables stay until the next change");
-        }
-        Ok(true)
+            Ok::<_, FoldFailure>((table, changed))
+        };
+        let (table, changed) = Register::new(self.log(bucket)?, None).update(change).await?;
+        self.0.tables.insert(bucket, table);
+        Ok(changed)
     }
 
     /// Whether the module of a fold exists, if the fold needs one.
@@ -259,7 +246,7 @@ impl Folds {
         tokio::spawn(async move {
             let prefix = StreamName::internal_prefix(MODULES);
             let (names, _) = folds.0.cluster.list_all(&bucket, &prefix, "", LIST_ITEMS_MAX).await?;
-            let (table, _) = folds.read_table(&bucket).await?;
+            let table = folds.read_table(&bucket).await?;
             let used = |module: &str| table.folds.iter().any(|fold| fold.module.as_deref() == Some(module));
             for name in names {
                 let Some(module) = name.internal_id(MODULES).filter(|module| !used(module)) else { continue };

@@ -1,17 +1,17 @@
-//! The keys that sign webhooks. All gateways share them in an internal log; the last record counts.
+//! The keys that sign webhooks. All gateways share them in a register.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde_json::value::RawValue;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use tracing::{error, info};
-use ursula_common::{BucketName, Clock, Error, Offset};
+use ursula_common::{BucketName, Clock, Error};
 use ursula_webhooks::{KeyRing, Secret};
 
 use crate::cluster::Cluster;
-use crate::services::internal_log::{InternalLog, LogPart};
+use crate::services::internal_log::InternalLog;
+use crate::services::register::{Record, Register};
 
 /// Interval in which the log is read. A new key must be known everywhere before it signs, which takes ten minutes.
 const INTERVAL: Duration = Duration::from_secs(60);
@@ -20,7 +20,7 @@ const LOG_BYTES_MAX: u64 = 64 << 10;
 
 /// The shared keys.
 pub(super) struct SharedKeys {
-    log: InternalLog,
+    register: Register<KeyRing>,
     clock: Arc<dyn Clock>,
     /// Locked while the log is read, so that requests that need the keys at the same time share them.
     known: Mutex<Option<Known>>,
@@ -28,15 +28,13 @@ pub(super) struct SharedKeys {
 
 struct Known {
     ring: Arc<KeyRing>,
-    /// The end of the log.
-    end: Offset,
     read: Instant,
 }
 
 impl SharedKeys {
     pub(super) fn new(cluster: &Cluster, clock: Arc<dyn Clock>) -> Result<SharedKeys, Error> {
         let log = InternalLog::new(cluster, &BucketName::default_bucket(), "webhook-keys", "all")?;
-        Ok(SharedKeys { log, clock, known: Mutex::default() })
+        Ok(SharedKeys { register: Register::new(log, Some(LOG_BYTES_MAX)), clock, known: Mutex::default() })
     }
 
     /// The keys. The first request creates them. While the log cannot be read, the last known ones stay in use.
@@ -59,44 +57,41 @@ impl SharedKeys {
     /// nothing changes.
     ///
     /// # Errors
-    /// Those of the log.
+    /// Those of the register.
     pub(super) async fn rotate(&self) -> Result<Arc<KeyRing>, Error> {
         let mut known = self.known.lock().await;
-        loop {
-            let last = self.read().await?;
-            let Ok(ring) = last.ring.rotated(secret()?, self.clock.now()) else {
-                return Ok(known.insert(last).ring.clone());
-            };
-            match self.log.append(stored(&ring), last.end).await {
-                Ok(end) => {
-                    info!(keys = ?ring, "a new key for webhooks was created");
-                    let new = Known { ring: Arc::new(ring), end, read: Instant::now() };
-                    return Ok(known.insert(new).ring.clone());
-                }
-                // Another gateway was faster.
-                Err(Error::OffsetMismatch { .. }) => {}
-                Err(error) => return Err(error),
-            }
+        let rotate = |ring| {
+            let ring = self.or_new(ring)?;
+            Ok(ring.rotated(secret()?, self.clock.now()).map_or((ring, false), |rotated| (rotated, true)))
+        };
+        let (ring, is_rotated) = self.register.update::<_, Error>(rotate).await?;
+        if is_rotated {
+            info!(keys = ?ring, "a new key for webhooks was created");
         }
+        Ok(known.insert(Known { ring: Arc::new(ring), read: Instant::now() }).ring.clone())
     }
 
-    /// Reads the log, and creates it if there is none.
+    /// Reads the keys, and creates them if there are none.
     async fn read(&self) -> Result<Known, Error> {
-        let part = match self.log.read(None).await {
-            Err(Error::StreamNotFound | Error::StreamGone) => {
-                let ring = KeyRing::new(secret()?, self.clock.now());
-                self.log.create(stored(&ring), Some(LOG_BYTES_MAX)).await?;
-                // Another gateway may have created it.
-                self.log.read(None).await?
-            }
-            part => part?,
-        };
-        let LogPart { stored, next } = part;
-        let ring = parse(&stored).ok_or_else(|| {
+        let (ring, ()) = self.register.update::<_, Error>(|ring| Ok((self.or_new(ring)?, ()))).await?;
+        Ok(Known { ring: Arc::new(ring), read: Instant::now() })
+    }
+
+    fn or_new(&self, ring: Option<KeyRing>) -> Result<KeyRing, Error> {
+        ring.map_or_else(|| Ok(KeyRing::new(secret()?, self.clock.now())), Ok)
+    }
+}
+
+impl Record for KeyRing {
+    fn parse(message: &[u8]) -> Result<KeyRing, Error> {
+        KeyRing::parse(message).map_err(|_| {
             error!("the stored keys of webhooks are damaged");
             Error::Unavailable
-        })?;
-        Ok(Known { ring: Arc::new(ring), end: next, read: Instant::now() })
+        })
+    }
+
+    fn message(&self) -> Vec<u8> {
+        self.to_json().into_bytes()
     }
 }
 
@@ -105,15 +100,4 @@ fn secret() -> Result<Secret, Error> {
         error!(reason, "cannot create a key for webhooks");
         Error::Unavailable
     })
-}
-
-fn stored(ring: &KeyRing) -> Vec<u8> {
-    format!("{},", ring.to_json()).into_bytes()
-}
-
-/// The last record of the log.
-fn parse(stored: &[u8]) -> Option<KeyRing> {
-    let array = [&b"["[..], stored.strip_suffix(b",")?, b"]"].concat();
-    let records: Vec<&RawValue> = serde_json::from_slice(&array).ok()?;
-    KeyRing::parse(records.last()?.get().as_bytes()).ok()
 }

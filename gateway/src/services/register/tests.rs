@@ -1,0 +1,141 @@
+//! Registers in a log in memory, whose calls take random times and can fail.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+use tokio::time::sleep;
+
+use super::*;
+
+/// A log. Clones share it.
+#[derive(Clone)]
+pub(crate) struct MemoryLog(Arc<Mutex<Memory>>);
+
+struct Memory {
+    /// Everything that was written, if the log exists.
+    stored: Option<Vec<u8>>,
+    earliest: usize,
+    random: StdRng,
+    /// The probability that a call fails before it has an effect, and that its reply is lost.
+    failures: f64,
+}
+
+impl MemoryLog {
+    pub(crate) fn new(seed: u64) -> MemoryLog {
+        let memory = Memory { stored: None, earliest: 0, random: StdRng::seed_from_u64(seed), failures: 0.0 };
+        MemoryLog(Arc::new(Mutex::new(memory)))
+    }
+
+    pub(crate) fn fail(&self, probability: f64) {
+        self.0.lock().unwrap().failures = probability;
+    }
+
+    /// The number of bytes that were ever written.
+    pub(crate) fn written(&self) -> usize {
+        self.0.lock().unwrap().stored.as_ref().map_or(0, Vec::len)
+    }
+
+    async fn call<T>(&self, effect: impl FnOnce(&mut Memory) -> Result<T, Error>) -> Result<T, Error> {
+        let travel = || async {
+            let (millis, fails) = {
+                let Memory { random, failures, .. } = &mut *self.0.lock().unwrap();
+                (random.random_range(0..10), random.random_bool(*failures))
+            };
+            sleep(Duration::from_millis(millis)).await;
+            fails
+        };
+        if travel().await {
+            return Err(Error::Unavailable);
+        }
+        let result = effect(&mut self.0.lock().unwrap());
+        if travel().await { Err(Error::OutcomeUnknown) } else { result }
+    }
+}
+
+impl Log for MemoryLog {
+    async fn create(&self, stored: Vec<u8>, _: Option<u64>) -> Result<(bool, Offset), Error> {
+        self.call(|log| Ok((log.stored.is_none(), Offset(log.stored.get_or_insert(stored).len() as u64)))).await
+    }
+
+    async fn read(&self, _: Option<Offset>) -> Result<LogPart, Error> {
+        self.call(|log| {
+            let stored = log.stored.as_ref().ok_or(Error::StreamNotFound)?;
+            Ok(LogPart { stored: stored[log.earliest..].to_vec(), next: Offset(stored.len() as u64) })
+        })
+        .await
+    }
+
+    async fn append(&self, record: Vec<u8>, expected: Offset) -> Result<Offset, Error> {
+        self.call(|log| {
+            let stored = log.stored.as_mut().ok_or(Error::StreamNotFound)?;
+            let tail = Offset(stored.len() as u64);
+            if tail != expected {
+                return Err(Error::OffsetMismatch { tail });
+            }
+            stored.extend(record);
+            Ok(Offset(stored.len() as u64))
+        })
+        .await
+    }
+
+    async fn trim(&self, to: Offset) -> Result<(), Error> {
+        self.call(|log| {
+            log.earliest = log.earliest.max(to.0 as usize);
+            Ok(())
+        })
+        .await
+    }
+}
+
+impl Record for Vec<u32> {
+    fn parse(message: &[u8]) -> Result<Self, Error> {
+        serde_json::from_slice(message).map_err(|_| Error::Malformed)
+    }
+
+    fn message(&self) -> Vec<u8> {
+        serde_json::to_vec(self).unwrap()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn concurrent_updates_are_applied_once_or_fail() {
+    for seed in 0..100 {
+        let log = MemoryLog::new(seed);
+        log.fail(if seed % 2 == 0 { 0.0 } else { 0.03 });
+        let register = &Register::<Vec<u32>, _>::new(log.clone(), (seed % 3 == 0).then_some(4096));
+        let push = |number: u32| async move {
+            let change = |old: Option<Vec<u32>>| Ok::<_, Error>(([old.unwrap_or_default(), vec![number]].concat(), ()));
+            register.update(change).await
+        };
+        let results = join_all((0..12).map(push)).await;
+        log.fail(0.0);
+        let last = register.read().await.unwrap().unwrap().value;
+        for (number, result) in (0..).zip(results) {
+            let count = last.iter().filter(|other| **other == number).count();
+            match result {
+                Ok((value, ())) => assert!(count == 1 && last.starts_with(&value), "{seed}: {value:?} in {last:?}"),
+                Err(Error::OutcomeUnknown) if seed % 2 == 1 => assert!(count <= 1, "{seed}: {number} in {last:?}"),
+                Err(error) => assert_eq!((error, count, seed % 2), (Error::Unavailable, 0, 1), "{seed}"),
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn keeps_only_the_last_value_and_writes_only_changes() {
+    let log = MemoryLog::new(1);
+    let register = Register::<Vec<u32>, _>::new(log.clone(), None);
+    assert_eq!(register.read().await, Ok(None));
+    for value in [[1, 2], [3, 4], [3, 4]] {
+        register.update(|_| Ok::<_, Error>((value.to_vec(), ()))).await.unwrap();
+    }
+    assert_eq!((log.read(None).await.unwrap().stored, log.written()), (b"[3,4],".to_vec(), 12));
+}
+
+#[tokio::test(start_paused = true)]
+async fn gives_up_after_many_conflicts() {
+    assert_eq!(compare_and_swap(|| async { Ok(None::<()>) }).await, Err(Error::Overloaded));
+}
