@@ -9,8 +9,10 @@ use tracing::warn;
 use ursula_common::Clock;
 use ursula_common::operations_token::OperationsToken;
 use ursula_common::traces::Traces;
+use ursula_common::workers::BackgroundThreads;
 use ursula_protocol::Cors;
 use ursula_tls::{Acceptor, ClusterTls, Validity};
+use ursula_webhooks::Internet;
 
 use crate::budget::Budget;
 use crate::cluster::pages::PageReader;
@@ -25,6 +27,7 @@ use crate::http::server::lingering::LingerPool;
 use crate::live::changes::ChangeHub;
 use crate::live::hub::Hub;
 use crate::metrics::Metrics;
+use crate::platform::{Executor, Platform};
 use crate::services::folds::Folds;
 use crate::services::subscriptions::{Hooks, Subscriptions, Webhooks, WebhooksOff};
 
@@ -80,6 +83,16 @@ impl Gateway {
         connect: Arc<Connect>,
         clock: Arc<dyn Clock>,
     ) -> io::Result<Gateway> {
+        let executor = Executor::Threads(BackgroundThreads::new(config.fold_threads));
+        Gateway::start_on(config, seeds, Platform { connect, clock, network: Arc::new(Internet), executor })
+    }
+
+    /// Like [`Gateway::start`], on any platform.
+    ///
+    /// # Errors
+    /// Those of [`Gateway::start`].
+    pub fn start_on(config: GatewayConfig, seeds: Vec<Seed>, platform: Platform) -> io::Result<Gateway> {
+        let Platform { connect, clock, network, executor } = platform;
         let metrics = Metrics::new(&config)?;
         let tls = acceptor(&config, &metrics).map_err(io::Error::other)?;
         let (time, bytes) = (config.op_timeout(), config.upload_bytes_max);
@@ -95,9 +108,9 @@ impl Gateway {
         );
         let changes =
             ChangeHub::new(cluster.clone(), pages.clone(), hub.budget().clone(), clock.clone(), metrics.clone());
-        let folds = Folds::start(&config, cluster.clone(), pages.clone(), clock.clone(), metrics.clone());
+        let folds = Folds::start(&config, cluster.clone(), pages.clone(), clock.clone(), metrics.clone(), executor);
         let webhooks: Arc<dyn Webhooks> =
-            match Hooks::new(&config, &cluster, clock.clone()).map_err(io::Error::other)? {
+            match Hooks::new(&config, &cluster, clock.clone(), network).map_err(io::Error::other)? {
                 Some(hooks) => Arc::new(hooks),
                 None => Arc::new(WebhooksOff),
             };

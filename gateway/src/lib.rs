@@ -17,6 +17,7 @@ mod config;
 mod http;
 mod live;
 mod metrics;
+mod platform;
 pub mod process;
 mod services;
 
@@ -25,6 +26,8 @@ pub use app::Gateway;
 pub use cluster::Seed;
 pub use cluster::view::Connect;
 pub use config::{GatewayConfig, GatewayFlags};
+pub use platform::{Executor, Platform};
+pub use ursula_webhooks::{Network, Socket};
 
 #[cfg(test)]
 mod tests;

@@ -23,7 +23,6 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tracing::warn;
 use ursula_common::verb::{ReadFrom, StreamInfo};
-use ursula_common::workers::BackgroundThreads;
 use ursula_common::{Clock, Error, Millis, Offset, StreamKey};
 use ursula_folds::Limits;
 use ursula_protocol::Format;
@@ -35,6 +34,7 @@ use crate::cluster::Cluster;
 use crate::cluster::pages::{Extent, PageReader};
 use crate::config::GatewayConfig;
 use crate::metrics::Metrics;
+use crate::platform::Executor;
 use activity::Activity;
 use compute::Job;
 pub(crate) use failure::FoldFailure;
@@ -58,7 +58,7 @@ struct Inner {
     tables: Tables,
     programs: Programs,
     states: States,
-    threads: BackgroundThreads,
+    threads: Executor,
     /// Each computation holds an instance of its program.
     running: Semaphore,
     /// How many of these permits one program may have or wait for.
@@ -103,6 +103,7 @@ impl Folds {
         pages: PageReader,
         clock: Arc<dyn Clock>,
         metrics: Arc<Metrics>,
+        threads: Executor,
     ) -> Folds {
         let folds = Folds(Arc::new(Inner {
             cluster,
@@ -113,7 +114,7 @@ impl Folds {
             tables: Tables::default(),
             programs: Programs::default(),
             states: States::new(config.fold_cache_bytes),
-            threads: BackgroundThreads::new(config.fold_threads),
+            threads,
             running: Semaphore::new(2 * config.fold_threads),
             running_per_program: config.fold_threads,
             limits: config.fold_limits(),

@@ -26,7 +26,7 @@ const LAYERS: [(&str, &[&str]); 2] = [
         "gateway/src",
         &[
             "http/access/address backoff budget cluster/jitter http/origin live/outlet http/requests cluster/traced",
-            "config metrics cluster/link cluster/view",
+            "config metrics cluster/link cluster/view platform",
             "cluster/lanes cluster cluster/pages cluster/companions",
             "live services",
             "http/access http/failures http/quotas http/server/lingering",

@@ -12,7 +12,7 @@ use serde::Serialize;
 use ursula_common::{BucketName, Clock, Error};
 use ursula_subscriptions::{Delivery, Link, Report, Signing};
 use ursula_tls::Connector;
-use ursula_webhooks::{Answer, Failure, Internet, Policy, Sender};
+use ursula_webhooks::{Answer, Failure, Network, Policy, Sender};
 
 use super::keys::SharedKeys;
 use super::webhooks::Webhooks;
@@ -62,6 +62,7 @@ impl Hooks {
         config: &GatewayConfig,
         cluster: &Cluster,
         clock: Arc<dyn Clock>,
+        network: Arc<dyn Network>,
     ) -> Result<Option<Hooks>, String> {
         let policy = Policy::parse(&config.webhook_hosts, config.webhook_loopback)?;
         if policy.allows_nothing() {
@@ -69,7 +70,7 @@ impl Hooks {
         }
         let own = || format!("{}://{}", if config.tls_certificate.is_some() { "https" } else { "http" }, config.listen);
         let public_url = config.public_url.clone().unwrap_or_else(own).trim_end_matches('/').to_owned();
-        let sender = Sender::new(policy, Arc::new(Internet), Connector::of_machine(&[b"http/1.1"])?);
+        let sender = Sender::new(policy, network, Connector::of_machine(&[b"http/1.1"])?);
         let keys = SharedKeys::new(cluster, clock.clone()).map_err(|error| error.to_string())?;
         Ok(Some(Hooks { sender, keys, clock, public_url }))
     }

@@ -1,0 +1,44 @@
+//! What a gateway uses of its machine: connections, the clock and threads. The simulation replaces all of them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ursula_common::Clock;
+use ursula_common::workers::BackgroundThreads;
+use ursula_webhooks::Network;
+
+use crate::cluster::view::Connect;
+
+/// The connections, the clock and the threads of a gateway.
+pub struct Platform {
+    /// Opens channels to storage nodes that are not seeds.
+    pub connect: Arc<Connect>,
+    /// The time of day.
+    pub clock: Arc<dyn Clock>,
+    /// Connects to the receivers of webhooks.
+    pub network: Arc<dyn Network>,
+    /// Runs folds.
+    pub executor: Executor,
+}
+
+/// Where long computations run. Cheap to clone.
+#[derive(Debug, Clone)]
+pub enum Executor {
+    /// On threads of their own.
+    Threads(BackgroundThreads),
+    /// In the task of the caller, after the delay that this function returns. For simulated time.
+    Inline(fn() -> Duration),
+}
+
+impl Executor {
+    /// Runs a job. `None` if a thread could not run it.
+    pub(crate) async fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+        match self {
+            Executor::Threads(threads) => threads.run(job).await,
+            Executor::Inline(delay) => {
+                tokio::time::sleep(delay()).await;
+                Some(job())
+            }
+        }
+    }
+}
