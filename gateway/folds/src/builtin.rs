@@ -1,4 +1,4 @@
-//! Built-in folds. This module splits pages into events and enforces the limit; each fold is a [`Reduce`].
+//! Built-in folds. This module enforces the limit; each fold is a [`Reduce`].
 
 mod count;
 mod entities;
@@ -11,11 +11,13 @@ mod text;
 use bytes::Bytes;
 use serde_json::value::RawValue;
 
-use crate::error::{Cause, FoldError};
-use crate::json::type_of;
+use crate::cached::CachedMap;
+use crate::error::{Cause, FoldError, Skips};
+use crate::frames::{Content, Event};
+use crate::json::{type_of, write_wtf8};
 use crate::limits::Limits;
 use crate::spec::{Kind, Spec};
-use crate::{Input, State, events, yjs};
+use crate::{Input, State, yjs};
 
 use count::Count;
 use entities::Entities;
@@ -29,16 +31,17 @@ use text::Text;
 pub(crate) trait Reduce: Send {
     /// Folds an event. An error changes nothing.
     fn add(&mut self, event: &str) -> Result<(), String>;
+    /// Folds an event of a binary stream. An error changes nothing.
+    fn add_binary(&mut self, _event: &[u8]) -> Result<(), String> {
+        Err("the event is not JSON".to_owned())
+    }
     fn save(&mut self) -> Vec<u8>;
     /// Replaces the state. An error changes nothing.
     fn load(&mut self, state: &[u8]) -> Result<(), String>;
     /// The size of the state, roughly as saved, or an upper bound of it.
     fn bytes(&self) -> usize;
-
-    /// How many values the state has, for an estimate of its memory.
-    fn entries(&self) -> usize {
-        1
-    }
+    /// The memory that the state needs beside its text.
+    fn overhead(&self) -> usize;
 
     /// Lowers `bytes`, if it is an upper bound and that is likely to help.
     fn compact(&mut self) {}
@@ -46,26 +49,24 @@ pub(crate) trait Reduce: Send {
 
 /// One value that grows with events: the whole state, or one of several.
 pub(crate) trait Accumulate: Default + Send {
-    /// Whether the event value `null` removes the state.
+    /// Whether the event value `null` removes the state of its key, and replaces the only state. Otherwise it is ignored.
     const NULL_REMOVES: bool = false;
 
     /// Folds the value of an event. An error changes nothing.
     fn add(&mut self, value: &str) -> Result<(), String>;
-    /// Appends the state as JSON.
-    fn write(&self, out: &mut String);
-    /// Reads what `write` wrote.
+    /// Appends the state as clients read it. The state of a key is JSON.
+    fn write(&mut self, out: &mut Vec<u8>);
+    /// Reads what `write` wrote for a key.
     fn read(json: &str) -> Result<Self, String>;
     /// The size of the state, roughly as written.
     fn bytes(&self) -> usize;
 
-    /// The state as clients read it, if it is the only one.
-    fn save(&self) -> Vec<u8> {
-        let mut out = String::new();
-        self.write(&mut out);
-        out.into_bytes()
+    /// The memory that the state needs beside its text.
+    fn overhead(&self) -> usize {
+        0
     }
 
-    /// Reads what `save` returned.
+    /// Reads what `write` wrote as the only state.
     fn load(state: &[u8]) -> Result<Self, String> {
         Self::read(valid(state)?)
     }
@@ -73,16 +74,20 @@ pub(crate) trait Accumulate: Default + Send {
 
 /// The initial state of a built-in fold.
 pub(crate) fn start(spec: &Spec, input: Input, limits: &Limits) -> Result<Builtin, FoldError> {
-    if input != Input::Json {
-        return Err(FoldError::new(Cause::Input, format!("the fold {spec} needs a stream with application/json")));
+    let is_yjs = spec.kind == Kind::Yjs;
+    if input == Input::Bytes || input == Input::Binary && !is_yjs {
+        let binary = if is_yjs { "application/octet-stream, " } else { "" };
+        let types = format!("{binary}application/json, application/x-ndjson or a type that ends with +json");
+        return Err(FoldError::new(Cause::Input, format!("the fold {spec} needs a stream with {types}")));
     }
     let reduce: Box<dyn Reduce> = match spec.kind {
         Kind::Latest => reducer::<Latest>(spec),
         Kind::Merge => reducer::<Document>(spec),
-        Kind::Text => reducer::<Text>(spec),
+        Kind::Text if spec.key.is_some() => reducer::<Text<true>>(spec),
+        Kind::Text => reducer::<Text<false>>(spec),
         Kind::Count => reducer::<Count>(spec),
         Kind::Sum => reducer::<Sum>(spec),
-        Kind::State => Box::new(Entities::default()),
+        Kind::State | Kind::PartialState => Box::new(Entities::new(spec.kind == Kind::PartialState)),
         Kind::Yjs => Box::new(yjs::Document::new(spec.value.clone())),
     };
     Ok(Builtin { reduce, bytes_max: limits.state_bytes })
@@ -95,8 +100,31 @@ fn reducer<A: Accumulate + 'static>(spec: &Spec) -> Box<dyn Reduce> {
     }
 }
 
-/// What a value of a state needs in memory beside its text.
-const ENTRY_MEMORY: usize = 64;
+/// The members of a JSON object, by their names in WTF-8.
+type Members<V> = CachedMap<Box<[u8]>, V>;
+
+/// What a member needs in memory beside its text: its place in a half-full tree, and two allocations.
+const fn member_overhead<V>() -> usize {
+    2 * size_of::<(Box<[u8]>, V)>() + 24
+}
+
+/// What an object needs in memory beside its members: most of the first node of its tree.
+const fn object_overhead<V>() -> usize {
+    8 * size_of::<(Box<[u8]>, V)>()
+}
+
+/// Appends a JSON object.
+fn write_object<V>(members: &mut Members<V>, out: &mut Vec<u8>, mut write: impl FnMut(&mut V, &mut Vec<u8>)) {
+    out.push(b'{');
+    members.write(out, |name, value, out| {
+        write_wtf8(name, out);
+        out.push(b':');
+        write(value, out);
+        out.push(b',');
+    });
+    out.pop_if(|last| *last == b',');
+    out.push(b'}');
+}
 
 /// The state of a stream with a built-in fold.
 pub(crate) struct Builtin {
@@ -112,23 +140,33 @@ impl Builtin {
         }
         Err(FoldError::new(Cause::StateSize, format!("the state has {bytes} bytes, more than {}", self.bytes_max)))
     }
+
+    fn add(&mut self, event: &Content<'_>) -> Result<(), FoldError> {
+        let added = match event {
+            Content::Json(event) => self.with_room(event.len())?.add(event),
+            Content::Bytes(event) => self.with_room(event.len())?.add_binary(event),
+            Content::Invalid(error) => return Err(error.clone()),
+        };
+        added.map_err(|reason| FoldError::new(Cause::Event, reason))
+    }
+
+    /// The state, if it has room for an event of this size.
+    fn with_room(&mut self, bytes: usize) -> Result<&mut dyn Reduce, FoldError> {
+        if self.reduce.bytes() + bytes > self.bytes_max {
+            self.reduce.compact();
+        }
+        if self.reduce.bytes() + bytes > self.bytes_max {
+            let message = format!("the state and the next event exceed {} bytes", self.bytes_max);
+            return Err(FoldError::new(Cause::StateSize, message));
+        }
+        Ok(&mut *self.reduce)
+    }
 }
 
 impl State for Builtin {
-    fn fold(&mut self, page: &[u8]) -> Result<(), FoldError> {
-        let mut folded = 0;
-        for event in events(page)? {
-            let event = event.get();
-            if self.reduce.bytes() + event.len() > self.bytes_max {
-                self.reduce.compact();
-            }
-            if self.reduce.bytes() + event.len() > self.bytes_max {
-                let message = format!("the state and the next event exceed {} bytes", self.bytes_max);
-                return Err(FoldError::new(Cause::StateSize, message).after(folded));
-            }
-            self.reduce.add(event).map_err(|reason| FoldError::new(Cause::Event, reason).after(folded))?;
-            // A stored message ends with a comma.
-            folded += event.len() as u64 + 1;
+    fn fold(&mut self, events: &[Event<'_>], skips: &mut Skips) -> Result<(), (usize, FoldError)> {
+        for (index, event) in events.iter().enumerate() {
+            self.add(&event.content).or_else(|error| skips.skip(error)).map_err(|error| (index, error))?;
         }
         Ok(())
     }
@@ -147,7 +185,8 @@ impl State for Builtin {
     }
 
     fn memory(&self) -> usize {
-        self.reduce.bytes() + self.reduce.entries() * ENTRY_MEMORY
+        // The text is there twice: in its values, and as it was saved.
+        2 * self.reduce.bytes() + self.reduce.overhead() + size_of::<Self>()
     }
 }
 

@@ -6,21 +6,54 @@
 pub struct FoldError {
     /// The kind of reason.
     pub cause: Cause,
-    /// Stored bytes of the page that are part of the state. The event that stopped the fold begins after them.
+    /// Stored bytes of the page before the event that stopped the fold; 0 if that event began in an earlier page.
+    /// [`Instance::fold`](crate::Instance::fold) explains the offset of the state.
     pub folded: u64,
+    /// Whether one event is at fault, and would be on any machine.
+    is_refusal: bool,
     message: Box<str>,
 }
 
 impl FoldError {
     /// An error before any event was folded.
     pub(crate) fn new(cause: Cause, message: impl Into<Box<str>>) -> FoldError {
-        FoldError { cause, folded: 0, message: message.into() }
+        FoldError { cause, folded: 0, is_refusal: cause == Cause::Event, message: message.into() }
+    }
+
+    /// The same error, if a module had it while it folded events. A lack of time or memory is not their fault.
+    pub(crate) fn in_event(mut self) -> FoldError {
+        self.is_refusal = matches!(self.cause, Cause::Event | Cause::Trap | Cause::Fuel);
+        self
+    }
+
+    /// The same error, where no event is at fault.
+    pub(crate) fn in_no_event(mut self) -> FoldError {
+        self.is_refusal = false;
+        self
     }
 
     /// The same error after `folded` stored bytes of the page.
     pub(crate) fn after(mut self, folded: u64) -> FoldError {
         self.folded = folded;
         self
+    }
+}
+
+/// Decides whether an error stops a fold, and counts the events that were skipped instead.
+#[derive(Debug, Default)]
+pub(crate) struct Skips {
+    pub(crate) is_enabled: bool,
+    pub(crate) count: u64,
+}
+
+impl Skips {
+    /// Skips the event that caused an error, or returns the error.
+    pub(crate) fn skip(&mut self, error: FoldError) -> Result<(), FoldError> {
+        if !(self.is_enabled && error.is_refusal) {
+            return Err(error);
+        }
+        self.count += 1;
+        Ok(())
     }
 }
 

@@ -99,25 +99,80 @@ impl<'a> Scanner<'a> {
 }
 
 /// What a JSON string contains; `None` if the value is not a string.
-pub(crate) fn string(value: &str) -> Option<Cow<'_, str>> {
-    let inner = value.strip_prefix('"')?.strip_suffix('"')?;
+///
+/// A string can contain half of a surrogate pair, such as `\ud83d`, which UTF-8 cannot express. So the result is WTF-8: UTF-8 in which
+/// such a half has three bytes, like its neighbours.
+pub(crate) fn wtf8(value: &str) -> Option<Cow<'_, [u8]>> {
+    let mut rest = value.strip_prefix('"')?.strip_suffix('"')?.as_bytes();
     // Most strings are so short that the general search of `str` takes longer.
-    match inner.bytes().any(|byte| byte == b'\\') {
-        true => serde_json::from_str(value).ok().map(Cow::Owned),
-        false => Some(Cow::Borrowed(inner)),
+    let escape = |bytes: &[u8]| bytes.iter().position(|byte| *byte == b'\\');
+    if escape(rest).is_none() {
+        return Some(Cow::Borrowed(rest));
     }
+    let mut text = Vec::with_capacity(rest.len());
+    while let Some(at) = escape(rest) {
+        text.extend_from_slice(&rest[..at]);
+        rest = &rest[at..];
+        let Some(unit) = escaped_unit(rest) else {
+            text.push(match *rest.get(1)? {
+                b'b' => 8,
+                b'f' => 12,
+                b'n' => b'\n',
+                b'r' => b'\r',
+                b't' => b'\t',
+                other => other,
+            });
+            rest = &rest[2..];
+            continue;
+        };
+        match char::decode_utf16([unit].into_iter().chain(escaped_unit(&rest[6..]))).next()? {
+            Ok(character) => {
+                text.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
+                rest = &rest[6 * character.len_utf16()..];
+            }
+            Err(_) => {
+                text.extend([0xed, 0x80 | ((unit >> 6) as u8 & 0x3f), 0x80 | (unit as u8 & 0x3f)]);
+                rest = &rest[6..];
+            }
+        }
+    }
+    text.extend_from_slice(rest);
+    Some(Cow::Owned(text))
 }
 
-/// Appends a text as a JSON string.
-pub(crate) fn write_string(text: &str, out: &mut String) {
-    let plain = text.bytes().all(|byte| byte >= 0x20 && byte != b'"' && byte != b'\\');
-    if plain {
-        out.push('"');
-        out.push_str(text);
-        out.push('"');
-    } else {
-        out.push_str(&serde_json::Value::from(text).to_string());
+/// The number in a leading `\uXXXX`.
+fn escaped_unit(bytes: &[u8]) -> Option<u16> {
+    u16::from_str_radix(str::from_utf8(bytes.strip_prefix(b"\\u")?.get(..4)?).ok()?, 16).ok()
+}
+
+/// The half of a surrogate pair with which a text in WTF-8 begins.
+pub(crate) fn leading_half(text: &[u8]) -> Option<u16> {
+    let [0xed, second @ 0xa0..=0xbf, third, ..] = *text else { return None };
+    Some(0xd000 | (u16::from(second & 0x3f) << 6) | u16::from(third & 0x3f))
+}
+
+/// Appends a text in WTF-8 as a JSON string.
+pub(crate) fn write_wtf8(text: &[u8], out: &mut Vec<u8>) {
+    out.push(b'"');
+    write_escaped(text, out);
+    out.push(b'"');
+}
+
+/// Appends a text in WTF-8 as the inside of a JSON string.
+pub(crate) fn write_escaped(mut text: &[u8], out: &mut Vec<u8>) {
+    while let Some(at) = text.iter().position(|byte| matches!(byte, ..0x20 | b'"' | b'\\' | 0xed)) {
+        out.extend_from_slice(&text[..at]);
+        let half = leading_half(&text[at..]);
+        match (half, text[at]) {
+            (Some(half), _) => out.extend_from_slice(format!("\\u{half:04x}").as_bytes()),
+            (None, 0xed) => out.push(0xed),
+            (None, byte @ (b'"' | b'\\')) => out.extend([b'\\', byte]),
+            (None, byte @ (8..=10 | 12 | 13)) => out.extend([b'\\', b"btn fr"[usize::from(byte - 8)]]),
+            (None, byte) => out.extend_from_slice(format!("\\u{byte:04x}").as_bytes()),
+        }
+        text = &text[at + if half.is_some() { 3 } else { 1 }..];
     }
+    out.extend_from_slice(text);
 }
 
 /// The type of a value, for messages.
@@ -177,15 +232,16 @@ impl Pointer {
     }
 }
 
-/// Moves to the value with this name.
+/// Moves to the value with this name. Of equal names the last one counts, as in JavaScript and Python.
 fn enter_member(scanner: &mut Scanner<'_>, token: &str) -> bool {
+    let mut found = None;
     while let Some(name) = scanner.name() {
-        if string(name).is_some_and(|name| name == token) {
-            return true;
+        if wtf8(name).is_some_and(|name| *name == *token.as_bytes()) {
+            found = Some(*scanner);
         }
         scanner.value();
     }
-    false
+    found.map(|found| *scanner = found).is_some()
 }
 
 /// Moves to the element with this index.

@@ -6,13 +6,16 @@
 //! stream and stores the state.
 
 mod builtin;
+mod cached;
 mod check;
 mod error;
 pub mod examples;
+mod frames;
 pub mod javascript;
 mod json;
 mod limits;
 mod module;
+pub mod patch;
 mod spec;
 mod wasm;
 mod yjs;
@@ -21,13 +24,14 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use serde_json::value::RawValue;
 use sha2::{Digest, Sha256};
 
 pub use check::{Flaw, check};
 pub use error::{Cause, FoldError};
 pub use limits::Limits;
 
+use error::Skips;
+use frames::{Content, Event, Framing, Splitter};
 use module::Running;
 use spec::Spec;
 use wasm::Module;
@@ -95,11 +99,19 @@ impl Fold {
     /// # Errors
     /// If the fold does not support such streams.
     pub fn start(&self, input: Input, limits: &Limits) -> Result<Instance, FoldError> {
-        let state: Box<dyn State> = match &self.0.kind {
-            Kind::Builtin(spec) => Box::new(builtin::start(spec, input, limits)?),
-            Kind::Module(module) => Box::new(Running::start(module.clone(), input, limits)?),
+        let (state, reads_json, reads_frames): (Box<dyn State>, _, _) = match &self.0.kind {
+            Kind::Builtin(spec) => (Box::new(builtin::start(spec, input, limits)?), true, true),
+            Kind::Module(module) => (Box::new(Running::start(module.clone(), limits)?), module.reads_json(), false),
         };
-        Ok(Instance(state))
+        let split = |framing| Pages::Split(Splitter::new(framing, limits.state_bytes));
+        let pages = match input {
+            Input::Json => Pages::Messages,
+            Input::Lines if reads_json => split(Framing::Lines),
+            Input::Values if reads_json => split(Framing::Values),
+            Input::Binary if reads_frames => split(Framing::Lengths),
+            Input::Lines | Input::Values | Input::Binary | Input::Bytes => Pages::Bytes,
+        };
+        Ok(Instance { state, pages, skips: Skips::default() })
     }
 }
 
@@ -108,6 +120,12 @@ impl Fold {
 pub enum Input {
     /// JSON arrays of messages.
     Json,
+    /// Bytes with a JSON value on each line (NDJSON).
+    Lines,
+    /// Bytes with one JSON value after the other, of a type that ends with `+json`.
+    Values,
+    /// Bytes of the type `application/octet-stream`.
+    Binary,
     /// Bytes of any other type.
     Bytes,
 }
@@ -115,22 +133,80 @@ pub enum Input {
 impl Input {
     /// The input of a stream with this content type.
     pub fn of(content_type: &str) -> Input {
-        let essence = content_type.split(';').next().unwrap_or_default().trim();
-        if essence.eq_ignore_ascii_case("application/json") { Input::Json } else { Input::Bytes }
+        match &*content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase() {
+            "application/json" => Input::Json,
+            "application/x-ndjson"
+            | "application/ndjson"
+            | "application/jsonl"
+            | "application/x-jsonl"
+            | "application/jsonlines"
+            | "application/x-jsonlines" => Input::Lines,
+            "application/octet-stream" => Input::Binary,
+            other if other.ends_with("+json") => Input::Values,
+            _ => Input::Bytes,
+        }
     }
 }
 
-/// The state of one stream.
-pub struct Instance(Box<dyn State>);
+/// The state of one stream. It can be kept: [`Self::fold`] and [`Self::save`] may be called in any order.
+pub struct Instance {
+    state: Box<dyn State>,
+    pages: Pages,
+    skips: Skips,
+}
+
+/// How pages become events.
+enum Pages {
+    Messages,
+    Split(Splitter),
+    /// A module gets the bytes as they come.
+    Bytes,
+}
 
 impl Instance {
     /// Folds a page as a read returns it: a JSON array of messages, or the bytes of another stream.
     ///
+    /// Let `start` be the offset of the page, and `n` its stored length, or [`FoldError::folded`] after an error. This instance continues
+    /// at `start + n`. **The offset of its state is `start + n - self.pending()`**, and an instance that loads the state continues there.
+    /// If the event that stopped the fold began in an earlier page, `folded` is 0 and [`Self::pending`] is as before the call, so this is
+    /// the offset where the event begins.
+    ///
     /// # Errors
-    /// If an event or a limit stops the fold. The state then contains the first [`FoldError::folded`] stored bytes of the
-    /// page, which end before that event, and the instance can still be used.
+    /// If an event or a limit stops the fold. The state then contains everything before that event, and the instance can still be used.
     pub fn fold(&mut self, page: &[u8]) -> Result<(), FoldError> {
-        self.0.fold(page)
+        match &mut self.pages {
+            Pages::Messages => {
+                let events = frames::messages(page)?;
+                self.state.fold(&events, &mut self.skips).map_err(|(index, error)| error.after(events[index].start))
+            }
+            Pages::Split(splitter) => splitter.split(page, |events| self.state.fold(events, &mut self.skips)),
+            Pages::Bytes if page.is_empty() => Ok(()),
+            // A page is not an event, so it is never skipped.
+            Pages::Bytes => {
+                let events = [Event { start: 0, content: Content::Bytes(page) }];
+                self.state.fold(&events, &mut Skips::default()).map_err(|(_, error)| error)
+            }
+        }
+    }
+
+    /// From now on, an event is skipped if the fold refuses it, or if a module crashes or runs out of fuel at it. A lack of time or
+    /// memory and a full state still stop the fold.
+    pub fn skip_refused(&mut self) {
+        self.skips.is_enabled = true;
+    }
+
+    /// How many events were skipped since the start or the last [`Self::load`].
+    pub fn skipped(&self) -> u64 {
+        self.skips.count
+    }
+
+    /// Stored bytes at the end of what was folded that are not in the state, because they are an incomplete event. The instance keeps
+    /// them for the next page. At most [`Limits::state_bytes`].
+    pub fn pending(&self) -> u64 {
+        match &self.pages {
+            Pages::Split(splitter) => splitter.pending() as u64,
+            Pages::Messages | Pages::Bytes => 0,
+        }
     }
 
     /// The state in the form that clients read and that [`Self::load`] accepts.
@@ -138,20 +214,25 @@ impl Instance {
     /// # Errors
     /// If the state is too large, or a module fails.
     pub fn save(&mut self) -> Result<Bytes, FoldError> {
-        self.0.save()
+        self.state.save()
     }
 
-    /// Replaces the state by a saved one.
+    /// Replaces the state by a saved one, and resets [`Self::pending`] and [`Self::skipped`].
     ///
     /// # Errors
-    /// If the fold cannot read it. The state is then unchanged.
+    /// If the fold cannot read it. The instance is then unchanged.
     pub fn load(&mut self, state: &[u8]) -> Result<(), FoldError> {
-        self.0.load(state)
+        self.state.load(state)?;
+        self.skips.count = 0;
+        if let Pages::Split(splitter) = &mut self.pages {
+            splitter.clear();
+        }
+        Ok(())
     }
 
     /// An estimate of the memory that the instance occupies.
     pub fn memory(&self) -> usize {
-        self.0.memory()
+        self.state.memory() + self.pending() as usize
     }
 }
 
@@ -163,16 +244,11 @@ impl fmt::Debug for Instance {
 
 /// What [`Instance`] calls.
 trait State: Send {
-    fn fold(&mut self, page: &[u8]) -> Result<(), FoldError>;
+    /// An error comes with the index of the first event that was neither folded nor skipped.
+    fn fold(&mut self, events: &[Event<'_>], skips: &mut Skips) -> Result<(), (usize, FoldError)>;
     fn save(&mut self) -> Result<Bytes, FoldError>;
     fn load(&mut self, state: &[u8]) -> Result<(), FoldError>;
     fn memory(&self) -> usize;
-}
-
-/// The events of a page of a JSON stream.
-fn events(page: &[u8]) -> Result<Vec<&RawValue>, FoldError> {
-    serde_json::from_slice(page)
-        .map_err(|error| FoldError::new(Cause::Event, format!("the page is not an array of messages: {error}")))
 }
 
 #[cfg(test)]

@@ -26,6 +26,8 @@ pub(crate) enum Kind {
     Count,
     Sum,
     State,
+    /// `state partial`: an update keeps the members that it lacks.
+    PartialState,
     Yjs,
 }
 
@@ -40,6 +42,7 @@ impl Kind {
             Kind::Count => "count",
             Kind::Sum => "sum",
             Kind::State => "state",
+            Kind::PartialState => "state partial",
             Kind::Yjs => "yjs",
         }
     }
@@ -49,7 +52,7 @@ impl Kind {
         match self {
             Kind::Latest | Kind::Merge | Kind::Text | Kind::Count | Kind::Sum => (true, true),
             Kind::Yjs => (true, false),
-            Kind::State => (false, false),
+            Kind::State | Kind::PartialState => (false, false),
         }
     }
 
@@ -57,7 +60,7 @@ impl Kind {
     fn value(self) -> &'static str {
         match self {
             Kind::Yjs => "/update",
-            Kind::Latest | Kind::Merge | Kind::Text | Kind::Count | Kind::Sum | Kind::State => "",
+            Kind::Latest | Kind::Merge | Kind::Text | Kind::Count | Kind::Sum | Kind::State | Kind::PartialState => "",
         }
     }
 }
@@ -73,6 +76,8 @@ impl Spec {
             let names = KINDS.map(Kind::name).join(", ");
             return Err(format!("{name:?} is not a built-in fold: use one of {names}"));
         };
+        let is_partial = kind == Kind::State && words.next_if_eq(&"partial").is_some();
+        let kind = if is_partial { Kind::PartialState } else { kind };
         let value = words.next_if(|word| *word != "by");
         let key = words.next_if(|word| *word == "by").map(|_| words.next().unwrap_or_default());
         if key == Some("") {
@@ -83,7 +88,7 @@ impl Spec {
         }
         let (accepts_value, accepts_key) = kind.accepts();
         if value.is_some() && !accepts_value {
-            return Err(format!("the fold {name} has no parameters"));
+            return Err(format!("the fold {name} has no parameters other than \"partial\""));
         }
         if key.is_some() && !accepts_key {
             return Err(format!("the fold {name} has no key"));

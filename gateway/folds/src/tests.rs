@@ -2,6 +2,20 @@
 
 use super::*;
 
+/// Numbers that depend only on a seed.
+pub(crate) struct Random(pub(crate) u64);
+
+impl Random {
+    pub(crate) fn below(&mut self, limit: usize) -> usize {
+        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        (self.0 >> 33) as usize % limit
+    }
+
+    pub(crate) fn pick<T: Copy>(&mut self, values: &[T]) -> T {
+        values[self.below(values.len())]
+    }
+}
+
 #[test]
 fn describes_built_in_folds() {
     let fold = Fold::parse("  sum   /usage/tokens by  /the%20model ").expect("a fold");
@@ -33,6 +47,10 @@ fn refuses_unknown_folds() {
 fn built_in_folds_need_json() {
     assert_eq!(Input::of("Application/JSON; charset=utf-8"), Input::Json);
     assert_eq!(Input::of("application/json-seq"), Input::Bytes);
+    assert_eq!(Input::of("application/x-ndjson"), Input::Lines);
+    assert_eq!(Input::of("application/cloudevents+JSON; charset=utf-8"), Input::Values);
+    let binary = Fold::parse("count").expect("a fold").start(Input::of("application/octet-stream"), &Limits::default());
+    assert_eq!(binary.expect_err("not JSON").cause, Cause::Input);
     let started = Fold::parse("count").expect("a fold").start(Input::Bytes, &Limits::default());
     assert_eq!(started.expect_err("not JSON").cause, Cause::Input);
 }

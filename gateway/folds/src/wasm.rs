@@ -15,10 +15,19 @@ use crate::limits::Limits;
 
 /// The version of the interface between modules and this engine.
 const ABI: i32 = 1;
+/// What `save` returns instead of a place if it cannot save the state.
+const SAVE_REFUSED: i64 = -2;
 /// What a call gets before the clock is read: a few milliseconds.
 const FUEL_PORTION: u64 = 4_000_000;
 /// Entries of a table, which are functions.
 const TABLE_ENTRIES_MAX: usize = 100_000;
+/// Nested calls, and the size of their local variables. Both are on the heap. The engine for JavaScript stays below them.
+const CALL_DEPTH_MAX: usize = 20_000;
+const STACK_BYTES_MAX: usize = 8 << 20;
+/// `save` and `load` get the fuel and the time of a call once more for each this many bytes of state.
+const SHARE_BYTES: usize = 1 << 20;
+/// `save` assumes that the memory is this many times as large as the state, whose size is not known before.
+const MEMORY_PER_STATE: usize = 4;
 const CONTENT_TYPE_BYTES_MAX: usize = 256;
 const MESSAGE_BYTES_MAX: usize = 1000;
 
@@ -46,6 +55,8 @@ impl Module {
             // Otherwise the first call of a function would need more fuel than the next one.
             .compilation_mode(CompilationMode::Eager)
             .enforced_limits(EnforcedLimits::strict())
+            .set_max_recursion_depth(CALL_DEPTH_MAX)
+            .set_max_stack_height(STACK_BYTES_MAX)
             .ignore_custom_sections(true);
         let module = wasmi::Module::new(&Engine::new(&config), bytes)
             .map_err(|error| invalid(format!("the module is not valid: {error}")))?;
@@ -69,6 +80,11 @@ impl Module {
             }
         }
         Ok(Module(module))
+    }
+
+    /// Whether the module wants arrays of JSON values also from streams whose pages are bytes.
+    pub(crate) fn reads_json(&self) -> bool {
+        self.0.get_export("reads_json").is_some()
     }
 
     /// A new instance.
@@ -125,19 +141,24 @@ impl Machine {
     /// Folds a page.
     pub(crate) fn fold(&mut self, page: &[u8]) -> Result<(), FoldError> {
         let place = self.put(page)?;
-        let result = self.call(self.fold, place, "fold")?;
-        self.accepted(result, Cause::Event, "the module refuses an event")
+        let result = self.call(self.fold, place, "fold");
+        result
+            .and_then(|result| self.accepted(result, Cause::Event, "the module refuses an event"))
+            .map_err(FoldError::in_event)
     }
 
     /// Loads a saved state.
     pub(crate) fn load(&mut self, state: &[u8]) -> Result<(), FoldError> {
         let place = self.put(state)?;
-        let result = self.call(self.load, place, "load")?;
+        let result = self.call_for_state(self.load, place, "load", state.len())?;
         self.accepted(result, Cause::State, "the module refuses the saved state")
     }
 
     pub(crate) fn save(&mut self) -> Result<Vec<u8>, FoldError> {
-        let place = self.call(self.save, (), "save")?;
+        let place = self.call_for_state(self.save, (), "save", self.memory() / MEMORY_PER_STATE)?;
+        if place == SAVE_REFUSED {
+            self.accepted(-2, Cause::Trap, "the module cannot save its state")?;
+        }
         let state = self.get(place, "save")?;
         let bytes_max = self.limits.state_bytes;
         if state.len() > bytes_max {
@@ -194,6 +215,10 @@ impl Machine {
         if result == 0 {
             return Ok(());
         }
+        let Growth { bytes_max, is_refused } = self.store.data();
+        if *is_refused {
+            return Err(FoldError::new(Cause::Memory, format!("the module needs more memory than {bytes_max} bytes")));
+        }
         let Some(function) = self.error else {
             return Err(FoldError::new(cause, format!("{reason}: it returned {result}")));
         };
@@ -210,10 +235,23 @@ impl Machine {
         parameters: P,
         name: &str,
     ) -> Result<R, FoldError> {
+        self.call_for_state(function, parameters, name, 0)
+    }
+
+    /// Calls a function that reads or writes a state of this size, within limits that grow with it.
+    fn call_for_state<P: WasmParams, R: WasmResults>(
+        &mut self,
+        function: TypedFunc<P, R>,
+        parameters: P,
+        name: &str,
+        state_bytes: usize,
+    ) -> Result<R, FoldError> {
+        let shares = u32::try_from(1 + state_bytes.min(self.limits.state_bytes) / SHARE_BYTES).unwrap_or(u32::MAX);
+        let (fuel, time) = (self.limits.fuel.saturating_mul(shares.into()), self.limits.time.saturating_mul(shares));
         // Earlier calls may have done without more memory.
         self.store.data_mut().is_refused = false;
-        let deadline = SystemClock.now().after(self.limits.time);
-        let mut left = self.limits.fuel;
+        let deadline = SystemClock.now().after(time);
+        let mut left = fuel;
         let mut portion = left.min(FUEL_PORTION);
         self.refuel(portion, name)?;
         let mut call = function.call_resumable(&mut self.store, parameters);
@@ -226,11 +264,11 @@ impl Machine {
             };
             left -= portion - self.store.get_fuel().unwrap_or_default().min(portion);
             if paused.required_fuel() > left {
-                let message = format!("the function {name} of the module uses more fuel than {}", self.limits.fuel);
+                let message = format!("the function {name} of the module uses more fuel than {fuel}");
                 return Err(FoldError::new(Cause::Fuel, message));
             }
             if SystemClock.now() >= deadline {
-                let message = format!("the function {name} of the module takes longer than {:?}", self.limits.time);
+                let message = format!("the function {name} of the module takes longer than {time:?}");
                 return Err(FoldError::new(Cause::Time, message));
             }
             portion = left.min(FUEL_PORTION.max(paused.required_fuel()));

@@ -8,13 +8,15 @@ mod item;
 mod ranges;
 mod wire;
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 use crate::builtin::Reduce;
-use crate::json::{Pointer, string, type_of};
+use crate::cached::CachedMap;
+use crate::json::{Pointer, type_of, wtf8};
 
 use item::Item;
 use ranges::{Deletes, Ranges};
@@ -24,8 +26,11 @@ use wire::{Invalid, NUMBER_MAX, Reader, put_number};
 pub(crate) struct Document {
     /// Where an event has the update, in base64.
     update: Pointer,
-    clients: BTreeMap<u64, Client>,
+    /// In the order in which Yjs writes them.
+    clients: CachedMap<Reverse<u64>, Client>,
     deletes: Deletes,
+    /// The clocks of each client that were inserted or deleted since the last compaction.
+    changed: BTreeMap<u64, Ranges>,
     /// An upper bound of the size.
     bytes: usize,
     /// The size after the last compaction.
@@ -36,7 +41,7 @@ pub(crate) struct Document {
 #[derive(Default)]
 struct Client {
     /// By their clocks. They do not overlap.
-    items: BTreeMap<u64, Item>,
+    items: CachedMap<u64, Item>,
     /// The clocks of all items.
     known: Ranges,
 }
@@ -46,7 +51,8 @@ const COMPACTED_BYTES: usize = 1 << 20;
 
 impl Document {
     pub(crate) fn new(update: Pointer) -> Document {
-        Document { update, clients: BTreeMap::new(), deletes: Deletes::default(), bytes: 2, compacted: 2 }
+        let (clients, deletes) = (CachedMap::default(), Deletes::default());
+        Document { update, clients, deletes, changed: BTreeMap::new(), bytes: 2, compacted: 2 }
     }
 
     /// Adds an update of version 1. An error changes nothing.
@@ -68,9 +74,13 @@ impl Document {
         let deletes = Deletes::read(&mut reader)?;
         reader.end()?;
         for (client, clock, item) in items {
-            self.clients.entry(client).or_default().add((client, clock), item);
+            self.changed.entry(client).or_default().add(clock, clock + item.len());
+            self.clients.get_or_default(Reverse(client)).add((client, clock), item);
         }
-        self.deletes.add_all(deletes);
+        for (client, start, end) in deletes {
+            self.changed.entry(client).or_default().add(start, end);
+            self.deletes.add(client, start, end);
+        }
         self.bytes += update.len();
         if self.bytes > 2 * self.compacted + COMPACTED_BYTES {
             self.tidy();
@@ -80,35 +90,32 @@ impl Document {
 
     /// Drops deleted content, joins items, and makes `bytes` exact. Returns the document as one update.
     fn tidy(&mut self) -> Vec<u8> {
-        for (client, Client { items, .. }) in &mut self.clients {
-            *items = compacted(*client, std::mem::take(items), self.deletes.of(*client));
+        for (id, changed) in std::mem::take(&mut self.changed) {
+            if let Some(client) = self.clients.get_mut(&Reverse(id)) {
+                client.compact(id, &changed, self.deletes.of(id));
+            }
         }
         let update = self.encode();
         (self.compacted, self.bytes) = (update.len(), update.len());
         update
     }
 
-    /// One update with the whole document. The clients are in the order in which Yjs writes them.
-    fn encode(&self) -> Vec<u8> {
+    /// One update with the whole document.
+    fn encode(&mut self) -> Vec<u8> {
         let mut out = Vec::with_capacity(self.bytes);
         put_number(self.clients.len() as u64, &mut out);
-        for (client, Client { items, .. }) in self.clients.iter().rev() {
+        self.clients.write(&mut out, |Reverse(client), Client { items, known }, out| {
             let first = items.keys().next().copied().unwrap_or_default();
-            let (mut count, mut next, mut body) = (0, first, Vec::new());
-            for (clock, item) in items {
-                if *clock > next {
-                    Item::skip(clock - next).write(&mut body);
-                    count += 1;
+            for number in [(items.len() + known.gaps()) as u64, *client, first] {
+                put_number(number, out);
+            }
+            items.write(out, |clock, item, out| {
+                if let Some(gap) = known.gap_before(*clock) {
+                    Item::skip(gap).write(out);
                 }
-                item.write(&mut body);
-                count += 1;
-                next = clock + item.len();
-            }
-            for number in [count, *client, first] {
-                put_number(number, &mut out);
-            }
-            out.append(&mut body);
-        }
+                item.write(out);
+            });
+        });
         self.deletes.write(&mut out);
         out
     }
@@ -118,9 +125,13 @@ impl Reduce for Document {
     fn add(&mut self, event: &str) -> Result<(), String> {
         // Other messages have the presence of editors.
         let Some(value) = self.update.find(event).filter(|value| *value != "null") else { return Ok(()) };
-        let text = string(value).ok_or_else(|| format!("the update is {}, not a string", type_of(value)))?;
+        let text = wtf8(value).ok_or_else(|| format!("the update is {}, not a string", type_of(value)))?;
         let update = STANDARD.decode(&*text).map_err(|error| format!("the update is not in base64: {error}"))?;
-        self.apply(&update).map_err(|Invalid| "the update is not an update of Yjs in version 1".to_owned())
+        self.add_binary(&update)
+    }
+
+    fn add_binary(&mut self, update: &[u8]) -> Result<(), String> {
+        self.apply(update).map_err(|Invalid| "the update is not an update of Yjs in version 1".to_owned())
     }
 
     fn save(&mut self) -> Vec<u8> {
@@ -139,8 +150,10 @@ impl Reduce for Document {
         self.bytes
     }
 
-    fn entries(&self) -> usize {
-        self.clients.values().map(|client| client.items.len()).sum()
+    fn overhead(&self) -> usize {
+        // Trees are half full, and the first node of each has room for eleven items.
+        let items: usize = self.clients.values().map(|client| 2 * client.items.len() + 11).sum();
+        items * size_of::<(u64, Item)>() + self.deletes.memory()
     }
 
     /// Does nothing after few updates. Otherwise each update of a document at the limit would cost as much as all of it.
@@ -155,12 +168,11 @@ impl Client {
     /// Adds what is new of an item.
     fn add(&mut self, id: (u64, u64), item: Item) {
         let (clock, end) = (id.1, id.1 + item.len());
-        if let Some(mut last) = self.items.last_entry()
-            && last.key() + last.get().len() == clock
+        if let Some((&start, _)) = self.items.last_key_value().filter(|(start, last)| **start + last.len() == clock)
+            && let Some(last) = self.items.get_mut(&start)
         {
             // The usual case: a client continues.
-            let start = *last.key();
-            if let Some(item) = last.get_mut().join((id.0, start), item) {
+            if let Some(item) = last.join((id.0, start), item) {
                 self.items.insert(clock, item);
             }
         } else {
@@ -174,11 +186,35 @@ impl Client {
         }
         self.known.add(clock, end);
     }
+
+    /// Compacts the items with changed clocks, and their neighbours. That also renews the gap that is encoded with the next item.
+    fn compact(&mut self, client: u64, changed: &Ranges, deletes: Option<&Ranges>) {
+        let mut spans = Ranges::default();
+        for (start, end) in changed.iter() {
+            // The item with `start` may begin earlier, and the one before it is its neighbour.
+            let first = self.items.range(..=start).rev().take(2).last().map_or(start, |(clock, _)| *clock);
+            let last = self.items.range(end..).next().map_or(end, |(clock, _)| *clock);
+            spans.add(first, last + 1);
+        }
+        for (start, end) in spans.iter() {
+            let clocks: Vec<u64> = self.items.range(start..end).map(|(clock, _)| *clock).collect();
+            if clocks.len() == self.items.len() {
+                // After `load`. Building a tree is much faster than changing each item of it.
+                let items = std::mem::take(&mut self.items).into_entries();
+                self.items = compacted(client, items, deletes).into_iter().collect();
+                return;
+            }
+            let items = clocks.into_iter().filter_map(|clock| Some((clock, self.items.remove(&clock)?)));
+            for (clock, item) in compacted(client, items, deletes) {
+                self.items.insert(clock, item);
+            }
+        }
+    }
 }
 
 /// The same items, where deleted ones have no content, and neighbours are joined where possible.
-fn compacted(client: u64, items: BTreeMap<u64, Item>, deletes: Option<&Ranges>) -> BTreeMap<u64, Item> {
-    let mut done: Vec<(u64, Item)> = Vec::with_capacity(items.len());
+fn compacted(client: u64, items: impl Iterator<Item = (u64, Item)>, deletes: Option<&Ranges>) -> Vec<(u64, Item)> {
+    let mut done: Vec<(u64, Item)> = Vec::new();
     for (clock, item) in items {
         let end = clock + item.len();
         let (changes, mut is_deleted) = deletes.map(|deletes| deletes.changes(clock, end)).unwrap_or_default();
@@ -194,7 +230,7 @@ fn compacted(client: u64, items: BTreeMap<u64, Item>, deletes: Option<&Ranges>) 
             done.extend(rest.map(|part| (clock, part)));
         }
     }
-    done.into_iter().collect()
+    done
 }
 
 #[cfg(test)]

@@ -12,8 +12,8 @@ impl Accumulate for Count {
         Ok(())
     }
 
-    fn write(&self, out: &mut String) {
-        out.push_str(&self.0.to_string());
+    fn write(&mut self, out: &mut Vec<u8>) {
+        out.extend_from_slice(self.0.to_string().as_bytes());
     }
 
     fn read(json: &str) -> Result<Self, String> {

@@ -1,9 +1,7 @@
 //! One state for all events ([`Alone`]), or one for each key ([`Grouped`]).
 
-use std::collections::BTreeMap;
-
-use super::{Accumulate, Reduce, object, valid};
-use crate::json::{Pointer, Scanner, string, type_of, write_string};
+use super::{Accumulate, Members, Reduce, member_overhead, object, valid, write_object};
+use crate::json::{Pointer, Scanner, type_of, wtf8};
 
 /// One state for all events.
 pub(super) struct Alone<A> {
@@ -21,17 +19,15 @@ impl<A: Accumulate> Reduce for Alone<A> {
     fn add(&mut self, event: &str) -> Result<(), String> {
         match self.value.find(event) {
             None => Ok(()),
-            Some("null") if A::NULL_REMOVES => {
-                self.state = A::default();
-                Ok(())
-            }
-            Some("null") => Ok(()),
+            Some("null") if !A::NULL_REMOVES => Ok(()),
             Some(value) => self.state.add(value),
         }
     }
 
     fn save(&mut self) -> Vec<u8> {
-        self.state.save()
+        let mut out = Vec::with_capacity(self.state.bytes());
+        self.state.write(&mut out);
+        out
     }
 
     fn load(&mut self, state: &[u8]) -> Result<(), String> {
@@ -42,14 +38,19 @@ impl<A: Accumulate> Reduce for Alone<A> {
     fn bytes(&self) -> usize {
         self.state.bytes()
     }
+
+    fn overhead(&self) -> usize {
+        self.state.overhead()
+    }
 }
 
 /// A state for each key, saved as a JSON object in the order of the keys.
 pub(super) struct Grouped<A> {
     value: Pointer,
     key: Pointer,
-    states: BTreeMap<Box<str>, A>,
+    states: Members<A>,
     bytes: usize,
+    overhead: usize,
 }
 
 /// What an entry needs beside its key and its state: quotes, a colon and a comma.
@@ -57,12 +58,20 @@ const ENTRY_BYTES: usize = 4;
 
 impl<A: Accumulate> Grouped<A> {
     pub(super) fn new(value: Pointer, key: Pointer) -> Self {
-        Grouped { value, key, states: BTreeMap::new(), bytes: 2 }
+        Grouped { value, key, states: Members::default(), bytes: 2, overhead: 0 }
     }
 
-    fn remove(&mut self, key: &str) {
+    /// Adds the state of a new key.
+    fn insert(&mut self, key: &[u8], state: A) {
+        self.bytes += key.len() + state.bytes() + ENTRY_BYTES;
+        self.overhead += state.overhead() + member_overhead::<A>();
+        self.states.insert(key.into(), state);
+    }
+
+    fn remove(&mut self, key: &[u8]) {
         if let Some(state) = self.states.remove(key) {
             self.bytes -= key.len() + state.bytes() + ENTRY_BYTES;
+            self.overhead -= state.overhead() + member_overhead::<A>();
         }
     }
 }
@@ -70,13 +79,13 @@ impl<A: Accumulate> Grouped<A> {
 impl<A: Accumulate> Reduce for Grouped<A> {
     fn add(&mut self, event: &str) -> Result<(), String> {
         let Some(key) = self.key.find(event).filter(|key| *key != "null") else { return Ok(()) };
-        let text = string(key);
+        let text = wtf8(key);
         let key = match &text {
             Some(text) => &**text,
             None if key.starts_with(['{', '[']) => {
                 return Err(format!("the key at {} is {}, not a string or a number", self.key, type_of(key)));
             }
-            None => key,
+            None => key.as_bytes(),
         };
         let value = match self.value.find(event) {
             None => return Ok(()),
@@ -88,42 +97,32 @@ impl<A: Accumulate> Reduce for Grouped<A> {
             Some(value) => value,
         };
         if let Some(state) = self.states.get_mut(key) {
-            let before = state.bytes();
+            let (bytes, overhead) = (state.bytes(), state.overhead());
             state.add(value)?;
-            self.bytes = self.bytes - before + state.bytes();
+            self.bytes = self.bytes - bytes + state.bytes();
+            self.overhead = self.overhead - overhead + state.overhead();
         } else {
             let mut state = A::default();
             state.add(value)?;
-            self.bytes += key.len() + state.bytes() + ENTRY_BYTES;
-            self.states.insert(key.into(), state);
+            self.insert(key, state);
         }
         Ok(())
     }
 
     fn save(&mut self) -> Vec<u8> {
-        let mut out = String::with_capacity(self.bytes);
-        out.push('{');
-        for (index, (key, state)) in self.states.iter().enumerate() {
-            if index > 0 {
-                out.push(',');
-            }
-            write_string(key, &mut out);
-            out.push(':');
-            state.write(&mut out);
-        }
-        out.push('}');
-        out.into_bytes()
+        let mut out = Vec::with_capacity(self.bytes);
+        write_object(&mut self.states, &mut out, A::write);
+        out
     }
 
     fn load(&mut self, state: &[u8]) -> Result<(), String> {
         let mut scanner = Scanner::new(object(valid(state)?)?);
         let mut loaded = Self::new(self.value.clone(), self.key.clone());
         while let Some(name) = scanner.name() {
-            let key = string(name).ok_or("a name is not valid")?;
-            let state = A::read(scanner.value()).map_err(|reason| format!("the state of {key:?}: {reason}"))?;
+            let key = wtf8(name).ok_or("a name is not valid")?;
+            let state = A::read(scanner.value()).map_err(|reason| format!("the state of {name}: {reason}"))?;
             loaded.remove(&key);
-            loaded.bytes += key.len() + state.bytes() + ENTRY_BYTES;
-            loaded.states.insert(key.into(), state);
+            loaded.insert(&key, state);
         }
         *self = loaded;
         Ok(())
@@ -133,7 +132,7 @@ impl<A: Accumulate> Reduce for Grouped<A> {
         self.bytes
     }
 
-    fn entries(&self) -> usize {
-        self.states.len()
+    fn overhead(&self) -> usize {
+        self.overhead
     }
 }

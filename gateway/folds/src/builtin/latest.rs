@@ -14,8 +14,8 @@ impl Accumulate for Latest {
         Ok(())
     }
 
-    fn write(&self, out: &mut String) {
-        out.push_str(self.0.as_deref().unwrap_or("null"));
+    fn write(&mut self, out: &mut Vec<u8>) {
+        out.extend_from_slice(self.0.as_deref().unwrap_or("null").as_bytes());
     }
 
     fn read(json: &str) -> Result<Self, String> {

@@ -1,10 +1,10 @@
-//! [`Document`]: a JSON document to which events are merged (RFC 7386).
+//! [`Document`]: a JSON document to which events are merged (RFC 7396).
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::ops::{Add, Sub};
 
-use super::Accumulate;
-use crate::json::{Scanner, string, write_string};
+use super::{Accumulate, Members, member_overhead, object_overhead, write_object};
+use crate::json::{Scanner, wtf8};
 
 /// The deepest nesting of objects.
 const DEPTH_MAX: usize = 128;
@@ -13,11 +13,36 @@ const DEPTH_MAX: usize = 128;
 /// as a whole.
 pub(super) struct Document {
     root: Node,
+    size: Size,
+}
+
+/// The size of a value, roughly as written, and the memory that it needs beside that.
+#[derive(Clone, Copy)]
+struct Size {
     bytes: usize,
+    overhead: usize,
+}
+
+const EMPTY_OBJECT: Size = Size { bytes: 2, overhead: object_overhead::<Node>() };
+
+impl Add for Size {
+    type Output = Size;
+
+    fn add(self, other: Size) -> Size {
+        Size { bytes: self.bytes + other.bytes, overhead: self.overhead + other.overhead }
+    }
+}
+
+impl Sub for Size {
+    type Output = Size;
+
+    fn sub(self, other: Size) -> Size {
+        Size { bytes: self.bytes - other.bytes, overhead: self.overhead - other.overhead }
+    }
 }
 
 enum Node {
-    Object(BTreeMap<Box<str>, Node>),
+    Object(Members<Node>),
     /// Any other value, as it was written.
     Value(String),
 }
@@ -25,13 +50,13 @@ enum Node {
 /// A parsed event. It borrows its texts, because most of them replace a value of the same size.
 enum Patch<'a> {
     /// Members in the order of their names. Each name occurs once.
-    Object(Vec<(Cow<'a, str>, Patch<'a>)>),
+    Object(Vec<(Cow<'a, [u8]>, Patch<'a>)>),
     Value(&'a str),
 }
 
 impl Default for Document {
     fn default() -> Document {
-        Document { root: Node::Object(BTreeMap::new()), bytes: 2 }
+        Document { root: Node::Object(Members::default()), size: EMPTY_OBJECT }
     }
 }
 
@@ -40,21 +65,25 @@ impl Accumulate for Document {
 
     fn add(&mut self, value: &str) -> Result<(), String> {
         let patch = Patch::parse(&mut Scanner::new(value), 0)?;
-        self.root.merge(patch, &mut self.bytes);
+        self.root.merge(patch, &mut self.size);
         Ok(())
     }
 
-    fn write(&self, out: &mut String) {
+    fn write(&mut self, out: &mut Vec<u8>) {
         self.root.write(out);
     }
 
     fn read(json: &str) -> Result<Self, String> {
         let root = Node::from(Patch::parse(&mut Scanner::new(json), 0)?);
-        Ok(Document { bytes: root.bytes(), root })
+        Ok(Document { size: root.size(), root })
     }
 
     fn bytes(&self) -> usize {
-        self.bytes
+        self.size.bytes
+    }
+
+    fn overhead(&self) -> usize {
+        self.size.overhead
     }
 }
 
@@ -68,7 +97,7 @@ impl<'a> Patch<'a> {
         }
         let mut members = Vec::new();
         while let Some(name) = scanner.name() {
-            let name = string(name).ok_or("a name is not valid")?;
+            let name = wtf8(name).ok_or("a name is not valid")?;
             members.push((name, Patch::parse(scanner, depth + 1)?));
         }
         // Of equal names the last one counts.
@@ -92,11 +121,12 @@ impl From<Patch<'_>> for Node {
 
 impl Node {
     /// Merges a patch, and keeps the size of the document up to date.
-    fn merge(&mut self, patch: Patch<'_>, bytes: &mut usize) {
+    fn merge(&mut self, patch: Patch<'_>, size: &mut Size) {
         let changes = match patch {
             Patch::Object(changes) => changes,
             Patch::Value(value) => {
-                *bytes = *bytes - self.bytes() + value.len();
+                *size = *size - self.size();
+                size.bytes += value.len();
                 match self {
                     Node::Value(old) if old.len() == value.len() => value.clone_into(old),
                     _ => *self = Node::Value(value.to_owned()),
@@ -104,54 +134,45 @@ impl Node {
                 return;
             }
         };
-        if let Node::Value(value) = self {
-            *bytes = *bytes - value.len() + 2;
-            *self = Node::Object(BTreeMap::new());
+        if let Node::Value(_) = self {
+            *size = *size - self.size() + EMPTY_OBJECT;
+            *self = Node::Object(Members::default());
         }
         let Node::Object(members) = self else { return };
         for (name, change) in changes {
             if matches!(change, Patch::Value("null")) {
                 if let Some(removed) = members.remove(&*name) {
-                    *bytes -= member_bytes(&name, &removed);
+                    *size = *size - member_size(&name, &removed);
                 }
             } else if let Some(member) = members.get_mut(&*name) {
-                member.merge(change, bytes);
+                member.merge(change, size);
             } else {
-                let mut member = Node::Object(BTreeMap::new());
-                *bytes += member_bytes(&name, &member);
-                member.merge(change, bytes);
+                let mut member = Node::Object(Members::default());
+                *size = *size + member_size(&name, &member);
+                member.merge(change, size);
                 members.insert(name.into(), member);
             }
         }
     }
 
-    fn write(&self, out: &mut String) {
-        let members = match self {
-            Node::Value(value) => return out.push_str(value),
-            Node::Object(members) => members,
-        };
-        out.push('{');
-        for (index, (name, member)) in members.iter().enumerate() {
-            if index > 0 {
-                out.push(',');
-            }
-            write_string(name, out);
-            out.push(':');
-            member.write(out);
+    fn write(&mut self, out: &mut Vec<u8>) {
+        match self {
+            Node::Value(value) => out.extend_from_slice(value.as_bytes()),
+            Node::Object(members) => write_object(members, out, Node::write),
         }
-        out.push('}');
     }
 
-    /// The size, roughly as written.
-    fn bytes(&self) -> usize {
+    fn size(&self) -> Size {
         match self {
-            Node::Value(value) => value.len(),
-            Node::Object(members) => 2 + members.iter().map(|(name, member)| member_bytes(name, member)).sum::<usize>(),
+            Node::Value(value) => Size { bytes: value.len(), overhead: 0 },
+            Node::Object(members) => {
+                members.iter().map(|(name, member)| member_size(name, member)).fold(EMPTY_OBJECT, Size::add)
+            }
         }
     }
 }
 
 /// The size of a member with its quotes, colon and comma.
-fn member_bytes(name: &str, member: &Node) -> usize {
-    name.len() + 4 + member.bytes()
+fn member_size(name: &[u8], member: &Node) -> Size {
+    member.size() + Size { bytes: name.len() + 4, overhead: member_overhead::<Node>() }
 }

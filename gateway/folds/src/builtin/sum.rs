@@ -17,16 +17,16 @@ impl Accumulate for Sum {
         Ok(())
     }
 
-    fn write(&self, out: &mut String) {
+    fn write(&mut self, out: &mut Vec<u8>) {
         let (whole, part) = (self.0.unsigned_abs() / UNIT, self.0.unsigned_abs() % UNIT);
         if self.0 < 0 {
-            out.push('-');
+            out.push(b'-');
         }
-        out.push_str(&whole.to_string());
+        out.extend_from_slice(whole.to_string().as_bytes());
         if part > 0 {
             let digits = format!("{part:018}");
-            out.push('.');
-            out.push_str(digits.trim_end_matches('0'));
+            out.push(b'.');
+            out.extend_from_slice(digits.trim_end_matches('0').as_bytes());
         }
     }
 

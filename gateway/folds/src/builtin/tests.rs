@@ -1,6 +1,7 @@
 //! Tests of the built-in folds.
 
 use super::*;
+use crate::tests::Random;
 use crate::{Fold, Instance};
 
 fn start(spec: &str) -> Instance {
@@ -57,7 +58,7 @@ fn keeps_the_latest_value() {
     );
 }
 
-/// The examples of RFC 7386, appendix A, for documents that are objects.
+/// The examples of RFC 7396, appendix A, for documents that are objects.
 #[test]
 fn merges_documents() {
     let cases = [
@@ -101,6 +102,123 @@ fn joins_texts() {
         "{}",
         &[(r#"{"id":"m1","delta":"a\""}"#, r#"{"m1":"a\""}"#), (r#"{"id":"m1","delta":"b"}"#, r#"{"m1":"a\"b"}"#)],
     );
+}
+
+#[test]
+fn joins_the_halves_of_a_character() {
+    let waiting = "\u{fffd}\u{fe08}\u{fe03}\u{fe0d}";
+    check(
+        "text",
+        "",
+        &[
+            (r#""Hi \ud83d""#, &format!("Hi {waiting}")),
+            (r#""""#, &format!("Hi {waiting}")),
+            (r#""\udc4b\ud83d""#, &format!("Hi 👋{waiting}")),
+            (r#""\ud83d""#, &format!("Hi 👋\u{fffd}{waiting}")),
+            (r#""!\udc4b\ud83d.""#, "Hi 👋\u{fffd}\u{fffd}!\u{fffd}\u{fffd}."),
+            (r#""\udc4b""#, "Hi 👋\u{fffd}\u{fffd}!\u{fffd}\u{fffd}.\u{fffd}"),
+        ],
+    );
+    check(
+        "text /1 by /0",
+        "{}",
+        &[
+            (r#"["a","\n\ud83d"]"#, &format!(r#"{{"a":"\n{waiting}"}}"#)),
+            (r#"["b","\udc4b"]"#, &format!("{{\"a\":\"\\n{waiting}\",\"b\":\"\u{fffd}\"}}")),
+            (r#"["a","\udc4b\""]"#, "{\"a\":\"\\n👋\\\"\",\"b\":\"\u{fffd}\"}"),
+        ],
+    );
+}
+
+#[test]
+fn names_and_keys_keep_halves_of_characters() {
+    check(
+        "count by /0",
+        "{}",
+        &[
+            (r#"["\ud83d"]"#, r#"{"\ud83d":1}"#),
+            (r#"["\uD83D"]"#, r#"{"\ud83d":2}"#),
+            (r#"["\ud83e"]"#, r#"{"\ud83d":2,"\ud83e":1}"#),
+        ],
+    );
+    check("merge", "{}", &[(r#"{"a\udc4b":1}"#, r#"{"a\udc4b":1}"#), (r#"{"a\udc4b":null}"#, "{}")]);
+    let insert = r#"{"type":"\ud83d","key":"\udc4b","value":1,"headers":{"operation":"insert"}}"#;
+    check("state", "{}", &[(insert, r#"{"\ud83d":{"\udc4b":1}}"#), (insert, r#"{"\ud83d":{"\udc4b":1}}"#)]);
+}
+
+#[test]
+fn merging_null_gives_null() {
+    check("merge", "{}", &[(r#"{"a":1}"#, r#"{"a":1}"#), ("null", "null"), (r#"{"b":2}"#, r#"{"b":2}"#)]);
+}
+
+#[test]
+fn a_partial_update_keeps_other_members() {
+    let event = |operation, value| {
+        format!(r#"{{"type":"t","key":"k","value":{value},"headers":{{"operation":"{operation}"}}}}"#)
+    };
+    check(
+        "state partial",
+        "{}",
+        &[
+            (&event("insert", r#"{"b":{"x":1}, "a":1.0}"#), r#"{"t":{"k":{"b":{"x":1}, "a":1.0}}}"#),
+            (&event("update", r#"{"c":null,"b":{"y":2}}"#), r#"{"t":{"k":{"b":{"y":2},"a":1.0,"c":null}}}"#),
+            (&event("insert", r#"{"c":3}"#), r#"{"t":{"k":{"b":{"y":2},"a":1.0,"c":3}}}"#),
+            (&event("delete", "null"), "{}"),
+            (&event("upsert", "{}"), r#"{"t":{"k":{}}}"#),
+            (&event("update", "1"), r#"{"t":{"k":1}}"#),
+        ],
+    );
+}
+
+#[test]
+fn skips_refused_events_but_stops_at_a_full_state() {
+    let limits = Limits { state_bytes: 50, ..Limits::default() };
+    let mut instance = Fold::parse("sum").expect("a fold").start(Input::Json, &limits).expect("an instance");
+    instance.skip_refused();
+    instance.fold(br#"[1,"2",3,{}]"#).expect("no error");
+    assert_eq!((&*saved(&mut instance), instance.skipped()), ("4", 2));
+    let error = instance.fold(br#"[true,123456789012345]"#).expect_err("too large");
+    assert_eq!((error.cause, error.folded, instance.skipped()), (Cause::StateSize, 5, 3));
+    instance.load(b"7").expect("a state");
+    instance.fold(b"[[]]").expect("it still skips");
+    assert_eq!(instance.skipped(), 1);
+}
+
+/// An instance that saves after each event, and sometimes loads, has the states of one that folds everything at once.
+#[test]
+fn saving_in_between_changes_nothing() {
+    let specs = ["latest /value by /key", "merge /value", "merge /value by /type", "text /text by /key", "text /text"];
+    for spec in specs.into_iter().chain(["count by /key", "state", "state partial"]) {
+        for seed in 0..10 {
+            let mut random = Random(seed);
+            let (mut kept, mut events) = (start(spec), Vec::new());
+            for step in 0..120 {
+                let [kind, key, outer, inner] = [3, 30, 4, 20].map(|limit| random.below(limit));
+                let value = random.pick(&["null", "1", r#""a longer text than the others""#, r#"{"x":[]}"#]);
+                let value = if random.below(20) == 0 {
+                    "null".to_owned()
+                } else {
+                    format!(r#"{{"{outer}":{{"{inner}":{value}}}}}"#)
+                };
+                let text = random.pick(&["a", "", r"\n", r"\ud83d", r"\udc4b", r"\udc4b\ud83e"]);
+                let operation = random.pick(&["insert", "update", "delete"]);
+                let event = format!(
+                    r#"{{"type":"{kind}","key":"{key}","value":{value},"text":"{text}","headers":{{"operation":"{operation}"}}}}"#
+                );
+                kept.fold(format!("[{event}]").as_bytes()).expect(spec);
+                events.push(event);
+                let state = saved(&mut kept);
+                if step % 20 == 19 {
+                    let mut whole = start(spec);
+                    whole.fold(format!("[{}]", events.join(",")).as_bytes()).expect(spec);
+                    assert_eq!((&state, kept.memory()), (&saved(&mut whole), whole.memory()), "{spec}, seed {seed}");
+                }
+                if random.below(30) == 0 {
+                    kept.load(state.as_bytes()).expect(spec);
+                }
+            }
+        }
+    }
 }
 
 #[test]

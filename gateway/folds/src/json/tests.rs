@@ -57,15 +57,38 @@ fn other_input_gives_no_panic() {
     ] {
         let _ = pointer.find(text);
         let mut scanner = Scanner::new(text);
-        let _ = (scanner.name(), scanner.has_element(), scanner.value(), scanner.value(), string(text));
+        let _ = (scanner.name(), scanner.has_element(), scanner.value(), scanner.value(), wtf8(text));
     }
 }
 
 #[test]
 fn strings_are_written_as_json() {
-    for text in ["", "plain", "ä", "a\"b\\c", "line\nbreak\u{1}"] {
-        let mut json = String::new();
-        write_string(text, &mut json);
-        assert_eq!(string(&json).as_deref(), Some(text), "{json}");
+    let controls: String = ('\0'..='\u{7f}').collect();
+    for text in ["", "plain", "ä한👋", "a\"b\\c", &controls] {
+        let mut json = Vec::new();
+        write_wtf8(text.as_bytes(), &mut json);
+        let json = String::from_utf8(json).expect("text");
+        assert_eq!(json, serde_json::Value::from(text).to_string());
+        assert_eq!(wtf8(&json).as_deref(), Some(text.as_bytes()), "{json}");
     }
+}
+
+#[test]
+fn halves_of_surrogate_pairs_are_kept() {
+    for (json, expected) in [
+        (r#""\uD83D\uDC4B\/""#, r#""👋/""#),
+        (r#""a\uD83D""#, r#""a\ud83d""#),
+        (r#""\udc4b\ud83d\ud83d\udc4b\ud83d\u0041""#, r#""\udc4b\ud83d👋\ud83dA""#),
+    ] {
+        let mut written = Vec::new();
+        write_wtf8(&wtf8(json).expect(json), &mut written);
+        assert_eq!(str::from_utf8(&written), Ok(expected));
+    }
+}
+
+#[test]
+fn a_pointer_takes_the_last_of_equal_names() {
+    let event = r#"{"a": {"b": 1, "c": 2}, "\u0061": {"b": 3, "b": 4}}"#;
+    assert_eq!(Pointer::parse("/a/b").expect("a pointer").find(event), Some("4"));
+    assert_eq!(Pointer::parse("/a/c").expect("a pointer").find(event), None);
 }

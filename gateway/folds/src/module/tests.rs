@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::{Fold, Instance};
+use crate::{Fold, Input, Instance};
 
 const ADDER: &str = include_str!("adder.wat");
 
@@ -101,6 +101,67 @@ fn a_module_that_fails_keeps_its_last_valid_state() {
 }
 
 #[test]
+fn skips_the_events_at_which_a_module_fails() {
+    for harm in ["(return (i32.const 1))", "unreachable", "(loop $forever (br $forever))"] {
+        let mut instance = start(&module("(nop)", harm), &LIMITS);
+        instance.skip_refused();
+        instance.fold(b"[9,1,29,2,9]").expect(harm);
+        instance.fold(b"[9]").expect(harm);
+        assert_state(&mut instance, "0003");
+        assert_eq!(instance.skipped(), 4);
+    }
+}
+
+#[test]
+fn never_skips_for_a_lack_of_time_or_memory_or_a_page_of_bytes() {
+    let hurried = Limits { fuel: u64::MAX, time: Duration::from_millis(20), ..LIMITS };
+    let cases = [
+        ("(loop $forever (br $forever))", hurried, Input::Json, Cause::Time),
+        ("(drop (memory.grow (i32.const 1000))) unreachable", LIMITS, Input::Json, Cause::Memory),
+        ("(drop (memory.grow (i32.const 1000))) (return (i32.const 1))", LIMITS, Input::Json, Cause::Memory),
+        ("(return (i32.const 1))", LIMITS, Input::Bytes, Cause::Event),
+    ];
+    for (harm, limits, input, cause) in cases {
+        let mut instance = compile(&module("(nop)", harm)).expect(harm).start(input, &limits).expect(harm);
+        instance.skip_refused();
+        assert_eq!(instance.fold(b"[9]").expect_err(harm).cause, cause);
+        assert_eq!(instance.skipped(), 0);
+    }
+}
+
+#[test]
+fn a_module_gets_lines_as_events_only_if_it_asks() {
+    for (export, pending, state) in [("", 0, "0006"), ("(export \"reads_json\")", 1, "0003")] {
+        let fold = compile(&module("(func $again", &format!("(func $again {export}"))).expect("a module");
+        let mut instance = fold.start(Input::Lines, &LIMITS).expect("an instance");
+        instance.fold(b"1\n2\n3").expect("lines");
+        assert_eq!(instance.pending(), pending);
+        assert_state(&mut instance, state);
+    }
+}
+
+#[test]
+fn the_fuel_of_save_and_load_grows_with_the_state() {
+    let limits = Limits { memory_bytes: 16 << 20, state_bytes: 2 << 20, ..LIMITS };
+    let place = "(i64.const 0x10_0000_0004)";
+    for (pages, fuel) in [(0, 1_000_000), (64, 2_000_000), (250, 3_000_000)] {
+        let module = ADDER.replace("(nop)", &format!("(drop (memory.grow (i32.const {pages})))"));
+        let module = module.replace(place, &format!("(loop $forever (br $forever)) {place}"));
+        let mut instance = start(&wat::parse_str(module).expect("a module"), &limits);
+        instance.fold(b"[9]").expect("an event");
+        assert!(instance.save().expect_err("a loop").to_string().ends_with(&format!("fuel than {fuel}")), "{pages}");
+    }
+    let module = ADDER.replace("\"memory\") 2", "\"memory\") 40");
+    let module = module.replace("(i32.ne (local.get $length)", "(loop $again (br $again)) (i32.ne (local.get $length)");
+    let mut instance = start(&wat::parse_str(module).expect("a module"), &limits);
+    for (bytes, fuel) in [(4, 1_000_000), (2 << 20, 3_000_000)] {
+        assert!(
+            instance.load(&vec![0; bytes]).expect_err("a loop").to_string().ends_with(&format!("fuel than {fuel}"))
+        );
+    }
+}
+
+#[test]
 fn a_module_has_limited_time() {
     let limits = Limits { fuel: u64::MAX, time: Duration::from_millis(20), ..LIMITS };
     let mut instance = start(&module("(nop)", "(loop $forever (br $forever))"), &limits);
@@ -127,6 +188,7 @@ fn a_state_that_cannot_be_saved_or_loaded_is_reported() {
     let place = "(i64.const 0x10_0000_0004)";
     let cases = [
         (place, "(i64.const 0x10_ffff_ffff)", Cause::Trap, "save of the module returns a place outside of its memory"),
+        (place, "(i64.const -2)", Cause::Trap, "the module cannot save its state: no nines"),
         (place, "(i64.const -1)", Cause::Trap, "outside of its memory"),
         (place, "(i64.const 0x10_0001_d000)", Cause::StateSize, "the state has 118784 bytes, more than 100000"),
         (

@@ -1,6 +1,8 @@
 //! Tests of the fold of Yjs documents. `tests/folds/yjs.js` compares it with Yjs itself.
 
 use super::*;
+use crate::tests::Random;
+use crate::{Fold, Input, Limits};
 
 fn document() -> Document {
     Document::new(Pointer::parse("/update").expect("a pointer"))
@@ -82,6 +84,43 @@ fn drops_deleted_text() {
     // The deletion can arrive before the text, and in parts.
     assert_eq!(after(&[deleted(7, 3, text.len() as u64 - 1), typed.clone(), deleted(7, 2, 2)]), state);
     assert_eq!(after(&[typed, state.clone()]), state);
+}
+
+#[test]
+fn saving_in_between_changes_nothing() {
+    for seed in 0..30 {
+        let mut random = Random(seed);
+        let (mut kept, mut updates) = (document(), Vec::new());
+        for _ in 0..100 {
+            let [client, clock, len] = [3, 200, 6].map(|limit| random.below(limit) as u64);
+            let update = match random.below(3) {
+                0 => deleted(client, clock, len),
+                _ => typed(client, clock, &[&"x".repeat(1 + len as usize)]),
+            };
+            kept.apply(&update).expect("an update");
+            updates.push(update);
+            if random.below(3) == 0 {
+                assert_eq!(kept.save(), after(&updates), "seed {seed}");
+            }
+        }
+    }
+}
+
+#[test]
+fn folds_binary_streams_in_pages_of_any_size() {
+    let long = "long ".repeat(40);
+    let mut stream = Vec::new();
+    for update in [typed(1, 0, &["ab"]), vec![1, 2, 3], typed(1, 2, &[&long])] {
+        put_number(update.len() as u64, &mut stream);
+        stream.extend(update);
+    }
+    for size in 1..=stream.len() {
+        let mut instance = Fold::parse("yjs").expect("a fold").start(Input::Binary, &Limits::default()).expect("bytes");
+        instance.skip_refused();
+        stream.chunks(size).for_each(|page| instance.fold(page).expect("a page"));
+        assert_eq!(instance.save().expect("a state"), typed(1, 0, &[&format!("ab{long}")]));
+        assert_eq!((instance.skipped(), instance.pending()), (1, 0));
+    }
 }
 
 #[test]
