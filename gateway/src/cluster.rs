@@ -3,6 +3,7 @@
 mod bucket_settings;
 mod changes;
 pub(crate) mod companions;
+mod feed;
 mod hedged_read;
 pub(crate) mod jitter;
 pub(crate) mod lanes;
@@ -32,6 +33,7 @@ use ursula_proto::{NodeChannel, TargetRef, v1};
 use crate::metrics::Metrics;
 use bucket_settings::SettingsCache;
 pub(crate) use changes::WantedChanges;
+pub(crate) use feed::{AfterFeed, FeedConsumer, FeedEvents};
 use hedged_read::{GroupRead, ReadCandidate};
 use jitter::Jitter;
 use lanes::{Lanes, SessionClass};
@@ -81,7 +83,7 @@ pub(crate) struct TailSource {
 
 impl TailSource {
     /// Whether the node was not the believed leader when the tail was opened.
-    pub(crate) fn is_replica(&self) -> bool {
+    fn is_replica(&self) -> bool {
         self.leader.0 != Some(self.node)
     }
 }
@@ -257,7 +259,7 @@ impl Cluster {
     }
 
     /// Returns when a node other than the one that serves the tail became leader.
-    pub(crate) async fn leader_changed(&self, tail: &TailSource) {
+    async fn leader_changed(&self, tail: &TailSource) {
         let mut news = self.0.views.subscribe();
         let moved = |view: &Arc<View>| {
             let leader = view.placement(tail.group).map(|placement| (placement.leader, placement.term));
@@ -269,7 +271,7 @@ impl Cluster {
     }
 
     /// Records that the node of a tail does not lead, and its hint.
-    pub(crate) fn observe_leader(&self, tail: &TailSource, leader: Option<NodeId>, term: u64) {
+    fn observe_leader(&self, tail: &TailSource, leader: Option<NodeId>, term: u64) {
         self.0.views.observe_leader(tail.group, tail.node, leader, term);
     }
 

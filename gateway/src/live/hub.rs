@@ -82,9 +82,9 @@ impl Hub {
 }
 
 async fn run(hub: Hub, key: FeedKey, feed: Arc<Feed>) {
-    let Inner { cluster, clock, metrics, .. } = &*hub.0;
+    let Inner { cluster, clock, .. } = &*hub.0;
     loop {
-        let ended = feed.pump(cluster, &key, clock.as_ref(), metrics).await;
+        let ended = feed.pump(cluster, &key, clock.as_ref()).await;
         if ended {
             return hub.remove(&key);
         }

@@ -3,39 +3,29 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::StreamExt;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 use ursula_common::metrics::OpenGauge;
-use ursula_common::{ClusterId, CommitPosition, Error, GroupId};
-use ursula_proto::{from_status, v1};
+use ursula_common::{ClusterId, CommitPosition, Error, GroupId, NodeId};
+use ursula_proto::v1;
 use ursula_protocol::follow::events::Events;
 
 use super::board::FeedId;
 use super::selected::SelectedChanges;
 use super::{ChangeHub, KEEP_INTERVAL, missing};
-use crate::cluster::{Tail, WantedChanges};
+use crate::cluster::{AfterFeed, Cluster, FeedConsumer, FeedEvents, Tail, WantedChanges};
 
-/// Pause before a lost feed is opened again.
-const REOPEN_PAUSE: Duration = Duration::from_millis(100);
 /// Feeds are opened again this time after a new selection, with all selections that came meanwhile.
 const SELECT_PAUSE: Duration = Duration::from_millis(20);
-/// How long a replica serves a feed before the gateway tries the leader again.
-const RETURN_TO_LEADER_AFTER: Duration = Duration::from_secs(5);
-
-/// Why a feed ended.
-enum FeedEnd {
-    /// The feed should be opened again at once: at another node, or with other selections.
-    Changed,
-    Failed(Error),
-}
 
 /// Runs the feeds until no reader is left.
 pub(super) async fn run(hub: ChangeHub, groups: usize, run: u64) {
     let mut feeds = JoinSet::new();
     for group in 0..groups {
-        feeds.spawn(follow_group(hub.clone(), FeedId { run, group }));
+        let (cluster, id) = (hub.0.cluster.clone(), FeedId { run, group });
+        let mut feed = GroupFeed { hub: hub.clone(), id, version: 0 };
+        feeds.spawn(async move { cluster.keep_open(&mut feed).await });
     }
     loop {
         let newest = hub.board().newest();
@@ -51,80 +41,63 @@ pub(super) async fn run(hub: ChangeHub, groups: usize, run: u64) {
     }
 }
 
-async fn follow_group(hub: ChangeHub, feed: FeedId) {
-    let id = group_id(feed.group);
-    let cluster = &hub.0.cluster;
-    let mut avoid = None;
-    loop {
-        let (version, selections, after) = hub.board().wanted(feed.group);
-        let wanted = WantedChanges { selections, after, until: 0, without_data: false };
-        let failed = match cluster.follow(id, &wanted, avoid.take()).await {
-            Ok(tail) => {
-                let _open = OpenGauge::new(hub.0.metrics.change_feeds.clone());
-                let source = tail.source;
-                match drain(&hub, feed, version, tail).await {
-                    FeedEnd::Changed => continue,
-                    FeedEnd::Failed(error) => {
-                        avoid = Some(source.node);
-                        error
-                    }
-                }
-            }
-            Err(error) => error,
-        };
-        debug!(group = %id, error = %failed, "changes of a group lost");
-        if failed == Error::UpgradePending {
-            hub.board().refuse(feed);
-            hub.notify();
-        }
-        sleep(REOPEN_PAUSE).await;
-    }
-}
-
 /// The group with this index.
 pub(super) fn group_id(index: usize) -> GroupId {
     GroupId(index as u32 + 1)
 }
 
-/// Passes the changes of a feed on until it ends or should be replaced.
-async fn drain(hub: &ChangeHub, feed: FeedId, version: u64, tail: Tail<v1::FollowEvent>) -> FeedEnd {
-    let Tail { mut events, source } = tail;
-    let cluster = &hub.0.cluster;
-    let moved = cluster.leader_changed(&source);
-    let back = async {
-        match source.is_replica() {
-            true => sleep(RETURN_TO_LEADER_AFTER).await,
-            false => std::future::pending().await,
-        }
-    };
-    let mut news = hub.0.news.subscribe();
-    let selected = async {
-        drop(news.wait_for(|_| hub.board().version() > version).await);
-        sleep(SELECT_PAUSE).await;
-    };
-    tokio::pin!(moved, back, selected);
-    let (id, mut changes) = (cluster.id(), Vec::new());
-    loop {
-        let event = tokio::select! {
-            biased;
-            () = &mut moved => return FeedEnd::Changed,
-            () = &mut back => return FeedEnd::Changed,
-            () = &mut selected => return FeedEnd::Changed,
-            event = events.next() => event,
+/// Passes the changes of one group to the selections.
+struct GroupFeed {
+    hub: ChangeHub,
+    id: FeedId,
+    /// The version of the selections with which the feed was last opened.
+    version: u64,
+}
+
+impl FeedConsumer for GroupFeed {
+    type Event = v1::FollowEvent;
+
+    async fn open(&mut self, cluster: &Cluster, avoid: Option<NodeId>) -> Result<Tail<v1::FollowEvent>, Error> {
+        let (version, selections, after) = self.hub.board().wanted(self.id.group);
+        self.version = version;
+        let wanted = WantedChanges { selections, after, until: 0, without_data: false };
+        cluster.follow(group_id(self.id.group), &wanted, avoid).await
+    }
+
+    async fn consume(&mut self, mut events: FeedEvents<v1::FollowEvent>) -> Result<AfterFeed, Error> {
+        let (hub, feed, version) = (&self.hub, self.id, self.version);
+        let _open = OpenGauge::new(hub.0.metrics.change_feeds.clone());
+        let mut news = hub.0.news.subscribe();
+        let selected = async {
+            drop(news.wait_for(|_| hub.board().version() > version).await);
+            sleep(SELECT_PAUSE).await;
         };
-        let v1::FollowEvent { start, changes: more, next } = match event {
-            Some(Ok(event)) => event,
-            Some(Err(status)) => return FeedEnd::Failed(from_status(&status)),
-            None => return FeedEnd::Failed(Error::Unavailable),
-        };
-        if let Some(start) = start {
-            hub.board().begin(feed, version, start.into(), &hub.0.budget);
-            hub.notify();
+        tokio::pin!(selected);
+        let (cluster, mut changes) = (hub.0.cluster.id(), Vec::new());
+        loop {
+            let v1::FollowEvent { start, changes: more, next } = tokio::select! {
+                biased;
+                () = &mut selected => return Ok(AfterFeed::Reopen),
+                event = events.next() => event?,
+            };
+            if let Some(start) = start {
+                hub.board().begin(feed, version, start.into(), &hub.0.budget);
+                hub.notify();
+            }
+            changes.extend(more);
+            if let Some(next) = next {
+                publish(hub, feed, cluster, std::mem::take(&mut changes), next.into());
+            }
         }
-        changes.extend(more);
-        if let Some(next) = next {
-            publish(hub, feed, id, std::mem::take(&mut changes), next.into());
+    }
+
+    fn on_error(&mut self, error: Error) -> Option<AfterFeed> {
+        debug!(group = %group_id(self.id.group), %error, "changes of a group lost");
+        if error == Error::UpgradePending {
+            self.hub.board().refuse(self.id);
+            self.hub.notify();
         }
+        None
     }
 }
 

@@ -6,13 +6,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use futures_util::StreamExt;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 use tracing::debug;
 use ursula_common::metrics::OpenGauge;
-use ursula_common::{Clock, ContentType, Error, Offset};
-use ursula_proto::{from_status, v1};
+use ursula_common::{Clock, ContentType, Error, NodeId, Offset};
+use ursula_proto::v1;
 use ursula_protocol::{Format, cursor};
 
 use super::FeedKey;
@@ -20,7 +19,7 @@ use super::frame::{Content, Form, Frame};
 use super::relay::{Relay, Relays};
 use crate::budget::{Budget, Reservation};
 use crate::cluster::link::{check_records, record_ends};
-use crate::cluster::{Cluster, Tail};
+use crate::cluster::{AfterFeed, Cluster, FeedConsumer, FeedEvents, Tail};
 use crate::live::outlet::Outlet;
 use crate::metrics::Metrics;
 
@@ -28,20 +27,6 @@ use crate::metrics::Metrics;
 const BUFFER_BYTES_MAX: usize = 1 << 20;
 /// How long a feed without readers keeps its tail open.
 const LINGER: Duration = Duration::from_secs(1);
-/// Pause before a lost tail is reopened.
-const REOPEN_PAUSE: Duration = Duration::from_millis(100);
-
-/// How long a replica serves a tail before the gateway tries the leader again.
-const RETURN_TO_LEADER_AFTER: Duration = Duration::from_secs(5);
-
-/// Why a tail ended.
-enum TailEnd {
-    /// The stream has ended.
-    Ended,
-    /// Another node should serve the tail.
-    Moved,
-    Failed(Error),
-}
 
 /// The state that all readers of one stream share.
 pub(crate) struct Feed {
@@ -169,66 +154,11 @@ impl Feed {
 
     /// Frames the events of the node. Returns `true` when the stream has ended, `false` when the feed has had no
     /// readers for a while.
-    pub(crate) async fn pump(&self, cluster: &Cluster, feed: &FeedKey, clock: &dyn Clock, metrics: &Metrics) -> bool {
+    pub(crate) async fn pump(&self, cluster: &Cluster, key: &FeedKey, clock: &dyn Clock) -> bool {
+        let mut upstream = Upstream { feed: self, key, clock };
         tokio::select! {
-            ended = self.pump_until_end(cluster, feed, clock, metrics) => ended,
+            () = cluster.keep_open(&mut upstream) => true,
             () = self.wait_until_unused() => false,
-        }
-    }
-
-    async fn pump_until_end(
-        &self,
-        cluster: &Cluster,
-        (key, stream, format): &FeedKey,
-        clock: &dyn Clock,
-        metrics: &Metrics,
-    ) -> bool {
-        let (mut avoid, with_records) = (None, *format == Format::Records);
-        loop {
-            let tell = !self.lock().sent_up_to_date;
-            let opened = cluster.tail(key, *stream, self.next(), tell, with_records, avoid.take()).await;
-            let failed = match opened {
-                Ok(tail) => {
-                    metrics.tail_upstreams_opened.increment(1);
-                    let _open = OpenGauge::new(metrics.tail_upstreams.clone());
-                    let source = tail.source;
-                    match self.drain(cluster, tail, clock).await {
-                        TailEnd::Ended => return true,
-                        TailEnd::Moved => {
-                            metrics.tails_moved.increment(1);
-                            continue;
-                        }
-                        TailEnd::Failed(error) => {
-                            if let Error::NotLeader { leader, term } = error {
-                                cluster.observe_leader(&source, leader, term);
-                            }
-                            avoid = Some(source.node);
-                            error
-                        }
-                    }
-                }
-                Err(error) => error,
-            };
-            match failed {
-                Error::Unavailable | Error::NotLeader { .. } | Error::Overloaded => {
-                    debug!(error = %failed, "tail lost");
-                    sleep(REOPEN_PAUSE).await;
-                }
-                // The next bytes were trimmed. Readers that need them get the error with a page; the others continue.
-                Error::OffsetGone { earliest, .. } if earliest > self.next() => {
-                    avoid = None;
-                    let mut buffer = self.lock();
-                    buffer.next = earliest;
-                    buffer.rest.clear();
-                    drop(buffer);
-                    self.notify();
-                }
-                error => {
-                    self.lock().ended = Some(error);
-                    self.notify();
-                    return true;
-                }
-            }
         }
     }
 
@@ -236,37 +166,6 @@ impl Feed {
     fn next(&self) -> Offset {
         let buffer = self.lock();
         Offset(buffer.next.0 + buffer.rest.len() as u64)
-    }
-
-    /// Frames the events of one tail until it ends or should move to another node.
-    async fn drain(&self, cluster: &Cluster, tail: Tail, clock: &dyn Clock) -> TailEnd {
-        let Tail { mut events, source } = tail;
-        let moved = cluster.leader_changed(&source);
-        let back = async {
-            match source.is_replica() {
-                true => sleep(RETURN_TO_LEADER_AFTER).await,
-                false => std::future::pending().await,
-            }
-        };
-        tokio::pin!(moved, back);
-        loop {
-            tokio::select! {
-                biased;
-                event = events.next() => match event {
-                    // Whichever node serves the tail, it must continue without a gap or a repetition.
-                    Some(Ok(event)) if event.start != self.next().0 => return TailEnd::Failed(Error::Unavailable),
-                    Some(Ok(event)) => match self.take(event, clock) {
-                        Ok(true) => return TailEnd::Ended,
-                        Ok(false) => {}
-                        Err(error) => return TailEnd::Failed(error),
-                    },
-                    None => return TailEnd::Failed(Error::Unavailable),
-                    Some(Err(status)) => return TailEnd::Failed(from_status(&status)),
-                },
-                () = &mut moved => return TailEnd::Moved,
-                () = &mut back => return TailEnd::Moved,
-            }
-        }
     }
 
     /// Frames one event; returns whether it was the last one.
@@ -354,6 +253,65 @@ impl Feed {
 
     fn lock(&self) -> std::sync::MutexGuard<'_, FrameBuffer> {
         self.buffer.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Passes the tail at a storage node to a feed.
+struct Upstream<'a> {
+    feed: &'a Feed,
+    key: &'a FeedKey,
+    clock: &'a dyn Clock,
+}
+
+impl FeedConsumer for Upstream<'_> {
+    type Event = v1::TailEvent;
+
+    async fn open(&mut self, cluster: &Cluster, avoid: Option<NodeId>) -> Result<Tail, Error> {
+        let (key, stream, format) = self.key;
+        let tell = !self.feed.lock().sent_up_to_date;
+        let tail = cluster.tail(key, *stream, self.feed.next(), tell, *format == Format::Records, avoid).await?;
+        self.feed.metrics.tail_upstreams_opened.increment(1);
+        Ok(tail)
+    }
+
+    async fn consume(&mut self, mut events: FeedEvents<v1::TailEvent>) -> Result<AfterFeed, Error> {
+        let _open = OpenGauge::new(self.feed.metrics.tail_upstreams.clone());
+        loop {
+            let event = events.next().await?;
+            // Whichever node serves the tail, it must continue without a gap or a repetition.
+            if event.start != self.feed.next().0 {
+                return Err(Error::Unavailable);
+            }
+            if self.feed.take(event, self.clock)? {
+                return Ok(AfterFeed::Stop);
+            }
+        }
+    }
+
+    fn on_error(&mut self, error: Error) -> Option<AfterFeed> {
+        let after = match error {
+            Error::Unavailable | Error::NotLeader { .. } | Error::Overloaded => {
+                debug!(%error, "tail lost");
+                return None;
+            }
+            // The next bytes were trimmed. Readers that need them get the error with a page; the others continue.
+            Error::OffsetGone { earliest, .. } if earliest > self.feed.next() => {
+                let mut buffer = self.feed.lock();
+                buffer.next = earliest;
+                buffer.rest.clear();
+                AfterFeed::Reopen
+            }
+            error => {
+                self.feed.lock().ended = Some(error);
+                AfterFeed::Stop
+            }
+        };
+        self.feed.notify();
+        Some(after)
+    }
+
+    fn on_move(&mut self) {
+        self.feed.metrics.tails_moved.increment(1);
     }
 }
 

@@ -1,22 +1,14 @@
 //! Follows the names of changed streams in each group, for the gateway that wakes workers.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use futures_util::StreamExt;
 use tokio::sync::{mpsc, watch};
-use tokio::time::sleep;
 use tracing::debug;
 use ursula_common::name::is_internal;
-use ursula_common::{CommitPosition, GroupId, Selection};
+use ursula_common::{CommitPosition, Error, GroupId, NodeId, Selection};
 use ursula_proto::v1;
 
-use crate::cluster::{Cluster, Tail, WantedChanges};
-
-/// Pause before a lost feed is opened again.
-const REOPEN_PAUSE: Duration = Duration::from_millis(100);
-/// How long a replica serves a feed before the gateway tries the leader again.
-const RETURN_TO_LEADER_AFTER: Duration = Duration::from_secs(5);
+use crate::cluster::{AfterFeed, Cluster, FeedConsumer, FeedEvents, Tail, WantedChanges};
 
 /// The streams to follow.
 #[derive(Debug, Clone, Default)]
@@ -28,7 +20,7 @@ pub(super) struct Followed {
 
 /// What a feed reports.
 #[derive(Debug)]
-pub(super) enum News {
+pub(super) enum FeedEvent {
     /// These streams of buckets changed.
     Changed(Vec<(String, String)>),
     /// The feed of a group has all changes of the streams of this version from now on. With a gap, changes of others may
@@ -40,80 +32,68 @@ pub(super) enum News {
 pub(super) async fn follow(
     cluster: Cluster,
     group: GroupId,
-    mut followed: watch::Receiver<Followed>,
-    news: mpsc::Sender<News>,
+    followed: watch::Receiver<Followed>,
+    reports: mpsc::Sender<FeedEvent>,
 ) {
-    let (mut at, mut avoid) = (None, None);
-    while !news.is_closed() {
-        let Followed { version, selections } = followed.borrow_and_update().clone();
-        let wanted = WantedChanges { selections, after: at, until: 0, without_data: true };
-        match cluster.follow(group, &wanted, avoid.take()).await {
-            Ok(tail) => {
-                let node = tail.source.node;
-                let feed = Feed { cluster: &cluster, group, version, news: &news };
-                if feed.drain(tail, &mut at, &mut followed).await {
-                    continue;
-                }
-                avoid = Some(node);
-            }
-            Err(error) => debug!(%group, %error, "changes for subscriptions cannot be followed"),
-        }
-        sleep(REOPEN_PAUSE).await;
+    let mut feed = GroupFeed { group, followed, version: 0, at: None, reports: reports.clone() };
+    tokio::select! {
+        () = cluster.keep_open(&mut feed) => {}
+        () = reports.closed() => {}
     }
 }
 
-struct Feed<'a> {
-    cluster: &'a Cluster,
+/// Reports the changed streams of one group.
+struct GroupFeed {
     group: GroupId,
+    followed: watch::Receiver<Followed>,
+    /// The version of the streams with which the feed was last opened.
     version: u64,
-    news: &'a mpsc::Sender<News>,
+    /// Everything before this position was reported.
+    at: Option<CommitPosition>,
+    reports: mpsc::Sender<FeedEvent>,
 }
 
-impl Feed<'_> {
-    /// Reports changes, and moves the position on. Returns whether the feed should be opened again at once: at another node, or
-    /// with other streams.
-    async fn drain(
-        &self,
-        tail: Tail<v1::FollowEvent>,
-        at: &mut Option<CommitPosition>,
-        followed: &mut watch::Receiver<Followed>,
-    ) -> bool {
-        let Tail { mut events, source } = tail;
-        let moved = self.cluster.leader_changed(&source);
-        let back = async {
-            match source.is_replica() {
-                true => sleep(RETURN_TO_LEADER_AFTER).await,
-                false => std::future::pending().await,
-            }
-        };
-        tokio::pin!(moved, back);
+impl FeedConsumer for GroupFeed {
+    type Event = v1::FollowEvent;
+
+    async fn open(&mut self, cluster: &Cluster, avoid: Option<NodeId>) -> Result<Tail<v1::FollowEvent>, Error> {
+        let Followed { version, selections } = self.followed.borrow_and_update().clone();
+        self.version = version;
+        let wanted = WantedChanges { selections, after: self.at, until: 0, without_data: true };
+        cluster.follow(self.group, &wanted, avoid).await
+    }
+
+    /// The position moves only after a report, because the future may be dropped while it waits for room.
+    async fn consume(&mut self, mut events: FeedEvents<v1::FollowEvent>) -> Result<AfterFeed, Error> {
         loop {
-            let event = tokio::select! {
+            let v1::FollowEvent { start, changes, next } = tokio::select! {
                 biased;
-                () = &mut moved => return true,
-                () = &mut back => return true,
-                _ = followed.changed() => return true,
-                event = events.next() => event,
+                changed = self.followed.changed() => return Ok(changed.map_or(AfterFeed::Stop, |()| AfterFeed::Reopen)),
+                event = events.next() => event?,
             };
-            let Some(Ok(v1::FollowEvent { start, changes, next })) = event else { return false };
             if let Some(start) = start.map(CommitPosition::from) {
-                let has_gap = at.is_none_or(|at| !at.reaches(&start));
-                *at = Some(start);
-                let opened = News::Opened { group: self.group, version: self.version, has_gap };
-                if self.news.send(opened).await.is_err() {
-                    return false;
+                let has_gap = self.at.is_none_or(|at| !at.reaches(&start));
+                let opened = FeedEvent::Opened { group: self.group, version: self.version, has_gap };
+                if self.reports.send(opened).await.is_err() {
+                    return Ok(AfterFeed::Stop);
                 }
+                self.at = Some(start);
             }
             if !changes.is_empty() {
                 let names = changes.into_iter().filter(is_relevant).map(|change| (change.bucket, change.name));
-                if self.news.send(News::Changed(names.collect())).await.is_err() {
-                    return false;
+                if self.reports.send(FeedEvent::Changed(names.collect())).await.is_err() {
+                    return Ok(AfterFeed::Stop);
                 }
             }
             if let Some(next) = next {
-                *at = Some(next.into());
+                self.at = Some(next.into());
             }
         }
+    }
+
+    fn on_error(&mut self, error: Error) -> Option<AfterFeed> {
+        debug!(group = %self.group, %error, "changes for subscriptions cannot be followed");
+        None
     }
 }
 

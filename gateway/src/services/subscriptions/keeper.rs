@@ -21,7 +21,7 @@ use ursula_common::selection::Part;
 use ursula_common::{BucketName, Error, GroupId, Millis, Selection, StreamName};
 
 use super::delivery::Delivered;
-use super::feeds::{self, Followed, News};
+use super::feeds::{self, FeedEvent, Followed};
 use super::registry::{self, Registered};
 use super::store::{KIND, SubscriptionKey};
 use super::watched::{Checked, WatchedSet};
@@ -151,14 +151,14 @@ impl Keeper {
         self.hub.0.metrics.subscriptions.checks.set(self.checking.len() as f64);
     }
 
-    fn take(&mut self, news: News) {
+    fn take(&mut self, news: FeedEvent) {
         match news {
-            News::Changed(names) => {
+            FeedEvent::Changed(names) => {
                 for (bucket, name) in names {
                     self.changed(&bucket, &name);
                 }
             }
-            News::Opened { group, version, has_gap } => {
+            FeedEvent::Opened { group, version, has_gap } => {
                 let before = self.opened.insert(group, version).unwrap_or_default();
                 if has_gap {
                     self.check_all = true;

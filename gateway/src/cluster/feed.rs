@@ -1,0 +1,103 @@
+//! Keeps a feed of a group open: a tail of one stream, or the changes of many. It decides which node serves the feed and when
+//! the feed is opened again, and knows nothing about the events.
+
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use tokio::time::{Instant, sleep};
+use ursula_common::{Error, NodeId};
+use ursula_proto::from_status;
+use ursula_proto::in_process::Messages;
+
+use super::{Cluster, Tail, TailSource};
+use crate::backoff::Backoff;
+
+/// How long a replica serves a feed before the gateway tries the leader again.
+const RETURN_TO_LEADER_AFTER: Duration = Duration::from_secs(5);
+/// A feed that was open for this long has worked, so the backoff after its failure begins with a short pause.
+const STABLE_AFTER: Duration = Duration::from_millis(200);
+
+/// The owner of a feed. It keeps the position at which the next feed continues.
+pub(crate) trait FeedConsumer {
+    type Event;
+
+    /// Opens the feed at the current position, if possible at another node than `avoid`.
+    async fn open(&mut self, cluster: &Cluster, avoid: Option<NodeId>) -> Result<Tail<Self::Event>, Error>;
+
+    /// Takes the events of one feed. The future is dropped when the feed moves to another node.
+    async fn consume(&mut self, events: FeedEvents<Self::Event>) -> Result<AfterFeed, Error>;
+
+    /// Called when a feed failed or could not be opened. `None` tries again after a pause, at another node if there is one.
+    fn on_error(&mut self, error: Error) -> Option<AfterFeed>;
+
+    /// Called when the feed moves to the leader.
+    fn on_move(&mut self) {}
+}
+
+/// What follows the end of a feed.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum AfterFeed {
+    /// Open it again at once, because the consumer wants other events.
+    Reopen,
+    /// The consumer needs no more events.
+    Stop,
+}
+
+/// The events of an open feed.
+pub(crate) struct FeedEvents<E>(Messages<E>);
+
+impl<E> FeedEvents<E> {
+    /// Waits for the next event. Cancel-safe.
+    ///
+    /// # Errors
+    /// The error of the node, or [`Error::Unavailable`] if the node ends the feed.
+    pub(crate) async fn next(&mut self) -> Result<E, Error> {
+        self.0.next().await.ok_or(Error::Unavailable)?.map_err(|status| from_status(&status))
+    }
+}
+
+impl Cluster {
+    /// Opens a feed again and again, until its consumer stops.
+    pub(crate) async fn keep_open(&self, consumer: &mut impl FeedConsumer) {
+        let (mut avoid, mut backoff) = (None, Backoff::NODES);
+        loop {
+            let ended = match consumer.open(self, avoid.take()).await {
+                Ok(Tail { events, source }) => {
+                    let opened_at = Instant::now();
+                    let ended = tokio::select! {
+                        biased;
+                        () = self.should_move(&source) => None,
+                        ended = consumer.consume(FeedEvents(events)) => Some(ended),
+                    };
+                    if opened_at.elapsed() >= STABLE_AFTER {
+                        backoff.reset();
+                    }
+                    let Some(ended) = ended else {
+                        consumer.on_move();
+                        continue;
+                    };
+                    if let Err(Error::NotLeader { leader, term }) = ended {
+                        self.observe_leader(&source, leader, term);
+                    }
+                    avoid = Some(source.node);
+                    ended
+                }
+                Err(error) => Err(error),
+            };
+            match ended.map_or_else(|error| consumer.on_error(error), Some) {
+                None => backoff.wait().await,
+                Some(AfterFeed::Reopen) => avoid = None,
+                Some(AfterFeed::Stop) => return,
+            }
+        }
+    }
+
+    /// Returns when another node has become leader, or when a replica has served the feed for long enough.
+    async fn should_move(&self, source: &TailSource) {
+        tokio::select! {
+            biased;
+            () = self.leader_changed(source) => {}
+            () = sleep(RETURN_TO_LEADER_AFTER), if source.is_replica() => {}
+        }
+    }
+}
