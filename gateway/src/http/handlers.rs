@@ -3,6 +3,7 @@
 
 mod buckets;
 mod encoding;
+mod event_stream;
 mod folds;
 mod follow;
 mod limited;

@@ -28,7 +28,7 @@ use crate::cluster::Cluster;
 use crate::cluster::pages::PageReader;
 use crate::metrics::Metrics;
 use board::Board;
-pub(crate) use missing::{Missing, MissingChanges, MissingPart};
+pub(crate) use missing::MissingPart;
 pub(crate) use reader::{Reader, Start, Step};
 
 /// Interval in which storage nodes are asked to remember changes, and unused selections are removed.

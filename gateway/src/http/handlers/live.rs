@@ -1,32 +1,30 @@
 //! Live reads: long polls and event streams (SSE).
 
-mod pace;
-
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
-use futures_util::stream;
 use tokio::time::{sleep, timeout};
 use ursula_common::error::Retry;
 use ursula_common::verb::ReadFrom;
 use ursula_common::{Error, Offset, StreamId, pieces};
-use ursula_protocol::records::{self, Items};
+use ursula_protocol::records;
 use ursula_protocol::respond::{self, PageHead};
 use ursula_protocol::sse::{self, DataKind};
 use ursula_protocol::{Format, ReadParts, Reconnect, cursor};
 use ursula_tokens::Token;
 
 use super::Answer;
+use super::event_stream::{self, End, EventSink};
 use super::read::page_alone;
 use crate::app::App;
-use crate::budget::Reservation;
 use crate::cluster::pages::{Extent, Page};
 use crate::live::hub::{Content, Form, Frame, Reader, Step};
 use crate::live::outlet::Outlet;
-pub(super) use pace::{Due, Pace};
+pub(super) use event_stream::reconnect_delay;
+pub(super) use event_stream::timers::{Due, Timers as Pace};
 
 /// Waits for bytes after the offset, the end of the stream, or the timeout.
 pub(super) async fn long_poll(gateway: &Arc<App>, parts: &ReadParts) -> Answer<Body> {
@@ -93,19 +91,12 @@ fn next_cursor(gateway: &Arc<App>, client: Option<u64>) -> u64 {
     cursor::next(gateway.clock.now(), client, jitter)
 }
 
-/// Reconnect delay that event streams send to clients, spread at random.
-const RECONNECT: Range<Duration> = Duration::from_millis(50)..Duration::from_millis(200);
 /// Messages or records that are converted to events at a time.
 const ITEMS: usize = 1024;
 /// What a limited event stream reads if the next records end within a character: that has at most four bytes.
 const CHARACTER_BYTES: usize = 4;
 /// Pause between two attempts to read a stream that is not readable yet.
 const AWAIT_PAUSE: Range<Duration> = Duration::from_millis(100)..Duration::from_millis(200);
-
-/// How long a client should wait before it reconnects.
-pub(super) fn reconnect_delay() -> Duration {
-    rand::random_range(RECONNECT)
-}
 
 /// Pages of event streams are small, so that no event is longer than clients accept, unless a single record is.
 fn event_page(format: Format, limit: Option<u64>) -> Extent {
@@ -126,39 +117,28 @@ pub(super) async fn events(
     }
     let extent = event_page(parts.format, parts.limit);
     let first = gateway.pages.read_within(&parts.key, parts.from, true, extent).await;
-    let (kind, stream, sent, state) = match first {
-        Ok(page) => (page.kind(), page.info.id, page.start, ReadState::Page(Box::new(page))),
-        // Placeholders until the stream is readable.
-        Err(error) if is_transient(&error, &parts) => (DataKind::Text, StreamId(0), Offset::ZERO, ReadState::Await),
-        Err(error) if parts.reconnect == Reconnect::EventSourceClient => {
-            (DataKind::Text, StreamId(0), Offset::ZERO, ReadState::Failed(error))
+    let first = match first {
+        Err(error) if parts.reconnect != Reconnect::EventSourceClient && !is_transient(&error, &parts) => {
+            return Err(error.into());
         }
-        Err(error) => return Err(error.into()),
+        first => first.map(Box::new),
     };
-    let format = parts.format;
-    let events = Events {
-        gateway: gateway.clone(),
-        form: Form { kind, format },
-        left: parts.limit,
-        outlet: outlet.filter(|_| parts.limit.is_none()),
-        is_within_character: false,
-        parts,
-        stream,
-        sent,
-        state,
-        opening: Some(sse::retry(reconnect_delay())),
-        reserved: None,
-        pace: Pace::new(gateway, token),
-    };
-    let chunks = stream::unfold(events, |mut events| async move {
-        let chunk = events.next().await?;
-        let chunk = match events.opening.take() {
-            Some(opening) => [opening.as_bytes(), &chunk].concat().into(),
-            None => chunk,
+    let (kind, format) = (first.as_ref().map_or(DataKind::Text, |page| page.kind()), parts.format);
+    Ok(event_stream::respond(gateway, token, kind, format, |sink| {
+        let mut source = StreamSource {
+            gateway: gateway.clone(),
+            sink,
+            form: Form { kind, format },
+            left: parts.limit,
+            outlet: outlet.filter(|_| parts.limit.is_none()),
+            is_within_character: false,
+            parts,
+            // Placeholders until the first page.
+            stream: StreamId(0),
+            sent: Offset::ZERO,
         };
-        Some((Ok::<_, std::convert::Infallible>(chunk), events))
-    });
-    Ok(sse::response(kind, format).map(|()| Body::from_stream(chunks)))
+        async move { source.run(first).await }
+    }))
 }
 
 /// Whether an event stream waits until the error is gone.
@@ -186,9 +166,10 @@ async fn await_first_page(gateway: &App, parts: &ReadParts) -> Result<Page, Erro
     }
 }
 
-/// The state of one event stream.
-struct Events {
+/// The source of the events of one stream.
+struct StreamSource {
     gateway: Arc<App>,
+    sink: EventSink,
     form: Form,
     /// What is left of the limit.
     left: Option<u64>,
@@ -199,106 +180,59 @@ struct Events {
     parts: ReadParts,
     /// The stream incarnation that is read. The name may belong to another incarnation by now.
     stream: StreamId,
-    state: ReadState,
     /// The offset after the last event.
     sent: Offset,
-    /// Sent before the first event.
-    opening: Option<String>,
-    /// The memory of the page that is being sent.
-    reserved: Option<Reservation>,
-    pace: Pace,
 }
 
-enum ReadState {
-    /// Waits until the stream is readable.
-    Await,
-    /// Sends a page.
-    Page(Box<Page>),
-    /// Sends the rest of a page, with an event for each item.
-    Items(Box<(Items, Page)>),
-    /// Reads the next page.
-    CatchUp,
-    /// Has reached the tail and follows the feed.
-    Follow(Box<Reader>),
-    /// Reports an error, then ends.
-    Failed(Error),
-    /// Has sent its last event.
-    Ended,
-}
-
-impl Events {
-    /// The next bytes to send: whole events, or a comment. `None` ends the response.
-    async fn next(&mut self) -> Option<Bytes> {
-        // The previous page has been sent, since the connection asks for more.
-        self.reserved = None;
-        if let Some(event) = self.expired() {
-            return Some(event);
-        }
+impl StreamSource {
+    /// Sends pages up to the tail, then the frames of the feed, and pages again whenever the client falls behind. The futures
+    /// that read pages are boxed, because this one is most of the memory of a reader that waits.
+    async fn run(&mut self, first: Result<Box<Page>, Error>) -> Result<(), End> {
+        let mut reader = Box::pin(self.begin(first)).await?;
         loop {
-            match std::mem::replace(&mut self.state, ReadState::Ended) {
-                ReadState::Ended => return None,
-                // The client reconnects, and waits again if needed.
-                ReadState::Failed(error) if error.retry() == Retry::Later => return None,
-                ReadState::Failed(error) => return Some(sse::error(&error)),
-                ReadState::Await => {
-                    if let Some(chunk) = self.await_stream().await? {
-                        return Some(chunk);
-                    }
-                }
-                ReadState::Page(page) => return Some(self.page(*page).0),
-                ReadState::Items(rest) => {
-                    let (items, page) = *rest;
-                    return Some(self.items(items, page).0);
-                }
-                ReadState::CatchUp => {
-                    let (key, from) = (&self.parts.key, ReadFrom::At(self.sent));
-                    let read = self.gateway.pages.read_within(key, from, false, self.next_page()).await;
-                    match read {
-                        Ok(page) if page.info.id != self.stream => {
-                            self.state = ReadState::Failed(Error::StreamNotFound);
-                        }
-                        // The client has something, and the next record exceeds the limit.
-                        Ok(page) if self.left != self.parts.limit && self.left < Some(page.used) => return None,
-                        Ok(page) => {
-                            let (events, is_news) = self.page(page);
-                            if is_news {
-                                return Some(events);
-                            }
-                        }
-                        Err(error) => self.state = ReadState::Failed(error),
-                    }
-                }
-                ReadState::Follow(reader) => {
-                    if let Some(chunk) = self.follow(reader).await? {
-                        return Some(chunk);
-                    }
-                }
-            }
+            self.follow(&mut reader).await?;
+            drop(reader);
+            reader = Box::pin(self.catch_up()).await?;
         }
     }
 
-    /// Waits until the stream is readable. Returns values like those of [`Events::follow`].
-    async fn await_stream(&mut self) -> Option<Option<Bytes>> {
-        self.state = ReadState::Await;
-        if self.opening.is_some() {
-            // The response head is sent together with the first bytes.
-            return Some(Some(sse::HEARTBEAT));
-        }
-        let (gateway, parts) = (self.gateway.clone(), self.parts.clone());
-        let arrived = tokio::select! {
-            arrived = await_first_page(&gateway, &parts) => arrived,
-            () = self.pace.interrupted() => return self.heartbeat(),
-        };
-        self.state = match arrived {
-            // Base64 has to be announced in the response head, which has been sent. The client reconnects.
-            Ok(page) if page.kind() == DataKind::Base64 && page.format == Format::Content => return None,
-            Ok(page) => {
-                (self.form.kind, self.stream) = (page.kind(), page.info.id);
-                ReadState::Page(Box::new(page))
+    /// Sends the stream from its first page to the tail. Waits for the stream if it is not readable yet.
+    async fn begin(&mut self, first: Result<Box<Page>, Error>) -> Result<Reader, End> {
+        let page = match first {
+            Ok(page) => *page,
+            Err(error) if is_transient(&error, &self.parts) => {
+                let page = self.sink.wait(Box::pin(await_first_page(&self.gateway, &self.parts))).await??;
+                // Base64 has to be announced in the response head, which has been sent. The client reconnects.
+                if page.kind() == DataKind::Base64 && page.format == Format::Content {
+                    return Err(End(None));
+                }
+                page
             }
-            Err(error) => ReadState::Failed(error),
+            Err(error) => return Err(error.into()),
         };
-        Some(None)
+        (self.form.kind, self.stream) = (page.kind(), page.info.id);
+        match self.send_page(page, true).await? {
+            Some(reader) => Ok(reader),
+            None => Box::pin(self.catch_up()).await,
+        }
+    }
+
+    /// Sends pages up to the tail.
+    async fn catch_up(&mut self) -> Result<Reader, End> {
+        loop {
+            let (key, from) = (&self.parts.key, ReadFrom::At(self.sent));
+            let page = self.gateway.pages.read_within(key, from, false, self.next_page()).await?;
+            if page.info.id != self.stream {
+                return Err(Error::StreamNotFound.into());
+            }
+            // The client has something, and the next record exceeds the limit.
+            if self.left != self.parts.limit && self.left < Some(page.used) {
+                return Err(End(None));
+            }
+            if let Some(reader) = self.send_page(page, false).await? {
+                return Ok(reader);
+            }
+        }
     }
 
     /// The page to read next.
@@ -312,92 +246,93 @@ impl Events {
         }
     }
 
-    /// The events of a page, and whether they have data or the end. Sets the next state.
-    fn page(&mut self, mut page: Page) -> (Bytes, bool) {
-        if self.form.format == Format::Records {
-            return self.items(page.take_items(), page);
+    /// Sends a page, whose memory stays reserved until the connection has taken it. A page without data or the end is sent only
+    /// if it is the first. Returns a reader of the feed if the page reaches the tail.
+    async fn send_page(&mut self, mut page: Page, is_first: bool) -> Result<Option<Reader>, End> {
+        let last = match self.form.format {
+            Format::Content => self.frame_content(&mut page),
+            Format::Records => self.send_items(&mut page).await?,
+        };
+        self.left = self.left.map(|left| left.saturating_sub(last.used));
+        let is_over = page.closed() || self.left == Some(0);
+        let reader = (!is_over && page.up_to_date())
+            .then(|| self.gateway.hub.follow(&self.parts.key, &page.info, self.form.format, last.feed_from));
+        if is_first || last.has_data || page.closed() {
+            self.sink.send(last.events).await?;
         }
+        if is_over { Err(End(None)) } else { Ok(reader) }
+    }
+
+    /// Takes the content of a page.
+    fn frame_content(&mut self, page: &mut Page) -> PageEnd {
         let (up_to_date, closed) = (page.up_to_date(), page.closed());
-        let stored = pieces::join(&page.pieces);
+        let stored = pieces::join(&std::mem::take(&mut page.pieces));
         let data = stored.slice(..self.form.frameable(&stored, closed));
         let content = Content { data, ..Content::none(page.start) };
         let frame = Frame::new(self.form, content, self.cursor(), up_to_date, closed);
-        self.is_within_character = frame.data.is_empty() && !up_to_date;
-        // The page has only the first bytes of a character. A feed that began after them would send this reader back to
-        // the same page for ever.
-        let from = if frame.data.is_empty() { page.next } else { frame.next };
-        let used = if self.form.kind == DataKind::Json { page.used } else { frame.data.len() as u64 };
+        let has_data = !frame.data.is_empty();
+        self.is_within_character = !has_data && !up_to_date;
         self.sent = frame.next;
-        self.end_page(page, from, used);
-        (frame.events, !frame.data.is_empty() || closed)
-    }
-
-    /// The events of the next items of a page, like [`Events::page`].
-    fn items(&mut self, mut items: Items, page: Page) -> (Bytes, bool) {
-        let mut events = records::events(self.form.kind, items.by_ref().take(ITEMS)).into_bytes();
-        let is_last = items.is_done();
-        let (up_to_date, closed) = (is_last && page.up_to_date(), is_last && page.closed());
-        let is_news = !events.is_empty() || closed;
-        self.sent = items.position();
-        events.extend_from_slice(&sse::control(self.sent, Some(self.cursor()), up_to_date, closed));
-        if is_last {
-            let (next, used) = (page.next, page.used);
-            self.end_page(page, next, used);
-        } else {
-            self.state = ReadState::Items(Box::new((items, page)));
+        PageEnd {
+            has_data,
+            // The page may have only the first bytes of a character. A feed that began after them would send this reader
+            // back to the same page for ever.
+            feed_from: if has_data { frame.next } else { page.next },
+            used: if self.form.kind == DataKind::Json { page.used } else { frame.data.len() as u64 },
+            events: frame.events,
         }
-        (events.into(), is_news)
     }
 
-    /// Sets the state after a page that used `used` of the limit. A feed continues at `from`.
-    fn end_page(&mut self, page: Page, from: Offset, used: u64) {
-        self.left = self.left.map(|left| left.saturating_sub(used));
-        self.state = if page.closed() || self.left == Some(0) {
-            ReadState::Ended
-        } else if page.up_to_date() {
-            let reader = self.gateway.hub.follow(&self.parts.key, &page.info, self.form.format, from);
-            ReadState::Follow(Box::new(reader))
-        } else {
-            ReadState::CatchUp
-        };
-        self.pace.sent();
-        self.reserved = Some(page.reserved);
-    }
-
-    /// Waits for the next frame, a heartbeat or the end of the response. The outer `None` ends the response; the
-    /// inner `None` continues with the next state.
-    async fn follow(&mut self, mut reader: Box<Reader>) -> Option<Option<Bytes>> {
-        let begins_whole = reader.next() == self.sent;
-        let Some(step) = self.next_step(&mut reader).await else {
-            self.state = ReadState::Follow(reader);
-            return self.heartbeat();
-        };
-        let from = self.sent;
-        match step {
-            Step::CatchUp => self.state = ReadState::CatchUp,
-            Step::Ended(error) => self.state = ReadState::Failed(error),
-            Step::Frame(_) if !begins_whole => self.state = ReadState::CatchUp,
-            // A page can end at the limit.
-            Step::Frame(frame) if self.left.is_some() && !frame.data.is_empty() => self.state = ReadState::CatchUp,
-            Step::Frame(frame) => {
-                self.sent = frame.next;
-                self.pace.sent();
-                if !frame.closed {
-                    self.state = ReadState::Follow(reader);
-                }
-                return Some(Some(self.frame(&frame, from)));
+    /// Sends an event for each item of a page, except for the last piece.
+    async fn send_items(&mut self, page: &mut Page) -> Result<PageEnd, End> {
+        let mut items = page.take_items();
+        loop {
+            let mut events = records::events(self.form.kind, items.by_ref().take(ITEMS)).into_bytes();
+            let (has_data, is_last) = (!events.is_empty(), items.is_done());
+            let (up_to_date, closed) = (is_last && page.up_to_date(), is_last && page.closed());
+            self.sent = items.position();
+            events.extend_from_slice(&sse::control(self.sent, Some(self.cursor()), up_to_date, closed));
+            if is_last {
+                return Ok(PageEnd { events: events.into(), has_data, feed_from: page.next, used: page.used });
             }
+            self.sink.send(events.into()).await?;
         }
-        Some(None)
     }
 
-    /// Waits for a step that no relay can take for this reader. `None` if a heartbeat or the end may be due.
+    /// Sends the frames of the feed. Returns when the client needs pages.
+    async fn follow(&mut self, reader: &mut Reader) -> Result<(), End> {
+        loop {
+            let begins_whole = reader.next() == self.sent;
+            let Some(step) = self.next_step(reader).await else {
+                self.sink.keep_alive(None).await?;
+                continue;
+            };
+            let frame = match step {
+                Step::CatchUp => return Ok(()),
+                Step::Ended(error) => return Err(error.into()),
+                Step::Frame(_) if !begins_whole => return Ok(()),
+                // A page can end at the limit.
+                Step::Frame(frame) if self.left.is_some() && !frame.data.is_empty() => return Ok(()),
+                Step::Frame(frame) => frame,
+            };
+            let (events, closed) = (self.frame(&frame, self.sent), frame.closed);
+            self.sent = frame.next;
+            drop(frame);
+            if closed {
+                return Err(End(Some(events)));
+            }
+            self.sink.send(events).await?;
+        }
+    }
+
+    /// Waits for a step that no relay can take for this reader. `None` if a heartbeat or the end may be due. The relay has
+    /// released the connection by then, so the two never write at the same time.
     async fn next_step(&mut self, reader: &mut Reader) -> Option<Step> {
         if let Some(outlet) = self.outlet.as_ref().filter(|_| reader.next() == self.sent && !self.has_own_cursor()) {
-            let relayed = reader.relay(outlet, self.pace.interrupted()).await;
+            let relayed = reader.relay(outlet, self.sink.interrupted()).await;
             self.sent = reader.next();
             if let Some(time) = relayed.sent_at {
-                self.pace.sent_at(time);
+                self.sink.relayed_at(time);
             }
             if relayed.is_interrupted {
                 return None;
@@ -405,7 +340,7 @@ impl Events {
         }
         tokio::select! {
             step = reader.step() => Some(step),
-            () = self.pace.interrupted() => None,
+            () = self.sink.interrupted() => None,
         }
     }
 
@@ -422,28 +357,19 @@ impl Events {
         Frame::new(self.form, frame.unread(from), self.cursor(), frame.up_to_date, frame.closed).events
     }
 
-    /// A comment if the response was silent for a heartbeat interval. The outer `None` ends the response.
-    fn heartbeat(&mut self) -> Option<Option<Bytes>> {
-        match self.pace.due() {
-            Due::Nothing => Some(None),
-            Due::Heartbeat => Some(Some(sse::HEARTBEAT)),
-            Due::End(last) => {
-                self.state = ReadState::Ended;
-                last.map(Some)
-            }
-        }
-    }
-
-    /// The last event if the token of the client has expired.
-    fn expired(&mut self) -> Option<Bytes> {
-        let last = self.pace.expired()?;
-        self.state = ReadState::Ended;
-        Some(last)
-    }
-
     fn cursor(&self) -> u64 {
         next_cursor(&self.gateway, self.parts.cursor)
     }
+}
+
+/// The last events of a page, and what follows from it.
+struct PageEnd {
+    events: Bytes,
+    has_data: bool,
+    /// Where a feed continues.
+    feed_from: Offset,
+    /// How much of the limit the page has used.
+    used: u64,
 }
 
 #[cfg(test)]

@@ -9,7 +9,8 @@ use http_body_util::BodyExt;
 use tokio::time::Instant;
 use ursula_common::clock::ManualClock;
 
-use super::pace::LEAVE_SPACING;
+use super::event_stream::RECONNECT;
+use super::event_stream::timers::LEAVE_SPACING;
 use super::*;
 use crate::app::Gateway;
 use crate::config::GatewayConfig;

@@ -16,8 +16,8 @@ use crate::http::access;
 /// Average interval between the ends of event streams when the gateway stops.
 pub(in crate::http::handlers) const LEAVE_SPACING: Duration = Duration::from_micros(100);
 
-/// The times of one response.
-pub(in crate::http::handlers) struct Pace {
+/// The heartbeat and the end of one response.
+pub(in crate::http::handlers) struct Timers {
     gateway: Arc<App>,
     draining: watch::Receiver<bool>,
     /// Whether `ends_at` was set because the gateway stops.
@@ -29,7 +29,7 @@ pub(in crate::http::handlers) struct Pace {
     timer: Pin<Box<Sleep>>,
 }
 
-/// What is due after [`Pace::interrupted`].
+/// What is due after [`Timers::interrupted`].
 pub(in crate::http::handlers) enum Due {
     Nothing,
     Heartbeat,
@@ -37,14 +37,14 @@ pub(in crate::http::handlers) enum Due {
     End(Option<Bytes>),
 }
 
-impl Pace {
+impl Timers {
     /// Starts now. The response ends when `token` expires.
-    pub(in crate::http::handlers) fn new(gateway: &Arc<App>, token: Option<Arc<Token>>) -> Pace {
+    pub(in crate::http::handlers) fn new(gateway: &Arc<App>, token: Option<Arc<Token>>) -> Timers {
         let lifetime = gateway.config.sse_lifetime().mul_f64(rand::random_range(0.9..=1.1));
         let now = Instant::now();
         let expiry = token.map(|token| (now + token.ends_at().since(gateway.clock.now()), token));
         let ends_at = expiry.as_ref().map_or(now + lifetime, |(expires_at, _)| *expires_at.min(&(now + lifetime)));
-        Pace {
+        Timers {
             gateway: gateway.clone(),
             draining: gateway.draining.subscribe(),
             is_leaving: false,

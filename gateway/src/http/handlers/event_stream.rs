@@ -1,0 +1,164 @@
+//! Drives a response with server-sent events: its opening, heartbeats, the expiry of the client's token, and its end. The
+//! events come from a source, an async function that sends them into an [`EventSink`].
+//!
+//! The source runs only while the connection polls the body. So a slow client slows its source down, and nothing queues.
+
+pub(super) mod timers;
+
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::ops::Range;
+use std::pin::{Pin, pin};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use axum::body::Body;
+use bytes::Bytes;
+use http::Response;
+use http_body::Frame;
+use tokio::time::Instant;
+use ursula_common::Error;
+use ursula_common::error::Retry;
+use ursula_protocol::Format;
+use ursula_protocol::sse::{self, DataKind};
+use ursula_tokens::Token;
+
+use crate::app::App;
+use timers::{Due, Timers};
+
+/// Reconnect delay that event streams send to clients, spread at random.
+pub(super) const RECONNECT: Range<Duration> = Duration::from_millis(50)..Duration::from_millis(200);
+
+/// How long a client should wait before it reconnects.
+pub(super) fn reconnect_delay() -> Duration {
+    rand::random_range(RECONNECT)
+}
+
+/// The response with the events of a source. It ends with the source, when `token` expires, or when its lifetime is over.
+pub(super) fn respond<F>(
+    gateway: &Arc<App>,
+    token: Option<Arc<Token>>,
+    kind: DataKind,
+    format: Format,
+    source: impl FnOnce(EventSink) -> F,
+) -> Response<Body>
+where
+    F: Future<Output = Result<(), End>> + Send + 'static,
+{
+    let slot = Slot::default();
+    let sink = EventSink { slot: slot.clone(), timers: Timers::new(gateway, token) };
+    let body = EventBody { source: Some(Box::pin(source(sink))), slot, is_open: false };
+    sse::response(kind, format).map(|()| Body::new(body))
+}
+
+/// The end of a response, perhaps with a last event.
+#[derive(Debug)]
+pub(super) struct End(pub(super) Option<Bytes>);
+
+impl From<Error> for End {
+    /// After a temporary error the client reconnects, and continues at its last position.
+    fn from(error: Error) -> End {
+        End((error.retry() != Retry::Later).then(|| sse::error(&error)))
+    }
+}
+
+/// The connection, as a source sees it. A source returns each [`End`] that it gets.
+pub(super) struct EventSink {
+    slot: Slot,
+    timers: Timers,
+}
+
+impl EventSink {
+    /// Sends whole events, and returns when the connection asks for more.
+    pub(super) async fn send(&mut self, events: Bytes) -> Result<(), End> {
+        self.timers.sent();
+        *self.slot.lock() = Some(events);
+        // Needs no waker: the body returns the events, and so is polled again.
+        poll_fn(|_| if self.slot.lock().is_some() { Poll::Pending } else { Poll::Ready(()) }).await;
+        self.timers.expired().map_or(Ok(()), |last| Err(End(Some(last))))
+    }
+
+    /// Waits for `work`, and sends heartbeats meanwhile.
+    pub(super) async fn wait<T>(&mut self, work: impl Future<Output = T>) -> Result<T, End> {
+        let mut work = pin!(work);
+        loop {
+            tokio::select! {
+                done = &mut work => return Ok(done),
+                () = self.interrupted() => {}
+            }
+            self.keep_alive(None).await?;
+        }
+    }
+
+    /// Returns when a heartbeat or the end may be due; the source then calls [`EventSink::keep_alive`]. Cancel-safe.
+    pub(super) fn interrupted(&mut self) -> impl Future<Output = ()> {
+        self.timers.interrupted()
+    }
+
+    /// Sends a heartbeat or ends the response, if that is due. `position` is an event that replaces the heartbeat, and that is
+    /// sent before a routine end.
+    pub(super) async fn keep_alive(&mut self, position: Option<Bytes>) -> Result<(), End> {
+        let heartbeat = match self.timers.due() {
+            Due::Nothing => return Ok(()),
+            Due::Heartbeat => position.unwrap_or(sse::HEARTBEAT),
+            Due::End(last) => return Err(End(last.or(position))),
+        };
+        self.send(heartbeat).await
+    }
+
+    /// Notes that a relay has written to the connection.
+    pub(super) fn relayed_at(&mut self, time: Instant) {
+        self.timers.sent_at(time);
+    }
+}
+
+/// Events on their way from the source to the body. Both run in the same task.
+#[derive(Clone, Default)]
+struct Slot(Arc<Mutex<Option<Bytes>>>);
+
+impl Slot {
+    fn lock(&self) -> MutexGuard<'_, Option<Bytes>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+struct EventBody<F> {
+    /// `None` once it has ended.
+    source: Option<Pin<Box<F>>>,
+    slot: Slot,
+    /// Whether the opening was sent.
+    is_open: bool,
+}
+
+impl<F: Future<Output = Result<(), End>>> EventBody<F> {
+    /// The next events of the source; `None` at its end.
+    fn poll_source(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
+        let Some(source) = &mut self.source else { return Poll::Ready(None) };
+        match source.as_mut().poll(cx) {
+            Poll::Pending => self.slot.lock().take().map_or(Poll::Pending, |events| Poll::Ready(Some(events))),
+            Poll::Ready(ended) => {
+                self.source = None;
+                Poll::Ready(ended.err().and_then(|End(last)| last))
+            }
+        }
+    }
+}
+
+impl<F: Future<Output = Result<(), End>>> http_body::Body for EventBody<F> {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        let mut events = self.poll_source(cx);
+        if !std::mem::replace(&mut self.is_open, true) {
+            // The response head is sent together with the first bytes, so these must not wait for the source.
+            let first = match events {
+                Poll::Ready(Some(events)) => events,
+                Poll::Ready(None) | Poll::Pending => sse::HEARTBEAT,
+            };
+            events = Poll::Ready(Some([sse::retry(reconnect_delay()).as_bytes(), &first].concat().into()));
+        }
+        events.map(|events| events.map(|events| Ok(Frame::data(events))))
+    }
+}
