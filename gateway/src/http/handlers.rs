@@ -178,44 +178,55 @@ async fn handle(
             if let Some(peer) = peer {
                 head.extensions.insert(peer);
             }
-            Box::pin(dispatch_others(gateway, parsed, caller, head, body)).await
+            Box::pin(handle_any(gateway, parsed, caller, head, body)).await
         }
     }
 }
 
-async fn dispatch_others(
+/// Calls the handler of a request.
+async fn handle_any(
     gateway: &Arc<App>,
     parsed: Result<Request, Rejection>,
     caller: &Caller,
     head: http::request::Parts,
-    body: Body,
+    mut body: Body,
 ) -> Response<Body> {
-    match parsed {
-        Ok(Request::Create(parts)) => {
-            let body = decode_body(gateway, &head, body);
-            respond_with(streams::create(gateway, parts, &head, body).await)
-        }
-        Ok(Request::Control(parts)) => {
-            let body = decode_body(gateway, &head, body);
-            respond_with(subscriptions::serve(gateway, parts, caller, body).await)
-        }
+    use Request::{Append, Control, Create, PublishSnapshot, PushFold};
+    let takes_body = matches!(parsed, Ok(Append(_) | Create(_) | Control(_) | PublishSnapshot(_) | PushFold(_)));
+    let is_reusable =
+        takes_body || upload::skip(&head.headers, std::mem::take(&mut body), gateway.config.body_timeout()).await;
+    let decoded = |body| decode_body(gateway, &head, body);
+    let response = match parsed {
+        Err(rejection) => respond_with::<Bytes>(Err(rejection.into())),
+        Ok(Request::Health) => respond::health().map(Body::from),
+        Ok(Request::Ready) => ready(gateway).map(Body::from),
+        Ok(Request::Preflight) => protocol::preflight(&head.headers).map(Body::from),
+        Ok(Request::CreateBucket(parts)) => respond_with(buckets::create(gateway, parts, &head).await),
+        Ok(Request::ChangeBucket(bucket, change)) => respond_with(buckets::change(gateway, bucket, change).await),
+        Ok(Request::DescribeBucket(bucket)) => respond_with(buckets::describe(gateway, bucket).await),
+        Ok(Request::DeleteBucket(bucket)) => respond_with(buckets::delete(gateway, bucket).await),
+        Ok(Request::List(list)) => respond_with(buckets::list(gateway, list, caller).await),
+        Ok(Request::Follow(parts)) => respond_with(follow::events(gateway, parts, caller).await),
+        Ok(Request::Create(parts)) => respond_with(streams::create(gateway, parts, &head, decoded(body)).await),
+        Ok(Request::Append(parts)) => respond_with(streams::append(gateway, parts, decoded(body)).await),
+        Ok(Request::Read(parts)) => read::serve(gateway, parts, caller, head).await,
+        Ok(Request::Head(key)) => respond_with(streams::head(gateway, key, &head).await),
+        Ok(Request::Trim(trim)) => respond_with(streams::trim(gateway, trim).await),
+        Ok(Request::Delete(key)) => respond_with(streams::delete(gateway, key).await),
         Ok(Request::PublishSnapshot(parts)) => respond_with(snapshots::publish(gateway, parts, &head, body).await),
+        Ok(Request::ReadSnapshot(parts)) => respond_with(snapshots::read(gateway, &parts, &head).await),
+        Ok(Request::HeadSnapshot(parts)) => respond_with(snapshots::head(gateway, &parts, &head).await),
+        Ok(Request::ListSnapshots(key)) => respond_with(snapshots::list(gateway, &key).await),
+        Ok(Request::RemoveSnapshot(remove)) => respond_with(snapshots::remove(gateway, remove).await),
+        Ok(Request::Bootstrap(key, form)) => respond_with(snapshots::bootstrap(gateway, key, form).await),
         Ok(Request::PushFold(parts)) => respond_with(folds::push(gateway, parts, &head, body).await),
-        without_body => {
-            let skipped = upload::skip(&head.headers, body, gateway.config.body_timeout()).await;
-            let response = match without_body {
-                Err(rejection) => respond_with::<Bytes>(Err(rejection.into())),
-                Ok(Request::Read(parts)) => read::serve(gateway, parts, caller, head).await,
-                Ok(Request::List(list)) => respond_with(buckets::list(gateway, list, caller).await),
-                Ok(Request::Follow(parts)) => respond_with(follow::events(gateway, parts, caller).await),
-                Ok(Request::ReadSnapshot(parts)) => respond_with(snapshots::read(gateway, &parts, &head).await),
-                Ok(Request::Bootstrap(key, form)) => respond_with(snapshots::bootstrap(gateway, key, form).await),
-                Ok(Request::State(parts)) => respond_with(state::read(gateway, parts, caller, &head).await),
-                Ok(request) => respond_with(handle_small(gateway, request, &head).await),
-            };
-            if skipped { response } else { upload::closing(response) }
-        }
-    }
+        Ok(Request::ListFolds(bucket)) => respond_with(folds::list(gateway, &bucket).await),
+        Ok(Request::DescribeFold(bucket, fold)) => respond_with(folds::describe(gateway, &bucket, &fold).await),
+        Ok(Request::RemoveFold(bucket, fold)) => respond_with(folds::remove(gateway, &bucket, &fold).await),
+        Ok(Request::State(parts)) => respond_with(state::read(gateway, parts, caller, &head).await),
+        Ok(Request::Control(parts)) => respond_with(subscriptions::serve(gateway, parts, caller, decoded(body)).await),
+    };
+    if is_reusable { response } else { upload::closing(response) }
 }
 
 /// The request body, decompressed if the client compressed it.
@@ -235,44 +246,15 @@ pub(crate) fn require_https() -> Response<Body> {
 pub(crate) async fn serve_probe(State(gateway): State<Arc<App>>, request: HttpRequest) -> Response<Body> {
     let (head, _) = request.into_parts();
     respond_with(match protocol::parse(&head.method, &head.uri, &head.headers) {
-        Ok(request @ (Request::Health | Request::Ready)) => handle_small(&gateway, request, &head).await,
+        Ok(Request::Health) => Ok(respond::health()),
+        Ok(Request::Ready) => Ok(ready(&gateway)),
         Ok(_) => Err(Rejection::NotFound.into()),
         Err(rejection) => Err(rejection.into()),
     })
 }
 
-/// Handles requests without a body and with a small response.
-async fn handle_small(gateway: &App, request: Request, head: &http::request::Parts) -> Answer {
-    match request {
-        Request::Health => Ok(respond::health()),
-        Request::Ready => Ok(respond::ready(gateway.cluster.is_ready() && !gateway.is_leaving())),
-        Request::Preflight => Ok(protocol::preflight(&head.headers)),
-        Request::CreateBucket(parts) => buckets::create(gateway, parts, head).await,
-        Request::ChangeBucket(bucket, change) => buckets::change(gateway, bucket, change).await,
-        Request::DescribeBucket(bucket) => buckets::describe(gateway, bucket).await,
-        Request::DeleteBucket(bucket) => buckets::delete(gateway, bucket).await,
-        Request::Delete(key) => streams::delete(gateway, key).await,
-        Request::Trim(trim) => streams::trim(gateway, trim).await,
-        Request::Head(key) => streams::head(gateway, key, head).await,
-        Request::RemoveSnapshot(remove) => snapshots::remove(gateway, remove).await,
-        Request::HeadSnapshot(parts) => snapshots::head(gateway, &parts, head).await,
-        Request::ListSnapshots(key) => snapshots::list(gateway, &key).await,
-        Request::ListFolds(bucket) => folds::list(gateway, &bucket).await,
-        Request::DescribeFold(bucket, fold) => folds::describe(gateway, &bucket, &fold).await,
-        Request::RemoveFold(bucket, fold) => folds::remove(gateway, &bucket, &fold).await,
-        // Handled elsewhere.
-        Request::List(_)
-        | Request::Follow(_)
-        | Request::Create(_)
-        | Request::Append(_)
-        | Request::Control(_)
-        | Request::Read(_)
-        | Request::PublishSnapshot(_)
-        | Request::ReadSnapshot(_)
-        | Request::PushFold(_)
-        | Request::State(_)
-        | Request::Bootstrap(..) => Err(Rejection::NotFound.into()),
-    }
+fn ready(gateway: &App) -> Response<Bytes> {
+    respond::ready(gateway.cluster.is_ready() && !gateway.is_leaving())
 }
 
 /// The URL of a created resource.
