@@ -8,12 +8,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 use ursula_common::name::DEFAULT_BUCKET;
 use ursula_common::verb::{Ack, BucketLimits, BucketSettings, ConfigureBucket, Op, OpResult};
 use ursula_common::{BucketName, Error};
 
 use super::Cluster;
+use crate::backoff::Backoff;
 use crate::cluster::lanes::SessionClass;
 use crate::cluster::link::NewFeature;
 
@@ -32,7 +33,7 @@ const LOOKUPS_MAX: usize = 64;
 /// How long a change of settings waits until the storage nodes know whether all of them support it.
 const ENABLE_TIME: Duration = Duration::from_secs(3);
 /// Pause between two attempts to change settings.
-const ENABLE_PAUSE: Duration = Duration::from_millis(50);
+const ENABLE_BACKOFF: Backoff = Backoff::from_millis(25, 100);
 
 /// See the module.
 pub(super) struct SettingsCache {
@@ -225,7 +226,7 @@ impl Cluster {
     /// # Errors
     /// The error of the meta group; [`Error::UpgradePending`] while not all storage nodes are known to support this.
     pub(crate) async fn configure_bucket(&self, configure: ConfigureBucket) -> OpResult {
-        let (op, since) = (Op::ConfigureBucket(configure), Instant::now());
+        let (op, since, mut backoff) = (Op::ConfigureBucket(configure), Instant::now(), ENABLE_BACKOFF);
         loop {
             // A node of an earlier version would end the lane when it receives the op.
             let answer = match self.is_known(NewFeature::BucketSettings).await? {
@@ -235,7 +236,7 @@ impl Cluster {
             if answer != Err(Error::UpgradePending) || since.elapsed() >= ENABLE_TIME {
                 return answer;
             }
-            sleep(ENABLE_PAUSE).await;
+            backoff.wait().await;
         }
     }
 
@@ -244,12 +245,12 @@ impl Cluster {
     /// # Errors
     /// [`Error::UpgradePending`], or the error of the meta group.
     pub(crate) async fn await_max_snapshots(&self) -> Result<(), Error> {
-        let since = Instant::now();
+        let (since, mut backoff) = (Instant::now(), ENABLE_BACKOFF);
         while !self.is_known(NewFeature::MaxSnapshots).await? {
             if since.elapsed() >= ENABLE_TIME {
                 return Err(Error::UpgradePending);
             }
-            sleep(ENABLE_PAUSE).await;
+            backoff.wait().await;
         }
         Ok(())
     }

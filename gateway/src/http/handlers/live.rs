@@ -1,12 +1,10 @@
 //! Live reads: long polls and event streams (SSE).
 
-use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use ursula_common::error::Retry;
 use ursula_common::verb::ReadFrom;
 use ursula_common::{Error, Offset, StreamId, pieces};
@@ -20,6 +18,7 @@ use super::Answer;
 use super::event_stream::{self, End, EventSink};
 use super::read::page_alone;
 use crate::app::App;
+use crate::backoff::Backoff;
 use crate::cluster::pages::{Extent, Page};
 use crate::live::hub::{Content, Form, Frame, Reader, Step};
 use crate::live::outlet::Outlet;
@@ -95,8 +94,8 @@ fn next_cursor(gateway: &Arc<App>, client: Option<u64>) -> u64 {
 const ITEMS: usize = 1024;
 /// What a limited event stream reads if the next records end within a character: that has at most four bytes.
 const CHARACTER_BYTES: usize = 4;
-/// Pause between two attempts to read a stream that is not readable yet.
-const AWAIT_PAUSE: Range<Duration> = Duration::from_millis(100)..Duration::from_millis(200);
+/// Pauses between the attempts to read a stream that is not readable yet. They stay short, since they delay its first message.
+const AWAIT_BACKOFF: Backoff = Backoff::from_millis(50, 200);
 
 /// Pages of event streams are small, so that no event is longer than clients accept, unless a single record is.
 fn event_page(format: Format, limit: Option<u64>) -> Extent {
@@ -149,8 +148,9 @@ fn is_transient(error: &Error, parts: &ReadParts) -> bool {
 
 /// Waits for the first page.
 async fn await_first_page(gateway: &App, parts: &ReadParts) -> Result<Page, Error> {
+    let mut backoff = AWAIT_BACKOFF;
     loop {
-        sleep(rand::random_range(AWAIT_PAUSE)).await;
+        backoff.wait().await;
         // A read reserves memory for a page, so the loop describes the stream first.
         let read = match gateway.cluster.describe(&parts.key).await {
             Ok(_) => {

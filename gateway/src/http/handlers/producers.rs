@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use ursula_common::Error;
 use ursula_common::verb::{Op, OpResult};
 
 use crate::app::App;
+use crate::backoff::Backoff;
 
 /// A stream with too many producers may evict old ones soon: it needs to know that all replicas of its group support
 /// that.
@@ -14,8 +15,8 @@ const EVICTION_TIME: Duration = Duration::from_secs(3);
 /// A stream with many producers reports an unknown producer as a stale epoch. Either it evicted the producer, or an
 /// earlier append is still on its way over another connection.
 const EARLIER_APPEND_TIME: Duration = Duration::from_millis(500);
-/// Pause between two attempts.
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// Short pauses, since the append is waiting for another request.
+const BACKOFF: Backoff = Backoff::from_millis(25, 100);
 
 /// How long to retry an append that was refused with this error and not applied.
 fn retry_time(op: &Op, error: &Error) -> Option<Duration> {
@@ -36,11 +37,11 @@ pub(super) fn may_succeed_later(op: &Op, answer: &OpResult) -> bool {
 
 /// Retries a refused append until the error changes or the time is over.
 pub(super) async fn retry(gateway: &App, op: &Op, mut answer: OpResult) -> OpResult {
-    let since = Instant::now();
+    let (since, mut backoff) = (Instant::now(), BACKOFF);
     while let Some(time) = answer.as_ref().err().and_then(|error| retry_time(op, error))
         && since.elapsed() < time
     {
-        sleep(RETRY_PAUSE).await;
+        backoff.wait().await;
         answer = gateway.cluster.submit(op).await;
     }
     answer

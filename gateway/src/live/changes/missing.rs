@@ -2,11 +2,9 @@
 //! from the streams themselves.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
-use tokio::time::sleep;
 use ursula_common::error::Retry;
 use ursula_common::name::is_internal;
 use ursula_common::{CommitPosition, ContentType, Error, Millis, NodeId, Offset, Selection};
@@ -19,11 +17,9 @@ use ursula_protocol::sse::DataKind;
 use super::ChangeHub;
 use super::feeds::group_id;
 use super::search::StreamSearch;
+use crate::backoff::Backoff;
 use crate::cluster::link::record_ends;
 use crate::cluster::{Tail, WantedChanges};
-
-/// Pause before a failed call is repeated.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Changes of a group between the position of a reader and the feed.
 #[derive(Debug, Clone)]
@@ -68,14 +64,15 @@ impl ChangeHub {
         let Missing { group, from, until, search } = missing.clone();
         let (hub, selection, search) = (self.clone(), selection.clone(), search.map(StreamSearch::new));
         let source = Source { hub, selection, group, at: from, until, search, recent: None, avoid: None };
-        let next = async |mut source: Source| loop {
-            match source.next().await {
-                Ok(part) => return Ok(part.map(|part| (part, source))),
-                Err(error) if error.retry() == Retry::Later => {
-                    source.recent = None;
-                    sleep(RETRY_PAUSE).await;
+        let next = async |mut source: Source| {
+            let mut backoff = Backoff::NODES;
+            loop {
+                match source.next().await {
+                    Ok(part) => return Ok(part.map(|part| (part, source))),
+                    Err(error) if error.retry() == Retry::Later => source.recent = None,
+                    Err(error) => return Err(error),
                 }
-                Err(error) => return Err(error),
+                backoff.wait().await;
             }
         };
         stream::try_unfold(source, next).boxed()

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use http::{Request, Response};
 use http_body_util::BodyExt;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use ursula_common::clock::ManualClock;
 
 use super::event_stream::RECONNECT;

@@ -13,22 +13,19 @@ use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt};
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use tokio::task::yield_now;
-use tokio::time::{Instant, sleep};
 use tracing::debug;
-use ursula_common::error::Retry;
 use ursula_common::verb::ReadFrom;
 use ursula_common::{ContentType, Error, Offset, StreamId, StreamKey};
 use ursula_protocol::Format;
 use ursula_protocol::respond::{self, Part};
 
 use crate::app::App;
+use crate::backoff::Backoff;
 use crate::budget::Reservation;
 use crate::cluster::pages::{Extent, Page};
 
 /// How long a page is retried when there is no leader or no memory. After a failure the client has to start again.
 const RETRY_TIME: Duration = Duration::from_secs(60);
-/// Pause between two attempts.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The pages that are still to be sent.
 struct RemainingPages {
@@ -123,23 +120,17 @@ impl RemainingPages {
 
     async fn fetch(&mut self) -> Result<(), Error> {
         let extent = Extent { until: Some(self.end), ..Extent::of(self.format) };
-        let retry_until = Instant::now() + RETRY_TIME;
-        loop {
-            let read = self.gateway.pages.read_within(&self.key, ReadFrom::At(self.next), true, extent).await;
-            let error = match read {
-                Ok(page) if page.info.id != self.stream => return Err(Error::StreamNotFound),
-                Ok(page) if page.start == self.next && page.next > self.next => {
-                    self.take(page, false);
-                    return Ok(());
-                }
-                Ok(_) => Error::Unavailable,
-                Err(error) => error,
-            };
-            if error.retry() != Retry::Later || Instant::now() >= retry_until {
-                return Err(error);
+        let (pages, key, stream, next) = (&self.gateway.pages, &self.key, self.stream, self.next);
+        let read = || async move {
+            match pages.read_within(key, ReadFrom::At(next), true, extent).await? {
+                page if page.info.id != stream => Err(Error::StreamNotFound),
+                page if page.start == next && page.next > next => Ok(page),
+                _ => Err(Error::Unavailable),
             }
-            sleep(RETRY_PAUSE).await;
-        }
+        };
+        let page = Backoff::NODES.retry(RETRY_TIME, read).await?;
+        self.take(page, false);
+        Ok(())
     }
 }
 

@@ -3,6 +3,7 @@
 use futures_util::FutureExt as _;
 use http::{Request, Response};
 use http_body_util::BodyExt;
+use tokio::time::sleep;
 use ursula_common::clock::ManualClock;
 use ursula_common::limits::PAGE_BYTES_MAX;
 
