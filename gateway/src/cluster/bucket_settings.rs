@@ -35,7 +35,7 @@ const ENABLE_TIME: Duration = Duration::from_secs(3);
 /// Pause between two attempts to change settings.
 const ENABLE_BACKOFF: Backoff = Backoff::from_millis(25, 100);
 
-/// See the module.
+/// The cached settings of buckets, and the features that all storage nodes are known to support.
 pub(super) struct SettingsCache {
     started: Instant,
     /// Until this time, in milliseconds since `started`, the default bucket is known to have default settings. So most

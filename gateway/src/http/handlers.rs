@@ -37,35 +37,37 @@ use crate::http::failures::RequestInfo;
 use crate::http::origin::Peer;
 use crate::http::requests::Operation;
 
+use HandlerError as Refusal;
+
 /// The outcome of a handler.
-type Answer<B = Bytes> = Result<Response<B>, Refusal>;
+type Answer<B = Bytes> = Result<Response<B>, HandlerError>;
 
 /// An error response.
 #[derive(Debug)]
-struct Refusal(Response<Bytes>);
+struct HandlerError(Response<Bytes>);
 
-impl From<Error> for Refusal {
+impl From<Error> for HandlerError {
     /// Only errors of appends depend on the request.
-    fn from(error: Error) -> Refusal {
-        Refusal(protocol::error(&error, Context::default()))
+    fn from(error: Error) -> HandlerError {
+        HandlerError(protocol::error(&error, Context::default()))
     }
 }
 
-impl From<Rejection> for Refusal {
-    fn from(rejection: Rejection) -> Refusal {
-        Refusal(protocol::rejection(&rejection))
+impl From<Rejection> for HandlerError {
+    fn from(rejection: Rejection) -> HandlerError {
+        HandlerError(protocol::rejection(&rejection))
     }
 }
 
-impl Refusal {
+impl HandlerError {
     /// A reply of another kind than its op has leaves the outcome unknown.
-    fn unexpected_reply() -> Refusal {
+    fn unexpected_reply() -> HandlerError {
         Error::OutcomeUnknown.into()
     }
 
     /// Closes the connection after the response.
-    fn closing(self) -> Refusal {
-        Refusal(upload::closing(self.0))
+    fn closing(self) -> HandlerError {
+        HandlerError(upload::closing(self.0))
     }
 }
 
@@ -73,7 +75,7 @@ impl Refusal {
 fn respond_with<B: Into<Body>>(answer: Answer<B>) -> Response<Body> {
     match answer {
         Ok(response) => response.map(Into::into),
-        Err(Refusal(response)) => response.map(Body::from),
+        Err(HandlerError(response)) => response.map(Body::from),
     }
 }
 
@@ -239,7 +241,7 @@ fn decode_body(gateway: &App, head: &http::request::Parts, body: Body) -> Body {
 
 /// Refuses a request that came without TLS to an address that needs it, and closes the connection.
 pub(crate) fn require_https() -> Response<Body> {
-    respond_with::<Bytes>(Err(Refusal::from(Rejection::HttpsRequired).closing()))
+    respond_with::<Bytes>(Err(HandlerError::from(Rejection::HttpsRequired).closing()))
 }
 
 /// Serves `/health` and `/ready` on the operations listener.

@@ -1,7 +1,7 @@
 //! Clients that follow many streams: one feed for each group of the cluster, whatever the number of readers and streams.
 //!
 //! ```text
-//! group feeds -> board: which selections contain the stream? -> changes of a selection, framed once -> its readers
+//! group feeds -> table: which selections contain the stream? -> changes of a selection, framed once -> its readers
 //! ```
 //!
 //! A reader has a position in each group. What it needs from before the feeds, or did not take in time, it reads from the
@@ -9,13 +9,13 @@
 //!
 //! Invariant: an event has an id only if the client has everything before the positions in that id.
 
-mod board;
 mod feeds;
 pub(crate) mod index;
 mod missing;
 mod reader;
 mod search;
 mod selected;
+mod table;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -27,9 +27,9 @@ use crate::budget::Budget;
 use crate::cluster::Cluster;
 use crate::cluster::pages::PageReader;
 use crate::metrics::Metrics;
-use board::Board;
 pub(crate) use missing::MissingPart;
 pub(crate) use reader::{Reader, Start, Step};
+use table::SelectionTable;
 
 /// Interval in which storage nodes are asked to remember changes, and unused selections are removed.
 const KEEP_INTERVAL: Duration = Duration::from_secs(1);
@@ -39,7 +39,7 @@ const KEEP_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct ChangeHub(Arc<Inner>);
 
 struct Inner {
-    board: Mutex<Board>,
+    table: Mutex<SelectionTable>,
     /// Counts new selections and new feeds.
     news: watch::Sender<u64>,
     cluster: Cluster,
@@ -59,13 +59,13 @@ impl ChangeHub {
         clock: Arc<dyn Clock>,
         metrics: Arc<Metrics>,
     ) -> ChangeHub {
-        let (board, news) = (Mutex::default(), watch::channel(0).0);
-        ChangeHub(Arc::new(Inner { board, news, cluster, pages, budget, clock, metrics }))
+        let (table, news) = (Mutex::default(), watch::channel(0).0);
+        ChangeHub(Arc::new(Inner { table, news, cluster, pages, budget, clock, metrics }))
     }
 
     /// Updates the metric of selections.
     pub(crate) fn report(&self) {
-        self.0.metrics.selections.set(self.board().len() as f64);
+        self.0.metrics.selections.set(self.table().len() as f64);
     }
 
     /// Follows a selection. The first reader opens the feeds.
@@ -75,9 +75,9 @@ impl ChangeHub {
     pub(crate) async fn follow(&self, selection: Selection, start: Start) -> Result<Reader, Error> {
         let groups = self.0.cluster.data_groups().await?;
         let (reader, started) = {
-            let mut board = self.board();
-            let started = board.start(groups, self.0.clock.now());
-            let joined = board.join(&selection, &self.0.budget);
+            let mut table = self.table();
+            let started = table.start(groups, self.0.clock.now());
+            let joined = table.join(&selection, &self.0.budget);
             // Under the lock, since selections without readers may be removed.
             (Reader::new(self.clone(), joined, start), started)
         };
@@ -92,8 +92,8 @@ impl ChangeHub {
         self.0.news.send_modify(|count| *count = count.wrapping_add(1));
     }
 
-    fn board(&self) -> MutexGuard<'_, Board> {
-        self.0.board.lock().unwrap_or_else(PoisonError::into_inner)
+    fn table(&self) -> MutexGuard<'_, SelectionTable> {
+        self.0.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -43,7 +43,7 @@ pub(super) enum LaneEvent {
     Lost,
 }
 
-/// See the module.
+/// The connection to one node, its credit, and the sessions that wait to send.
 pub(super) struct Lane {
     id: LaneId,
     pub(super) link: NodeLink,

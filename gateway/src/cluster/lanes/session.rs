@@ -30,7 +30,7 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Changes of the target that are followed at once; each further one waits, until an op is applied.
 const REDIRECTS_MAX: u32 = 3;
 
-/// See the module.
+/// The unanswered ops of one session, their target, and the search for the leader.
 pub(super) struct Session {
     pub(super) group: GroupId,
     id: SessionId,

@@ -180,9 +180,9 @@ async fn malformed_responses_are_errors() {
 #[tokio::test(start_paused = true)]
 async fn pages_share_one_memory_budget() {
     let mut world = World::new();
-    let patience = Duration::from_secs(3);
+    let timeout = Duration::from_secs(3);
     // Room for two of the largest pages.
-    world.pages = PageReader::new(world.pages.cluster.clone(), 2 * PAGE_BYTES_MAX, patience, Counter::noop());
+    world.pages = PageReader::new(world.pages.cluster.clone(), 2 * PAGE_BYTES_MAX, timeout, Counter::noop());
     let world = Arc::new(world);
     let (small, large) = (world.node.store("small", TEXT), world.node.store("large", TEXT));
     small.append(b"small");
@@ -195,7 +195,7 @@ async fn pages_share_one_memory_budget() {
     held.push(world.read("large", at(0)).await.expect("a page"));
     let started = Instant::now();
     assert_eq!(world.read("small", at(0)).await.expect_err("no room"), Error::Overloaded);
-    assert_eq!(started.elapsed().as_secs(), patience.as_secs());
+    assert_eq!(started.elapsed().as_secs(), timeout.as_secs());
 
     let waiting = tokio::spawn({
         let world = world.clone();

@@ -4,7 +4,7 @@ use ursula_common::verb::{BucketChange, BucketSettings, ConfigureBucket, Op, Rep
 use ursula_common::{BucketName, Error};
 use ursula_protocol::{CreateBucketParts, ListParts, respond};
 
-use super::{Answer, Refusal, location};
+use super::{Answer, HandlerError, location};
 use crate::app::App;
 use crate::http::access::Caller;
 
@@ -18,7 +18,7 @@ pub(super) async fn create(gateway: &App, parts: CreateBucketParts, head: &http:
             gateway.cluster.configure_bucket(configure).await
         }
     };
-    let Reply::Bucket(new) = created? else { return Err(Refusal::unexpected_reply()) };
+    let Reply::Bucket(new) = created? else { return Err(HandlerError::unexpected_reply()) };
     let settings = match new {
         true => BucketSettings::new(ack).changed(change),
         // An existing bucket can have more settings than the request names.
@@ -35,7 +35,7 @@ pub(super) async fn change(gateway: &App, bucket: BucketName, change: BucketChan
             gateway.cluster.note_bucket_settings(&bucket, settings);
             Ok(respond::bucket(&bucket, settings))
         }
-        _ => Err(Refusal::unexpected_reply()),
+        _ => Err(HandlerError::unexpected_reply()),
     }
 }
 

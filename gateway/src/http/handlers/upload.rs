@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use ursula_common::limits::APPEND_BYTES_MAX;
 use ursula_protocol::Rejection;
 
-use super::Refusal;
+use super::HandlerError;
 use super::encoding::DecodeError;
 use crate::budget::{Budget, Reservation};
 
@@ -25,10 +25,10 @@ use crate::budget::{Budget, Reservation};
 ///
 /// # Errors
 /// The response for a body that is too large, too slow or incomplete, or if there is no memory for it.
-pub(super) async fn read(budget: &Budget, body: Body, time: Duration) -> Result<Upload, Refusal> {
+pub(super) async fn read(budget: &Budget, body: Body, time: Duration) -> Result<Upload, HandlerError> {
     let mut body = BodyReader::new(budget, body, time);
     let whole = body.next(APPEND_BYTES_MAX).await?;
-    if body.has_more() { Err(Refusal::from(Rejection::BodyTooLarge).closing()) } else { Ok(whole) }
+    if body.has_more() { Err(HandlerError::from(Rejection::BodyTooLarge).closing()) } else { Ok(whole) }
 }
 
 /// Reads a body in pieces. If a part of the body stays unread, the connection has to be closed.
@@ -51,7 +51,7 @@ impl BodyReader {
     /// # Errors
     /// The response for a body that is too slow or incomplete, or if there is no memory for it. It closes the
     /// connection.
-    pub(super) async fn next(&mut self, bytes_max: usize) -> Result<Upload, Refusal> {
+    pub(super) async fn next(&mut self, bytes_max: usize) -> Result<Upload, HandlerError> {
         let time = self.time;
         let mut reading = pin!(self.collect(bytes_max));
         let read = match reading.as_mut().now_or_never() {
@@ -61,7 +61,7 @@ impl BodyReader {
                 Err(_) => Err(Rejection::BodyTimeout.into()),
             },
         };
-        read.map_err(Refusal::closing)
+        read.map_err(HandlerError::closing)
     }
 
     /// Whether the body continues after the last piece.
@@ -69,7 +69,7 @@ impl BodyReader {
         !self.left.is_empty()
     }
 
-    async fn collect(&mut self, bytes_max: usize) -> Result<Upload, Refusal> {
+    async fn collect(&mut self, bytes_max: usize) -> Result<Upload, HandlerError> {
         let mut reserved = self.budget.open();
         let mut first = Bytes::new();
         // Several parts are copied into one buffer: each part may be a single byte that keeps a much larger buffer
@@ -140,7 +140,7 @@ pub(super) async fn skip_at_most(bytes_max: usize, headers: &HeaderMap, mut body
 }
 
 /// The response for a body that could not be read. An incomplete body is worth a retry; a malformed one is not.
-fn unreadable(error: &(dyn Error + 'static)) -> Refusal {
+fn unreadable(error: &(dyn Error + 'static)) -> HandlerError {
     let mut causes = successors(Some(error), |error| (*error).source());
     let refusal =
         causes.find_map(|cause| match (cause.downcast_ref::<DecodeError>(), cause.downcast_ref::<io::Error>()) {

@@ -12,7 +12,7 @@ use super::rate::Rate;
 /// When a refused reader should try again. Nothing says when another reader will leave.
 const READER_WAIT: Duration = Duration::from_secs(5);
 
-/// See the module.
+/// The rate limits and the count of live readers of one bucket or token.
 pub(super) struct Allowance {
     owner: QuotaOwner,
     requests: Option<Rate>,

@@ -11,8 +11,8 @@ use ursula_common::{ClusterId, CommitPosition, Error, GroupId, NodeId};
 use ursula_proto::v1;
 use ursula_protocol::follow::events::Events;
 
-use super::board::FeedId;
 use super::selected::SelectedChanges;
+use super::table::FeedId;
 use super::{ChangeHub, KEEP_INTERVAL, missing};
 use crate::cluster::{AfterFeed, Cluster, FeedConsumer, FeedEvents, Tail, WantedChanges};
 
@@ -28,14 +28,14 @@ pub(super) async fn run(hub: ChangeHub, groups: usize, run: u64) {
         feeds.spawn(async move { cluster.keep_open(&mut feed).await });
     }
     loop {
-        let newest = hub.board().newest();
+        let newest = hub.table().newest();
         // A node that does not answer must not delay the others.
         let _ = timeout(KEEP_INTERVAL, hub.0.cluster.keep_changes(newest)).await;
         sleep(KEEP_INTERVAL).await;
-        let mut board = hub.board();
-        if !board.sweep() {
+        let mut table = hub.table();
+        if !table.sweep() {
             // Under the lock: the next reader starts the feeds again.
-            board.stop();
+            table.stop();
             return;
         }
     }
@@ -58,7 +58,7 @@ impl FeedConsumer for GroupFeed {
     type Event = v1::FollowEvent;
 
     async fn open(&mut self, cluster: &Cluster, avoid: Option<NodeId>) -> Result<Tail<v1::FollowEvent>, Error> {
-        let (version, selections, after) = self.hub.board().wanted(self.id.group);
+        let (version, selections, after) = self.hub.table().wanted(self.id.group);
         self.version = version;
         let wanted = WantedChanges { selections, after, until: 0, without_data: false };
         cluster.follow(group_id(self.id.group), &wanted, avoid).await
@@ -69,7 +69,7 @@ impl FeedConsumer for GroupFeed {
         let _open = OpenGauge::new(hub.0.metrics.change_feeds.clone());
         let mut news = hub.0.news.subscribe();
         let selected = async {
-            drop(news.wait_for(|_| hub.board().version() > version).await);
+            drop(news.wait_for(|_| hub.table().version() > version).await);
             sleep(SELECT_PAUSE).await;
         };
         tokio::pin!(selected);
@@ -81,7 +81,7 @@ impl FeedConsumer for GroupFeed {
                 event = events.next() => event?,
             };
             if let Some(start) = start {
-                hub.board().begin(feed, version, start.into(), &hub.0.budget);
+                hub.table().begin(feed, version, start.into(), &hub.0.budget);
                 hub.notify();
             }
             changes.extend(more);
@@ -94,7 +94,7 @@ impl FeedConsumer for GroupFeed {
     fn on_error(&mut self, error: Error) -> Option<AfterFeed> {
         debug!(group = %group_id(self.id.group), %error, "changes of a group lost");
         if error == Error::UpgradePending {
-            self.hub.board().refuse(self.id);
+            self.hub.table().refuse(self.id);
             self.hub.notify();
         }
         None
@@ -110,8 +110,8 @@ fn publish(
     next: CommitPosition,
 ) {
     let selecting: Vec<Vec<Arc<SelectedChanges>>> = {
-        let board = hub.board();
-        changes.iter().map(|change| board.selecting(&change.bucket, &change.name)).collect()
+        let table = hub.table();
+        changes.iter().map(|change| table.selecting(&change.bucket, &change.name)).collect()
     };
     // Not under the lock, since large records take a while.
     let mut framed: Vec<(Arc<SelectedChanges>, Events)> = Vec::new();
@@ -128,5 +128,5 @@ fn publish(
             }
         }
     }
-    hub.board().publish(feed, next, framed, cluster, &hub.0.budget);
+    hub.table().publish(feed, next, framed, cluster, &hub.0.budget);
 }

@@ -9,10 +9,10 @@ use tokio::sync::watch;
 use ursula_common::{CommitPosition, Error, Millis};
 use ursula_protocol::follow::{FollowPosition, Origin, Search};
 
-use super::board::Joined;
 use super::missing::Missing;
 use super::selected::{Dropped, Entry, Frame, Positions, SelectedChanges};
-use super::{ChangeHub, board};
+use super::table::Joined;
+use super::{ChangeHub, table};
 
 /// The clocks of gateways and storage nodes may differ by this much.
 const CLOCKS_DIFFER: Duration = Duration::from_secs(5);
@@ -36,7 +36,7 @@ pub(crate) enum Step {
     Missing(Missing),
 }
 
-/// See the documentation of the module.
+/// What one client has received of a selection, and what it gets next.
 pub(crate) struct Reader {
     hub: ChangeHub,
     changes: Arc<SelectedChanges>,
@@ -92,7 +92,7 @@ impl Reader {
         let mut news = self.hub.0.news.subscribe();
         loop {
             news.mark_unchanged();
-            match self.hub.board().has(self.changes.version) {
+            match self.hub.table().has(self.changes.version) {
                 Some(true) => return Ok(()),
                 Some(false) => {}
                 None => return Err(Error::UpgradePending),
@@ -146,7 +146,7 @@ impl Reader {
             self.meet(group, at);
         }
         let has_all = self.missing.is_empty() && self.changes.end() == self.next;
-        has_all && self.hub.board().has(self.changes.version) == Some(true)
+        has_all && self.hub.table().has(self.changes.version) == Some(true)
     }
 
     /// Notes what the client has received of a group. `search` is the rest of a search, which ends at this position.
@@ -166,13 +166,13 @@ impl Reader {
         if self.is_up_to_date()
             && self.ahead.is_empty()
             && self.search.is_none()
-            && let Some(newest) = self.hub.board().positions(&self.changes, self.next)
+            && let Some(newest) = self.hub.table().positions(&self.changes, self.next)
         {
             self.at = newest;
         }
         let origin = Origin { cluster: self.hub.0.cluster.id(), bucket: self.changes.selection.bucket() };
         match &self.search {
-            None => board::token(&self.at, &origin),
+            None => table::token(&self.at, &origin),
             search => {
                 let groups = self.at.iter().copied().collect::<Option<Vec<_>>>()?;
                 Some(FollowPosition { groups, search: search.clone() }.text(&origin))
@@ -243,7 +243,7 @@ impl Reader {
     /// Continues with the newest entry. What was dropped is read from the storage nodes.
     fn join_again(&mut self) {
         self.hub.0.metrics.tail_lagged.increment(1);
-        let joined = self.hub.board().join(&self.changes.selection, &self.hub.0.budget);
+        let joined = self.hub.table().join(&self.changes.selection, &self.hub.0.budget);
         self.begin_now();
         self.next = joined.next;
         self.ahead.clear();

@@ -16,7 +16,7 @@ use super::ChangeHub;
 use super::feeds::group_id;
 use crate::cluster::pages::{Extent, Page};
 
-/// See the documentation of the module.
+/// A search through the selected streams of one group.
 pub(super) struct StreamSearch {
     /// The stream that is being sent, or the first name that was not searched.
     progress: Search,

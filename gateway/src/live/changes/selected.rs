@@ -16,7 +16,7 @@ const BUFFER_BYTES_MAX: usize = 1 << 20;
 /// The position of each group, beginning with group 1. `None` if it is not known.
 pub(super) type Positions = Arc<Vec<Option<CommitPosition>>>;
 
-/// See the documentation of the module.
+/// The buffered changes of one selection, and the number of its readers.
 #[derive(Debug)]
 pub(super) struct SelectedChanges {
     pub(super) selection: Selection,

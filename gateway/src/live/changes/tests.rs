@@ -352,7 +352,7 @@ async fn nodes_are_asked_to_remember_changes_while_there_are_readers() {
     let asked = kept();
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert_eq!(kept(), asked);
-    assert_eq!((world.metric("ursula_gateway_change_feeds"), world.hub.board().len()), (0.0, 0));
+    assert_eq!((world.metric("ursula_gateway_change_feeds"), world.hub.table().len()), (0.0, 0));
     // The next reader starts again.
     let mut client = world.follow(&all(), Start::Now).await;
     world.changes.append(BUCKET, "a", 3, "two");

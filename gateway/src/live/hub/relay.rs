@@ -25,7 +25,7 @@ const WRITES_PER_TURN: usize = 128;
 #[derive(Default)]
 pub(super) struct Relays(Mutex<Vec<(ThreadId, Weak<Relay>)>>);
 
-/// See the module. Ends with its last reader.
+/// The task that writes the frames of one feed for the readers of one thread. Ends with its last reader.
 pub(super) struct Relay {
     members: Arc<Mutex<Members>>,
     task: AbortHandle,

@@ -17,9 +17,9 @@ use crate::budget::Budget;
 /// The feeds of groups name at most this number of parts of a bucket; with more they have all its changes.
 const BUCKET_PARTS_MAX: usize = 256;
 
-/// See the documentation of the module.
+/// All selections that have readers, and the position and state of the feed of each group.
 #[derive(Debug, Default)]
-pub(super) struct Board {
+pub(super) struct SelectionTable {
     selected: HashMap<Selection, Arc<SelectedChanges>>,
     index: SelectionIndex<Arc<SelectedChanges>>,
     /// Counts new selections.
@@ -59,7 +59,7 @@ pub(super) struct Joined {
     pub(super) positions: Vec<Option<CommitPosition>>,
 }
 
-impl Board {
+impl SelectionTable {
     /// Starts with this number of groups. Returns the number of the start if the feeds have to be opened.
     pub(super) fn start(&mut self, groups: usize, now: Millis) -> Option<u64> {
         if self.groups.len() == groups {
