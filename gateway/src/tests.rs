@@ -2,6 +2,7 @@
 
 mod changes;
 mod fake;
+mod groups;
 mod lane;
 mod stored;
 
@@ -14,6 +15,7 @@ use crate::GatewayConfig;
 use crate::metrics::Metrics;
 pub(crate) use changes::FakeChanges;
 pub(crate) use fake::{FakeNode, Mode, OFFLOADED, Role, address, nodes, topology, topology_of};
+pub(crate) use groups::{FakeGroups, Incarnation, RECORD_BYTES};
 pub(crate) use lane::{FakeLane, SentOp};
 pub(crate) use stored::Stored;
 

@@ -7,10 +7,12 @@ use futures_util::future::{join_all, try_join_all};
 use ursula_common::limits::SELECTED_MAX;
 use ursula_common::selection::Part;
 use ursula_common::verb::StreamInfo;
-use ursula_common::{ClusterId, CommitPosition, Error, GroupId, Millis, NodeId, Selection, StreamKey, StreamName};
+use ursula_common::{
+    BucketName, ClusterId, CommitPosition, Error, GroupId, Millis, NodeId, Selection, StreamKey, StreamName,
+};
 use ursula_proto::v1;
 
-use super::{Cluster, ReadCandidate, Tail};
+use super::{Cluster, FeedEvents, ReadCandidate, Tail};
 use crate::cluster::link::{ChangedPage, NodeLink};
 use crate::cluster::view::View;
 
@@ -67,6 +69,25 @@ impl Cluster {
             async move { link.follow(request).await }
         };
         self.open(group, avoid, open).await
+    }
+
+    /// The read index of a group: a position after every change that was acknowledged before the call.
+    pub(crate) async fn read_index(&self, group: GroupId) -> Result<CommitPosition, Error> {
+        let ask = |ReadCandidate { link, .. }| async move {
+            // Only a confirmed leader answers a search, and this one has nothing to look at.
+            let nothing = Selection::new(BucketName::default_bucket(), Vec::new());
+            let search =
+                v1::ListChangedRequest { group: group.0, selection: Some((&nothing).into()), ..Default::default() };
+            match link.list_changed(search).await {
+                Ok(_) | Err(Error::BucketNotFound) => {}
+                Err(error) => return Err(error),
+            }
+            // A feed without a position begins after the last entry that the node has applied.
+            let feed = v1::FollowRequest { group: group.0, until: 1, without_data: true, ..Default::default() };
+            let first = FeedEvents(link.follow(feed).await?).next().await?;
+            first.start.map(CommitPosition::from).ok_or(Error::Malformed)
+        };
+        self.ask(group, ask).await
     }
 
     /// Lists selected streams of a group that changed since a time, from the name `from` on.

@@ -44,7 +44,7 @@ pub(crate) enum AfterFeed {
 }
 
 /// The events of an open feed.
-pub(crate) struct FeedEvents<E>(Messages<E>);
+pub(crate) struct FeedEvents<E>(pub(super) Messages<E>);
 
 impl<E> FeedEvents<E> {
     /// Waits for the next event. Cancel-safe.

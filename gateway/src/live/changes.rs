@@ -7,11 +7,12 @@
 //! A reader has a position in each group. What it needs from before the feeds, or did not take in time, it reads from the
 //! storage nodes at its own speed (`missing.rs`).
 //!
-//! Invariant: an event has an id only if the client has everything before the positions in that id.
+//! Invariant: the id of an event has the positions of its client, which has everything before them and nothing after them.
 
 mod feeds;
 pub(crate) mod index;
 mod missing;
+mod read_index;
 mod reader;
 mod search;
 mod selected;
@@ -27,8 +28,8 @@ use crate::budget::Budget;
 use crate::cluster::Cluster;
 use crate::cluster::pages::PageReader;
 use crate::metrics::Metrics;
-pub(crate) use missing::MissingPart;
-pub(crate) use reader::{Reader, Start, Step};
+use read_index::ReadIndexes;
+pub(crate) use reader::{Reader, Start};
 use table::SelectionTable;
 
 /// Interval in which storage nodes are asked to remember changes, and unused selections are removed.
@@ -42,6 +43,7 @@ struct Inner {
     table: Mutex<SelectionTable>,
     /// Counts new selections and new feeds.
     news: watch::Sender<u64>,
+    read_indexes: ReadIndexes,
     cluster: Cluster,
     pages: PageReader,
     /// The memory for events that readers have not taken.
@@ -59,8 +61,8 @@ impl ChangeHub {
         clock: Arc<dyn Clock>,
         metrics: Arc<Metrics>,
     ) -> ChangeHub {
-        let (table, news) = (Mutex::default(), watch::channel(0).0);
-        ChangeHub(Arc::new(Inner { table, news, cluster, pages, budget, clock, metrics }))
+        let (table, news, read_indexes) = (Mutex::default(), watch::channel(0).0, ReadIndexes::default());
+        ChangeHub(Arc::new(Inner { table, news, read_indexes, cluster, pages, budget, clock, metrics }))
     }
 
     /// Updates the metric of selections.

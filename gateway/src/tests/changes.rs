@@ -133,6 +133,10 @@ impl FakeChanges {
             return Err(to_status(Error::Malformed));
         }
         self.kept.lock().expect("no panic").push(request.time_ms);
+        let last = position(self.log.borrow().entries.len() as u64);
+        if last.time.0 < request.time_ms {
+            self.push(v1::StreamChange::default());
+        }
         Ok(())
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
@@ -18,6 +18,7 @@ use ursula_proto::in_process::Messages;
 use ursula_proto::{NodeChannel, local, node_server, to_status, v1};
 
 use super::changes::{self, FakeChanges};
+use super::groups::FakeGroups;
 use super::lane::{FakeLane, LaneCall};
 use super::stored::{Stored, Tail};
 use crate::cluster::Seed;
@@ -65,6 +66,8 @@ struct Inner {
     lanes: mpsc::UnboundedSender<LaneCall>,
     streams: Mutex<BTreeMap<String, Arc<Stored>>>,
     changes: Mutex<Arc<FakeChanges>>,
+    /// If set, replaces `streams` and `changes` for readers of many streams.
+    groups: OnceLock<Arc<FakeGroups>>,
     topologies: watch::Sender<Vec<v1::Topology>>,
     mode: watch::Sender<Mode>,
     role: watch::Sender<Role>,
@@ -96,6 +99,7 @@ impl FakeNode {
             lanes: calls,
             streams: Mutex::default(),
             changes: Mutex::default(),
+            groups: OnceLock::new(),
             topologies,
             mode,
             role,
@@ -170,6 +174,11 @@ impl FakeNode {
     /// Shares the changes of another replica.
     pub(crate) fn share_changes(&self, changes: &Arc<FakeChanges>) {
         *self.inner.changes.lock().expect("no panic") = changes.clone();
+    }
+
+    /// Serves readers of many streams from these groups.
+    pub(crate) fn host(&self, groups: &Arc<FakeGroups>) {
+        self.inner.groups.get_or_init(|| groups.clone());
     }
 
     /// Adds, changes or removes a bucket.
@@ -325,6 +334,9 @@ impl v1::node_server::Node for Service {
 
     async fn read(&self, request: Request<v1::ReadRequest>) -> Result<Response<Self::ReadStream>, Status> {
         let request = request.into_inner();
+        if let Some(groups) = self.0.groups.get() {
+            return Ok(Response::new(stream::iter([Ok(groups.read(&request).await.map_err(to_status)?)]).boxed()));
+        }
         let stored = self.stored(request.target.as_ref()).await?;
         let chunks = stored.read(&request, self.role()).map_err(|error| match error {
             Some(error) => to_status(error),
@@ -342,6 +354,9 @@ impl v1::node_server::Node for Service {
 
     async fn follow(&self, request: Request<v1::FollowRequest>) -> Result<Response<Self::FollowStream>, Status> {
         self.alive().await?;
+        if let Some(groups) = self.0.groups.get() {
+            return Ok(Response::new(groups.follow(request.into_inner())));
+        }
         let changes = self.0.changes.lock().expect("no panic").clone();
         Ok(Response::new(self.guard(changes.follow(request.into_inner())?)))
     }
@@ -351,6 +366,9 @@ impl v1::node_server::Node for Service {
         request: Request<v1::ListChangedRequest>,
     ) -> Result<Response<v1::ListChangedReply>, Status> {
         self.alive().await?;
+        if let Some(groups) = self.0.groups.get() {
+            return Ok(Response::new(groups.list(request.into_inner()).await));
+        }
         Ok(Response::new(changes::list(&self.0.streams.lock().expect("no panic"), request.into_inner())))
     }
 
@@ -359,7 +377,10 @@ impl v1::node_server::Node for Service {
         request: Request<v1::KeepChangesRequest>,
     ) -> Result<Response<v1::KeepChangesReply>, Status> {
         self.alive().await?;
-        self.0.changes.lock().expect("no panic").keep(&request.into_inner())?;
+        match self.0.groups.get() {
+            Some(groups) => groups.move_time(request.into_inner().time_ms),
+            None => self.0.changes.lock().expect("no panic").keep(&request.into_inner())?,
+        }
         Ok(Response::new(v1::KeepChangesReply {}))
     }
 

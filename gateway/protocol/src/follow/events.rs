@@ -114,6 +114,11 @@ impl Events {
         self.0.into()
     }
 
+    /// The events of `finished` with another position. `length` is their [size](Events::len) before they were finished.
+    pub fn refinish(finished: &[u8], length: usize, position: Option<&str>) -> Bytes {
+        [&finished[..length], &Events::default().finish(position)].concat().into()
+    }
+
     fn report(&mut self, event: &str, stream: &str, at: Option<Offset>) {
         let Some(at) = at else { return };
         self.begin();

@@ -4,8 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use bytes::Bytes;
-use futures_util::StreamExt;
 use http::Response;
 use tokio::time::timeout;
 use ursula_common::error::Retry;
@@ -19,7 +17,7 @@ use super::Answer;
 use super::event_stream::{self, End, EventSink, reconnect_delay};
 use crate::app::App;
 use crate::http::access::Caller;
-use crate::live::changes::{ChangeHub, MissingPart, Reader, Start, Step};
+use crate::live::changes::{Reader, Start};
 
 /// A response begins when the feeds of all groups are open, or after this time.
 const FEEDS_WAIT: Duration = Duration::from_secs(1);
@@ -49,18 +47,18 @@ pub(super) async fn events(gateway: &Arc<App>, parts: FollowParts, caller: &Call
             return Err(Rejection::InvalidQuery { name: "after", problem }.into());
         }
     };
-    let mut reader = match gateway.changes.follow(selection.clone(), start).await {
+    let mut reader = match gateway.changes.follow(selection, start).await {
         Ok(reader) => reader,
         Err(error) => return Ok(refuse(error, reconnect)?),
     };
-    match timeout(FEEDS_WAIT, reader.wait_for_feeds()).await {
+    match timeout(FEEDS_WAIT, reader.wait_for_groups()).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => return Ok(refuse(error, reconnect)?),
         // The changes of a group that cannot be reached come later, those of the others now.
         Err(_) => reader.begin_now(),
     }
-    let hub = gateway.changes.clone();
-    let source = |sink| send_changes(sink, hub, selection, reader, opening);
+    // Not an `async fn`, whose future would contain the reader a second time.
+    let source = |mut sink| async move { send_changes(&mut sink, &mut reader, opening).await };
     Ok(event_stream::respond(gateway, caller.token().cloned(), DataKind::Text, Format::Records, source))
 }
 
@@ -92,57 +90,21 @@ async fn start(gateway: &App, selection: &Selection, from: FollowFrom) -> Result
 }
 
 /// Sends `opening`, and then the changes that the reader finds.
-async fn send_changes(
-    mut sink: EventSink,
-    hub: ChangeHub,
-    selection: Selection,
-    mut reader: Reader,
-    mut opening: Events,
-) -> Result<(), End> {
-    let mut sent_up_to_date = reader.is_up_to_date();
-    if sent_up_to_date {
-        opening.up_to_date();
-    }
+async fn send_changes(sink: &mut EventSink, reader: &mut Reader, opening: Events) -> Result<(), End> {
     if !opening.is_empty() {
         sink.send(opening.finish(reader.token().as_deref())).await?;
     }
     loop {
-        if !sent_up_to_date && reader.is_up_to_date() {
-            sent_up_to_date = true;
-            sink.send(up_to_date(reader.token().as_deref())).await?;
-        }
-        let step = tokio::select! {
-            step = reader.step() => Some(step),
+        let events = tokio::select! {
+            events = reader.next() => Some(events?),
             () = sink.interrupted() => None,
         };
-        match step {
+        match events {
+            Some(events) => sink.send(events).await?,
             // With its position, the client need not repeat much after a reconnect.
-            None => {
-                let token = reader.is_up_to_date().then(|| reader.token()).flatten();
-                sink.keep_alive(token.map(|token| up_to_date(Some(&token)))).await?;
-            }
-            Some(Step::Events(events)) => sink.send(events).await?,
-            Some(Step::Missing(missing)) => {
-                sent_up_to_date = false;
-                let mut parts = hub.read_missing(&selection, &missing);
-                while let Some(part) = sink.wait(parts.next()).await? {
-                    let MissingPart { events, at, search } = part?;
-                    reader.reached(missing.group, at, search);
-                    if !events.is_empty() {
-                        sink.send(events.finish(reader.token().as_deref())).await?;
-                    }
-                }
-                reader.caught_up(&missing);
-            }
+            None => sink.keep_alive(reader.up_to_date()).await?,
         }
     }
-}
-
-/// The event that the client has everything.
-fn up_to_date(token: Option<&str>) -> Bytes {
-    let mut events = Events::default();
-    events.up_to_date();
-    events.finish(token)
 }
 
 #[cfg(test)]

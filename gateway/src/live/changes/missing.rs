@@ -2,9 +2,11 @@
 //! from the streams themselves.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
+use tokio::time::{Instant, timeout};
 use ursula_common::error::Retry;
 use ursula_common::name::is_internal;
 use ursula_common::{CommitPosition, ContentType, Error, Millis, NodeId, Offset, Selection};
@@ -21,27 +23,32 @@ use crate::backoff::Backoff;
 use crate::cluster::link::record_ends;
 use crate::cluster::{Tail, WantedChanges};
 
+/// How long a search waits for the time of its group to move on. That takes longer only if the leader's clock is behind.
+const NEW_TIME_WAIT: Duration = Duration::from_secs(2);
+/// How long the request to move the time may take. A node that does not answer must not delay the search.
+const NEW_TIME_REQUEST: Duration = Duration::from_millis(50);
+
 /// Changes of a group between the position of a reader and the feed.
 #[derive(Debug, Clone)]
-pub(crate) struct Missing {
+pub(super) struct Missing {
     /// The index of the group, from 0.
-    pub(crate) group: usize,
-    pub(crate) from: CommitPosition,
-    pub(crate) until: CommitPosition,
+    pub(super) group: usize,
+    pub(super) from: CommitPosition,
+    pub(super) until: CommitPosition,
     /// A search that ends at `from`, and must be finished first.
-    pub(crate) search: Option<Search>,
+    pub(super) search: Option<Search>,
 }
 
 /// A part of the missing changes, and what the client has received of the group after it.
 #[derive(Debug)]
-pub(crate) struct MissingPart {
-    pub(crate) events: Events,
-    pub(crate) at: CommitPosition,
-    pub(crate) search: Option<Search>,
+pub(super) struct MissingPart {
+    pub(super) events: Events,
+    pub(super) at: CommitPosition,
+    pub(super) search: Option<Search>,
 }
 
 /// The missing changes, part by part.
-pub(crate) type MissingChanges = BoxStream<'static, Result<MissingPart, Error>>;
+pub(super) type MissingChanges = BoxStream<'static, Result<MissingPart, Error>>;
 
 /// The state of a [`MissingChanges`].
 struct Source {
@@ -52,6 +59,9 @@ struct Source {
     at: CommitPosition,
     until: CommitPosition,
     search: Option<StreamSearch>,
+    /// Whether the client lacks records that were deleted or trimmed, and may not know that yet. Frames of the feed that were
+    /// made before the removal would continue after the gap, so the changes are read up to the present.
+    may_have_gap: bool,
     /// Recent changes from a storage node.
     recent: Option<Tail<v1::FollowEvent>>,
     /// A storage node that did not remember enough.
@@ -60,10 +70,11 @@ struct Source {
 
 impl ChangeHub {
     /// Reads missing changes. Failed calls are repeated for as long as that can help.
-    pub(crate) fn read_missing(&self, selection: &Selection, missing: &Missing) -> MissingChanges {
-        let Missing { group, from, until, search } = missing.clone();
+    pub(super) fn read_missing(&self, selection: &Selection, missing: Missing) -> MissingChanges {
+        let Missing { group, from, until, search } = missing;
         let (hub, selection, search) = (self.clone(), selection.clone(), search.map(StreamSearch::new));
-        let source = Source { hub, selection, group, at: from, until, search, recent: None, avoid: None };
+        let source =
+            Source { hub, selection, group, at: from, until, search, may_have_gap: false, recent: None, avoid: None };
         let next = async |mut source: Source| {
             let mut backoff = Backoff::NODES;
             loop {
@@ -83,10 +94,14 @@ impl Source {
     /// The next part; `None` at the end.
     async fn next(&mut self) -> Result<Option<MissingPart>, Error> {
         if let Some(search) = &mut self.search {
-            if let Some(events) = search.next(&self.hub, &self.selection, self.at.time).await? {
+            if let Some(events) = search.next(&self.hub, &self.selection, self.at).await? {
                 return Ok(Some(MissingPart { events, at: self.at, search: Some(search.progress()) }));
             }
-            self.search = None;
+            (self.search, self.may_have_gap) = (None, true);
+        }
+        if self.may_have_gap && self.at.reaches(&self.until) {
+            self.until = self.hub.read_index(self.group).await?;
+            (self.may_have_gap, self.recent) = (false, None);
         }
         if self.at.reaches(&self.until) {
             return Ok(None);
@@ -110,29 +125,57 @@ impl Source {
             let Some(Tail { events: recent, source }) = &mut self.recent else { continue };
             let event = recent.next().await.ok_or(Error::Unavailable)?;
             let v1::FollowEvent { start, changes, next } = event.map_err(|status| from_status(&status))?;
-            if start.is_some_and(|start| !self.at.reaches(&start.into())) {
+            if let Some(start) = start.map(CommitPosition::from).filter(|start| !self.at.reaches(start)) {
                 if self.avoid.is_none() && cluster.is_replicated(group) {
                     // This node may have been restarted, so another one can remember more.
                     (self.avoid, self.recent) = (Some(source.node), None);
                     continue;
                 }
-                self.hub.0.metrics.selection_searches.increment(1);
-                let since = self.at.time;
-                if since > Millis(0) {
-                    events.skip(Skipped::Removals);
-                }
-                self.search = Some(StreamSearch::new(Search { group: self.group, since, ..Search::default() }));
-                (self.at, self.recent) = (self.until, None);
-                return Ok(events);
+                return self.begin_search(start).await;
             }
-            let visible = changes.into_iter().filter(|change| !is_internal(&change.name));
-            visible.for_each(|change| events.extend(&frame(change)));
+            for change in changes.into_iter().filter(|change| !is_internal(&change.name)) {
+                // A stream that is gone has no type.
+                let is_removed = change.content_type.is_empty() || change.trimmed.is_some();
+                self.may_have_gap |= is_removed && change.data.is_empty() && change.deleted.is_none();
+                events.extend(&frame(change));
+            }
             if let Some(next) = next {
                 self.at = next.into();
                 return Ok(events);
             }
         }
     }
+
+    /// Searches the streams for the changes up to `remembered` at least, after which a storage node has them.
+    async fn begin_search(&mut self, remembered: CommitPosition) -> Result<Events, Error> {
+        let passed = if self.until.reaches(&remembered) { self.until } else { remembered };
+        let end = end_of_search(&self.hub, self.group, passed).await?;
+        self.hub.0.metrics.selection_searches.increment(1);
+        let mut events = Events::default();
+        // A token may have lost the time of a group, but not its index.
+        if self.at != CommitPosition::at(Millis(0)) {
+            events.skip(Skipped::Removals);
+        }
+        self.search = Some(StreamSearch::new(Search { group: self.group, since: self.at.time, ..Search::default() }));
+        (self.at, self.recent) = (end, None);
+        Ok(events)
+    }
+}
+
+/// Where a search ends that must include `passed`. A search knows only the times of records, and several entries can have the
+/// same time. So it ends before the next millisecond, once the group has reached that. Failing that it ends at `passed`, and later
+/// records of that millisecond are repeated.
+async fn end_of_search(hub: &ChangeHub, group: usize, passed: CommitPosition) -> Result<CommitPosition, Error> {
+    let (end, deadline) = (Millis(passed.time.0 + 1), Instant::now() + NEW_TIME_WAIT);
+    let mut backoff = Backoff::from_millis(2, 200);
+    while hub.read_index(group).await?.time < end {
+        if Instant::now() >= deadline {
+            return Ok(passed);
+        }
+        let _ = timeout(NEW_TIME_REQUEST, hub.0.cluster.keep_changes(end)).await;
+        backoff.wait().await;
+    }
+    Ok(CommitPosition::at(end))
 }
 
 /// The events for a change.

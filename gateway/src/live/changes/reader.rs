@@ -1,18 +1,24 @@
 //! One reader of a selection: its position in each group, and the changes that it still has to read from storage nodes.
+//!
+//! The reader takes a frame of the feed only if the frame begins where the client is. Everything else it reads from storage nodes,
+//! one group at a time.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::StreamExt;
 use tokio::sync::watch;
 use ursula_common::{CommitPosition, Error, Millis};
+use ursula_protocol::follow::events::Events;
 use ursula_protocol::follow::{FollowPosition, Origin, Search};
 
-use super::missing::Missing;
+use super::ChangeHub;
+use super::missing::{Missing, MissingChanges, MissingPart};
+use super::read_index::IndexRequests;
 use super::selected::{Dropped, Entry, Frame, Positions, SelectedChanges};
 use super::table::Joined;
-use super::{ChangeHub, table};
 
 /// The clocks of gateways and storage nodes may differ by this much.
 const CLOCKS_DIFFER: Duration = Duration::from_secs(5);
@@ -26,16 +32,6 @@ pub(crate) enum Start {
     After(FollowPosition),
 }
 
-/// What a reader does next.
-#[derive(Debug)]
-pub(crate) enum Step {
-    /// Send these events.
-    Events(Bytes),
-    /// Read and send changes from before the feed. Note each part with [`Reader::reached`], and the end with
-    /// [`Reader::caught_up`].
-    Missing(Missing),
-}
-
 /// What one client has received of a selection, and what it gets next.
 pub(crate) struct Reader {
     hub: ChangeHub,
@@ -45,24 +41,28 @@ pub(crate) struct Reader {
     next: u64,
     /// What the client has of each group. `None` where it begins with the feed.
     at: Positions,
-    /// Groups in which the client has more than the feed: it comes from a gateway that was faster.
-    ahead: BTreeMap<usize, CommitPosition>,
-    missing: VecDeque<Missing>,
-    /// Whether missing changes are being read.
-    is_behind: bool,
-    /// A search that is not finished, perhaps from an earlier connection.
+    /// Groups in which the client may have more than the feed: it has read from storage nodes, or comes from a faster gateway.
+    ahead: BTreeSet<usize>,
+    /// Groups that have to be read from storage nodes before the next entry, and how far.
+    missing: BTreeMap<usize, CommitPosition>,
+    /// The group that is being read from storage nodes.
+    catch_up: Option<(usize, MissingChanges)>,
+    /// The rest of a search in that group.
     search: Option<Search>,
+    /// `None` once every group has said how far the client must come to be up to date.
+    read_indexes: Option<IndexRequests>,
+    sent_up_to_date: bool,
     started_at: Millis,
 }
 
 impl Reader {
     pub(super) fn new(hub: ChangeHub, joined: Joined, start: Start) -> Reader {
         let Joined { changes, next, positions } = joined;
-        let (at, search) = match start {
-            Start::Now => (vec![None; positions.len()], None),
+        let (at, search, read_indexes) = match start {
+            Start::Now => (vec![None; positions.len()], None, None),
             Start::After(FollowPosition { mut groups, search }) => {
                 groups.resize(positions.len(), CommitPosition::default());
-                (groups.into_iter().map(Some).collect(), search)
+                (groups.into_iter().map(Some).collect(), search, Some(IndexRequests::new(&hub, 0..positions.len())))
             }
         };
         hub.0.metrics.selection_readers.increment(1.0);
@@ -73,10 +73,12 @@ impl Reader {
             changes,
             next,
             at: Arc::new(at),
-            ahead: BTreeMap::new(),
-            missing: VecDeque::new(),
-            is_behind: false,
+            ahead: BTreeSet::new(),
+            missing: BTreeMap::new(),
+            catch_up: None,
             search,
+            read_indexes,
+            sent_up_to_date: false,
         };
         // A token has room for one search, so that one ends before any other group catches up.
         reader.resume_search();
@@ -84,137 +86,185 @@ impl Reader {
         reader
     }
 
-    /// Waits until the feeds of all groups have the selection: from then on no change is missed.
+    /// Waits until the feeds of all groups have the selection, so that no change is missed from then on, and until all groups have
+    /// reported their read index, so that each catches up in one go. Cancel-safe.
     ///
     /// # Errors
     /// [`Error::UpgradePending`] if a storage node does not know how to follow many streams.
-    pub(crate) async fn wait_for_feeds(&self) -> Result<(), Error> {
+    pub(crate) async fn wait_for_groups(&mut self) -> Result<(), Error> {
         let mut news = self.hub.0.news.subscribe();
         loop {
             news.mark_unchanged();
-            match self.hub.table().has(self.changes.version) {
-                Some(true) => return Ok(()),
-                Some(false) => {}
-                None => return Err(Error::UpgradePending),
+            let has_feeds = self.hub.table().has(self.changes.version).ok_or(Error::UpgradePending)?;
+            if has_feeds && self.read_indexes.is_none() {
+                self.begin_now();
+                return Ok(());
             }
-            if news.changed().await.is_err() {
-                return Err(Error::Unavailable);
+            tokio::select! {
+                changed = news.changed() => changed.map_err(|_| Error::Unavailable)?,
+                index = next_index(&mut self.read_indexes) => index.map(|(group, index)| self.require(group, index))?,
             }
         }
     }
 
-    /// Misses nothing from now on, even of groups whose feed comes later.
+    /// Gives a client without a position one in every group, so that each event has an id and nothing is missed from now on. That is
+    /// where the feed of the group begins, or the time of the request if the feed comes later.
     pub(crate) fn begin_now(&mut self) {
+        if self.at.iter().all(Option::is_some) {
+            return;
+        }
+        for entry in self.next..self.changes.end() {
+            if let Ok(Some(Entry::Begins(group, at))) = self.changes.get(entry)
+                && self.own(group).is_none()
+            {
+                self.set(group, at);
+            }
+        }
         let started_at = Millis(self.started_at.0.saturating_sub(CLOCKS_DIFFER.as_millis() as u64));
         for at in Arc::make_mut(&mut self.at) {
             at.get_or_insert(CommitPosition::at(started_at));
         }
     }
 
-    /// Waits for the next step.
-    pub(crate) async fn step(&mut self) -> Step {
+    /// Waits for the next events. Cancel-safe.
+    ///
+    /// # Errors
+    /// If missing changes cannot be read, and trying again does not help.
+    pub(crate) async fn next(&mut self) -> Result<Bytes, Error> {
         loop {
-            if let Some(missing) = self.missing.pop_front() {
-                self.is_behind = true;
-                return Step::Missing(missing);
+            if let Some(events) = self.next_missing().await? {
+                return Ok(events);
             }
             self.news.mark_unchanged();
+            if !self.sent_up_to_date
+                && let Some(event) = self.up_to_date()
+            {
+                self.sent_up_to_date = true;
+                return Ok(event);
+            }
+            if !self.missing.is_empty() {
+                continue;
+            }
             match self.changes.get(self.next) {
                 Ok(Some(entry)) => {
                     self.next += 1;
-                    if let Some(events) = self.take(entry) {
-                        return Step::Events(events);
+                    match entry {
+                        Entry::Begins(group, at) => self.meet(group, at),
+                        Entry::Events(frame) => {
+                            if let Some(events) = self.take(&frame) {
+                                return Ok(events);
+                            }
+                        }
                     }
                 }
-                Ok(None) => {
+                Ok(None) if self.read_indexes.is_none() => {
                     // The sender lives as long as this reader.
                     let _ = self.news.changed().await;
                 }
+                Ok(None) => tokio::select! {
+                    _ = self.news.changed() => {}
+                    index = next_index(&mut self.read_indexes) => index.map(|(group, index)| self.require(group, index))?,
+                },
                 Err(Dropped) => self.join_again(),
             }
         }
     }
 
-    /// Whether the client has everything that the gateway knows.
-    pub(crate) fn is_up_to_date(&mut self) -> bool {
-        if self.is_behind || !self.missing.is_empty() {
-            return false;
+    /// The event that the client is up to date, with its position. `None` if it is not. Unlike [`Reader::next`], this repeats
+    /// the event.
+    pub(crate) fn up_to_date(&mut self) -> Option<Bytes> {
+        self.meet_new_feeds();
+        if self.catch_up.is_some() || !self.missing.is_empty() || self.read_indexes.is_some() {
+            return None;
         }
-        // Entries without events need no step.
-        while let Ok(Some(Entry::Begins(group, at))) = self.changes.get(self.next) {
-            self.next += 1;
-            self.meet(group, at);
-        }
-        let has_all = self.missing.is_empty() && self.changes.end() == self.next;
-        has_all && self.hub.table().has(self.changes.version) == Some(true)
-    }
-
-    /// Notes what the client has received of a group. `search` is the rest of a search, which ends at this position.
-    pub(crate) fn reached(&mut self, group: usize, at: CommitPosition, search: Option<Search>) {
-        self.set(group, at);
-        self.search = search;
-    }
-
-    /// Notes that the client has everything up to the feed of a group.
-    pub(crate) fn caught_up(&mut self, missing: &Missing) {
-        self.reached(missing.group, missing.until, None);
-        self.is_behind = false;
+        let newest = self.hub.table().positions(&self.changes, self.next)?;
+        self.advance(&newest);
+        let mut events = Events::default();
+        events.up_to_date();
+        Some(events.finish(self.token().as_deref()))
     }
 
     /// The resume token of the client. `None` if the position in some group is not known yet.
     pub(crate) fn token(&mut self) -> Option<String> {
-        if self.is_up_to_date()
-            && self.ahead.is_empty()
-            && self.search.is_none()
-            && let Some(newest) = self.hub.table().positions(&self.changes, self.next)
-        {
-            self.at = newest;
-        }
+        self.meet_new_feeds();
         let origin = Origin { cluster: self.hub.0.cluster.id(), bucket: self.changes.selection.bucket() };
-        match &self.search {
-            None => table::token(&self.at, &origin),
-            search => {
-                let groups = self.at.iter().copied().collect::<Option<Vec<_>>>()?;
-                Some(FollowPosition { groups, search: search.clone() }.text(&origin))
-            }
-        }
+        let groups = self.at.iter().copied().collect::<Option<Vec<_>>>()?;
+        Some(FollowPosition { groups, search: self.search.clone() }.text(&origin))
     }
 
-    fn set(&mut self, group: usize, at: CommitPosition) {
-        if let Some(known) = Arc::make_mut(&mut self.at).get_mut(group) {
-            *known = Some(at);
-        }
-    }
-
-    fn take(&mut self, entry: Entry) -> Option<Bytes> {
-        let frame = match entry {
-            Entry::Events(frame) => frame,
-            Entry::Begins(group, at) => {
-                self.meet(group, at);
-                return None;
+    /// The next events from storage nodes; `None` if nothing is missing.
+    async fn next_missing(&mut self) -> Result<Option<Bytes>, Error> {
+        loop {
+            let Some((group, parts)) = &mut self.catch_up else {
+                let Some((group, until)) = self.missing.pop_first() else { return Ok(None) };
+                if let Some(from) = self.own(group).filter(|own| !own.reaches(&until)) {
+                    self.read(Missing { group, from, until, search: None });
+                }
+                continue;
+            };
+            let group = *group;
+            match parts.next().await.transpose()? {
+                None => (self.catch_up, self.search) = (None, None),
+                Some(MissingPart { events, at, search }) => {
+                    self.set(group, at);
+                    self.search = search;
+                    if !events.is_empty() {
+                        self.sent_up_to_date = false;
+                        return Ok(Some(events.finish(self.token().as_deref())));
+                    }
+                }
             }
-        };
-        let Frame { group, next, positions, events } = &*frame;
-        if let Some(ahead) = self.ahead.get(group) {
-            if ahead.reaches(next) {
-                return None;
-            }
-            self.ahead.remove(group);
         }
-        match positions {
-            Some(positions) if self.ahead.is_empty() => self.at = positions.clone(),
-            _ => self.set(*group, *next),
-        }
-        self.hub.0.metrics.tail_deliveries.increment(1);
-        self.hub.0.metrics.delivered_bytes.increment(events.len() as u64);
-        Some(events.clone())
     }
 
     /// Continues the search of an earlier connection.
     fn resume_search(&mut self) {
         let Some(group) = self.search.as_ref().map(|search| search.group) else { return };
-        if let Some(own) = self.at.get(group).copied().flatten() {
-            self.missing.push_back(Missing { group, from: own, until: own, search: self.search.clone() });
+        if let Some(own) = self.own(group) {
+            self.read(Missing { group, from: own, until: own, search: self.search.clone() });
+        }
+    }
+
+    fn read(&mut self, missing: Missing) {
+        self.ahead.insert(missing.group);
+        self.catch_up = Some((missing.group, self.hub.read_missing(&self.changes.selection, missing)));
+    }
+
+    /// The events of a frame, unless the client has some of them.
+    fn take(&mut self, frame: &Frame) -> Option<Bytes> {
+        let Frame { group, after, next, positions, events, id_at } = frame;
+        if self.ahead.contains(group) && self.own(*group).is_some_and(|own| !after.reaches(&own)) {
+            self.require(*group, *next);
+            return None;
+        }
+        self.hub.0.metrics.tail_deliveries.increment(1);
+        self.hub.0.metrics.delivered_bytes.increment(events.len() as u64);
+        match positions {
+            Some(positions) => self.advance(positions),
+            None => self.set(*group, *next),
+        }
+        let has_own_id = positions.is_none() || !self.ahead.is_empty();
+        Some(if has_own_id { Events::refinish(events, *id_at, self.token().as_deref()) } else { events.clone() })
+    }
+
+    /// Moves the client to the positions of the feeds, except where it is further.
+    fn advance(&mut self, feeds: &Positions) {
+        let own = std::mem::replace(&mut self.at, feeds.clone());
+        for group in std::mem::take(&mut self.ahead) {
+            if let (Some(own), Some(feed)) = (own[group], feeds[group])
+                && !feed.reaches(&own)
+            {
+                self.set(group, own);
+                self.ahead.insert(group);
+            }
+        }
+    }
+
+    /// Takes the next entries that have no events.
+    fn meet_new_feeds(&mut self) {
+        while let Ok(Some(Entry::Begins(group, at))) = self.changes.get(self.next) {
+            self.next += 1;
+            self.meet(group, at);
         }
     }
 
@@ -229,14 +279,18 @@ impl Reader {
 
     /// From `feed` on the entries have the changes of a group.
     fn meet(&mut self, group: usize, feed: CommitPosition) {
-        match self.at.get(group).copied().flatten() {
-            None => self.set(group, feed),
-            Some(own) if own.reaches(&feed) => {
-                if own != feed {
-                    self.ahead.insert(group, own);
-                }
-            }
-            Some(own) => self.missing.push_back(Missing { group, from: own, until: feed, search: None }),
+        if self.own(group).is_none() {
+            return self.set(group, feed);
+        }
+        self.ahead.insert(group);
+        self.require(group, feed);
+    }
+
+    /// The client needs the changes of a group up to a position before the next entry.
+    fn require(&mut self, group: usize, until: CommitPosition) {
+        let known = [self.own(group), self.missing.get(&group).copied()];
+        if !known.iter().flatten().any(|known| known.reaches(&until)) {
+            self.missing.insert(group, until);
         }
     }
 
@@ -244,10 +298,18 @@ impl Reader {
     fn join_again(&mut self) {
         self.hub.0.metrics.tail_lagged.increment(1);
         let joined = self.hub.table().join(&self.changes.selection, &self.hub.0.budget);
-        self.begin_now();
         self.next = joined.next;
-        self.ahead.clear();
         self.meet_all(&joined.positions);
+    }
+
+    fn own(&self, group: usize) -> Option<CommitPosition> {
+        self.at.get(group).copied().flatten()
+    }
+
+    fn set(&mut self, group: usize, at: CommitPosition) {
+        if let Some(known) = Arc::make_mut(&mut self.at).get_mut(group) {
+            *known = Some(at);
+        }
     }
 }
 
@@ -256,4 +318,12 @@ impl Drop for Reader {
         self.hub.0.metrics.selection_readers.decrement(1.0);
         self.changes.leave();
     }
+}
+
+/// The next read index that arrives. Removes the requests after the last one, and then waits for ever. Cancel-safe.
+async fn next_index(requests: &mut Option<IndexRequests>) -> Result<(usize, CommitPosition), Error> {
+    let Some(open) = requests else { return std::future::pending().await };
+    let answer = open.next().await;
+    requests.take_if(|open| open.is_done());
+    answer
 }

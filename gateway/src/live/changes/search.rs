@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 
 use ursula_common::verb::{ReadFrom, StreamInfo};
-use ursula_common::{Error, Millis, Offset, Selection, StreamKey, StreamName, pieces};
+use ursula_common::{CommitPosition, Error, Millis, Offset, Selection, StreamKey, StreamName, pieces};
 use ursula_protocol::Format;
 use ursula_protocol::follow::Search;
 use ursula_protocol::follow::events::{Events, StreamChange};
@@ -36,12 +36,12 @@ impl StreamSearch {
         self.progress.clone()
     }
 
-    /// The next events; `None` at the end. Records that were committed after `until` are left to the feed.
+    /// The next events; `None` at the end. Records that were committed after `until` are left out.
     pub(super) async fn next(
         &mut self,
         hub: &ChangeHub,
         selection: &Selection,
-        until: Millis,
+        until: CommitPosition,
     ) -> Result<Option<Events>, Error> {
         loop {
             let Some((name, info)) = self.found.front() else {
@@ -89,7 +89,7 @@ impl StreamSearch {
         hub: &ChangeHub,
         key: &StreamKey,
         info: &StreamInfo,
-        until: Millis,
+        until: CommitPosition,
     ) -> Result<(Events, Option<Offset>), Error> {
         let Search { since, offset, .. } = self.progress;
         // Readers of a fork do not get what it inherited.
@@ -100,10 +100,12 @@ impl StreamSearch {
             Millis(0) => ReadFrom::At(own),
             since => ReadFrom::Time(since),
         };
+        // The client learns of a trim at first, and before it would get records after a gap.
+        let trimmed = |info: &StreamInfo| (info.earliest > info.tail.first().max(offset)).then_some(info.earliest);
         let mut change = StreamChange {
             stream: key.name.as_str(),
             created: None,
-            trimmed: (is_first && info.earliest > info.tail.first()).then_some(info.earliest),
+            trimmed: trimmed(info),
             records: None,
             closed: info.closed.then_some(info.tail),
             deleted: None,
@@ -121,12 +123,15 @@ impl StreamSearch {
                 Ok(page) => break page,
                 // The feed reports what has happened to the stream since it was found.
                 Err(Error::StreamNotFound | Error::StreamGone) => return Ok((events, None)),
-                Err(Error::OffsetGone { earliest, .. }) if earliest > offset => return Ok((events, Some(earliest))),
+                Err(Error::OffsetGone { earliest, .. }) if from != ReadFrom::At(earliest) => {
+                    from = ReadFrom::At(earliest)
+                }
                 // Readers of the stream get the error.
                 Err(Error::HistoryDamaged { until, .. }) if until > offset => return Ok((events, Some(until))),
                 Err(error) => return Err(error),
             }
         };
+        change.trimmed = trimmed(&page.info);
         change.created = (is_first && page.start == own && change.trimmed.is_none()).then_some(own);
         let next = page.next;
         let is_cut = add_records(&mut change, page, until);
@@ -140,8 +145,9 @@ impl StreamSearch {
 }
 
 /// Adds the records of a page that were committed up to `until`. Returns whether there are later ones.
-fn add_records(change: &mut StreamChange<'_>, mut page: Page, until: Millis) -> bool {
-    let later = page.records.iter().position(|record| record.time > until);
+fn add_records(change: &mut StreamChange<'_>, mut page: Page, until: CommitPosition) -> bool {
+    let is_later = |time: Millis| if until.index == 0 { time >= until.time } else { time > until.time };
+    let later = page.records.iter().position(|record| is_later(record.time));
     if let Some(later) = later {
         let mut records = std::mem::take(&mut page.records);
         records.truncate(later);

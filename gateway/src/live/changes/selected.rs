@@ -48,12 +48,16 @@ pub(super) enum Entry {
 #[derive(Debug)]
 pub(super) struct Frame {
     pub(super) group: usize,
+    /// The position of the group before them.
+    pub(super) after: CommitPosition,
     /// The position of the group after them.
     pub(super) next: CommitPosition,
     /// The positions of all groups after them, which the last event has as its id. `None` while the feed of a group lacks the
     /// selection.
     pub(super) positions: Option<Positions>,
     pub(super) events: Bytes,
+    /// The length of `events` up to the id.
+    pub(super) id_at: usize,
 }
 
 impl Entry {

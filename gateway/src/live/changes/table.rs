@@ -181,7 +181,7 @@ impl SelectionTable {
         if run != self.run {
             return;
         }
-        Arc::make_mut(&mut self.positions)[group] = Some(next);
+        let after = Arc::make_mut(&mut self.positions)[group].replace(next).unwrap_or_default();
         if !events.is_empty() {
             self.newest = self.newest.max(next.time);
         }
@@ -201,8 +201,8 @@ impl SelectionTable {
                     .as_deref(),
                 None => None,
             };
-            let events = events.finish(token);
-            changes.push(Entry::Events(Arc::new(Frame { group, next, positions, events })), budget);
+            let (id_at, events) = (events.len(), events.finish(token));
+            changes.push(Entry::Events(Arc::new(Frame { group, after, next, positions, events, id_at })), budget);
         }
     }
 
@@ -218,7 +218,7 @@ impl SelectionTable {
 }
 
 /// The resume token for these positions, if all of them are known.
-pub(super) fn token(positions: &Positions, origin: &Origin<'_>) -> Option<String> {
+fn token(positions: &Positions, origin: &Origin<'_>) -> Option<String> {
     let groups = positions.iter().copied().collect::<Option<Vec<_>>>()?;
     Some(FollowPosition { groups, search: None }.text(origin))
 }

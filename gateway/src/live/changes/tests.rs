@@ -1,8 +1,9 @@
 //! Readers of selections against fake nodes with one group.
 
+mod random;
+
 use std::time::Duration;
 
-use futures_util::StreamExt;
 use ursula_common::BucketName;
 use ursula_common::clock::ManualClock;
 use ursula_common::selection::Part;
@@ -67,42 +68,30 @@ fn all() -> [Part; 1] {
 
 /// A client that keeps the ids of events.
 struct Client {
-    hub: ChangeHub,
-    selection: Selection,
     reader: Reader,
     ids: Vec<String>,
 }
 
 impl Client {
     async fn follow(hub: &ChangeHub, parts: &[Part], start: Start) -> Client {
-        let selection = selection(parts);
-        let reader = within(hub.follow(selection.clone(), start)).await.expect("a cluster");
-        within(reader.wait_for_feeds()).await.expect("feeds");
-        Client { hub: hub.clone(), selection, reader, ids: Vec::new() }
+        let mut reader = within(hub.follow(selection(parts), start)).await.expect("a cluster");
+        within(reader.wait_for_groups()).await.expect("feeds");
+        Client { reader, ids: Vec::new() }
     }
 
-    /// The data of the events that are available now, as `stream:text`.
+    /// The data of the events up to the last one that is available now, as `stream:text`.
     async fn take(&mut self) -> Vec<String> {
         let mut taken = Vec::new();
         loop {
-            let step = tokio::select! {
+            let events = tokio::select! {
                 biased;
-                step = self.reader.step() => step,
-                () = quiet() => return taken,
+                events = self.reader.next() => events,
+                () = quiet() => match self.reader.up_to_date() {
+                    Some(_) => return taken,
+                    None => within(self.reader.next()).await,
+                },
             };
-            match step {
-                Step::Events(events) => taken.extend(self.read(&events)),
-                Step::Missing(missing) => {
-                    let mut parts = self.hub.read_missing(&self.selection, &missing);
-                    while let Some(part) = within(parts.next()).await {
-                        let MissingPart { events, at, search } = part.expect("changes");
-                        self.reader.reached(missing.group, at, search);
-                        let token = self.reader.token();
-                        taken.extend(self.read(&events.finish(token.as_deref())));
-                    }
-                    self.reader.caught_up(&missing);
-                }
-            }
+            taken.extend(self.read(&events.expect("changes")));
         }
     }
 
@@ -111,6 +100,9 @@ impl Client {
         let mut taken = Vec::new();
         for event in text.split_terminator("\n\n") {
             let field = |name: &str| event.lines().find_map(|line| line.strip_prefix(name)).map(str::to_owned);
+            if field("event: ").is_some_and(|kind| kind == "control") {
+                continue;
+            }
             self.ids.extend(field("id:"));
             let Some(data) = field("data:") else { continue };
             let data: serde_json::Value = serde_json::from_str(&data).expect("JSON");
@@ -277,7 +269,7 @@ async fn older_changes_are_found_in_the_streams() {
         assert!(found.ends_with(&rest), "{rest:?}");
         left.push(rest.len());
     }
-    assert_eq!(left, [8, 5, 2, 0]);
+    assert_eq!(left, [5, 2, 0]);
     world.changes.append(BUCKET, "a", 6, "three");
     assert_eq!(client.take().await, ["a:three"]);
 }
@@ -367,8 +359,8 @@ async fn many_selections_share_a_feed_with_the_whole_bucket() {
         let selection = selection(&[Part::prefix(format!("{number:03}/"))]);
         clients.push(within(world.hub.follow(selection, Start::Now)).await.expect("a reader"));
     }
-    for client in &clients {
-        within(client.wait_for_feeds()).await.expect("feeds");
+    for client in &mut clients {
+        within(client.wait_for_groups()).await.expect("feeds");
     }
     let feeds = world.changes.feeds();
     assert!(feeds.len() <= 3, "{} feeds", feeds.len());
@@ -379,10 +371,10 @@ async fn many_selections_share_a_feed_with_the_whole_bucket() {
 async fn refuses_while_a_node_runs_an_earlier_version() {
     let world = World::new();
     world.changes.be_old(true);
-    let reader = within(world.hub.follow(selection(&all()), Start::Now)).await.expect("a cluster");
-    assert_eq!(within(reader.wait_for_feeds()).await, Err(Error::UpgradePending));
+    let mut reader = within(world.hub.follow(selection(&all()), Start::Now)).await.expect("a cluster");
+    assert_eq!(within(reader.wait_for_groups()).await, Err(Error::UpgradePending));
     world.changes.be_old(false);
     tokio::time::sleep(Duration::from_secs(1)).await;
-    assert_eq!(within(reader.wait_for_feeds()).await, Ok(()));
+    assert_eq!(within(reader.wait_for_groups()).await, Ok(()));
     world.nodes[0].play(Role::Follows { leader: Some(2), term: 2 });
 }
