@@ -1,7 +1,10 @@
 //! Reads from applied state, after the replica has confirmed that it leads.
 
+use std::collections::BTreeMap;
+
+use ursula_common::limits::LIST_ITEMS_MAX;
 use ursula_common::verb::{BucketSettings, ReadFrom, SnapshotInfo, StreamInfo};
-use ursula_common::{BucketName, Error, Millis, Offset, Selection, StreamId, StreamKey, StreamName};
+use ursula_common::{BucketName, CommitPosition, Error, Millis, Offset, Selection, StreamId, StreamKey, StreamName};
 use ursula_stream_core::ChangedStreams;
 
 use crate::group::Group;
@@ -106,6 +109,42 @@ pub(crate) async fn changed(
     let now = group.now();
     group.replica.confirm_leadership().await?;
     group.state.borrow().streams().changed(selection, since, from, now)
+}
+
+/// Streams that changed, as they are now; `None` for those that no longer exist.
+pub(crate) type RecentStreams = BTreeMap<StreamName, Option<StreamInfo>>;
+
+/// Returns the position of the group, and the selected streams that changed after an earlier one, unless they are forgotten
+/// or too many. The cost follows the number of changes, not of streams.
+pub(crate) async fn recent(
+    group: &Group,
+    selection: Selection,
+    after: Option<CommitPosition>,
+) -> Result<(CommitPosition, Option<RecentStreams>), Error> {
+    let now = group.now();
+    group.replica.confirm_leadership().await?;
+    group.follow_until(Millis::default());
+    let state = group.state.borrow();
+    let Some((changes, (_, end))) = state.changes().and_then(|changes| Some((changes, changes.range()?))) else {
+        return Ok((CommitPosition::at(state.streams().now()), None));
+    };
+    let after = after.filter(|after| after.index <= end.index);
+    let Some(selected) = after.and_then(|after| changes.after(&after, &[selection], u64::MAX, u64::MAX)) else {
+        return Ok((end, None));
+    };
+    let mut streams = RecentStreams::new();
+    for changed in selected.streams {
+        let info = match state.info(&changed.key, None, now) {
+            Ok(info) => Some(info),
+            Err(Error::StreamNotFound | Error::StreamGone | Error::BucketNotFound) => None,
+            Err(error) => return Err(error),
+        };
+        streams.insert(changed.key.name, info);
+        if streams.len() > LIST_ITEMS_MAX as usize {
+            return Ok((end, None));
+        }
+    }
+    Ok((end, Some(streams)))
 }
 
 /// Returns the settings of a bucket.

@@ -164,6 +164,28 @@ impl v1::node_server::Node for NodeService {
         Ok(Response::new(v1::ListChangedReply { items, next }))
     }
 
+    async fn list_recent(
+        &self,
+        request: Request<v1::ListRecentRequest>,
+    ) -> Result<Response<v1::ListRecentReply>, Status> {
+        let v1::ListRecentRequest { group, selection, after } = request.into_inner();
+        let selection = selection.ok_or(Error::Malformed).and_then(Selection::try_from).map_err(to_status)?;
+        let list = async move |group: Rc<Group>| reads::recent(&group, selection, after.map(Into::into)).await;
+        let (position, changed) = self.ask(GroupId(group), list).await?;
+        let mut reply = v1::ListRecentReply {
+            position: Some(position.into()),
+            is_complete: changed.is_some(),
+            ..Default::default()
+        };
+        for (name, info) in changed.into_iter().flatten() {
+            match info {
+                Some(info) => reply.items.push(item((name, info))),
+                None => reply.removed.push(name.to_string()),
+            }
+        }
+        Ok(Response::new(reply))
+    }
+
     async fn keep_changes(
         &self,
         request: Request<v1::KeepChangesRequest>,

@@ -372,6 +372,10 @@ impl v1::node_server::Node for Service {
         Ok(Response::new(changes::list(&self.0.streams.lock().expect("no panic"), request.into_inner())))
     }
 
+    async fn list_recent(&self, _: Request<v1::ListRecentRequest>) -> Result<Response<v1::ListRecentReply>, Status> {
+        Err(Status::unimplemented(""))
+    }
+
     async fn keep_changes(
         &self,
         request: Request<v1::KeepChangesRequest>,

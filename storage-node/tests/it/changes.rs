@@ -227,6 +227,27 @@ async fn lists_streams_that_changed_since_a_time() {
 }
 
 #[tokio::test]
+async fn lists_the_streams_that_changed_after_a_position() {
+    let mut world = World::start().await;
+    let keys = streams(&mut world, &["a", "b"]).await;
+    let client = world.client.clone();
+    let list = async |after| {
+        let request = v1::ListRecentRequest { group: GROUP, selection: Some((&all()).into()), after };
+        within(client.clone().list_recent(request)).await.expect("a list").into_inner()
+    };
+    assert!(!list(None).await.is_complete);
+    world.append(&keys[0], BINARY, "x").await;
+    let before = list(None).await.position;
+    world.append(&keys[1], BINARY, "x").await;
+    let found = list(before).await;
+    let names: Vec<&str> = found.items.iter().map(|item| &*item.name).collect();
+    assert_eq!((found.is_complete, names), (true, vec![keys[1].name.as_str()]));
+    let again = list(found.position).await;
+    assert!(again.is_complete && again.items.is_empty());
+    assert!(!list(Some(v1::CommitPosition { index: 0, time_ms: 0 })).await.is_complete, "these changes were not kept");
+}
+
+#[tokio::test]
 async fn refuses_unknown_groups_and_malformed_selections() {
     let world = World::start().await;
     let request = v1::FollowRequest { group: 99, ..Default::default() };

@@ -442,49 +442,42 @@ impl v1::node_server::Node for TopologyOnly {
     async fn lane(&self, _: Request<Streaming<v1::OpBatch>>) -> Result<Response<Self::LaneStream>, Status> {
         no()
     }
-
     async fn describe(&self, _: Request<v1::DescribeRequest>) -> Result<Response<v1::StreamInfo>, Status> {
         no()
     }
-
     async fn read(&self, _: Request<v1::ReadRequest>) -> Result<Response<Self::ReadStream>, Status> {
         no()
     }
-
     async fn tail(&self, _: Request<v1::TailRequest>) -> Result<Response<Self::TailStream>, Status> {
         no()
     }
-
     async fn follow(&self, _: Request<v1::FollowRequest>) -> Result<Response<Self::FollowStream>, Status> {
         no()
     }
-
     async fn list_changed(&self, _: Request<v1::ListChangedRequest>) -> Result<Response<v1::ListChangedReply>, Status> {
         no()
     }
-
+    async fn list_recent(&self, _: Request<v1::ListRecentRequest>) -> Result<Response<v1::ListRecentReply>, Status> {
+        no()
+    }
     async fn keep_changes(&self, _: Request<v1::KeepChangesRequest>) -> Result<Response<v1::KeepChangesReply>, Status> {
         no()
     }
-
     async fn list(&self, _: Request<v1::ListRequest>) -> Result<Response<v1::ListReply>, Status> {
         no()
     }
-
     async fn list_snapshots(
         &self,
         _: Request<v1::ListSnapshotsRequest>,
     ) -> Result<Response<v1::ListSnapshotsReply>, Status> {
         no()
     }
-
     async fn describe_bucket(
         &self,
         _: Request<v1::DescribeBucketRequest>,
     ) -> Result<Response<v1::DescribeBucketReply>, Status> {
         no()
     }
-
     async fn watch_topology(
         &self,
         _: Request<v1::WatchTopologyRequest>,
