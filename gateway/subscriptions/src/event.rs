@@ -59,6 +59,9 @@ pub enum Event {
         worker: Arc<str>,
         /// When the lease ends.
         until: u64,
+        /// The ends of the streams with work that the worker was given. Earlier versions did not store them.
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        snapshot: BTreeMap<Arc<str>, Cursor>,
     },
     /// The worker is alive, and has processed streams up to these cursors.
     Acked {

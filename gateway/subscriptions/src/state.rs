@@ -10,7 +10,7 @@ use crate::body::Link;
 use crate::config::{Config, Kind};
 use crate::event::Event;
 use crate::pattern::Pattern;
-use crate::tails::{Cursor, Tails};
+use crate::tails::{Cursor, Tail, Tails};
 use crate::token::Secret;
 
 /// See the documentation of the module.
@@ -55,9 +55,16 @@ pub struct Wake {
     /// When the lease ends, in milliseconds since 1970; `None` while no worker has it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<u64>,
-    /// See [`Event::Woken`].
+    /// The ends of the streams with work that were handed out, in the claim or the webhook.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) snapshot: BTreeMap<Arc<str>, Cursor>,
+}
+
+impl Wake {
+    /// Whether the wake handed out an earlier stream of this name. Offsets cannot tell: forks share those of their source.
+    pub(crate) fn has_earlier(&self, name: &str, tail: &Tail) -> bool {
+        self.snapshot.get(name).is_some_and(|handed_out| !handed_out.is_of(tail))
+    }
 }
 
 /// Deliveries that failed one after the other, perhaps of several wakes.
@@ -195,9 +202,10 @@ impl State {
                     failure.retry_at = 0;
                 }
             }
-            Event::Claimed { worker, until } => {
+            Event::Claimed { worker, until, snapshot } => {
                 if let Some(wake) = &mut self.wake {
                     (wake.is_delivered, wake.holder, wake.until) = (true, Some(worker), Some(until));
+                    wake.snapshot = snapshot;
                 }
             }
             Event::Acked { cursors, until } => {

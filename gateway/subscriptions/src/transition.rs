@@ -248,7 +248,8 @@ impl<'a> Transition<'a> {
         if self.state.wake.is_none() {
             self.wake();
         }
-        self.emit(Event::Claimed { worker: claim.worker, until: self.lease_end() });
+        let snapshot = self.state.pending(self.tails).map(|(name, cursor)| (name.clone(), cursor)).collect();
+        self.emit(Event::Claimed { worker: claim.worker, until: self.lease_end(), snapshot });
         let wake = self.state.wake.as_ref().ok_or(Refusal::NoPendingWork)?;
         Ok(Claimed {
             wake_id: wake.id.clone(),
@@ -401,7 +402,7 @@ impl<'a> Transition<'a> {
         if is_current { Ok(()) } else { Err(Refusal::Fenced) }
     }
 
-    /// The new cursor; `None` if the stream was deleted meanwhile.
+    /// The new cursor; `None` if the stream was deleted meanwhile, or may have been.
     fn check_ack(&self, ack: &Ack) -> Result<Option<(Arc<str>, Cursor)>, Refusal> {
         let name = ack.stream.trim_matches('/');
         let refuse = |problem| Err(Refusal::InvalidOffset { stream: name.to_owned(), problem });
@@ -412,12 +413,20 @@ impl<'a> Transition<'a> {
             return if is_linked { Ok(None) } else { refuse("the subscription does not have this stream") };
         };
         let position = tail.position(self.state.cursors.get(name));
+        let wake = self.state.wake.as_ref();
+        let is_replaced = wake.is_some_and(|wake| wake.has_earlier(name, tail));
+        // The worker found this fork by itself, and may have read an earlier one. The next wake hands it out.
+        let is_handed_out = wake.is_some_and(|wake| wake.snapshot.is_empty() || wake.snapshot.contains_key(name));
+        let is_uncertain = tail.fork.is_some() && !is_handed_out && position == tail.start;
         match ack.offset.parse::<Offset>() {
             Err(_) => refuse("use the Stream-Next-Offset after the last message that was processed"),
             Ok(Offset::ZERO) if position == tail.start => Ok(Some((name.clone(), tail.cursor(position)))),
-            Ok(at) if at.number() != tail.tail.number() => refuse("it belongs to an earlier stream of this name"),
+            Ok(at) if is_replaced || at.number() != tail.tail.number() => {
+                refuse("it belongs to an earlier stream of this name")
+            }
             Ok(at) if at < position => refuse("a later offset was acknowledged before"),
             Ok(at) if at > tail.tail => refuse("it is after the end of the stream"),
+            Ok(_) if is_uncertain => Ok(None),
             Ok(at) => Ok(Some((name.clone(), tail.cursor(at)))),
         }
     }

@@ -86,6 +86,27 @@ fn a_fork_begins_after_what_it_inherited() {
 }
 
 #[test]
+fn a_late_ack_does_not_count_for_a_recreated_fork() {
+    let mut world = events(&[]);
+    world.tails.insert("events/job".into(), fork(9, 10, 15));
+    let claimed = world.claim("w").expect("a lease");
+    world.tails.insert("events/job".into(), fork(10, 10, 15));
+    let refused = world.ack(&claimed, &[("events/job", 15)], true);
+    assert!(matches!(refused, Err(Refusal::InvalidOffset { .. })), "{refused:?}");
+    assert_eq!(world.pending(), [("events/job".to_owned(), 10)]);
+}
+
+#[test]
+fn an_ack_for_a_fork_that_was_not_handed_out_moves_nothing() {
+    let mut world = events(&[]);
+    world.put("events/a", 1);
+    let claimed = world.claim("w").expect("a lease");
+    world.tails.insert("events/job".into(), fork(10, 10, 15));
+    assert_eq!(world.ack(&claimed, &[("events/a", 1), ("events/job", 15)], true), Ok(true));
+    assert_eq!(world.pending(), [("events/job".to_owned(), 10)]);
+}
+
+#[test]
 fn trimmed_bytes_are_no_work() {
     let mut world = events(&[("events/a", 10)]);
     world.tails.insert("events/a".into(), Tail { earliest: Offset(30), ..tail(30) });
