@@ -519,6 +519,10 @@ paths:
           in: query
           description: The fold is for streams that choose it with `Stream-Fold`. A request has either this or `prefix`.
           schema: { type: string, enum: ["true"] }
+        - name: skip-refused
+          in: query
+          description: The fold skips an event that it refuses, instead of stopping there.
+          schema: { type: boolean, default: false }
         - $ref: "#/components/parameters/Content-Encoding"
       requestBody:
         description: The text of a built-in fold, such as `latest by /id`, or a WASM module.
@@ -588,6 +592,10 @@ paths:
           in: query
           description: Sends the state, and again after each change, as events.
           schema: { type: string, enum: [sse] }
+        - name: patch
+          in: query
+          description: With `live`, a change of a JSON state arrives as a JSON Patch whenever that is shorter.
+          schema: { type: boolean, default: false }
       responses: &state
         "200":
           description: The state up to `Stream-Next-Offset`.
@@ -598,6 +606,8 @@ paths:
             Stream-Earliest-Offset: { $ref: "#/components/headers/Stream-Earliest-Offset" }
             Stream-Fold: { $ref: "#/components/headers/Stream-Fold" }
             Stream-Fold-Error: { $ref: "#/components/headers/Stream-Fold-Error" }
+            Stream-Fold-Skipped: { $ref: "#/components/headers/Stream-Fold-Skipped" }
+            Stream-Fold-Start: { $ref: "#/components/headers/Stream-Fold-Start" }
             Stream-Fold-Version: { $ref: "#/components/headers/Stream-Fold-Version" }
             Stream-Next-Offset: { $ref: "#/components/headers/Stream-Next-Offset" }
             Stream-Up-To-Date: { $ref: "#/components/headers/Stream-Up-To-Date" }
@@ -612,6 +622,8 @@ paths:
             Cache-Control: { $ref: "#/components/headers/Cache-Control" }
             ETag: { $ref: "#/components/headers/ETag" }
             Stream-Fold: { $ref: "#/components/headers/Stream-Fold" }
+            Stream-Fold-Skipped: { $ref: "#/components/headers/Stream-Fold-Skipped" }
+            Stream-Fold-Start: { $ref: "#/components/headers/Stream-Fold-Start" }
             Stream-Fold-Version: { $ref: "#/components/headers/Stream-Fold-Version" }
             Stream-Next-Offset: { $ref: "#/components/headers/Stream-Next-Offset" }
             Stream-Up-To-Date: { $ref: "#/components/headers/Stream-Up-To-Date" }
@@ -1159,7 +1171,9 @@ components:
     Stream-Cursor: { description: The value of `cursor` for the next live request, schema: { type: string } }
     Stream-Earliest-Offset: { description: Where a trimmed stream begins, schema: { $ref: "#/components/schemas/Offset" } }
     Stream-Fold: { description: The fold that computed the state, schema: { type: string } }
-    Stream-Fold-Error: { description: Why the state ends before the requested position, schema: { type: string } }
+    Stream-Fold-Error: { description: "Why the state ends before the requested position, or lacks its beginning", schema: { type: string } }
+    Stream-Fold-Skipped: { description: How many events the fold refused and skipped, schema: { type: integer } }
+    Stream-Fold-Start: { description: "Where the state begins, if the events before were trimmed", schema: { $ref: "#/components/schemas/Offset" } }
     Stream-Fold-Version: { description: "The version of the fold, unless an earlier one computed the state", schema: { type: string } }
     Stream-Next-Offset: { description: Where to continue reading; otherwise the tail, schema: { $ref: "#/components/schemas/Offset" } }
     Stream-Snapshot-Offset: { description: The offset of the snapshot, schema: { $ref: "#/components/schemas/Offset" } }
@@ -1378,6 +1392,7 @@ components:
         name: { type: string }
         prefix: { type: [string, "null"], description: The names of its streams begin with this. Null for an opt-in fold. }
         version: { type: string, description: "The text of a built-in fold, or the SHA-256 of a module." }
+        skipRefused: { type: boolean, description: Present if the fold skips the events that it refuses. }
     FoldList:
       type: object
       required: [folds]

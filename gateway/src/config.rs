@@ -157,6 +157,8 @@ cluster_settings! {
         fold_threads: usize = (workers::count() / 3).max(1), default "a quarter of the processors, at least 1";
         /// Memory for states that were computed recently.
         fold_cache_bytes: usize = 64 << 20;
+        /// Memory for programs that keep a large state loaded, so that they can fold the next append at once.
+        fold_instance_bytes: usize = 128 << 20;
         /// New bytes of a stream after which its state is published as a snapshot.
         fold_snapshot_after_bytes: u64 = 1 << 20;
         /// Memory of a module while it computes a state. At most twice as many run at the same time as there are `fold_threads`.

@@ -77,6 +77,9 @@ pub(crate) struct Metrics {
     pub(crate) subscriptions: SubscriptionMetrics,
     pub(crate) fold_computations: Gauge,
     pub(crate) fold_state_bytes: Gauge,
+    pub(crate) fold_instance_bytes: Gauge,
+    pub(crate) fold_fork_copies: Gauge,
+    pub(crate) fold_deferred_snapshots: Gauge,
     pub(crate) folded_bytes: Counter,
     pub(crate) fold_seconds: Histogram,
     pub(crate) fold_snapshots: Counter,
@@ -213,6 +216,15 @@ impl Metrics {
                 "ursula_gateway_fold_state_bytes",
                 "Memory used by cached states of streams; limit ursula_gateway_fold_cache_budget_bytes",
             ),
+            fold_instance_bytes: gauge(
+                "ursula_gateway_fold_instance_bytes",
+                "Memory used by programs that keep a large state loaded; limit ursula_gateway_fold_instance_budget_bytes",
+            ),
+            fold_fork_copies: gauge("ursula_gateway_fold_fork_copies", "States being copied to new forks; limit 16"),
+            fold_deferred_snapshots: gauge(
+                "ursula_gateway_fold_deferred_snapshots",
+                "Streams with a retention by age whose next snapshot is scheduled; limit 4096 for each bucket",
+            ),
             folded_bytes: counter("ursula_gateway_folded_bytes_total", "Bytes of streams that folds have processed"),
             fold_seconds: registry
                 .histogram("ursula_gateway_fold_seconds", "Time to compute a state that was not cached"),
@@ -243,6 +255,11 @@ impl Metrics {
                 "ursula_gateway_fold_cache_budget_bytes",
                 "Memory limit of cached states (fold_cache_bytes)",
                 config.fold_cache_bytes,
+            ),
+            (
+                "ursula_gateway_fold_instance_budget_bytes",
+                "Memory limit of programs that keep a state loaded (fold_instance_bytes)",
+                config.fold_instance_bytes,
             ),
             (
                 "ursula_gateway_window_budget_bytes",

@@ -1,14 +1,16 @@
 //! Folds of whole servers: states at any position, live, as snapshots, and after failures of programs and processes.
 
 mod choice;
+mod live;
 mod modules;
 mod positions;
 mod problems;
 mod publishing;
 mod status;
+mod trims;
 
 use serde_json::{Value, json};
-use ursula_tests::{Events, Http, Response, Server, run};
+use ursula_tests::{Http, Response, Server, run};
 
 const JSON: (&str, &str) = ("Content-Type", "application/json");
 const FOLDS: &str = "/default/__ds/folds";
@@ -112,31 +114,4 @@ fn an_existing_stream_comes_before_a_state() {
     assert_eq!(server.request("HEAD", "/v1/stream/a/state", &[], "").header("stream-fold"), None);
     assert_eq!(value(&state(&server, "/default/__ds/state/a")), json!(2));
     assert_eq!(value(&state(&server, "/default/__ds/state/a/state")), json!(1));
-}
-
-#[test]
-fn live_readers_get_each_new_state() {
-    let server = Server::dev();
-    let mut http = server.connect();
-    push(&server, "count", "", "count");
-    let first = add(&mut http, "PUT", "/v1/stream/a", &json!([1, 2]));
-    let mut events = Events::open_url(&server, "/v1/stream/a/state?live=sse");
-    let mut next = |expected: Value| {
-        let data = events.next_event().expect("a state");
-        assert_eq!((&*data.kind, serde_json::from_str(&data.data).ok()), ("data", Some(expected)));
-        let control = events.next_event().expect("a position");
-        assert_eq!(control.kind, "control");
-        (control.next_offset().expect("an offset").to_owned(), control.id.expect("an id"))
-    };
-    assert_eq!(next(json!(2)), (first.clone(), first.clone()));
-    let second = add(&mut http, "POST", "/v1/stream/a", &json!([3]));
-    assert_eq!(next(json!(3)), (second.clone(), second.clone()));
-
-    // A client that reconnects gets only what it does not have.
-    let mut again = Events::open_url(&server, &format!("/v1/stream/a/state?live=sse&lastEventId={second}"));
-    let closed = http.request("POST", "/v1/stream/a", &[JSON, ("Stream-Closed", "true")], "[4,5]");
-    let end = closed.header("stream-next-offset").expect("an offset").to_owned();
-    assert_eq!(next(json!(5)), (end, "end".to_owned()));
-    assert_eq!(events.next_event(), None, "the response ends with the stream");
-    assert_eq!(again.next_event().map(|event| event.data).as_deref(), Some("5"));
 }

@@ -2,18 +2,18 @@
 //! bucket keeps them.
 
 mod choice;
+mod state;
 
-use http::HeaderMap;
 use serde::{Deserialize, Serialize};
+use ursula_common::BucketName;
 use ursula_common::limits::STREAM_NAME_BYTES_MAX;
 use ursula_common::name::is_internal;
-use ursula_common::verb::ReadFrom;
-use ursula_common::{BucketName, Offset, StreamKey};
 
-use crate::headers::{self, LAST_EVENT_ID, STREAM_FOLD};
-use crate::{IfNoneMatch, Reconnect, Rejection, accepts_events, at, query, read, sse};
+use crate::headers::{self, STREAM_FOLD};
+use crate::{Rejection, query};
 pub use choice::chosen;
 pub(crate) use choice::{plain_type, stored_type};
+pub use state::{StateId, StateParts};
 
 /// The most folds of a bucket.
 pub const FOLDS_MAX: usize = 100;
@@ -52,12 +52,19 @@ pub struct PushFoldParts {
     pub name: FoldName,
     /// The streams of the fold: all whose names begin with this. `None`: those that choose it.
     pub prefix: Option<String>,
+    /// Whether the fold skips an event that it refuses, instead of stopping there.
+    pub skip_refused: bool,
 }
 
 impl PushFoldParts {
     pub(crate) fn parse(bucket: BucketName, name: FoldName, text: Option<&str>) -> Result<Self, Rejection> {
         let wrong = |problem| Rejection::InvalidQuery { name: "prefix", problem };
         let prefix = query::text(text, "prefix")?;
+        let skip_refused = match query::text(text, "skip-refused")?.as_deref() {
+            None | Some("false") => false,
+            Some("true") => true,
+            Some(_) => return Err(Rejection::InvalidQuery { name: "skip-refused", problem: "must be true or false" }),
+        };
         match (&prefix, query::text(text, "opt-in")?.as_deref()) {
             // With a default, a new version that is pushed without its prefix would apply to other streams.
             (None, None) => Err(wrong(
@@ -67,76 +74,11 @@ impl PushFoldParts {
             (Some(prefix), None) if prefix.len() > STREAM_NAME_BYTES_MAX => {
                 Err(wrong("is longer than a stream name can be"))
             }
-            (Some(_), None) | (None, Some("true")) => Ok(PushFoldParts { bucket, name, prefix }),
+            (Some(_), None) | (None, Some("true")) => Ok(PushFoldParts { bucket, name, prefix, skip_refused }),
             (_, Some(_)) => {
                 Err(Rejection::InvalidQuery { name: "opt-in", problem: "must be true, and excludes prefix" })
             }
         }
-    }
-}
-
-/// The head of a request for the state of a stream.
-#[derive(Debug, Clone, PartialEq)]
-pub struct StateParts {
-    /// The stream.
-    pub key: StreamKey,
-    /// The state up to this position or time. [`ReadFrom::Now`] is the tail, [`ReadFrom::Start`] the beginning.
-    pub at: ReadFrom,
-    /// Whether the response continues with every update.
-    pub is_live: bool,
-    /// Whether the client reconnects to an event stream.
-    pub reconnect: Reconnect,
-    /// For a live request: the offset of the state that the client has.
-    pub seen: Option<Offset>,
-    /// The versions that the client has.
-    pub if_none_match: IfNoneMatch,
-}
-
-impl StateParts {
-    /// Parses the query and the headers of a request for the state of `key`.
-    ///
-    /// # Errors
-    /// The first rule that the request breaks.
-    pub fn parse(key: StreamKey, text: Option<&str>, headers: &HeaderMap) -> Result<Self, Rejection> {
-        let invalid = |name, problem| Rejection::InvalidQuery { name, problem };
-        let (mut from, mut is_live, mut last_event) = (None, false, None);
-        for (name, value) in query::pairs(text) {
-            match name {
-                "offset" if from.is_some() => return Err(invalid(name, "must be given only once, and without at")),
-                "offset" => from = Some(read::read_from(&value)?),
-                "at" if from.is_some() => return Err(invalid(name, "must be given only once, and without offset")),
-                "at" => from = Some(ReadFrom::Time(at::parse(&value)?)),
-                "live" if value == "sse" => is_live = true,
-                "live" => return Err(invalid(name, "must be sse for a state; omit it for a response without waiting")),
-                query::LAST_EVENT_ID if !value.is_empty() => last_event = Some(value.into_owned()),
-                _ => {}
-            }
-        }
-        let (mut seen, mut reconnect) = (None, Reconnect::No);
-        if is_live {
-            seen = match from {
-                None | Some(ReadFrom::Now | ReadFrom::Start) => None,
-                Some(ReadFrom::At(offset)) => Some(offset),
-                Some(ReadFrom::Time(_)) => return Err(invalid("at", "cannot be combined with live")),
-            };
-            let header = headers::single(headers, LAST_EVENT_ID)?.filter(|seen| !seen.is_empty());
-            match header.or(last_event.as_deref()) {
-                None => {}
-                Some(sse::END_ID) => reconnect = Reconnect::AfterEnd { is_polyfill: header.is_none() },
-                Some(text) => {
-                    let problem = "must be an offset of the stream";
-                    let wrong = match header {
-                        Some(_) => headers::invalid(LAST_EVENT_ID, problem),
-                        None => invalid("lastEventId", problem),
-                    };
-                    seen = Some(text.parse().map_err(|_| wrong)?);
-                    reconnect =
-                        if accepts_events(headers) { Reconnect::EventSourceClient } else { Reconnect::FetchClient };
-                }
-            }
-        }
-        let at = if is_live { ReadFrom::Now } else { from.unwrap_or(ReadFrom::Now) };
-        Ok(StateParts { key, at, is_live, reconnect, seen, if_none_match: IfNoneMatch::from_headers(headers) })
     }
 }
 
@@ -152,6 +94,9 @@ pub struct FoldEntry {
     /// Names the stream with the module. `None` for a built-in fold.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub module: Option<String>,
+    /// See [`PushFoldParts::skip_refused`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skip_refused: bool,
 }
 
 impl FoldEntry {

@@ -70,6 +70,8 @@ names! {
         STREAM_CURSOR = "stream-cursor";
         STREAM_EARLIEST_OFFSET = "stream-earliest-offset";
         STREAM_FOLD_ERROR = "stream-fold-error";
+        STREAM_FOLD_SKIPPED = "stream-fold-skipped";
+        STREAM_FOLD_START = "stream-fold-start";
         STREAM_FOLD_VERSION = "stream-fold-version";
         STREAM_NEXT_OFFSET = "stream-next-offset";
         STREAM_SNAPSHOT_OFFSET = "stream-snapshot-offset";

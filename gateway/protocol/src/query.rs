@@ -7,7 +7,7 @@ use percent_encoding::percent_decode_str;
 use crate::{Rejection, path};
 
 /// The query parameters that the server reads. It ignores all others.
-pub const PARAMETERS: [&str; 15] = [
+pub const PARAMETERS: [&str; 17] = [
     ACCESS_TOKEN,
     "after",
     "at",
@@ -21,7 +21,9 @@ pub const PARAMETERS: [&str; 15] = [
     "missing",
     "offset",
     "opt-in",
+    "patch",
     "prefix",
+    "skip-refused",
     "stream",
 ];
 

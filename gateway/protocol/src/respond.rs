@@ -38,7 +38,7 @@ const EXPOSED: HeaderValue = HeaderValue::from_static(
     "stream-next-offset, stream-cursor, stream-up-to-date, stream-closed, stream-earliest-offset, stream-ttl, \
      stream-expires-at, stream-retention-max-age, stream-retention-max-bytes, stream-retention-snapshot, \
      stream-retention-max-snapshots, stream-snapshot-offset, stream-sse-data-encoding, stream-fold, \
-     stream-fold-version, stream-fold-error, producer-epoch, producer-seq, \
+     stream-fold-version, stream-fold-error, stream-fold-start, stream-fold-skipped, producer-epoch, producer-seq, \
      producer-expected-seq, producer-received-seq, etag, repr-digest, content-type, content-encoding, \
      content-location, vary, location, retry-after, ratelimit, ratelimit-policy, bucket-ack, www-authenticate, \
      x-request-id",

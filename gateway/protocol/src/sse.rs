@@ -5,6 +5,8 @@
 //! last event of a stream has the id [`END_ID`]. It is the `control` event of a closed stream, or an `error` event with
 //! another reason.
 
+pub mod state;
+
 use std::borrow::Cow;
 use std::fmt::Write;
 use std::time::Duration;
@@ -211,30 +213,6 @@ pub(crate) fn push_messages(event: &mut String, json: &str) {
 ///
 /// `closed` means that the stream is closed and all data was sent. Then the event has no cursor, and the response ends.
 pub fn control(next: Offset, cursor: Option<u64>, up_to_date: bool, closed: bool) -> Bytes {
-    control_with(next, cursor, up_to_date, closed, None)
-}
-
-/// The events with a state that a fold has computed: all of its bytes, and its position. `problem` says why it ends there.
-pub fn state(
-    content_type: &ContentType,
-    state: &[u8],
-    next: Offset,
-    (up_to_date, closed): (bool, bool),
-    problem: Option<&str>,
-) -> Bytes {
-    let data = match DataKind::of(content_type) {
-        // One value, not an array of messages.
-        DataKind::Json => {
-            let mut event = "event: data\ndata:".to_owned();
-            push_messages(&mut event, &escape_separators(String::from_utf8_lossy(state)));
-            finish(event, next)
-        }
-        kind => data(kind, state, next),
-    };
-    [data, control_with(next, None, up_to_date, closed, problem)].concat().into()
-}
-
-fn control_with(next: Offset, cursor: Option<u64>, up_to_date: bool, closed: bool, problem: Option<&str>) -> Bytes {
     let mut event = String::with_capacity(3 * FRAME_BYTES);
     event.push_str("event: control\ndata:{\"streamNextOffset\":\"");
     write!(event, "{next}\"").expect("a string takes all");
@@ -247,10 +225,6 @@ fn control_with(next: Offset, cursor: Option<u64>, up_to_date: bool, closed: boo
     }
     if closed {
         event.push_str(",\"streamClosed\":true");
-    }
-    if let Some(problem) = problem {
-        let text = serde_json::to_string(problem).expect("a text is valid in JSON");
-        write!(event, ",\"streamFoldError\":{text}").expect("a string takes all");
     }
     event.push('}');
     match closed {

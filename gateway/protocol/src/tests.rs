@@ -80,7 +80,7 @@ fn the_reference_lists_every_route_header_parameter_and_event() {
     assert_eq!(names_in_tables(reference, "request header"), lower(headers::REQUEST));
     assert_eq!(names_in_tables(reference, "response header"), lower(headers::RESPONSE));
     assert_eq!(names_in_tables(reference, "parameter"), lower(&PARAMETERS));
-    let events = [&sse::EVENTS[..], &follow::events::FOLLOW_EVENTS].concat();
+    let events = [&sse::EVENTS[..], &follow::events::FOLLOW_EVENTS, &sse::state::STATE_EVENTS].concat();
     assert_eq!(names_in_tables(reference, "event"), lower(&events));
 
     let requests = names_in_tables(reference, "request");

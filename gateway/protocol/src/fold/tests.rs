@@ -1,13 +1,15 @@
 //! Which fold a stream has, and what requests for folds and states may say.
 
 use http::{HeaderValue, Method};
-use ursula_common::Millis;
+use ursula_common::verb::ReadFrom;
+use ursula_common::{Millis, Offset};
 
 use super::*;
-use crate::{Request, parse};
+use crate::{Reconnect, Request, parse};
 
 fn entry(name: &str, prefix: &str) -> FoldEntry {
-    FoldEntry { name: name.to_owned(), prefix: Some(prefix.to_owned()), version: "count".to_owned(), module: None }
+    let (name, prefix) = (name.to_owned(), Some(prefix.to_owned()));
+    FoldEntry { name, prefix, version: "count".to_owned(), module: None, skip_refused: false }
 }
 
 fn table(folds: &[(&str, &str)]) -> FoldTable {
@@ -79,9 +81,16 @@ fn a_state_is_that_of_the_tail_or_an_earlier_one() {
     assert_eq!(at(&at_offset), Ok((ReadFrom::At(offset), false)));
     assert_eq!(at("?at=1970-01-01T00:00:05Z"), Ok((ReadFrom::Time(Millis(5000)), false)));
     assert_eq!(at("?live=sse"), Ok((ReadFrom::Now, true)));
-    for query in
-        ["?offset=soon", "?at=noon", "?at=1&offset=-1", "?offset=-1&offset=-1", "?live=long-poll", "?live=sse&at=1"]
-    {
+    for query in [
+        "?offset=soon",
+        "?at=noon",
+        "?at=1&offset=-1",
+        "?offset=-1&offset=-1",
+        "?live=long-poll",
+        "?live=sse&at=1",
+        "?patch=true",
+        "?live=sse&patch=yes",
+    ] {
         assert!(matches!(at(query), Err(Rejection::InvalidQuery { .. })), "{query}");
     }
 }
@@ -89,15 +98,18 @@ fn a_state_is_that_of_the_tail_or_an_earlier_one() {
 #[test]
 fn a_live_client_continues_after_the_state_that_it_has() {
     let seen = |query: &str, headers: &[_]| state(query, headers).map(|parts| (parts.seen, parts.reconnect));
-    let (old, new) = (Offset(7), Offset(9).to_string());
-    let from_old = format!("?live=sse&offset={old}");
-    assert_eq!(seen(&from_old, &[]), Ok((Some(old), Reconnect::No)));
-    assert_eq!(seen(&from_old, &[("last-event-id", &new)]), Ok((Some(Offset(9)), Reconnect::FetchClient)));
-    let events = ("accept", "text/event-stream");
+    let (old, newer) = (StateId { at: Offset(7), tag: None }, StateId { at: Offset(9), tag: Some(0xab) });
+    let (from_old, new) = (format!("?live=sse&offset={old}"), newer.to_string());
+    let data_id = newer.at.to_string();
     assert_eq!(
-        seen("?live=sse", &[("last-event-id", &new), events]),
-        Ok((Some(Offset(9)), Reconnect::EventSourceClient))
+        seen(&from_old, &[("last-event-id", &data_id)]),
+        Ok((None, Reconnect::FetchClient)),
+        "the rest of this state is missing"
     );
+    assert_eq!(seen(&from_old, &[]), Ok((Some(old), Reconnect::No)));
+    assert_eq!(seen(&from_old, &[("last-event-id", &new)]), Ok((Some(newer), Reconnect::FetchClient)));
+    let events = ("accept", "text/event-stream");
+    assert_eq!(seen("?live=sse", &[("last-event-id", &new), events]), Ok((Some(newer), Reconnect::EventSourceClient)));
     let ended = Reconnect::AfterEnd { is_polyfill: false };
     assert_eq!(seen("?live=sse", &[("last-event-id", "end")]), Ok((None, ended)));
     assert!(matches!(seen("?live=sse", &[("last-event-id", "x")]), Err(Rejection::InvalidHeader { .. })));

@@ -1,5 +1,7 @@
 //! Responses about folds and the states that they compute.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use http::{HeaderValue, Response};
 use serde::Serialize;
@@ -7,10 +9,11 @@ use ursula_common::verb::StreamInfo;
 use ursula_common::{ContentType, Offset};
 
 use super::caching::NO_CACHE;
-use super::{NO_STORE, TRUE, beginning, content_type, json, position, response};
-use crate::fold::{FoldEntry, FoldTable};
+use super::{NO_STORE, TRUE, beginning, content_type, json, offset, position, response};
+use crate::fold::{FoldEntry, FoldTable, StateId};
 use crate::headers::{
-    CACHE_CONTROL, CONTENT_TYPE, ETAG, STREAM_FOLD, STREAM_FOLD_ERROR, STREAM_FOLD_VERSION, STREAM_UP_TO_DATE,
+    CACHE_CONTROL, CONTENT_TYPE, ETAG, STREAM_FOLD, STREAM_FOLD_ERROR, STREAM_FOLD_SKIPPED, STREAM_FOLD_START,
+    STREAM_FOLD_VERSION, STREAM_UP_TO_DATE,
 };
 use crate::{IfNoneMatch, status};
 
@@ -21,6 +24,10 @@ pub struct StateHead<'a> {
     pub info: &'a StreamInfo,
     /// The state covers the stream up to this offset.
     pub at: Offset,
+    /// Where the state begins, if that is not the first byte of the stream.
+    pub start: Option<Offset>,
+    /// Events that the fold refused and skipped.
+    pub skipped: u64,
     /// The type of the state.
     pub content_type: &'a ContentType,
     /// The name of the fold.
@@ -29,27 +36,42 @@ pub struct StateHead<'a> {
     pub version: Option<&'a str>,
     /// Why the state ends before the requested position.
     pub problem: Option<&'a str>,
-    /// Changes with the version of the fold.
-    pub digest: &'a str,
+    /// Changes with the bytes of the state, with the version that computed them, and with what they lack. Has 63 bits.
+    pub tag: u64,
 }
 
 impl StateHead<'_> {
-    /// Whether the state covers the whole stream.
+    /// Whether the state reaches the tail.
     pub fn is_up_to_date(&self) -> bool {
         self.at >= self.info.tail
     }
 
-    /// Whether the state covers the whole stream, and the stream is closed.
+    /// Whether the state reaches the tail, and the stream is closed.
     pub fn is_final(&self) -> bool {
         self.info.closed && self.is_up_to_date()
     }
 
-    /// Incarnation, position and fold determine the bytes. The rest determines the other headers.
+    /// Why the state is not that of the whole stream up to the requested position. It also reports a missing beginning, for clients
+    /// that do not know `Stream-Fold-Start`.
+    pub(crate) fn error(&self) -> Option<Cow<'_, str>> {
+        let incomplete = |start| format!("incomplete: the events before {start} were trimmed before they were folded");
+        self.problem.map(Cow::from).or_else(|| self.start.map(incomplete).map(Cow::from))
+    }
+
+    /// Identifies the state with everything that a reader is told about it.
+    pub fn id(&self) -> StateId {
+        StateId { at: self.at, tag: Some(self.tag << 1 | u64::from(self.problem.is_some())) }
+    }
+
+    /// Whether a client with this id needs no event. An offset alone does not show that the client knows of an error.
+    pub fn is_known_as(&self, seen: StateId) -> bool {
+        seen == self.id() || seen == StateId { at: self.at, tag: None } && self.error().is_none()
+    }
+
     fn etag(&self) -> HeaderValue {
         let closed = if self.is_final() { ":c" } else { "" };
-        let problem = if self.problem.is_some() { ":e" } else { "" };
-        let text = format!("\"{:x}:{}:{}{closed}{problem}\"", self.info.id.0, self.at.0, self.digest);
-        HeaderValue::try_from(text).expect("digits, letters and colons are valid in a header")
+        let text = format!("\"{:x}:{}{closed}\"", self.info.id.0, self.id());
+        HeaderValue::try_from(text).expect("digits, letters and punctuation are valid in a header")
     }
 }
 
@@ -66,8 +88,11 @@ pub fn state(head: &StateHead<'_>, if_none_match: &IfNoneMatch) -> Response<bool
     if head.is_up_to_date() {
         headers.insert(STREAM_UP_TO_DATE, TRUE);
     }
+    headers.extend(head.start.map(|start| (STREAM_FOLD_START, offset(start))));
+    headers.extend((head.skipped > 0).then(|| (STREAM_FOLD_SKIPPED, head.skipped.into())));
+    let error = head.error();
     let texts =
-        [(STREAM_FOLD, Some(head.fold)), (STREAM_FOLD_VERSION, head.version), (STREAM_FOLD_ERROR, head.problem)];
+        [(STREAM_FOLD, Some(head.fold)), (STREAM_FOLD_VERSION, head.version), (STREAM_FOLD_ERROR, error.as_deref())];
     headers.extend(texts.into_iter().filter_map(|(name, text)| Some((name, visible(text?)))));
     headers.insert(ETAG, known.unwrap_or(tag));
     response
@@ -89,11 +114,14 @@ struct Fold<'a> {
     name: &'a str,
     prefix: Option<&'a str>,
     version: &'a str,
+    #[serde(rename = "skipRefused", skip_serializing_if = "std::ops::Not::not")]
+    skip_refused: bool,
 }
 
 impl<'a> From<&'a FoldEntry> for Fold<'a> {
     fn from(entry: &'a FoldEntry) -> Fold<'a> {
-        Fold { name: &entry.name, prefix: entry.prefix.as_deref(), version: &entry.version }
+        let FoldEntry { name, prefix, version, skip_refused, module: _ } = entry;
+        Fold { name, prefix: prefix.as_deref(), version, skip_refused: *skip_refused }
     }
 }
 

@@ -10,13 +10,13 @@ use ursula_protocol::{Rejection, respond};
 
 use super::{Answer, Refusal, upload};
 use crate::app::App;
-use crate::services::folds::FoldFailure;
+use crate::services::folds::FoldRequestError;
 
-impl From<FoldFailure> for Refusal {
-    fn from(failure: FoldFailure) -> Refusal {
-        match failure {
-            FoldFailure::Stored(error) => error.into(),
-            FoldFailure::Refused(rejection) => rejection.into(),
+impl From<FoldRequestError> for Refusal {
+    fn from(error: FoldRequestError) -> Refusal {
+        match error {
+            FoldRequestError::Stored(error) => error.into(),
+            FoldRequestError::Refused(rejection) => rejection.into(),
         }
     }
 }

@@ -5,30 +5,27 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
-use futures_util::stream;
 use http::Method;
 use http::request::Parts;
 use tokio::time::{Instant, sleep_until};
-use ursula_common::error::Retry;
 use ursula_common::verb::ReadFrom;
-use ursula_common::{Error, Offset, StreamKey, StreamName};
-use ursula_protocol::fold::StateParts;
+use ursula_common::{Error, StreamKey, StreamName};
+use ursula_protocol::fold::{StateId, StateParts};
 use ursula_protocol::sse::{self, DataKind};
 use ursula_protocol::{self as protocol, Format, Reconnect, Rejection, Request, Route, respond};
 
 use super::Answer;
-use super::live::{Due, Pace, reconnect_delay};
+use super::event_stream::{self, End, EventSink};
 use crate::app::App;
+use crate::backoff::{Backoff, Temporary};
 use crate::http::access::Caller;
 use crate::live::hub::{Reader, Step};
-use crate::services::folds::{FoldFailure, StreamState};
+use crate::services::folds::{FoldRequestError, StreamState};
 
 /// What follows the name of a stream in the short form of the path of its state.
 const STATE: &str = "/state";
 /// Least time between two updates of a reader. The changes of a busy stream are folded together.
 const UPDATE_PAUSE: Duration = Duration::from_millis(100);
-/// Pause before a state is requested again that was not available.
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// Whether a request may name the state of a stream in the short form.
 pub(super) fn may_be_state(head: &Parts) -> bool {
@@ -76,172 +73,100 @@ async fn follow(gateway: &Arc<App>, parts: StateParts, caller: &Caller) -> Answe
     if let Reconnect::AfterEnd { is_polyfill } = parts.reconnect {
         return Ok(sse::stop_reconnects(is_polyfill).map(Body::from));
     }
-    let first = gateway.folds.read(&parts.key, ReadFrom::Now, true).await;
-    let (kind, next) = match first {
-        Ok(read) => (DataKind::of(&read.state.content_type), Next::Send(Box::new(read))),
+    let first = gateway.folds.read(&parts.key, ReadFrom::Now, true).await.map(Box::new);
+    let kind = match &first {
+        Ok(read) => DataKind::of(&read.state.content_type),
         // An `EventSource` gives up after any status but 200.
-        Err(failure) if parts.reconnect == Reconnect::EventSourceClient => (DataKind::Text, Next::Fail(failure)),
-        Err(failure) => return Err(failure.into()),
+        Err(_) if parts.reconnect == Reconnect::EventSourceClient => DataKind::Text,
+        Err(error) => return Err(error.clone().into()),
     };
-    let follower = Follower {
-        gateway: gateway.clone(),
-        key: parts.key,
-        sent: parts.seen.map(|at| (at, None)),
-        next,
-        reader: None,
-        opening: Some(sse::retry(reconnect_delay())),
-        pause_until: Instant::now(),
-        pace: Pace::new(gateway, caller.token().cloned()),
-    };
-    let chunks = stream::unfold(follower, |mut follower| async move {
-        let chunk = follower.next().await?;
-        let chunk = match follower.opening.take() {
-            Some(opening) => [opening.as_bytes(), &chunk].concat().into(),
-            None => chunk,
-        };
-        Some((Ok::<_, std::convert::Infallible>(chunk), follower))
-    });
-    Ok(sse::response(kind, Format::Content).map(|()| Body::from_stream(chunks)))
+    let StateParts { key, seen, accepts_patches, .. } = parts;
+    let live = LiveState { gateway: gateway.clone(), key, seen, accepts_patches, is_base64: kind == DataKind::Base64 };
+    Ok(event_stream::respond(gateway, caller.token().cloned(), kind, Format::Content, |sink| live.run(sink, first)))
 }
 
-/// What a live response does next.
-enum Next {
-    Send(Box<StreamState>),
-    Fail(FoldFailure),
-    /// Waits for a change of the stream.
-    Wait,
-    /// Requests the state again after a pause.
-    Update,
-    End,
-}
-
-/// The state of one live response.
-struct Follower {
+/// The source of a response with live states.
+struct LiveState {
     gateway: Arc<App>,
     key: StreamKey,
-    /// The offset and the version of the state that the client has. The version is unknown after a reconnect.
-    sent: Option<(Offset, Option<String>)>,
-    next: Next,
-    reader: Option<Reader>,
-    opening: Option<String>,
-    pause_until: Instant,
-    pace: Pace,
+    /// The state that the client has.
+    seen: Option<StateId>,
+    accepts_patches: bool,
+    /// What the head of the response announced.
+    is_base64: bool,
 }
 
-impl Follower {
-    /// The next bytes to send: whole events, or a comment. `None` ends the response.
-    async fn next(&mut self) -> Option<Bytes> {
+impl LiveState {
+    async fn run(
+        mut self,
+        mut sink: EventSink,
+        mut read: Result<Box<StreamState>, FoldRequestError>,
+    ) -> Result<(), End> {
+        let (mut backoff, mut reader) = (Backoff::NODES, None);
         loop {
-            if let Some(last) = self.pace.expired() {
-                self.next = Next::End;
-                return Some(last);
+            let pause_until = Instant::now() + UPDATE_PAUSE;
+            match read {
+                Ok(read) => {
+                    backoff.reset();
+                    let (events, is_final) = (self.events(&read)?, read.head().is_final());
+                    // The new reader comes before the old one is dropped, so the feed stays open.
+                    let follow = || self.gateway.hub.follow(&self.key, &read.info, Format::Content, read.info.tail);
+                    drop(std::mem::replace(&mut reader, (!read.info.closed).then(follow)));
+                    // A reader that waits must not keep a state in memory.
+                    drop(read);
+                    if let Some(events) = events {
+                        sink.send(events).await?;
+                    }
+                    if is_final {
+                        return Ok(());
+                    }
+                    wait_for_change(&mut sink, reader.as_mut()).await?;
+                }
+                Err(error) if error.is_temporary() => sink.wait(backoff.wait()).await?,
+                Err(FoldRequestError::Stored(error)) => return Err(error.into()),
+                Err(FoldRequestError::Refused(rejection)) => return Err(End(Some(sse::rejected(&rejection)))),
             }
-            match std::mem::replace(&mut self.next, Next::Wait) {
-                Next::Send(read) => {
-                    if let Some(events) = self.take(&read) {
-                        self.pace.sent();
-                        return Some(events);
-                    }
-                    if self.opening.is_some() {
-                        // The response head is sent together with the first bytes.
-                        return Some(sse::HEARTBEAT);
-                    }
-                }
-                Next::Fail(failure) if is_temporary(&failure) => {
-                    self.pause_until = Instant::now() + RETRY_PAUSE;
-                    self.next = Next::Update;
-                    if self.opening.is_some() {
-                        return Some(sse::HEARTBEAT);
-                    }
-                }
-                Next::Fail(failure) => {
-                    self.next = Next::End;
-                    return Some(match failure {
-                        FoldFailure::Stored(error) => sse::error(&error),
-                        FoldFailure::Refused(rejection) => sse::rejected(&rejection),
-                    });
-                }
-                Next::Wait => {
-                    let changed = async {
-                        match &mut self.reader {
-                            Some(reader) => reader.step().await,
-                            None => std::future::pending().await,
-                        }
-                    };
-                    tokio::select! {
-                        step = changed => self.next = match step {
-                            Step::Frame(_) | Step::CatchUp => Next::Update,
-                            Step::Ended(error) => Next::Fail(error.into()),
-                        },
-                        () = self.pace.interrupted() => {
-                            // The fold may have a new version.
-                            self.next = Next::Update;
-                            if let Some(chunk) = self.due()? {
-                                return Some(chunk);
-                            }
-                        }
-                    }
-                }
-                Next::Update => {
-                    tokio::select! {
-                        () = sleep_until(self.pause_until) => {
-                            let read = self.gateway.folds.read(&self.key, ReadFrom::Now, false).await;
-                            self.next = read.map_or_else(Next::Fail, |read| Next::Send(Box::new(read)));
-                        }
-                        () = self.pace.interrupted() => {
-                            self.next = Next::Update;
-                            if let Some(chunk) = self.due()? {
-                                return Some(chunk);
-                            }
-                        }
-                    }
-                }
-                Next::End => {
-                    self.next = Next::End;
-                    return None;
-                }
-            }
+            sink.wait(sleep_until(pause_until)).await?;
+            read = sink.wait(Box::pin(self.gateway.folds.read(&self.key, ReadFrom::Now, false))).await?.map(Box::new);
         }
     }
 
-    /// The events for a state, unless the client has it. Sets what follows.
-    fn take(&mut self, read: &StreamState) -> Option<Bytes> {
-        let head = read.head();
-        let (up_to_date, closed) = (head.is_up_to_date(), head.is_final());
-        self.pause_until = Instant::now() + UPDATE_PAUSE;
-        self.next = if closed { Next::End } else { Next::Wait };
-        if !closed {
-            // The new reader comes before the old one is dropped, so the feed stays open.
-            let reader = self.gateway.hub.follow(&self.key, &read.info, Format::Content, read.info.tail);
-            self.reader = Some(reader);
+    /// The events for a state, unless the client has it.
+    fn events(&mut self, read: &StreamState) -> Result<Option<Bytes>, End> {
+        let (head, state) = (read.head(), &read.state);
+        if (DataKind::of(head.content_type) == DataKind::Base64) != self.is_base64 {
+            // The client reconnects, and learns the encoding of the new version.
+            return Err(End(None));
         }
-        let is_known = self.sent.as_ref().is_some_and(|(at, version)| {
-            *at == head.at && version.as_ref().is_none_or(|version| version == head.digest)
-        });
-        self.sent = Some((head.at, Some(head.digest.to_owned())));
-        if is_known && !closed {
-            return None;
+        if self.accepts_patches {
+            // This reader asks again at its next heartbeat at the latest.
+            state.patches.want(2 * self.gateway.config.sse_heartbeat() + self.gateway.config.op_timeout());
         }
-        Some(sse::state(head.content_type, &read.state.content, head.at, (up_to_date, closed), head.problem))
-    }
-
-    /// A comment if the response was silent for a heartbeat interval. The outer `None` ends the response.
-    fn due(&mut self) -> Option<Option<Bytes>> {
-        match self.pace.due() {
-            Due::Nothing => Some(None),
-            Due::Heartbeat => Some(Some(sse::HEARTBEAT)),
-            Due::End(last) => {
-                self.next = Next::End;
-                last.map(Some)
-            }
+        let seen = self.seen.replace(head.id());
+        if seen.is_some_and(|seen| head.is_known_as(seen)) && !head.is_final() {
+            return Ok(None);
         }
+        let from = seen.and_then(StateId::state_tag).filter(|_| self.accepts_patches);
+        Ok(Some(match from.and_then(|from| state.patches.since(from)) {
+            Some(patch) => sse::state::patch(&head, &patch),
+            None => sse::state::whole(&head, &state.content),
+        }))
     }
 }
 
-/// Whether the same request may succeed later.
-fn is_temporary(failure: &FoldFailure) -> bool {
-    match failure {
-        FoldFailure::Stored(error) => error.retry() == Retry::Later,
-        FoldFailure::Refused(rejection) => *rejection == Rejection::StatePending,
+/// Waits until the stream changes, or until the next heartbeat: the fold may have a new version by then.
+async fn wait_for_change(sink: &mut EventSink, reader: Option<&mut Reader>) -> Result<(), End> {
+    let changed = async {
+        match reader {
+            Some(reader) => reader.step().await,
+            None => std::future::pending().await,
+        }
+    };
+    tokio::select! {
+        step = changed => match step {
+            Step::Frame(_) | Step::CatchUp => Ok(()),
+            Step::Ended(error) => Err(error.into()),
+        },
+        () = sink.interrupted() => sink.keep_alive(None).await,
     }
 }

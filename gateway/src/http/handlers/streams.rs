@@ -1,7 +1,8 @@
 //! Handlers of streams: create, append, close, trim, delete and describe.
 
 use axum::body::Body;
-use ursula_common::verb::{Created, Op, Reply, Trim};
+use ursula_common::error::Retry;
+use ursula_common::verb::{Created, Op, OpResult, Reply, Trim};
 use ursula_common::{ContentType, Error, StreamKey};
 use ursula_protocol::fold::chosen;
 use ursula_protocol::{self as protocol, AppendParts, CreateParts, Rejection, respond};
@@ -79,7 +80,7 @@ pub(super) async fn create(gateway: &App, mut parts: CreateParts, head: &http::r
     // Storage nodes compare all settings of an existing stream except its fold.
     let has_other_fold =
         |found: &Created| fold.as_ref().is_some_and(|fold| chosen(&found.content_type) != Some(fold.as_str()));
-    let reply = match gateway.cluster.submit(&op).await {
+    let reply = match submit_create(gateway, &op).await {
         Ok(Reply::Created(found)) if has_other_fold(&found) => {
             Err(Error::StreamExists { tail: found.tail, closed: found.closed })
         }
@@ -97,12 +98,27 @@ pub(super) async fn create(gateway: &App, mut parts: CreateParts, head: &http::r
     }
 }
 
+/// Creates a stream. A fork gets the state of its source, too.
+async fn submit_create(gateway: &App, op: &Op) -> OpResult {
+    let copy = match op {
+        Op::Create(create) if create.fork.is_some() => Box::pin(gateway.folds.before_fork(create)).await?,
+        _ => None,
+    };
+    let reply = gateway.cluster.submit(op).await;
+    let may_exist = reply.as_ref().err().is_none_or(|error| error.retry() == Retry::OnlyIfIdempotent);
+    if let Some(copy) = copy.filter(|_| may_exist) {
+        Box::pin(gateway.folds.after_fork(copy)).await;
+    }
+    reply
+}
+
 pub(super) async fn delete(gateway: &App, key: StreamKey) -> Answer {
     gateway.cluster.submit(&Op::Delete(key)).await?;
     Ok(respond::deleted())
 }
 
 pub(super) async fn trim(gateway: &App, trim: Trim) -> Answer {
+    Box::pin(gateway.folds.before_trim(&trim.key, trim.to)).await?;
     match gateway.cluster.submit(&Op::Trim(trim)).await? {
         Reply::Trimmed(earliest) => Ok(respond::trimmed(earliest)),
         _ => Err(Refusal::unexpected_reply()),

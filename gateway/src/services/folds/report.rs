@@ -23,7 +23,7 @@ pub(super) async fn run(folds: Weak<Inner>) {
             continue;
         }
         for bucket in buckets {
-            match folds.table(&bucket).await {
+            match folds.0.tables.recent(&bucket).await {
                 Ok(table) => activity.retain(&bucket, &table),
                 Err(Error::BucketNotFound) => activity.retain(&bucket, &FoldTable::default()),
                 Err(_) => {}

@@ -7,12 +7,18 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use quick_cache::sync::{Cache, DefaultLifecycle};
 use quick_cache::{OptionsBuilder, Weighter};
-use ursula_common::{ContentType, Millis, Offset, StreamId, StreamKey};
+use tokio::time::Instant;
+use ursula_common::{ContentType, Offset, StreamId, StreamKey};
+use ursula_protocol::fold::FoldEntry;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+use super::mark::{self, Mark};
+use super::patches::Patches;
 
 /// Expected number of cached states.
 const STATES: usize = 4096;
 /// States that are being computed or wait for that.
-pub(super) const COMPUTATIONS_MAX: usize = 1024;
+const COMPUTATIONS_MAX: usize = 1024;
 
 /// Identifies a state.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -21,35 +27,91 @@ pub(super) struct StateKey {
     pub(super) id: StreamId,
     /// That of the program.
     pub(super) digest: Arc<str>,
+    /// Whether the fold skips the events that it refuses.
+    pub(super) skip_refused: bool,
     /// `None` for the newest state, which is replaced as the stream grows.
     pub(super) at: Option<Offset>,
 }
 
-/// What a fold computed from the beginning of a stream up to an offset.
+impl StateKey {
+    /// The key of the newest state of a stream.
+    pub(super) fn newest(stream: &StreamKey, id: StreamId, fold: &FoldEntry) -> StateKey {
+        let (digest, skip_refused) = (mark::digest(&fold.version), fold.skip_refused);
+        StateKey { stream: stream.clone(), id, digest, skip_refused, at: None }
+    }
+}
+
+/// What a fold computed from a stream up to an offset.
 #[derive(Debug, Clone)]
 pub(crate) struct State {
     pub(crate) content: Bytes,
     pub(crate) content_type: ContentType,
-    pub(crate) at: Offset,
-    /// Why the fold stopped there, if the stream goes on.
-    pub(crate) problem: Option<Arc<str>>,
-    /// Whether another version of the fold computed it.
-    pub(super) is_foreign: bool,
-    /// When it was computed.
-    pub(super) since: Millis,
+    pub(super) at: Offset,
+    /// Bytes after `at` that the fold has seen, and that are not a whole event yet.
+    pub(super) pending: u64,
+    pub(super) mark: Mark,
+    /// A hash of the content and the mark, with 63 bits.
+    pub(super) tag: u64,
+    /// Why the fold stopped at `at`, and when.
+    pub(super) problem: Option<(Arc<str>, Instant)>,
+    pub(crate) patches: Patches,
 }
 
-#[derive(Clone)]
-struct Weight;
+impl State {
+    pub(super) fn new(content: Bytes, content_type: ContentType, at: Offset, mark: Mark) -> State {
+        let tag = xxh3_64_with_seed(&content, xxh3_64(mark.add_to(&content_type).as_str().as_bytes())) >> 1;
+        State { content, content_type, at, pending: 0, mark, tag, problem: None, patches: Patches::default() }
+    }
 
-impl Weighter<StateKey, Arc<State>> for Weight {
-    fn weight(&self, key: &StateKey, state: &Arc<State>) -> u64 {
-        (key.stream.name.as_str().len() + state.content.len() + 512) as u64
+    /// The same state, after which the fold cannot go on.
+    pub(super) fn stopped(&self, problem: Arc<str>) -> State {
+        State { problem: Some((problem, Instant::now())), patches: Patches::default(), ..self.clone() }
+    }
+
+    /// The end of the bytes that the fold has seen.
+    pub(super) fn reached(&self) -> Offset {
+        Offset(self.at.0 + self.pending)
     }
 }
 
+/// A value in a [`StateCache`].
+pub(super) trait Memory {
+    /// The bytes that the value occupies.
+    fn memory(&self) -> usize;
+}
+
+impl Memory for State {
+    fn memory(&self) -> usize {
+        self.content.len() + self.patches.bytes()
+    }
+}
+
+#[derive(Clone)]
+pub(super) struct Weight;
+
+impl<T: Memory> Weighter<StateKey, Arc<T>> for Weight {
+    fn weight(&self, key: &StateKey, value: &Arc<T>) -> u64 {
+        (key.stream.name.as_str().len() + value.memory() + 512) as u64
+    }
+}
+
+/// A value for each state, within a limit of memory.
+pub(super) type StateCache<T> = Cache<StateKey, Arc<T>, Weight, RandomState>;
+
+pub(super) fn state_cache<T: Memory>(bytes_max: usize) -> StateCache<T> {
+    // A single shard, so that a large value fits.
+    let options = OptionsBuilder::new()
+        .weight_capacity(bytes_max as u64)
+        .estimated_items_capacity(STATES)
+        .shards(1)
+        .build()
+        .expect("invariant: both sizes are set");
+    Cache::with_options(options, Weight, RandomState::new(), DefaultLifecycle::default())
+}
+
+/// The computed states of a gateway, and the computations under way.
 pub(super) struct States {
-    cache: Cache<StateKey, Arc<State>, Weight, RandomState>,
+    cache: StateCache<State>,
     computations: Arc<Mutex<Computations>>,
 }
 
@@ -57,15 +119,7 @@ type Computations = HashMap<StateKey, Arc<tokio::sync::Mutex<()>>>;
 
 impl States {
     pub(super) fn new(bytes_max: usize) -> States {
-        // A single shard, so that a large state fits.
-        let options = OptionsBuilder::new()
-            .weight_capacity(bytes_max as u64)
-            .estimated_items_capacity(STATES)
-            .shards(1)
-            .build()
-            .expect("invariant: both sizes are set");
-        let (hasher, lifecycle) = (RandomState::new(), DefaultLifecycle::default());
-        States { cache: Cache::with_options(options, Weight, hasher, lifecycle), computations: Arc::default() }
+        States { cache: state_cache(bytes_max), computations: Arc::default() }
     }
 
     pub(super) fn get(&self, key: &StateKey) -> Option<Arc<State>> {

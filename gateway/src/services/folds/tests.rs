@@ -5,9 +5,12 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use ursula_common::clock::ManualClock;
+use ursula_common::verb::ReadFrom;
+use ursula_common::{Offset, StreamName};
 use ursula_proto::v1;
-use ursula_protocol::fold::FoldTable;
+use ursula_protocol::fold::FoldEntry;
 
+use super::states::{State, StateKey};
 use super::*;
 use crate::app::Gateway;
 use crate::tests::{FakeNode, Stored};
@@ -20,7 +23,8 @@ struct World {
 }
 
 fn entry(version: &str) -> FoldEntry {
-    FoldEntry { name: "fold".to_owned(), prefix: Some(String::new()), version: version.to_owned(), module: None }
+    let (name, prefix) = ("fold".to_owned(), Some(String::new()));
+    FoldEntry { name, prefix, version: version.to_owned(), module: None, skip_refused: false }
 }
 
 impl World {
@@ -30,17 +34,23 @@ impl World {
         let stream = node.store("numbers", "application/json");
         ["1,", "2,3,"].into_iter().for_each(|record| stream.append(record.as_bytes()));
         let table = FoldTable { folds: vec![entry(version)] };
-        let table_key = tables::table_key(&ursula_common::BucketName::default_bucket());
-        node.store(table_key.name.as_str(), "application/json").append(&[&table.message()[..], b","].concat());
+        let table_name = StreamName::internal(tables::KIND, tables::ID).expect("a name");
+        node.store(table_name.as_str(), "application/json").append(&[&table.message()[..], b","].concat());
         let config = GatewayConfig::default();
         let gateway = Gateway::start(config, vec![node.seed()], Arc::new(ManualClock::default())).expect("a gateway");
         World { gateway, node, stream, key: StreamKey::parse("default", "numbers").expect("a name") }
     }
 
-    async fn read(&self, from: ReadFrom) -> Result<(String, u64), FoldFailure> {
+    async fn read(&self, from: ReadFrom) -> Result<(String, u64), FoldRequestError> {
         let read = self.gateway.app().folds.read(&self.key, from, false).await?;
         assert_eq!(read.state.problem, None);
         Ok((String::from_utf8(read.state.content.to_vec()).expect("text"), read.state.at.0))
+    }
+
+    /// The newest state, and its start if it is incomplete.
+    async fn read_with_start(&self) -> (String, Option<u64>) {
+        let read = self.gateway.app().folds.read(&self.key, ReadFrom::Now, false).await.expect("a state");
+        (String::from_utf8(read.state.content.to_vec()).expect("text"), read.head().start.map(|start| start.0))
     }
 
     /// Gives the stream a snapshot of this type.
@@ -75,8 +85,7 @@ async fn the_state_at_an_offset_has_no_later_events() {
     let folds = &world.gateway.app().folds;
     let read = folds.read(&world.key, ReadFrom::Now, false).await.expect("a state");
     // What a concurrent request leaves in the cache after another append.
-    let key =
-        StateKey { stream: world.key.clone(), id: read.info.id, digest: programs::digest("sum").into(), at: None };
+    let key = StateKey::newest(&world.key, read.info.id, &entry("sum"));
     folds.keep(&key, State { content: "10".into(), at: Offset(8), ..State::clone(&read.state) });
     assert_eq!(world.read(ReadFrom::At(Offset(6))).await, Ok(("6".to_owned(), 6)));
 }
@@ -84,10 +93,10 @@ async fn the_state_at_an_offset_has_no_later_events() {
 #[tokio::test]
 async fn begins_with_a_snapshot_of_the_same_program() {
     let world = World::new("sum");
-    world.publish(1, 2, format!("application/json; fold={}", programs::digest("sum")), "100");
+    world.publish(1, 2, format!("application/json; fold={}", mark::digest("sum")), "100");
     assert_eq!(world.read(ReadFrom::Now).await, Ok(("105".to_owned(), 6)));
     assert_eq!(world.reads(), [2]);
-    for other in ["application/json".to_owned(), format!("application/json; fold={}", programs::digest("count"))] {
+    for other in ["application/json".to_owned(), format!("application/json; fold={}", mark::digest("count"))] {
         let world = World::new("sum");
         world.publish(2, 2, other, "100");
         assert_eq!(world.read(ReadFrom::Now).await, Ok(("6".to_owned(), 6)), "not the state of another program");
@@ -97,25 +106,69 @@ async fn begins_with_a_snapshot_of_the_same_program() {
 #[tokio::test]
 async fn a_trimmed_stream_keeps_the_state_of_an_earlier_fold() {
     let world = World::new("sum");
-    world.publish(1, 2, format!("application/json; fold={}", programs::digest("count")), "100");
+    world.publish(1, 2, format!("application/json; fold={}", mark::digest("count")), "100");
     world.stream.trim(2);
     let read = world.gateway.app().folds.read(&world.key, ReadFrom::Now, false).await.expect("a state");
     let head = read.head();
     assert_eq!((&*read.state.content, head.at, head.version), (&b"100"[..], Offset(2), None));
     assert!(head.problem.is_some_and(|problem| problem.starts_with("invalid_state: ")), "{head:?}");
-    // The snapshot of a client says nothing about the fold, which begins with what is left.
-    let world = World::new("sum");
-    world.publish(1, 2, "application/json".to_owned(), "100");
-    world.stream.trim(2);
-    assert_eq!(world.read(ReadFrom::Now).await, Ok(("5".to_owned(), 6)));
 }
 
-#[test]
-fn the_type_of_a_snapshot_names_its_program() {
-    let program = Program::new(ursula_folds::Fold::parse("count").expect("a fold"), 1);
-    let marked = program.marked_type();
-    assert_eq!(programs::marker(&marked), Some(&*program.digest));
-    assert_eq!(programs::unmarked(&marked).as_str(), program.fold.content_type());
-    let own = ursula_common::ContentType::parse("text/plain; charset=utf-8");
-    assert_eq!((programs::marker(&own), programs::unmarked(&own)), (None, own.clone()));
+#[tokio::test]
+async fn a_state_without_the_beginning_says_where_it_starts() {
+    // The snapshot of a client says nothing about the fold, which begins with what is left.
+    for client_type in ["application/json", "application/json; fold=\"balance\""] {
+        let world = World::new("sum");
+        world.publish(1, 2, client_type.to_owned(), "100");
+        world.stream.trim(2);
+        assert_eq!(world.read_with_start().await, ("5".to_owned(), Some(2)));
+        world.stream.append(b"4,");
+        world.stream.trim(6);
+        assert_eq!(world.read_with_start().await, ("9".to_owned(), Some(2)), "goes on from the cached state");
+        world.stream.append(b"5,");
+        world.stream.append(b"6,");
+        world.stream.trim(10);
+        assert_eq!(world.read_with_start().await, ("6".to_owned(), Some(10)));
+    }
+}
+
+#[tokio::test]
+async fn a_more_complete_snapshot_replaces_a_cached_state() {
+    let world = World::new("sum");
+    world.stream.trim(2);
+    assert_eq!(world.read_with_start().await, ("5".to_owned(), Some(2)));
+    world.publish(1, 2, format!("application/json; fold={}; fold-start={}", mark::digest("sum"), Offset(1)), "10");
+    assert_eq!(world.read_with_start().await, ("15".to_owned(), Some(1)));
+    world.publish(2, 2, format!("application/json; fold={}", mark::digest("sum")), "100");
+    assert_eq!(world.read_with_start().await, ("105".to_owned(), None));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replaced_snapshot_is_looked_up_again() {
+    let world = World::new("sum");
+    let marked = format!("application/json; fold={}", mark::digest("sum"));
+    // Its bytes are gone, as if a newer snapshot had replaced it after the stream was described.
+    let digest = Bytes::from(vec![0; 32]);
+    world.stream.publish(v1::Snapshot { at: 2, upload: 1, content_type: marked.clone(), bytes: 3, digest });
+    world.stream.trim(2);
+    let replace = async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        world.publish(2, 6, marked, "105");
+    };
+    assert_eq!(tokio::join!(world.read_with_start(), replace).0, ("105".to_owned(), None));
+}
+
+#[tokio::test]
+async fn a_large_state_is_not_loaded_again_after_an_append() {
+    let world = World::new("latest by /0");
+    world.stream.append(format!("[\"{}\"],", "x".repeat(20_000)).as_bytes());
+    let folds = &world.gateway.app().folds;
+    world.stream.trim(6);
+    let read = folds.read(&world.key, ReadFrom::Now, false).await.expect("a state");
+    // The program could not load this.
+    let key = StateKey::newest(&world.key, read.info.id, &entry("latest by /0"));
+    folds.keep(&key, State { content: "damaged".into(), ..State::clone(&read.state) });
+    world.stream.append(b"[\"y\"],");
+    let (state, _) = world.read(ReadFrom::Now).await.expect("a state");
+    assert!(state.len() > 40_000 && state.ends_with(r#""y":["y"]}"#), "{}", state.len());
 }

@@ -24,7 +24,8 @@ fn info(closed: bool) -> StreamInfo {
 
 fn head<'a>(info: &'a StreamInfo, at: u64, problem: Option<&'a str>) -> StateHead<'a> {
     let version = Some("count");
-    StateHead { info, at: Offset(at), content_type: &info.content_type, fold: "all", version, problem, digest: "ab" }
+    let (at, content_type) = (Offset(at), &info.content_type);
+    StateHead { info, at, start: None, skipped: 0, content_type, fold: "all", version, problem, tag: 0xab }
 }
 
 #[test]
@@ -55,7 +56,24 @@ fn a_client_that_has_the_state_gets_no_bytes() {
     let response = state(&known, &if_none_match);
     assert_eq!((response.status(), *response.body()), (status::NOT_MODIFIED, false));
     assert_eq!(response.headers()[ETAG], tag);
-    let others =
-        [head(&info, 8, None), head(&info, 9, Some("trap")), StateHead { digest: "ac", ..head(&info, 9, None) }];
+    let others = [head(&info, 8, None), head(&info, 9, Some("trap")), StateHead { tag: 0xac, ..head(&info, 9, None) }];
     assert!(others.iter().all(|other| *state(other, &if_none_match).body()));
+}
+
+#[test]
+fn a_state_names_what_it_lacks_in_headers_and_in_events() {
+    let info = info(false);
+    let lacking = StateHead { start: Some(Offset(4)), skipped: 2, ..head(&info, 9, None) };
+    let (start, at) = (Offset(4).to_string(), Offset(9));
+    let error = format!("incomplete: the events before {start} were trimmed before they were folded");
+    let response = state(&lacking, &IfNoneMatch::default());
+    let names = [STREAM_FOLD_START, STREAM_FOLD_SKIPPED, STREAM_FOLD_ERROR, STREAM_UP_TO_DATE];
+    assert_eq!(names.map(|name| response.headers()[name].to_str().expect("ASCII")), [&*start, "2", &*error, "true"]);
+    let control = format!(
+        "event: control\ndata:{{\"streamNextOffset\":\"{at}\",\"upToDate\":true,\"streamFoldError\":\"{error}\",\
+         \"streamFoldStart\":\"{start}\",\"streamFoldSkipped\":2,\"streamFoldVersion\":\"count\"}}\n\
+         id:{at}~0000000000000156\n\n"
+    );
+    assert_eq!(crate::sse::state::whole(&lacking, b"7"), format!("event: data\ndata:7\nid:{at}\n\n{control}"));
+    assert_eq!(crate::sse::state::patch(&lacking, b"[]"), format!("event: patch\ndata:[]\nid:{at}\n\n{control}"));
 }

@@ -1,0 +1,130 @@
+//! Finds the base of a computation: the most complete known state, and of those the latest, from which a stream can be folded on.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use ursula_common::verb::{ForkLink, StreamInfo};
+use ursula_common::{Error, Offset, StreamKey};
+
+use super::mark::Mark;
+use super::snapshots::{Published, Snapshots, is_trimmed};
+use super::states::{State, StateKey, States};
+use crate::cluster::Cluster;
+
+/// A fork that has its whole history looks for states of its source only if it would have to fold this much.
+const INHERIT_BYTES_MIN: u64 = 1 << 20;
+
+/// What a base is needed for.
+#[derive(Clone, Copy)]
+pub(super) struct Wanted<'a> {
+    /// The stream and the program.
+    pub(super) key: &'a StateKey,
+    pub(super) info: &'a StreamInfo,
+    /// The base ends here at the latest.
+    pub(super) until: Offset,
+}
+
+impl Wanted<'_> {
+    /// Whether the stream can be folded on from a state of any program, and that is no worse than a start with nothing.
+    pub(super) fn fits(&self, at: Offset, mark: &Mark) -> bool {
+        let Wanted { key, info, until } = self;
+        let skips_allowed = key.skip_refused || is_trimmed(info);
+        (info.earliest..=*until).contains(&at)
+            && mark.start.is_none_or(|start| start <= info.earliest)
+            && (mark.skipped == 0 || skips_allowed)
+    }
+
+    /// The same for a state of the wanted program.
+    pub(super) fn accepts(&self, at: Offset, mark: &Mark) -> bool {
+        mark.digest == self.key.digest && self.fits(at, mark)
+    }
+}
+
+/// A base that was not loaded yet.
+enum Candidate {
+    Cached(Arc<State>),
+    Snapshot(StreamKey, Published),
+}
+
+impl Candidate {
+    /// The best candidate has the lowest rank.
+    fn rank(&self) -> (Option<Offset>, Reverse<Offset>) {
+        match self {
+            Candidate::Cached(state) => (state.mark.start, Reverse(state.at)),
+            Candidate::Snapshot(_, snapshot) => (snapshot.mark.start, Reverse(snapshot.info.at)),
+        }
+    }
+}
+
+/// Searches the cache and the snapshots of a stream and of its sources. Cheap to clone.
+#[derive(Clone)]
+pub(super) struct Bases {
+    cluster: Cluster,
+    snapshots: Snapshots,
+    states: Arc<States>,
+}
+
+impl Bases {
+    pub(super) fn new(cluster: Cluster, snapshots: Snapshots, states: Arc<States>) -> Bases {
+        Bases { cluster, snapshots, states }
+    }
+
+    /// The best base. It is a state of another program only if there is no other base, and the beginning of the stream is gone.
+    ///
+    /// # Errors
+    /// [`Error::SnapshotNotFound`] if the best base was replaced: the caller must describe the stream again. Those of the groups.
+    pub(super) async fn find(&self, wanted: Wanted<'_>) -> Result<Option<Arc<State>>, Error> {
+        let Wanted { key, info, until } = wanted;
+        let published = self.snapshots.list(&key.stream, info).await?;
+        let mut candidates = self.candidates(wanted, &published);
+        let is_worthwhile = is_trimmed(info) || until.0.saturating_sub(info.earliest.0) >= INHERIT_BYTES_MIN;
+        if is_worthwhile && !has_complete(&candidates) {
+            candidates.extend(self.inherited(wanted).await?);
+        }
+        if candidates.is_empty() && is_trimmed(info) {
+            let others = published.into_iter().filter(|other| wanted.fits(other.info.at, &other.mark));
+            candidates.extend(others.map(|other| Candidate::Snapshot(key.stream.clone(), other)));
+        }
+        match candidates.into_iter().min_by_key(Candidate::rank) {
+            None => Ok(None),
+            Some(Candidate::Cached(state)) => Ok(Some(state)),
+            Some(Candidate::Snapshot(key, snapshot)) => Ok(Some(Arc::new(self.snapshots.load(&key, &snapshot).await?))),
+        }
+    }
+
+    /// The acceptable states of one stream. The cached one comes first, so that it wins a tie.
+    fn candidates(&self, wanted: Wanted<'_>, published: &[Published]) -> Vec<Candidate> {
+        let cached = self.states.get(&StateKey { at: None, ..wanted.key.clone() });
+        let cached = cached.filter(|state| wanted.accepts(state.at, &state.mark)).map(Candidate::Cached);
+        let published = published.iter().filter(|snapshot| wanted.accepts(snapshot.info.at, &snapshot.mark));
+        let published = published.map(|snapshot| Candidate::Snapshot(wanted.key.stream.clone(), snapshot.clone()));
+        cached.into_iter().chain(published).collect()
+    }
+
+    /// The acceptable states of the sources of a fork that cover only inherited records.
+    async fn inherited(&self, wanted: Wanted<'_>) -> Result<Vec<Candidate>, Error> {
+        let (mut link, mut until, mut found) = (wanted.info.fork.clone(), wanted.until, Vec::new());
+        while let Some(ForkLink { source, source_id, at, .. }) = link.take() {
+            until = until.min(at);
+            if until < wanted.info.earliest || has_complete(&found) {
+                break;
+            }
+            let published = match self.cluster.describe(&source).await {
+                Ok(info) if info.id == source_id => {
+                    link.clone_from(&info.fork);
+                    self.snapshots.list(&source, &info).await?
+                }
+                // A deleted source has no snapshots.
+                Ok(_) | Err(Error::StreamNotFound | Error::StreamGone) => Vec::new(),
+                Err(error) => return Err(error),
+            };
+            let key = StateKey { stream: source, id: source_id, ..wanted.key.clone() };
+            found.extend(self.candidates(Wanted { key: &key, until, ..wanted }, &published));
+        }
+        Ok(found)
+    }
+}
+
+fn has_complete(candidates: &[Candidate]) -> bool {
+    candidates.iter().any(|candidate| candidate.rank().0.is_none())
+}

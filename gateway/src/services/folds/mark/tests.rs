@@ -1,0 +1,31 @@
+//! The stored form of marks.
+
+use super::*;
+
+#[test]
+fn a_content_type_carries_the_mark() {
+    let plain = ContentType::parse("text/plain; charset=utf-8");
+    let complete = Mark { digest: digest("count"), start: None, skipped: 0 };
+    let lacking = Mark { start: Some(Offset(12)), skipped: 3, ..complete.clone() };
+    let more = "; fold-start=0000000000000000_0000000000000012; fold-skipped=3";
+    for (mark, more) in [(complete, ""), (lacking, more)] {
+        let marked = mark.add_to(&plain);
+        assert_eq!(marked.as_str(), format!("text/plain; charset=utf-8; fold=6c35493a2b937829c9815c39e23af964{more}"));
+        assert_eq!((Mark::parse(&marked), unmarked(&marked)), (Some(mark), plain.clone()));
+    }
+}
+
+#[test]
+fn snapshots_of_clients_have_no_mark() {
+    let digest = digest("count");
+    let parameters = [
+        String::new(),
+        "; fold=\"balance-v1\"".to_owned(),
+        "; fold=balance".to_owned(),
+        format!("; fold=\"{digest}\""),
+        format!("; fold={digest}; fold-start=soon"),
+    ];
+    for parameters in parameters {
+        assert_eq!(Mark::parse(&ContentType::parse(&format!("application/json{parameters}"))), None, "{parameters}");
+    }
+}

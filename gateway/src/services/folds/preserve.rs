@@ -1,0 +1,181 @@
+//! Keeps states complete when a client trims or forks a stream: publishes a state before its base is gone.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::timeout;
+use tracing::warn;
+use ursula_common::verb::{Create, ReadFrom, StreamInfo};
+use ursula_common::{Error, Offset, StreamId, StreamKey};
+use ursula_protocol::fold::{FoldEntry, chosen};
+
+use super::bases::Wanted;
+use super::read::fold_of;
+use super::snapshots::{Published, has_client_snapshot, is_trimmed};
+use super::states::{State, StateKey};
+use super::{FoldRequestError, Folds, mark};
+use crate::backoff::{Backoff, Temporary};
+
+/// States that are being copied to forks. Each is in memory meanwhile.
+pub(super) const FORK_COPIES_MAX: usize = 16;
+/// How long the copy is repeated after the fork was created.
+const FORK_COPY_TIME: Duration = Duration::from_secs(60);
+
+/// What a new fork needs of its source to have a complete state.
+pub(crate) struct ForkCopy {
+    fork: StreamKey,
+    source: StreamKey,
+    fold: FoldEntry,
+    /// Whether the source has this fold, too, so that the state of an earlier version counts.
+    is_same_fold: bool,
+    /// The source and its state before the fork was created. The source may replace that state at any moment.
+    before: Option<(StreamId, Arc<State>)>,
+    permit: Option<OwnedSemaphorePermit>,
+}
+
+impl Folds {
+    /// Publishes a state from which the fold can go on after a trim up to `to`.
+    ///
+    /// # Errors
+    /// Temporary ones, after which the trim must not happen. No lasting problem of a fold keeps a client from trimming.
+    pub(crate) async fn before_trim(&self, key: &StreamKey, to: Offset) -> Result<(), FoldRequestError> {
+        match self.publish_for_trim(key, to).await {
+            // A trim is how clients make room.
+            Err(FoldRequestError::Stored(Error::MemoryFull | Error::DiskFull)) => Ok(()),
+            Err(error) if error.is_temporary() => Err(error),
+            Ok(()) | Err(_) => Ok(()),
+        }
+    }
+
+    async fn publish_for_trim(&self, key: &StreamKey, to: Offset) -> Result<(), FoldRequestError> {
+        let table = self.0.tables.recent(&key.bucket).await?;
+        if table.folds.is_empty() {
+            return Ok(());
+        }
+        let info = self.0.cluster.describe(key).await?;
+        let Some(fold) = fold_of(&table, key, &info) else { return Ok(()) };
+        let to = to.within(info.tail);
+        let later = Published::newest(&info).filter(|newest| newest.info.at >= to);
+        let is_safe = later.as_ref().is_some_and(|later| later.mark.digest == mark::digest(&fold.version));
+        if is_safe || to <= info.earliest || to > info.tail || has_client_snapshot(&info) {
+            return Ok(());
+        }
+        // A state at the new beginning is the base of all later ones. But a snapshot must be the newest, and end with a record.
+        if later.is_none() && self.publish_from(key, ReadFrom::At(to), to).await? {
+            return Ok(());
+        }
+        self.publish_from(key, ReadFrom::Now, to).await.map(drop)
+    }
+
+    /// Publishes the state at a position if it reaches `to`. Returns whether it does and can be a snapshot.
+    async fn publish_from(&self, key: &StreamKey, from: ReadFrom, to: Offset) -> Result<bool, FoldRequestError> {
+        let published = async {
+            let read = self.read(key, from, false).await?;
+            let reaches = read.state.at >= to;
+            if reaches {
+                self.0.snapshots.publish(key, read.info.id, &read.state).await?;
+            }
+            Ok(reaches)
+        };
+        match published.await {
+            Err(FoldRequestError::Stored(Error::OffsetInvalid)) => Ok(false),
+            published => published,
+        }
+    }
+
+    /// Prepares the creation of a stream; `None` unless it is a fork with a fold. [`Folds::after_fork`] must follow.
+    ///
+    /// # Errors
+    /// Temporary ones, after which the fork must not be created.
+    pub(crate) async fn before_fork(&self, create: &Create) -> Result<Option<ForkCopy>, Error> {
+        match retry_replaced(self.0.timeout, || self.prepare_fork(create)).await {
+            // The creation reports what is wrong with the source.
+            Err(error) if !error.is_temporary() => Ok(None),
+            prepared => prepared,
+        }
+    }
+
+    async fn prepare_fork(&self, create: &Create) -> Result<Option<ForkCopy>, Error> {
+        let Some(from) = &create.fork else { return Ok(None) };
+        let table = self.0.tables.recent(&create.key.bucket).await?;
+        if table.folds.is_empty() {
+            return Ok(None);
+        }
+        let info = self.0.cluster.describe(&from.source).await?;
+        let choice = chosen(create.content_type.as_ref().unwrap_or(&info.content_type));
+        let Some(fold) = table.select(create.key.name.as_str(), choice) else { return Ok(None) };
+        let is_same_fold =
+            from.source.bucket == create.key.bucket && fold_of(&table, &from.source, &info) == Some(fold);
+        let (fork, source, fold) = (create.key.clone(), from.source.clone(), fold.clone());
+        let mut copy = ForkCopy { fork, source, fold, is_same_fold, before: None, permit: None };
+        if is_trimmed(&info) {
+            copy.permit = Some(self.fork_permit().await?);
+            let until = from.offset.map_or(info.tail, |offset| offset.within(info.tail));
+            copy.before = self.source_state(&copy, &info, until).await?.map(|state| (info.id, state));
+        }
+        Ok(Some(copy))
+    }
+
+    /// Gives a fork of a trimmed stream the state of its source as a snapshot. Waits only for a while: until the copy has
+    /// succeeded, the fork uses the snapshot of the source, or has a state that says what it lacks.
+    pub(crate) async fn after_fork(&self, copy: ForkCopy) {
+        let folds = self.clone();
+        let copying = tokio::spawn(async move {
+            match retry_replaced(FORK_COPY_TIME, || folds.copy_to_fork(&copy)).await {
+                Ok(()) | Err(Error::StreamNotFound | Error::StreamGone) => {}
+                Err(error) => warn!(fork = %copy.fork, %error, "a fork did not get the state of its source"),
+            }
+        });
+        drop(timeout(self.0.timeout, copying).await);
+    }
+
+    async fn copy_to_fork(&self, copy: &ForkCopy) -> Result<(), Error> {
+        let fork = self.0.cluster.describe(&copy.fork).await?;
+        let Some(link) = fork.fork.as_ref().filter(|_| is_trimmed(&fork) && fork.snapshot.is_none()) else {
+            return Ok(());
+        };
+        let fits = |id: StreamId, state: &State| id == link.source_id && (fork.earliest..=link.at).contains(&state.at);
+        let _permit = if copy.permit.is_none() { Some(self.fork_permit().await?) } else { None };
+        let found = match copy.before.clone().filter(|(id, state)| fits(*id, state)) {
+            Some(before) => Some(before),
+            // The source was trimmed while the fork was created.
+            None => {
+                let source = self.0.cluster.describe(&copy.source).await?;
+                // The fork has the records from its own beginning, whatever the source has now.
+                let source = StreamInfo { earliest: fork.earliest, ..source };
+                self.source_state(copy, &source, link.at).await?.map(|state| (source.id, state))
+            }
+        };
+        match found.filter(|(id, state)| fits(*id, state)) {
+            Some((_, state)) => self.0.snapshots.publish(&copy.fork, fork.id, &state).await,
+            None => Ok(()),
+        }
+    }
+
+    /// The best state of the source up to `until` that the fold of the fork can use.
+    async fn source_state(
+        &self,
+        copy: &ForkCopy,
+        info: &StreamInfo,
+        until: Offset,
+    ) -> Result<Option<Arc<State>>, Error> {
+        let key = StateKey::newest(&copy.source, info.id, &copy.fold);
+        let base = self.0.bases.find(Wanted { key: &key, info, until }).await?;
+        Ok(base.filter(|base| copy.is_same_fold || base.mark.digest == key.digest))
+    }
+
+    async fn fork_permit(&self) -> Result<OwnedSemaphorePermit, Error> {
+        let permit = timeout(self.0.timeout, self.0.fork_copies.clone().acquire_owned()).await;
+        permit.ok().and_then(Result::ok).ok_or(Error::Overloaded)
+    }
+}
+
+/// Repeats an attempt after temporary errors, and when a snapshot that it needs was replaced.
+async fn retry_replaced<T, F>(time: Duration, attempt: impl Fn() -> F) -> Result<T, Error>
+where
+    F: Future<Output = Result<T, Error>>,
+{
+    let as_temporary = |error| if error == Error::SnapshotNotFound { Error::Unavailable } else { error };
+    Backoff::NODES.retry(time, || futures_util::TryFutureExt::map_err(attempt(), as_temporary)).await
+}

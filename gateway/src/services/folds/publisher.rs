@@ -1,0 +1,222 @@
+//! Publishes states as snapshots of their streams, so that later reads begin there, and retention removes nothing that a state needs.
+//!
+//! Each gateway searches the buckets that it knows for streams that changed since its last search. The groups look at the metadata
+//! of all streams of the folds for that, but no program runs and nothing is written until a snapshot is due. Then one gateway at a
+//! time publishes, with the lease of the bucket. A second holder would only cost time: of two snapshots the newest wins.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+use tracing::{debug, warn};
+use ursula_common::selection::Part;
+use ursula_common::verb::{ReadFrom, StreamInfo};
+use ursula_common::{BucketName, Error, GroupId, Millis, Selection, StreamKey, StreamName};
+use ursula_protocol::fold::FoldTable;
+
+use super::due::{Due, due};
+use super::read::{bytes_after_snapshot, fold_of};
+use super::{FoldRequestError, Folds, Inner, mark};
+use crate::backoff::Temporary;
+use crate::services::lease::{Held, Lease};
+
+/// Interval of the searches, and the least time between two snapshots of a stream.
+const INTERVAL: Duration = Duration::from_secs(5);
+/// A bucket in which no stream of a fold has changed for `IDLE_AFTER` is searched less often.
+const IDLE_AFTER: Duration = Duration::from_secs(60);
+const IDLE_INTERVAL: Duration = Duration::from_secs(15);
+/// The table of a bucket without folds is read again after this time.
+const EMPTY_TABLE_AGE_MAX: Duration = Duration::from_secs(30);
+/// A search finds changes from this time before the last one: clocks differ, and changes take a while.
+const OVERLAP: Duration = Duration::from_secs(15);
+/// Buckets that are served at the same time, and snapshots that are made at the same time in each.
+const BUCKETS_MAX: usize = 8;
+const SNAPSHOTS_MAX: usize = 4;
+/// Streams of a bucket that wait for a snapshot. Further ones get theirs at once.
+const DEFERRED_MAX: usize = 4096;
+/// The lease is in this companion of the fold table. Earlier versions have their lock in companion 1, and uploads of snapshots
+/// have random numbers.
+const LEASE_COMPANION: u64 = 2;
+const LEASE_TTL_SECONDS: u64 = 600;
+/// Shorter than `INTERVAL`, so that the second search after the failure of a holder takes over.
+const LEASE_PERIOD: Duration = Duration::from_secs(4);
+
+/// What this gateway knows of a bucket with folds.
+struct PublisherState {
+    lease: Lease,
+    /// The folds of the last search. After a change all streams are searched.
+    table: Arc<FoldTable>,
+    /// Streams that did not change since then have no due snapshot, except the deferred ones. Zero before the first search.
+    searched: Millis,
+    /// Streams whose snapshot is due at a time.
+    deferred: BTreeMap<StreamName, Instant>,
+    /// When a search last ran, and when one last found a change.
+    searched_at: Instant,
+    changed_at: Instant,
+}
+
+/// Publishes until the gateway is gone.
+pub(super) async fn run(folds: Weak<Inner>) {
+    let (mut states, mut busy, mut rounds) = (BTreeMap::new(), BTreeSet::new(), JoinSet::new());
+    let turns = Arc::new(Semaphore::new(BUCKETS_MAX));
+    loop {
+        sleep(INTERVAL).await;
+        let Some(folds) = folds.upgrade().map(Folds) else { return };
+        while let Some(round) = rounds.try_join_next() {
+            let (bucket, state): (BucketName, Option<PublisherState>) = round.expect("invariant: rounds do not panic");
+            busy.remove(&bucket);
+            states.extend(state.map(|state| (bucket, state)));
+        }
+        let buckets = folds.0.cluster.known_buckets();
+        states.retain(|bucket, _| buckets.contains(bucket));
+        folds
+            .0
+            .metrics
+            .fold_deferred_snapshots
+            .set(states.values().map(|state| state.deferred.len() as f64).sum::<f64>());
+        for bucket in buckets.into_iter().filter(|bucket| busy.insert(bucket.clone())) {
+            let (folds, turns, mut state) = (folds.clone(), turns.clone(), states.remove(&bucket));
+            rounds.spawn(async move {
+                let _turn = turns.acquire().await;
+                if let Err(error) = Box::pin(folds.publish_bucket(&bucket, &mut state)).await {
+                    debug!(%bucket, %error, "snapshots of folds are delayed");
+                }
+                (bucket, state)
+            });
+        }
+    }
+}
+
+impl Folds {
+    /// Publishes all due snapshots of a bucket, if no other gateway does.
+    async fn publish_bucket(&self, bucket: &BucketName, known: &mut Option<PublisherState>) -> Result<(), Error> {
+        let is_idle = known.as_ref().is_some_and(|state| state.changed_at.elapsed() >= IDLE_AFTER);
+        let interval = if is_idle { IDLE_INTERVAL } else { INTERVAL };
+        let table = self.0.tables.of_age(bucket, if known.is_some() { interval } else { EMPTY_TABLE_AGE_MAX }).await?;
+        if table.folds.is_empty() {
+            *known = None;
+            return Ok(());
+        }
+        let state = match known.take().filter(|state| state.table == table) {
+            Some(state) => known.insert(state),
+            None => known.insert(self.publisher_state(bucket, table)?),
+        };
+        if state.changed_at.elapsed() >= IDLE_AFTER && state.searched_at.elapsed() < IDLE_INTERVAL {
+            return Ok(());
+        }
+        let now = self.0.clock.now();
+        let due = self.search(bucket, state).await?;
+        if due.is_empty() || self.publish_with_lease(bucket, state, due).await? {
+            state.searched = Millis(now.0.saturating_sub(OVERLAP.as_millis() as u64).max(1));
+            state.deferred.retain(|_, at| *at > state.searched_at);
+        }
+        Ok(())
+    }
+
+    fn publisher_state(&self, bucket: &BucketName, table: Arc<FoldTable>) -> Result<PublisherState, Error> {
+        let log = self.0.tables.log(bucket)?.companion(LEASE_COMPANION, LEASE_TTL_SECONDS);
+        let (lease, now) = (Lease::new(log, None, LEASE_PERIOD), Instant::now());
+        Ok(PublisherState {
+            lease,
+            table,
+            searched: Millis(0),
+            deferred: BTreeMap::new(),
+            searched_at: now,
+            changed_at: now,
+        })
+    }
+
+    /// The streams whose snapshots are due. Notes those whose snapshots will be due.
+    async fn search(&self, bucket: &BucketName, state: &mut PublisherState) -> Result<BTreeSet<StreamName>, Error> {
+        let (cluster, table, now) = (&self.0.cluster, state.table.clone(), Instant::now());
+        // Any stream may have chosen an opt-in fold.
+        let parts = table.folds.iter().map(|fold| Part::prefix(fold.prefix.clone().unwrap_or_default()));
+        let selection = Selection::new(bucket.clone(), parts.collect());
+        let mut found = BTreeSet::new();
+        state.searched_at = now;
+        for group in 1..=cluster.data_groups().await? {
+            let mut from = Some(String::new());
+            while let Some(first) = from {
+                let page = cluster.list_changed(GroupId(group as u32), &selection, state.searched, &first).await?;
+                for (name, info) in page.streams {
+                    state.changed_at = now;
+                    let key = StreamKey { bucket: bucket.clone(), name };
+                    match self.due(&table, &key, &info) {
+                        Due::No => _ = state.deferred.remove(&key.name),
+                        // The first search does not know how long records have waited.
+                        Due::After(delay) if state.searched > Millis(0) && state.deferred.len() < DEFERRED_MAX => {
+                            state.deferred.entry(key.name).or_insert(now + delay);
+                        }
+                        Due::Now | Due::IfComplete | Due::After(_) => _ = found.insert(key.name),
+                    }
+                }
+                from = page.next;
+            }
+        }
+        found.extend(state.deferred.iter().filter(|(_, at)| **at <= now).map(|(name, _)| name.clone()));
+        Ok(found)
+    }
+
+    /// Returns whether all these streams are done until they change. Otherwise the next search must find them again.
+    async fn publish_with_lease(
+        &self,
+        bucket: &BucketName,
+        state: &mut PublisherState,
+        names: BTreeSet<StreamName>,
+    ) -> Result<bool, Error> {
+        let table = &state.table;
+        let publish_all = || {
+            let keys = names.clone().into_iter().map(|name| StreamKey { bucket: bucket.clone(), name });
+            let published = stream::iter(keys).map(|key| self.publish_or_report(table, key)).buffered(SNAPSHOTS_MAX);
+            published.fold(true, |are_done, is_done| async move { are_done && is_done })
+        };
+        let mut held = state.lease.hold(publish_all()).await?;
+        if held == Held::Missing {
+            state.lease.create().await?;
+            held = state.lease.hold(publish_all()).await?;
+        }
+        Ok(held == Held::Done(true))
+    }
+
+    /// Returns whether the stream is done until it changes.
+    async fn publish_or_report(&self, table: &FoldTable, key: StreamKey) -> bool {
+        match Box::pin(self.publish_if_due(table, &key)).await {
+            Ok(()) | Err(FoldRequestError::Stored(Error::StreamNotFound | Error::StreamGone)) => true,
+            Err(error) => {
+                warn!(stream = %key, ?error, "no snapshot of a state");
+                !error.is_temporary()
+            }
+        }
+    }
+
+    /// Publishes the newest state of a stream, unless another gateway has done that since the search.
+    async fn publish_if_due(&self, table: &FoldTable, key: &StreamKey) -> Result<(), FoldRequestError> {
+        let due = self.due(table, key, &self.0.cluster.describe(key).await?);
+        if due == Due::No {
+            return Ok(());
+        }
+        let read = self.read(key, ReadFrom::Now, false).await?;
+        // After a problem, a later version of the fold may need the whole history.
+        if read.state.problem.is_none() && (due != Due::IfComplete || read.state.mark.start.is_none()) {
+            self.0.snapshots.publish(key, read.info.id, &read.state).await?;
+        }
+        Ok(())
+    }
+
+    /// When a stream needs a snapshot. Counts its bytes as lag if that is now.
+    fn due(&self, table: &FoldTable, key: &StreamKey, info: &StreamInfo) -> Due {
+        let Some(fold) = fold_of(table, key, info) else { return Due::No };
+        let due = due(info, &mark::digest(&fold.version), self.0.snapshot_after_bytes);
+        match due {
+            Due::Now => self.0.activity.waits(key, fold, bytes_after_snapshot(info)),
+            // Another gateway may have published what this one found due.
+            Due::No if bytes_after_snapshot(info) == 0 => self.0.activity.done(key, fold),
+            Due::No | Due::IfComplete | Due::After(_) => {}
+        }
+        due
+    }
+}

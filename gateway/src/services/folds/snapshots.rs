@@ -1,0 +1,135 @@
+//! States as snapshots of their streams: lists, loads and publishes them. Never replaces a snapshot of a client that it has seen.
+
+use metrics::Counter;
+use sha2::{Digest, Sha256};
+use ursula_common::verb::{Op, PublishSnapshot, RemoveSnapshot, Reply, SnapshotCondition, SnapshotInfo, StreamInfo};
+use ursula_common::{Error, StreamId, StreamKey};
+
+use super::mark::{self, Mark};
+use super::states::State;
+use crate::cluster::pages::PageReader;
+use crate::cluster::{Cluster, companions};
+
+/// A snapshot that is a state of a fold.
+#[derive(Debug, Clone)]
+pub(super) struct Published {
+    pub(super) info: SnapshotInfo,
+    pub(super) mark: Mark,
+}
+
+impl Published {
+    /// The newest snapshot of a stream, if a fold computed it.
+    pub(super) fn newest(stream: &StreamInfo) -> Option<Published> {
+        Published::of(stream.snapshot.as_deref()?)
+    }
+
+    fn of(info: &SnapshotInfo) -> Option<Published> {
+        Mark::parse(&info.content_type).map(|mark| Published { info: info.clone(), mark })
+    }
+}
+
+/// Whether clients publish the snapshots of this stream themselves.
+pub(super) fn has_client_snapshot(stream: &StreamInfo) -> bool {
+    stream.snapshot.as_ref().is_some_and(|newest| Mark::parse(&newest.content_type).is_none())
+}
+
+/// Whether the first byte of a stream is gone.
+pub(super) fn is_trimmed(stream: &StreamInfo) -> bool {
+    stream.earliest > stream.tail.first()
+}
+
+/// The snapshots of all streams. Cheap to clone.
+#[derive(Clone)]
+pub(super) struct Snapshots {
+    cluster: Cluster,
+    pages: PageReader,
+    published: Counter,
+}
+
+impl Snapshots {
+    /// `published` counts new snapshots.
+    pub(super) fn new(cluster: Cluster, pages: PageReader, published: Counter) -> Snapshots {
+        Snapshots { cluster, pages, published }
+    }
+
+    /// The states among the snapshots of a stream. They include the newest one of `stream`, even if it was replaced since.
+    ///
+    /// # Errors
+    /// [`Error::StreamNotFound`] if the name belongs to another stream now, and those of the group.
+    pub(super) async fn list(&self, key: &StreamKey, stream: &StreamInfo) -> Result<Vec<Published>, Error> {
+        let mut all = Vec::from_iter(Published::newest(stream));
+        if stream.snapshot.is_some() && stream.retention.snapshots() > 1 {
+            let listed = self.cluster.list_snapshots(key, false).await?;
+            if listed.info.id != stream.id {
+                return Err(Error::StreamNotFound);
+            }
+            all.extend(listed.snapshots.iter().filter_map(|(snapshot, _)| Published::of(snapshot)));
+        }
+        Ok(all)
+    }
+
+    /// Reads a state.
+    ///
+    /// # Errors
+    /// [`Error::SnapshotNotFound`] if a newer snapshot has replaced it, and those of the group.
+    pub(super) async fn load(&self, key: &StreamKey, snapshot: &Published) -> Result<State, Error> {
+        let content = companions::download(&self.pages, key, &snapshot.info).await?;
+        Ok(State::new(content, mark::unmarked(&snapshot.info.content_type), snapshot.info.at, snapshot.mark.clone()))
+    }
+
+    /// Publishes a state of the stream `id`, unless the stream has a later snapshot, a more complete one, or one of a client.
+    ///
+    /// # Errors
+    /// [`Error::OffsetInvalid`] if the state ends within a record, and those of the group. The attempt can be repeated.
+    pub(super) async fn publish(&self, key: &StreamKey, id: StreamId, state: &State) -> Result<(), Error> {
+        let upload = companions::new_upload();
+        let companion = key.companion(upload);
+        let published = async {
+            companions::upload(&self.cluster, &companion, state.content.clone()).await?;
+            self.commit(key, id, state, upload).await
+        };
+        let published = published.await;
+        if published == Ok(true) {
+            self.published.increment(1);
+        } else {
+            // If the snapshot was published after all, the deletion does nothing.
+            drop(self.cluster.submit(&Op::Delete(companion)).await);
+        }
+        match published {
+            Ok(_) | Err(Error::SnapshotStale { .. } | Error::SnapshotDiffers | Error::SnapshotMismatch { .. }) => {
+                Ok(())
+            }
+            Err(Error::OutcomeUnknown | Error::ResultForgotten) => Err(Error::Unavailable),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Makes an upload the snapshot. Returns whether it is that now.
+    async fn commit(&self, key: &StreamKey, id: StreamId, state: &State, upload: u64) -> Result<bool, Error> {
+        // An upload ends with its stream. So after this check, the state cannot reach a new stream of the same name.
+        let stream = self.cluster.describe(key).await?;
+        let is_better = |newest: Published| {
+            let Published { info, mark } = newest;
+            mark.digest == state.mark.digest && info.at >= stream.earliest && mark.start < state.mark.start
+        };
+        if stream.id != id || has_client_snapshot(&stream) || Published::newest(&stream).is_some_and(is_better) {
+            return Ok(false);
+        }
+        let (content_type, digest) = (state.mark.add_to(&state.content_type), Sha256::digest(&state.content).into());
+        // A new version replaces the state of the old one at the same offset.
+        let replaced = stream.snapshot.as_deref().filter(|newest| newest.at == state.at);
+        let mut condition = replaced.map_or(SnapshotCondition::Any, |newest| SnapshotCondition::Is(newest.digest));
+        if replaced.is_some_and(|old| old.digest == digest && old.content_type != content_type) && !is_trimmed(&stream)
+        {
+            // The same bytes would keep their old mark.
+            self.cluster
+                .submit(&Op::RemoveSnapshot(RemoveSnapshot { key: key.clone(), at: state.at, condition }))
+                .await?;
+            condition = SnapshotCondition::Any;
+        }
+        let (key, at, bytes) = (key.clone(), state.at, state.content.len() as u64);
+        let publish = PublishSnapshot { key, at, cut: None, upload, content_type, bytes, digest, condition };
+        let reply = self.cluster.submit(&Op::PublishSnapshot(publish)).await?;
+        Ok(matches!(reply, Reply::SnapshotPublished { new: true, .. }))
+    }
+}
