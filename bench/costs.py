@@ -99,4 +99,5 @@ def main() -> None:
         compare_packs(programs, streams, size)
 
 
-main()
+if __name__ == "__main__":
+    main()
