@@ -106,7 +106,9 @@ fn an_existing_stream_comes_before_a_state() {
     let server = Server::dev();
     let mut http = server.connect();
     add(&mut http, "PUT", "/v1/stream/a", &json!([1, 2]));
-    assert_eq!(server.request("GET", "/v1/stream/a/state", &[], "").status, 404);
+    let missing = server.request("GET", "/v1/stream/a/state", &[], "");
+    assert_eq!(missing.status, 404);
+    assert!(missing.has_code("stream_not_found") && missing.text().contains("push a fold"), "{}", missing.text());
     push(&server, "count", "", "count");
     assert_eq!(value(&state(&server, "/v1/stream/a/state")), json!(2));
     add(&mut http, "PUT", "/v1/stream/a/state", &json!(["own"]));

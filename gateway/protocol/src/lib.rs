@@ -57,7 +57,7 @@ pub use query::PARAMETERS;
 pub use quota::{Quota, QuotaOwner, QuotaUnit, add_quotas};
 pub use read::{Live, ReadParts, Reconnect, accepts_events};
 pub use records::Format;
-pub use refuse::{ErrorCode, error, rejection};
+pub use refuse::{ErrorCode, error, missing_stream_or_state, rejection};
 pub use rejection::Rejection;
 pub use request::{ListParts, Request, check_host, parse};
 pub use snapshot::{PublishParts, SnapshotParts, WantedSnapshot};

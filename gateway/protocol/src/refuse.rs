@@ -46,6 +46,13 @@ pub fn error(error: &Error, context: Context) -> Response<Bytes> {
     error_with_message(error, context, &shown.to_string())
 }
 
+/// The response for a missing stream whose name ends like the short form of a state. The usual advice would hide that state.
+pub fn missing_stream_or_state() -> Response<Bytes> {
+    let message = "no stream has this name. For the state of the stream before /state, push a fold to \
+                   /<bucket>/__ds/folds/<fold>; a stream that is created with this name hides that state";
+    error_with_message(&Error::StreamNotFound, Context::default(), message)
+}
+
 /// Like [`error`], with a more specific message.
 pub(crate) fn error_with_message(error: &Error, context: Context, message: &str) -> Response<Bytes> {
     let retry = error.retry();

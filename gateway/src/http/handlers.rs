@@ -211,6 +211,9 @@ async fn handle_any(
         Ok(Request::Follow(parts)) => respond_with(follow::events(gateway, parts, caller).await),
         Ok(Request::Create(parts)) => respond_with(streams::create(gateway, parts, &head, decoded(body)).await),
         Ok(Request::Append(parts)) => respond_with(streams::append(gateway, parts, decoded(body)).await),
+        Ok(Request::Read(parts)) if state::may_be_state(&head) => {
+            state::explain_missing(read::serve(gateway, parts, caller, head).await)
+        }
         Ok(Request::Read(parts)) => read::serve(gateway, parts, caller, head).await,
         Ok(Request::Head(key)) => respond_with(streams::head(gateway, key, &head).await),
         Ok(Request::Trim(trim)) => respond_with(streams::trim(gateway, trim).await),

@@ -2,7 +2,7 @@
 
 use http::{HeaderValue, Method};
 use ursula_common::verb::ReadFrom;
-use ursula_common::{Millis, Offset};
+use ursula_common::{Millis, Offset, StreamKey};
 
 use super::*;
 use crate::{Reconnect, Request, parse};

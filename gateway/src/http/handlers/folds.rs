@@ -8,12 +8,12 @@ use ursula_common::BucketName;
 use ursula_protocol::fold::{FoldName, PushFoldParts};
 use ursula_protocol::{Rejection, respond};
 
-use super::{Answer, Refusal, upload};
+use super::{Answer, HandlerError, upload};
 use crate::app::App;
 use crate::services::folds::FoldRequestError;
 
-impl From<FoldRequestError> for Refusal {
-    fn from(error: FoldRequestError) -> Refusal {
+impl From<FoldRequestError> for HandlerError {
+    fn from(error: FoldRequestError) -> HandlerError {
         match error {
             FoldRequestError::Stored(error) => error.into(),
             FoldRequestError::Refused(rejection) => rejection.into(),
@@ -25,7 +25,7 @@ pub(super) async fn push(gateway: &Arc<App>, parts: PushFoldParts, head: &Parts,
     // A missing bucket is reported before the upload.
     if let Err(error) = gateway.cluster.describe_bucket(&parts.bucket).await {
         let skipped = upload::skip(&head.headers, body, gateway.config.body_timeout()).await;
-        let refusal = Refusal::from(error);
+        let refusal = HandlerError::from(error);
         return Err(if skipped { refusal } else { refusal.closing() });
     }
     let body = upload::read(&gateway.uploads, super::decode_body(gateway, head, body), gateway.config.body_timeout());

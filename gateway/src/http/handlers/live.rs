@@ -22,8 +22,6 @@ use crate::backoff::Backoff;
 use crate::cluster::pages::{Extent, Page};
 use crate::live::hub::{Content, Form, Frame, Reader, Step};
 use crate::live::outlet::Outlet;
-pub(super) use event_stream::reconnect_delay;
-pub(super) use event_stream::timers::{Due, Timers as Pace};
 
 /// Waits for bytes after the offset, the end of the stream, or the timeout.
 pub(super) async fn long_poll(gateway: &Arc<App>, parts: &ReadParts) -> Answer<Body> {

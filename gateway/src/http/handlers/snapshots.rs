@@ -18,7 +18,7 @@ use ursula_protocol::{PublishParts, Rejection, SnapshotParts, WantedSnapshot, re
 
 use super::encoding::{self, SentDigest};
 use super::upload::{self, BodyReader, Upload};
-use super::{Answer, Refusal, location};
+use super::{Answer, HandlerError, location};
 use crate::app::App;
 use crate::cluster::companions;
 pub(super) use bootstrap::bootstrap;
@@ -40,7 +40,7 @@ pub(super) async fn publish(gateway: &Arc<App>, parts: PublishParts, head: &Part
 }
 
 /// Refuses a snapshot before it is uploaded, if that is possible. The group decides at the end.
-async fn check_early(gateway: &App, parts: &PublishParts) -> Result<(), Refusal> {
+async fn check_early(gateway: &App, parts: &PublishParts) -> Result<(), HandlerError> {
     parts.check_length(gateway.config.snapshot_bytes_max)?;
     let info = gateway.cluster.describe(&parts.key).await?;
     let at = parts.at.within(info.tail);
@@ -65,12 +65,12 @@ async fn store_and_publish(gateway: &App, mut parts: PublishParts, upload: u64, 
     let op = parts.into_op(upload, bytes, digest)?;
     match gateway.cluster.submit(&op).await? {
         Reply::SnapshotPublished { new, at } => Ok(respond::published(new, at, &digest, location(gateway, head))),
-        _ => Err(Refusal::unexpected_reply()),
+        _ => Err(HandlerError::unexpected_reply()),
     }
 }
 
 /// Stores a body in a companion stream; returns its length and SHA-256.
-async fn store(gateway: &App, key: StreamKey, body: Body) -> Result<(u64, [u8; 32]), Refusal> {
+async fn store(gateway: &App, key: StreamKey, body: Body) -> Result<(u64, [u8; 32]), HandlerError> {
     let bytes_max = gateway.config.snapshot_bytes_max;
     let mut body = BodyReader::new(&gateway.uploads, body, gateway.config.body_timeout());
     let (mut tail, mut bytes, mut sha_256) = (None, 0, Sha256::new());
@@ -80,11 +80,11 @@ async fn store(gateway: &App, key: StreamKey, body: Body) -> Result<(u64, [u8; 3
         let Upload { bytes: piece, reserved: _reserved } = body.next(room).await?;
         bytes += piece.len() as u64;
         if bytes == bytes_max && body.has_more() {
-            return Err(Refusal::from(Rejection::SnapshotTooLarge { bytes_max }).closing());
+            return Err(HandlerError::from(Rejection::SnapshotTooLarge { bytes_max }).closing());
         }
         sha_256.update(&piece);
-        let stored = companions::add(&gateway.cluster, &key, tail, piece).await.map_err(Refusal::from);
-        tail = Some(if body.has_more() { stored.map_err(Refusal::closing)? } else { stored? });
+        let stored = companions::add(&gateway.cluster, &key, tail, piece).await.map_err(HandlerError::from);
+        tail = Some(if body.has_more() { stored.map_err(HandlerError::closing)? } else { stored? });
         if !body.has_more() {
             return Ok((bytes, sha_256.finalize().into()));
         }

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
-use http::Method;
 use http::request::Parts;
+use http::{Method, Response};
 use tokio::time::{Instant, sleep_until};
 use ursula_common::verb::ReadFrom;
 use ursula_common::{Error, StreamKey, StreamName};
 use ursula_protocol::fold::{StateId, StateParts};
 use ursula_protocol::sse::{self, DataKind};
-use ursula_protocol::{self as protocol, Format, Reconnect, Rejection, Request, Route, respond};
+use ursula_protocol::{self as protocol, ErrorCode, Format, Reconnect, Rejection, Request, Route, respond};
 
 use super::Answer;
 use super::event_stream::{self, End, EventSink};
@@ -57,6 +57,12 @@ pub(super) async fn resolve(
         Err(Error::StreamNotFound) => StateParts::parse(owner, head.uri.query(), &head.headers).map(Request::State),
         _ => request,
     }
+}
+
+/// The response to a read whose path may name a state. If there is no such stream, it says how to get a state.
+pub(super) fn explain_missing(response: Response<Body>) -> Response<Body> {
+    let is_missing = response.extensions().get() == Some(&ErrorCode(Error::StreamNotFound.code()));
+    if is_missing { protocol::missing_stream_or_state().map(Body::from) } else { response }
 }
 
 pub(super) async fn read(gateway: &Arc<App>, parts: StateParts, caller: &Caller, head: &Parts) -> Answer<Body> {

@@ -8,7 +8,7 @@ use ursula_protocol::fold::chosen;
 use ursula_protocol::{self as protocol, AppendParts, CreateParts, Rejection, respond};
 
 use super::upload::{self, Upload};
-use super::{Answer, Refusal, location, producers};
+use super::{Answer, HandlerError, location, producers};
 use crate::app::App;
 
 pub(super) async fn append(gateway: &App, parts: AppendParts, body: Body) -> Answer {
@@ -30,13 +30,13 @@ pub(super) async fn append(gateway: &App, parts: AppendParts, body: Body) -> Ans
             gateway.metrics.appended_bytes.increment(bytes);
             Ok(respond::appended(&appended, append.context))
         }
-        Ok(_) => Err(Refusal::unexpected_reply()),
-        Err(error) => Err(Refusal(protocol::error(&error, append.context))),
+        Ok(_) => Err(HandlerError::unexpected_reply()),
+        Err(error) => Err(HandlerError(protocol::error(&error, append.context))),
     }
 }
 
 /// Errors of the stream take precedence over errors of the body.
-async fn refuse(gateway: &App, parts: &AppendParts, rejection: Rejection) -> Refusal {
+async fn refuse(gateway: &App, parts: &AppendParts, rejection: Rejection) -> HandlerError {
     if !rejection.yields_to_stream_state() {
         return rejection.into();
     }
@@ -88,11 +88,11 @@ pub(super) async fn create(gateway: &App, mut parts: CreateParts, head: &http::r
     };
     match reply {
         Ok(Reply::Created(created)) => Ok(respond::created(&created, location(gateway, head))),
-        Ok(_) => Err(Refusal::unexpected_reply()),
+        Ok(_) => Err(HandlerError::unexpected_reply()),
         Err(error @ Error::StreamExists { .. }) => {
             let Op::Create(create) = op else { return Err(error.into()) };
             let found = gateway.cluster.describe(&create.key).await.ok();
-            Err(Refusal(protocol::stream_exists(&error, &create, found.as_ref())))
+            Err(HandlerError(protocol::stream_exists(&error, &create, found.as_ref())))
         }
         Err(error) => Err(error.into()),
     }
@@ -121,7 +121,7 @@ pub(super) async fn trim(gateway: &App, trim: Trim) -> Answer {
     Box::pin(gateway.folds.before_trim(&trim.key, trim.to)).await?;
     match gateway.cluster.submit(&Op::Trim(trim)).await? {
         Reply::Trimmed(earliest) => Ok(respond::trimmed(earliest)),
-        _ => Err(Refusal::unexpected_reply()),
+        _ => Err(HandlerError::unexpected_reply()),
     }
 }
 

@@ -10,8 +10,8 @@ use ursula_folds::{Fold, FoldError, Limits};
 use ursula_protocol::Rejection;
 use ursula_protocol::fold::FoldEntry;
 
+use super::FoldRequestError;
 use super::modules::Modules;
-use super::{FoldRequestError, mark};
 use crate::config::GatewayConfig;
 use crate::platform::Executor;
 
@@ -22,8 +22,6 @@ const PROGRAMS_MAX: usize = 64;
 #[derive(Debug)]
 pub(super) struct Program {
     pub(super) fold: Fold,
-    /// See [`mark::digest`].
-    pub(super) digest: Arc<str>,
     /// Limits the computations of this program, so that its streams wait for each other and not in front of other folds.
     pub(super) running: Semaphore,
 }
@@ -88,7 +86,7 @@ impl Programs {
         if known.len() >= PROGRAMS_MAX {
             known.clear();
         }
-        let program = || Program { fold, digest: mark::digest(version), running: Semaphore::new(self.running_max) };
+        let program = || Program { fold, running: Semaphore::new(self.running_max) };
         known.entry(version.to_owned()).or_insert_with(|| Arc::new(program())).clone()
     }
 }
