@@ -7,7 +7,7 @@ use http::{HeaderMap, HeaderValue, Method, Response};
 use serde::Serialize;
 use ursula_common::name::RESERVED_SEGMENT;
 use ursula_common::{BucketName, Millis};
-use ursula_subscriptions::{Refusal, SubscriptionId, View};
+use ursula_subscriptions::{SubscriptionError, SubscriptionId, View};
 
 use crate::headers::{self, CACHE_CONTROL, CONTENT_TYPE};
 use crate::path::decode;
@@ -243,9 +243,9 @@ pub fn created_at(at: u64) -> String {
 }
 
 /// The response for a refused request on a subscription.
-pub fn refused(refusal: &Refusal) -> Response<Bytes> {
+pub fn refused(refusal: &SubscriptionError) -> Response<Bytes> {
     let (current_holder, generation) = match refusal {
-        Refusal::AlreadyClaimed { holder, generation } => (Some(&**holder), Some(*generation)),
+        SubscriptionError::AlreadyClaimed { holder, generation } => (Some(&**holder), Some(*generation)),
         _ => (None, None),
     };
     let (code, text) = (refusal.code(), refusal.to_string());

@@ -165,7 +165,7 @@ pub enum Rejection {
     QuotaExceeded(Quota),
     /// The id of a subscription is invalid.
     #[error(transparent)]
-    Subscription(ursula_subscriptions::Refusal),
+    Subscription(ursula_subscriptions::SubscriptionError),
     /// The chunked encoding is invalid.
     #[error("the body has invalid chunks or too large trailers: nothing was applied")]
     InvalidBody,

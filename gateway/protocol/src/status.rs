@@ -3,7 +3,7 @@
 use http::StatusCode;
 use ursula_common::Error;
 use ursula_common::verb::Appended;
-use ursula_subscriptions::Refusal;
+use ursula_subscriptions::SubscriptionError;
 
 use crate::{Context, Rejection};
 
@@ -136,17 +136,17 @@ pub(crate) fn rejection(rejection: &Rejection) -> StatusCode {
 }
 
 /// For a refused request on a subscription.
-pub(crate) fn refused(refusal: &Refusal) -> StatusCode {
+pub(crate) fn refused(refusal: &SubscriptionError) -> StatusCode {
     match refusal {
-        Refusal::Invalid(_) | Refusal::UrlRejected(_) => StatusCode::BAD_REQUEST,
-        Refusal::TokenInvalid => StatusCode::UNAUTHORIZED,
-        Refusal::NotFound => StatusCode::NOT_FOUND,
-        Refusal::Exists
-        | Refusal::Fenced
-        | Refusal::InvalidOffset { .. }
-        | Refusal::AlreadyClaimed { .. }
-        | Refusal::NoPendingWork
-        | Refusal::TooManyStreams(_) => StatusCode::CONFLICT,
+        SubscriptionError::Invalid(_) | SubscriptionError::UrlRejected(_) => StatusCode::BAD_REQUEST,
+        SubscriptionError::TokenInvalid => StatusCode::UNAUTHORIZED,
+        SubscriptionError::NotFound => StatusCode::NOT_FOUND,
+        SubscriptionError::Exists
+        | SubscriptionError::Fenced
+        | SubscriptionError::InvalidOffset { .. }
+        | SubscriptionError::AlreadyClaimed { .. }
+        | SubscriptionError::NoPendingWork
+        | SubscriptionError::TooManyStreams(_) => StatusCode::CONFLICT,
     }
 }
 

@@ -29,7 +29,8 @@ use ursula_common::limits::LIST_ITEMS_MAX;
 use ursula_common::{BucketName, Clock, Error, Millis, Selection, StreamKey, StreamName};
 use ursula_protocol::control::created_at;
 use ursula_subscriptions::{
-    AckBody, AddBody, ClaimBody, Claimed, Config, Kind, Refusal, ReleaseBody, State, SubscriptionId, Tails, View,
+    AckBody, AddBody, ClaimBody, Claimed, Config, Kind, ReleaseBody, State, SubscriptionError, SubscriptionId, Tails,
+    View,
 };
 
 use crate::cluster::Cluster;
@@ -66,18 +67,18 @@ struct Inner {
 
 /// Why a request failed.
 #[derive(Debug)]
-pub(crate) enum Failed {
+pub(crate) enum RequestError {
     /// The request is wrong, or does not fit the state of the subscription.
-    Refused(Refusal),
+    Refused(SubscriptionError),
     /// The cluster did not do it.
     Error(Error),
 }
 
-impl fmt::Display for Failed {
+impl fmt::Display for RequestError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Failed::Refused(refusal) => refusal.fmt(f),
-            Failed::Error(error) => error.fmt(f),
+            RequestError::Refused(refusal) => refusal.fmt(f),
+            RequestError::Error(error) => error.fmt(f),
         }
     }
 }
@@ -143,7 +144,7 @@ impl Subscriptions {
     }
 
     /// Creates a subscription, or confirms that it exists with this configuration. Returns whether it is new.
-    pub(crate) async fn create(&self, key: &SubscriptionKey, config: Config) -> Result<(bool, View), Failed> {
+    pub(crate) async fn create(&self, key: &SubscriptionKey, config: Config) -> Result<(bool, View), RequestError> {
         loop {
             if self.load(key).await?.is_some() {
                 match self.decide(key, Some(&[]), |_| Ok(()), |transition| transition.confirm(&config)).await {
@@ -152,13 +153,13 @@ impl Subscriptions {
                         return Ok((false, view));
                     }
                     // It was deleted just now.
-                    Err(Failed::Refused(Refusal::NotFound)) => {}
+                    Err(RequestError::Refused(SubscriptionError::NotFound)) => {}
                     Err(failed) => return Err(failed),
                 }
             }
             self.0.cluster.describe_bucket(&key.bucket).await?;
             match &config.kind {
-                Kind::Webhook(url) => self.0.webhooks.check(url).await.map_err(Refusal::UrlRejected)?,
+                Kind::Webhook(url) => self.0.webhooks.check(url).await.map_err(SubscriptionError::UrlRejected)?,
                 Kind::PullWake(stream) => self.check_wake_stream(&key.bucket, stream).await?,
             }
             let tails = self.tails_of(&key.bucket, &Linked::by(&config)).await?;
@@ -173,7 +174,7 @@ impl Subscriptions {
     }
 
     /// Events can only be appended to an open JSON stream. One that does not exist may come later.
-    async fn check_wake_stream(&self, bucket: &BucketName, name: &str) -> Result<(), Failed> {
+    async fn check_wake_stream(&self, bucket: &BucketName, name: &str) -> Result<(), RequestError> {
         let key = StreamKey::parse(bucket.as_str(), name).map_err(|_| Error::Malformed)?;
         let problem = match self.0.cluster.describe(&key).await {
             Ok(info) if !info.content_type.is_json() => "has another type than application/json",
@@ -181,11 +182,11 @@ impl Subscriptions {
             Ok(_) | Err(Error::StreamNotFound | Error::StreamGone) => return Ok(()),
             Err(error) => return Err(error.into()),
         };
-        Err(Refusal::Invalid(format!("the wake_stream {name} {problem}: use another stream")).into())
+        Err(SubscriptionError::Invalid(format!("the wake_stream {name} {problem}: use another stream")).into())
     }
 
-    pub(crate) async fn describe(&self, key: &SubscriptionKey) -> Result<View, Failed> {
-        let known = self.load(key).await?.ok_or(Refusal::NotFound)?;
+    pub(crate) async fn describe(&self, key: &SubscriptionKey) -> Result<View, RequestError> {
+        let known = self.load(key).await?.ok_or(SubscriptionError::NotFound)?;
         let tails = self.tails(&key.bucket, &known.state, &[]).await?;
         Ok(self.view(key, &known.state, Some(&tails)).await?)
     }
@@ -197,7 +198,7 @@ impl Subscriptions {
         after: Option<&str>,
         limit: usize,
         is_visible: impl Fn(&SubscriptionId) -> bool,
-    ) -> Result<(Vec<View>, Option<SubscriptionId>), Failed> {
+    ) -> Result<(Vec<View>, Option<SubscriptionId>), RequestError> {
         let prefix = StreamName::internal_prefix(KIND);
         let mut last = match after {
             None => String::new(),
@@ -234,11 +235,11 @@ impl Subscriptions {
         }
     }
 
-    pub(crate) async fn link(&self, key: &SubscriptionKey, add: &AddBody) -> Result<(), Failed> {
+    pub(crate) async fn link(&self, key: &SubscriptionKey, add: &AddBody) -> Result<(), RequestError> {
         self.decide(key, Some(&add.0), |_| Ok(()), |transition| transition.link(add.clone())).await.map(drop)
     }
 
-    pub(crate) async fn unlink(&self, key: &SubscriptionKey, stream: &str) -> Result<(), Failed> {
+    pub(crate) async fn unlink(&self, key: &SubscriptionKey, stream: &str) -> Result<(), RequestError> {
         let unlink = self.decide(
             key,
             None,
@@ -252,7 +253,7 @@ impl Subscriptions {
     }
 
     /// Gives the lease to a worker.
-    pub(crate) async fn claim(&self, key: &SubscriptionKey, claim: &ClaimBody) -> Result<Claimed, Failed> {
+    pub(crate) async fn claim(&self, key: &SubscriptionKey, claim: &ClaimBody) -> Result<Claimed, RequestError> {
         Ok(self.decide(key, Some(&[]), |_| Ok(()), |transition| transition.claim(claim.clone())).await?.answer)
     }
 
@@ -263,7 +264,7 @@ impl Subscriptions {
         is_callback: bool,
         token: Option<&str>,
         ack: &AckBody,
-    ) -> Result<bool, Failed> {
+    ) -> Result<bool, RequestError> {
         let check = |state: &State| {
             state.check_kind(is_callback)?;
             state.check_token(token)
@@ -278,7 +279,7 @@ impl Subscriptions {
         key: &SubscriptionKey,
         token: Option<&str>,
         release: &ReleaseBody,
-    ) -> Result<(), Failed> {
+    ) -> Result<(), RequestError> {
         let check = |state: &State| {
             state.check_kind(false)?;
             state.check_token(token)

@@ -5,15 +5,15 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::config::{self, Kind};
-use crate::refusal::invalid;
+use crate::error::invalid;
 use crate::state::{State, Status};
 use crate::tails::Tails;
-use crate::{Refusal, SubscriptionId};
+use crate::{SubscriptionError, SubscriptionId};
 
 const WORKER_BYTES_MAX: usize = 256;
 
 /// Parses a JSON body.
-pub(crate) fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, Refusal> {
+pub(crate) fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, SubscriptionError> {
     // The library would also take a list of the values.
     if !body.trim_ascii_start().starts_with(b"{") {
         return Err(invalid("the body must be a JSON object"));
@@ -34,8 +34,8 @@ impl AddBody {
     /// Parses the body of a request.
     ///
     /// # Errors
-    /// [`Refusal::Invalid`].
-    pub fn parse(body: &[u8]) -> Result<AddBody, Refusal> {
+    /// [`SubscriptionError::Invalid`].
+    pub fn parse(body: &[u8]) -> Result<AddBody, SubscriptionError> {
         parse::<RawAdd>(body).and_then(|raw| config::paths(&raw.streams)).map(AddBody)
     }
 }
@@ -51,8 +51,8 @@ impl ClaimBody {
     /// Parses the body of a request.
     ///
     /// # Errors
-    /// [`Refusal::Invalid`].
-    pub fn parse(body: &[u8]) -> Result<ClaimBody, Refusal> {
+    /// [`SubscriptionError::Invalid`].
+    pub fn parse(body: &[u8]) -> Result<ClaimBody, SubscriptionError> {
         let claim: ClaimBody = parse(body)?;
         match (1..=WORKER_BYTES_MAX).contains(&claim.worker.len()) {
             true => Ok(claim),
@@ -90,8 +90,8 @@ impl AckBody {
     /// Parses the body of a request.
     ///
     /// # Errors
-    /// [`Refusal::Invalid`].
-    pub fn parse(body: &[u8]) -> Result<AckBody, Refusal> {
+    /// [`SubscriptionError::Invalid`].
+    pub fn parse(body: &[u8]) -> Result<AckBody, SubscriptionError> {
         parse(body)
     }
 }
@@ -109,8 +109,8 @@ impl ReleaseBody {
     /// Parses the body of a request.
     ///
     /// # Errors
-    /// [`Refusal::Invalid`].
-    pub fn parse(body: &[u8]) -> Result<ReleaseBody, Refusal> {
+    /// [`SubscriptionError::Invalid`].
+    pub fn parse(body: &[u8]) -> Result<ReleaseBody, SubscriptionError> {
         parse(body)
     }
 }

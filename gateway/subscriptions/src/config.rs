@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 use ursula_common::selection::Part;
 use ursula_common::{BucketName, Selection, StreamName};
 
-use crate::Refusal;
+use crate::SubscriptionError;
+use crate::error::invalid;
 use crate::pattern::Pattern;
-use crate::refusal::invalid;
 
 /// The longest lease.
 pub const MOST_LEASE_MS: u64 = 600_000;
@@ -26,8 +26,8 @@ impl SubscriptionId {
     /// Parses an id, after percent-decoding.
     ///
     /// # Errors
-    /// [`Refusal::Invalid`].
-    pub fn parse(text: &str) -> Result<SubscriptionId, Refusal> {
+    /// [`SubscriptionError::Invalid`].
+    pub fn parse(text: &str) -> Result<SubscriptionId, SubscriptionError> {
         let is_valid = text.len() <= ID_BYTES_MAX && !text.contains('/') && StreamName::parse(text).is_ok();
         match is_valid {
             true => Ok(SubscriptionId(text.into())),
@@ -98,8 +98,8 @@ impl Config {
     /// Parses the body of a request that creates a subscription.
     ///
     /// # Errors
-    /// [`Refusal::Invalid`].
-    pub fn parse(body: &[u8]) -> Result<Config, Refusal> {
+    /// [`SubscriptionError::Invalid`].
+    pub fn parse(body: &[u8]) -> Result<Config, SubscriptionError> {
         let body: CreateBody = crate::body::parse(body)?;
         let kind = match (&*body.kind, body.webhook, body.wake_stream) {
             ("webhook", Some(webhook), None) => Kind::Webhook(webhook.url),
@@ -153,17 +153,17 @@ impl Config {
 }
 
 /// The refusal of a link that would make each wake cause the next one.
-pub(crate) fn own_wake_stream() -> Refusal {
+pub(crate) fn own_wake_stream() -> SubscriptionError {
     invalid("a subscription cannot link its own wake_stream: each wake would cause the next one")
 }
 
 /// Checks the path of a stream, which may have slashes at both ends.
-pub(crate) fn path(field: &str, text: &str) -> Result<Arc<str>, Refusal> {
+pub(crate) fn path(field: &str, text: &str) -> Result<Arc<str>, SubscriptionError> {
     let text = text.trim_matches('/');
     StreamName::parse(text).map_err(|error| invalid(format!("{field} must have names of streams: {error}")))?;
     Ok(text.into())
 }
 
-pub(crate) fn paths(texts: &[String]) -> Result<Vec<Arc<str>>, Refusal> {
+pub(crate) fn paths(texts: &[String]) -> Result<Vec<Arc<str>>, SubscriptionError> {
     texts.iter().map(|text| path("streams", text)).collect()
 }

@@ -12,9 +12,9 @@
 
 mod body;
 mod config;
+mod error;
 mod event;
 mod pattern;
-mod refusal;
 mod state;
 mod tails;
 mod token;
@@ -22,10 +22,10 @@ mod transition;
 
 pub use body::{Ack, AckBody, AddBody, ClaimBody, Claimed, Link, ReleaseBody, Signing, View, WakeEvent};
 pub use config::{Config, Kind, MOST_LEASE_MS, SubscriptionId};
+pub use error::SubscriptionError;
 pub use event::{Event, decode, encode};
 pub use pattern::Pattern;
-pub use refusal::Refusal;
-pub use state::{Failure, State, Status, Wake};
+pub use state::{FailedDeliveries, State, Status, Wake};
 pub use tails::{Cursor, LINKS_MAX, Tail, Tails};
 pub use transition::{Context, Delivery, Due, Report, Transition};
 

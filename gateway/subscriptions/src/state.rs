@@ -35,7 +35,7 @@ pub struct State {
     pub wake: Option<Wake>,
     /// The last deliveries, if they failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub failure: Option<Failure>,
+    pub failure: Option<FailedDeliveries>,
 }
 
 /// A wake that is under way.
@@ -69,7 +69,7 @@ impl Wake {
 
 /// Deliveries that failed one after the other, perhaps of several wakes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Failure {
+pub struct FailedDeliveries {
     /// Their number.
     pub attempts: u32,
     /// Why the last one failed.
@@ -195,7 +195,7 @@ impl State {
             }
             Event::Failed { reason, retry_at } => {
                 let attempts = self.failure.as_ref().map_or(0, |failure| failure.attempts) + 1;
-                self.failure = Some(Failure { attempts, reason, retry_at });
+                self.failure = Some(FailedDeliveries { attempts, reason, retry_at });
             }
             Event::Retried => {
                 if let Some(failure) = &mut self.failure {

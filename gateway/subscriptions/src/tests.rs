@@ -75,16 +75,16 @@ impl World {
         self.decide(|transition| transition.check());
     }
 
-    fn claim(&mut self, worker: &str) -> Result<Claimed, Refusal> {
+    fn claim(&mut self, worker: &str) -> Result<Claimed, SubscriptionError> {
         self.decide(|transition| transition.claim(ClaimBody { worker: worker.into() }))
     }
 
-    fn ack(&mut self, claimed: &Claimed, acks: &[(&str, u64)], done: bool) -> Result<bool, Refusal> {
+    fn ack(&mut self, claimed: &Claimed, acks: &[(&str, u64)], done: bool) -> Result<bool, SubscriptionError> {
         let body = ack_body(&claimed.wake_id, claimed.generation, acks, done);
         self.decide(|transition| transition.ack(Some(&claimed.token), &body))
     }
 
-    fn release(&mut self, claimed: &Claimed) -> Result<(), Refusal> {
+    fn release(&mut self, claimed: &Claimed) -> Result<(), SubscriptionError> {
         let body = ReleaseBody { wake_id: claimed.wake_id.clone(), generation: claimed.generation };
         self.decide(|transition| transition.release(Some(&claimed.token), &body))
     }

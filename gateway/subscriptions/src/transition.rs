@@ -8,12 +8,12 @@ use ursula_common::{Millis, Offset};
 
 use crate::body::{Ack, Link};
 use crate::config::{Config, Kind, own_wake_stream};
+use crate::error::invalid;
 use crate::event::Event;
-use crate::refusal::invalid;
 use crate::state::{State, Wake};
 use crate::tails::{Cursor, LINKS_MAX, Tails};
 use crate::token::Secret;
-use crate::{AckBody, AddBody, ClaimBody, Claimed, Refusal, ReleaseBody, WakeEvent};
+use crate::{AckBody, AddBody, ClaimBody, Claimed, ReleaseBody, SubscriptionError, WakeEvent};
 
 /// The largest number of changed streams in one webhook request. The next request has the others.
 const REPORTED_MAX: usize = 4096;
@@ -101,8 +101,8 @@ impl State {
     /// The state of a new subscription.
     ///
     /// # Errors
-    /// [`Refusal::TooManyStreams`].
-    pub fn create(config: Config, tails: &Tails, now: Millis, secret: &[u8; 32]) -> Result<State, Refusal> {
+    /// [`SubscriptionError::TooManyStreams`].
+    pub fn create(config: Config, tails: &Tails, now: Millis, secret: &[u8; 32]) -> Result<State, SubscriptionError> {
         let state = State::new(config, tails, now, Secret::new(secret));
         check_size(&state)?;
         Ok(state)
@@ -111,8 +111,8 @@ impl State {
     /// Checks that a report of a receiver, or of a worker, fits the type of the subscription.
     ///
     /// # Errors
-    /// [`Refusal::Invalid`].
-    pub fn check_kind(&self, is_callback: bool) -> Result<(), Refusal> {
+    /// [`SubscriptionError::Invalid`].
+    pub fn check_kind(&self, is_callback: bool) -> Result<(), SubscriptionError> {
         match (&self.config.kind, is_callback) {
             (Kind::Webhook(_), true) | (Kind::PullWake(_), false) => Ok(()),
             (Kind::Webhook(_), false) => Err(invalid("receivers of webhooks report to the callback_url")),
@@ -123,9 +123,9 @@ impl State {
     /// Checks that a token belongs to this subscription.
     ///
     /// # Errors
-    /// [`Refusal::TokenInvalid`].
-    pub fn check_token(&self, token: Option<&str>) -> Result<(), Refusal> {
-        token.and_then(|token| self.secret.verify(token)).map(drop).ok_or(Refusal::TokenInvalid)
+    /// [`SubscriptionError::TokenInvalid`].
+    pub fn check_token(&self, token: Option<&str>) -> Result<(), SubscriptionError> {
+        token.and_then(|token| self.secret.verify(token)).map(drop).ok_or(SubscriptionError::TokenInvalid)
     }
 
     /// What is due next.
@@ -182,10 +182,10 @@ impl<'a> Transition<'a> {
     /// Confirms that a subscription exists with this configuration. A delivery that failed is tried again at once.
     ///
     /// # Errors
-    /// [`Refusal::Exists`].
-    pub fn confirm(&mut self, config: &Config) -> Result<(), Refusal> {
+    /// [`SubscriptionError::Exists`].
+    pub fn confirm(&mut self, config: &Config) -> Result<(), SubscriptionError> {
         if self.state.config != *config {
-            return Err(Refusal::Exists);
+            return Err(SubscriptionError::Exists);
         }
         if self.state.failure.as_ref().is_some_and(|failure| failure.retry_at > self.context.now.0) {
             self.emit(Event::Retried);
@@ -196,8 +196,8 @@ impl<'a> Transition<'a> {
     /// Links streams by name. The tails have these streams, too.
     ///
     /// # Errors
-    /// [`Refusal::Invalid`] for the wake stream, [`Refusal::TooManyStreams`].
-    pub fn link(&mut self, add: AddBody) -> Result<(), Refusal> {
+    /// [`SubscriptionError::Invalid`] for the wake stream, [`SubscriptionError::TooManyStreams`].
+    pub fn link(&mut self, add: AddBody) -> Result<(), SubscriptionError> {
         if add.0.iter().any(|name| self.state.config.is_own_wake_stream(name)) {
             return Err(own_wake_stream());
         }
@@ -229,28 +229,28 @@ impl<'a> Transition<'a> {
     /// Gives the lease to a worker.
     ///
     /// # Errors
-    /// [`Refusal::AlreadyClaimed`], [`Refusal::NoPendingWork`], and [`Refusal::Invalid`] for webhooks.
-    pub fn claim(&mut self, claim: ClaimBody) -> Result<Claimed, Refusal> {
+    /// [`SubscriptionError::AlreadyClaimed`], [`SubscriptionError::NoPendingWork`], and [`SubscriptionError::Invalid`] for webhooks.
+    pub fn claim(&mut self, claim: ClaimBody) -> Result<Claimed, SubscriptionError> {
         if let Kind::Webhook(_) = self.state.config.kind {
             return Err(invalid("webhooks wake their receiver: only subscriptions of type pull-wake are claimed"));
         }
         self.expire();
         if let Some(holder) = self.state.wake.as_ref().and_then(|wake| wake.holder.clone()) {
-            return Err(Refusal::AlreadyClaimed { holder, generation: self.state.generation });
+            return Err(SubscriptionError::AlreadyClaimed { holder, generation: self.state.generation });
         }
         if self.state.pending(self.tails).next().is_none() {
             // The work was removed. The next append must make a new wake.
             if self.state.wake.is_some() {
                 self.emit(Event::Ended);
             }
-            return Err(Refusal::NoPendingWork);
+            return Err(SubscriptionError::NoPendingWork);
         }
         if self.state.wake.is_none() {
             self.wake();
         }
         let snapshot = self.state.pending(self.tails).map(|(name, cursor)| (name.clone(), cursor)).collect();
         self.emit(Event::Claimed { worker: claim.worker, until: self.lease_end(), snapshot });
-        let wake = self.state.wake.as_ref().ok_or(Refusal::NoPendingWork)?;
+        let wake = self.state.wake.as_ref().ok_or(SubscriptionError::NoPendingWork)?;
         Ok(Claimed {
             wake_id: wake.id.clone(),
             generation: self.state.generation,
@@ -263,8 +263,8 @@ impl<'a> Transition<'a> {
     /// Notes how far streams were processed, and renews or ends the lease. Returns whether another wake began.
     ///
     /// # Errors
-    /// [`Refusal::TokenInvalid`], [`Refusal::Fenced`] or [`Refusal::InvalidOffset`]; then nothing has changed.
-    pub fn ack(&mut self, token: Option<&str>, body: &AckBody) -> Result<bool, Refusal> {
+    /// [`SubscriptionError::TokenInvalid`], [`SubscriptionError::Fenced`] or [`SubscriptionError::InvalidOffset`]; then nothing has changed.
+    pub fn ack(&mut self, token: Option<&str>, body: &AckBody) -> Result<bool, SubscriptionError> {
         self.check_fence(token, &body.wake_id, body.generation)?;
         let mut cursors: BTreeMap<Arc<str>, Cursor> = BTreeMap::new();
         for ack in &body.acks {
@@ -279,7 +279,7 @@ impl<'a> Transition<'a> {
         if new_bytes > 0 {
             self.forget();
             if self.state.name_bytes() + new_bytes > NAME_BYTES_MAX {
-                return Err(Refusal::TooManyStreams(self.state.cursors.len()));
+                return Err(SubscriptionError::TooManyStreams(self.state.cursors.len()));
             }
         }
         self.emit(Event::Acked { cursors, until: Some(self.lease_end()) });
@@ -289,8 +289,8 @@ impl<'a> Transition<'a> {
     /// Ends the lease without progress.
     ///
     /// # Errors
-    /// [`Refusal::TokenInvalid`] or [`Refusal::Fenced`].
-    pub fn release(&mut self, token: Option<&str>, body: &ReleaseBody) -> Result<(), Refusal> {
+    /// [`SubscriptionError::TokenInvalid`] or [`SubscriptionError::Fenced`].
+    pub fn release(&mut self, token: Option<&str>, body: &ReleaseBody) -> Result<(), SubscriptionError> {
         self.check_fence(token, &body.wake_id, body.generation)?;
         self.end();
         Ok(())
@@ -395,17 +395,17 @@ impl<'a> Transition<'a> {
         }
     }
 
-    fn check_fence(&self, token: Option<&str>, wake_id: &str, generation: u64) -> Result<(), Refusal> {
-        let genuine = token.and_then(|token| self.state.secret.verify(token)).ok_or(Refusal::TokenInvalid)?;
+    fn check_fence(&self, token: Option<&str>, wake_id: &str, generation: u64) -> Result<(), SubscriptionError> {
+        let genuine = token.and_then(|token| self.state.secret.verify(token)).ok_or(SubscriptionError::TokenInvalid)?;
         let wake = self.state.wake.as_ref().filter(|wake| wake.id == wake_id && !self.is_expired(wake));
         let is_current = wake.is_some() && genuine == self.state.generation && generation == genuine;
-        if is_current { Ok(()) } else { Err(Refusal::Fenced) }
+        if is_current { Ok(()) } else { Err(SubscriptionError::Fenced) }
     }
 
     /// The new cursor; `None` if the stream was deleted meanwhile, or may have been.
-    fn check_ack(&self, ack: &Ack) -> Result<Option<(Arc<str>, Cursor)>, Refusal> {
+    fn check_ack(&self, ack: &Ack) -> Result<Option<(Arc<str>, Cursor)>, SubscriptionError> {
         let name = ack.stream.trim_matches('/');
-        let refuse = |problem| Err(Refusal::InvalidOffset { stream: name.to_owned(), problem });
+        let refuse = |problem| Err(SubscriptionError::InvalidOffset { stream: name.to_owned(), problem });
         let Some((name, tail)) = self.tails.get_key_value(name) else {
             let is_linked = self.state.explicit.contains(name)
                 || self.state.pattern().is_some_and(|pattern| pattern.matches(name))
@@ -432,10 +432,10 @@ impl<'a> Transition<'a> {
     }
 }
 
-fn check_size(state: &State) -> Result<(), Refusal> {
+fn check_size(state: &State) -> Result<(), SubscriptionError> {
     let links = state.cursors.len().max(state.explicit.len());
     match links > LINKS_MAX || state.name_bytes() > NAME_BYTES_MAX {
-        true => Err(Refusal::TooManyStreams(links.min(LINKS_MAX))),
+        true => Err(SubscriptionError::TooManyStreams(links.min(LINKS_MAX))),
         false => Ok(()),
     }
 }

@@ -38,7 +38,7 @@ pub enum Answer {
 
 /// Why a webhook was not delivered.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Failure {
+pub enum SendError {
     /// The URL or its host is not allowed any more.
     #[error("the URL cannot be used: {0}")]
     Unsafe(#[from] Unsafe),
@@ -70,22 +70,22 @@ pub enum Failure {
     },
 }
 
-impl Failure {
+impl SendError {
     /// How long the receiver wants to be left alone.
     pub fn retry_after(&self) -> Option<Duration> {
         match self {
-            Failure::Refused { retry_after, .. } => *retry_after,
-            Failure::Unsafe(_) | Failure::Unreachable { .. } | Failure::Lost { .. } => None,
+            SendError::Refused { retry_after, .. } => *retry_after,
+            SendError::Unsafe(_) | SendError::Unreachable { .. } | SendError::Lost { .. } => None,
         }
     }
 
     /// A short name for metrics.
     pub fn name(&self) -> &'static str {
         match self {
-            Failure::Unsafe(_) => "unsafe",
-            Failure::Unreachable { .. } => "unreachable",
-            Failure::Refused { .. } => "refused",
-            Failure::Lost { .. } => "lost",
+            SendError::Unsafe(_) => "unsafe",
+            SendError::Unreachable { .. } => "unreachable",
+            SendError::Refused { .. } => "refused",
+            SendError::Lost { .. } => "lost",
         }
     }
 }
@@ -124,13 +124,13 @@ impl Sender {
     ///
     /// # Errors
     /// Why the receiver has not accepted the webhook. It may have received it.
-    pub async fn send(&self, url: &str, body: Bytes, signature: &str, limit: Duration) -> Result<Answer, Failure> {
+    pub async fn send(&self, url: &str, body: Bytes, signature: &str, limit: Duration) -> Result<Answer, SendError> {
         let target = self.policy.check(url)?;
         let deadline = Instant::now() + limit;
         let late = |_| format!("nothing within {} s", limit.as_secs_f32());
-        let unreachable = |reason| Failure::Unreachable { target: target.to_string(), reason };
+        let unreachable = |reason| SendError::Unreachable { target: target.to_string(), reason };
         let socket = timeout_at(deadline, self.connect(&target)).await.map_err(|at| unreachable(late(at)))??;
-        let lost = |reason| Failure::Lost { target: target.to_string(), reason };
+        let lost = |reason| SendError::Lost { target: target.to_string(), reason };
         let asked = timeout_at(deadline, ask(socket, &target, body, signature)).await;
         asked.map_err(|at| lost(late(at)))?
     }
@@ -144,7 +144,7 @@ impl Sender {
     }
 
     /// A connection to the first address that accepts one. The host is not looked up again.
-    async fn connect(&self, target: &Target) -> Result<Socket, Failure> {
+    async fn connect(&self, target: &Target) -> Result<Socket, SendError> {
         let mut reason = String::new();
         for address in self.addresses(target).await? {
             let connected = match timeout(CONNECT_TIMEOUT, self.network.connect(address)).await {
@@ -161,13 +161,13 @@ impl Sender {
                 Err(problem) => reason = problem,
             }
         }
-        Err(Failure::Unreachable { target: target.to_string(), reason })
+        Err(SendError::Unreachable { target: target.to_string(), reason })
     }
 }
 
 /// Sends the request on a connection that is used only once.
-async fn ask(socket: Socket, target: &Target, body: Bytes, signature: &str) -> Result<Answer, Failure> {
-    let lost = |reason: String| Failure::Lost { target: target.to_string(), reason };
+async fn ask(socket: Socket, target: &Target, body: Bytes, signature: &str) -> Result<Answer, SendError> {
+    let lost = |reason: String| SendError::Lost { target: target.to_string(), reason };
     let request = Request::post(target.path.to_string())
         .header(HOST, &target.authority)
         .header(USER_AGENT, "ursula")
@@ -191,12 +191,12 @@ async fn ask(socket: Socket, target: &Target, body: Bytes, signature: &str) -> R
     }
 }
 
-async fn read(response: Response<Incoming>, target: &Target) -> Result<Answer, Failure> {
+async fn read(response: Response<Incoming>, target: &Target) -> Result<Answer, SendError> {
     let (head, body) = response.into_parts();
     if !head.status.is_success() {
         let seconds = head.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.trim().parse().ok());
         let (target, status) = (target.to_string(), head.status.to_string());
-        return Err(Failure::Refused { target, status, retry_after: seconds.map(Duration::from_secs) });
+        return Err(SendError::Refused { target, status, retry_after: seconds.map(Duration::from_secs) });
     }
     match Limited::new(body, ANSWER_BYTES_MAX).collect().await {
         Ok(body) => {
@@ -205,7 +205,7 @@ async fn read(response: Response<Incoming>, target: &Target) -> Result<Answer, F
         }
         // The receiver has accepted the webhook, and says more than it has to.
         Err(error) if error.is::<LengthLimitError>() => Ok(Answer::Accepted),
-        Err(error) => Err(Failure::Lost { target: target.to_string(), reason: error.to_string() }),
+        Err(error) => Err(SendError::Lost { target: target.to_string(), reason: error.to_string() }),
     }
 }
 

@@ -88,7 +88,7 @@ fn no_path_names_an_internal_stream() {
 
 #[test]
 fn a_refused_claim_names_the_holder() {
-    let response = refused(&Refusal::AlreadyClaimed { holder: "w\"1".into(), generation: 3 });
+    let response = refused(&SubscriptionError::AlreadyClaimed { holder: "w\"1".into(), generation: 3 });
     assert_eq!(status::status_number(response.status()), 409);
     let body: serde_json::Value = serde_json::from_slice(response.body()).expect("JSON");
     let error = &body["error"];

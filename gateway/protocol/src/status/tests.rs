@@ -108,7 +108,7 @@ fn next(rejection: &Rejection) -> Option<Rejection> {
         Rejection::BodyIncomplete => Rejection::QuotaExceeded(quota()),
         Rejection::QuotaExceeded(_) => Rejection::InvalidBody,
         Rejection::InvalidBody => Rejection::HttpsRequired,
-        Rejection::HttpsRequired => Rejection::Subscription(Refusal::NotFound),
+        Rejection::HttpsRequired => Rejection::Subscription(SubscriptionError::NotFound),
         Rejection::Subscription(_) => Rejection::TokenMissing,
         Rejection::TokenMissing => Rejection::TokenKeysMissing,
         Rejection::TokenKeysMissing => Rejection::Forbidden { permission: "read" },
@@ -136,22 +136,26 @@ fn refused_token(code: &'static str) -> Rejection {
 }
 
 /// Each refusal after another one, so that the compiler asks for new ones.
-fn refusals() -> impl Iterator<Item = Refusal> {
-    let next = |refusal: &Refusal| {
+fn refusals() -> impl Iterator<Item = SubscriptionError> {
+    let next = |refusal: &SubscriptionError| {
         Some(match refusal {
-            Refusal::Invalid(_) => Refusal::UrlRejected(String::new()),
-            Refusal::UrlRejected(_) => Refusal::Exists,
-            Refusal::Exists => Refusal::NotFound,
-            Refusal::NotFound => Refusal::TokenInvalid,
-            Refusal::TokenInvalid => Refusal::Fenced,
-            Refusal::Fenced => Refusal::InvalidOffset { stream: String::new(), problem: "is wrong" },
-            Refusal::InvalidOffset { .. } => Refusal::AlreadyClaimed { holder: "w".into(), generation: 1 },
-            Refusal::AlreadyClaimed { .. } => Refusal::NoPendingWork,
-            Refusal::NoPendingWork => Refusal::TooManyStreams(1),
-            Refusal::TooManyStreams(_) => return None,
+            SubscriptionError::Invalid(_) => SubscriptionError::UrlRejected(String::new()),
+            SubscriptionError::UrlRejected(_) => SubscriptionError::Exists,
+            SubscriptionError::Exists => SubscriptionError::NotFound,
+            SubscriptionError::NotFound => SubscriptionError::TokenInvalid,
+            SubscriptionError::TokenInvalid => SubscriptionError::Fenced,
+            SubscriptionError::Fenced => {
+                SubscriptionError::InvalidOffset { stream: String::new(), problem: "is wrong" }
+            }
+            SubscriptionError::InvalidOffset { .. } => {
+                SubscriptionError::AlreadyClaimed { holder: "w".into(), generation: 1 }
+            }
+            SubscriptionError::AlreadyClaimed { .. } => SubscriptionError::NoPendingWork,
+            SubscriptionError::NoPendingWork => SubscriptionError::TooManyStreams(1),
+            SubscriptionError::TooManyStreams(_) => return None,
         })
     };
-    std::iter::successors(Some(Refusal::Invalid(String::new())), next)
+    std::iter::successors(Some(SubscriptionError::Invalid(String::new())), next)
 }
 
 fn errors() -> impl Iterator<Item = Error> {

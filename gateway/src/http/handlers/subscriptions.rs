@@ -4,25 +4,25 @@ use axum::body::Body;
 use ursula_common::selection::Part;
 use ursula_common::{BucketName, Selection};
 use ursula_protocol::{ControlAction, ControlParts, WorkerAction, control, respond};
-use ursula_subscriptions::{AckBody, AddBody, ClaimBody, Config, Refusal, ReleaseBody, SubscriptionId};
+use ursula_subscriptions::{AckBody, AddBody, ClaimBody, Config, ReleaseBody, SubscriptionError, SubscriptionId};
 use ursula_tokens::Permission;
 
 use super::{Answer, Refusal as Response, upload};
 use crate::app::App;
 use crate::http::access::Caller;
-use crate::services::subscriptions::{Failed, SubscriptionKey};
+use crate::services::subscriptions::{RequestError, SubscriptionKey};
 
-impl From<Failed> for Response {
-    fn from(failed: Failed) -> Response {
+impl From<RequestError> for Response {
+    fn from(failed: RequestError) -> Response {
         match failed {
-            Failed::Refused(refusal) => refusal.into(),
-            Failed::Error(error) => error.into(),
+            RequestError::Refused(refusal) => refusal.into(),
+            RequestError::Error(error) => error.into(),
         }
     }
 }
 
-impl From<Refusal> for Response {
-    fn from(refusal: Refusal) -> Response {
+impl From<SubscriptionError> for Response {
+    fn from(refusal: SubscriptionError) -> Response {
         Response(control::refused(&refusal))
     }
 }
@@ -85,7 +85,7 @@ pub(super) async fn serve(gateway: &App, parts: ControlParts, caller: &Caller, b
             let claim = ClaimBody::parse(body)?;
             let key = key(id);
             if caller.token().is_some() {
-                let linked = all.selection(&key).await?.ok_or(Refusal::NotFound)?;
+                let linked = all.selection(&key).await?.ok_or(SubscriptionError::NotFound)?;
                 gateway.access.permit_reading(caller, &linked).await?;
             }
             Ok(control::claimed(&all.claim(&key, &claim).await?))

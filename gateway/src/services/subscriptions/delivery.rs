@@ -6,11 +6,11 @@ use std::time::Duration;
 use tokio::time::sleep;
 use ursula_common::verb::{Append, Op, Producer, Reply};
 use ursula_common::{ContentType, Error, StreamKey};
-use ursula_subscriptions::{Delivery, Due, Refusal, Report, WakeEvent};
+use ursula_subscriptions::{Delivery, Due, Report, SubscriptionError, WakeEvent};
 
 use super::store::SubscriptionKey;
 use super::watched::Checked;
-use super::{Failed, Subscriptions};
+use super::{RequestError, Subscriptions};
 
 /// How often the result of a delivery is noted before it is given up. The delivery is repeated then.
 const REPORTS_MAX: u32 = 5;
@@ -29,7 +29,7 @@ pub(super) struct Delivered {
 
 impl Subscriptions {
     /// Ends a lease that was not renewed, and begins a wake if there is work. `None` if the subscription does not exist.
-    pub(super) async fn check(&self, key: &SubscriptionKey) -> Result<Option<Box<Checked>>, Failed> {
+    pub(super) async fn check(&self, key: &SubscriptionKey) -> Result<Option<Box<Checked>>, RequestError> {
         let Some(known) = self.load(key).await? else { return Ok(None) };
         self.compact(key, &known).await?;
         let now = self.0.clock.now();
@@ -51,7 +51,7 @@ impl Subscriptions {
         );
         let (known, tails) = match decide.await {
             Ok(decided) => (decided.known, decided.tails),
-            Err(Failed::Refused(Refusal::NotFound)) => return Ok(None),
+            Err(RequestError::Refused(SubscriptionError::NotFound)) => return Ok(None),
             Err(failed) => return Err(failed),
         };
         let is_due = matches!(known.state.due(), Some(Due::Delivery(at)) if at <= self.0.clock.now());
@@ -87,8 +87,8 @@ impl Subscriptions {
                 },
             );
             match noted.await {
-                Err(Failed::Error(_)) => sleep(REPORT_PAUSE).await,
-                Ok(_) | Err(Failed::Refused(_)) => break,
+                Err(RequestError::Error(_)) => sleep(REPORT_PAUSE).await,
+                Ok(_) | Err(RequestError::Refused(_)) => break,
             }
         }
         Delivered { wake_id }

@@ -12,7 +12,7 @@ use serde::Serialize;
 use ursula_common::{BucketName, Clock, Error};
 use ursula_subscriptions::{Delivery, Link, Report, Signing};
 use ursula_tls::Connector;
-use ursula_webhooks::{Answer, Failure, Network, Policy, Sender};
+use ursula_webhooks::{Answer, Network, Policy, SendError, Sender};
 
 use super::keys::SharedKeys;
 use super::webhooks::Webhooks;
@@ -95,7 +95,7 @@ impl Hooks {
         let keys = self.keys.get().await.map_err(|error| failed(format!("the server has no keys: {error}"), None))?;
         let signature = keys.sign(&body, self.clock.now());
         let sent = self.sender.send(url, Bytes::from(body), &signature, TIMEOUT).await;
-        sent.map_err(|failure: Failure| failed(&failure, failure.retry_after()))
+        sent.map_err(|failure: SendError| failed(&failure, failure.retry_after()))
     }
 }
 

@@ -25,7 +25,7 @@ use super::feeds::{self, FeedEvent, Followed};
 use super::registry::{self, Registered};
 use super::store::{KIND, SubscriptionKey};
 use super::watched::{Checked, WatchedSet};
-use super::{Failed, Subscriptions};
+use super::{RequestError, Subscriptions};
 
 /// Subscriptions that are checked at a time.
 const CHECKS_MAX: usize = 256;
@@ -38,7 +38,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// A finished task.
 enum Done {
-    Checked(SubscriptionKey, Result<Option<Box<Checked>>, Failed>),
+    Checked(SubscriptionKey, Result<Option<Box<Checked>>, RequestError>),
     Delivered(SubscriptionKey, Delivered),
     Found(Result<Registered, Error>),
 }

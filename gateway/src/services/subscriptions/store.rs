@@ -5,9 +5,11 @@ use std::sync::Arc;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 use ursula_common::{BucketName, ClusterId, Error, Offset};
-use ursula_subscriptions::{Context, Event, Refusal, State, SubscriptionId, Tails, Transition, decode, encode};
+use ursula_subscriptions::{
+    Context, Event, State, SubscriptionError, SubscriptionId, Tails, Transition, decode, encode,
+};
 
-use super::{Failed, Subscriptions};
+use super::{RequestError, Subscriptions};
 use crate::services::internal_log::InternalLog;
 
 /// The kind of the internal streams with logs of subscriptions.
@@ -110,11 +112,11 @@ impl Subscriptions {
         &self,
         key: &SubscriptionKey,
         more: Option<&[Arc<str>]>,
-        check: impl Fn(&State) -> Result<(), Refusal>,
-        decide: impl Fn(&mut Transition<'_>) -> Result<T, Refusal>,
-    ) -> Result<Decided<T>, Failed> {
+        check: impl Fn(&State) -> Result<(), SubscriptionError>,
+        decide: impl Fn(&mut Transition<'_>) -> Result<T, SubscriptionError>,
+    ) -> Result<Decided<T>, RequestError> {
         for _ in 0..TRIES_MAX {
-            let known = self.load(key).await?.ok_or(Refusal::NotFound)?;
+            let known = self.load(key).await?.ok_or(SubscriptionError::NotFound)?;
             check(&known.state)?;
             let tails = match more {
                 Some(more) => self.tails(&key.bucket, &known.state, more).await?,

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use ursula_common::selection::Part;
 use ursula_common::{BucketName, Error, Selection};
-use ursula_subscriptions::{Config, LINKS_MAX, Pattern, Refusal, State, Tail, Tails};
+use ursula_subscriptions::{Config, LINKS_MAX, Pattern, State, SubscriptionError, Tail, Tails};
 
-use super::{Failed, Subscriptions};
+use super::{RequestError, Subscriptions};
 
 /// Which streams are linked.
 #[derive(Debug, Clone, Default)]
@@ -44,29 +44,34 @@ impl Linked {
 
 impl Subscriptions {
     /// The ends of all streams of a subscription, and of `more` streams.
-    pub(super) async fn tails(&self, bucket: &BucketName, state: &State, more: &[Arc<str>]) -> Result<Tails, Failed> {
+    pub(super) async fn tails(
+        &self,
+        bucket: &BucketName,
+        state: &State,
+        more: &[Arc<str>],
+    ) -> Result<Tails, RequestError> {
         let mut linked = Linked::of(state);
         linked.names.extend(more.iter().cloned());
         self.tails_of(bucket, &linked).await
     }
 
-    pub(super) async fn tails_of(&self, bucket: &BucketName, linked: &Linked) -> Result<Tails, Failed> {
+    pub(super) async fn tails_of(&self, bucket: &BucketName, linked: &Linked) -> Result<Tails, RequestError> {
         let selection = linked.selection(bucket);
         let is_linked = |name: &str| linked.contains(name);
         let found = self.0.cluster.list_selected(&selection, &is_linked, LINKS_MAX).await?;
         let tails: Tails = found.iter().map(|(name, info)| (name.as_str().into(), Tail::from(info))).collect();
-        if tails.len() > LINKS_MAX { Err(Refusal::TooManyStreams(LINKS_MAX).into()) } else { Ok(tails) }
+        if tails.len() > LINKS_MAX { Err(SubscriptionError::TooManyStreams(LINKS_MAX).into()) } else { Ok(tails) }
     }
 }
 
-impl From<Error> for Failed {
-    fn from(error: Error) -> Failed {
-        Failed::Error(error)
+impl From<Error> for RequestError {
+    fn from(error: Error) -> RequestError {
+        RequestError::Error(error)
     }
 }
 
-impl From<Refusal> for Failed {
-    fn from(refusal: Refusal) -> Failed {
-        Failed::Refused(refusal)
+impl From<SubscriptionError> for RequestError {
+    fn from(refusal: SubscriptionError) -> RequestError {
+        RequestError::Refused(refusal)
     }
 }

@@ -30,7 +30,7 @@ impl Checked {
         Checked {
             linked: Linked::of(state),
             is_idle: state.wake.is_none(),
-            is_failing: state.status() == Status::Failed,
+            is_failing: state.status() == Status::RequestError,
             since: state.wake.as_ref().filter(|wake| wake.until.is_none()).map(|wake| Millis(wake.since)),
             // While a delivery is under way, its end is what comes next.
             due: state.due().filter(|_| delivery.is_none()).map(|due| match due {

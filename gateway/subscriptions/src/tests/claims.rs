@@ -28,7 +28,7 @@ fn one_of_six_workers_gets_the_lease() {
     world.check();
     let claims: Vec<_> = ["a", "b", "c", "d", "e", "f"].iter().map(|worker| world.claim(worker)).collect();
     assert_eq!(claims.iter().filter(|claim| claim.is_ok()).count(), 1);
-    let refused = Refusal::AlreadyClaimed { holder: "a".into(), generation: 1 };
+    let refused = SubscriptionError::AlreadyClaimed { holder: "a".into(), generation: 1 };
     assert!(claims[1..].iter().all(|claim| *claim == Err(refused.clone())));
 }
 
@@ -40,7 +40,7 @@ fn a_claim_needs_no_earlier_wake_but_work() {
     let link = &claimed.streams[0];
     assert_eq!((&*link.acked_offset, &*link.tail_offset, link.has_pending), (&*text(10), &*text(20), true));
     assert_eq!(world.ack(&claimed, &[("events/a", 20)], true), Ok(false));
-    assert_eq!(world.claim("w"), Err(Refusal::NoPendingWork));
+    assert_eq!(world.claim("w"), Err(SubscriptionError::NoPendingWork));
 }
 
 #[test]
@@ -48,7 +48,7 @@ fn a_claim_without_work_ends_the_wake_so_that_new_data_makes_another() {
     let mut world = world();
     world.check();
     world.tails.clear();
-    assert_eq!(world.claim("w"), Err(Refusal::NoPendingWork));
+    assert_eq!(world.claim("w"), Err(SubscriptionError::NoPendingWork));
     assert!(!world.is_woken());
     world.put("events/b", 1);
     world.check();
@@ -81,12 +81,16 @@ fn a_lease_ends_in_time_and_its_worker_is_fenced() {
     let mut world = world();
     let claimed = world.claim("w").expect("a lease");
     world.now += LEASE_MS;
-    assert_eq!(world.ack(&claimed, &[("events/a", 20)], true), Err(Refusal::Fenced), "even before the next wake");
+    assert_eq!(
+        world.ack(&claimed, &[("events/a", 20)], true),
+        Err(SubscriptionError::Fenced),
+        "even before the next wake"
+    );
     world.check();
     assert_eq!(world.state.generation, 2);
     let second = world.claim("v").expect("a lease");
-    assert_eq!(world.ack(&claimed, &[("events/a", 20)], true), Err(Refusal::Fenced));
-    assert_eq!(world.release(&claimed), Err(Refusal::Fenced));
+    assert_eq!(world.ack(&claimed, &[("events/a", 20)], true), Err(SubscriptionError::Fenced));
+    assert_eq!(world.release(&claimed), Err(SubscriptionError::Fenced));
     assert_eq!(world.pending(), [("events/a".to_owned(), 10)], "the late report moved no cursor");
     assert_eq!(world.ack(&second, &[("events/a", 20)], true), Ok(false));
 }
@@ -105,7 +109,7 @@ fn a_release_keeps_the_work() {
     let claimed = world.claim("w").expect("a lease");
     assert_eq!(world.release(&claimed), Ok(()));
     assert_eq!((world.state.generation, world.pending().len()), (2, 1));
-    assert_eq!(world.release(&claimed), Err(Refusal::Fenced));
+    assert_eq!(world.release(&claimed), Err(SubscriptionError::Fenced));
 }
 
 #[test]
@@ -127,7 +131,7 @@ fn tokens_open_one_generation_of_one_subscription() {
     let mut ask = |token: Option<&str>| world.decide(|transition| transition.ack(token, &body));
     let changed = claimed.token.replacen('A', "B", 1);
     for token in [None, Some(""), Some("x"), Some("\u{e4}"), Some(&*changed), Some(&*foreign.token)] {
-        assert_eq!(ask(token), Err(Refusal::TokenInvalid), "{token:?}");
+        assert_eq!(ask(token), Err(SubscriptionError::TokenInvalid), "{token:?}");
     }
     assert_eq!(ask(Some(&claimed.token)), Ok(true));
 }
@@ -143,14 +147,14 @@ fn acks_count_together_or_not_at_all() {
         ("events/c/d", 1, "the subscription does not have this stream"),
         ("events/b", Offset::first_of(3).0, "it belongs to an earlier stream of this name"),
     ] {
-        let refused = Refusal::InvalidOffset { stream: stream.to_owned(), problem };
+        let refused = SubscriptionError::InvalidOffset { stream: stream.to_owned(), problem };
         assert_eq!(world.ack(&claimed, &[("events/a", 15), (stream, at)], true), Err(refused));
         assert_eq!(world.pending(), [("events/a".to_owned(), 10), ("events/b".to_owned(), 0)]);
     }
     let mut body = ack_body(&claimed.wake_id, 1, &[("events/a", 15)], false);
     body.acks[0].offset = "-1".to_owned();
     let refused = world.decide(|transition| transition.ack(Some(&claimed.token), &body));
-    assert!(matches!(refused, Err(Refusal::InvalidOffset { .. })));
+    assert!(matches!(refused, Err(SubscriptionError::InvalidOffset { .. })));
     // Slashes at both ends do not count, and of several acks the last offset.
     assert_eq!(world.ack(&claimed, &[("/events/a/", 20), ("events/a", 15)], false), Ok(false));
     assert_eq!(world.pending(), [("events/b".to_owned(), 0)]);

@@ -42,7 +42,7 @@ fn invalid_requests_are_refused() {
         &format!(r#"{{{valid},"lease_ttl_ms":"1000"}}"#),
         &format!(r#"{{{valid},"description":"{}"}}"#, "d".repeat(4097)),
     ] {
-        assert!(matches!(Config::parse(body.as_bytes()), Err(Refusal::Invalid(_))), "{body}");
+        assert!(matches!(Config::parse(body.as_bytes()), Err(SubscriptionError::Invalid(_))), "{body}");
     }
     for id in ["", ".", "..", "a/b", "a\0", "__ds", &"i".repeat(257)] {
         assert!(SubscriptionId::parse(id).is_err(), "{id:?}");

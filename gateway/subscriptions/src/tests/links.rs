@@ -38,7 +38,10 @@ fn links_can_be_added_and_removed() {
     let before = world.state.clone();
     assert_eq!(world.decide(|transition| transition.link(add(&["manual/y"]))), Ok(()));
     assert_eq!(world.state, before, "adding a link again changes nothing");
-    assert!(matches!(world.decide(|transition| transition.link(add(&["wake/all"]))), Err(Refusal::Invalid(_))));
+    assert!(matches!(
+        world.decide(|transition| transition.link(add(&["wake/all"]))),
+        Err(SubscriptionError::Invalid(_))
+    ));
     for name in ["manual/y", "events/a", "unknown"] {
         world.decide(|transition| transition.unlink(name));
     }
@@ -57,7 +60,7 @@ fn a_recreated_stream_begins_anew_and_old_offsets_do_not_fit() {
     world.tails.insert("events/a".into(), Tail { start: Offset(first), earliest: Offset(first), ..tail(first + 5) });
     assert_eq!(world.pending(), [("events/a".to_owned(), first)]);
     let refused = world.ack(&claimed, &[("events/a", 20)], true);
-    assert!(matches!(refused, Err(Refusal::InvalidOffset { .. })));
+    assert!(matches!(refused, Err(SubscriptionError::InvalidOffset { .. })));
     assert_eq!(world.ack(&claimed, &[("events/a", first + 5)], true), Ok(false));
 }
 
@@ -92,7 +95,7 @@ fn a_late_ack_does_not_count_for_a_recreated_fork() {
     let claimed = world.claim("w").expect("a lease");
     world.tails.insert("events/job".into(), fork(10, 10, 15));
     let refused = world.ack(&claimed, &[("events/job", 15)], true);
-    assert!(matches!(refused, Err(Refusal::InvalidOffset { .. })), "{refused:?}");
+    assert!(matches!(refused, Err(SubscriptionError::InvalidOffset { .. })), "{refused:?}");
     assert_eq!(world.pending(), [("events/job".to_owned(), 10)]);
 }
 
@@ -139,5 +142,5 @@ fn cursors_of_deleted_streams_are_forgotten() {
 fn a_subscription_has_a_limited_number_of_streams() {
     let tails: Tails = (0..=LINKS_MAX).map(|number| (format!("events/{number}").into(), tail(1))).collect();
     let created = State::create(pull(r#""pattern":"**""#), &tails, Millis(0), &[0; 32]);
-    assert_eq!(created, Err(Refusal::TooManyStreams(LINKS_MAX)));
+    assert_eq!(created, Err(SubscriptionError::TooManyStreams(LINKS_MAX)));
 }

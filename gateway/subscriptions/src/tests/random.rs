@@ -59,7 +59,7 @@ proptest! {
                             prop_assert!(claimed.streams.iter().any(|link| link.has_pending));
                             claims.insert(worker, claimed);
                         }
-                        Err(Refusal::NoPendingWork) => prop_assert_eq!(world.pending(), []),
+                        Err(SubscriptionError::NoPendingWork) => prop_assert_eq!(world.pending(), []),
                         Err(refusal) => prop_assert_eq!(refusal.code(), "ALREADY_CLAIMED"),
                     }
                 }

@@ -65,7 +65,7 @@ fn the_lease_begins_with_the_answer_and_callbacks_renew_it() {
     assert_eq!(world.state.due(), Some(Due::Expiry(Millis(world.now + LEASE_MS))));
     let body = ack_body(&wake_id, generation, &[], true);
     assert_eq!(world.decide(|transition| transition.ack(Some(&token), &body)), Ok(false));
-    assert_eq!(world.decide(|transition| transition.ack(Some(&token), &body)), Err(Refusal::Fenced));
+    assert_eq!(world.decide(|transition| transition.ack(Some(&token), &body)), Err(SubscriptionError::Fenced));
 }
 
 #[test]
@@ -115,8 +115,8 @@ fn late_results_of_earlier_wakes_change_nothing() {
 
 #[test]
 fn receivers_cannot_claim() {
-    assert!(matches!(world().claim("w"), Err(Refusal::Invalid(_))));
-    assert!(matches!(world().state.check_kind(false), Err(Refusal::Invalid(_))));
+    assert!(matches!(world().claim("w"), Err(SubscriptionError::Invalid(_))));
+    assert!(matches!(world().state.check_kind(false), Err(SubscriptionError::Invalid(_))));
 }
 
 #[test]

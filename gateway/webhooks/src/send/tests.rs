@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 use ursula_tls::{Acceptor, CertificateFiles, Connector};
 
-use super::{Answer, Failure, Sender};
+use super::{Answer, SendError, Sender};
 use crate::{Network, Policy, Socket, Unsafe};
 
 /// A time limit that the paused clock of tests reaches at once.
@@ -154,12 +154,12 @@ fn sender(world: &Arc<World>, hosts: &[&str], allows_loopback: bool) -> Sender {
     Sender::new(policy, world.clone(), Certificates::new().connector())
 }
 
-async fn send(sender: &Sender, url: &str) -> Result<Answer, Failure> {
+async fn send(sender: &Sender, url: &str) -> Result<Answer, SendError> {
     sender.send(url, Bytes::from_static(b"{\"a\":1}"), "t=1,kid=ds_a,ed25519=b", LIMIT).await
 }
 
 /// The result of one delivery to a receiver with this script.
-async fn deliver(script: Script) -> Result<Answer, Failure> {
+async fn deliver(script: Script) -> Result<Answer, SendError> {
     let world = Arc::new(World::saying([script]));
     send(&sender(&world, &[], true), PLAIN).await
 }
@@ -235,7 +235,7 @@ async fn hosts_are_checked_again_before_each_request() {
     assert_eq!(sender.check(url).await, Ok(()));
     let private = Unsafe::Address("hooks.example.com".to_owned());
     for _ in 0..2 {
-        assert_eq!(send(&sender, url).await, Err(Failure::Unsafe(private.clone())));
+        assert_eq!(send(&sender, url).await, Err(SendError::Unsafe(private.clone())));
     }
     assert!(matches!(sender.check(url).await, Err(Unsafe::Unknown { .. })));
     assert!(matches!(sender.check("https://10.0.0.1/").await, Err(Unsafe::Host(_))));

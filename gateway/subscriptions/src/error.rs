@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-/// See the documentation of the module.
+/// A request that is invalid, or does not fit the state of its subscription.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum SubscriptionError {
     /// A field is missing or wrong, or the subscription has another type.
     #[error("{0}")]
     Invalid(String),
@@ -47,25 +47,25 @@ pub enum Refusal {
     TooManyStreams(usize),
 }
 
-impl Refusal {
+impl SubscriptionError {
     /// The code in the response.
     pub fn code(&self) -> &'static str {
         match self {
-            Refusal::Invalid(_) => "INVALID_REQUEST",
-            Refusal::UrlRejected(_) => "WEBHOOK_URL_REJECTED",
-            Refusal::Exists => "SUBSCRIPTION_ALREADY_EXISTS",
-            Refusal::NotFound => "SUBSCRIPTION_NOT_FOUND",
-            Refusal::TokenInvalid => "TOKEN_INVALID",
-            Refusal::Fenced => "FENCED",
-            Refusal::InvalidOffset { .. } => "INVALID_OFFSET",
-            Refusal::AlreadyClaimed { .. } => "ALREADY_CLAIMED",
-            Refusal::NoPendingWork => "NO_PENDING_WORK",
-            Refusal::TooManyStreams(_) => "TOO_MANY_STREAMS",
+            SubscriptionError::Invalid(_) => "INVALID_REQUEST",
+            SubscriptionError::UrlRejected(_) => "WEBHOOK_URL_REJECTED",
+            SubscriptionError::Exists => "SUBSCRIPTION_ALREADY_EXISTS",
+            SubscriptionError::NotFound => "SUBSCRIPTION_NOT_FOUND",
+            SubscriptionError::TokenInvalid => "TOKEN_INVALID",
+            SubscriptionError::Fenced => "FENCED",
+            SubscriptionError::InvalidOffset { .. } => "INVALID_OFFSET",
+            SubscriptionError::AlreadyClaimed { .. } => "ALREADY_CLAIMED",
+            SubscriptionError::NoPendingWork => "NO_PENDING_WORK",
+            SubscriptionError::TooManyStreams(_) => "TOO_MANY_STREAMS",
         }
     }
 }
 
 /// A refusal for a wrong field.
-pub(crate) fn invalid(problem: impl Into<String>) -> Refusal {
-    Refusal::Invalid(problem.into())
+pub(crate) fn invalid(problem: impl Into<String>) -> SubscriptionError {
+    SubscriptionError::Invalid(problem.into())
 }
