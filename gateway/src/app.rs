@@ -29,7 +29,7 @@ use crate::live::hub::Hub;
 use crate::metrics::Metrics;
 use crate::platform::{Executor, Platform};
 use crate::services::folds::Folds;
-use crate::services::subscriptions::{Hooks, Subscriptions, Webhooks, WebhooksOff};
+use crate::services::subscriptions::{SignedWebhooks, Subscriptions, Webhooks, WebhooksOff};
 
 /// A gateway. Cheap to clone; clones share one state.
 #[derive(Clone)]
@@ -110,7 +110,7 @@ impl Gateway {
             ChangeHub::new(cluster.clone(), pages.clone(), hub.budget().clone(), clock.clone(), metrics.clone());
         let folds = Folds::start(&config, cluster.clone(), pages.clone(), clock.clone(), metrics.clone(), executor);
         let webhooks: Arc<dyn Webhooks> =
-            match Hooks::new(&config, &cluster, clock.clone(), network).map_err(io::Error::other)? {
+            match SignedWebhooks::new(&config, &cluster, clock.clone(), network).map_err(io::Error::other)? {
                 Some(hooks) => Arc::new(hooks),
                 None => Arc::new(WebhooksOff),
             };

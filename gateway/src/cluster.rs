@@ -10,6 +10,7 @@ pub(crate) mod lanes;
 pub(crate) mod link;
 mod outage;
 pub(crate) mod pages;
+mod recent;
 mod topology;
 pub(crate) mod traced;
 pub(crate) mod view;

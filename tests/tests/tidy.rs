@@ -144,6 +144,7 @@ const PLACES: [Place; 6] = [
         words: &["StatusCode::", "StatusCode as", "as_u16()"],
         allowed: &[
             ("gateway/protocol/src/status.rs", "owns HTTP statuses"),
+            ("gateway/webhooks/src/send.rs", "owns responses of receivers"),
             ("storage-node/src/ops.rs", "the operations listener does not use the dialect of streams"),
             ("storage-node/cold/src/store/s3.rs", "owns responses of S3"),
         ],

@@ -69,8 +69,8 @@ pub enum ControlAction {
     List(Option<String>, usize),
     /// Create a subscription; the body has its configuration.
     Create(SubscriptionId),
-    /// Describe a subscription.
-    Describe(SubscriptionId),
+    /// Describe a subscription, perhaps with only the streams that have work.
+    Describe(SubscriptionId, bool),
     /// Delete a subscription.
     Delete(SubscriptionId),
     /// Link the streams in the body.
@@ -149,7 +149,16 @@ impl ControlParts {
                 };
                 ControlAction::List(query::text(text, "after")?, limit)
             }
-            ControlRoute::Subscription(name) if is_read => ControlAction::Describe(id(name)?),
+            ControlRoute::Subscription(name) if is_read => {
+                let pending_only = match query::text(text, "pending_only")?.as_deref() {
+                    None | Some("false") => false,
+                    Some("true") => true,
+                    Some(_) => {
+                        return Err(Rejection::InvalidQuery { name: "pending_only", problem: "must be true or false" });
+                    }
+                };
+                ControlAction::Describe(id(name)?, pending_only)
+            }
             ControlRoute::Subscription(name) if *method == Method::PUT => ControlAction::Create(id(name)?),
             ControlRoute::Subscription(name) if *method == Method::DELETE => ControlAction::Delete(id(name)?),
             ControlRoute::Streams(name) if *method == Method::POST => ControlAction::Link(id(name)?),
@@ -169,7 +178,7 @@ impl ControlParts {
             ControlAction::Work(_, WorkerAction::Claim) => true,
             ControlAction::List(..)
             | ControlAction::Create(_)
-            | ControlAction::Describe(_)
+            | ControlAction::Describe(..)
             | ControlAction::Delete(_)
             | ControlAction::Link(_)
             | ControlAction::Unlink(..) => true,

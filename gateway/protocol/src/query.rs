@@ -7,7 +7,7 @@ use percent_encoding::percent_decode_str;
 use crate::{Rejection, path};
 
 /// The query parameters that the server reads. It ignores all others.
-pub const PARAMETERS: [&str; 17] = [
+pub const PARAMETERS: [&str; 18] = [
     ACCESS_TOKEN,
     "after",
     "at",
@@ -22,6 +22,7 @@ pub const PARAMETERS: [&str; 17] = [
     "offset",
     "opt-in",
     "patch",
+    "pending_only",
     "prefix",
     "skip-refused",
     "stream",

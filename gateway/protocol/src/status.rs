@@ -146,6 +146,7 @@ pub(crate) fn refused(refusal: &SubscriptionError) -> StatusCode {
         | SubscriptionError::InvalidOffset { .. }
         | SubscriptionError::AlreadyClaimed { .. }
         | SubscriptionError::NoPendingWork
+        | SubscriptionError::NamesTooLong
         | SubscriptionError::TooManyStreams(_) => StatusCode::CONFLICT,
     }
 }

@@ -1,15 +1,9 @@
 //! Calls about the changes of many streams.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use futures_util::future::{join_all, try_join_all};
-use ursula_common::limits::SELECTED_MAX;
-use ursula_common::selection::Part;
-use ursula_common::verb::StreamInfo;
-use ursula_common::{
-    BucketName, ClusterId, CommitPosition, Error, GroupId, Millis, NodeId, Selection, StreamKey, StreamName,
-};
+use futures_util::future::join_all;
+use ursula_common::{BucketName, ClusterId, CommitPosition, Error, GroupId, Millis, NodeId, Selection};
 use ursula_proto::v1;
 
 use super::{Cluster, FeedEvents, ReadCandidate, Tail};
@@ -108,43 +102,6 @@ impl Cluster {
             async move { candidate.link.list_changed(request).await }
         };
         self.ask(group, list).await
-    }
-
-    /// Lists the selected streams that exist and are wanted, in any order. Ends when a group has more than `streams_max`.
-    pub(crate) async fn list_selected(
-        &self,
-        selection: &Selection,
-        is_wanted: &(dyn Fn(&str) -> bool + Sync),
-        streams_max: usize,
-    ) -> Result<Vec<(StreamName, StreamInfo)>, Error> {
-        let view = self.view(self.deadline()).await?;
-        let mut of_groups: BTreeMap<GroupId, Vec<Part>> = BTreeMap::new();
-        for part in selection.parts() {
-            if part.is_name {
-                let name = StreamName::parse(&part.text).map_err(|_| Error::Malformed)?;
-                let key = StreamKey { bucket: selection.bucket().clone(), name };
-                of_groups.entry(view.group_of(&key).ok_or(Error::Unavailable)?).or_default().push(part.clone());
-            } else {
-                for group in view.groups().filter(|group| *group != GroupId::META) {
-                    of_groups.entry(group).or_default().push(part.clone());
-                }
-            }
-        }
-        let searches = of_groups.iter().flat_map(|(group, parts)| {
-            let of_part = move |parts: &[Part]| (*group, Selection::new(selection.bucket().clone(), parts.to_vec()));
-            parts.chunks(SELECTED_MAX).map(of_part)
-        });
-        let search = |(group, selection): (GroupId, Selection)| async move {
-            let (mut found, mut from) = (Vec::new(), Some(String::new()));
-            while let Some(first) = from.take_if(|_| found.len() <= streams_max) {
-                let ChangedPage { streams, next } = self.list_changed(group, &selection, Millis(0), &first).await?;
-                found.extend(streams.into_iter().filter(|(name, _)| !name.is_internal() && is_wanted(name.as_str())));
-                from = next;
-            }
-            Ok::<_, Error>(found)
-        };
-        let found = try_join_all(searches.map(search)).await?;
-        Ok(found.into_iter().flatten().collect())
     }
 
     /// Makes every node remember recent changes, and moves the time of all groups up to `time`. Nodes that cannot be reached

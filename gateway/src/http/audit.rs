@@ -49,7 +49,7 @@ impl Change {
                 }
                 ControlAction::Jwks
                 | ControlAction::List(..)
-                | ControlAction::Describe(_)
+                | ControlAction::Describe(..)
                 | ControlAction::Work(..) => None,
             },
             Request::PushFold(parts) => on_bucket("push_fold", &parts.bucket),

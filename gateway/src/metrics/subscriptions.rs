@@ -2,7 +2,7 @@
 
 use metrics::{Counter, Gauge};
 use ursula_common::metrics::Registry;
-use ursula_subscriptions::Event;
+use ursula_subscriptions::{Event, Note};
 
 /// See the documentation of the module.
 pub(crate) struct SubscriptionMetrics {
@@ -10,11 +10,16 @@ pub(crate) struct SubscriptionMetrics {
     pub(crate) failing: Gauge,
     pub(crate) oldest_wake: Gauge,
     pub(crate) cached_bytes: Gauge,
+    pub(crate) tails_bytes: Gauge,
     pub(crate) checks: Gauge,
+    pub(crate) webhooks: Gauge,
     wakes: Counter,
     claims: Counter,
     delivered: Counter,
     failed: Counter,
+    stalls: Counter,
+    dead_letters: Counter,
+    finished: Counter,
 }
 
 impl SubscriptionMetrics {
@@ -29,7 +34,7 @@ impl SubscriptionMetrics {
                 "Subscriptions of the cluster; 0 in gateways that do not wake workers at present",
             ),
             failing: registry
-                .gauge("ursula_gateway_subscriptions_failing", "Subscriptions whose last wake could not be delivered"),
+                .gauge("ursula_gateway_subscriptions_failing", "Subscriptions with the status failed: deliveries fail, workers make no progress, or a limit is exceeded"),
             oldest_wake: registry.gauge(
                 "ursula_gateway_subscription_oldest_wake_seconds",
                 "Age of the oldest wake that no worker has taken",
@@ -38,6 +43,11 @@ impl SubscriptionMetrics {
                 "ursula_gateway_subscription_cache_bytes",
                 "Memory used by states of subscriptions; limit 64 MiB",
             ),
+            tails_bytes: registry.gauge("ursula_gateway_subscription_tails_bytes", "Memory used by the tails of linked streams; limit 128 MiB"),
+            webhooks: registry.gauge("ursula_gateway_subscription_webhooks_in_flight", "Webhooks whose answers are awaited; limit 2048"),
+            stalls: registry.counter("ursula_gateway_subscription_wakes_without_progress_total", "Leases that ended without an acknowledgement"),
+            dead_letters: registry.counter("ursula_gateway_subscription_dead_letters_total", "Messages moved to dead-letter streams"),
+            finished: registry.counter("ursula_gateway_subscription_finished_streams_total", "Closed and processed streams whose cursors were removed"),
             checks: registry.gauge(
                 "ursula_gateway_subscription_checks",
                 "Subscriptions that are checked for work at this moment; limit 256",
@@ -57,7 +67,11 @@ impl SubscriptionMetrics {
                 Event::Claimed { .. } => self.claims.increment(1),
                 Event::Delivered { .. } => self.delivered.increment(1),
                 Event::Failed { .. } => self.failed.increment(1),
+                Event::Acked { note: Some(Note::Stalled { .. }), .. } => self.stalls.increment(1),
+                Event::Acked { note: Some(Note::DeadLettered(_)), .. } => self.dead_letters.increment(1),
+                Event::Retired { streams, .. } => self.finished.increment(streams.len() as u64),
                 Event::State(_)
+                | Event::StateV2(_)
                 | Event::Linked { .. }
                 | Event::Unlinked { .. }
                 | Event::Retried

@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 
-use crate::config::{self, Kind};
+use crate::config::{self, DeadLetterConfig, Kind};
 use crate::error::invalid;
 use crate::state::{State, Status};
-use crate::tails::Tails;
 use crate::{SubscriptionError, SubscriptionId};
 
 const WORKER_BYTES_MAX: usize = 256;
@@ -45,6 +47,9 @@ impl AddBody {
 pub struct ClaimBody {
     /// The name of the worker.
     pub worker: Arc<str>,
+    /// Whether the answer has the short list: only streams with work.
+    #[serde(default)]
+    pub pending_only: bool,
 }
 
 impl ClaimBody {
@@ -139,10 +144,12 @@ pub struct Claimed {
     pub generation: u64,
     /// For acknowledgements and the release.
     pub token: String,
-    /// All linked streams.
+    /// All linked streams, or the short list.
     pub streams: Vec<Link>,
     /// The length of the lease.
     pub lease_ttl_ms: u64,
+    /// When the wake began, as in its event. Generations begin again in a subscription that is created again.
+    pub ts: u64,
 }
 
 /// The event in a wake stream.
@@ -159,6 +166,40 @@ pub struct WakeEvent {
     pub generation: u64,
     /// When the wake began, in milliseconds since 1970.
     pub ts: u64,
+}
+
+/// A message in a dead-letter stream.
+#[derive(Debug, Serialize)]
+pub struct DeadLetterEvent<'a> {
+    /// The subscription.
+    pub subscription_id: &'a str,
+    /// The stream that has the message.
+    pub stream: &'a str,
+    /// The offset before the message.
+    pub offset: String,
+    /// The offset after it.
+    pub next: String,
+    /// How often it was handed out.
+    pub attempts: u32,
+    /// The type of its stream.
+    pub content_type: String,
+    /// The message of a JSON stream.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub data: Option<&'a RawValue>,
+    /// The record of any other stream.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub base64: Option<String>,
+}
+
+impl<'a> DeadLetterEvent<'a> {
+    /// Adds the stored bytes of the message, which for JSON end with a comma.
+    #[must_use]
+    pub fn with_content(mut self, stored: &'a [u8], is_json: bool) -> DeadLetterEvent<'a> {
+        let message = stored.strip_suffix(b",").filter(|_| is_json);
+        self.data = message.and_then(|message| serde_json::from_slice(message).ok());
+        self.base64 = self.data.is_none().then(|| BASE64.encode(stored));
+        self
+    }
 }
 
 /// How receivers check that a webhook is genuine.
@@ -190,9 +231,15 @@ pub struct View {
     lease_ttl_ms: u64,
     created_at: String,
     status: Status,
-    /// Why the last delivery failed.
+    /// Why the status is `failed`.
     #[serde(skip_serializing_if = "Option::is_none")]
     failure: Option<String>,
+    wakes_without_progress: u32,
+    /// Whether webhooks have the short list.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pending_only: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    dead_letter: Option<DeadLetterConfig>,
     generation: u64,
     /// The worker that has the lease.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -221,11 +268,11 @@ impl View {
         self.webhook.is_none()
     }
 
-    /// Describes a subscription. `created_at` is a date of RFC 3339. Without `tails` the streams are left out.
+    /// Describes a subscription. `created_at` is a date of RFC 3339. A list of subscriptions has no `links`.
     pub fn new(
         id: &SubscriptionId,
         state: &State,
-        tails: Option<&Tails>,
+        links: Option<Vec<Link>>,
         signing: Option<Signing>,
         created_at: String,
     ) -> View {
@@ -239,13 +286,16 @@ impl View {
             subscription_id: id.to_string(),
             kind,
             pattern: state.config.pattern.clone(),
-            streams: tails.map(|tails| state.links(tails).into_iter().map(link).collect()),
+            streams: links.map(|links| links.into_iter().map(link).collect()),
             webhook,
             wake_stream,
             lease_ttl_ms: state.config.lease_ttl_ms,
             created_at,
             status: state.status(),
-            failure: state.failure.as_ref().map(|failure| failure.reason.clone()),
+            failure: state.failure_reason(),
+            wakes_without_progress: state.stalls.count(),
+            pending_only: state.short_list.is_some(),
+            dead_letter: state.config.dead_letter.clone(),
             generation: state.generation,
             holder: state.wake.as_ref().and_then(|wake| wake.holder.clone()),
             description: state.config.description.clone(),

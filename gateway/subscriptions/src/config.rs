@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use ursula_common::selection::Part;
+use ursula_common::name::is_internal;
 use ursula_common::{BucketName, Selection, StreamName};
 
 use crate::SubscriptionError;
 use crate::error::invalid;
+use crate::linked::Linked;
 use crate::pattern::Pattern;
 
 /// The longest lease.
@@ -17,6 +18,8 @@ const LEAST_LEASE_MS: u64 = 1000;
 const DEFAULT_LEASE_MS: u64 = 30_000;
 const ID_BYTES_MAX: usize = 256;
 const DESCRIPTION_BYTES_MAX: usize = 4096;
+const ATTEMPTS_MAX: u32 = 1000;
+const DEFAULT_ATTEMPTS: u32 = 5;
 
 /// The id of a subscription, unique in its bucket: a valid segment of a stream name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -49,7 +52,7 @@ impl std::fmt::Display for SubscriptionId {
     }
 }
 
-/// See the documentation of the module. Equal requests give equal configurations.
+/// The configuration of a subscription. Equal requests give equal configurations.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Config {
     /// How workers are woken.
@@ -65,6 +68,40 @@ pub struct Config {
     /// A text for people.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub description: Option<String>,
+    /// Where messages go that workers fail on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dead_letter: Option<DeadLetterConfig>,
+    /// Whether webhooks begin with the short list. The state takes this over, because the server can switch to it.
+    #[serde(skip)]
+    pub pending_only: bool,
+}
+
+/// Where messages go that workers fail on, and when.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct DeadLetterConfig {
+    /// A JSON stream.
+    pub stream: Arc<str>,
+    /// The wakes without progress that a message gets.
+    #[serde(default = "default_attempts")]
+    pub max_attempts: u32,
+}
+
+fn default_attempts() -> u32 {
+    DEFAULT_ATTEMPTS
+}
+
+impl DeadLetterConfig {
+    fn checked(self, kind: &Kind) -> Result<DeadLetterConfig, SubscriptionError> {
+        let stream = path("dead_letter.stream", &self.stream)?;
+        if !(1..=ATTEMPTS_MAX).contains(&self.max_attempts) {
+            return Err(invalid(format!("dead_letter.max_attempts must be from 1 to {ATTEMPTS_MAX}")));
+        }
+        if *kind == Kind::PullWake(stream.clone()) {
+            return Err(invalid("dead_letter.stream must be another stream than wake_stream"));
+        }
+        Ok(DeadLetterConfig { stream, ..self })
+    }
 }
 
 /// How workers are woken.
@@ -87,6 +124,8 @@ struct CreateBody {
     wake_stream: Option<String>,
     lease_ttl_ms: Option<u64>,
     description: Option<String>,
+    dead_letter: Option<DeadLetterConfig>,
+    pending_only: Option<bool>,
 }
 
 #[derive(Deserialize)]
@@ -115,10 +154,10 @@ impl Config {
         }
         let pattern = body.pattern.map(|text| Pattern::parse(&text).map_err(invalid)).transpose()?;
         let streams: BTreeSet<_> = paths(&body.streams.unwrap_or_default())?.into_iter().collect();
-        if let Kind::PullWake(own) = &kind
-            && streams.contains(own)
-        {
-            return Err(own_wake_stream());
+        let dead_letter = body.dead_letter.map(|dead| dead.checked(&kind)).transpose()?;
+        let pending_only = body.pending_only.unwrap_or_default();
+        if pending_only && matches!(kind, Kind::PullWake(_)) {
+            return Err(invalid("pending_only belongs to webhooks: workers send it with each claim"));
         }
         let lease_ttl_ms = body.lease_ttl_ms.unwrap_or(DEFAULT_LEASE_MS);
         if !(LEAST_LEASE_MS..=MOST_LEASE_MS).contains(&lease_ttl_ms) {
@@ -128,14 +167,17 @@ impl Config {
             return Err(invalid(format!("description must have at most {DESCRIPTION_BYTES_MAX} bytes")));
         }
         let pattern = pattern.map(|pattern| pattern.as_str().to_owned());
-        Ok(Config { kind, pattern, streams, lease_ttl_ms, description: body.description })
+        let config =
+            Config { kind, pattern, streams, lease_ttl_ms, description: body.description, dead_letter, pending_only };
+        if config.own_streams().any(|own| config.streams.contains(own)) {
+            return Err(links_own_stream());
+        }
+        Ok(config)
     }
 
-    /// Names that include all streams of the subscription.
+    /// Names that include all streams of a new subscription.
     pub fn selection(&self, bucket: &BucketName) -> Selection {
-        let pattern = self.pattern.as_deref().and_then(|text| Pattern::parse(text).ok());
-        let names = self.streams.iter().map(|name| Part::name(&**name));
-        Selection::new(bucket.clone(), names.chain(pattern.map(|pattern| pattern.part())).collect())
+        Linked::new(self, Arc::new(self.streams.clone())).selection(bucket)
     }
 
     /// The stream that receives an event for each wake.
@@ -146,21 +188,24 @@ impl Config {
         }
     }
 
-    /// Whether a stream receives the events of the wakes. They must not cause the next one.
-    pub(crate) fn is_own_wake_stream(&self, name: &str) -> bool {
-        self.wake_stream_name().is_some_and(|own| **own == *name)
+    /// The streams that the subscription appends to. It never links them, and its creator needs the permission to append.
+    pub fn own_streams(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.wake_stream_name().into_iter().chain(self.dead_letter.iter().map(|dead| &dead.stream))
     }
 }
 
 /// The refusal of a link that would make each wake cause the next one.
-pub(crate) fn own_wake_stream() -> SubscriptionError {
-    invalid("a subscription cannot link its own wake_stream: each wake would cause the next one")
+pub(crate) fn links_own_stream() -> SubscriptionError {
+    invalid("a subscription cannot link its own wake_stream or dead_letter.stream: each wake would cause the next one")
 }
 
 /// Checks the path of a stream, which may have slashes at both ends.
 pub(crate) fn path(field: &str, text: &str) -> Result<Arc<str>, SubscriptionError> {
     let text = text.trim_matches('/');
     StreamName::parse(text).map_err(|error| invalid(format!("{field} must have names of streams: {error}")))?;
+    if is_internal(text) {
+        return Err(invalid(format!("{field} must have names of streams: {text} is reserved for the server")));
+    }
     Ok(text.into())
 }
 

@@ -42,9 +42,17 @@ pub enum SubscriptionError {
     /// No stream has anything new.
     #[error("no stream of the subscription has anything new: wait for the next wake")]
     NoPendingWork,
-    /// The pattern matches too many streams.
-    #[error("the subscription has more than {0} streams: use several ones with narrower patterns")]
+    /// The subscription has more streams than this limit.
+    #[error(
+        "the subscription has more than {0} unfinished streams: close or delete some, or use several subscriptions with narrower patterns"
+    )]
     TooManyStreams(usize),
+    /// The names of its streams need too much space.
+    #[error(
+        "the names of the open and the listed streams of the subscription have more than {} MiB together: close or delete some, or use several subscriptions",
+        crate::NAME_BYTES_MAX >> 20
+    )]
+    NamesTooLong,
 }
 
 impl SubscriptionError {
@@ -60,7 +68,7 @@ impl SubscriptionError {
             SubscriptionError::InvalidOffset { .. } => "INVALID_OFFSET",
             SubscriptionError::AlreadyClaimed { .. } => "ALREADY_CLAIMED",
             SubscriptionError::NoPendingWork => "NO_PENDING_WORK",
-            SubscriptionError::TooManyStreams(_) => "TOO_MANY_STREAMS",
+            SubscriptionError::TooManyStreams(_) | SubscriptionError::NamesTooLong => "TOO_MANY_STREAMS",
         }
     }
 }

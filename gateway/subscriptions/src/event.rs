@@ -1,12 +1,12 @@
 //! The records in the log of a subscription. `docs/formats/subscriptions.md` describes them.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::cursors::CursorMap;
+use crate::stalls::Stalled;
 use crate::state::State;
-use crate::tails::Cursor;
 
 /// What happened to a subscription. Streams are named by their paths, times are in milliseconds since 1970.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -14,12 +14,14 @@ use crate::tails::Cursor;
 pub enum Event {
     /// Everything before this record adds up to this state. The log begins with such a record.
     State(Box<State>),
+    /// The same for a state that earlier versions would misread: see [`Event::whole`].
+    StateV2(Box<State>),
     /// Streams were linked by name.
     Linked {
         /// The streams.
         streams: Vec<Arc<str>>,
         /// Where work begins; for the others before their first byte.
-        cursors: BTreeMap<Arc<str>, Cursor>,
+        cursors: CursorMap,
     },
     /// A link by name was removed.
     Unlinked {
@@ -37,7 +39,7 @@ pub enum Event {
         /// The stream that caused it.
         stream: Arc<str>,
         /// For webhooks: the new ends of the streams that the request reports, and that its answer can acknowledge.
-        snapshot: BTreeMap<Arc<str>, Cursor>,
+        snapshot: CursorMap,
     },
     /// The receiver has the request, or the wake stream the event.
     Delivered {
@@ -60,15 +62,18 @@ pub enum Event {
         /// When the lease ends.
         until: u64,
         /// The ends of the streams with work that the worker was given. Earlier versions did not store them.
-        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-        snapshot: BTreeMap<Arc<str>, Cursor>,
+        #[serde(default, skip_serializing_if = "CursorMap::is_empty")]
+        snapshot: CursorMap,
     },
     /// The worker is alive, and has processed streams up to these cursors.
     Acked {
         /// The new cursors.
-        cursors: BTreeMap<Arc<str>, Cursor>,
+        cursors: CursorMap,
         /// When the lease ends; absent if it does not change.
         until: Option<u64>,
+        /// What else happened. Earlier versions skip this field, but would refuse another kind of record.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        note: Option<Note>,
     },
     /// The wake and its lease ended.
     Ended,
@@ -77,6 +82,58 @@ pub enum Event {
         /// The streams.
         streams: Vec<Arc<str>>,
     },
+    /// Finished streams left the state.
+    Retired {
+        /// The new horizon: a closed stream without a cursor is finished if its last record is older.
+        horizon: u64,
+        /// The streams whose cursors are removed.
+        streams: Vec<Arc<str>>,
+        /// New cursors at the start of streams with work, which must not count as finished.
+        cursors: CursorMap,
+    },
+}
+
+/// An event without which earlier versions still deliver every message.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Note {
+    /// A wake ended without progress.
+    Stalled {
+        /// The first stream that it handed out.
+        stream: Arc<str>,
+        /// The attempts on that stream.
+        stalled: Stalled,
+        /// When the next wake for any stream may begin.
+        retry_at: u64,
+    },
+    /// The stalled messages of these streams no longer exist.
+    Vanished(Vec<Arc<str>>),
+    /// The stalled message of this stream is in the dead-letter stream.
+    DeadLettered(Arc<str>),
+    /// A stalled message could not be moved to the dead-letter stream.
+    DeadLetterFailed {
+        /// Its stream.
+        stream: Arc<str>,
+        /// Why.
+        reason: String,
+        /// When it is tried again.
+        retry_at: u64,
+    },
+    /// Webhooks have a short list of at most so many streams.
+    ShortList(usize),
+    /// The subscription exceeds this limit, or none any more.
+    Exceeded(Option<String>),
+}
+
+impl Event {
+    /// The record with a whole state. Earlier versions would drop a horizon or a dead-letter stream and deliver finished streams
+    /// again, so such a state gets a record that they refuse.
+    pub fn whole(state: &State) -> Event {
+        match state.retired > 0 || state.horizon > 0 || state.config.dead_letter.is_some() {
+            true => Event::StateV2(Box::new(state.clone())),
+            false => Event::State(Box::new(state.clone())),
+        }
+    }
 }
 
 /// The stored form of records: messages of a JSON stream.

@@ -12,22 +12,33 @@
 
 mod body;
 mod config;
+mod cursors;
+mod delivery;
 mod error;
 mod event;
+mod linked;
 mod pattern;
+mod stalls;
 mod state;
 mod tails;
 mod token;
 mod transition;
+mod work;
 
-pub use body::{Ack, AckBody, AddBody, ClaimBody, Claimed, Link, ReleaseBody, Signing, View, WakeEvent};
-pub use config::{Config, Kind, MOST_LEASE_MS, SubscriptionId};
+pub use body::{
+    Ack, AckBody, AddBody, ClaimBody, Claimed, DeadLetterEvent, Link, ReleaseBody, Signing, View, WakeEvent,
+};
+pub use config::{Config, DeadLetterConfig, Kind, MOST_LEASE_MS, SubscriptionId};
+pub use cursors::{Cursor, CursorMap};
+pub use delivery::{DeadLetter, Delivery, Due, Report};
 pub use error::SubscriptionError;
-pub use event::{Event, decode, encode};
+pub use event::{Event, Note, decode, encode};
+pub use linked::Linked;
 pub use pattern::Pattern;
+pub use stalls::Stalled;
 pub use state::{FailedDeliveries, State, Status, Wake};
-pub use tails::{Cursor, LINKS_MAX, Tail, Tails};
-pub use transition::{Context, Delivery, Due, Report, Transition};
+pub use tails::{LINKS_MAX, NAME_BYTES_MAX, Tail, Tails, UNFINISHED_MAX};
+pub use transition::{Context, FINISHED_MIN, Transition};
 
 #[cfg(test)]
 mod tests;

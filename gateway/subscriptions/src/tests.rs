@@ -2,8 +2,11 @@
 
 mod claims;
 mod configuration;
+mod finished;
 mod links;
+mod progress;
 mod random;
+mod stored;
 mod webhooks;
 
 use std::sync::Arc;
@@ -36,36 +39,47 @@ fn config(body: &str) -> Config {
 }
 
 fn tail(at: u64) -> Tail {
-    Tail { start: Offset(0), earliest: Offset(0), tail: Offset(at), fork: None }
+    let (start, earliest) = (Offset(0), Offset(0));
+    Tail { id: StreamId(1), is_fork: false, start, earliest, tail: Offset(at), is_closed: false, written: None }
 }
 
 fn text(at: u64) -> String {
     Offset(at).to_string()
 }
 
+fn offset(text: &str) -> u64 {
+    text.parse::<Offset>().expect("an offset").0
+}
+
+fn paths(links: &[Link]) -> Vec<&str> {
+    links.iter().map(|link| &*link.path).collect()
+}
+
 impl World {
     /// A subscription that begins with these streams.
     fn new(config: Config, streams: &[(&str, u64)]) -> World {
         let tails = streams.iter().map(|(name, at)| (Arc::from(*name), tail(*at))).collect();
-        let state = State::create(config, &tails, Millis(5), &[7; 32]).expect("a subscription");
+        let state = State::create(config, &tails, Millis(0), Millis(5), &[7; 32]).expect("a subscription");
         World { tails, state, now: 5, turn: 0 }
     }
 
     /// Moves the end of a stream, which may be new.
     fn put(&mut self, name: &str, at: u64) {
-        self.tails.entry(name.into()).or_insert_with(|| tail(0)).tail = Offset(at);
+        let before = self.tails.get(name).copied().unwrap_or(tail(0));
+        self.tails.insert(name.into(), Tail { tail: Offset(at), ..before });
     }
 
     /// Decides, and checks that the records in the log lead to the same state.
     fn decide<T>(&mut self, decide: impl FnOnce(&mut Transition<'_>) -> T) -> T {
         self.turn += 1;
+        self.tails.settle(&self.state);
         let context = Context { now: Millis(self.now), random: self.turn };
         let mut transition = Transition::new(self.state.clone(), &self.tails, context);
         let answer = decide(&mut transition);
         let (state, events) = transition.finish();
         let stored = decode(&encode(&events)).expect("records of this version");
         assert_eq!(State::fold(Some(self.state.clone()), stored), Some(state.clone()), "{events:?}");
-        let whole = encode(&[Event::State(Box::new(state.clone()))]);
+        let whole = encode(&[Event::whole(&state)]);
         assert_eq!(State::fold(None, decode(&whole).expect("a state")), Some(state.clone()));
         self.state = state;
         answer
@@ -76,7 +90,18 @@ impl World {
     }
 
     fn claim(&mut self, worker: &str) -> Result<Claimed, SubscriptionError> {
-        self.decide(|transition| transition.claim(ClaimBody { worker: worker.into() }))
+        self.decide(|transition| transition.claim(ClaimBody { worker: worker.into(), pending_only: false }))
+    }
+
+    fn claim_short(&mut self) -> Result<Claimed, SubscriptionError> {
+        self.decide(|transition| transition.claim(ClaimBody { worker: "w".into(), pending_only: true }))
+    }
+
+    /// Acknowledges all work of a claim.
+    fn finish(&mut self, claimed: &Claimed) -> Result<bool, SubscriptionError> {
+        let pending = claimed.streams.iter().filter(|link| link.has_pending);
+        let acks: Vec<(&str, u64)> = pending.map(|link| (&*link.path, offset(&link.tail_offset))).collect();
+        self.ack(claimed, &acks, true)
     }
 
     fn ack(&mut self, claimed: &Claimed, acks: &[(&str, u64)], done: bool) -> Result<bool, SubscriptionError> {
@@ -91,7 +116,7 @@ impl World {
 
     /// The paths with something new, and from where on.
     fn pending(&self) -> Vec<(String, u64)> {
-        let links = self.state.links(&self.tails).into_iter().filter(|link| link.has_pending);
+        let links = self.state.links(&self.tails, false).into_iter().filter(|link| link.has_pending);
         links.map(|link| (link.path.to_string(), link.acked_offset.parse::<Offset>().expect("an offset").0)).collect()
     }
 
@@ -107,5 +132,5 @@ fn ack_body(wake_id: &str, generation: u64, acks: &[(&str, u64)], done: bool) ->
 
 /// A fork whose own bytes begin at `start`.
 fn fork(id: u64, start: u64, at: u64) -> Tail {
-    Tail { start: Offset(start), fork: Some(StreamId(id)), ..tail(at) }
+    Tail { start: Offset(start), id: StreamId(id), is_fork: true, ..tail(at) }
 }

@@ -30,7 +30,12 @@ impl Secret {
 
     /// A name that only this subscription has.
     pub(crate) fn name(&self) -> String {
-        BASE64.encode(&hmac::sign(&self.key(), b"the name of this subscription").as_ref()[..16])
+        self.name_of(b"the name of this subscription")
+    }
+
+    /// A name for something of this subscription. `what` is longer than a generation, so the name is no part of a token.
+    pub(crate) fn name_of(&self, what: &[u8]) -> String {
+        BASE64.encode(&hmac::sign(&self.key(), what).as_ref()[..16])
     }
 
     /// The generation of a genuine token.

@@ -1,28 +1,27 @@
 //! Decisions about a subscription. The rules are those of the protocol; the table in `docs/subscriptions.md` lists them.
 
-use std::collections::BTreeMap;
+mod cleanup;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use ursula_common::{Millis, Offset};
 
-use crate::body::{Ack, Link};
-use crate::config::{Config, Kind, own_wake_stream};
+use crate::body::Ack;
+use crate::config::{Config, Kind, links_own_stream};
+use crate::cursors::{Cursor, CursorMap};
+use crate::delivery::{DeadLetter, Report, backoff};
 use crate::error::invalid;
-use crate::event::Event;
+use crate::event::{Event, Note};
+use crate::stalls::{self, Stalled};
 use crate::state::{State, Wake};
-use crate::tails::{Cursor, LINKS_MAX, Tails};
-use crate::token::Secret;
-use crate::{AckBody, AddBody, ClaimBody, Claimed, ReleaseBody, SubscriptionError, WakeEvent};
+use crate::tails::Tails;
+use crate::work::SHORT_LIST_MAX;
+use crate::{AckBody, AddBody, ClaimBody, Claimed, ReleaseBody, SubscriptionError};
+pub use cleanup::FINISHED_MIN;
 
-/// The largest number of changed streams in one webhook request. The next request has the others.
-const REPORTED_MAX: usize = 4096;
-/// Bytes of all names in a state, which is one record of the log at times.
-const NAME_BYTES_MAX: usize = 4 << 20;
-/// Cursors of removed streams that are kept in any case.
-const GONE_MIN: usize = 64;
-const FIRST_BACKOFF: Duration = Duration::from_secs(1);
-const MOST_BACKOFF: Duration = Duration::from_secs(60);
+/// The pause after a message could not be moved to the dead-letter stream.
+const DEAD_LETTER_PAUSE: Duration = Duration::from_secs(10);
 /// The longest time that a receiver can ask for.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 const REASON_CHARS_MAX: usize = 300;
@@ -45,69 +44,7 @@ pub struct Transition<'a> {
     context: Context,
 }
 
-/// What is due next.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Due {
-    /// The delivery of the wake, at this time.
-    Delivery(Millis),
-    /// The end of the lease.
-    Expiry(Millis),
-}
-
-/// What wakes a worker.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Delivery {
-    /// A request to a receiver.
-    Webhook {
-        /// Its URL. It must be checked again before each request.
-        url: String,
-        /// The wake.
-        wake_id: String,
-        /// Its generation.
-        generation: u64,
-        /// All linked streams.
-        streams: Vec<Link>,
-        /// For callbacks.
-        callback_token: String,
-    },
-    /// An event for a stream.
-    Event {
-        /// The stream.
-        stream: Arc<str>,
-        /// The event.
-        event: WakeEvent,
-        /// Identifies the subscription as a producer, whose epoch is the generation.
-        producer: String,
-    },
-}
-
-/// How a delivery went.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Report {
-    /// It arrived. For a webhook: status 2xx; the receiver will call back.
-    Accepted,
-    /// The receiver answered with `done: true`: it has processed everything that the request reported.
-    Done,
-    /// It did not arrive, or the receiver did not answer with 2xx.
-    Failed {
-        /// Why, for people.
-        reason: String,
-        /// The `Retry-After` of the receiver.
-        retry_after: Option<Duration>,
-    },
-}
-
 impl State {
-    /// The state of a new subscription.
-    ///
-    /// # Errors
-    /// [`SubscriptionError::TooManyStreams`].
-    pub fn create(config: Config, tails: &Tails, now: Millis, secret: &[u8; 32]) -> Result<State, SubscriptionError> {
-        let state = State::new(config, tails, now, Secret::new(secret));
-        check_size(&state)?;
-        Ok(state)
-    }
-
     /// Checks that a report of a receiver, or of a worker, fits the type of the subscription.
     ///
     /// # Errors
@@ -120,49 +57,22 @@ impl State {
         }
     }
 
+    /// Checks that no worker has the lease.
+    ///
+    /// # Errors
+    /// [`SubscriptionError::AlreadyClaimed`].
+    pub fn check_unclaimed(&self, now: Millis) -> Result<(), SubscriptionError> {
+        let wake = self.wake.as_ref().filter(|wake| wake.until.is_some_and(|until| until > now.0));
+        let holder = wake.and_then(|wake| wake.holder.clone());
+        holder.map_or(Ok(()), |holder| Err(SubscriptionError::AlreadyClaimed { holder, generation: self.generation }))
+    }
+
     /// Checks that a token belongs to this subscription.
     ///
     /// # Errors
     /// [`SubscriptionError::TokenInvalid`].
     pub fn check_token(&self, token: Option<&str>) -> Result<(), SubscriptionError> {
         token.and_then(|token| self.secret.verify(token)).map(drop).ok_or(SubscriptionError::TokenInvalid)
-    }
-
-    /// What is due next.
-    pub fn due(&self) -> Option<Due> {
-        let wake = self.wake.as_ref()?;
-        match wake.until {
-            _ if !wake.is_delivered => {
-                Some(Due::Delivery(Millis(self.failure.as_ref().map_or(0, |failure| failure.retry_at))))
-            }
-            Some(until) => Some(Due::Expiry(Millis(until))),
-            None => None,
-        }
-    }
-
-    /// The delivery of the wake that is under way. `id` is that of the subscription.
-    pub fn delivery(&self, id: &str, tails: &Tails) -> Option<Delivery> {
-        let wake = self.wake.as_ref().filter(|wake| !wake.is_delivered)?;
-        Some(match &self.config.kind {
-            Kind::Webhook(url) => Delivery::Webhook {
-                url: url.clone(),
-                wake_id: wake.id.clone(),
-                generation: self.generation,
-                streams: self.links(tails),
-                callback_token: self.secret.sign(self.generation),
-            },
-            Kind::PullWake(stream) => Delivery::Event {
-                stream: stream.clone(),
-                producer: self.secret.name(),
-                event: WakeEvent {
-                    kind: "wake",
-                    subscription_id: id.into(),
-                    stream: wake.stream.clone(),
-                    generation: self.generation,
-                    ts: wake.since,
-                },
-            },
-        })
     }
 }
 
@@ -179,16 +89,21 @@ impl<'a> Transition<'a> {
         (self.state, self.events)
     }
 
-    /// Confirms that a subscription exists with this configuration. A delivery that failed is tried again at once.
+    /// Confirms that a subscription exists with this configuration. What failed is tried again at once.
     ///
     /// # Errors
     /// [`SubscriptionError::Exists`].
     pub fn confirm(&mut self, config: &Config) -> Result<(), SubscriptionError> {
-        if self.state.config != *config {
+        if *self.state.config != (Config { pending_only: false, ..config.clone() }) {
             return Err(SubscriptionError::Exists);
         }
-        if self.state.failure.as_ref().is_some_and(|failure| failure.retry_at > self.context.now.0) {
+        let State { failure, stalls, .. } = &self.state;
+        let stalled = stalls.streams.values().map(|stalled| stalled.retry_at);
+        if stalled.chain(failure.iter().map(|failure| failure.retry_at)).any(|at| at > self.context.now.0) {
             self.emit(Event::Retried);
+        }
+        if self.state.short_list.is_some_and(|streams| streams < SHORT_LIST_MAX) {
+            self.note(Note::ShortList(SHORT_LIST_MAX));
         }
         Ok(())
     }
@@ -196,10 +111,10 @@ impl<'a> Transition<'a> {
     /// Links streams by name. The tails have these streams, too.
     ///
     /// # Errors
-    /// [`SubscriptionError::Invalid`] for the wake stream, [`SubscriptionError::TooManyStreams`].
+    /// [`SubscriptionError::Invalid`] for a stream that the subscription appends to, [`SubscriptionError::TooManyStreams`].
     pub fn link(&mut self, add: AddBody) -> Result<(), SubscriptionError> {
-        if add.0.iter().any(|name| self.state.config.is_own_wake_stream(name)) {
-            return Err(own_wake_stream());
+        if self.state.config.own_streams().any(|own| add.0.contains(own)) {
+            return Err(links_own_stream());
         }
         let pattern = self.state.pattern();
         let new: Vec<_> = add.0.into_iter().filter(|name| !self.state.explicit.contains(name)).collect();
@@ -213,7 +128,7 @@ impl<'a> Transition<'a> {
         let events = self.events.len();
         let before = self.state.clone();
         self.emit(Event::Linked { streams: new, cursors });
-        check_size(&self.state).inspect_err(|_| {
+        self.state.check_growth(self.tails).inspect_err(|_| {
             self.events.truncate(events);
             self.state = before;
         })
@@ -229,34 +144,35 @@ impl<'a> Transition<'a> {
     /// Gives the lease to a worker.
     ///
     /// # Errors
-    /// [`SubscriptionError::AlreadyClaimed`], [`SubscriptionError::NoPendingWork`], and [`SubscriptionError::Invalid`] for webhooks.
+    /// [`SubscriptionError::AlreadyClaimed`], [`SubscriptionError::NoPendingWork`], an exceeded limit, and [`SubscriptionError::Invalid`] for webhooks.
     pub fn claim(&mut self, claim: ClaimBody) -> Result<Claimed, SubscriptionError> {
         if let Kind::Webhook(_) = self.state.config.kind {
             return Err(invalid("webhooks wake their receiver: only subscriptions of type pull-wake are claimed"));
         }
+        self.state.check_unclaimed(self.context.now)?;
         self.expire();
-        if let Some(holder) = self.state.wake.as_ref().and_then(|wake| wake.holder.clone()) {
-            return Err(SubscriptionError::AlreadyClaimed { holder, generation: self.state.generation });
-        }
-        if self.state.pending(self.tails).next().is_none() {
+        self.update_status()?;
+        // A worker that asks is not kept waiting by a pause.
+        let snapshot = self.state.hand_out(self.tails, claim.pending_only.then_some(SHORT_LIST_MAX), self.context);
+        let Some(first) = self.state.first_of(&snapshot).cloned() else {
             // The work was removed. The next append must make a new wake.
             if self.state.wake.is_some() {
                 self.emit(Event::Ended);
             }
             return Err(SubscriptionError::NoPendingWork);
-        }
+        };
         if self.state.wake.is_none() {
-            self.wake();
+            self.begin(first, CursorMap::new());
         }
-        let snapshot = self.state.pending(self.tails).map(|(name, cursor)| (name.clone(), cursor)).collect();
         self.emit(Event::Claimed { worker: claim.worker, until: self.lease_end(), snapshot });
         let wake = self.state.wake.as_ref().ok_or(SubscriptionError::NoPendingWork)?;
         Ok(Claimed {
             wake_id: wake.id.clone(),
             generation: self.state.generation,
             token: self.state.secret.sign(self.state.generation),
-            streams: self.state.links(self.tails),
+            streams: self.state.links_of_wake(self.tails, claim.pending_only),
             lease_ttl_ms: self.state.config.lease_ttl_ms,
+            ts: wake.since,
         })
     }
 
@@ -266,7 +182,7 @@ impl<'a> Transition<'a> {
     /// [`SubscriptionError::TokenInvalid`], [`SubscriptionError::Fenced`] or [`SubscriptionError::InvalidOffset`]; then nothing has changed.
     pub fn ack(&mut self, token: Option<&str>, body: &AckBody) -> Result<bool, SubscriptionError> {
         self.check_fence(token, &body.wake_id, body.generation)?;
-        let mut cursors: BTreeMap<Arc<str>, Cursor> = BTreeMap::new();
+        let mut cursors = CursorMap::new();
         for ack in &body.acks {
             if let Some((name, cursor)) = self.check_ack(ack)?
                 && cursors.get(&name).is_none_or(|known| known.offset() < cursor.offset())
@@ -274,15 +190,8 @@ impl<'a> Transition<'a> {
                 cursors.insert(name, cursor);
             }
         }
-        let new = cursors.keys().filter(|name| !self.state.cursors.contains_key(*name));
-        let new_bytes: usize = new.map(|name| name.len()).sum();
-        if new_bytes > 0 {
-            self.forget();
-            if self.state.name_bytes() + new_bytes > NAME_BYTES_MAX {
-                return Err(SubscriptionError::TooManyStreams(self.state.cursors.len()));
-            }
-        }
-        self.emit(Event::Acked { cursors, until: Some(self.lease_end()) });
+        self.forget();
+        self.emit(Event::Acked { cursors, until: Some(self.lease_end()), note: None });
         Ok(body.done && self.end())
     }
 
@@ -299,10 +208,30 @@ impl<'a> Transition<'a> {
     /// Ends a lease that was not renewed, and begins a wake if there is work and none is under way.
     pub fn check(&mut self) {
         self.expire();
+        self.forget();
         if self.state.wake.is_none() {
             self.wake();
+        } else {
+            let _ = self.update_status();
         }
-        self.forget();
+    }
+
+    /// Notes how the move of a message to the dead-letter stream went: the offset after the message, or why it failed.
+    pub fn report_dead_letter(&mut self, letter: &DeadLetter, moved: Result<Offset, String>) {
+        if self.state.stalls.streams.get(&letter.stream).is_none_or(|stalled| stalled.cursor != letter.cursor) {
+            return;
+        }
+        let stream = letter.stream.clone();
+        match moved {
+            Ok(next) => {
+                let cursors = CursorMap::from([(stream.clone(), letter.cursor.moved_to(next))]);
+                self.emit(Event::Acked { cursors, until: None, note: Some(Note::DeadLettered(stream)) });
+            }
+            Err(reason) => {
+                let retry_at = self.context.now.after(DEAD_LETTER_PAUSE).0;
+                self.note(Note::DeadLetterFailed { stream, reason: shortened(&reason), retry_at });
+            }
+        }
     }
 
     /// Notes how the delivery of a wake went. A late report about an earlier wake changes nothing.
@@ -310,13 +239,13 @@ impl<'a> Transition<'a> {
         let Some(wake) = self.state.wake.as_ref().filter(|wake| wake.id == wake_id) else { return };
         match report {
             Report::Done => {
-                let is_ahead = |(name, cursor): &(&Arc<str>, &Cursor)| match self.tails.get(*name) {
-                    Some(tail) if cursor.is_of(tail) => cursor.offset() > tail.position(self.state.cursors.get(*name)),
+                let is_ahead = |(name, cursor): &(&Arc<str>, &Cursor)| match self.tails.get(name) {
+                    Some(tail) if cursor.is_of(tail) => cursor.offset() > self.state.position(name, tail),
                     _ => false,
                 };
                 let ahead = wake.snapshot.iter().filter(is_ahead);
                 let cursors = ahead.map(|(name, cursor)| (name.clone(), *cursor)).collect();
-                self.emit(Event::Acked { cursors, until: Some(self.lease_end()) });
+                self.emit(Event::Acked { cursors, until: Some(self.lease_end()), note: None });
                 self.end();
             }
             // The receiver or a worker was faster than its answer.
@@ -325,14 +254,26 @@ impl<'a> Transition<'a> {
                 let has_lease = matches!(self.state.config.kind, Kind::Webhook(_));
                 self.emit(Event::Delivered { until: has_lease.then(|| self.lease_end()) });
             }
-            Report::Failed { reason, retry_after } => {
-                let attempts = self.state.failure.as_ref().map_or(0, |failure| failure.attempts);
-                let wait = backoff(attempts, self.context.random).max(retry_after.unwrap_or_default());
-                let retry_at = self.context.now.after(wait.min(RETRY_AFTER_MAX)).0;
-                let reason = reason.chars().take(REASON_CHARS_MAX).collect();
-                self.emit(Event::Failed { reason, retry_at });
+            // The whole list becomes a short one, and a short one half as long.
+            Report::TooLarge(_) if self.state.short_list.is_none() || wake.snapshot.len() > 1 => {
+                let streams = self.state.short_list.map_or(SHORT_LIST_MAX, |_| wake.snapshot.len() / 2);
+                self.note(Note::ShortList(streams));
+                self.end();
             }
+            Report::TooLarge(reason) => self.fail(&reason, None),
+            Report::Failed { reason, retry_after } => self.fail(&reason, retry_after),
         }
+    }
+
+    fn fail(&mut self, reason: &str, retry_after: Option<Duration>) {
+        let attempts = self.state.failure.as_ref().map_or(0, |failure| failure.attempts);
+        let wait = backoff(attempts, self.context.random).max(retry_after.unwrap_or_default());
+        let retry_at = self.context.now.after(wait.min(RETRY_AFTER_MAX)).0;
+        self.emit(Event::Failed { reason: shortened(reason), retry_at });
+    }
+
+    fn note(&mut self, note: Note) {
+        self.emit(Event::Acked { cursors: CursorMap::new(), until: None, note: Some(note) });
     }
 
     fn emit(&mut self, event: Event) {
@@ -350,49 +291,69 @@ impl<'a> Transition<'a> {
 
     fn expire(&mut self) {
         if self.state.wake.as_ref().is_some_and(|wake| self.is_expired(wake)) {
+            self.count_stall();
             self.emit(Event::Ended);
         }
     }
 
     /// Ends the wake. Returns whether another one began.
     fn end(&mut self) -> bool {
+        self.count_stall();
         self.emit(Event::Ended);
         self.wake()
     }
 
-    /// Begins a wake if there is work.
-    fn wake(&mut self) -> bool {
-        let reported = match self.state.config.kind {
-            Kind::Webhook(_) => REPORTED_MAX,
-            Kind::PullWake(_) => 0,
+    /// Counts a lease that ends without progress against the first stream of its list, unless that stream is gone.
+    fn count_stall(&mut self) {
+        let (state, Context { now, random }) = (&self.state, self.context);
+        let Some(wake) = state.wake.as_ref().filter(|wake| wake.until.is_some() && !wake.has_progress) else { return };
+        let first = state.first_of(&wake.snapshot).and_then(|name| self.tails.get_key_value(name));
+        let Some((name, tail)) =
+            first.filter(|(name, tail)| wake.snapshot[*name].is_of(tail) && state.has_work(name, tail))
+        else {
+            return;
         };
-        let Some(stream) = self.state.pending(self.tails).next().map(|(name, _)| name.clone()) else { return false };
-        let pending = self.state.pending(self.tails).take(reported);
-        let snapshot = pending.map(|(name, cursor)| (name.clone(), cursor)).collect();
-        let id = format!("wake_{:032x}", self.context.random);
-        self.emit(Event::Woken { id, at: self.context.now.0, stream, snapshot });
+        let cursor = tail.cursor(state.next_message(name, tail));
+        let before = state.stalls.streams.get(name).filter(|stalled| stalled.cursor == cursor);
+        let attempts = before.map_or(0, |stalled| stalled.attempts).saturating_add(1);
+        // Without a pause no time is stored: the clock of the next gateway may be behind.
+        let after = |pause: Duration| if pause.is_zero() { 0 } else { now.after(pause).0 };
+        let mut stalled = Stalled { cursor, attempts, retry_at: after(stalls::pause(attempts, random)), error: None };
+        if state.is_given_up(&stalled) {
+            stalled.retry_at = 0;
+        }
+        let retry_at = after(state.stalls.pause_of_all(name, random));
+        self.note(Note::Stalled { stream: name.clone(), stalled, retry_at });
+    }
+
+    /// Begins a wake if there is work, and neither a pause nor a limit is in the way.
+    fn wake(&mut self) -> bool {
+        if self.update_status().is_err() || self.state.next_wake_at(self.tails).is_none_or(|at| at > self.context.now) {
+            return false;
+        }
+        let is_webhook = matches!(self.state.config.kind, Kind::Webhook(_));
+        // The list of a worker is made when it claims.
+        let short_list = if is_webhook { self.state.short_list } else { Some(SHORT_LIST_MAX) };
+        let snapshot = self.state.hand_out(self.tails, short_list, self.context);
+        let Some(first) = self.state.first_of(&snapshot).cloned() else { return false };
+        self.begin(first, if is_webhook { snapshot } else { CursorMap::new() });
         true
     }
 
-    /// Moves cursors back to the ends of streams that lost bytes in a restore: new bytes could be missed otherwise.
-    fn rewind(&mut self) {
-        let lost = self.state.cursors.iter().filter_map(|(name, cursor)| {
-            let tail = self.tails.get(name).filter(|tail| cursor.is_of(tail) && cursor.offset() > tail.tail)?;
-            Some((name.clone(), tail.cursor(tail.tail)))
-        });
-        let cursors: BTreeMap<_, _> = lost.collect();
-        if !cursors.is_empty() {
-            self.emit(Event::Acked { cursors, until: None });
-        }
+    fn begin(&mut self, stream: Arc<str>, snapshot: CursorMap) {
+        let id = format!("wake_{:032x}", self.context.random);
+        self.emit(Event::Woken { id, at: self.context.now.0, stream, snapshot });
     }
 
-    /// Removes the cursors of streams that no longer exist, once there are many.
-    fn forget(&mut self) {
-        let is_gone = |name: &&Arc<str>| !self.tails.contains_key(*name) && !self.state.explicit.contains(*name);
-        let gone: Vec<_> = self.state.cursors.keys().filter(is_gone).cloned().collect();
-        if gone.len() >= GONE_MIN.max(self.state.cursors.len() / 4) {
-            self.emit(Event::Forgotten { streams: gone });
+    /// Brings the status up to date with the streams. Fails while a limit is exceeded.
+    fn update_status(&mut self) -> Result<(), SubscriptionError> {
+        self.forget_stalls();
+        let checked = self.state.check_size(self.tails);
+        let exceeded = checked.as_ref().err().map(ToString::to_string);
+        if exceeded != self.state.exceeded {
+            self.note(Note::Exceeded(exceeded));
         }
+        checked
     }
 
     fn check_fence(&self, token: Option<&str>, wake_id: &str, generation: u64) -> Result<(), SubscriptionError> {
@@ -402,46 +363,34 @@ impl<'a> Transition<'a> {
         if is_current { Ok(()) } else { Err(SubscriptionError::Fenced) }
     }
 
-    /// The new cursor; `None` if the stream was deleted meanwhile, or may have been.
+    /// The new cursor; `None` if it does not move, or if the stream was deleted meanwhile or may have been.
     fn check_ack(&self, ack: &Ack) -> Result<Option<(Arc<str>, Cursor)>, SubscriptionError> {
         let name = ack.stream.trim_matches('/');
         let refuse = |problem| Err(SubscriptionError::InvalidOffset { stream: name.to_owned(), problem });
         let Some((name, tail)) = self.tails.get_key_value(name) else {
-            let is_linked = self.state.explicit.contains(name)
-                || self.state.pattern().is_some_and(|pattern| pattern.matches(name))
-                    && !self.state.config.is_own_wake_stream(name);
+            let is_linked = self.state.linked().contains(name);
             return if is_linked { Ok(None) } else { refuse("the subscription does not have this stream") };
         };
-        let position = tail.position(self.state.cursors.get(name));
+        let position = self.state.position(name, tail);
         let wake = self.state.wake.as_ref();
         let is_replaced = wake.is_some_and(|wake| wake.has_earlier(name, tail));
         // The worker found this fork by itself, and may have read an earlier one. The next wake hands it out.
         let is_handed_out = wake.is_some_and(|wake| wake.snapshot.is_empty() || wake.snapshot.contains_key(name));
-        let is_uncertain = tail.fork.is_some() && !is_handed_out && position == tail.start;
+        let is_uncertain = tail.is_fork && !is_handed_out && position == tail.start;
         match ack.offset.parse::<Offset>() {
             Err(_) => refuse("use the Stream-Next-Offset after the last message that was processed"),
-            Ok(Offset::ZERO) if position == tail.start => Ok(Some((name.clone(), tail.cursor(position)))),
+            Ok(Offset::ZERO) if position == tail.start => Ok(None),
             Ok(at) if is_replaced || at.number() != tail.tail.number() => {
                 refuse("it belongs to an earlier stream of this name")
             }
             Ok(at) if at < position => refuse("a later offset was acknowledged before"),
             Ok(at) if at > tail.tail => refuse("it is after the end of the stream"),
-            Ok(_) if is_uncertain => Ok(None),
+            Ok(at) if at == position || is_uncertain => Ok(None),
             Ok(at) => Ok(Some((name.clone(), tail.cursor(at)))),
         }
     }
 }
 
-fn check_size(state: &State) -> Result<(), SubscriptionError> {
-    let links = state.cursors.len().max(state.explicit.len());
-    match links > LINKS_MAX || state.name_bytes() > NAME_BYTES_MAX {
-        true => Err(SubscriptionError::TooManyStreams(links.min(LINKS_MAX))),
-        false => Ok(()),
-    }
-}
-
-/// The pause after an attempt: doubled each time, and up to a fifth shorter or longer.
-fn backoff(attempts: u32, random: u128) -> Duration {
-    let pause = FIRST_BACKOFF.saturating_mul(1 << attempts.min(6)).min(MOST_BACKOFF);
-    pause.mul_f64(0.8 + (random % 1000) as f64 / 2500.0)
+fn shortened(reason: &str) -> String {
+    reason.chars().take(REASON_CHARS_MAX).collect()
 }

@@ -3,17 +3,18 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use http::header::{ACCEPT, CONNECTION, CONTENT_TYPE, HOST, RETRY_AFTER, USER_AGENT};
-use http::{HeaderName, Request, Response};
+use http::{HeaderName, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use serde::Deserialize;
 use tokio::time::{Instant, timeout, timeout_at};
+use ursula_common::Millis;
 use ursula_tls::Connector;
 
 use crate::network::{Network, Socket};
@@ -56,9 +57,9 @@ pub enum SendError {
         /// Host and port.
         target: String,
         /// The status with its name.
-        status: String,
-        /// How long the receiver wants to be left alone.
-        retry_after: Option<Duration>,
+        status: StatusCode,
+        /// Its header `Retry-After`.
+        retry_after: Option<String>,
     },
     /// There was no complete answer.
     #[error("no complete answer from {target}: {reason}")]
@@ -71,10 +72,20 @@ pub enum SendError {
 }
 
 impl SendError {
-    /// How long the receiver wants to be left alone.
-    pub fn retry_after(&self) -> Option<Duration> {
+    /// Whether the receiver refused the request because of its size.
+    pub fn is_too_large(&self) -> bool {
+        matches!(self, SendError::Refused { status: StatusCode::PAYLOAD_TOO_LARGE, .. })
+    }
+
+    /// How long the receiver wants to be left alone. It names seconds or a date.
+    pub fn retry_after(&self, now: Millis) -> Option<Duration> {
         match self {
-            SendError::Refused { retry_after, .. } => *retry_after,
+            SendError::Refused { retry_after, .. } => {
+                let text = retry_after.as_deref()?.trim();
+                let until = || httpdate::parse_http_date(text).ok()?.duration_since(UNIX_EPOCH).ok();
+                let left = || until()?.checked_sub(Duration::from_millis(now.0));
+                text.parse().ok().map(Duration::from_secs).or_else(left)
+            }
             SendError::Unsafe(_) | SendError::Unreachable { .. } | SendError::Lost { .. } => None,
         }
     }
@@ -194,9 +205,8 @@ async fn ask(socket: Socket, target: &Target, body: Bytes, signature: &str) -> R
 async fn read(response: Response<Incoming>, target: &Target) -> Result<Answer, SendError> {
     let (head, body) = response.into_parts();
     if !head.status.is_success() {
-        let seconds = head.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.trim().parse().ok());
-        let (target, status) = (target.to_string(), head.status.to_string());
-        return Err(SendError::Refused { target, status, retry_after: seconds.map(Duration::from_secs) });
+        let retry_after = head.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()).map(str::to_owned);
+        return Err(SendError::Refused { target: target.to_string(), status: head.status, retry_after });
     }
     match Limited::new(body, ANSWER_BYTES_MAX).collect().await {
         Ok(body) => {

@@ -152,7 +152,8 @@ fn refusals() -> impl Iterator<Item = SubscriptionError> {
             }
             SubscriptionError::AlreadyClaimed { .. } => SubscriptionError::NoPendingWork,
             SubscriptionError::NoPendingWork => SubscriptionError::TooManyStreams(1),
-            SubscriptionError::TooManyStreams(_) => return None,
+            SubscriptionError::TooManyStreams(_) => SubscriptionError::NamesTooLong,
+            SubscriptionError::NamesTooLong => return None,
         })
     };
     std::iter::successors(Some(SubscriptionError::Invalid(String::new())), next)

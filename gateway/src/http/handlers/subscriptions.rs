@@ -7,23 +7,23 @@ use ursula_protocol::{ControlAction, ControlParts, WorkerAction, control, respon
 use ursula_subscriptions::{AckBody, AddBody, ClaimBody, Config, ReleaseBody, SubscriptionError, SubscriptionId};
 use ursula_tokens::Permission;
 
-use super::{Answer, Refusal as Response, upload};
+use super::{Answer, HandlerError, upload};
 use crate::app::App;
 use crate::http::access::Caller;
 use crate::services::subscriptions::{RequestError, SubscriptionKey};
 
-impl From<RequestError> for Response {
-    fn from(failed: RequestError) -> Response {
+impl From<RequestError> for HandlerError {
+    fn from(failed: RequestError) -> HandlerError {
         match failed {
             RequestError::Refused(refusal) => refusal.into(),
-            RequestError::Error(error) => error.into(),
+            RequestError::Cluster(error) => error.into(),
         }
     }
 }
 
-impl From<SubscriptionError> for Response {
-    fn from(refusal: SubscriptionError) -> Response {
-        Response(control::refused(&refusal))
+impl From<SubscriptionError> for HandlerError {
+    fn from(refusal: SubscriptionError) -> HandlerError {
+        HandlerError(control::refused(&refusal))
     }
 }
 
@@ -45,18 +45,18 @@ pub(super) async fn serve(gateway: &App, parts: ControlParts, caller: &Caller, b
             manage(&id)?;
             let config = Config::parse(body)?;
             gateway.access.permit_reading(caller, &config.selection(&bucket)).await?;
-            if let Some(stream) = config.wake_stream_name() {
+            for stream in config.own_streams() {
                 gateway.access.permit_on(caller, Permission::Append, &bucket, stream)?;
             }
             let (is_new, view) = all.create(&key(id), config).await?;
             Ok(control::subscription(&view, is_new))
         }
-        ControlAction::Describe(id) => {
+        ControlAction::Describe(id, pending_only) => {
             let managed = manage(&id);
             if claims(&id).is_err() {
                 managed.clone()?;
             }
-            let view = all.describe(&key(id)).await?;
+            let view = all.describe(&key(id), pending_only).await?;
             // Workers look for the wake stream. The URL of a receiver may contain a secret.
             if !view.has_workers() {
                 managed?;

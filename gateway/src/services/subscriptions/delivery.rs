@@ -1,119 +1,142 @@
-//! Checks a subscription, and delivers its wakes.
+//! Sends what subscriptions send: webhooks, events of wakes and dead letters. Notes the results in their logs.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::sleep;
+use serde::Serialize;
+use tracing::{debug, warn};
+use ursula_common::limits::APPEND_BYTES_MAX;
 use ursula_common::verb::{Append, Op, Producer, Reply};
-use ursula_common::{ContentType, Error, StreamKey};
-use ursula_subscriptions::{Delivery, Due, Report, SubscriptionError, WakeEvent};
+use ursula_common::{BucketName, ContentType, Error, Offset, StreamKey, json, pieces};
+use ursula_subscriptions::{DeadLetter, DeadLetterEvent, Delivery, Report, Tail};
 
-use super::store::SubscriptionKey;
-use super::watched::Checked;
-use super::{RequestError, Subscriptions};
+use super::RequestError;
+use super::check::DueDelivery;
+use super::shares::Shares;
+use super::store::{Needs, Store, SubscriptionKey};
+use super::tracker::record_at;
+use super::webhooks::Webhooks;
+use crate::backoff::Backoff;
+use crate::cluster::Cluster;
 
-/// How often the result of a delivery is noted before it is given up. The delivery is repeated then.
-const REPORTS_MAX: u32 = 5;
-const REPORT_PAUSE: Duration = Duration::from_millis(200);
+/// How long the result of a delivery is offered to the log. Otherwise the delivery is repeated.
+const REPORT_TIME: Duration = Duration::from_secs(1);
 
-/// A delivery that is due.
-pub(super) struct DueDelivery {
-    pub(super) wake_id: String,
-    delivery: Delivery,
+/// Delivers for all subscriptions of the cluster, while this gateway wakes workers.
+pub(super) struct Deliverer {
+    cluster: Cluster,
+    store: Arc<Store>,
+    webhooks: Arc<dyn Webhooks>,
+    shares: Shares,
 }
 
-/// The end of a delivery.
-pub(super) struct Delivered {
-    pub(super) wake_id: String,
-}
+impl Deliverer {
+    pub(super) fn new(cluster: Cluster, store: Arc<Store>, webhooks: Arc<dyn Webhooks>) -> Deliverer {
+        Deliverer { cluster, store, webhooks, shares: Shares::new() }
+    }
 
-impl Subscriptions {
-    /// Ends a lease that was not renewed, and begins a wake if there is work. `None` if the subscription does not exist.
-    pub(super) async fn check(&self, key: &SubscriptionKey) -> Result<Option<Box<Checked>>, RequestError> {
-        let Some(known) = self.load(key).await? else { return Ok(None) };
-        self.compact(key, &known).await?;
-        let now = self.0.clock.now();
-        let is_due = match known.state.due() {
-            None => known.state.wake.is_none(),
-            Some(Due::Delivery(at) | Due::Expiry(at)) => at <= now,
-        };
-        if !is_due {
-            return Ok(Some(Box::new(Checked::new(&known.state, None))));
-        }
-        let decide = self.decide(
-            key,
-            Some(&[]),
-            |_| Ok(()),
-            |transition| {
-                transition.check();
-                Ok(())
-            },
-        );
-        let (known, tails) = match decide.await {
-            Ok(decided) => (decided.known, decided.tails),
-            Err(RequestError::Refused(SubscriptionError::NotFound)) => return Ok(None),
-            Err(failed) => return Err(failed),
-        };
-        let is_due = matches!(known.state.due(), Some(Due::Delivery(at)) if at <= self.0.clock.now());
-        let delivery = known.state.delivery(key.id.as_str(), &tails).filter(|_| is_due);
-        let wake = known.state.wake.as_ref();
-        let due = delivery.zip(wake).map(|(delivery, wake)| DueDelivery { wake_id: wake.id.clone(), delivery });
-        Ok(Some(Box::new(Checked::new(&known.state, due))))
+    pub(super) fn webhooks_in_flight(&self) -> usize {
+        self.shares.in_flight()
     }
 
     /// Delivers a wake and notes the result.
-    pub(super) async fn deliver(&self, key: &SubscriptionKey, due: DueDelivery) -> Delivered {
-        let DueDelivery { wake_id, delivery } = due;
-        let report = match &delivery {
-            Delivery::Webhook { .. } => match self.0.deliveries.acquire().await {
-                Ok(_place) => self.0.webhooks.deliver(&key.bucket, key.id.as_str(), &delivery).await,
-                Err(_) => return Delivered { wake_id },
-            },
-            Delivery::Event { stream, event, producer } => match self.append(key, stream, event, producer).await {
-                Ok(()) => Report::Accepted,
-                Err(error) => Report::Failed { reason: format!("wake_stream {stream}: {error}"), retry_after: None },
-            },
-        };
-        // Only a receiver that is finished moves cursors, and makes the next wake.
-        let streams: Option<&[Arc<str>]> = (report == Report::Done).then_some(&[]);
-        for _ in 0..REPORTS_MAX {
-            let noted = self.decide(
-                key,
-                streams,
-                |_| Ok(()),
-                |transition| {
-                    transition.report(&wake_id, report.clone());
-                    Ok(())
-                },
-            );
-            match noted.await {
-                Err(RequestError::Error(_)) => sleep(REPORT_PAUSE).await,
-                Ok(_) | Err(RequestError::Refused(_)) => break,
+    pub(super) async fn deliver(&self, key: &SubscriptionKey, due: &DueDelivery) {
+        let report = match &due.delivery {
+            Delivery::Webhook { url, .. } => {
+                let _place = self.shares.acquire(&key.bucket, url).await;
+                self.webhooks.deliver(&key.bucket, key.id.as_str(), &due.delivery).await
             }
+            Delivery::Event { stream, event, producer } => {
+                let producer = Producer { id: producer.as_str().into(), epoch: event.generation, seq: 0 };
+                match self.append(&key.bucket, stream, message(event), producer).await {
+                    Ok(()) => Report::Accepted,
+                    Err(error) => {
+                        Report::Failed { reason: format!("wake_stream {stream}: {error}"), retry_after: None }
+                    }
+                }
+            }
+        };
+        let needs = match report {
+            // These end the wake, and may begin the next one.
+            Report::Done | Report::TooLarge(_) => Needs::Tails,
+            Report::Accepted | Report::Failed { .. } => Needs::Nothing,
+        };
+        let note = || self.store.update(key, needs, |transition| transition.report(&due.wake_id, report.clone()));
+        if let Err(error) = Backoff::NODES.retry(REPORT_TIME, || async { note().await.map(drop) }).await {
+            debug!(bucket = %key.bucket, subscription = %key.id, %error, "the result of a delivery is not noted");
         }
-        Delivered { wake_id }
     }
 
-    /// Appends the event of a wake. A repeated one is stored once.
-    async fn append(
+    /// Moves a message to the dead-letter stream, and then the cursor after it.
+    pub(super) async fn move_dead_letter(
         &self,
         key: &SubscriptionKey,
-        stream: &str,
-        event: &WakeEvent,
-        producer: &str,
-    ) -> Result<(), Error> {
-        let mut body = serde_json::to_vec(event).expect("texts and numbers are valid in JSON");
-        body.push(b',');
+        letter: &DeadLetter,
+    ) -> Result<(), RequestError> {
+        let DeadLetter { target, stream, attempts, .. } = letter;
+        let moved = self.copy(key, letter).await;
+        let moved = moved.map_err(|error| {
+            format!("a message of {stream} cannot be moved to the dead-letter stream {target}: {error}")
+        });
+        self.store
+            .update(key, Needs::Nothing, |transition| transition.report_dead_letter(letter, moved.clone()))
+            .await?;
+        if moved.is_ok() {
+            let offset = letter.cursor.offset();
+            warn!(bucket = %key.bucket, subscription = %key.id, %stream, %offset, attempts, "a message was moved to the dead-letter stream");
+        }
+        Ok(())
+    }
+
+    /// Returns the offset after the message.
+    async fn copy(&self, key: &SubscriptionKey, letter: &DeadLetter) -> Result<Offset, Error> {
+        let source = StreamKey::parse(key.bucket.as_str(), &letter.stream).map_err(|_| Error::Malformed)?;
+        let at = letter.cursor.offset();
+        let (_, range) = self.cluster.read(&source, None, record_at(at)).await?;
+        if !letter.cursor.is_of(&Tail::from(&range.info)) || range.next <= at {
+            return Err(Error::StreamNotFound);
+        }
+        let (record, is_json) = (pieces::join(&range.pieces), range.info.content_type.is_json());
+        let first = if is_json { json::message_ends(&record).next() } else { None };
+        let stored = &record[..first.unwrap_or(record.len())];
+        let next = Offset(range.start.0 + stored.len() as u64);
+        let event = || DeadLetterEvent {
+            subscription_id: key.id.as_str(),
+            stream: &letter.stream,
+            offset: at.to_string(),
+            next: next.to_string(),
+            attempts: letter.attempts,
+            content_type: range.info.content_type.to_string(),
+            data: None,
+            base64: None,
+        };
+        let mut body = message(&event().with_content(stored, is_json));
+        if body.len() > APPEND_BYTES_MAX {
+            // The offsets still lead to the message.
+            body = message(&event());
+        }
+        let producer = Producer { id: letter.producer.as_str().into(), epoch: 0, seq: 0 };
+        self.append(&key.bucket, &letter.target, body, producer).await?;
+        Ok(next)
+    }
+
+    /// Appends a message. A repeated one is stored once.
+    async fn append(&self, bucket: &BucketName, stream: &str, body: Vec<u8>, producer: Producer) -> Result<(), Error> {
+        let key = StreamKey::parse(bucket.as_str(), stream).map_err(|_| Error::Malformed)?;
+        // Earlier versions accepted such a name in a configuration.
+        if key.name.is_internal() {
+            return Err(Error::StreamNotFound);
+        }
         let append = Append {
-            key: StreamKey::parse(key.bucket.as_str(), stream).map_err(|_| Error::Malformed)?,
+            key,
             content_type: Some(ContentType::parse("application/json")),
             body: body.into(),
             close: false,
-            producer: Some(Producer { id: producer.into(), epoch: event.generation, seq: 0 }),
+            producer: Some(producer),
             stream_seq: None,
             expected_offset: None,
         };
-        match self.0.cluster.submit(&Op::Append(append)).await {
+        match self.cluster.submit(&Op::Append(append)).await {
             Ok(Reply::Appended(_)) => Ok(()),
             Ok(_) => Err(Error::OutcomeUnknown),
             // A later wake was announced already.
@@ -121,4 +144,11 @@ impl Subscriptions {
             Err(error) => Err(error),
         }
     }
+}
+
+/// The stored form of a JSON message.
+fn message(value: &impl Serialize) -> Vec<u8> {
+    let mut stored = serde_json::to_vec(value).expect("texts, numbers and checked JSON are valid in JSON");
+    stored.push(b',');
+    stored
 }

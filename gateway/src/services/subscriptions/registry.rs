@@ -1,24 +1,16 @@
 //! Finds all subscriptions of the cluster. Each bucket that ever had one has a small internal stream in the default bucket.
 
-use std::collections::BTreeSet;
-
 use ursula_common::limits::LIST_ITEMS_MAX;
 use ursula_common::selection::Part;
 use ursula_common::{BucketName, Error, StreamName};
 use ursula_subscriptions::SubscriptionId;
 
-use super::Subscriptions;
 use super::store::{KIND, SubscriptionKey};
+use crate::cluster::Cluster;
 use crate::services::internal_log::InternalLog;
 
 /// The kind of the streams that name buckets.
 const BUCKETS: &str = "subscribed";
-
-/// The subscriptions of a cluster.
-pub(super) struct Registered {
-    pub(super) buckets: BTreeSet<BucketName>,
-    pub(super) keys: Vec<SubscriptionKey>,
-}
 
 /// The subscription whose log a stream is.
 pub(super) fn subscription(bucket: &BucketName, stream: &StreamName) -> Option<SubscriptionKey> {
@@ -26,9 +18,9 @@ pub(super) fn subscription(bucket: &BucketName, stream: &StreamName) -> Option<S
     Some(SubscriptionKey { bucket: bucket.clone(), id })
 }
 
-/// Whether a stream names a bucket with subscriptions.
-pub(super) fn is_bucket(bucket: &BucketName, stream: &StreamName) -> bool {
-    *bucket == BucketName::default_bucket() && stream.internal_id(BUCKETS).is_some()
+/// The bucket with subscriptions that a stream names.
+pub(super) fn bucket(bucket: &BucketName, stream: &StreamName) -> Option<BucketName> {
+    BucketName::parse(stream.internal_id(BUCKETS).filter(|_| *bucket == BucketName::default_bucket())?).ok()
 }
 
 /// The names of all these streams.
@@ -37,32 +29,32 @@ pub(super) fn part() -> Part {
 }
 
 /// Notes that a bucket has subscriptions.
-pub(super) async fn add(hub: &Subscriptions, bucket: &BucketName) -> Result<(), Error> {
-    let log = InternalLog::new(&hub.0.cluster, &BucketName::default_bucket(), BUCKETS, bucket.as_str())?;
+pub(super) async fn add(cluster: &Cluster, bucket: &BucketName) -> Result<(), Error> {
+    let log = InternalLog::new(cluster, &BucketName::default_bucket(), BUCKETS, bucket.as_str())?;
     log.create(Vec::new(), None).await.map(drop)
 }
 
-/// Finds all buckets with subscriptions, and all subscriptions.
-pub(super) async fn search(hub: &Subscriptions) -> Result<Registered, Error> {
-    let mut found = Registered { buckets: BTreeSet::new(), keys: Vec::new() };
-    for stream in list(hub, &BucketName::default_bucket(), BUCKETS).await? {
-        let Some(bucket) = stream.internal_id(BUCKETS).and_then(|name| BucketName::parse(name).ok()) else { continue };
-        match list(hub, &bucket, KIND).await {
-            Ok(streams) => found.keys.extend(streams.iter().filter_map(|stream| subscription(&bucket, stream))),
-            // It may come back.
-            Err(Error::BucketNotFound) => {}
-            Err(error) => return Err(error),
-        }
-        found.buckets.insert(bucket);
-    }
-    Ok(found)
+/// The buckets that ever had subscriptions.
+pub(super) async fn buckets(cluster: &Cluster) -> Result<Vec<BucketName>, Error> {
+    let default = BucketName::default_bucket();
+    Ok(list(cluster, &default, BUCKETS).await?.iter().filter_map(|stream| bucket(&default, stream)).collect())
 }
 
-async fn list(hub: &Subscriptions, bucket: &BucketName, kind: &str) -> Result<Vec<StreamName>, Error> {
+/// The subscriptions of a bucket.
+pub(super) async fn search(cluster: &Cluster, bucket: &BucketName) -> Result<Vec<SubscriptionKey>, Error> {
+    match list(cluster, bucket, KIND).await {
+        Ok(streams) => Ok(streams.iter().filter_map(|stream| subscription(bucket, stream)).collect()),
+        // It may come back.
+        Err(Error::BucketNotFound) => Ok(Vec::new()),
+        Err(error) => Err(error),
+    }
+}
+
+async fn list(cluster: &Cluster, bucket: &BucketName, kind: &str) -> Result<Vec<StreamName>, Error> {
     let (prefix, mut found) = (StreamName::internal_prefix(kind), Vec::<StreamName>::new());
     loop {
         let after = found.last().map(ToString::to_string).unwrap_or_default();
-        let (names, more) = hub.0.cluster.list_all(bucket, &prefix, &after, LIST_ITEMS_MAX).await?;
+        let (names, more) = cluster.list_all(bucket, &prefix, &after, LIST_ITEMS_MAX).await?;
         let is_last = names.is_empty() || !more;
         found.extend(names);
         if is_last {

@@ -1,33 +1,54 @@
-//! The states of subscriptions: read from their logs, kept in memory, and changed by one gateway at a time.
+//! The states of subscriptions: read from their logs, kept in memory with their tails, and changed by compare-and-swap.
 
+use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 
-use quick_cache::Weighter;
-use quick_cache::sync::Cache;
-use ursula_common::{BucketName, ClusterId, Error, Offset};
+use quick_cache::sync::{Cache, DefaultLifecycle};
+use quick_cache::{DefaultHashBuilder, OptionsBuilder, Weighter};
+use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::time::{Instant, timeout};
+use ursula_common::{BucketName, Clock, ClusterId, Error, Millis, Offset};
 use ursula_subscriptions::{
-    Context, Event, State, SubscriptionError, SubscriptionId, Tails, Transition, decode, encode,
+    Config, Context, Event, FINISHED_MIN, State, SubscriptionError, SubscriptionId, Tails, Transition, decode, encode,
 };
 
-use super::{RequestError, Subscriptions};
+use super::RequestError;
+use super::tracker::{Lister, Tracker};
+use crate::cluster::Cluster;
+use crate::metrics::Metrics;
 use crate::services::internal_log::InternalLog;
+use crate::services::register::{compare_and_swap, unless_conflict};
 
 /// The kind of the internal streams with logs of subscriptions.
 pub(super) const KIND: &str = "subscriptions";
-/// Memory for states. A state that was dropped is read again.
-const CACHE_BYTES: u64 = 64 << 20;
+/// Memory for states, and for tails. What was dropped is read again.
+const STATES_BYTES: u64 = 64 << 20;
+const TAILS_BYTES: u64 = 128 << 20;
 const CACHED_EXPECTED: usize = 10_000;
+const ENTRY_BYTES: u64 = 1024;
 /// The log is replaced by a whole state at this size, or at a multiple of the size of the state.
 const LOG_BYTES_MIN: u64 = 64 << 10;
 const LOG_STATES_MAX: u64 = 4;
-/// How often a decision is repeated because another gateway was faster.
-const TRIES_MAX: u32 = 100;
+/// How long a decision waits for the earlier ones of its subscription in this gateway.
+const TURN_TIMEOUT: Duration = Duration::from_secs(10);
+/// Pause after an attempt to remove finished streams has removed none.
+const RETIREMENT_PAUSE: Duration = Duration::from_secs(1);
 
 /// A subscription of a bucket.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct SubscriptionKey {
     pub(crate) bucket: BucketName,
     pub(crate) id: SubscriptionId,
+}
+
+/// Reads and changes subscriptions.
+pub(super) struct Store {
+    cluster: Cluster,
+    clock: Arc<dyn Clock>,
+    metrics: Arc<Metrics>,
+    states: Weighed<Arc<Known>>,
+    tails: Weighed<Arc<Mutex<Tracked>>>,
 }
 
 /// A state, and the position in the log after the records that it consists of.
@@ -42,38 +63,58 @@ pub(super) struct Known {
     cluster: Option<ClusterId>,
 }
 
-/// What a decision was made with, after it.
+/// The tails of a subscription, and the newest state that they were used with.
+#[derive(Default)]
+struct Tracked {
+    tracker: Tracker,
+    known: Option<Arc<Known>>,
+    retire_after: Option<Instant>,
+}
+
+/// What a decision needs besides the state.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Needs<'a> {
+    Nothing,
+    /// The tails of the linked streams.
+    Tails,
+    /// Also those of streams that are about to be linked.
+    TailsWith(&'a [Arc<str>]),
+    /// The tails. Finished streams leave the state first, if there are many.
+    Retirement,
+}
+
+/// The result of a decision. While it has tails, other decisions about the subscription wait.
 pub(super) struct Decided<T> {
     pub(super) answer: T,
     pub(super) known: Arc<Known>,
-    pub(super) tails: Tails,
+    tracked: Option<OwnedMutexGuard<Tracked>>,
 }
 
-#[derive(Clone)]
-pub(super) struct Weight;
-
-impl Weighter<SubscriptionKey, Arc<Known>> for Weight {
-    fn weight(&self, _: &SubscriptionKey, known: &Arc<Known>) -> u64 {
-        // Text in a log takes about as much as what it describes.
-        1024 + 2 * (known.whole_bytes + known.more_bytes)
+impl<T> Decided<T> {
+    /// The tails that the decision was made with, if it needed them.
+    pub(super) fn tails(&self) -> Option<&Tails> {
+        self.tracked.as_ref().map(|tracked| &tracked.tracker.tails)
     }
 }
 
-pub(super) type StateCache = Cache<SubscriptionKey, Arc<Known>, Weight>;
+impl Store {
+    pub(super) fn new(cluster: Cluster, clock: Arc<dyn Clock>, metrics: Arc<Metrics>) -> Store {
+        Store { cluster, clock, metrics, states: cache(STATES_BYTES), tails: cache(TAILS_BYTES) }
+    }
 
-pub(super) fn cache() -> StateCache {
-    Cache::with_weighter(CACHED_EXPECTED, CACHE_BYTES, Weight)
-}
+    pub(super) fn now(&self) -> Millis {
+        self.clock.now()
+    }
 
-impl Subscriptions {
-    pub(super) fn log(&self, key: &SubscriptionKey) -> Result<InternalLog, Error> {
-        InternalLog::new(&self.0.cluster, &key.bucket, KIND, key.id.as_str())
+    /// The memory in use for states, and for tails.
+    pub(super) fn cached_bytes(&self) -> (u64, u64) {
+        (self.states.weight(), self.tails.weight())
     }
 
     /// The current state; `None` if there is no such subscription.
     pub(super) async fn load(&self, key: &SubscriptionKey) -> Result<Option<Arc<Known>>, Error> {
-        let (log, cluster) = (self.log(key)?, self.0.cluster.id());
-        let mut before = self.0.states.get(key).filter(|known| known.cluster == cluster);
+        let (log, cluster) = (self.log(key)?, self.cluster.id());
+        let mut before = self.states.get(key).map(|(known, _)| known).filter(|known| known.cluster == cluster);
         loop {
             let part = match log.read(before.as_ref().map(|known| known.at)).await {
                 Ok(part) => part,
@@ -83,7 +124,8 @@ impl Subscriptions {
                     continue;
                 }
                 Err(Error::StreamNotFound | Error::StreamGone) => {
-                    self.0.states.remove(key);
+                    self.states.remove(key);
+                    self.tails.remove(key);
                     return Ok(None);
                 }
                 Err(error) => return Err(error),
@@ -94,66 +136,112 @@ impl Subscriptions {
             let events = decode(&part.stored).map_err(|_| Error::Malformed)?;
             let bytes = part.stored.len() as u64;
             // Everything before the last whole state is about to be trimmed.
-            let is_whole = events.iter().any(|event| matches!(event, Event::State(_)));
+            let is_whole = events.iter().any(|event| matches!(event, Event::State(_) | Event::StateV2(_)));
             let (whole_bytes, more_bytes) = match &before {
                 Some(known) if !is_whole => (known.whole_bytes, known.more_bytes + bytes),
                 _ => (bytes, 0),
             };
             let state = State::fold(before.map(|known| known.state.clone()), events).ok_or(Error::Malformed)?;
-            let known = Arc::new(Known { state, at: part.next, whole_bytes, more_bytes, cluster });
-            self.0.states.insert(key.clone(), known.clone());
-            return Ok(Some(known));
+            return Ok(Some(self.remember(key, Known { state, at: part.next, whole_bytes, more_bytes, cluster })));
         }
     }
 
-    /// Decides with the current state and the ends of all linked streams, and of `more` streams; `None` if the decision needs
-    /// no streams. `check` looks at the state before that. Repeats both if another gateway was faster.
+    /// Decides with the current state, and again if another gateway was faster. `check` looks at the state before any stream is read.
     pub(super) async fn decide<T>(
         &self,
         key: &SubscriptionKey,
-        more: Option<&[Arc<str>]>,
+        needs: Needs<'_>,
         check: impl Fn(&State) -> Result<(), SubscriptionError>,
         decide: impl Fn(&mut Transition<'_>) -> Result<T, SubscriptionError>,
     ) -> Result<Decided<T>, RequestError> {
-        for _ in 0..TRIES_MAX {
-            let known = self.load(key).await?.ok_or(SubscriptionError::NotFound)?;
+        let (check, decide) = (&check, &decide);
+        compare_and_swap(|| async move {
+            let mut known = self.load(key).await?.ok_or(SubscriptionError::NotFound)?;
             check(&known.state)?;
-            let tails = match more {
-                Some(more) => self.tails(&key.bucket, &known.state, more).await?,
-                None => Tails::new(),
-            };
-            let mut transition = Transition::new(known.state.clone(), &tails, self.context());
+            let (mut tracked, mut will_retire) = (None, false);
+            if !matches!(needs, Needs::Nothing) {
+                let mut locked = self.lock(key).await?;
+                // The tails must not meet a state that is older than the last one.
+                if locked.known.as_ref().is_some_and(|last| last.at > known.at) {
+                    known = self.load(key).await?.ok_or(SubscriptionError::NotFound)?;
+                    check(&known.state)?;
+                }
+                will_retire = Box::pin(self.refresh(key, &mut locked, &known, needs)).await?;
+                tracked = Some(locked);
+            }
+            let no_tails = Tails::default();
+            let tails = tracked.as_ref().map_or(&no_tails, |tracked| &tracked.tracker.tails);
+            let context = Context { now: self.now(), random: rand::random() };
+            let mut transition = Transition::new(known.state.clone(), tails, context);
+            if will_retire {
+                transition.retire();
+            }
             let answer = decide(&mut transition);
             let (state, events) = transition.finish();
-            let known = match events.is_empty() {
-                true => known,
-                false => match self.commit(key, &known, state, &events).await {
-                    Ok(known) => known,
-                    Err(Error::OffsetMismatch { .. } | Error::StreamNotFound | Error::StreamGone) => continue,
-                    Err(error) => return Err(error.into()),
-                },
-            };
-            return Ok(Decided { answer: answer?, known, tails });
-        }
-        Err(Error::Overloaded.into())
+            let Some(known) = unless_conflict(self.commit(key, known, state, &events).await)? else { return Ok(None) };
+            if let Some(tracked) = &mut tracked {
+                tracked.known = Some(known.clone());
+                if will_retire && !events.iter().any(|event| matches!(event, Event::Retired { .. })) {
+                    tracked.retire_after = Some(Instant::now() + RETIREMENT_PAUSE);
+                }
+            }
+            Ok(Some(Decided { answer: answer?, known, tracked }))
+        })
+        .await
     }
 
-    /// Adds the records of a decision to the log.
-    async fn commit(
+    /// A decision that cannot be refused.
+    pub(super) async fn update(
         &self,
         key: &SubscriptionKey,
-        before: &Known,
-        state: State,
-        events: &[Event],
-    ) -> Result<Arc<Known>, Error> {
-        let stored = encode(events);
-        let bytes = stored.len() as u64;
-        let at = self.log(key)?.append(stored, before.at).await?;
-        self.0.metrics.subscriptions.count(events);
-        let Known { whole_bytes, more_bytes, cluster, .. } = *before;
-        let known = Arc::new(Known { state, at, whole_bytes, more_bytes: more_bytes + bytes, cluster });
-        self.0.states.insert(key.clone(), known.clone());
-        Ok(known)
+        needs: Needs<'_>,
+        update: impl Fn(&mut Transition<'_>),
+    ) -> Result<Decided<()>, RequestError> {
+        let decide = |transition: &mut Transition<'_>| {
+            update(transition);
+            Ok(())
+        };
+        self.decide(key, needs, |_| Ok(()), decide).await
+    }
+
+    /// The state of a new subscription, which begins at the ends of its streams, and these.
+    pub(super) async fn first_state(
+        &self,
+        bucket: &BucketName,
+        config: &Config,
+    ) -> Result<(State, Tails), RequestError> {
+        let create =
+            |tails: &Tails, horizon| State::create(config.clone(), tails, horizon, self.now(), &rand::random());
+        let mut horizon = Millis(0);
+        loop {
+            let (state, mut tracker) = (create(&Tails::default(), horizon)?, Tracker::default());
+            let lister = Lister { cluster: &self.cluster, bucket, state: &state, linked: &state.linked() };
+            tracker.refresh(&lister).await?;
+            // Closed streams need no cursors if the horizon is after them.
+            let closed = tracker.tails.iter().filter(|(_, tail)| tail.is_closed).count();
+            let is_large = closed >= FINISHED_MIN || tracker.has_overflowed();
+            if is_large
+                && horizon == Millis(0)
+                && lister.linked.has_wildcard()
+                && let Some(time) = lister.advance_time().await?.filter(|time| *time > horizon)
+            {
+                horizon = time;
+                continue;
+            }
+            return Ok((create(&tracker.tails, horizon)?, tracker.tails));
+        }
+    }
+
+    /// Creates the log of a subscription. Returns whether it is new.
+    pub(super) async fn create_log(&self, key: &SubscriptionKey, state: &State) -> Result<bool, Error> {
+        self.log(key)?.create(encode(&[Event::whole(state)]), None).await.map(|(is_new, _)| is_new)
+    }
+
+    pub(super) async fn delete_log(&self, key: &SubscriptionKey) -> Result<(), Error> {
+        match self.log(key)?.delete().await {
+            Err(Error::StreamNotFound | Error::StreamGone) => Ok(()),
+            deleted => deleted,
+        }
     }
 
     /// Replaces a long log by the whole state. Readers that are not finished begin again.
@@ -161,23 +249,99 @@ impl Subscriptions {
         if known.more_bytes < LOG_BYTES_MIN.max(known.whole_bytes * LOG_STATES_MAX) {
             return Ok(());
         }
-        let log = self.log(key)?;
-        let whole = encode(&[Event::State(Box::new(known.state.clone()))]);
-        match log.append(whole, known.at).await {
-            Ok(_) => log.trim(known.at).await,
-            // Another gateway was faster; the next check tries again.
-            Err(Error::OffsetMismatch { .. } | Error::StreamNotFound | Error::StreamGone) => Ok(()),
-            Err(error) => Err(error),
+        // Decisions of this gateway wait, or a busy subscription would always be faster.
+        let _turn = self.lock(key).await?;
+        let (log, Some(known)) = (self.log(key)?, self.load(key).await?) else { return Ok(()) };
+        match unless_conflict(log.append(encode(&[Event::whole(&known.state)]), known.at).await)? {
+            Some(_) => log.trim(known.at).await,
+            // The next check tries again.
+            None => Ok(()),
         }
     }
 
-    /// The log of a new subscription. Returns whether it is new.
-    pub(super) async fn found(&self, key: &SubscriptionKey, state: &State) -> Result<bool, Error> {
-        let stored = encode(&[Event::State(Box::new(state.clone()))]);
-        self.log(key)?.create(stored, None).await.map(|(is_new, _)| is_new)
+    async fn lock(&self, key: &SubscriptionKey) -> Result<OwnedMutexGuard<Tracked>, Error> {
+        let Ok((tracked, _)) =
+            self.tails.get_or_insert_with(key, || Ok::<_, Infallible>((Arc::default(), ENTRY_BYTES)));
+        timeout(TURN_TIMEOUT, tracked.lock_owned()).await.map_err(|_| Error::Overloaded)
     }
 
-    pub(super) fn context(&self) -> Context {
-        Context { now: self.0.clock.now(), random: rand::random() }
+    /// Brings the tails up to date. Returns whether finished streams should leave the state.
+    async fn refresh(
+        &self,
+        key: &SubscriptionKey,
+        tracked: &mut OwnedMutexGuard<Tracked>,
+        known: &Arc<Known>,
+        needs: Needs<'_>,
+    ) -> Result<bool, Error> {
+        let last = tracked.known.replace(known.clone());
+        if last.is_some_and(|last| last.cluster != known.cluster || !last.state.is_same(&known.state)) {
+            tracked.tracker = Tracker::default();
+        }
+        let more = match needs {
+            Needs::TailsWith(more) => more,
+            Needs::Nothing | Needs::Tails | Needs::Retirement => &[],
+        };
+        let linked = known.state.linked().with(more);
+        let lister = Lister { cluster: &self.cluster, bucket: &key.bucket, state: &known.state, linked: &linked };
+        tracked.tracker.refresh(&lister).await?;
+        let will_retire = matches!(needs, Needs::Retirement)
+            && tracked.tracker.tails.should_retire()
+            && tracked.retire_after.is_none_or(|at| at <= Instant::now());
+        if will_retire {
+            tracked.tracker.prepare_retirement(&lister).await?;
+        }
+        let bytes = ENTRY_BYTES + tracked.tracker.tails.memory_bytes() as u64;
+        self.tails.insert(key.clone(), (OwnedMutexGuard::mutex(tracked).clone(), bytes));
+        Ok(will_retire)
     }
+
+    /// Adds the records of a decision to the log.
+    async fn commit(
+        &self,
+        key: &SubscriptionKey,
+        before: Arc<Known>,
+        state: State,
+        events: &[Event],
+    ) -> Result<Arc<Known>, Error> {
+        if events.is_empty() {
+            return Ok(before);
+        }
+        let stored = encode(events);
+        let more_bytes = before.more_bytes + stored.len() as u64;
+        let at = self.log(key)?.append(stored, before.at).await?;
+        self.metrics.subscriptions.count(events);
+        Ok(self
+            .remember(key, Known { state, at, more_bytes, whole_bytes: before.whole_bytes, cluster: before.cluster }))
+    }
+
+    fn remember(&self, key: &SubscriptionKey, known: Known) -> Arc<Known> {
+        // Text in a log takes about as much as what it describes.
+        let (bytes, known) = (ENTRY_BYTES + 2 * (known.whole_bytes + known.more_bytes), Arc::new(known));
+        self.states.insert(key.clone(), (known.clone(), bytes));
+        known
+    }
+
+    fn log(&self, key: &SubscriptionKey) -> Result<InternalLog, Error> {
+        InternalLog::new(&self.cluster, &key.bucket, KIND, key.id.as_str())
+    }
+}
+
+/// A cache of values with their sizes.
+type Weighed<T> = Cache<SubscriptionKey, (T, u64), BySize>;
+
+#[derive(Clone)]
+struct BySize;
+
+impl<T> Weighter<SubscriptionKey, (T, u64)> for BySize {
+    fn weight(&self, _: &SubscriptionKey, (_, bytes): &(T, u64)) -> u64 {
+        *bytes
+    }
+}
+
+/// With one shard, because a value must fit into its shard.
+fn cache<T: Clone>(bytes: u64) -> Weighed<T> {
+    let options =
+        OptionsBuilder::new().shards(1).estimated_items_capacity(CACHED_EXPECTED).weight_capacity(bytes).build();
+    let options = options.expect("invariant: the options are constant and valid");
+    Cache::with_options(options, BySize, DefaultHashBuilder::default(), DefaultLifecycle::default())
 }

@@ -1,10 +1,14 @@
 //! What subscriptions need from webhooks: checked addresses, keys, and requests.
 
+mod signed;
+
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
 use ursula_common::{BucketName, Error};
 use ursula_subscriptions::{Delivery, Report, Signing};
+
+pub(crate) use signed::SignedWebhooks;
 
 /// Sends webhooks. Must check each address again before it connects.
 pub(crate) trait Webhooks: Send + Sync {

@@ -47,7 +47,7 @@ fn a_claim_needs_no_earlier_wake_but_work() {
 fn a_claim_without_work_ends_the_wake_so_that_new_data_makes_another() {
     let mut world = world();
     world.check();
-    world.tails.clear();
+    world.tails.remove("events/a");
     assert_eq!(world.claim("w"), Err(SubscriptionError::NoPendingWork));
     assert!(!world.is_woken());
     world.put("events/b", 1);
@@ -123,8 +123,9 @@ fn done_without_acks_leaves_the_work() {
 fn tokens_open_one_generation_of_one_subscription() {
     let mut world = world();
     let claimed = world.claim("w").expect("a lease");
-    let mut other = World::new(world.state.config.clone(), &[]);
-    other.state = State::create(other.state.config.clone(), &other.tails, Millis(5), &[8; 32]).expect("a subscription");
+    let mut other = World::new((*world.state.config).clone(), &[]);
+    other.state = State::create((*world.state.config).clone(), &other.tails, Millis(0), Millis(5), &[8; 32])
+        .expect("a subscription");
     other.put("events/a", 20);
     let foreign = other.claim("w").expect("a lease");
     let body = ack_body(&claimed.wake_id, 1, &[], true);

@@ -13,7 +13,7 @@ fn work_begins_at_the_end_of_old_streams_and_at_the_beginning_of_new_ones() {
     world.put("events/new", 3);
     world.put("manual/x", 9);
     assert_eq!(world.pending(), [("events/new".to_owned(), 0), ("manual/x".to_owned(), 4)]);
-    let links = world.state.links(&world.tails);
+    let links = world.state.links(&world.tails, false);
     let kinds: Vec<_> = links.iter().map(|link| (&*link.path, link.link_type)).collect();
     assert_eq!(kinds, [("events/new", "glob"), ("events/old", "glob"), ("manual/x", "explicit")]);
 }
@@ -21,7 +21,7 @@ fn work_begins_at_the_end_of_old_streams_and_at_the_beginning_of_new_ones() {
 #[test]
 fn a_stream_that_does_not_exist_can_be_linked() {
     let mut world = events(&[]);
-    let link = &world.state.links(&world.tails)[0];
+    let link = &world.state.links(&world.tails, false)[0];
     assert_eq!((&*link.path, &*link.tail_offset, link.has_pending), ("manual/x", &*text(0), false));
     world.put("manual/x", 1);
     assert_eq!(world.pending(), [("manual/x".to_owned(), 0)]);
@@ -46,7 +46,7 @@ fn links_can_be_added_and_removed() {
         world.decide(|transition| transition.unlink(name));
     }
     world.tails.remove("manual/y");
-    let links = world.state.links(&world.tails);
+    let links = world.state.links(&world.tails, false);
     let kinds: Vec<_> = links.iter().map(|link| (&*link.path, link.link_type)).collect();
     assert_eq!(kinds, [("events/a", "glob"), ("later", "explicit"), ("manual/x", "explicit")]);
 }
@@ -133,7 +133,7 @@ fn cursors_of_deleted_streams_are_forgotten() {
     let streams: Vec<(&str, u64)> = names.iter().map(|name| (&**name, 1)).collect();
     let mut world = events(&streams);
     assert_eq!(world.state.cursors.len(), 4096);
-    names.iter().take(4000).for_each(|name| _ = world.tails.remove(&**name));
+    names.iter().take(4000).for_each(|name| world.tails.remove(name));
     world.check();
     assert_eq!(world.state.cursors.len(), 96);
 }
@@ -141,6 +141,55 @@ fn cursors_of_deleted_streams_are_forgotten() {
 #[test]
 fn a_subscription_has_a_limited_number_of_streams() {
     let tails: Tails = (0..=LINKS_MAX).map(|number| (format!("events/{number}").into(), tail(1))).collect();
-    let created = State::create(pull(r#""pattern":"**""#), &tails, Millis(0), &[0; 32]);
+    let created = State::create(pull(r#""pattern":"**""#), &tails, Millis(0), Millis(0), &[0; 32]);
     assert_eq!(created, Err(SubscriptionError::TooManyStreams(LINKS_MAX)));
+}
+
+#[test]
+fn a_subscription_over_its_limit_says_so_and_recovers_when_a_stream_is_closed() {
+    let tails = (0..=LINKS_MAX).map(|number| (format!("events/{number}").into(), tail(0))).collect();
+    let mut world = World { tails, ..events(&[]) };
+    world.put("events/0", 1);
+    world.check();
+    let reason = world.state.failure_reason().expect("a reason");
+    assert!(reason.contains("more than 32768") && !world.is_woken(), "{reason}");
+    assert_eq!(world.claim_short(), Err(SubscriptionError::TooManyStreams(LINKS_MAX)));
+    assert_eq!(paths(&world.state.links(&world.tails, true)), ["events/0"], "it can be shown");
+    assert!(world.state.next_check(&world.tails, Millis(world.now)).is_some());
+    world.tails.insert("events/1".into(), Tail { is_closed: true, ..tail(0) });
+    world.check();
+    assert_eq!((world.state.status(), world.is_woken()), (Status::Active, true));
+}
+
+#[test]
+fn long_names_are_refused_for_their_size() {
+    let tails: Tails = (0..21_000).map(|number| (format!("{number:0205}").into(), tail(1))).collect();
+    let created = State::create(pull(r#""pattern":"**""#), &tails, Millis(0), Millis(0), &[0; 32]);
+    assert!(created.expect_err("too long").to_string().contains("more than 4 MiB"));
+}
+
+#[test]
+fn a_recreated_stream_whose_offsets_have_wrapped_around_begins_anew() {
+    let mut world = events(&[("events/a", 10)]);
+    world.tails.insert("events/a".into(), Tail { id: StreamId(1844), ..tail(10) });
+    assert_eq!(world.pending(), [("events/a".to_owned(), 0)]);
+}
+
+#[test]
+fn short_lists_are_bounded_and_starve_no_busy_stream() {
+    let mut world = events(&[]);
+    let mut unseen: std::collections::BTreeSet<String> = (0..600).map(|number| format!("events/{number}")).collect();
+    let names = unseen.clone();
+    for round in 1..=12 {
+        names.iter().for_each(|name| world.put(name, round));
+        world.turn += 97;
+        let claimed = world.claim_short().expect("a lease");
+        assert_eq!(claimed.streams.len(), 256);
+        claimed.streams.iter().for_each(|link| _ = unseen.remove(&*link.path));
+        assert_eq!(world.finish(&claimed), Ok(true));
+    }
+    assert!(unseen.is_empty(), "{unseen:?}");
+    let mut world = events(&[]);
+    (0..600).for_each(|number| world.put(&format!("events/{number:01000}"), 1));
+    assert!(serde_json::to_vec(&world.claim_short().expect("a lease")).expect("JSON").len() < 66_000);
 }

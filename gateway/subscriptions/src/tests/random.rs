@@ -1,4 +1,5 @@
-//! Random workers, appends and delays: nothing is lost, and only the holder of the lease makes progress.
+//! Random workers, streams and delays against a model that knows how far each incarnation was processed. The subscription must
+//! hand out exactly the rest, whether its tails are kept between decisions or found again.
 
 use std::collections::BTreeMap;
 
@@ -6,87 +7,202 @@ use proptest::prelude::*;
 
 use super::*;
 
+const ATTEMPTS: u32 = 2;
+
 #[derive(Debug, Clone)]
 enum Step {
     Append(u8, u64),
-    Recreate(u8),
+    Close(u8),
+    Delete(u8),
+    /// A new stream with the offsets of every other one, perhaps a fork.
+    Recreate(u8, bool),
     Wait(u64),
     Check,
-    Claim(u8),
-    /// The worker reports what it read, and perhaps that it is finished.
-    Ack(u8, bool),
+    Retire,
+    /// Another gateway, which knows no streams, goes on.
+    Takeover,
+    DeadLetter,
+    /// A worker, and whether it wants the short list.
+    Claim(u8, bool),
+    /// The worker reports so many streams of its list, and perhaps that it is finished.
+    Ack(u8, usize, bool),
     Release(u8),
 }
 
 fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
-        (0..4u8, 1..9u64).prop_map(|(stream, bytes)| Step::Append(stream, bytes)),
-        (0..4u8).prop_map(Step::Recreate),
-        (0..2 * LEASE_MS).prop_map(Step::Wait),
-        Just(Step::Check),
-        (0..3u8).prop_map(Step::Claim),
-        (0..3u8, any::<bool>()).prop_map(|(worker, done)| Step::Ack(worker, done)),
-        (0..3u8).prop_map(Step::Release),
+        4 => (0..4u8, 1..9u64).prop_map(|(stream, bytes)| Step::Append(stream, bytes)),
+        2 => (0..4u8).prop_map(Step::Close),
+        1 => (0..4u8).prop_map(Step::Delete),
+        2 => (0..4u8, any::<bool>()).prop_map(|(stream, is_fork)| Step::Recreate(stream, is_fork)),
+        1 => (0..2 * LEASE_MS).prop_map(Step::Wait),
+        1 => Just(Step::Check),
+        2 => Just(Step::Retire),
+        1 => Just(Step::Takeover),
+        1 => Just(Step::DeadLetter),
+        4 => (0..2u8, any::<bool>()).prop_map(|(worker, is_short)| Step::Claim(worker, is_short)),
+        4 => (0..2u8, 0..5usize, any::<bool>()).prop_map(|(worker, streams, done)| Step::Ack(worker, streams, done)),
+        1 => (0..2u8).prop_map(Step::Release),
     ]
+}
+
+struct Stream {
+    tail: Tail,
+    written: u64,
+    /// What a worker has read from this incarnation and acknowledged, or what is in the dead-letter stream.
+    processed: u64,
+}
+
+struct Model {
+    world: World,
+    streams: BTreeMap<String, Stream>,
+    /// Each claim, with the incarnations that its worker read.
+    claims: BTreeMap<u8, (Claimed, BTreeMap<String, StreamId>)>,
+    ids: u64,
+}
+
+impl Model {
+    fn create(&mut self, name: &str, is_fork: bool) {
+        self.ids += 1;
+        let tail = Tail { id: StreamId(self.ids), is_fork, ..tail(0) };
+        self.streams.insert(name.to_owned(), Stream { tail, written: 0, processed: 0 });
+        self.world.tails.insert(name.into(), tail);
+    }
+
+    fn change(&mut self, name: &str, change: impl FnOnce(&mut Stream)) {
+        if !self.streams.contains_key(name) {
+            self.create(name, false);
+        }
+        if let Some(stream) = self.streams.get_mut(name).filter(|stream| !stream.tail.is_closed) {
+            change(stream);
+            self.world.tails.insert(name.into(), stream.tail);
+        }
+    }
+
+    /// Like a gateway, reads only the times that the tails ask for.
+    fn date(&mut self, will_retire: bool) {
+        for (name, tail) in self.world.tails.undated(&self.world.state, will_retire) {
+            let written = Some(Millis(self.streams[&*name].written));
+            self.world.tails.insert(name, Tail { written, ..tail });
+        }
+    }
+
+    fn has_lease(&self, claimed: Option<&Claimed>) -> bool {
+        let wake = self.world.state.wake.as_ref().filter(|wake| wake.until.is_some_and(|end| end > self.world.now));
+        wake.is_some_and(|wake| claimed.is_none_or(|claimed| claimed.wake_id == wake.id))
+    }
+
+    fn claim(&mut self, worker: u8, pending_only: bool) {
+        let had_holder = self.has_lease(None);
+        let body = ClaimBody { worker: worker.to_string().into(), pending_only };
+        match self.world.decide(|transition| transition.claim(body)) {
+            Ok(claimed) => {
+                assert!(!had_holder, "two workers have the lease");
+                let pending: Vec<_> = claimed.streams.iter().filter(|link| link.has_pending).collect();
+                assert!(!pending.is_empty() && (!pending_only || pending.len() == claimed.streams.len()));
+                assert!(pending.is_sorted_by_key(|link| self.world.state.stalls.attempts(&link.path)));
+                for link in pending {
+                    assert_eq!(offset(&link.acked_offset), self.streams[&*link.path].processed, "{link:?}");
+                    assert!(self.world.state.stalls.attempts(&link.path) < ATTEMPTS);
+                }
+                let read = self.streams.iter().map(|(name, stream)| (name.clone(), stream.tail.id)).collect();
+                self.claims.insert(worker, (claimed, read));
+            }
+            Err(SubscriptionError::NoPendingWork) => {
+                let is_given_up = |(name, _): &(String, u64)| self.world.state.stalls.attempts(name) >= ATTEMPTS;
+                assert!(self.unprocessed().iter().all(is_given_up));
+            }
+            Err(error) => assert!(had_holder, "{error}"),
+        }
+    }
+
+    fn ack(&mut self, worker: u8, count: usize, done: bool) {
+        let Some((claimed, read)) = self.claims.get(&worker).cloned() else { return };
+        let (before, is_holder) = (self.world.state.clone(), self.has_lease(Some(&claimed)));
+        let handled = claimed.streams.iter().filter(|link| link.has_pending).take(count);
+        let acks: Vec<(&str, u64)> = handled.map(|link| (&*link.path, offset(&link.tail_offset))).collect();
+        if self.world.ack(&claimed, &acks, done).is_err() {
+            return assert_eq!(self.world.state, before, "a refused report changes nothing");
+        }
+        assert!(is_holder);
+        for (name, at) in acks {
+            if let Some(stream) = self.streams.get_mut(name).filter(|stream| stream.tail.id == read[name]) {
+                stream.processed = at;
+            }
+        }
+    }
+
+    fn move_dead_letter(&mut self) {
+        self.world.check();
+        let Some(letter) = self.world.state.dead_letter(Millis(self.world.now)) else { return };
+        let stream = self.streams.get_mut(&*letter.stream).expect("the stream exists");
+        assert!(letter.cursor.is_of(&stream.tail));
+        assert_eq!((letter.cursor.offset().0, letter.attempts), (stream.processed, ATTEMPTS));
+        stream.processed += 1;
+        let next = Offset(stream.processed);
+        self.world.decide(|transition| transition.report_dead_letter(&letter, Ok(next)));
+    }
+
+    fn take(&mut self, step: Step) {
+        self.world.now += 1;
+        let now = self.world.now;
+        match step {
+            Step::Append(stream, bytes) => self.change(&stream.to_string(), |stream| {
+                (stream.tail.tail.0, stream.written) = (stream.tail.tail.0 + bytes, now);
+            }),
+            Step::Close(stream) => self.change(&stream.to_string(), |stream| stream.tail.is_closed = true),
+            Step::Delete(stream) => {
+                self.streams.remove(&stream.to_string());
+                self.world.tails.remove(&stream.to_string());
+            }
+            Step::Recreate(stream, is_fork) => self.create(&stream.to_string(), is_fork),
+            Step::Wait(time) => self.world.now += time,
+            Step::Check => self.world.check(),
+            Step::Retire => {
+                self.date(true);
+                self.world.tails.complete_before = Some(Millis(now));
+                self.world.decide(|transition| transition.retire());
+            }
+            Step::Takeover => {
+                self.world.tails = Tails::of(&self.world.state);
+                self.streams
+                    .iter()
+                    .for_each(|(name, stream)| self.world.tails.insert(name.as_str().into(), stream.tail));
+            }
+            Step::DeadLetter => self.move_dead_letter(),
+            Step::Claim(worker, is_short) => self.claim(worker, is_short),
+            Step::Ack(worker, count, done) => self.ack(worker, count, done),
+            Step::Release(worker) => {
+                if let Some((claimed, _)) = self.claims.get(&worker).cloned() {
+                    assert_eq!(self.has_lease(Some(&claimed)), self.world.release(&claimed).is_ok());
+                }
+            }
+        }
+        self.date(false);
+        self.world.tails.settle(&self.world.state);
+    }
+
+    fn unprocessed(&self) -> Vec<(String, u64)> {
+        let streams = self.streams.iter().filter(|(_, stream)| stream.processed < stream.tail.tail.0);
+        streams.map(|(name, stream)| (name.clone(), stream.processed)).collect()
+    }
 }
 
 proptest! {
     #[test]
-    fn every_append_reaches_a_worker_and_only_one_has_the_lease(steps in prop::collection::vec(step(), 1..80)) {
-        let mut world = World::new(pull(r#""pattern":"*""#), &[]);
-        let mut claims: BTreeMap<u8, Claimed> = BTreeMap::new();
-        let mut incarnations = 0;
+    fn exactly_the_unprocessed_messages_are_handed_out_to_one_worker(steps in prop::collection::vec(step(), 1..120)) {
+        let config = pull(&format!(r#""pattern":"*","dead_letter":{{"stream":"d","max_attempts":{ATTEMPTS}}}"#));
+        let mut model = Model { world: World::new(config, &[]), streams: BTreeMap::new(), claims: BTreeMap::new(), ids: 0 };
         for step in steps {
-            match step {
-                Step::Append(stream, bytes) => {
-                    let name = stream.to_string();
-                    let at = world.tails.get(&*name).map_or(0, |tail| tail.tail.0);
-                    world.put(&name, at + bytes);
-                }
-                Step::Recreate(stream) => {
-                    incarnations += 1;
-                    let first = Offset::first_of(incarnations);
-                    let new = Tail { start: first, earliest: first, tail: first, fork: None };
-                    world.tails.insert(stream.to_string().into(), new);
-                }
-                Step::Wait(time) => world.now += time,
-                Step::Check => world.check(),
-                Step::Claim(worker) => {
-                    let holder = world.state.wake.clone().filter(|wake| wake.until.is_some_and(|end| end > world.now));
-                    match world.claim(&worker.to_string()) {
-                        Ok(claimed) => {
-                            prop_assert!(holder.is_none_or(|wake| wake.holder.is_none()), "two workers have the lease");
-                            prop_assert!(claimed.streams.iter().any(|link| link.has_pending));
-                            claims.insert(worker, claimed);
-                        }
-                        Err(SubscriptionError::NoPendingWork) => prop_assert_eq!(world.pending(), []),
-                        Err(refusal) => prop_assert_eq!(refusal.code(), "ALREADY_CLAIMED"),
-                    }
-                }
-                Step::Ack(worker, done) => {
-                    let Some(claimed) = claims.get(&worker).cloned() else { continue };
-                    let before = world.state.clone();
-                    let read: Vec<_> = claimed.streams.iter().filter(|link| link.has_pending).collect();
-                    let end = |link: &&Link| link.tail_offset.parse::<Offset>().expect("an offset").0;
-                    let acks: Vec<(&str, u64)> = read.iter().map(|link| (&*link.path, end(link))).collect();
-                    let is_holder = before.wake.as_ref().is_some_and(|wake| {
-                        wake.id == claimed.wake_id && wake.until.is_some_and(|end| end > world.now)
-                    });
-                    match world.ack(&claimed, &acks, done) {
-                        Ok(_) => prop_assert!(is_holder),
-                        Err(_) => prop_assert_eq!(&world.state, &before, "a refused report changes nothing"),
-                    }
-                }
-                Step::Release(worker) => {
-                    if let Some(claimed) = claims.get(&worker).cloned() {
-                        let _ = world.release(&claimed);
-                    }
-                }
-            }
+            model.take(step);
+            prop_assert_eq!(model.world.pending(), model.unprocessed());
         }
-        // After all leases ended, whatever is left wakes a worker.
-        world.now += LEASE_MS;
-        world.check();
-        prop_assert!(world.is_woken() || world.pending().is_empty());
+        // After all leases and pauses have ended, whatever is left wakes a worker or is given up.
+        for _ in 0..2 {
+            model.take(Step::Wait(100_000));
+            model.take(Step::Check);
+        }
+        let has_dead_letter = model.world.state.dead_letter(Millis(model.world.now)).is_some();
+        prop_assert!(model.world.is_woken() || has_dead_letter || model.unprocessed().is_empty());
     }
 }

@@ -131,3 +131,42 @@ fn a_request_reports_a_limited_number_of_changes_and_the_next_one_the_others() {
     world.report(&wake_id, Report::Done);
     assert_eq!(world.pending().len(), 904);
 }
+
+#[test]
+fn a_request_that_is_too_large_is_repeated_with_ever_shorter_lists() {
+    let mut world = world();
+    world.put("events/b", 1);
+    let too_large = || Report::TooLarge("413".to_owned());
+    let mut lengths = Vec::new();
+    for _ in 0..3 {
+        assert_eq!((world.state.status(), world.state.due()), (Status::Active, Some(Due::Delivery(Millis(0)))));
+        let (wake_id, _, _, links) = world.request();
+        lengths.push(links.len());
+        world.report(&wake_id, too_large());
+    }
+    assert_eq!((lengths, world.state.failure_reason()), (vec![3, 2, 1], Some("413".to_owned())));
+    let (wake_id, ..) = world.request();
+    world.report(&wake_id, Report::Done);
+    assert_eq!(world.pending().len(), 1, "done acknowledges only what the short list had");
+}
+
+#[test]
+fn a_webhook_can_begin_with_the_short_list() {
+    let mut world = World::new(webhook(r#""pattern":"*","pending_only":true"#), &[("idle", 10)]);
+    world.put("a", 1);
+    world.check();
+    assert_eq!(paths(&world.request().3), ["a"]);
+    assert_eq!(world.decide(|transition| transition.confirm(&webhook(r#""pattern":"*""#))), Ok(()));
+}
+
+#[test]
+fn a_receiver_that_never_calls_back_is_called_less_often() {
+    let mut world = world();
+    for _ in 0..3 {
+        let (wake_id, ..) = world.request();
+        world.report(&wake_id, Report::Accepted);
+        world.now += LEASE_MS;
+        world.check();
+    }
+    assert_eq!((world.state.status(), world.is_woken()), (Status::Failed, false));
+}

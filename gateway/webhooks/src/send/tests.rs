@@ -200,11 +200,16 @@ async fn only_done_ends_the_work() {
 
 #[tokio::test]
 async fn other_answers_are_failures_and_redirects_are_not_followed() {
+    // 21 October 2015, 07:28:01.
+    let now = ursula_common::Millis(1_445_412_481_000);
     let to_other = "location: http://127.0.0.1:9/other\r\n";
     for (status, headers, wanted) in [
         ("500 Internal Server Error", "", None),
         ("503 Service Unavailable", "retry-after: 7\r\n", Some(Duration::from_secs(7))),
         ("429 Too Many Requests", "retry-after: Wed, 21 Oct 2015 07:28:00 GMT\r\n", None),
+        ("429 Too Many Requests", "retry-after: Wed, 21 Oct 2015 07:28:10 GMT\r\n", Some(Duration::from_secs(9))),
+        ("429 Too Many Requests", "retry-after: soon\r\n", None),
+        ("413 Payload Too Large", "", None),
         ("302 Found", to_other, None),
         ("307 Temporary Redirect", to_other, None),
         ("404 Not Found", "", None),
@@ -212,7 +217,8 @@ async fn other_answers_are_failures_and_redirects_are_not_followed() {
         // A second connection would panic.
         let failure = deliver(answer(status, headers, "{\"done\":true}")).await.expect_err(status);
         assert_eq!(failure.to_string(), format!("127.0.0.1:8080 answered {status}"));
-        assert_eq!((failure.name(), failure.retry_after()), ("refused", wanted));
+        assert_eq!((failure.name(), failure.retry_after(now)), ("refused", wanted));
+        assert_eq!(failure.is_too_large(), status.starts_with("413"));
     }
 }
 

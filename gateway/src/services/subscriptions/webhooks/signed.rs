@@ -14,10 +14,10 @@ use ursula_subscriptions::{Delivery, Link, Report, Signing};
 use ursula_tls::Connector;
 use ursula_webhooks::{Answer, Network, Policy, SendError, Sender};
 
-use super::keys::SharedKeys;
-use super::webhooks::Webhooks;
+use super::Webhooks;
 use crate::cluster::Cluster;
 use crate::config::GatewayConfig;
+use crate::services::subscriptions::keys::SharedKeys;
 
 /// Time limit of a request, from the look-up of the host to the end of the answer. Receivers that need longer call back.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -33,8 +33,8 @@ const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'(')
     .remove(b')');
 
-/// See the documentation of the module.
-pub(crate) struct Hooks {
+/// The webhooks of a gateway whose settings allow them.
+pub(crate) struct SignedWebhooks {
     sender: Sender,
     keys: SharedKeys,
     clock: Arc<dyn Clock>,
@@ -53,7 +53,7 @@ struct Body<'a> {
     callback_token: &'a str,
 }
 
-impl Hooks {
+impl SignedWebhooks {
     /// `None` if the settings allow no webhooks.
     ///
     /// # Errors
@@ -63,7 +63,7 @@ impl Hooks {
         cluster: &Cluster,
         clock: Arc<dyn Clock>,
         network: Arc<dyn Network>,
-    ) -> Result<Option<Hooks>, String> {
+    ) -> Result<Option<SignedWebhooks>, String> {
         let policy = Policy::parse(&config.webhook_hosts, config.webhook_loopback)?;
         if policy.allows_nothing() {
             return Ok(None);
@@ -72,7 +72,7 @@ impl Hooks {
         let public_url = config.public_url.clone().unwrap_or_else(own).trim_end_matches('/').to_owned();
         let sender = Sender::new(policy, network, Connector::of_machine(&[b"http/1.1"])?);
         let keys = SharedKeys::new(cluster, clock.clone()).map_err(|error| error.to_string())?;
-        Ok(Some(Hooks { sender, keys, clock, public_url }))
+        Ok(Some(SignedWebhooks { sender, keys, clock, public_url }))
     }
 
     /// The URL of a path under `__ds`.
@@ -95,7 +95,10 @@ impl Hooks {
         let keys = self.keys.get().await.map_err(|error| failed(format!("the server has no keys: {error}"), None))?;
         let signature = keys.sign(&body, self.clock.now());
         let sent = self.sender.send(url, Bytes::from(body), &signature, TIMEOUT).await;
-        sent.map_err(|failure: SendError| failed(&failure, failure.retry_after()))
+        sent.map_err(|error: SendError| match error.is_too_large() {
+            true => Report::TooLarge(error.to_string()),
+            false => failed(&error, error.retry_after(self.clock.now())),
+        })
     }
 }
 
@@ -103,7 +106,7 @@ fn failed(reason: impl ToString, retry_after: Option<Duration>) -> Report {
     Report::Failed { reason: reason.to_string(), retry_after }
 }
 
-impl Webhooks for Hooks {
+impl Webhooks for SignedWebhooks {
     fn check<'a>(&'a self, url: &'a str) -> BoxFuture<'a, Result<(), String>> {
         async move { self.sender.check(url).await.map_err(|refused| format!("webhook.url cannot be used: {refused}")) }
             .boxed()

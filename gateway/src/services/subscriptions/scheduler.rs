@@ -1,0 +1,245 @@
+//! Decides which subscription is checked when, as a pure function from events to actions. `waker.rs` executes them.
+//!
+//! ```text
+//! feeds: names of changed streams -> which idle subscriptions link them? -> check -> deliver
+//! deadlines of leases, pauses and retries -----------------------------------^
+//! ```
+//!
+//! A check reads everything that it needs, so events are only hints: one too many does no harm, and none may be missing. While a
+//! wake is under way, changes of streams cause no check.
+
+mod queue;
+mod watched;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tokio::time::Instant;
+use ursula_common::limits::SELECTED_MAX;
+use ursula_common::selection::Part;
+use ursula_common::{BucketName, GroupId, Millis, Selection, StreamName};
+
+use super::check::{Checked, DueDelivery};
+use super::feeds::{FeedEvent, Followed};
+use super::registry;
+use super::store::{KIND, SubscriptionKey};
+use queue::TaskQueue;
+use watched::WatchedSet;
+
+/// Feeds are opened again this time after a new subscription, with all that came meanwhile.
+const SELECT_PAUSE: Duration = Duration::from_millis(20);
+/// Pause before a failed task is repeated.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Work that reads the cluster. It never runs twice at the same time.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Task {
+    /// Lists the buckets that ever had subscriptions.
+    ListBuckets,
+    /// Lists the subscriptions of a bucket.
+    Search(BucketName),
+    Check(SubscriptionKey),
+}
+
+/// What the scheduler learns.
+#[derive(Debug)]
+pub(super) enum Event {
+    Feed(FeedEvent),
+    Listed(Vec<BucketName>),
+    Searched(BucketName, Vec<SubscriptionKey>),
+    /// Without a result the subscription does not exist.
+    Checked(SubscriptionKey, Option<Box<Checked>>),
+    Failed(Task),
+    /// The delivery of the wake with this id has ended.
+    Delivered(SubscriptionKey, String),
+    /// The time of [`Scheduler::next_due`] has come.
+    Due,
+}
+
+/// What the scheduler wants done.
+#[derive(Debug)]
+pub(super) enum Action {
+    Start(Task),
+    Deliver(SubscriptionKey, Box<DueDelivery>),
+    /// Opens all feeds again.
+    Follow(Followed),
+    /// Logs that a subscription has failed for this reason, or without one that it has recovered.
+    Announce(SubscriptionKey, Option<String>),
+}
+
+/// Numbers for metrics.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Counts {
+    pub(super) subscriptions: usize,
+    pub(super) failing: usize,
+    pub(super) running: usize,
+    /// When the oldest wake began that no worker has taken.
+    pub(super) oldest_wake: Option<Millis>,
+}
+
+/// What the gateway that wakes workers knows about all subscriptions of the cluster.
+#[derive(Default)]
+pub(super) struct Scheduler {
+    watched: WatchedSet,
+    queue: TaskQueue,
+    buckets: BTreeSet<BucketName>,
+    /// The version of the followed streams, and when the next one is due.
+    version: u64,
+    select_at: Option<Instant>,
+    /// The version that the feed of each group has.
+    opened: BTreeMap<GroupId, u64>,
+    /// Tasks that must run again when a feed has this version: it did not follow their streams before.
+    uncovered: Vec<(u64, Task)>,
+}
+
+impl Scheduler {
+    /// A scheduler that knows nothing yet, and its first actions.
+    pub(super) fn start() -> (Scheduler, Vec<Action>) {
+        let mut scheduler = Scheduler::default();
+        scheduler.queue.enqueue(Task::ListBuckets);
+        let mut actions = vec![Action::Follow(scheduler.select())];
+        actions.extend(scheduler.queue.start().map(Action::Start));
+        (scheduler, actions)
+    }
+
+    pub(super) fn step(&mut self, event: Event, now: Instant) -> Vec<Action> {
+        let mut actions = Vec::new();
+        match event {
+            Event::Feed(FeedEvent::Changed(names)) => {
+                names.iter().for_each(|(bucket, name)| self.on_change(bucket, name, now))
+            }
+            Event::Feed(FeedEvent::Opened { group, version, has_gap }) => self.on_opened(group, version, has_gap),
+            Event::Listed(buckets) => {
+                self.queue.finish(&Task::ListBuckets);
+                buckets.into_iter().for_each(|bucket| self.on_bucket(bucket, now));
+            }
+            Event::Searched(bucket, keys) => {
+                self.queue.finish(&Task::Search(bucket));
+                let unknown = keys.into_iter().filter(|key| self.watched.get(key).is_none());
+                unknown.for_each(|key| self.queue.enqueue(Task::Check(key)));
+            }
+            Event::Checked(key, checked) => self.on_checked(key, checked, now, &mut actions),
+            Event::Failed(task) => {
+                if let Task::Check(key) = &task {
+                    self.watched.abandon_check(key);
+                }
+                self.queue.finish(&task);
+                self.queue.schedule(task, Some(now + RETRY_PAUSE));
+            }
+            Event::Delivered(key, wake_id) => {
+                let task = Task::Check(key.clone());
+                self.watched.end_delivery(&key, &wake_id, self.queue.is_running(&task));
+                self.queue.enqueue(task);
+            }
+            Event::Due => {
+                self.queue.enqueue_due(now);
+                if self.select_at.take_if(|at| *at <= now).is_some() {
+                    actions.push(Action::Follow(self.select()));
+                }
+            }
+        }
+        actions.extend(self.queue.start().map(Action::Start));
+        actions
+    }
+
+    pub(super) fn next_due(&self) -> Option<Instant> {
+        self.queue.next_due().into_iter().chain(self.select_at).min()
+    }
+
+    pub(super) fn counts(&self) -> Counts {
+        Counts { running: self.queue.running(), ..self.watched.counts() }
+    }
+
+    fn on_change(&mut self, bucket: &str, name: &str, now: Instant) {
+        let (Ok(bucket), Ok(stream)) = (BucketName::parse(bucket), StreamName::parse(name)) else { return };
+        if let Some(key) = registry::subscription(&bucket, &stream) {
+            self.queue.enqueue(Task::Check(key));
+        } else if let Some(bucket) = registry::bucket(&bucket, &stream) {
+            self.on_bucket(bucket, now);
+        } else if !stream.is_internal() {
+            for (key, checked) in self.watched.selecting(&bucket, name) {
+                let task = Task::Check(key.clone());
+                // A running check may find the subscription idle or with other links, and may not have seen this change.
+                if checked.is_idle && checked.linked.contains(name) || self.queue.is_running(&task) {
+                    self.queue.enqueue(task);
+                }
+            }
+        }
+    }
+
+    fn on_opened(&mut self, group: GroupId, version: u64, has_gap: bool) {
+        let before = self.opened.insert(group, version).unwrap_or_default();
+        if has_gap {
+            self.queue.enqueue(Task::ListBuckets);
+            self.watched.keys().for_each(|key| self.queue.enqueue(Task::Check(key.clone())));
+        }
+        let covered = self.uncovered.iter().filter(|(since, _)| (before + 1..=version).contains(since));
+        covered.for_each(|(_, task)| self.queue.enqueue(task.clone()));
+        // The first opening of any other group has a gap.
+        let complete = self.opened.values().min().copied().unwrap_or_default();
+        self.uncovered.retain(|(since, _)| *since > complete);
+    }
+
+    fn on_bucket(&mut self, bucket: BucketName, now: Instant) {
+        let task = Task::Search(bucket.clone());
+        if self.buckets.insert(bucket) {
+            self.cover(task.clone(), now);
+        }
+        self.queue.enqueue(task);
+    }
+
+    fn on_checked(
+        &mut self,
+        key: SubscriptionKey,
+        checked: Option<Box<Checked>>,
+        now: Instant,
+        actions: &mut Vec<Action>,
+    ) {
+        let task = Task::Check(key.clone());
+        self.queue.finish(&task);
+        self.queue.schedule(task.clone(), checked.as_ref().and_then(|checked| checked.due_in).map(|time| now + time));
+        let Some(mut checked) = checked else { return self.watched.remove(&key) };
+        if checked.failure.is_some() != self.watched.get(&key).is_some_and(|before| before.failure.is_some()) {
+            actions.push(Action::Announce(key.clone(), checked.failure.clone()));
+        }
+        let delivery = checked.delivery.take();
+        if self.watched.update(&key, *checked) {
+            self.cover(task, now);
+        }
+        if self.watched.begin_delivery(&key, delivery.as_ref().map(|due| &*due.wake_id)) {
+            actions.extend(delivery.map(|due| Action::Deliver(key, Box::new(due))));
+        }
+    }
+
+    /// Lets the feeds include the streams of a new bucket or subscription, and repeats its task then.
+    fn cover(&mut self, task: Task, now: Instant) {
+        self.uncovered.push((self.version + 1, task));
+        self.select_at.get_or_insert(now + SELECT_PAUSE);
+    }
+
+    /// The next version of the followed streams.
+    fn select(&mut self) -> Followed {
+        let default = BucketName::default_bucket();
+        let mut parts: BTreeMap<&BucketName, Vec<Part>> = BTreeMap::from([(&default, vec![registry::part()])]);
+        for bucket in &self.buckets {
+            parts.entry(bucket).or_default().push(Part::prefix(StreamName::internal_prefix(KIND)));
+        }
+        for selection in self.watched.selections() {
+            parts.entry(selection.bucket()).or_default().extend_from_slice(selection.parts());
+        }
+        let most = SELECTED_MAX / parts.len();
+        let selections = parts.into_iter().map(|(bucket, parts)| {
+            let all = Selection::new(bucket.clone(), parts);
+            match all.parts().len() <= most {
+                true => all,
+                false => Selection::new(bucket.clone(), vec![Part::prefix("")]),
+            }
+        });
+        let selections = selections.collect();
+        self.version += 1;
+        Followed { version: self.version, selections }
+    }
+}
+
+#[cfg(test)]
+mod tests;

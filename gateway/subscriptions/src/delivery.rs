@@ -1,0 +1,159 @@
+//! What a gateway sends for a subscription, when, and how it went.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ursula_common::Millis;
+
+use crate::body::{Link, WakeEvent};
+use crate::config::Kind;
+use crate::cursors::Cursor;
+use crate::state::State;
+use crate::tails::Tails;
+
+const FIRST_BACKOFF: Duration = Duration::from_secs(1);
+const MOST_BACKOFF: Duration = Duration::from_secs(60);
+/// How often a subscription that exceeds a limit is checked. Closing a stream wakes no worker, but may make room.
+const LIMIT_CHECK: Duration = Duration::from_secs(5);
+
+/// What is due next.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Due {
+    /// The delivery of the wake, at this time.
+    Delivery(Millis),
+    /// The end of the lease.
+    Expiry(Millis),
+}
+
+/// What wakes a worker.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Delivery {
+    /// A request to a receiver.
+    Webhook {
+        /// Its URL. It must be checked again before each request.
+        url: String,
+        /// The wake.
+        wake_id: String,
+        /// Its generation.
+        generation: u64,
+        /// All linked streams, or the short list.
+        streams: Vec<Link>,
+        /// For callbacks.
+        callback_token: String,
+    },
+    /// An event for a stream.
+    Event {
+        /// The stream.
+        stream: Arc<str>,
+        /// The event.
+        event: WakeEvent,
+        /// Identifies the subscription as a producer, whose epoch is the generation.
+        producer: String,
+    },
+}
+
+/// How a delivery went.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Report {
+    /// It arrived. For a webhook: status 2xx; the receiver will call back.
+    Accepted,
+    /// The receiver answered with `done: true`: it has processed everything that the request reported.
+    Done,
+    /// The receiver refused the request because of its size, with this reason.
+    TooLarge(String),
+    /// It did not arrive, or the receiver did not answer with 2xx.
+    Failed {
+        /// Why, for people.
+        reason: String,
+        /// The `Retry-After` of the receiver.
+        retry_after: Option<Duration>,
+    },
+}
+
+/// A message that should be moved to the dead-letter stream.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DeadLetter {
+    /// The dead-letter stream.
+    pub target: Arc<str>,
+    /// The stream of the message.
+    pub stream: Arc<str>,
+    /// The position before the message.
+    pub cursor: Cursor,
+    /// How often it was handed out.
+    pub attempts: u32,
+    /// A producer for this message alone, so that a repeated move stores it once.
+    pub producer: String,
+}
+
+impl State {
+    /// What is due next for the wake that is under way.
+    pub fn due(&self) -> Option<Due> {
+        let wake = self.wake.as_ref()?;
+        match wake.until {
+            _ if !wake.is_delivered => {
+                Some(Due::Delivery(Millis(self.failure.as_ref().map_or(0, |failure| failure.retry_at))))
+            }
+            Some(until) => Some(Due::Expiry(Millis(until))),
+            None => None,
+        }
+    }
+
+    /// When to check again for other reasons than the wake that is under way: a pause ends, a message is given up, or a limit may
+    /// no longer be exceeded.
+    pub fn next_check(&self, tails: &Tails, now: Millis) -> Option<Millis> {
+        let given_up = self.stalls.streams.values().filter(|stalled| self.is_given_up(stalled));
+        let next = match (&self.exceeded, &self.wake) {
+            (Some(_), _) => Some(now.after(LIMIT_CHECK)),
+            (None, None) => self.next_wake_at(tails),
+            (None, Some(_)) => None,
+        };
+        given_up.map(|stalled| Millis(stalled.retry_at)).chain(next).min()
+    }
+
+    /// The delivery of the wake that is under way. `id` is that of the subscription.
+    pub fn delivery(&self, id: &str, tails: &Tails) -> Option<Delivery> {
+        let wake = self.wake.as_ref().filter(|wake| !wake.is_delivered)?;
+        Some(match &self.config.kind {
+            Kind::Webhook(url) => Delivery::Webhook {
+                url: url.clone(),
+                wake_id: wake.id.clone(),
+                generation: self.generation,
+                streams: self.links_of_wake(tails, self.short_list.is_some()),
+                callback_token: self.secret.sign(self.generation),
+            },
+            Kind::PullWake(stream) => Delivery::Event {
+                stream: stream.clone(),
+                producer: self.secret.name(),
+                event: WakeEvent {
+                    kind: "wake",
+                    subscription_id: id.into(),
+                    stream: wake.stream.clone(),
+                    generation: self.generation,
+                    ts: wake.since,
+                },
+            },
+        })
+    }
+
+    /// A message that should be moved to the dead-letter stream now.
+    pub fn dead_letter(&self, now: Millis) -> Option<DeadLetter> {
+        let target = self.config.dead_letter.as_ref()?.stream.clone();
+        let mut streams = self.stalls.streams.iter();
+        let (stream, stalled) = streams.find(|(_, stalled)| self.is_given_up(stalled) && stalled.retry_at <= now.0)?;
+        let message = serde_json::to_vec(&(stream, stalled.cursor)).expect("a text and numbers are valid in JSON");
+        let producer = self.secret.name_of(&message);
+        Some(DeadLetter {
+            target,
+            stream: stream.clone(),
+            cursor: stalled.cursor,
+            attempts: stalled.attempts,
+            producer,
+        })
+    }
+}
+
+/// The pause after an attempt: doubled each time, and up to a fifth shorter or longer.
+pub(crate) fn backoff(attempts: u32, random: u128) -> Duration {
+    let pause = FIRST_BACKOFF.saturating_mul(1 << attempts.min(6)).min(MOST_BACKOFF);
+    pause.mul_f64(0.8 + (random % 1000) as f64 / 2500.0)
+}

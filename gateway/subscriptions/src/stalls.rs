@@ -1,0 +1,97 @@
+//! Wakes that a worker or a receiver took and ended without progress. Each counts against the first stream that it handed out.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::cursors::Cursor;
+use crate::delivery::backoff;
+
+/// From this many attempts on, the next wake waits and the subscription shows `failed`. A lost worker causes fewer.
+const ATTEMPTS_TOLERATED: u32 = 3;
+/// Stalled streams that a subscription remembers.
+const STALLED_MAX: usize = 256;
+
+/// The wakes without progress of one subscription.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Stalls {
+    /// Their number since the last progress in any stream.
+    pub(crate) wakes: u32,
+    /// No wake begins before this time, because several streams stalled one after the other.
+    pub(crate) retry_at: u64,
+    pub(crate) streams: BTreeMap<Arc<str>, Stalled>,
+}
+
+/// A stream whose next message was handed out without success.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stalled {
+    /// The position before the message.
+    pub cursor: Cursor,
+    /// How often it was handed out.
+    pub attempts: u32,
+    /// When it is tried again, in milliseconds since 1970.
+    pub retry_at: u64,
+    /// Why it could not be moved to the dead-letter stream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}
+
+impl Stalls {
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == Stalls::default()
+    }
+
+    pub(crate) fn attempts(&self, name: &str) -> u32 {
+        self.streams.get(name).map_or(0, |stalled| stalled.attempts)
+    }
+
+    /// The pause of all streams after one more attempt on this one. A single bad message must not delay the other streams.
+    pub(crate) fn pause_of_all(&self, name: &str, random: u128) -> Duration {
+        let streams = self.streams.len() + usize::from(!self.streams.contains_key(name));
+        pause(self.wakes.saturating_add(1).min(streams as u32), random)
+    }
+
+    pub(crate) fn add(&mut self, name: Arc<str>, stalled: Stalled, retry_at: u64) {
+        (self.wakes, self.retry_at) = (self.wakes.saturating_add(1), retry_at);
+        if self.streams.len() < STALLED_MAX || self.streams.contains_key(&name) {
+            self.streams.insert(name, stalled);
+        }
+    }
+
+    /// The cursor of a stream has moved.
+    pub(crate) fn progress(&mut self, name: &str) {
+        self.streams.remove(name);
+        (self.wakes, self.retry_at) = (0, 0);
+    }
+
+    /// The stalled message of a stream no longer exists.
+    pub(crate) fn remove(&mut self, name: &str) {
+        self.streams.remove(name);
+        if self.streams.is_empty() {
+            *self = Stalls::default();
+        }
+    }
+
+    /// The count that a subscription shows.
+    pub(crate) fn count(&self) -> u32 {
+        self.streams.values().map(|stalled| stalled.attempts).fold(self.wakes, u32::max)
+    }
+
+    /// Why the subscription counts as failed.
+    pub(crate) fn reason(&self) -> Option<String> {
+        if let Some(error) = self.streams.values().find_map(|stalled| stalled.error.clone()) {
+            return Some(error);
+        }
+        let (name, stalled) = self.streams.iter().max_by_key(|(_, stalled)| stalled.attempts)?;
+        let (count, at) = (self.count(), stalled.cursor.offset());
+        (count >= ATTEMPTS_TOLERATED)
+            .then(|| format!("{count} wake-ups ended without an acknowledgement; {name} waits at the offset {at}"))
+    }
+}
+
+/// The pause after so many attempts.
+pub(crate) fn pause(attempts: u32, random: u128) -> Duration {
+    attempts.checked_sub(ATTEMPTS_TOLERATED).map_or(Duration::ZERO, |more| backoff(more, random))
+}

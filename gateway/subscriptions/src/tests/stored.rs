@@ -1,0 +1,47 @@
+//! The literal records in logs.
+
+use super::*;
+
+/// Each kind of record of the first version.
+const FIRST_VERSION: &str = concat!(
+    r#"{"state":{"config":{"kind":{"pull-wake":"w"},"pattern":"*","streams":["x/1"],"lease_ttl_ms":1000},"created_at":5,"#,
+    r#""secret":"c2VjcmV0","explicit":["x/1"],"cursors":{"a":{"o":10},"f":{"o":12,"f":9},"gone":{"o":1}},"generation":6,"#,
+    r#""wake":{"id":"wake_6","since":6,"stream":"a","is_delivered":false}}},"#,
+    r#"{"failed":{"reason":"closed","retry_at":9}},"retried",{"delivered":{"until":null}},"ended","#,
+    r#"{"linked":{"streams":["x/2"],"cursors":{"x/2":{"o":3}}}},{"unlinked":{"stream":"x/1","is_matched":false}},"#,
+    r#"{"forgotten":{"streams":["gone"]}},{"woken":{"id":"wake_7","at":7,"stream":"a","snapshot":{}}},"#,
+    r#"{"claimed":{"worker":"w","until":1007}},{"acked":{"cursors":{"a":{"o":15}},"until":1008}},"#,
+);
+
+#[test]
+fn a_log_of_the_first_version_opens_and_its_lease_goes_on() {
+    let state = State::fold(None, decode(FIRST_VERSION.as_bytes()).expect("records")).expect("a state");
+    let streams = [("a", tail(20)), ("f", fork(9, 10, 14)), ("x/2", tail(4)), ("g", fork(11, 10, 14))];
+    let tails = streams.into_iter().map(|(name, tail)| (name.into(), tail)).collect();
+    let mut world = World { tails, state, now: 8, turn: 0 };
+    let pending = [("a", 15), ("f", 12), ("g", 10), ("x/2", 3)].map(|(name, at)| (name.to_owned(), at));
+    assert_eq!((world.pending(), world.state.cursor_count()), (pending.to_vec(), 3));
+    let token = world.state.secret.sign(7);
+    let body = ack_body("wake_7", 7, &[("a", 20), ("f", 14), ("g", 14), ("x/2", 4)], true);
+    assert_eq!(world.decide(|transition| transition.ack(Some(&token), &body)), Ok(false));
+    assert!(encode(&[Event::whole(&world.state)]).starts_with(br#"{"state":"#), "earlier versions can still read it");
+}
+
+#[test]
+fn new_records_keep_their_form() {
+    let stored = concat!(
+        r#"{"claimed":{"worker":"w","until":9,"snapshot":{"a":{"o":5,"i":1}}}},"#,
+        r#"{"acked":{"cursors":{},"until":null,"note":{"stalled":{"stream":"a","#,
+        r#""stalled":{"cursor":{"o":0,"i":1},"attempts":1,"retry_at":0},"retry_at":0}}}},"#,
+        r#"{"acked":{"cursors":{},"until":null,"note":{"dead_letter_failed":{"stream":"a","reason":"r","retry_at":3}}}},"#,
+        r#"{"acked":{"cursors":{},"until":null,"note":{"dead_lettered":"a"}}},"#,
+        r#"{"acked":{"cursors":{},"until":null,"note":{"vanished":["a"]}}},"#,
+        r#"{"acked":{"cursors":{},"until":null,"note":{"short_list":256}}},"#,
+        r#"{"acked":{"cursors":{},"until":null,"note":{"exceeded":"a limit"}}},"#,
+        r#"{"retired":{"horizon":20,"streams":["a"],"cursors":{}}},"#,
+    );
+    let events = decode(stored.as_bytes()).expect("records");
+    assert_eq!(String::from_utf8_lossy(&encode(&events)), stored);
+    let state = State::fold(Some(World::new(pull(r#""pattern":"*""#), &[]).state), events).expect("a state");
+    assert!(encode(&[Event::whole(&state)]).starts_with(br#"{"state_v2":"#));
+}

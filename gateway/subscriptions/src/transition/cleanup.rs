@@ -1,0 +1,89 @@
+//! Removes what a subscription no longer needs: the cursors of deleted and of finished streams.
+//!
+//! A finished stream still exists, and a stream without a cursor normally begins at its start. The *horizon* tells the two apart:
+//! a closed stream without a cursor is finished if its last record is older. A commit time never changes, and a new stream has
+//! later ones, whatever its name.
+
+use ursula_common::Millis;
+
+use super::Transition;
+use crate::cursors::CursorMap;
+use crate::event::{Event, Note};
+use crate::tails::Tails;
+
+/// Cursors of deleted streams are removed in batches of this size.
+const GONE_MIN: usize = 64;
+/// Cursors of finished streams are removed when there are so many.
+pub const FINISHED_MIN: usize = 1024;
+/// Cursors that one record removes.
+const REMOVED_MAX: usize = 4096;
+/// Closed streams with work that get a cursor, so that the horizon can pass them. More of them hold it back.
+const PINNED_MAX: usize = 1024;
+
+impl Tails {
+    /// Whether there are enough finished streams for [`Transition::retire`].
+    pub fn should_retire(&self) -> bool {
+        self.complete_before.is_some() && self.finished().len() >= FINISHED_MIN
+    }
+}
+
+impl Transition<'_> {
+    /// Moves the horizon as far as the tails allow, and removes the cursors of the finished streams before it.
+    pub fn retire(&mut self) {
+        let Some(complete_before) = self.tails.complete_before else { return };
+        let (state, old) = (&self.state, Millis(self.state.horizon));
+        let (kept, bare): (Vec<_>, Vec<_>) =
+            state.pending(self.tails).partition(|(name, tail)| state.cursor(name, tail).is_some());
+        let (mut closed, open): (Vec<_>, Vec<_>) = bare.into_iter().partition(|(_, tail)| tail.is_closed);
+        closed.sort_by_key(|(_, tail)| tail.written);
+        let room = PINNED_MAX.saturating_sub(kept.iter().filter(|(_, tail)| tail.is_closed).count());
+        let first_unpinned = closed.get(room).map_or(complete_before, |(_, tail)| tail.written.unwrap_or(old));
+        let horizon = complete_before.min(first_unpinned).max(old);
+        let is_before = |written: Option<Millis>| written.is_some_and(|written| written < horizon);
+        let finished = self.tails.finished().filter(|(_, tail)| !tail.has_bytes() || is_before(tail.written));
+        let streams: Vec<_> = finished.map(|(name, _)| name.clone()).take(REMOVED_MAX).collect();
+        if streams.is_empty() {
+            return;
+        }
+        // An open stream may be closed without another record.
+        let passed =
+            closed.into_iter().take(room).filter(|(_, tail)| tail.written.is_none() || is_before(tail.written));
+        let cursors: CursorMap =
+            passed.chain(open).map(|(name, tail)| (name.clone(), tail.cursor(tail.start))).collect();
+        self.emit(Event::Retired { horizon: horizon.0, streams, cursors });
+    }
+
+    /// Moves cursors back to the ends of streams that lost bytes in a restore: new bytes could be missed otherwise.
+    pub(super) fn rewind(&mut self) {
+        let lost = self.tails.active().filter(|(name, tail)| self.state.is_beyond(name, tail));
+        let cursors: CursorMap = lost.map(|(name, tail)| (name.clone(), tail.cursor(tail.tail))).collect();
+        if !cursors.is_empty() {
+            self.emit(Event::Acked { cursors, until: None, note: None });
+        }
+    }
+
+    /// Removes the cursors of streams that no longer exist, once there are many.
+    pub(super) fn forget(&mut self) {
+        let gone = self.tails.gone().iter().filter(|name| self.state.has_cursor(name));
+        let streams: Vec<_> = gone.take(REMOVED_MAX).cloned().collect();
+        if streams.len() >= GONE_MIN {
+            self.emit(Event::Forgotten { streams });
+        }
+    }
+
+    /// Forgets the attempts on messages that were deleted, trimmed or unlinked.
+    pub(super) fn forget_stalls(&mut self) {
+        let is_gone = |name: &str, cursor: &crate::Cursor| {
+            self.tails.get(name).is_none_or(|tail| {
+                !cursor.is_of(tail)
+                    || cursor.offset() != self.state.next_message(name, tail)
+                    || !self.state.has_work(name, tail)
+            })
+        };
+        let gone = self.state.stalls.streams.iter().filter(|(name, stalled)| is_gone(name, &stalled.cursor));
+        let streams: Vec<_> = gone.map(|(name, _)| name.clone()).collect();
+        if !streams.is_empty() {
+            self.note(Note::Vanished(streams));
+        }
+    }
+}
