@@ -7,9 +7,11 @@ import re
 import subprocess
 import sys
 import threading
+from contextlib import suppress
 from pathlib import Path
 
 from ursula_client import AsyncUrsula, Event, Subscription, UrsulaError
+from ursula_client.work import Worker
 
 from .support import Proxy, ServerTest, eventually, in_background, subscribe
 
@@ -117,6 +119,31 @@ class Workers(ServerTest):
         seen: list[int] = []
         subscription.work(lambda event: seen.append(event.data), until_idle=True)
         self.assertEqual(seen, [0, 0])
+
+    def test_a_message_that_always_fails_does_not_hold_up_other_streams(self) -> None:
+        subscription = self.prepare(lease_ms=60_000)
+        self.client.stream(f"{subscription.name}/a").append("bad")
+        self.client.stream(f"{subscription.name}/b").append("good")
+        seen: list[str] = []
+
+        def handle(event: Event) -> None:
+            if event.data == "bad":
+                raise Bad
+            seen.append(event.data)
+
+        def is_done() -> bool:
+            with suppress(Bad):
+                subscription.work(handle, until_idle=True)
+            return seen == ["good"]
+
+        eventually(is_done)
+
+    def test_a_wake_up_of_a_recreated_subscription_is_new(self) -> None:
+        worker = Worker(None, "default", "mail", None, False)  # type: ignore[arg-type]
+        worker._generation, worker._claimed_at = 7, 1000
+        wakes = [("mail", 7, 1000), ("mail", 6, 900), ("other", 8, 1100), ("mail", 8, 1000), ("mail", 1, 1100)]
+        found = [worker._is_new({"subscription_id": name, "generation": number, "ts": at}) for name, number, at in wakes]
+        self.assertEqual(found, [False, False, False, True, True])
 
     def test_serves_asyncio(self) -> None:
         subscription = self.prepare()

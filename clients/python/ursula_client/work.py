@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import math
 import secrets
 from collections.abc import AsyncGenerator, Mapping
 from contextlib import aclosing
@@ -15,7 +16,7 @@ from .errors import NotFoundError, TrimmedError, UrsulaError
 from .events import Event
 from .http import Response
 from .reader import Reader
-from .session import Session
+from .session import Session, log
 
 # How long a worker waits for a wake-up before it asks for work without one.
 WAIT_SECONDS = 60.0
@@ -25,6 +26,7 @@ RENEWALS = 3
 IDLE = ("ALREADY_CLAIMED", "NO_PENDING_WORK")
 # The lease has ended, or a stream was deleted and is another one now. A new claim helps.
 ENDED = ("FENCED", "TOKEN_EXPIRED", "TOKEN_INVALID", "INVALID_OFFSET")
+LOST = "the lease ended while a message of %s was handled, so it may come again: a handler must not block the event loop for %g s"
 
 
 class Worker:
@@ -37,19 +39,20 @@ class Worker:
         self._until_idle = until_idle
         self._wakes = ""
         self._position = events.ZERO
-        self._generation = 0
+        self._generation, self._claimed_at = 0, math.inf
+        """The last wake-up that this worker has claimed, and its time."""
 
     async def events(self) -> AsyncGenerator[Event, None]:
         """The messages to handle. A message is done when the next one is requested."""
         if not self._until_idle:
             await self._find_wakes()
-        body = json.dumps({"worker": self._name}).encode()
+        body = json.dumps({"worker": self._name, "pending_only": True}).encode()
         while True:
             since = asyncio.get_running_loop().time()
             answer = await self._session.ask("POST", f"{self._path}/claim", {"content-type": "application/json"}, body, expected=IDLE)
             if answer.status == 200:
                 claim = json.loads(answer.body)
-                self._generation = claim["generation"]
+                self._generation, self._claimed_at = claim["generation"], claim.get("ts", math.inf)
                 lease = Lease(self._session, self._bucket, self._path, claim, since)
                 async with aclosing(lease.events()) as pending:
                     async for event in pending:
@@ -62,7 +65,7 @@ class Worker:
 
     async def _find_wakes(self) -> None:
         """Finds the wake stream and its tail, before the first claim, so that no later wake-up is missed."""
-        about = json.loads((await self._session.ask("GET", self._path)).body)
+        about = json.loads((await self._session.ask("GET", f"{self._path}?pending_only=true")).body)
         if about["type"] != "pull-wake":
             raise UrsulaError(f"{self._id} is a {about['type']}: it has no workers")
         self._wakes = about["wake_stream"]
@@ -86,7 +89,7 @@ class Worker:
                 async for batch in batches:
                     for event in batch:
                         self._position = event.next
-                        if event.data["subscription_id"] == self._id and event.data["generation"] > self._generation:
+                        if self._is_new(event.data):
                             return
         except TrimmedError as trimmed:
             # Wake-ups were trimmed, so only a claim can tell.
@@ -94,6 +97,12 @@ class Worker:
             return
         # The stream is closed.
         await asyncio.sleep(WAIT_SECONDS)
+
+    def _is_new(self, wake: Mapping[str, Any]) -> bool:
+        """Generations begin again when the subscription is deleted and created again. Then the time tells."""
+        if wake["subscription_id"] != self._id:
+            return False
+        return bool(wake["generation"] > self._generation or wake.get("ts", 0) > self._claimed_at)
 
 
 class Lease:
@@ -122,6 +131,7 @@ class Lease:
                             yield event
                             # A worker without a connection must not outlive its lease.
                             if self._is_lost or asyncio.get_running_loop().time() > self._end:
+                                log.warning(LOST, event.stream, self._seconds)
                                 return
                             self._done[event.stream] = event.next
             renewing.cancel()

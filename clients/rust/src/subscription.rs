@@ -47,6 +47,15 @@ struct About {
 struct Wake {
     subscription_id: String,
     generation: u64,
+    #[serde(default)]
+    ts: u64,
+}
+
+impl Wake {
+    /// Generations begin again when the subscription is deleted and created again. Then the time tells.
+    fn is_after(&self, (generation, ts): (u64, Option<u64>)) -> bool {
+        self.generation > generation || ts.is_some_and(|ts| self.ts > ts)
+    }
 }
 
 impl Subscription {
@@ -103,11 +112,11 @@ impl Subscription {
         let worker = self.worker.clone().unwrap_or_else(|| format!("{:016x}", rand::random::<u64>()).into());
         while !stop.is_complete() {
             let since = Instant::now();
-            let claim = post(&path, "claim", &json!({ "worker": &*worker }));
+            let claim = post(&path, "claim", &json!({ "worker": &*worker, "pending_only": true }));
             let may_have_more = match self.client.send(&claim).await {
                 Ok(response) => {
                     let lease = Lease::new(&self.client, &path, parsed(&response.body)?, since);
-                    wakes.iter_mut().for_each(|wakes| wakes.generation = lease.generation());
+                    wakes.iter_mut().for_each(|wakes| wakes.claimed = lease.wake());
                     lease.work(&mut handler, &stop).await?
                 }
                 Err(error) if IDLE.iter().any(|code| error.has_code(code)) => false,
@@ -127,21 +136,22 @@ impl Subscription {
 
     /// The wake stream from its current tail on.
     async fn wakes(&self, path: &str) -> Result<Wakes, Error> {
-        let about = self.client.send(&Request::new(Method::GET, path.to_owned(), Repeat::Read)).await?;
+        let about =
+            self.client.send(&Request::new(Method::GET, format!("{path}?pending_only=true"), Repeat::Read)).await?;
         let About { kind, wake_stream } = parsed(&about.body)?;
         let name = wake_stream
             .ok_or_else(|| Error::invalid(format!("the subscription {} is a {kind}: it has no workers", self.id)))?;
         let stream = self.client.stream(&name);
         let tail = stream.properties().await?.next_offset().map_or(Position::Start, Position::from);
-        Ok(Wakes { id: self.id.clone(), generation: 0, events: stream.follow(tail), stream })
+        Ok(Wakes { id: self.id.clone(), claimed: (0, None), events: stream.follow(tail), stream })
     }
 }
 
 /// The wake-ups of one subscription.
 struct Wakes {
     id: Arc<str>,
-    /// The last one that this worker has claimed.
-    generation: u64,
+    /// The generation and the time of the last one that this worker has claimed.
+    claimed: (u64, Option<u64>),
     stream: Stream,
     events: Events,
 }
@@ -152,8 +162,8 @@ impl Wakes {
         while let Some(event) = self.events.next().await {
             match event {
                 Ok(event) => {
-                    let Wake { subscription_id, generation } = event.json()?;
-                    if *subscription_id == *self.id && generation > self.generation {
+                    let wake: Wake = event.json()?;
+                    if *wake.subscription_id == *self.id && wake.is_after(self.claimed) {
                         return Ok(());
                     }
                 }

@@ -23,6 +23,8 @@ export interface Claim {
   token: string
   streams: Link[]
   lease_ttl_ms: number
+  /** When the wake-up began. Earlier servers do not tell. */
+  ts?: number
 }
 
 /** A linked stream. Its messages between the offsets are pending. */
@@ -37,6 +39,9 @@ interface Link {
 const RENEWALS = 3
 /** The lease has ended, or a stream was deleted and is another one now. A new claim helps. */
 const ENDED = ["FENCED", "TOKEN_EXPIRED", "TOKEN_INVALID", "INVALID_OFFSET"]
+/** The lease was not renewed in time. */
+const EXPIRED = ["FENCED", "lease_lost"]
+const LOST = "the lease ended before the work was acknowledged, so messages come again; a handler must not block"
 /** The messages were trimmed, or the stream was deleted. */
 const GONE = ["offset_gone", "stream_not_found", "stream_gone"]
 
@@ -84,6 +89,7 @@ export class Lease {
       const isLost = this.#lost.signal.aborted || isOneOf(error, ENDED)
       // The server may still count the lease, for example if a stream was deleted.
       if (isLost) this.#done.clear()
+      if (isOneOf(this.#lost.signal.reason ?? error, EXPIRED)) console.warn(`${this.url}: ${LOST}`)
       // The error of the handler is more important than another one.
       await this.#release().catch(() => {})
       if (!isLost) throw error

@@ -4,7 +4,7 @@ import { UrsulaError } from "./errors.js"
 import { parseJson } from "./events.js"
 import { pause } from "./http.js"
 import { Lease, isOneOf, post } from "./lease.js"
-import type { Handler } from "./lease.js"
+import type { Claim, Handler } from "./lease.js"
 import type { Bucket } from "./many.js"
 import { follow } from "./reader.js"
 import type { Source } from "./reader.js"
@@ -28,7 +28,14 @@ const IDLE = ["ALREADY_CLAIMED", "NO_PENDING_WORK"]
 interface Wake {
   subscription_id: string
   generation: number
+  ts: number
 }
+
+/** The last wake-up that a worker has claimed. */
+type Claimed = Pick<Claim, "generation" | "ts">
+
+/** Generations begin again when the subscription is deleted and created again. Then the time tells. */
+const isAfter = (wake: Wake, { generation, ts = Infinity }: Claimed) => wake.generation > generation || wake.ts > ts
 
 /** A subscription of the type `pull-wake`. */
 export class Subscription<T = unknown, S = never> {
@@ -60,27 +67,27 @@ export class Subscription<T = unknown, S = never> {
     // The tail before the first claim, so that no later wake-up is missed.
     const wakes = untilIdle ? undefined : await this.#wakes(signal)
     let from = wakes?.from ?? ""
-    let generation = 0
+    let claimed: Claimed = { generation: 0 }
     for (;;) {
       signal?.throwIfAborted()
       const since = Date.now()
       try {
-        const { body } = await post(this.bucket, `${this.#url}/claim`, { worker }, { signal })
+        const { body } = await post(this.bucket, `${this.#url}/claim`, { worker, pending_only: true }, { signal })
         const claim = parseJson(body)
-        generation = claim.generation
+        claimed = claim
         if (await new Lease(this.bucket, this.#url, claim, since).work(handler, signal)) continue
       } catch (error) {
         if (!isOneOf(error, IDLE)) throw error
       }
       if (!wakes) return
-      from = await this.#wait(wakes, from, generation, signal)
+      from = await this.#wait(wakes, from, claimed, signal)
     }
   }
 
   /** The wake stream, and its tail. */
   async #wakes(signal?: AbortSignal): Promise<Source & { from: string }> {
     const { http, urlOf } = this.bucket
-    const { body } = await http.send(this.#url, { signal })
+    const { body } = await http.send(`${this.#url}?pending_only=true`, { signal })
     const { type, wake_stream: name } = parseJson(body)
     if (type !== "pull-wake") throw new UrsulaError("wrong_type", `${this.id} is a ${type}: it has no workers`)
     const url = urlOf(name)
@@ -88,14 +95,14 @@ export class Subscription<T = unknown, S = never> {
     return { http, url, from: headers.get("stream-next-offset") ?? "start" }
   }
 
-  /** Returns after a wake-up that is later than `generation`, or after a while, with the position in the wake stream. */
-  async #wait(wakes: Source, from: string, generation: number, signal?: AbortSignal): Promise<string> {
+  /** Returns after a wake-up that is later than `claimed`, or after a while, with the position in the wake stream. */
+  async #wait(wakes: Source, from: string, claimed: Claimed, signal?: AbortSignal): Promise<string> {
     const late = AbortSignal.timeout(WAIT_MS)
     const end = signal ? AbortSignal.any([signal, late]) : late
     try {
       for await (const { data, next } of follow<Wake, never>(wakes, { from, signal: end })) {
         from = next
-        if (data.subscription_id === this.id && data.generation > generation) return from
+        if (data.subscription_id === this.id && isAfter(data, claimed)) return from
       }
       // The stream is closed.
       await pause(WAIT_MS, end)

@@ -56,6 +56,23 @@ suite("subscriptions", () => {
     assert.deepEqual(seen, sent)
   })
 
+  test("a waiting worker is woken by a subscription that was created again", { timeout: 30_000 }, async () => {
+    const { folder, subscription } = await prepare()
+    const [seen, stop] = [new Set<number>(), new AbortController()]
+    await u.stream<number>(`${folder}/a`).append(1)
+    const worker = subscription.work(({ data }) => seen.add(data), { signal: stop.signal })
+    const url = `${server.url}/default/__ds/subscriptions/${subscription.id}`
+    const about = async () => (await (await fetch(`${url}?pending_only=true`)).json()) as { streams: unknown[] }
+    await eventually(async () => (await about()).streams.length === 0, "the acknowledgement")
+    await fetch(url, { method: "DELETE" })
+    const settings = { type: "pull-wake", wake_stream: `wakes/${subscription.id}`, pattern: `${folder}/*` }
+    await subscribe(server, subscription.id, settings)
+    await u.stream<number>(`${folder}/a`).append(2)
+    await eventually(() => seen.has(2), "the message of the new subscription")
+    stop.abort()
+    await worker
+  })
+
   test("a message of a failed handler comes again, and those before it do not", async () => {
     const { folder, subscription } = await prepare()
     for (const n of [1, 2, 3]) await u.stream<number>(`${folder}/a`).append(n)

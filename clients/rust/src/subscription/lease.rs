@@ -26,6 +26,8 @@ pub(super) struct Claim {
     token: String,
     streams: Vec<Link>,
     lease_ttl_ms: u64,
+    /// When the wake-up began. Earlier servers do not tell.
+    ts: Option<u64>,
 }
 
 /// A linked stream. Its messages between the offsets are pending.
@@ -65,8 +67,9 @@ impl<'a> Lease<'a> {
         Lease { client, path, claim, progress: Mutex::new(progress) }
     }
 
-    pub(super) fn generation(&self) -> u64 {
-        self.claim.generation
+    /// The generation and the time of the wake-up.
+    pub(super) fn wake(&self) -> (u64, Option<u64>) {
+        (self.claim.generation, self.claim.ts)
     }
 
     /// Handles the pending messages, and ends the lease. Returns whether there may be more to claim at once.

@@ -50,7 +50,7 @@ async fn messages_are_acknowledged_when_they_are_done() {
     assert_eq!(seen, [1, 2]);
     assert_eq!(requests(&server), ["POST /claim", "GET a?offset=1&format=records", "POST /ack"]);
     let done = json!({ "wake_id": "w", "generation": 7, "acks": [{ "stream": "a", "offset": "3" }], "done": true });
-    assert_eq!(bodies(&server), [json!({ "worker": "me" }), done]);
+    assert_eq!(bodies(&server), [json!({ "worker": "me", "pending_only": true }), done]);
     assert_eq!(server.tokens(), ["", "", "t"]);
 }
 
@@ -90,6 +90,13 @@ async fn deleted_and_trimmed_streams_do_not_stop_a_worker() {
     let server = Scripted::start(script).await;
     assert_eq!(work(&server, None).await.0, [3]);
     assert_eq!(bodies(&server)[1]["acks"][0]["offset"], "4");
+}
+
+#[test]
+fn a_wake_up_of_a_recreated_subscription_is_new() {
+    let wake = |(generation, ts)| super::Wake { subscription_id: "mail".to_owned(), generation, ts };
+    let found = [(7, 1000), (6, 900), (8, 1000), (1, 1100)].map(|at| wake(at).is_after((7, Some(1000))));
+    assert_eq!(found, [false, false, true, true]);
 }
 
 #[tokio::test]
