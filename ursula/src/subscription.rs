@@ -36,6 +36,9 @@ enum SubscriptionCommand {
     Show {
         /// Id of the subscription.
         id: String,
+        /// List only the streams with work.
+        #[arg(long)]
+        pending_only: bool,
     },
     /// Create a subscription, unless it exists with the same settings.
     Create {
@@ -68,6 +71,15 @@ struct Settings {
     /// Wake a program with a request to this URL.
     #[arg(long, value_name = "URL")]
     webhook: Option<String>,
+    /// List all streams in each webhook, not only those with work.
+    #[arg(long, conflicts_with = "wake_stream")]
+    all_streams: bool,
+    /// Move a message to this JSON stream when workers fail on it repeatedly.
+    #[arg(long, value_name = "NAME")]
+    dead_letter: Option<String>,
+    /// The attempts before a message is moved, 1 to 1000. The default of the server is 5.
+    #[arg(long, value_name = "COUNT", requires = "dead_letter")]
+    max_attempts: Option<u32>,
     /// How long a worker keeps its lease without a sign of life, 1000 to 600000. The default of the server is 30000.
     #[arg(long, value_name = "MS")]
     lease: Option<u64>,
@@ -102,8 +114,9 @@ async fn dispatch(arguments: &SubscriptionArguments, output: &Output) -> Result<
     let path = |id: &str| format!("{root}/{}", encoded(id));
     match &arguments.command {
         SubscriptionCommand::Ls => return list(&client, &root, output).await,
-        SubscriptionCommand::Show { id } => {
-            let found = object(&client.send(&Request::new(Method::GET, path(id), Repeat::Read)).await?)?;
+        SubscriptionCommand::Show { id, pending_only } => {
+            let target = format!("{}?pending_only={pending_only}", path(id));
+            let found = object(&client.send(&Request::new(Method::GET, target, Repeat::Read)).await?)?;
             output.result(&show::about(&found), &found);
         }
         SubscriptionCommand::Create { id, settings } => {
@@ -151,13 +164,29 @@ fn unexpected() -> Failure {
 
 impl Settings {
     fn to_json(&self) -> Value {
-        let Settings { pattern, stream, wake_stream, webhook, lease, description } = self;
+        let Settings {
+            pattern,
+            stream,
+            wake_stream,
+            webhook,
+            all_streams,
+            dead_letter,
+            max_attempts,
+            lease,
+            description,
+        } = self;
+        let dead_letter = dead_letter.as_ref().map(|stream| match max_attempts {
+            Some(attempts) => json!({ "stream": stream, "max_attempts": attempts }),
+            None => json!({ "stream": stream }),
+        });
         let fields = [
             ("type", Some(json!(if webhook.is_some() { "webhook" } else { "pull-wake" }))),
             ("pattern", pattern.as_ref().map(|pattern| json!(pattern))),
             ("streams", (!stream.is_empty()).then(|| json!(stream))),
             ("wake_stream", wake_stream.as_ref().map(|name| json!(name))),
             ("webhook", webhook.as_ref().map(|url| json!({ "url": url }))),
+            ("pending_only", (webhook.is_some() && !all_streams).then_some(json!(true))),
+            ("dead_letter", dead_letter),
             ("lease_ttl_ms", lease.map(|ms| json!(ms))),
             ("description", description.as_ref().map(|text| json!(text))),
         ];

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 /// The fields that `ursula subscription show` prints: their names there, and where they are in a response.
-const SHOWN: [(&str, &str); 12] = [
+const SHOWN: [(&str, &str); 15] = [
     ("id", "/id"),
     ("type", "/type"),
     ("status", "/status"),
@@ -16,6 +16,9 @@ const SHOWN: [(&str, &str); 12] = [
     ("created_at", "/created_at"),
     ("generation", "/generation"),
     ("holder", "/holder"),
+    ("pending_only", "/pending_only"),
+    ("dead_letter", "/dead_letter/stream"),
+    ("max_attempts", "/dead_letter/max_attempts"),
 ];
 
 /// One line for a list.

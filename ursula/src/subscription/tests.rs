@@ -23,7 +23,11 @@ fn flags_become_fields() {
     assert_eq!(parsed(&flags), Some(expected));
     let flags = ["--stream", "a", "--stream", "b", "--webhook", "https://example.com/", "--description", "c"];
     let webhook = json!({ "url": "https://example.com/" });
-    let expected = json!({ "type": "webhook", "streams": ["a", "b"], "webhook": webhook, "description": "c" });
+    let expected = json!({ "type": "webhook", "streams": ["a", "b"], "webhook": webhook, "description": "c", "pending_only": true });
+    assert_eq!(parsed(&flags), Some(expected));
+    let flags = ["--pattern", "a", "--webhook", "u", "--all-streams", "--dead-letter", "dead", "--max-attempts", "3"];
+    let dead = json!({ "stream": "dead", "max_attempts": 3 });
+    let expected = json!({ "type": "webhook", "pattern": "a", "webhook": { "url": "u" }, "dead_letter": dead });
     assert_eq!(parsed(&flags), Some(expected));
 }
 
