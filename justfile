@@ -141,6 +141,11 @@ bench-workers:
     cargo build --release -p ursula -p ursula-gateway -p ursula-storage-node
     cargo test --release -p ursula-tests --test it -- --nocapture nightly_a_thousand_workers
 
+# CPU time for each message of a subscription with 200,000 short-lived streams. Goal: at the end at most 1.5 times that at the beginning
+bench-subscriptions *flags:
+    cargo build --release -p ursula
+    python3 -B bench/subscriptions.py {{ flags }}
+
 # Check licences, versions and origins of dependencies; needs cargo-deny
 deny:
     cargo deny check

@@ -67,6 +67,13 @@ groups:
         annotations:
           summary: "a subscription has waited {{ $value | humanizeDuration }} for a worker"
           runbook_url: docs/runbook.md#workwaits
+      - alert: SubscriptionFails
+        expr: max(ursula_gateway_subscriptions_failing) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "subscriptions with the status failed: {{ $value }}"
+          runbook_url: docs/runbook.md#subscriptionfails
       - alert: QueueNearBound
         expr: ursula:queue_fill:ratio > 0.8
         for: 1m

@@ -76,6 +76,21 @@ tests:
               summary: a subscription has waited 6m 20s for a worker
               runbook_url: docs/runbook.md#workwaits
 
+  - name: SubscriptionFails, also when another gateway takes over
+    interval: 5s
+    input_series:
+      - { series: 'ursula_gateway_subscriptions_failing{job="gateways", instance="a"}', values: "2x39 0x40" }
+      - { series: 'ursula_gateway_subscriptions_failing{job="gateways", instance="b"}', values: "0x39 2x40" }
+    alert_rule_test:
+      - { alertname: SubscriptionFails, eval_time: 4m }
+      - alertname: SubscriptionFails
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { severity: warning }
+            exp_annotations:
+              summary: "subscriptions with the status failed: 2"
+              runbook_url: docs/runbook.md#subscriptionfails
+
   - name: RestartsOften with three starts, but not with one
     interval: 5s
     input_series:

@@ -137,6 +137,23 @@ fn append(server: &Server, stream: &str) {
 }
 
 #[test]
+fn a_webhook_that_is_too_large_is_repeated_with_the_short_list() {
+    with_only_loopback("a_webhook_that_is_too_large_is_repeated_with_the_short_list", || {
+        let folder = TempDir::new().expect("a folder");
+        let receiver = Receiver::start(&["HTTP/1.1 413 Content Too Large\r\ncontent-length: 0\r\n\r\n", DONE]);
+        let server = server(&folder);
+        append(&server, "mail/idle");
+        assert_eq!(subscribe(&server, &receiver.url).status, 201);
+        append(&server, "mail/new");
+        assert_eq!(receiver.next().json()["streams"][0]["path"], "mail/idle");
+        let short = receiver.next().json();
+        assert_eq!((&short["streams"][0]["path"], &short["streams"][1]), (&json!("mail/new"), &Value::Null));
+        let shown = parsed(&server.request("GET", MAIL, &[], ""));
+        assert_eq!((&shown["status"], &shown["pending_only"]), (&json!("active"), &json!(true)));
+    });
+}
+
+#[test]
 fn deliveries_continue_after_a_restart() {
     with_only_loopback("deliveries_continue_after_a_restart", || {
         let folder = TempDir::new().expect("a folder");
