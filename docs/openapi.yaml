@@ -846,6 +846,11 @@ paths:
       operationId: describeSubscription
       tags: [Subscriptions]
       summary: Describe a subscription
+      parameters: &subscription-streams
+        - name: pending_only
+          in: query
+          description: Lists only the streams with work.
+          schema: { type: boolean, default: false }
       responses: &subscription-description
         "200": *subscription
         "404": { $ref: "#/components/responses/NotFound" }
@@ -855,6 +860,7 @@ paths:
       operationId: checkSubscription
       tags: [Subscriptions]
       summary: Check that a subscription exists
+      parameters: *subscription-streams
       responses: *subscription-description
     delete:
       operationId: deleteSubscription
@@ -919,6 +925,7 @@ paths:
               required: [worker]
               properties:
                 worker: { type: string, minLength: 1, maxLength: 256 }
+                pending_only: { type: boolean, default: false, description: "Lists only streams with work, at most 256." }
       responses:
         "200":
           description: The worker has the lease.
@@ -1296,6 +1303,14 @@ components:
         webhook: { type: object, required: [url], properties: { url: { type: string, format: uri } } }
         lease_ttl_ms: { type: integer, minimum: 1000, maximum: 600000, default: 30000 }
         description: { type: string, maxLength: 4096 }
+        pending_only: { type: boolean, default: false, description: Webhooks list only streams with work. }
+        dead_letter: &dead-letter
+          description: The JSON stream that takes a message after so many leases without progress.
+          type: object
+          required: [stream]
+          properties:
+            stream: { type: string }
+            max_attempts: { type: integer, minimum: 1, maximum: 1000, default: 5 }
     Subscription:
       type: object
       required: [id, subscription_id, type, lease_ttl_ms, created_at, status, generation]
@@ -1305,7 +1320,7 @@ components:
         type: { enum: [pull-wake, webhook] }
         pattern: { type: string }
         streams:
-          description: The linked streams. Absent in lists.
+          description: The linked streams, without finished ones of the pattern. Absent in lists.
           type: array
           items:
             type: object
@@ -1323,8 +1338,11 @@ components:
         wake_stream: { type: string }
         lease_ttl_ms: { type: integer }
         created_at: { type: string, format: date-time }
-        status: { enum: [active, failed], description: "`failed` while a wake cannot be delivered. It is tried again." }
-        failure: { type: string, description: Why the last wake could not be delivered. }
+        status: { enum: [active, failed], description: "`failed` while wakes cannot be delivered, workers make no progress, or a limit is exceeded." }
+        failure: { type: string, description: Why the status is `failed`. }
+        wakes_without_progress: { type: integer, description: Leases in a row that ended without an acknowledgement. }
+        pending_only: { type: boolean, description: Webhooks list only streams with work. }
+        dead_letter: *dead-letter
         generation: { type: integer, description: The number of wakes. }
         holder: { type: string, description: The worker that has the lease. }
         description: { type: string }
@@ -1341,6 +1359,7 @@ components:
         wake_id: { type: string }
         generation: { type: integer }
         token: { type: string, description: For acknowledgements and the release. }
+        ts: { type: integer, description: "When the wake began, in milliseconds since 1970." }
         lease_ttl_ms: { type: integer }
         streams:
           type: array
