@@ -295,8 +295,13 @@ fn folds() -> Vec<Request> {
         request("pushFold", "/missing/__ds/folds/sum?prefix=", 404).body("sum"),
         request("createStream", "/shop/kept-closed", 201).with(JSON).with("Stream-Closed: true").body("[1,2]"),
         request("createStream", "/shop/kept-wrong", 201).with(JSON).body("[1,\"two\"]"),
-        request("readState", "/shop/__ds/state/kept-closed?live=sse", 200),
-        request("describeState", "/shop/__ds/state/kept-closed?live=sse", 200),
+        request("readState", "/shop/__ds/state/kept-closed?live=sse&patch=true", 200),
+        request("describeState", "/shop/__ds/state/kept-closed?live=sse&patch=true", 200),
+        request("createStream", "/shop/lacking", 201).with(JSON).body("[1]"),
+        request("append", "/shop/lacking", 204).with(JSON).body("[\"two\"]"),
+        request("deleteStream", "/shop/lacking?before=<2>", 204),
+        push("skipping?prefix=lacking&skip-refused=true", 201).body("sum"),
+        request("readState", "/shop/__ds/state/lacking", 200),
     ];
     for operation in ["listFolds", "checkFolds"] {
         requests.push(request(operation, "/shop/__ds/folds", 200));
