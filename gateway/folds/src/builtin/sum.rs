@@ -35,7 +35,9 @@ impl Accumulate for Sum {
     }
 
     fn bytes(&self) -> usize {
-        40
+        let (whole, part) = (self.0.unsigned_abs() / UNIT, self.0.unsigned_abs() % UNIT);
+        // With a sign, and all decimal places if there are any.
+        whole.checked_ilog10().unwrap_or(0) as usize + 2 + if part > 0 { DECIMALS as usize + 1 } else { 0 }
     }
 }
 

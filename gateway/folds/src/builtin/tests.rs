@@ -172,7 +172,7 @@ fn a_partial_update_keeps_other_members() {
 
 #[test]
 fn skips_refused_events_but_stops_at_a_full_state() {
-    let limits = Limits { state_bytes: 50, ..Limits::default() };
+    let limits = Limits { state_bytes: 16, ..Limits::default() };
     let mut instance = Fold::parse("sum").expect("a fold").start(Input::Json, &limits).expect("an instance");
     instance.skip_refused();
     instance.fold(br#"[1,"2",3,{}]"#).expect("no error");
