@@ -5,6 +5,7 @@ use http::Method;
 use ursula_client::request::{Repeat, Request, encoded};
 use ursula_client::{Client, Stream};
 
+use super::say;
 use super::sink::Sink;
 use crate::cluster::failure::Failure;
 
@@ -19,7 +20,7 @@ pub(super) struct WantedFlags {
     at: Option<String>,
 }
 
-/// Prints a state; returns its offset. The reason why it ends before the requested position is an error after the output.
+/// Prints a state; returns its offset. If it lacks the beginning of the stream, or ends before the requested position, an error follows the output.
 pub(super) async fn read(
     client: &Client,
     stream: &Stream,
@@ -35,12 +36,22 @@ pub(super) async fn read(
     let response = client.send(&request).await?;
     sink.write(&response.body).await?;
     let offset = response.header("stream-next-offset").unwrap_or_default();
-    match response.header("stream-fold-error") {
-        Some(problem) => {
-            Err(Failure::refused(format!("the state ends at {offset}, because the fold stopped: {problem}")))
-        }
+    if let Some(skipped) = response.header("stream-fold-skipped") {
+        say(&format!("refused events that the fold has skipped: {skipped}"));
+    }
+    match shortfall(offset, response.header("stream-fold-start"), response.header("stream-fold-error")) {
+        Some(text) => Err(Failure::refused(text)),
         None => Ok(offset.to_owned()),
     }
+}
+
+/// What a state at this offset lacks.
+fn shortfall(offset: &str, start: Option<&str>, problem: Option<&str>) -> Option<String> {
+    let begins = start.map(|start| format!("the state is incomplete: it lacks the trimmed events before {start}"));
+    // This error repeats `start` for earlier clients.
+    let stop = problem.filter(|problem| start.is_none() || !problem.starts_with("incomplete:"));
+    let ends = stop.map(|problem| format!("the state ends at {offset}, because the fold stopped: {problem}"));
+    [begins, ends].into_iter().flatten().reduce(|begins, ends| format!("{begins}; {ends}"))
 }
 
 /// The path of the state of the stream with this path. The short form, `<stream>/state`, could name another stream.
