@@ -147,28 +147,84 @@ fn nightly_online_a_fold_in_javascript_works() {
     let cache = folder.join("cache");
     let first = test_script(&folder, &[("XDG_CACHE_HOME", &cache)]);
     assert!(first.status.success() && TOTALS.iter().all(|total| text(&first).contains(total)), "{}", text(&first));
-    assert!(text(&first).contains("building the engine"), "{}", text(&first));
-    let refused = |script: &str| {
+    assert!(text(&first).contains("building the engine") && !text(&first).contains("warning"), "{}", text(&first));
+    let run = |script: &str| {
         fs::write(folder.join("fold.js"), script).expect("a script");
         // The engine is built once, so no compiler is needed.
         text(&test_script(&folder, &[("XDG_CACHE_HOME", &cache), ("PATH", &folder)]))
     };
     let cases = [
         ("function reduce(", "fold.js: the module cannot start: SyntaxError: "),
-        ("let x = 1", "fold.js: the module cannot start: SyntaxError: "),
+        ("function reduce(state) { return state", "SyntaxError: unexpected end of the script, at fold.js:1:"),
+        ("let x = 1", "SyntaxError: the script does not define the function reduce(state, event)"),
         ("let reduce = 1", "fold.js: the module cannot start: TypeError: reduce is not a function"),
         (
             "function reduce(state, event) { return event.a.b }",
             "event 1: the module refuses an event: TypeError: cannot read property 'b' of undefined, at reduce (fold.js:1:",
         ),
         ("function reduce(state, event) { for (;;); }", "event 1: the function fold of the module "),
-        ("function reduce(state, event) { return reduce(state, event) }", "event 1: "),
+        (
+            "function reduce(state, event) { return [reduce(state, event)] }",
+            "RangeError: Maximum call stack size exceeded",
+        ),
+        (
+            "function reduce(state = {}, event) { state.a = 1 }",
+            "event 1: the module refuses an event: TypeError: reduce returned nothing",
+        ),
+        ("function reduce(state, event) { state ??= {} }", "the state is null after every event"),
+        ("function reduce() { return { a: [1, new Map()] } }", "state.a[1] is a Map"),
+        ("function reduce() { return new Set() }", "state is a Set"),
+        ("function reduce() { return { n: 1n } }", "state.n is a BigInt"),
+        ("function reduce(state = {}) { return state.a = state }", "state.a is a circular reference"),
+        ("async function reduce() { await new Promise(() => {}) }", "a promise that is never settled"),
+        ("function reduce(_, event) { console.log('at', [event.cents]); throw 1 }", "at [1250]\n"),
         ("let count = 0\nfunction reduce() { return ++count }", "saving and loading the state after "),
     ];
     for (script, message) in cases {
-        let error = refused(script);
-        assert!(error.contains(message), "{script}: {error}");
+        let error = run(script);
+        assert!(error.contains(message) && error.contains("error: ") && !error.contains("export"), "{script}: {error}");
     }
+    // The engine writes states itself. Their text is that of `JSON.stringify`.
+    let odd = r#"const odd = { 2: [undefined, () => 1, , NaN, -0, 1e21, 0.1, -2147483648], 1: new Date(0), u: undefined, s: Symbol(),
+        '\0"\\\n\x1f': 'é한👋\ud83d-\udc4b', k: [{ toJSON: (key) => key }], b: new Uint8Array(2), w: Object('w'), t: true, n: null, e: {} }"#;
+    let cases = [
+        ("const two = await 2\nasync function reduce(state = 0) { return state + await two }".to_owned(), "8\n"),
+        (
+            "const deep = (n) => n ? [n].map((n) => deep(n - 1))[0] + 1 : 0\nconst reduce = () => deep(500)".to_owned(),
+            "500\n",
+        ),
+        ("function reduce() { try { const f = () => [1].map(f); f() } catch { return 7 } }".to_owned(), "7\n"),
+        (format!("// {}\nconst reduce = () => 1", "long ".repeat(40_000)), "1\n"),
+    ];
+    for (script, state) in cases {
+        let output = run(&script);
+        assert!(output.starts_with(state), "{script:.200}: {output}");
+    }
+    let output = run(&format!("{odd}\nconsole.log(JSON.stringify(odd))\nconst reduce = () => odd"));
+    assert!(output.starts_with("{\"1\":\"1970") && output.lines().next() == output.lines().last(), "{output}");
+}
+
+#[test]
+fn a_script_names_the_sources_that_cargo_cannot_download() {
+    let (_guard, folder) = new("javascript");
+    for (name, script) in [("clang", "exit 0"), ("cargo", "echo 'error: no registry' >&2; exit 101")] {
+        fs::write(folder.join(name), format!("#!/bin/sh\n{script}\n")).expect("a file");
+        fs::set_permissions(folder.join(name), Permissions::from_mode(0o755)).expect("a program");
+    }
+    let path = format!("{}:{}", folder.display(), std::env::var("PATH").expect("a path"));
+    let output = text(&test_script(&folder, &[("XDG_CACHE_HOME", &folder), ("PATH", Path::new(&path))]));
+    for part in ["Cargo cannot download the sources of QuickJS", "error: no registry", "--javascript"] {
+        assert!(output.contains(part), "{output}");
+    }
+}
+
+#[test]
+fn an_engine_of_another_version_is_reported() {
+    let (_guard, folder) = new("javascript");
+    let engine = folder.join("engine.wasm");
+    fs::write(&engine, [&b"URSULA-FOLD-SCRIPT\n"[..], &[0; 1000]].concat()).expect("a file");
+    let output = text(&test_script(&folder, &[("URSULA_JAVASCRIPT", &engine)]));
+    assert!(output.contains("engine.wasm is the engine of another version"), "{output}");
 }
 
 #[test]

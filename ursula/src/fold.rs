@@ -6,7 +6,7 @@ mod server;
 
 use std::fmt::Display;
 use std::fs;
-use std::io::{self, Read};
+use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -17,8 +17,8 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 use ursula_common::encoding;
-use ursula_folds::javascript::pack;
-use ursula_folds::{Fold, Input, Limits, check};
+use ursula_folds::javascript::{is_current, pack};
+use ursula_folds::{Checked, Fold, FoldError, Input, Instance, Limits, check, log};
 
 use self::engine::EngineFlags;
 use crate::cluster::failure::Failure;
@@ -55,6 +55,9 @@ struct TestFlags {
     /// Write the state to this file.
     #[arg(long, value_name = "FILE")]
     write: Option<PathBuf>,
+    /// Skip the events that the fold refuses, and count them.
+    #[arg(long)]
+    skip_refused: bool,
     #[command(flatten)]
     engine: EngineFlags,
     /// Output format.
@@ -88,25 +91,61 @@ fn test(flags: &TestFlags) -> Result<(String, Value), Failure> {
     let fold = find(&flags.fold, &flags.engine, &limits)?;
     let text = read_text(&flags.events)?;
     let events = events(&text).map_err(|error| Failure::refused(format!("{}: {error}", flags.events.display())))?;
+    if let Some(log) = log(&fold, &events, &limits) {
+        note(log.trim_end());
+    }
     let mut random = rand::rng();
-    let state = check(&fold, &events, &limits, |below| random.random_range(0..below))
-        .map_err(|flaw| Failure::refused(flaw.to_string()))?;
+    let Checked { state, skipped } =
+        check(&fold, &events, &limits, flags.skip_refused, |below| random.random_range(0..below))
+            .map_err(|flaw| Failure::refused(flaw.to_string()))?;
+    let start = || {
+        let mut instance = fold.start(Input::Json, &limits)?;
+        if flags.skip_refused {
+            instance.skip_refused();
+        }
+        Ok(instance)
+    };
+    let failed = |error: FoldError| Failure::refused(error.to_string());
+    if is_script(Path::new(&flags.fold)) && state == "null" && stays_null(start().map_err(failed)?, &events) {
+        return Err(Failure::refused(
+            "the state is null after every event: reduce must return the next state".to_owned(),
+        ));
+    }
     if let Some(path) = &flags.write {
         fs::write(path, &state)
             .map_err(|error| Failure::refused(format!("cannot write {}: {error}", path.display())))?;
     }
-    let speed = speed(&fold, &events, &limits)?;
+    let speed = speed(start, &events).map_err(failed)?;
     let shown = match str::from_utf8(&state) {
         Ok(text) => text.to_owned(),
         Err(_) => format!("{} bytes of {}: use --write", state.len(), fold.content_type()),
     };
-    let text = format!("{shown}\n\n{} events, {speed} in a second. Saving and loading changes nothing.", events.len());
+    let skips = if flags.skip_refused { format!(" {skipped} skipped,") } else { String::new() };
+    let text =
+        format!("{shown}\n\n{} events,{skips} {speed} in a second. Saving and loading changes nothing.", events.len());
     let state = serde_json::from_slice(&state).unwrap_or_else(|_| Value::from(shown));
     let value = json!({
         "fold": fold.id(), "content_type": fold.content_type(), "events": events.len(), "events_per_second": speed,
-        "state": state,
+        "state": state, "skipped": skipped,
     });
     Ok((text, value))
+}
+
+/// Whether there are events, and none of them gives a state other than `null`.
+fn stays_null(mut instance: Instance, events: &[&RawValue]) -> bool {
+    let gives_null = |event| {
+        instance.fold(format!("[{event}]").as_bytes()).and_then(|()| instance.save()).is_ok_and(|state| state == "null")
+    };
+    !events.is_empty() && events.iter().all(gives_null)
+}
+
+/// Writes to standard error. There is no other place to report a failure of that.
+fn note(text: &str) {
+    let _ = writeln!(io::stderr(), "{text}");
+}
+
+fn is_script(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "js" || extension == "mjs")
 }
 
 /// A module in a file, or a built-in fold.
@@ -124,13 +163,21 @@ fn find(text: &str, engine: &EngineFlags, limits: &Limits) -> Result<Fold, Failu
 
 /// The module in a file. A script becomes a module.
 pub(crate) fn module(path: &Path, engine: &EngineFlags) -> Result<Vec<u8>, Failure> {
-    if path.extension().is_none_or(|extension| extension != "js" && extension != "mjs") {
+    if !is_script(path) {
         return read(path);
     }
     // The version of a fold is the digest of its module, which must not depend on the editor. Line ends mean nothing in JavaScript.
     let script = read_text(path)?.replace("\r\n", "\n");
-    pack(&read(&engine.find_or_build()?)?, &script)
-        .map_err(|error| Failure::refused(format!("{}: {error}", path.display())))
+    let file = engine.find_or_build()?;
+    let engine = read(&file)?;
+    if !is_current(&engine) {
+        note(&format!(
+            "warning: {} is the engine of another version of ursula. Without this file and --javascript or URSULA_JAVASCRIPT, \
+             the current engine is built.",
+            file.display()
+        ));
+    }
+    pack(&engine, &script).map_err(|error| Failure::refused(format!("{}: {error}", path.display())))
 }
 
 /// Reads a file; - is standard input.
@@ -160,14 +207,12 @@ fn events(text: &str) -> serde_json::Result<Vec<&RawValue>> {
 }
 
 /// How many events the fold processes in a second.
-fn speed(fold: &Fold, events: &[&RawValue], limits: &Limits) -> Result<u64, Failure> {
-    let failed = |error: ursula_folds::FoldError| Failure::refused(error.to_string());
-    let page = serde_json::to_vec(events).map_err(|error| Failure::refused(error.to_string()))?;
+fn speed(start: impl Fn() -> Result<Instance, FoldError>, events: &[&RawValue]) -> Result<u64, FoldError> {
+    let page = format!("[{}]", events.iter().map(|event| event.get()).collect::<Vec<_>>().join(","));
     let mut folded = 0u32;
     let begin = Instant::now();
     loop {
-        let mut instance = fold.start(Input::Json, limits).map_err(failed)?;
-        instance.fold(&page).map_err(failed)?;
+        start()?.fold(page.as_bytes())?;
         folded += 1;
         let elapsed = begin.elapsed();
         if elapsed >= MEASURED {

@@ -6,7 +6,7 @@ use serde_json::value::RawValue;
 
 use crate::error::FoldError;
 use crate::limits::Limits;
-use crate::{Fold, Input, Instance};
+use crate::{Fold, Input, Instance, Kind};
 
 /// How often the events are folded in random parts.
 const ROUNDS: usize = 20;
@@ -14,6 +14,15 @@ const ROUNDS: usize = 20;
 const CUTS_MAX: usize = 4;
 /// How much of a state a message shows.
 const SHOWN_CHARS: usize = 200;
+
+/// The result of a fold without flaws.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Checked {
+    /// The state after all events.
+    pub state: Bytes,
+    /// How many events were skipped.
+    pub skipped: u64,
+}
 
 /// What is wrong with a fold.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -54,11 +63,19 @@ pub fn check(
     fold: &Fold,
     events: &[&RawValue],
     limits: &Limits,
+    skips_refused: bool,
     mut random: impl FnMut(usize) -> usize,
-) -> Result<Bytes, Flaw> {
-    let initial = |error| Flaw::State { events: 0, error };
-    let mut whole = fold.start(Input::Json, limits).map_err(initial)?;
+) -> Result<Checked, Flaw> {
+    let start = || {
+        let mut instance = fold.start(Input::Json, limits).map_err(|error| Flaw::State { events: 0, error })?;
+        if skips_refused {
+            instance.skip_refused();
+        }
+        Ok(instance)
+    };
+    let mut whole = start()?;
     add(&mut whole, events, 0)?;
+    let skipped = whole.skipped();
     let whole = whole.save().map_err(|error| Flaw::State { events: events.len(), error })?;
     // The initial and the last state are often special.
     let mut rounds = vec![vec![0], vec![events.len()]];
@@ -68,14 +85,14 @@ pub fn check(
         cuts
     }));
     for after in rounds {
-        let mut parts = fold.start(Input::Json, limits).map_err(initial)?;
+        let mut parts = start()?;
         let mut done = 0;
         for cut in &after {
             add(&mut parts, &events[done..*cut], done)?;
             done = *cut;
             let unusable = |error| Flaw::State { events: done, error };
             let state = parts.save().map_err(unusable)?;
-            parts = fold.start(Input::Json, limits).map_err(initial)?;
+            parts = start()?;
             parts.load(&state).map_err(unusable)?;
         }
         add(&mut parts, &events[done..], done)?;
@@ -84,7 +101,18 @@ pub fn check(
             return Err(Flaw::Parts { after, whole: shown(&whole), parts: shown(&parts) });
         }
     }
-    Ok(whole)
+    Ok(Checked { state: whole, skipped })
+}
+
+/// What a module logs while it folds events, up to the first one at which it fails. A script logs with `console.log`.
+pub fn log(fold: &Fold, events: &[&RawValue], limits: &Limits) -> Option<String> {
+    let Kind::Module(module) = &fold.0.kind else { return None };
+    let mut machine = module.start(limits).ok()?;
+    // The first call turns the log on.
+    machine.log()?;
+    // `check` reports the failure.
+    let _ = events.iter().try_for_each(|event| machine.fold(format!("[{event}]").as_bytes()));
+    machine.log().filter(|log| !log.is_empty())
 }
 
 /// Folds events, of which there were `before` before.

@@ -6,8 +6,11 @@ use crate::error::{Cause, FoldError};
 use crate::examples::File;
 
 /// The files from which the command `bash build FILE` creates the engine.
-pub const ENGINE_SOURCES: [File; 2] =
-    [("build", include_str!("../javascript/build")), ("engine.c", include_str!("../javascript/engine.c"))];
+pub const ENGINE_SOURCES: [File; 3] = [
+    ("build", include_str!("../javascript/build")),
+    ("engine.c", include_str!("../javascript/engine.c")),
+    ("save.c", include_str!("../javascript/save.c")),
+];
 
 /// What stands before the place of the script in the engine.
 const MARK: &[u8] = b"URSULA-FOLD-SCRIPT\n";
@@ -18,13 +21,22 @@ pub fn engine_version() -> String {
     digest[..6].iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
+/// Whether an engine was built from [`ENGINE_SOURCES`]. Other engines work, but lack later corrections.
+pub fn is_current(engine: &[u8]) -> bool {
+    find(engine, format!("URSULA-FOLD-ENGINE {}", engine_version()).as_bytes()).is_some()
+}
+
+fn find(engine: &[u8], text: &[u8]) -> Option<usize> {
+    engine.windows(text.len()).position(|bytes| bytes == text)
+}
+
 /// Creates a module that runs a script with a function `reduce(state, event)`.
 ///
 /// # Errors
 /// If this is not the engine, or the script does not fit into it.
 pub fn pack(engine: &[u8], script: &str) -> Result<Vec<u8>, FoldError> {
     let invalid = |reason: String| FoldError::new(Cause::Module, reason);
-    let mark = engine.windows(MARK.len()).position(|bytes| bytes == MARK);
+    let mark = find(engine, MARK);
     let start = mark.ok_or_else(|| invalid("the file is not the engine for JavaScript".to_owned()))? + MARK.len();
     let room = engine[start..].iter().take_while(|byte| **byte == 0).count();
     // A zero ends the script.

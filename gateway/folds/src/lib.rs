@@ -26,7 +26,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
-pub use check::{Flaw, check};
+pub use check::{Checked, Flaw, check, log};
 pub use error::{Cause, FoldError};
 pub use limits::Limits;
 

@@ -103,6 +103,7 @@ impl Module {
             save: instance.get_typed_func(&store, "save").map_err(|_| missing())?,
             load: instance.get_typed_func(&store, "load").map_err(|_| missing())?,
             error: instance.get_typed_func(&store, "error").ok(),
+            log: instance.get_typed_func(&store, "log").ok(),
             content_type: instance.get_typed_func(&store, "content_type").ok(),
             limits: *limits,
             memory,
@@ -133,6 +134,7 @@ pub(crate) struct Machine {
     save: TypedFunc<(), i64>,
     load: TypedFunc<(i32, i32), i32>,
     error: Option<TypedFunc<(), i64>>,
+    log: Option<TypedFunc<(), i64>>,
     content_type: Option<TypedFunc<(), i64>>,
     limits: Limits,
 }
@@ -180,6 +182,12 @@ impl Machine {
             return Err(FoldError::new(Cause::Module, "the function content_type returns no content type"));
         }
         Ok(String::from_utf8_lossy(text).into_owned())
+    }
+
+    /// What the module has logged, if it has a log and can still return it.
+    pub(crate) fn log(&mut self) -> Option<String> {
+        let place = self.call(self.log?, (), "log").ok()?;
+        Some(String::from_utf8_lossy(self.get(place, "log").ok()?).into_owned())
     }
 
     /// The size of the memory.

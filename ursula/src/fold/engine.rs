@@ -2,13 +2,14 @@
 
 use std::env;
 use std::fs;
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use clap::Args;
 use ursula_folds::javascript::{ENGINE_SOURCES, engine_version};
 
+use super::note;
 use crate::cluster::failure::Failure;
 
 /// Where the engine for folds in JavaScript is.
@@ -27,12 +28,14 @@ impl EngineFlags {
         if let Some(file) = self.javascript.clone().or(beside.exists().then_some(beside)) {
             return Ok(file);
         }
-        let failed = |error| Failure::refused(format!("cannot build the engine for JavaScript: {error}"));
+        let failed = |error| {
+            let copy = "A copy of the engine from another machine needs no tools: name it with --javascript or URSULA_JAVASCRIPT.";
+            Failure::refused(format!("cannot build the engine for JavaScript: {error}\n{copy}"))
+        };
         let cache = cache().map_err(failed)?;
         let file = cache.join(format!("javascript-{}.wasm", engine_version()));
         if !file.exists() {
-            // There is no other place to report a failure.
-            let _ = writeln!(io::stderr(), "building the engine for JavaScript once, as {}", file.display());
+            note(&format!("building the engine for JavaScript once, which takes a minute, as {}", file.display()));
             build(&cache, &file).map_err(failed)?;
         }
         Ok(file)

@@ -10,6 +10,10 @@ use ursula_folds::examples::{ASSEMBLYSCRIPT, EVENTS, File, JAVASCRIPT, RUST};
 
 use crate::cluster::failure::Failure;
 
+/// What the first script needs.
+const ENGINE_HINT: &str = "\n\nUnless this machine has the engine for JavaScript, the first test builds it. That needs Cargo with access to \
+    crates.io,\nand clang with lld and wasi-libc. On Debian: apt install clang lld wasi-libc libclang-rt-dev-wasm32";
+
 /// Flags of `ursula fold new`.
 #[derive(Debug, Args)]
 pub(super) struct NewFlags {
@@ -23,7 +27,7 @@ pub(super) struct NewFlags {
 /// Languages of folds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Language {
-    /// Runs in an engine, so it is much slower than the others.
+    /// Runs in an engine, so it is much slower than the others. The first script builds the engine, which needs Cargo and clang.
     #[value(name = "javascript")]
     JavaScript,
     /// A variant of TypeScript. Needs Node.
@@ -70,9 +74,10 @@ pub(super) fn run(NewFlags { name, language }: &NewFlags) -> Result<(String, Val
     }
     let (state, build, fold) = language.hints();
     let build = build.map(|command| format!("  {command}\n")).unwrap_or_default();
+    let engine = if *language == Language::JavaScript { ENGINE_HINT } else { "" };
     let text = format!(
         "{folder}/{state} has the state, and what an event does to it. Test it:\n\n  \
-         cd {folder}\n{build}  ursula fold test {fold} events.json"
+         cd {folder}\n{build}  ursula fold test {fold} events.json{engine}"
     );
     Ok((text, Value::Null))
 }

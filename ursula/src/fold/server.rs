@@ -39,6 +39,9 @@ pub(super) struct PushFlags {
     /// The fold computes the states of streams that choose it: `ursula stream create --fold`.
     #[arg(long, conflicts_with = "prefix")]
     opt_in: bool,
+    /// Skip the events that the fold refuses, instead of stopping at the first one. States say how many were skipped.
+    #[arg(long)]
+    skip_refused: bool,
     #[command(flatten)]
     engine: EngineFlags,
     #[command(flatten)]
@@ -83,7 +86,7 @@ pub(super) fn run(flags: &CommonFlags, work: impl Future<Output = Result<Printed
 }
 
 pub(super) async fn push(flags: &PushFlags) -> Result<Printed, Failure> {
-    let PushFlags { fold, name, prefix, engine, common, .. } = flags;
+    let PushFlags { fold, name, prefix, skip_refused, engine, common, .. } = flags;
     let path = Path::new(fold);
     let is_file = path.is_file() || ["wasm", "js", "mjs"].iter().any(|kind| path.extension() == Some(kind.as_ref()));
     let (body, default) = match is_file {
@@ -98,13 +101,18 @@ pub(super) async fn push(flags: &PushFlags) -> Result<Printed, Failure> {
         Some(prefix) => (format!("prefix={}", encoded(prefix)), format!("with the prefix '{prefix}'")),
         None => ("opt-in=true".to_owned(), "that choose it".to_owned()),
     };
-    let path = format!("{}?{query}", fold_path(common, &name));
+    let skip = if *skip_refused { "&skip-refused=true" } else { "" };
+    let path = format!("{}?{query}{skip}", fold_path(common, &name));
     let mut request = Request::new(Method::PUT, path, Repeat::Idempotent);
     request.body = body;
     let response = common.server.client()?.send(&request).await?;
     let pushed: Value = serde_json::from_slice(&response.body).map_err(|error| unexpected(&error))?;
     let version = pushed["version"].as_str().unwrap_or_default();
-    Ok(Printed(format!("pushed {name} for streams {streams}: {version}"), vec![pushed.clone()]))
+    if *skip_refused && pushed["skipRefused"] != true {
+        let reason = "the server is an earlier version that cannot skip events";
+        return Err(Failure::refused(format!("pushed {name}, but it stops at events that it refuses: {reason}")));
+    }
+    Ok(Printed(format!("pushed {name} for streams {streams}: {version}{}", options(&pushed)), vec![pushed.clone()]))
 }
 
 #[derive(Deserialize)]
@@ -118,7 +126,8 @@ pub(super) async fn list(flags: &ListFlags) -> Result<Printed, Failure> {
     let Folds { folds } = serde_json::from_slice(&response.body).map_err(|error| unexpected(&error))?;
     let line = |fold: &Value| {
         let text = |name: &str| fold[name].as_str().unwrap_or_default();
-        format!("{:<20}  {:<20}  {}\n", text("name"), fold["prefix"].as_str().unwrap_or("(opt-in)"), text("version"))
+        let prefix = fold["prefix"].as_str().unwrap_or("(opt-in)");
+        format!("{:<20}  {prefix:<20}  {}{}\n", text("name"), text("version"), options(fold))
     };
     Ok(Printed(folds.iter().map(line).collect(), folds))
 }
@@ -127,6 +136,11 @@ pub(super) async fn remove(flags: &RemoveFlags) -> Result<Printed, Failure> {
     let request = Request::new(Method::DELETE, fold_path(&flags.common, &flags.name), Repeat::Never);
     flags.common.server.client()?.send(&request).await?;
     Ok(Printed(format!("removed {}", flags.name), vec![json!({ "removed": true })]))
+}
+
+/// What follows the version of a fold.
+fn options(fold: &Value) -> &'static str {
+    if fold["skipRefused"] == true { "  (skips refused events)" } else { "" }
 }
 
 fn fold_path(common: &CommonFlags, name: &str) -> String {

@@ -9,6 +9,7 @@ fn flags(fold: &str, events: &Path) -> TestFlags {
         fold: fold.to_owned(),
         events: events.to_owned(),
         write: None,
+        skip_refused: false,
         engine: EngineFlags { javascript: Some(events.with_file_name("engine.wasm")) },
         output: Format::Json,
     }
@@ -25,6 +26,16 @@ fn tests_a_built_in_fold() {
     assert!(text.starts_with(&format!("{totals}\n\n4 events, ")), "{text}");
     assert_eq!(value["state"]["ann"], 1000);
     assert_eq!(fs::read_to_string(state).expect("the state"), totals);
+}
+
+#[test]
+fn counts_the_events_that_it_skips() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let events = folder.path().join("events.json");
+    fs::write(&events, r#"[1, "2", 3]"#).expect("events");
+    let (text, value) = test(&TestFlags { skip_refused: true, ..flags("sum", &events) }).expect("no failure");
+    assert!(text.starts_with("4\n\n3 events, 1 skipped, "), "{text}");
+    assert_eq!(value["skipped"], 1);
 }
 
 /// A text as other editors save it: with a byte order mark, with CRLF, and in UTF-16.

@@ -10,10 +10,11 @@ fn check_adder(part: &str, other: &str, events: &str) -> Result<Bytes, Flaw> {
     let fold = Fold::compile(&module, &Limits::default()).expect("a fold");
     let events: Vec<&RawValue> = serde_json::from_str(events).expect("events");
     let mut last = 7;
-    check(&fold, &events, &Limits::default(), |below| {
+    check(&fold, &events, &Limits::default(), false, |below| {
         last = (last * 31 + 11) % 1009;
         last % below
     })
+    .map(|checked| checked.state)
 }
 
 #[test]
@@ -35,6 +36,16 @@ fn reports_a_fold_that_forgets_something() {
 fn names_the_event_that_stops_a_fold() {
     let flaw = check_adder("(nop)", "(return (i32.const 1))", "[1, 20, 9]").expect_err("a nine");
     assert_eq!(flaw.to_string(), "event 3: the module refuses an event: no nines");
+}
+
+#[test]
+fn returns_the_log_of_a_module_that_fails() {
+    let events: Vec<&RawValue> = serde_json::from_str("[1, 9]").expect("events");
+    for (export, expected) in [("(export \"error\") (export \"log\")", Some("no nines")), ("", None)] {
+        let module = ADDER.replace("(export \"error\")", export).replace("(nop)", "unreachable");
+        let fold = Fold::compile(&wat::parse_str(module).expect("a module"), &Limits::default()).expect("a fold");
+        assert_eq!(log(&fold, &events, &Limits::default()).as_deref(), expected);
+    }
 }
 
 #[test]

@@ -17,3 +17,10 @@ fn writes_the_script_after_the_mark() {
         assert!(error.to_string().contains(message), "{error}");
     }
 }
+
+#[test]
+fn recognises_an_engine_from_other_sources() {
+    assert!(is_current(format!("\0asm URSULA-FOLD-ENGINE {}\0", engine_version()).as_bytes()));
+    assert!(!is_current(b"\0asm URSULA-FOLD-ENGINE 000000000000\0"));
+    assert!(!is_current(MARK));
+}
