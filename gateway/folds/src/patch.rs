@@ -89,6 +89,16 @@ impl<'a> Walk<'a> {
         self.operation("replace", Some(value))
     }
 
+    /// Passes parts of the old text that end where both texts are still equal, and as much of the new text.
+    fn pass_equal(&mut self, mut pass: impl FnMut(&mut Cursor<'a>, usize) -> Option<()>) {
+        let (start, equal) = (self.old.position(), self.equal_bytes());
+        let mut left = equal;
+        while pass(&mut self.old, left).is_some() {
+            left = start + equal - self.old.position();
+        }
+        self.new.advance(self.old.position() - start);
+    }
+
     /// For how many bytes the texts are equal from the cursors on. May be less than the truth.
     fn equal_bytes(&mut self) -> usize {
         let (old, new, len) = self.equal;
@@ -117,6 +127,7 @@ impl<'a> Walk<'a> {
                 let written = self.out.len();
                 self.within(Step::Member(name), Self::value)?;
                 if self.out.len() == written { &mut unchanged } else { &mut changed }.push(name);
+                self.pass_equal(|old, len_max| old.plain_member(len_max).map(|name| unchanged.push(name)));
             } else if let Some((name, partner)) = old.and_then(|name| added.remove(&wtf8(name)?)) {
                 let resume = std::mem::replace(&mut self.new, partner);
                 self.within(Step::Member(name), Self::value)?;
@@ -155,6 +166,7 @@ impl<'a> Walk<'a> {
             let (removed, added) = if has_old && has_new { self.shift() } else { (has_old.into(), has_new.into()) };
             if (removed, added) == (0, 0) {
                 self.within(Step::Element(index), Self::value)?;
+                self.pass_equal(|old, len_max| old.plain_element(len_max).map(|()| index += 1));
                 (has_old, has_new, index) = (self.old.element(false)?, self.new.element(false)?, index + 1);
             }
             for _ in 0..removed {

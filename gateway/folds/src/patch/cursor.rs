@@ -2,6 +2,9 @@
 
 use serde::de::IgnoredAny;
 
+/// The deepest nesting that [`plain_end`] passes.
+const PLAIN_DEPTH_MAX: usize = 8;
+
 /// A position in a text. Its methods return `None` where the text is not JSON.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Cursor<'a> {
@@ -57,9 +60,12 @@ impl<'a> Cursor<'a> {
     /// Passes a value if it is shorter than a limit. The byte after it is then within the limit, too.
     pub(super) fn probe(&mut self, len_max: usize) -> Option<&'a str> {
         self.peek()?;
-        let mut values = serde_json::Deserializer::from_slice(self.next_bytes(len_max)).into_iter::<IgnoredAny>();
-        values.next()?.ok()?;
-        let len = Some(values.byte_offset()).filter(|len| *len < len_max)?;
+        let bytes = self.next_bytes(len_max);
+        let len = plain_end(bytes, 0, PLAIN_DEPTH_MAX).or_else(|| {
+            let mut values = serde_json::Deserializer::from_slice(bytes).into_iter::<IgnoredAny>();
+            values.next()?.ok().map(|_| values.byte_offset())
+        });
+        let len = len.filter(|len| *len < len_max)?;
         let value = self.text.get(self.at..self.at + len)?;
         self.at += len;
         Some(value)
@@ -72,6 +78,23 @@ impl<'a> Cursor<'a> {
         }
         let name = self.value().filter(|name| name.starts_with('"'))?;
         self.accept(b':').then_some(Some(name))
+    }
+
+    /// Passes a comma and a plain member within a limit, and returns its name, which has no escapes. Otherwise does not move.
+    pub(super) fn plain_member(&mut self, len_max: usize) -> Option<&'a str> {
+        let bytes = self.next_bytes(len_max);
+        let name_end = name_end(bytes, 1).filter(|_| bytes[0] == b',')?;
+        let end = plain_end(bytes, name_end + 1, PLAIN_DEPTH_MAX).filter(|end| *end < bytes.len())?;
+        let name = self.text.get(self.at + 1..self.at + name_end)?;
+        self.at += end;
+        Some(name)
+    }
+
+    /// Passes a comma and a plain element within a limit. Otherwise does not move.
+    pub(super) fn plain_element(&mut self, len_max: usize) -> Option<()> {
+        let bytes = self.next_bytes(len_max);
+        self.at += plain_end(bytes, 1, PLAIN_DEPTH_MAX).filter(|end| *end < bytes.len() && bytes[0] == b',')?;
+        Some(())
     }
 
     /// Enters an array or passes a comma; false after the end of the array.
@@ -103,4 +126,47 @@ impl<'a> Cursor<'a> {
         self.at += usize::from(is_next);
         is_next
     }
+}
+
+/// Where the value at a position ends, if it is valid and plain: without white space, escapes and exponents. Most values are, and this
+/// is several times faster than a parser for each of them.
+fn plain_end(bytes: &[u8], at: usize, depth: usize) -> Option<usize> {
+    let digits = |at: usize| {
+        let count = bytes.get(at..)?.iter().take_while(|byte| byte.is_ascii_digit()).count();
+        (count > 0).then_some(at + count)
+    };
+    let word = |word: &[u8]| bytes[at..].starts_with(word).then_some(at + word.len());
+    match *bytes.get(at)? {
+        b'"' => string_end(bytes, at),
+        b't' => word(b"true"),
+        b'f' => word(b"false"),
+        b'n' => word(b"null"),
+        open @ (b'{' | b'[') => {
+            let (close, depth) = (if open == b'{' { b'}' } else { b']' }, depth.checked_sub(1)?);
+            let mut end = at + usize::from(*bytes.get(at + 1)? == close);
+            while bytes[end] != close {
+                let start = if open == b'{' { name_end(bytes, end + 1)? + 1 } else { end + 1 };
+                end = plain_end(bytes, start, depth)?;
+                bytes.get(end).filter(|byte| [b',', close].contains(byte))?;
+            }
+            Some(end + 1)
+        }
+        first => {
+            let start = at + usize::from(first == b'-');
+            let whole = digits(start).filter(|end| bytes[start] != b'0' || *end == start + 1)?;
+            let end = if bytes.get(whole) == Some(&b'.') { digits(whole + 1)? } else { whole };
+            (!matches!(bytes.get(end), Some(b'e' | b'E'))).then_some(end)
+        }
+    }
+}
+
+/// The position of the colon after a plain name.
+fn name_end(bytes: &[u8], at: usize) -> Option<usize> {
+    bytes.get(at).filter(|byte| **byte == b'"')?;
+    string_end(bytes, at).filter(|end| bytes.get(*end) == Some(&b':'))
+}
+
+fn string_end(bytes: &[u8], quote: usize) -> Option<usize> {
+    let last = quote + 1 + bytes[quote + 1..].iter().position(|byte| matches!(byte, b'"' | b'\\' | ..0x20))?;
+    (bytes[last] == b'"').then_some(last + 1)
 }

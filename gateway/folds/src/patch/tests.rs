@@ -84,6 +84,37 @@ fn only_json_has_a_patch() {
 }
 
 #[test]
+fn unchanged_parts_are_checked_too() {
+    let valid =
+        ["0", "-0.5", "10e1", "1E-2", r#"{"a":[],"b":{}}"#, "[[1],null, false]", r#""\n""#, "[[[[[[[[[[1]]]]]]]]]]"];
+    let invalid = [
+        "01",
+        "-",
+        "1.",
+        ".5",
+        "1e",
+        "tru",
+        "nulll",
+        "[1,]",
+        "[,]",
+        "[1}",
+        "{]",
+        r#"{"a"}"#,
+        r#"{"a":1,}"#,
+        "{1:1}",
+        "\"\n\"",
+        r#""\x""#,
+    ];
+    for value in valid.into_iter().chain(invalid) {
+        let long = "x".repeat(5000);
+        for text in [format!(r#"[1,{value},"{long}",#]"#), format!(r#"{{"a":1,"b":{value},"c":"{long}","d":#}}"#)] {
+            let patch = diff(text.replace('#', "1").as_bytes(), text.replace('#', "2").as_bytes());
+            assert_eq!(patch.is_some(), valid.contains(&value), "{value}");
+        }
+    }
+}
+
+#[test]
 fn a_small_change_has_a_small_patch() {
     let rows: Vec<Value> = (0..3000).map(|id| json!({ "id": id, "text": "some text" })).collect();
     let totals: serde_json::Map<_, _> = (0..3000).map(|id| (format!("k{id}"), json!(id))).collect();
