@@ -24,9 +24,9 @@ const TABLE_ENTRIES_MAX: usize = 100_000;
 /// Nested calls, and the size of their local variables. Both are on the heap. The engine for JavaScript stays below them.
 const CALL_DEPTH_MAX: usize = 20_000;
 const STACK_BYTES_MAX: usize = 8 << 20;
-/// `save` and `load` get the fuel and the time of a call once more for each this many bytes of state.
+/// `save` and `load` get the fuel and the time of a call once more for each this many bytes of memory, up to the limit of the state.
 const SHARE_BYTES: usize = 1 << 20;
-/// `save` assumes that the memory is this many times as large as the state, whose size is not known before.
+/// `load` assumes that a state needs this many times its size in memory.
 const MEMORY_PER_STATE: usize = 4;
 const CONTENT_TYPE_BYTES_MAX: usize = 256;
 const MESSAGE_BYTES_MAX: usize = 1000;
@@ -152,12 +152,12 @@ impl Machine {
     /// Loads a saved state.
     pub(crate) fn load(&mut self, state: &[u8]) -> Result<(), FoldError> {
         let place = self.put(state)?;
-        let result = self.call_for_state(self.load, place, "load", state.len())?;
+        let result = self.call_for_state(self.load, place, "load", state.len() * MEMORY_PER_STATE)?;
         self.accepted(result, Cause::State, "the module refuses the saved state")
     }
 
     pub(crate) fn save(&mut self) -> Result<Vec<u8>, FoldError> {
-        let place = self.call_for_state(self.save, (), "save", self.memory() / MEMORY_PER_STATE)?;
+        let place = self.call_for_state(self.save, (), "save", self.memory())?;
         if place == SAVE_REFUSED {
             self.accepted(-2, Cause::Trap, "the module cannot save its state")?;
         }
@@ -246,15 +246,15 @@ impl Machine {
         self.call_for_state(function, parameters, name, 0)
     }
 
-    /// Calls a function that reads or writes a state of this size, within limits that grow with it.
+    /// Calls a function that reads or writes a state in this much memory, within limits that grow with it.
     fn call_for_state<P: WasmParams, R: WasmResults>(
         &mut self,
         function: TypedFunc<P, R>,
         parameters: P,
         name: &str,
-        state_bytes: usize,
+        memory_bytes: usize,
     ) -> Result<R, FoldError> {
-        let shares = u32::try_from(1 + state_bytes.min(self.limits.state_bytes) / SHARE_BYTES).unwrap_or(u32::MAX);
+        let shares = u32::try_from(1 + memory_bytes.min(self.limits.state_bytes) / SHARE_BYTES).unwrap_or(u32::MAX);
         let (fuel, time) = (self.limits.fuel.saturating_mul(shares.into()), self.limits.time.saturating_mul(shares));
         // Earlier calls may have done without more memory.
         self.store.data_mut().is_refused = false;

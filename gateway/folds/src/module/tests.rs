@@ -144,7 +144,7 @@ fn a_module_gets_lines_as_events_only_if_it_asks() {
 fn the_fuel_of_save_and_load_grows_with_the_state() {
     let limits = Limits { memory_bytes: 16 << 20, state_bytes: 2 << 20, ..LIMITS };
     let place = "(i64.const 0x10_0000_0004)";
-    for (pages, fuel) in [(0, 1_000_000), (64, 2_000_000), (250, 3_000_000)] {
+    for (pages, fuel) in [(0, 1_000_000), (16, 2_000_000), (250, 3_000_000)] {
         let module = ADDER.replace("(nop)", &format!("(drop (memory.grow (i32.const {pages})))"));
         let module = module.replace(place, &format!("(loop $forever (br $forever)) {place}"));
         let mut instance = start(&wat::parse_str(module).expect("a module"), &limits);
@@ -154,7 +154,7 @@ fn the_fuel_of_save_and_load_grows_with_the_state() {
     let module = ADDER.replace("\"memory\") 2", "\"memory\") 40");
     let module = module.replace("(i32.ne (local.get $length)", "(loop $again (br $again)) (i32.ne (local.get $length)");
     let mut instance = start(&wat::parse_str(module).expect("a module"), &limits);
-    for (bytes, fuel) in [(4, 1_000_000), (2 << 20, 3_000_000)] {
+    for (bytes, fuel) in [(4, 1_000_000), (256 << 10, 2_000_000), (2 << 20, 3_000_000)] {
         assert!(
             instance.load(&vec![0; bytes]).expect_err("a loop").to_string().ends_with(&format!("fuel than {fuel}"))
         );
