@@ -173,7 +173,9 @@ impl RecentChanges {
             index => change.entry.index <= index,
         };
         let first = self.changes.partition_point(is_before);
-        let mut selected = Selected { streams: Vec::new(), next: self.end };
+        // A replica that lags must not move the position back, or it would repeat changes.
+        let next = if after.reaches(&self.end) { *after } else { self.end };
+        let mut selected = Selected { streams: Vec::new(), next };
         let (mut runs, mut bytes, mut last) = (HashMap::new(), 0, None);
         for change in self.changes.range(first..) {
             if change.entry.index > until {

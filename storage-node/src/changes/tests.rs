@@ -67,6 +67,15 @@ async fn selects_changes_after_a_position() {
 }
 
 #[tokio::test]
+async fn a_lagging_replica_repeats_nothing() {
+    let mut changes = recent();
+    append(&mut changes, 5, &[("a", 0, 1)]);
+    for after in [at(6), CommitPosition::at(Millis(61))] {
+        assert_eq!(changes.after(&after, &all(), u64::MAX, u64::MAX), Some(Selected { streams: vec![], next: after }));
+    }
+}
+
+#[tokio::test]
 async fn pages_end_with_whole_entries() {
     let mut changes = recent();
     append(&mut changes, 5, &[("a", 0, 10), ("b", 0, 10), ("c", 0, 10)]);
