@@ -231,6 +231,14 @@ fn add(streams: &mut Vec<StreamChanges>, runs: &mut HashMap<StreamId, usize>, ch
 }
 
 impl StreamChanges {
+    /// Removes the records before `earliest`. The reader learns of the trim at once, so that it sees no silent gap.
+    pub(crate) fn trim(&mut self, earliest: Offset) {
+        if !self.records.is_empty() && self.start < earliest {
+            (self.start, self.trimmed) = (earliest, Some(earliest));
+            self.records.retain(|(end, _)| *end > earliest);
+        }
+    }
+
     fn new(key: StreamKey, stream: StreamId) -> StreamChanges {
         StreamChanges {
             key,

@@ -111,6 +111,17 @@ async fn long_runs_of_a_stream_are_split() {
 }
 
 #[tokio::test]
+async fn a_later_trim_is_reported_before_the_records_that_are_left() {
+    let mut changes = recent();
+    append(&mut changes, 5, &[("a", 2, 4), ("a", 4, 6)]);
+    let mut run = changes.after(&at(4), &all(), u64::MAX, u64::MAX).expect("known").streams.remove(0);
+    run.trim(Offset(2));
+    assert_eq!((run.trimmed, run.records.len()), (None, 2));
+    run.trim(Offset(4));
+    assert_eq!((run.trimmed, run.start, run.records), (Some(Offset(4)), Offset(4), vec![(Offset(6), Millis(50))]));
+}
+
+#[tokio::test]
 async fn forgets_the_oldest_changes() {
     let mut changes = recent();
     for index in 5..=CHANGES_MAX as u64 + 10 {

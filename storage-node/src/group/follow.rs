@@ -146,8 +146,7 @@ impl Group {
             return Ok(Content::default());
         };
         let content_type = info.content_type.to_string();
-        changes.start = changes.start.max(info.earliest);
-        changes.records.retain(|(end, _)| *end > changes.start);
+        changes.trim(info.earliest);
         let end = changes.records.last().map_or(changes.start, |(end, _)| *end);
         let (mut next, mut found) = (changes.start, Vec::new());
         while next < end {
