@@ -1,6 +1,7 @@
 //! The recent changes of a group, for gateways whose clients follow many streams.
 //!
-//! Kept only while a gateway asks for it. Holds names and offsets; the bytes are read when a gateway takes the change.
+//! Kept from the first request of a gateway until they are of no use to any client that was there. Holds names and offsets; the bytes
+//! are read when a gateway takes the change.
 
 use std::collections::{HashMap, VecDeque};
 use std::rc::Rc;
@@ -15,7 +16,7 @@ pub(crate) const CHANGES_MAX: usize = 16_384;
 /// Bytes of one stream that are sent together, unless a single record has more.
 const RUN_BYTES: u64 = 1 << 20;
 
-/// See the documentation of the module.
+/// The last [`CHANGES_MAX`] changes of a group, and the positions between which they are complete.
 #[derive(Debug)]
 pub(crate) struct RecentChanges {
     /// All changes after this position are known. `None` until the next entry: its index is not known before.
@@ -29,6 +30,8 @@ pub(crate) struct RecentChanges {
     /// Notified after each entry.
     news: Rc<Notify>,
     kept_until: Instant,
+    /// The changes since a gateway last asked for them.
+    unasked: usize,
 }
 
 #[derive(Debug)]
@@ -79,6 +82,7 @@ impl RecentChanges {
             created: None,
             news: Rc::default(),
             kept_until,
+            unasked: 0,
         }
     }
 
@@ -92,11 +96,12 @@ impl RecentChanges {
     /// Keeps the changes until this time at least.
     pub(crate) fn keep(&mut self, until: Instant) {
         self.kept_until = self.kept_until.max(until);
+        self.unasked = 0;
     }
 
-    /// Whether no gateway has asked for the changes in time.
+    /// Whether no gateway has asked in time, and even the client that left last has missed more changes than are remembered.
     pub(crate) fn is_unused(&self) -> bool {
-        self.kept_until <= Instant::now()
+        self.unasked > CHANGES_MAX && self.kept_until <= Instant::now()
     }
 
     /// Number of changes.
@@ -144,6 +149,7 @@ impl RecentChanges {
     }
 
     fn push(&mut self, key: StreamKey, stream: StreamId, what: What, time: Millis) {
+        self.unasked = self.unasked.saturating_add(1);
         if self.changes.len() == CHANGES_MAX {
             self.start = self.changes.pop_front().map(|oldest| oldest.entry);
         }

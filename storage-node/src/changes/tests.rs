@@ -165,7 +165,7 @@ async fn events_belong_to_their_incarnation() {
     assert_eq!(streams, [ended, begun]);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn a_replaced_state_starts_again() {
     let mut changes = recent();
     append(&mut changes, 5, &[("a", 0, 3)]);
@@ -174,9 +174,20 @@ async fn a_replaced_state_starts_again() {
     append(&mut changes, 9, &[("a", 3, 4)]);
     let start = CommitPosition { index: 8, time: Millis(80) };
     assert_eq!(changes.range(), Some((start, at(9))));
-    assert!(!changes.is_unused());
-    tokio::time::sleep(Duration::from_secs(1)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn changes_are_kept_while_a_client_could_continue_with_them() {
+    let mut changes = recent();
+    let last = 4 + CHANGES_MAX as u64;
+    (5..=last).for_each(|index| append(&mut changes, index, &[("a", index, index + 1)]));
+    tokio::time::sleep(Duration::from_secs(86_400)).await;
+    assert!(!changes.is_unused() && changes.after(&at(4), &all(), 1, u64::MAX).is_some());
+    append(&mut changes, last + 1, &[("b", 0, 1)]);
     assert!(changes.is_unused());
     changes.keep(Instant::now() + Duration::from_secs(1));
-    assert!(!changes.is_unused());
+    (last + 2..=2 * last).for_each(|index| append(&mut changes, index, &[("b", index, index + 1)]));
+    assert!(!changes.is_unused(), "a gateway has asked just now");
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert!(changes.is_unused());
 }

@@ -13,8 +13,7 @@ use super::Group;
 use crate::changes::{RecentChanges, Selected, StreamChanges};
 use crate::hot::Ends;
 
-/// How long a group remembers changes after a gateway has asked for them. A client that reconnects at another gateway, or
-/// after a restart of its gateway, continues with them.
+/// How long even a busy group goes on to remember changes after a gateway has asked for them.
 const KEEP: Duration = Duration::from_secs(60);
 /// A page ends with the entry that reaches this size.
 const PAGE_BYTES: u64 = 256 << 10;
