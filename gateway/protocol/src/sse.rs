@@ -94,6 +94,11 @@ pub fn retry(pause: Duration) -> String {
     format!("retry:{}\n", pause.as_millis())
 }
 
+/// Sets the position at which an `EventSource` reconnects. It has no data, so programs see no event.
+pub fn position(next: Offset) -> Bytes {
+    format!("id:{next}\n\n").into()
+}
+
 /// The event that ends a response with an error. An `EventSource` reports it to its error listeners and reconnects with
 /// the id of this event; [`stop_reconnects`] then ends the attempts.
 pub fn error(error: &Error) -> Bytes {

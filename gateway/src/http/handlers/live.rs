@@ -140,28 +140,20 @@ pub(super) async fn events(
 
 /// Whether an event stream waits until the error is gone.
 fn is_transient(error: &Error, parts: &ReadParts) -> bool {
-    let is_missing = matches!(error, Error::StreamNotFound | Error::BucketNotFound);
-    error.retry() == Retry::Later || (is_missing && parts.waits_for_stream && parts.reconnect == Reconnect::No)
+    // Any other client has received a part of the stream, and has to learn that it is gone.
+    let has_nothing = parts.reconnect == Reconnect::No || parts.from == ReadFrom::At(Offset::ZERO);
+    error.retry() == Retry::Later || (is_missing(error) && parts.waits_for_stream && has_nothing)
 }
 
-/// Waits for the first page.
-async fn await_first_page(gateway: &App, parts: &ReadParts) -> Result<Page, Error> {
-    let mut backoff = AWAIT_BACKOFF;
-    loop {
-        backoff.wait().await;
-        // A read reserves memory for a page, so the loop describes the stream first.
-        let read = match gateway.cluster.describe(&parts.key).await {
-            Ok(_) => {
-                let extent = event_page(parts.format, parts.limit);
-                gateway.pages.read_within(&parts.key, parts.from, true, extent).await
-            }
-            Err(error) => Err(error),
-        };
-        match read {
-            Err(error) if is_transient(&error, parts) => {}
-            read => return read,
-        }
-    }
+fn is_missing(error: &Error) -> bool {
+    matches!(error, Error::StreamNotFound | Error::BucketNotFound)
+}
+
+/// Reads the first page of a stream that was not readable before.
+async fn try_first_page(gateway: &App, parts: &ReadParts) -> Result<Page, Error> {
+    // A read reserves memory for a page, so the stream is described first.
+    gateway.cluster.describe(&parts.key).await?;
+    gateway.pages.read_within(&parts.key, parts.from, true, event_page(parts.format, parts.limit)).await
 }
 
 /// The source of the events of one stream.
@@ -198,21 +190,33 @@ impl StreamSource {
     async fn begin(&mut self, first: Result<Box<Page>, Error>) -> Result<Reader, End> {
         let page = match first {
             Ok(page) => *page,
-            Err(error) if is_transient(&error, &self.parts) => {
-                let page = self.sink.wait(Box::pin(await_first_page(&self.gateway, &self.parts))).await??;
-                // Base64 has to be announced in the response head, which has been sent. The client reconnects.
-                if page.kind() == DataKind::Base64 && page.format == Format::Content {
-                    return Err(End(None));
-                }
-                page
-            }
-            Err(error) => return Err(error.into()),
+            Err(error) => self.await_first_page(error).await?,
         };
         (self.form.kind, self.stream) = (page.kind(), page.info.id);
         match self.send_page(page, true).await? {
             Some(reader) => Ok(reader),
             None => Box::pin(self.catch_up()).await,
         }
+    }
+
+    /// Tries to read the first page again while the error is transient.
+    async fn await_first_page(&mut self, mut error: Error) -> Result<Page, End> {
+        let mut backoff = AWAIT_BACKOFF;
+        while is_transient(&error, &self.parts) {
+            if is_missing(&error) && self.parts.from == ReadFrom::Now {
+                // All that the stream will have is new. The id tells that to the next connection of an `EventSource`, too.
+                self.parts.from = ReadFrom::Start;
+                self.sink.send(sse::position(Offset::ZERO)).await?;
+            }
+            self.sink.wait(backoff.wait()).await?;
+            match self.sink.wait(Box::pin(try_first_page(&self.gateway, &self.parts))).await? {
+                // Base64 has to be announced in the response head, which has been sent. The client reconnects.
+                Ok(page) if page.kind() == DataKind::Base64 && page.format == Format::Content => return Err(End(None)),
+                Ok(page) => return Ok(page),
+                Err(next) => error = next,
+            }
+        }
+        Err(error.into())
     }
 
     /// Sends pages up to the tail.

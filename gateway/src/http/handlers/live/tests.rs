@@ -273,6 +273,25 @@ async fn waits_for_a_missing_stream_on_request() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stream_that_was_missing_is_read_from_its_start() {
+    let world = World::new(TEXT);
+    let ask = async |last_event: &str| {
+        let request = Request::get("/v1/stream/new?live=sse&offset=now&missing=wait").header("host", "here");
+        let request = request.header("accept", "text/event-stream").header("last-event-id", last_event);
+        client(handlers::serve(world.gateway.app(), None, request.body(Body::empty()).expect("a request")).await)
+    };
+    let mut first = ask("").await;
+    let opening = first.piece().await.expect("a position");
+    let id = opening.lines().find_map(|line| line.strip_prefix("id:")).expect("an id");
+    let mut waiting = ask(id).await;
+    waiting.piece().await.expect("a comment");
+    world.node.store("new", TEXT).append(b"one");
+    for reader in [&mut first, &mut waiting, &mut ask(id).await] {
+        reader.until("data:one\n").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn stops_an_event_source_that_has_all_of_a_closed_stream() {
     let world = World::new(TEXT);
     world.stored.append(b"all");
