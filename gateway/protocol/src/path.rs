@@ -117,6 +117,11 @@ pub fn route(path: &str) -> Result<Route, Rejection> {
     })
 }
 
+/// Whether a path is the mount itself, which names no stream.
+pub(crate) fn is_mount(path: &str) -> bool {
+    matches!(path.strip_prefix('/').and_then(|path| path.strip_prefix(MOUNT)), Some("" | "/"))
+}
+
 /// The route for a name within a bucket: a stream or what belongs to it, or the folds of the bucket.
 fn within(bucket: &str, name: &str) -> Result<Route, Rejection> {
     if let Some(stream) = name.strip_prefix(STATE) {

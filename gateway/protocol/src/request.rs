@@ -11,7 +11,7 @@ use crate::{
     AppendParts, BootstrapForm, ControlParts, CreateBucketParts, CreateParts, FollowParts, PublishParts, ReadParts,
     Rejection, Route, SnapshotParts, WantedSnapshot,
 };
-use crate::{bucket, encoding, headers, query, route, snapshot};
+use crate::{bucket, encoding, headers, path, query, route, snapshot};
 
 /// A parsed request.
 #[derive(Debug, Clone, PartialEq)]
@@ -97,7 +97,14 @@ pub fn parse(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Request,
     if has_options {
         check_framing(headers)?;
     }
-    let route = route(uri.path())?;
+    let is_about_streams = || ["live", "list"].iter().any(|name| query::has(uri.query(), name));
+    let route = match route(uri.path()) {
+        // The streams of the default bucket can be followed and listed at the address under which they are read.
+        Err(_) if method == Method::GET && path::is_mount(uri.path()) && is_about_streams() => {
+            Route::Bucket(BucketName::default_bucket())
+        }
+        route => route?,
+    };
     if has_options {
         check_conditions(method, &route, headers)?;
     }

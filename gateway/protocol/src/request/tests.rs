@@ -256,3 +256,17 @@ fn refuses_unsupported_conditions_and_ranges() {
         assert_eq!(ask(method, name, value), Ok(()), "{method} {name}");
     }
 }
+
+#[test]
+fn the_mount_follows_and_lists_the_default_bucket() {
+    let ask = |method: Method, target: &str| parse(&method, &target.parse().expect("a URI"), &HeaderMap::new());
+    for mount in ["/v1/stream", "/v1/stream/"] {
+        for query in ["?live=sse&prefix=a/&after=start", "?list&prefix=a/"] {
+            let expected = ask(Method::GET, &format!("/default{query}")).expect("a request");
+            assert_eq!(ask(Method::GET, &format!("{mount}{query}")), Ok(expected));
+        }
+        for (method, query) in [(Method::GET, ""), (Method::DELETE, "?live=sse"), (Method::PUT, "?list")] {
+            assert!(matches!(ask(method, &format!("{mount}{query}")), Err(Rejection::Name(_))));
+        }
+    }
+}
