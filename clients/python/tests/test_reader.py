@@ -113,6 +113,15 @@ class Readers(ServerTest):
             self.assertEqual(following().data, "later")
             last = list(stream.read())[-1]
 
+    def test_follows_a_stream_that_is_missing_at_first_from_its_start(self) -> None:
+        name, proxy = self.name("late"), self.proxy()
+        self.client.stream(name).append(1)
+        # The stream appears right after the first request.
+        missing = {"error": {"code": "stream_not_found", "message": "no such stream", "retry": "no"}}
+        for start in ("now", "2020-01-31T12:00:00Z"):
+            proxy.script({"method": "GET", "fault": "status", "status": 404, "body": missing})
+            self.assertEqual(next(self.connect(proxy.url).stream(name).follow(start)).data, 1)
+
     def test_text_and_binary_streams(self) -> None:
         text, binary = self.stream("text/plain"), self.stream("application/octet-stream")
         for part in ("a\r\nb", " c", "é\n"):

@@ -18,7 +18,7 @@ from . import events, many
 from .events import NOW, Event, Position
 from .folding import Folding
 from .outbox import Outbox
-from .reader import Reader, offset_of, read_snapshot
+from .reader import Reader, offset_of, or_start, read_snapshot
 from .session import Session, Token
 from .state import MISSING, Change
 from .work import Worker
@@ -282,7 +282,7 @@ class AsyncStream:
                 yield batch
 
     async def _follow(self, start: Position, snapshots: bool) -> AsyncGenerator[list[Event], None]:
-        reader = Reader(self._session, self._path, self.name, await self._start(start), snapshots)
+        reader = Reader(self._session, self._path, self.name, await or_start(self._start(start)), snapshots)
         async with aclosing(reader.follow()) as batches:
             async for batch in batches:
                 yield batch

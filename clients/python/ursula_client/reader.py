@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import json
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Awaitable
 from contextlib import aclosing
 from datetime import datetime
 
 from . import events, retries
-from .errors import TrimmedError, UnsupportedError
-from .events import NOW, RECORDS, Event
+from .errors import NotFoundError, TrimmedError, UnsupportedError
+from .events import NOW, RECORDS, START, Event
 from .http import Lost, Response
 from .live import SILENCE_SECONDS, connections
 from .session import Attempts, Session
@@ -17,6 +17,8 @@ from .sse import ServerEvent
 
 # The limit of a response: messages, or bytes from servers without the format `records`.
 PAGE = 1_000_000
+# The errors for a stream that may still be created.
+MISSING_CODES = ("stream_not_found", "bucket_not_found")
 
 
 class Reader:
@@ -90,13 +92,19 @@ class Reader:
                             return
             except TrimmedError as trimmed:
                 yield [await self._replace(trimmed)]
+            except NotFoundError as error:
+                if self._position != NOW or error.code not in MISSING_CODES:
+                    raise
+                self._position = START
         # A server without the format returns content without offsets, and pages with more details.
         async with aclosing(self.read(None, None, is_live=True)) as batches:
             async for batch in batches:
                 yield batch
 
     def _live_target(self) -> str:
-        return f"{self._path}?format=records&live=sse&missing=wait&offset={self._position}"
+        # Only a stream that exists has a "now". All events of one that is missing are new.
+        wait = "" if self._position == NOW else "&missing=wait"
+        return f"{self._path}?format=records&live=sse{wait}&offset={self._position}"
 
     async def _replace(self, trimmed: TrimmedError) -> Event:
         """The newest snapshot, which replaces the events that were trimmed."""
@@ -176,3 +184,13 @@ async def offset_of(session: Session, path: str, position: str | datetime, later
         raise UnsupportedError("the server does not know when events were stored: use an offset instead of a time")
     first = answer.body.partition(b"\n")[0]
     return str(json.loads(first)["offset"]) if first else answer.headers["stream-next-offset"]
+
+
+async def or_start(offset: Awaitable[str]) -> str:
+    """The offset that is being looked up, or the start if the stream does not exist yet."""
+    try:
+        return await offset
+    except NotFoundError as error:
+        if error.code not in MISSING_CODES:
+            raise
+        return START

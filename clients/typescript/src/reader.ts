@@ -215,8 +215,10 @@ export async function* follow<T, S>(source: Source, options: FollowOptions): Asy
     const connection = new Connection(signal)
     let waitMs = 0
     let isOld = false
+    // Only a stream that exists has a "now". All messages of one that is missing are new.
+    const isNow = "offset" in at && at.offset === "now"
     try {
-      const path = `${url}?${query(at)}&live=sse&format=records${isWaiting ? "&missing=wait" : ""}`
+      const path = `${url}?${query(at)}&live=sse&format=records${isWaiting && !isNow ? "&missing=wait" : ""}`
       const response = await http.open(path, { isLive: true }, connection)
       if (response.status === 204) return
       // From now on, the address is known to be right.
@@ -249,13 +251,17 @@ export async function* follow<T, S>(source: Source, options: FollowOptions): Asy
       if (!hasContent) throw new Error("the event stream was empty")
       waitMs = reconnectMs(parser)
     } catch (error) {
-      at = yield* recover<T, S>(source, at, error, retries)
+      at = isNow && isMissing(error) ? begin("start") : yield* recover<T, S>(source, at, error, retries)
     } finally {
       connection.end()
     }
     if (isOld) return yield* poll<T, S>(source, text(at), signal)
     if (waitMs) await pause(waitMs, signal)
   }
+}
+
+function isMissing(error: unknown): boolean {
+  return error instanceof UrsulaError && (error.code === "stream_not_found" || error.code === "bucket_not_found")
 }
 
 /** The error in the last event of a response. */

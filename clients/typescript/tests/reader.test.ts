@@ -175,6 +175,18 @@ suite("reader", () => {
     await assert.rejects(next, /left/)
   })
 
+  test("follows a stream that is missing now from its start", async () => {
+    const run = u.stream<number>(freshName())
+    await run.append(1)
+    // The stream appears right after the first request.
+    const error = { code: "stream_not_found", message: "no such stream", retry: "no" }
+    await proxy.fail({ fault: "status", status: 404, body: { error }, method: "GET", path: "offset=now" })
+    for await (const { data } of run.follow({ from: "now" })) {
+      assert.equal(data, 1)
+      break
+    }
+  })
+
   test("reports a stream that does not exist, and one that is deleted while it is read", async () => {
     const run = u.stream<number>(freshName())
     await assert.rejects(async () => run.read(), { code: "stream_not_found" })

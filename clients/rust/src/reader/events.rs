@@ -210,9 +210,19 @@ impl Reader {
         }
         let at = self.position.query();
         if self.is_live {
-            let wait = if self.waits_for_stream { "&missing=wait" } else { "" };
+            // Only a stream that exists has a "now". Every record of one that is missing is new.
+            let is_now = self.position == Position::Now;
+            let wait = if self.waits_for_stream && !is_now { "&missing=wait" } else { "" };
             let path = format!("{}?{at}&live=sse&format=records{wait}", self.plan.path);
-            self.connection = Connection::Live(Live::open(&self.transport, path).await?);
+            self.connection = match Live::open(&self.transport, path).await {
+                Err(error)
+                    if is_now && (error.has_code(code::STREAM_NOT_FOUND) || error.has_code("bucket_not_found")) =>
+                {
+                    (self.attempts, self.position) = (0, Position::Start);
+                    return Ok(());
+                }
+                live => Connection::Live(live?),
+            };
             // The address is right, so a reader that follows a stream waits for the server however long it is away.
             self.transport = self.transport.patient();
             return Ok(());

@@ -143,3 +143,12 @@ async fn renews_an_expired_token() {
     assert_eq!(read(client.stream("a").follow(Position::Now)).await.expect("events"), ["1..2 1"]);
     assert_eq!(server.tokens(), ["token-0", "token-0", "token-1"]);
 }
+
+#[tokio::test]
+async fn follows_a_stream_that_is_missing_now_from_its_start() {
+    let live = events(2, &[("data", record(1, "1")), control(2, true)]);
+    let server = Scripted::start([error(404, "stream_not_found"), live]).await;
+    assert_eq!(read(server.client.stream("a").follow(Position::Now)).await.expect("events"), ["1..2 1"]);
+    let expected = ["GET a?offset=now&live=sse&format=records", "GET a?offset=-1&live=sse&format=records&missing=wait"];
+    assert_eq!(server.requests(), expected);
+}
