@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import json
+from itertools import takewhile
+from pathlib import Path
 
 from ursula_client import AsyncUrsula
 
@@ -46,6 +49,16 @@ class ManyStreams(ServerTest):
         events = take(self.connect(proxy.url).follow(f"{prefix}/", "start"), 100)
         self.assertEqual([event.data for event in events], list(range(100)))
         self.assertEqual(proxy.report()["left"], [])
+
+    def test_recognises_repeats(self) -> None:
+        proxy = self.proxy()
+        for case in json.loads((Path(__file__).parents[2] / "testing/vectors/repeats.json").read_text())["cases"]:
+            with self.subTest(case["name"]):
+                body = "".join(f"event: {kind}\ndata: {json.dumps(data)}\n\n" for kind, data in case["events"])
+                proxy.script({"fault": "status", "status": 200, "headers": {"Content-Type": "text/event-stream"}, "body": body})
+                follow = self.connect(proxy.url).follow("", "A" + json.dumps(case["resume"]), changes=True)
+                returned = [event.data or event.kind for event in takewhile(lambda event: event.kind != "closed", follow)]
+                self.assertEqual(returned, case["returned"])
 
     def test_does_not_wait_for_an_upgrade_of_the_cluster(self) -> None:
         prefix = self.name("many")

@@ -35,9 +35,9 @@ class Event:
     """When it was stored. None if the server does not know."""
     stream: str = ""
     """The name of the stream."""
-    kind: Literal["data", "snapshot", "created", "closed", "trimmed", "deleted"] = "data"
+    kind: Literal["data", "snapshot", "created", "closed", "trimmed", "deleted", "skipped"] = "data"
     """`snapshot`: `data` is the state that replaces all events before, because they were trimmed. The others have no data, and only
-    readers of several streams receive them."""
+    readers of several streams receive them. `skipped` has no stream: deletions and trims before it are unknown."""
     _place: Place | None = field(default=None, repr=False, compare=False)
     """Where the event is among those of several streams."""
 

@@ -53,8 +53,10 @@ class Feed:
         self.session, self._start = session, start
         self._target = f"/{quote(bucket, safe='')}?live=sse&prefix={quote(prefix, safe='')}"
         self.is_open = False
-        # Where the last event of each stream ended, and the same for each event since the last position.
-        self._received, self._ends = received, list(received.items())
+        # The end and the time of the last event of each stream. Those from a token have no time.
+        self._received: dict[str, tuple[str, datetime | None]] = {stream: (end, None) for stream, end in received.items()}
+        # The stream and the end of each event since the last position.
+        self._ends = list(received.items())
 
     async def follow(self) -> AsyncGenerator[list[Event], None]:
         async with aclosing(connections(self.session, FeedAttempts(self), self._next)) as arriving:
@@ -94,7 +96,9 @@ class Feed:
             if skipped["code"] != "old_position":
                 raise TrimmedError(skipped["message"], code=skipped["code"])
             log.warning("%s", skipped["message"])
-            return None
+            # Deletions are unknown, so an offset without a time proves nothing.
+            self._received = {stream: last for stream, last in self._received.items() if last[1]}
+            found = change("skipped", "")
         else:
             return None
         after = self._start if isinstance(self._start, str) else self._start.isoformat()
@@ -102,11 +106,15 @@ class Feed:
         return found
 
     def _is_repeated(self, event: Event) -> bool:
-        last = self._received.pop(event.stream, "")
-        self._received[event.stream] = max(last, event.next)
+        """An event with an old offset and a later time is not repeated: it belongs to a new stream with the same name."""
+        end, time = self._received.get(event.stream, ("", None))
+        if event.next <= end and not (time and event.time and event.time > time):
+            return True
+        self._received.pop(event.stream, None)
+        self._received[event.stream] = (event.next, event.time)
         if len(self._received) > RECEIVED_MAX:
             del self._received[next(iter(self._received))]
-        return event.next <= last
+        return False
 
 
 class FeedAttempts(Attempts):

@@ -47,6 +47,9 @@ pub enum EventData {
     Trimmed,
     /// The stream was deleted.
     Deleted,
+    /// The reader was away for so long that deletions and trims of that time are unknown. No message of an existing stream is
+    /// missing. The event has no stream and no offset.
+    Skipped,
 }
 
 impl Event {
@@ -92,6 +95,7 @@ impl Event {
             EventData::Closed => "the end of the stream",
             EventData::Trimmed => "a trim",
             EventData::Deleted => "a deletion",
+            EventData::Skipped => "a notice of skipped changes",
         };
         Error::invalid(format!("the event at {} of {} has {what}: it is {kind}", self.offset, self.stream))
     }

@@ -1,5 +1,6 @@
 //! Events of many streams on one connection.
 
+mod received;
 mod resume;
 mod separate;
 
@@ -11,6 +12,7 @@ use futures_util::stream::{StreamExt, try_unfold};
 use serde::Deserialize;
 use tokio::time::sleep;
 
+use self::received::Received;
 use self::resume::Resume;
 use self::separate::Separate;
 use crate::event::record;
@@ -61,7 +63,7 @@ impl Follow {
         Follow { from: Begin::After(resume.to_owned()), ..self }
     }
 
-    /// Also returns events about streams that were created, closed, trimmed or deleted.
+    /// Also returns events about streams that were created, closed, trimmed or deleted, and [`EventData::Skipped`].
     pub fn with_changes(self) -> Follow {
         Follow { with_changes: true, ..self }
     }
@@ -124,8 +126,7 @@ struct Reader {
     connection: Option<Connection>,
     /// Connections since something was received.
     attempts: u32,
-    /// The end of the last event of each stream. After a reconnect, the server may repeat events.
-    received: BTreeMap<String, Offset>,
+    received: Received,
 }
 
 enum Connection {
@@ -135,7 +136,7 @@ enum Connection {
 }
 
 /// The data of an event about a stream.
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 struct ChangeBody {
     stream: String,
     offset: String,
@@ -149,7 +150,7 @@ impl Reader {
         {
             (received, streams.from) = (passed, Begin::After(after));
         }
-        Reader { client, streams, connection: None, attempts: 0, received }
+        Reader { client, streams, connection: None, attempts: 0, received: Received::new(received) }
     }
 
     async fn next(&mut self) -> Result<Vec<(Event, Place)>, Error> {
@@ -184,18 +185,11 @@ impl Reader {
                 LiveEvent::Data(data) => {
                     let event = record(&data.into(), &"".into());
                     let event = event.ok_or_else(|| Error::malformed("the server sent an invalid record"))?;
-                    let last = self.received.insert(event.stream.to_string(), event.next.clone());
-                    let repeated = last.filter(|last| *last >= event.next);
-                    if let Some(last) = &repeated {
-                        self.received.insert(event.stream.to_string(), last.clone());
-                    }
-                    repeated.is_none().then_some(event)
+                    self.received.add(&event).then_some(event)
                 }
                 LiveEvent::Other(kind, data) => {
                     let change = change(&kind, &data)?;
-                    if let Some(Event { stream, data: EventData::Deleted, .. }) = &change {
-                        self.received.remove(&**stream);
-                    }
+                    change.iter().for_each(|change| self.received.change(change));
                     change.filter(|_| self.streams.with_changes)
                 }
                 LiveEvent::Control(_) => None,
@@ -256,9 +250,10 @@ fn change(kind: &[u8], data: &[u8]) -> Result<Option<Event>, Error> {
         b"closed" => EventData::Closed,
         b"trimmed" => EventData::Trimmed,
         b"deleted" => EventData::Deleted,
+        b"skipped" => EventData::Skipped,
         _ => return Ok(None),
     };
-    let ChangeBody { stream, offset } = parsed(data)?;
+    let ChangeBody { stream, offset } = if kind == b"skipped" { ChangeBody::default() } else { parsed(data)? };
     let offset = Offset::from(&*offset);
     Ok(Some(Event { stream: stream.into(), next: offset.clone(), offset, time: None, data: change }))
 }

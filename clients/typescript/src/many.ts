@@ -2,7 +2,7 @@
 
 import { UrsulaError } from "./errors.js"
 import { message, parseJson, parseRecord } from "./events.js"
-import type { Message } from "./events.js"
+import type { Message, RecordJson } from "./events.js"
 import { Connection, pause } from "./http.js"
 import type { Http } from "./http.js"
 import { EventParser } from "./lines.js"
@@ -16,7 +16,7 @@ export interface FollowManyOptions {
   streams?: string[]
   /** Where to begin: `"now"` by default, `"start"`, a time, or after an event: the event or its `resume`. */
   from?: string | Date | { resume: string }
-  /** Also returns that streams were created, closed, trimmed or deleted. */
+  /** Also returns that streams were created, closed, trimmed or deleted, and that such changes were skipped. */
   changes?: boolean
   /** Ends the reader with the reason of this signal. */
   signal?: AbortSignal
@@ -30,9 +30,12 @@ export interface StreamMessage<T> extends Message<T> {
   resume: string
 }
 
-/** A change of one of many streams. */
+/**
+ * A change of one of many streams. `skipped` has an empty `stream` and `offset`: the reader was away for so long that deletions and
+ * trims of that time are unknown. No message of an existing stream is missing.
+ */
 export interface StreamChange {
-  kind: "created" | "closed" | "trimmed" | "deleted"
+  kind: "created" | "closed" | "trimmed" | "deleted" | "skipped"
   stream: string
   offset: string
   resume: string
@@ -63,7 +66,7 @@ export async function* followMany<T>(bucket: Bucket, options: FollowManyOptions)
   let [last, passed] = split(start)
   let after = isList(last) ? "" : begin(last)
   let hasId = /^&after=(?!start$)/.test(after)
-  const seen = new Map(passed)
+  const received = new Received(passed)
   const retries = http.retries(signal)
   for (let isSupported = !isList(start); isSupported;) {
     const connection = new Connection(signal)
@@ -87,13 +90,13 @@ export async function* followMany<T>(bucket: Bucket, options: FollowManyOptions)
           if (event === "data") {
             const record = parseRecord(data)
             const stream = record?.stream ?? ""
-            if (!record || record.next <= (seen.get(stream) ?? "")) continue
-            remember(seen, stream, record.next)
+            if (!record || !received.add(stream, record)) continue
             if (!isLast) passed.push([stream, record.next])
             yield resumable({ ...message<T>(record), stream }, last, passed)
           } else if (isChange(event)) {
-            const change = JSON.parse(data)
-            if (event === "deleted") seen.delete(change.stream)
+            const change = event === "skipped" ? { stream: "", offset: "" } : JSON.parse(data)
+            if (event === "deleted") received.delete(change.stream)
+            if (event === "skipped") received.skip()
             if (options.changes) yield resumable({ kind: event, ...change }, last, passed)
           }
         }
@@ -140,17 +143,40 @@ function begin(from: string | Date): string {
   return `&after=${at.offset === "-1" ? "start" : encodeURIComponent(at.offset)}`
 }
 
-function remember(seen: Map<string, string>, stream: string, next: string): void {
-  seen.delete(stream)
-  seen.set(stream, next)
-  for (const [oldest] of seen) {
-    if (seen.size <= SEEN_MAX) return
-    seen.delete(oldest)
+/** The last message of each stream, by which repeated ones are recognised. */
+class Received {
+  /** Those from a `resume` have no time. */
+  readonly #last = new Map<string, { next: string; time?: string }>()
+
+  constructor(ends: Ends) {
+    for (const [stream, next] of ends) this.#last.set(stream, { next })
+  }
+
+  /** Adds a message, unless it is repeated. One with an old offset and a later time is of a new stream with the same name. */
+  add(stream: string, { next, time = "" }: RecordJson): boolean {
+    const last = this.#last.get(stream)
+    if (last && next <= last.next && time <= (last.time ?? time)) return false
+    this.#last.delete(stream)
+    this.#last.set(stream, { next, time })
+    for (const [oldest] of this.#last) {
+      if (this.#last.size <= SEEN_MAX) break
+      this.#last.delete(oldest)
+    }
+    return true
+  }
+
+  delete(stream: string): void {
+    this.#last.delete(stream)
+  }
+
+  /** Deletions are unknown, so an offset without a time proves nothing. */
+  skip(): void {
+    for (const [stream, { time }] of this.#last) if (time === undefined) this.#last.delete(stream)
   }
 }
 
 function isChange(event: string): event is StreamChange["kind"] {
-  return event === "created" || event === "closed" || event === "trimmed" || event === "deleted"
+  return ["created", "closed", "trimmed", "deleted", "skipped"].includes(event)
 }
 
 /** The names of streams, in order. */

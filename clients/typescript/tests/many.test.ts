@@ -1,13 +1,27 @@
 // Follows many streams at once.
 import assert from "node:assert/strict"
 import { once } from "node:events"
+import { readFileSync } from "node:fs"
 import { createServer } from "node:http"
 import type { AddressInfo } from "node:net"
 import { before, suite, test } from "node:test"
+import type { TestContext } from "node:test"
 
 import type { StreamMessage } from "ursula-client"
 
 import { Proxy, Server, clientOf, clientOfOldServer, eventually, freshName, suiteOwner } from "./lib/processes.js"
+
+/** A client of a server that sends these event streams, and the queries that the server gets. */
+async function scripted(t: TestContext, responses: string[]) {
+  const queries: string[] = []
+  const server = createServer((request, response) => {
+    queries.push(new URL(request.url ?? "", "http://localhost").search)
+    response.writeHead(200, { "content-type": "text/event-stream" }).end(responses[queries.length - 1])
+  }).listen(0, "127.0.0.1")
+  await once(server, "listening")
+  t.after(() => server.close())
+  return { u: clientOf({ url: `http://127.0.0.1:${(server.address() as AddressInfo).port}/shop` }), queries }
+}
 
 suite("many streams", () => {
   const owner = suiteOwner()
@@ -78,14 +92,7 @@ suite("many streams", () => {
       `retry: 1\n${record("a", 1)}${record("a", 2, "C")}event: deleted\ndata: {"stream":"a","offset":"0_3"}\nid: D\n\n`,
       `retry: 1\n${record("b", 0)}event: created\ndata: {"stream":"a","offset":"0_0"}\n\n${record("a", 0, "E")}`,
     ]
-    const queries: string[] = []
-    const server = createServer((request, response) => {
-      queries.push(new URL(request.url ?? "", "http://localhost").search)
-      response.writeHead(200, { "content-type": "text/event-stream" }).end(responses[queries.length - 1])
-    }).listen(0, "127.0.0.1")
-    await once(server, "listening")
-    t.after(() => server.close())
-    const u = clientOf({ url: `http://127.0.0.1:${(server.address() as AddressInfo).port}/shop` })
+    const { u, queries } = await scripted(t, responses)
     const seen: string[] = []
     for await (const event of u.follow<number>({ streams: ["a", "b"], changes: true })) {
       seen.push(`${event.stream} ${event.kind} ${event.data ?? ""} ${event.resume}`)
@@ -103,6 +110,21 @@ suite("many streams", () => {
     const query = "?live=sse&stream=a&stream=b"
     assert.deepEqual(queries, [query, `${query}&after=B`, `${query}&after=D`])
   })
+
+  const vectors = readFileSync(new URL("../../testing/vectors/repeats.json", import.meta.url), "utf8")
+  const cases: { name: string; resume: object; events: [string, object][]; returned: string[] }[] = JSON.parse(vectors).cases
+  for (const { name, resume, events, returned } of cases) {
+    test(`recognises repeats: ${name}`, async (t) => {
+      const text = events.map(([event, data]) => `event: ${event}\ndata: ${JSON.stringify(data)}\n\n`).join("")
+      const { u } = await scripted(t, [text])
+      const seen: string[] = []
+      for await (const event of u.follow<string>({ from: `A${JSON.stringify(resume)}`, changes: true })) {
+        if (event.kind === "closed") break
+        seen.push(event.data ?? event.kind)
+      }
+      assert.deepEqual(seen, returned)
+    })
+  }
 
   test("lists streams", async () => {
     const u = clientOf(server)

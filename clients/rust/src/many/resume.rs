@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::Place;
-use crate::{Event, Offset};
+use crate::{Event, EventData, Offset};
 
 /// Where to continue.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,6 +40,7 @@ impl Resume {
                 self.streams.clear();
                 return;
             }
+            Place::AfterId if matches!(event.data, EventData::Skipped) => return,
             Place::AfterId => {}
             Place::Separate(positions) => {
                 self.is_separate = true;

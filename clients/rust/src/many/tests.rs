@@ -1,5 +1,7 @@
 //! Events of many streams, on one connection or on one for each.
 
+use serde_json::{Value, json};
+
 use super::*;
 use crate::scripted::{Scripted, error, events, record, response};
 
@@ -73,4 +75,25 @@ async fn events_that_are_sent_again_are_left_out() {
     let mut events = server.client.follow(Follow::prefix("").after(r#"{"after":"69","streams":{"a":"2"}}"#));
     assert_eq!(next(&mut events).await, r#"b 6 Json(b"5")"#);
     assert_eq!(server.requests(), ["GET /default?live=sse&prefix=&after=69"]);
+}
+
+#[tokio::test]
+async fn recognises_repeats() {
+    let vectors: Value = serde_json::from_str(include_str!("../../../testing/vectors/repeats.json")).expect("JSON");
+    for case in vectors["cases"].as_array().expect("cases") {
+        let event = |event: &Value| format!("event: {}\ndata: {}\n\n", event[0].as_str().expect("a type"), event[1]);
+        let body: String = case["events"].as_array().expect("events").iter().map(event).collect();
+        let server = Scripted::start([response(200, &["content-type: text/event-stream"], &body)]).await;
+        let resume = json!({"after": "A", "streams": case["resume"]}).to_string();
+        let (mut events, mut returned) =
+            (server.client.follow(Follow::prefix("").after(&resume).with_changes()), Vec::new());
+        loop {
+            returned.push(match events.next().await.expect("an event").expect("no error").data {
+                EventData::Closed => break,
+                EventData::Json(text) => serde_json::from_slice(&text).expect("JSON"),
+                change => Value::from(format!("{change:?}").to_lowercase()),
+            });
+        }
+        assert_eq!(Value::from(returned), case["returned"], "{}", case["name"]);
+    }
 }
