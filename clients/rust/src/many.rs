@@ -1,10 +1,11 @@
 //! Events of many streams on one connection.
 
+mod names;
 mod received;
 mod resume;
 mod separate;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
@@ -32,7 +33,17 @@ pub struct Follow {
 #[derive(Debug, Clone)]
 enum Selection {
     Prefix(String),
-    Names(Vec<String>),
+    Names(BTreeSet<String>),
+}
+
+impl Selection {
+    /// Whether an event that the server sent is wanted.
+    fn contains(&self, event: &Event) -> bool {
+        match self {
+            Selection::Prefix(_) => true,
+            Selection::Names(names) => names.is_empty() || event.stream.is_empty() || names.contains(&*event.stream),
+        }
+    }
 }
 
 #[derive(Debug, Clone)]
@@ -47,7 +58,8 @@ impl Follow {
         Follow { streams: Selection::Prefix(prefix.into()), from: Begin::At(Position::Now), with_changes: false }
     }
 
-    /// These streams, which may not exist yet.
+    /// These streams, which may not exist yet. If their names do not fit into a URL, the reader follows prefixes of them and leaves
+    /// out the other streams.
     pub fn streams<N: Into<String>>(names: impl IntoIterator<Item = N>) -> Follow {
         let names = names.into_iter().map(Into::into).collect();
         Follow { streams: Selection::Names(names), from: Begin::At(Position::Now), with_changes: false }
@@ -185,12 +197,12 @@ impl Reader {
                 LiveEvent::Data(data) => {
                     let event = record(&data.into(), &"".into());
                     let event = event.ok_or_else(|| Error::malformed("the server sent an invalid record"))?;
-                    self.received.add(&event).then_some(event)
+                    (self.streams.streams.contains(&event) && self.received.add(&event)).then_some(event)
                 }
                 LiveEvent::Other(kind, data) => {
                     let change = change(&kind, &data)?;
                     change.iter().for_each(|change| self.received.change(change));
-                    change.filter(|_| self.streams.with_changes)
+                    change.filter(|change| self.streams.with_changes && self.streams.streams.contains(change))
                 }
                 LiveEvent::Control(_) => None,
                 // The response to the next request has the reason.
@@ -230,7 +242,7 @@ impl Reader {
         };
         let streams = match &self.streams.streams {
             Selection::Prefix(prefix) => format!("&prefix={}", encoded(prefix)),
-            Selection::Names(names) => names.iter().map(|name| format!("&stream={}", encoded(name))).collect(),
+            Selection::Names(names) => names::query(names),
         };
         let path = format!("{}?live=sse{streams}{from}", self.client.bucket_path());
         let transport = self.client.transport();

@@ -12,7 +12,7 @@ import { read, reconnectMs, reported } from "./reader.js"
 export interface FollowManyOptions {
   /** Only streams whose names begin with this text. */
   prefix?: string
-  /** Only these streams. */
+  /** Only these streams. If their names do not fit into a URL, the reader follows prefixes of them and leaves out the others. */
   streams?: string[]
   /** Where to begin: `"now"` by default, `"start"`, a time, or after an event: the event or its `resume`. */
   from?: string | Date | { resume: string }
@@ -54,13 +54,17 @@ export interface Bucket {
 
 /** Streams whose last message is remembered, because the server may repeat messages after a reconnect. */
 const SEEN_MAX = 100_000
+/** The most names and prefixes of a request, and their size. A server takes 64 KiB for the URL and the headers together. */
+const SELECTED_MAX = 4096
+const SELECTION_BYTES_MAX = 60 << 10
 /** How often streams are read on a server that cannot follow many of them. */
 const POLL_MS = 1000
 
 export async function* followMany<T>(bucket: Bucket, options: FollowManyOptions): AsyncGenerator<StreamEvent<T>, void> {
   const { http, url } = bucket
   const { signal, prefix = "", streams, from = "now" } = options
-  const names = streams?.map((name) => `stream=${encodeURIComponent(name)}`) ?? [`prefix=${encodeURIComponent(prefix)}`]
+  const selection = streams ? select(streams) : `&prefix=${encodeURIComponent(prefix)}`
+  const wanted = streams?.length ? new Set(streams) : undefined
   const start = typeof from === "object" && "resume" in from ? from.resume : from
   // After a reconnect, the server repeats the events after its last id. These are their streams and ends.
   let [last, passed] = split(start)
@@ -72,7 +76,7 @@ export async function* followMany<T>(bucket: Bucket, options: FollowManyOptions)
     const connection = new Connection(signal)
     let waitMs = 0
     try {
-      const response = await http.open(`${url}?live=sse&${names.join("&")}${after}`, { isLive: true }, connection)
+      const response = await http.open(`${url}?live=sse${selection}${after}`, { isLive: true }, connection)
       isSupported = response.headers.get("content-type")?.startsWith("text/event-stream") ?? false
       if (!isSupported) continue
       retries.patienceMs = Infinity
@@ -90,14 +94,15 @@ export async function* followMany<T>(bucket: Bucket, options: FollowManyOptions)
           if (event === "data") {
             const record = parseRecord(data)
             const stream = record?.stream ?? ""
-            if (!record || !received.add(stream, record)) continue
+            if (!record || wanted?.has(stream) === false || !received.add(stream, record)) continue
             if (!isLast) passed.push([stream, record.next])
             yield resumable({ ...message<T>(record), stream }, last, passed)
           } else if (isChange(event)) {
             const change = event === "skipped" ? { stream: "", offset: "" } : JSON.parse(data)
             if (event === "deleted") received.delete(change.stream)
             if (event === "skipped") received.skip()
-            if (options.changes) yield resumable({ kind: event, ...change }, last, passed)
+            const isWanted = event === "skipped" || wanted?.has(change.stream) !== false
+            if (options.changes && isWanted) yield resumable({ kind: event, ...change }, last, passed)
           }
         }
       }
@@ -113,6 +118,25 @@ export async function* followMany<T>(bucket: Bucket, options: FollowManyOptions)
     await pause(waitMs, signal)
   }
   yield* poll<T>(bucket, options, start)
+}
+
+/** The parameters that select these streams. If they do not fit into a request, long names are cut to prefixes. */
+function select(streams: string[]): string {
+  const names = streams.map((name) => [...name])
+  const cutAfter = (length: number) => {
+    const part = (name: string[]) =>
+      `&${name.length > length ? "prefix" : "stream"}=${encodeURIComponent(name.slice(0, length).join(""))}`
+    const parts = [...new Set(names.map(part))]
+    const query = parts.join("")
+    return parts.length <= SELECTED_MAX && query.length <= SELECTION_BYTES_MAX ? query : undefined
+  }
+  // A binary search for the greatest length that fits.
+  let [fits, tooLong] = [0, names.reduce((most, name) => Math.max(most, name.length), 0) + 1]
+  for (let length = tooLong - 1; length > fits; length = (fits + tooLong) >> 1) {
+    if (cutAfter(length) === undefined) tooLong = length
+    else fits = length
+  }
+  return cutAfter(fits) ?? ""
 }
 
 /** The streams and ends of events. */

@@ -126,6 +126,20 @@ suite("many streams", () => {
     })
   }
 
+  test("follows more names than fit into a URL", async () => {
+    const u = clientOf(server)
+    const folder = freshName()
+    const streams = Array.from({ length: 5000 }, (_, n) => `${folder}/${n}/${"\u00e4".repeat(20)}`)
+    for (const name of [`${streams[0]}/other`, streams[0]!, streams[4999]!]) await u.stream<string>(name).append(name)
+    const seen: string[] = []
+    for await (const { data } of u.follow<string>({ streams, from: "start" })) {
+      // A message that is not wanted would arrive before this one.
+      if (seen.push(data) === 2) await u.stream<string>(streams[0]!).append("end")
+      if (data === "end") break
+    }
+    assert.deepEqual(seen.sort(), [streams[0], streams[4999], "end"].sort())
+  })
+
   test("lists streams", async () => {
     const u = clientOf(server)
     const folder = `${freshName()}/`

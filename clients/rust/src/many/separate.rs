@@ -81,7 +81,7 @@ impl Separate {
     /// Follows streams that are not followed yet.
     async fn find(&mut self) -> Result<(), Error> {
         let names = match &self.streams {
-            Selection::Names(names) => names.clone(),
+            Selection::Names(names) => names.iter().cloned().collect(),
             Selection::Prefix(prefix) => {
                 let (mut names, mut after) = (Vec::new(), Some(String::new()));
                 while let Some(last) = after {
