@@ -1,6 +1,7 @@
 //! Changes that a reader needs from before the feed of a group: recent ones from the memory of a storage node, older ones
 //! from the streams themselves.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,6 +24,9 @@ use crate::backoff::Backoff;
 use crate::cluster::link::record_ends;
 use crate::cluster::{Tail, WantedChanges};
 
+/// How long a node may be silent at first before another one is asked: a replica may lag, or be cut off from its group. The time
+/// doubles with each silence, since the bytes may also be slow to read.
+const SILENCE: Range<Duration> = Duration::from_secs(2)..Duration::from_secs(32);
 /// How long a search waits for the time of its group to move on. That takes longer only if the leader's clock is behind.
 const NEW_TIME_WAIT: Duration = Duration::from_secs(2);
 /// How long the request to move the time may take. A node that does not answer must not delay the search.
@@ -64,8 +68,11 @@ struct Source {
     may_have_gap: bool,
     /// Recent changes from a storage node.
     recent: Option<Tail<v1::FollowEvent>>,
-    /// A storage node that did not remember enough.
+    /// A storage node that did not remember enough, or was silent.
     avoid: Option<NodeId>,
+    /// Whether a node has said that it does not remember enough.
+    was_forgotten: bool,
+    silence_max: Duration,
 }
 
 impl ChangeHub {
@@ -73,8 +80,19 @@ impl ChangeHub {
     pub(super) fn read_missing(&self, selection: &Selection, missing: Missing) -> MissingChanges {
         let Missing { group, from, until, search } = missing;
         let (hub, selection, search) = (self.clone(), selection.clone(), search.map(StreamSearch::new));
-        let source =
-            Source { hub, selection, group, at: from, until, search, may_have_gap: false, recent: None, avoid: None };
+        let source = Source {
+            hub,
+            selection,
+            group,
+            at: from,
+            until,
+            search,
+            may_have_gap: false,
+            recent: None,
+            avoid: None,
+            was_forgotten: false,
+            silence_max: SILENCE.start,
+        };
         let next = async |mut source: Source| {
             let mut backoff = Backoff::NODES;
             loop {
@@ -123,10 +141,14 @@ impl Source {
                 self.recent = Some(cluster.follow(group, &wanted, self.avoid).await?);
             }
             let Some(Tail { events: recent, source }) = &mut self.recent else { continue };
-            let event = recent.next().await.ok_or(Error::Unavailable)?;
+            let Ok(event) = timeout(self.silence_max, recent.next()).await else {
+                (self.avoid, self.silence_max) = (Some(source.node), (2 * self.silence_max).min(SILENCE.end));
+                return Err(Error::Unavailable);
+            };
+            let event = event.ok_or(Error::Unavailable)?;
             let v1::FollowEvent { start, changes, next } = event.map_err(|status| from_status(&status))?;
             if let Some(start) = start.map(CommitPosition::from).filter(|start| !self.at.reaches(start)) {
-                if self.avoid.is_none() && cluster.is_replicated(group) {
+                if !std::mem::replace(&mut self.was_forgotten, true) && cluster.is_replicated(group) {
                     // This node may have been restarted, so another one can remember more.
                     (self.avoid, self.recent) = (Some(source.node), None);
                     continue;

@@ -299,6 +299,20 @@ async fn a_resumed_search_ends_before_an_earlier_group_catches_up() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_reader_does_not_wait_for_ever_at_a_lagging_replica() {
+    let world = World::new();
+    world.nodes[0].store("a", "text/plain").append(b"one");
+    for _ in 0..250 {
+        world.changes.append("other", "x", 0, "");
+    }
+    // The leader has forgotten the changes, and the other replicas have applied nothing.
+    world.changes.forget();
+    world.nodes[1..].iter().for_each(|node| node.share_changes(&Arc::default()));
+    let start = Start::After(FollowPosition::at(ursula_common::Millis(0), 1));
+    assert_eq!(world.follow(&all(), start).await.take().await, ["a:created", "a:one"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn resumes_lost_feeds_and_follows_the_leader() {
     let world = World::new();
     let mut client = world.follow(&all(), Start::Now).await;
