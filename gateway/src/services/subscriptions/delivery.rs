@@ -1,5 +1,6 @@
 //! Sends what subscriptions send: webhooks, events of wakes and dead letters. Notes the results in their logs.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -97,9 +98,8 @@ impl Deliverer {
             return Err(Error::StreamNotFound);
         }
         let (record, is_json) = (pieces::join(&range.pieces), range.info.content_type.is_json());
-        let first = if is_json { json::message_ends(&record).next() } else { None };
-        let stored = &record[..first.unwrap_or(record.len())];
-        let next = Offset(range.start.0 + stored.len() as u64);
+        let place = message_at(&record, at.0.saturating_sub(range.start.0) as usize, is_json);
+        let (next, stored) = (Offset(range.start.0 + place.end as u64), &record[place]);
         let event = || DeadLetterEvent {
             subscription_id: key.id.as_str(),
             stream: &letter.stream,
@@ -146,9 +146,24 @@ impl Deliverer {
     }
 }
 
+/// Where the message is that contains a position. A record of JSON can have several, and is read from its start.
+fn message_at(record: &[u8], at: usize, is_json: bool) -> Range<usize> {
+    let mut start = 0;
+    for end in json::message_ends(if is_json { record } else { &[] }) {
+        if end > at {
+            return start..end;
+        }
+        start = end;
+    }
+    at.min(record.len())..record.len()
+}
+
 /// The stored form of a JSON message.
 fn message(value: &impl Serialize) -> Vec<u8> {
     let mut stored = serde_json::to_vec(value).expect("texts, numbers and checked JSON are valid in JSON");
     stored.push(b',');
     stored
 }
+
+#[cfg(test)]
+mod tests;
