@@ -181,15 +181,21 @@ export async function readSnapshot<S>(
 export interface FoldedState<S> extends Snapshot<S> {
   /** The text of a built-in fold, or the digest of a module. Absent if an earlier version computed the state. */
   version: string | undefined
-  /** Why the fold stopped before the tail. */
+  /** Why the state is not that of the whole stream: the fold stopped before the tail, or it has a `start`. */
   problem: string | undefined
+  /** The position where an incomplete state begins, because earlier messages were trimmed. Absent if it is complete. */
+  start: string | undefined
+  /** How many messages the fold has refused and skipped. */
+  skipped: number
 }
 
 export async function readState<S>(http: Http, url: string): Promise<FoldedState<S> | undefined> {
   try {
     const answer = await http.send(url)
-    const [version, problem] = ["version", "error"].map((name) => answer.headers.get(`stream-fold-${name}`) ?? undefined)
-    return { ...snapshotOf<S>(answer, "stream-next-offset"), version, problem }
+    const header = (name: string) => answer.headers.get(`stream-fold-${name}`) ?? undefined
+    const [version, problem, start] = ["version", "error", "start"].map(header)
+    const skipped = Number(header("skipped") ?? 0)
+    return { ...snapshotOf<S>(answer, "stream-next-offset"), version, problem, start, skipped }
   } catch (error) {
     // Servers without folds answer 501.
     if (error instanceof UrsulaError && (error.code === "state_not_found" || error.status === 501)) return undefined

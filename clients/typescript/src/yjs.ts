@@ -24,6 +24,8 @@ export interface YjsOptions {
   keepsHistory?: boolean
   /** Called when the status changes; with the reason if the provider has stopped. */
   onStatus?: (status: YjsStatus, error?: unknown) => void
+  /** Called for a message that has no valid update or presence, with the position after it. By default a warning on the console. */
+  onSkipped?: (next: string, error: unknown) => void
 }
 
 /**
@@ -41,6 +43,8 @@ const COMPACT_EVERY = 500
 /** Each client waits for a random part of this time before it compacts, so that usually only the first one does. */
 const COMPACT_WITHIN_MS = 5000
 const SNAPSHOT_TYPE = "application/x-yjs-update"
+/** Marks the content type of snapshots that a fold of the server has published. Checkpoints of clients have a name in quotes. */
+const SERVER_MARK = /;\s*fold=[0-9a-f]{32}\s*(;|$)/
 /** How long `destroy` waits until the last edits are stored. */
 const LEAVE_MS = 5000
 
@@ -115,7 +119,7 @@ export class YjsProvider {
         const state = await this.#foldedState()
         signal.throwIfAborted()
         if (state) return [state]
-        const snapshot = await this.#stream.snapshot()
+        const snapshot = await this.#documentSnapshot()
         const events = await this.#stream.read({ from: snapshot ?? "start", signal })
         return snapshot ? [snapshot, ...events] : events
       } catch (error) {
@@ -126,15 +130,27 @@ export class YjsProvider {
     }
   }
 
+  /** The newest snapshot, unless it is the checkpoint of another program. */
+  async #documentSnapshot(): Promise<Snapshot<Uint8Array> | undefined> {
+    const snapshot = await this.#stream.snapshot()
+    if (!snapshot || snapshot.data instanceof Uint8Array) return snapshot
+    if ((await this.#stream.info()).earliest !== undefined) throw incomplete()
+    return undefined
+  }
+
   /** The document up to the tail as the server has folded it, if it does. */
   async #foldedState(): Promise<Snapshot<Uint8Array> | undefined> {
     const state = await this.#stream.folded().catch((error) => {
       if (!(error instanceof UrsulaError) || error.code !== "fold_failed") throw error
       return undefined
     })
+    this.#isFolded = false
+    if (state?.version !== "yjs") return undefined
     // A fold neither continues from the snapshot of an editor nor replaces it, so its state may lack trimmed updates.
-    const hasEditorSnapshot = async () => (await this.#stream.snapshotType())?.includes("; fold=") === false
-    this.#isFolded = state?.version === "yjs" && !state.problem && !(await hasEditorSnapshot())
+    const type = await this.#stream.snapshotType()
+    if (type !== undefined && !SERVER_MARK.test(type)) return undefined
+    if (state.start !== undefined) throw incomplete()
+    this.#isFolded = !state.problem
     return this.#isFolded ? state : undefined
   }
 
@@ -156,8 +172,12 @@ export class YjsProvider {
   async #follow(): Promise<void> {
     for await (const event of this.#stream.follow({ from: this.#next, signal: this.#stop.signal })) {
       this.#apply([event])
-      const { presence } = event.kind === "data" ? event.data : {}
-      if (presence) applyAwarenessUpdate(this.awareness, fromBase64(presence), this)
+      try {
+        const presence = event.kind === "data" && event.data?.presence
+        if (presence) applyAwarenessUpdate(this.awareness, fromBase64(presence), this)
+      } catch (error) {
+        this.#onSkipped(event.next, error)
+      }
       if (this.#count >= (this.options.compactEvery ?? COMPACT_EVERY)) void this.#compact()
     }
     throw new UrsulaError("stream_closed", "the stream of the document is closed")
@@ -165,7 +185,7 @@ export class YjsProvider {
 
   #apply(events: Stored[]): void {
     this.doc.transact(() => {
-      for (const update of updatesOf(events)) Y.applyUpdate(this.doc, update, this)
+      for (const update of updatesOf(events, this.#onSkipped)) Y.applyUpdate(this.doc, update, this)
     }, this)
     for (const { kind, next } of events) {
       this.#count += 1
@@ -175,6 +195,11 @@ export class YjsProvider {
         this.#snapshot = next
       }
     }
+  }
+
+  #onSkipped = (next: string, error: unknown): void => {
+    if (this.options.onSkipped) this.options.onSkipped(next, error)
+    else console.warn(`ursula: skipped an invalid message of ${this.#stream.name} before ${next}:`, error)
   }
 
   #onUpdate = (update: Uint8Array, origin: unknown): void => {
@@ -274,10 +299,28 @@ export class YjsProvider {
   }
 }
 
-function updatesOf(events: Stored[]): Uint8Array[] {
+function incomplete(): UrsulaError {
+  const message = "the beginning of the document was trimmed, and no snapshot contains it"
+  return new UrsulaError("offset_gone", message, { status: 410 })
+}
+
+/** The valid updates. Yjs would apply a part of an invalid one before it fails, so each is decoded first. */
+function updatesOf(events: Stored[], onSkipped?: YjsOptions["onSkipped"]): Uint8Array[] {
   return events.flatMap((event) => {
-    if (event.kind === "snapshot") return [event.data]
-    return event.data.update ? [fromBase64(event.data.update)] : []
+    if (event.kind === "snapshot") {
+      // The server marks a snapshot whose state lacks the beginning of the stream.
+      if (event.type.includes("; fold-start=")) throw incomplete()
+      return [event.data]
+    }
+    if (!event.data?.update) return []
+    try {
+      const update = fromBase64(event.data.update)
+      Y.decodeUpdate(update)
+      return [update]
+    } catch (error) {
+      onSkipped?.(event.next, error)
+      return []
+    }
   })
 }
 

@@ -168,6 +168,52 @@ suite("yjs", () => {
     assert.equal(late.text.toString(), "early")
   })
 
+  test("skips and reports messages that are no updates", async (t) => {
+    const name = freshName()
+    const stream = clientOf(server).stream(name)
+    const skipped: string[] = []
+    const onSkipped = (next: string) => void skipped.push(next)
+    const [a, b] = [open(t, name, { onSkipped }), open(t, name, { onSkipped })]
+    a.text.insert(0, "before")
+    await Promise.all([a.provider.flush(), b.provider.loaded])
+    const other = new Y.Doc()
+    other.getText("body").insert(0, "cut off")
+    const cut = await stream.append({ update: Buffer.from(Y.encodeStateAsUpdate(other).slice(0, -1)).toString("base64") })
+    await stream.append(null)
+    a.text.insert(6, " and after")
+    await eventually(() => b.text.toString() === "before and after" && skipped.length === 2)
+    await fetch(`${server.url}/v1/stream/__ds/folds/skips?prefix=${name}&skip-refused=true`, { method: "PUT", body: "yjs" })
+    assert.equal((await stream.folded())?.skipped, 1)
+    const late = open(t, name, { onSkipped })
+    await late.provider.loaded
+    assert.equal(late.text.toString(), "before and after")
+    assert.deepEqual(skipped, [cut, cut])
+  })
+
+  test("does not open a document whose beginning is lost", async (t) => {
+    const name = freshName()
+    const stream = clientOf(server).stream(name)
+    const earliest = await stream.append({})
+    await stream.append({})
+    assert.ok((await fetch(`${stream.url}?before=${earliest}`, { method: "DELETE" })).ok)
+    await pushFold(server, name, "yjs")
+    assert.equal((await stream.folded())?.start, earliest)
+    await assert.rejects(open(t, name).provider.loaded, { code: "offset_gone" })
+  })
+
+  test("does not take the checkpoint of a client for a document", async (t) => {
+    const name = freshName()
+    const stream = clientOf(server).stream<unknown, { edits: number }>(name)
+    await stream.create()
+    const a = open(t, name, { keepsHistory: true })
+    a.text.insert(0, "kept")
+    await a.provider.flush()
+    await stream.publish((await stream.info()).next, { edits: 1 }, 'application/json; fold="edits"')
+    const late = open(t, name, { keepsHistory: true })
+    await late.provider.loaded
+    assert.equal(late.text.toString(), "kept")
+  })
+
   test("reports why it has stopped", async (t) => {
     const name = freshName()
     const stream = clientOf(server).stream(name)
