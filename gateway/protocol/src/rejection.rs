@@ -134,6 +134,9 @@ pub enum Rejection {
     /// The body is an empty JSON array. The same errors as for [`Rejection::InvalidJson`] take precedence.
     #[error("the JSON array is empty: an append needs at least one message")]
     EmptyArray,
+    /// The request line and the headers exceed what the HTTP library reads.
+    #[error("the URL and the headers exceed 64 KiB or 100 headers: shorten them, and follow many streams by a prefix")]
+    HeadTooLarge,
     /// The body is larger than [`APPEND_BYTES_MAX`].
     #[error("the body is larger than {APPEND_BYTES_MAX} bytes: split it into several appends")]
     BodyTooLarge,
@@ -201,6 +204,7 @@ impl Rejection {
             Rejection::MissingContentType => "missing_content_type",
             Rejection::InvalidJson(_) => "invalid_json",
             Rejection::EmptyArray => "empty_array",
+            Rejection::HeadTooLarge => "head_too_large",
             Rejection::BodyTooLarge | Rejection::SnapshotTooLarge { .. } => "body_too_large",
             Rejection::DigestMismatch(_) => "digest_mismatch",
             Rejection::UnsupportedEncoding(_) => "unsupported_encoding",

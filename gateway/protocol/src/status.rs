@@ -131,6 +131,7 @@ pub(crate) fn rejection(rejection: &Rejection) -> StatusCode {
         Rejection::Method { .. } => StatusCode::METHOD_NOT_ALLOWED,
         Rejection::BodyTimeout => StatusCode::REQUEST_TIMEOUT,
         Rejection::QuotaExceeded(_) => StatusCode::TOO_MANY_REQUESTS,
+        Rejection::HeadTooLarge => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
         Rejection::BodyTooLarge | Rejection::SnapshotTooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
     }
 }

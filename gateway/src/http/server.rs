@@ -3,6 +3,7 @@
 mod busy_poll;
 pub(crate) mod lingering;
 mod operations;
+mod oversized;
 mod proxy;
 mod response_body;
 mod tls;
@@ -38,6 +39,7 @@ use crate::http::origin::Peer;
 use crate::live::outlet::SharedSocket;
 use lingering::LingeringSocket;
 use operations::Operations;
+use oversized::ExplainedRefusals;
 use response_body::ResponseBody;
 use tls::Opened;
 use watchdog::{Limits, Watchdog, WatchedRequests, WatchedWrites};
@@ -242,7 +244,7 @@ impl Connection {
     {
         let Connection { gateway, server, peer, access, mut drain } = self;
         let (socket, outlet) = SharedSocket::new(socket);
-        let socket = WatchedRequests::new(socket, &watchdog);
+        let socket = ExplainedRefusals::new(WatchedRequests::new(socket, &watchdog), gateway.clone());
         let (activity, shared) = (watchdog.clone(), Arc::new((gateway, access)));
         let service = service_fn(move |mut request: Request<Incoming>| {
             // Only HTTP/1.1 has chunked responses.

@@ -14,10 +14,12 @@ pub(crate) fn rows() -> Vec<Row> {
     let many = |count: usize| vec!["Bad: bad"; count - 1].join("\r\n");
     let append = || ask("POST", TEXT).with(PLAIN);
     let chunk = "1\r\nx\r\n0\r\n";
-    let too_large = |what: &str, request| row(what, request, 431, NO_CODE).closes();
+    let too_large = |what: &str, request| row(what, request, 431, "head_too_large").closes();
+    let refused_by_library = |what: &str, request| row(what, request, 431, NO_CODE).closes();
     vec![
         too_large("a path of 64 KiB", ask("GET", format!("/v1/stream/{long}"))),
         too_large("a query of 64 KiB", ask("GET", format!("{TEXT}?{long}"))),
+        too_large("4096 names", ask("GET", format!("/default?live=sse{}", format!("&stream={:040}", 0).repeat(4096)))),
         too_large("a method of 64 KiB", ask(&long, TEXT)),
         too_large("a header of 64 KiB", get().with(format!("Bad: {long}"))),
         too_large("a name of a header of 64 KiB", get().with(format!("{long}: bad"))),
@@ -26,10 +28,10 @@ pub(crate) fn rows() -> Vec<Row> {
         too_large("a header that does not end", raw(format!("GET / HTTP/1.1\r\nBad: {}", long.repeat(4)))),
         too_large("a request line that does not end", raw(long.repeat(4))),
         too_large("64 KiB of empty lines", raw("\r\n".repeat(HEAD_BYTES_MAX))),
-        too_large("101 headers", get().with(many(HEADERS_MAX + 1))),
-        too_large("10 000 headers", get().with(many(5000)).with(many(5000))),
+        refused_by_library("101 headers", get().with(many(HEADERS_MAX + 1))),
+        too_large("10 000 headers", get().with(format!("Bad: {}", &long[..40 << 10])).with(many(10_000))),
         // The library reports this number as a head that is too large.
-        too_large("a length of 2^64 - 1", append().with("Content-Length: 18446744073709551615")),
+        refused_by_library("a length of 2^64 - 1", append().with("Content-Length: 18446744073709551615")),
         row("100 headers are taken", get().with(many(HEADERS_MAX)), 200, NO_CODE),
         row("a path of 60 KiB", ask("GET", format!("/{}", &long[..60 << 10])), 400, "invalid_name"),
         row("an offset of 60 KiB", ask("GET", format!("{TEXT}?offset={}", &long[..60 << 10])), 400, "invalid_query"),

@@ -1,0 +1,113 @@
+//! Explains why a request head is too large. hyper refuses such a request itself, with an empty body, and has no hook for that. So
+//! this replaces hyper's response on its way to the socket.
+
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use bytes::{Buf, Bytes};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use ursula_protocol::Rejection;
+
+use super::HEAD_BYTES_MAX;
+use crate::app::App;
+
+/// How hyper's responses begin. The second is for a long URL that arrived at once. No handler has these statuses.
+const STATUS_LINES: [&[u8]; 2] = [b"HTTP/1.1 431 ", b"HTTP/1.1 414 "];
+
+/// A socket on which the refusal of an oversized head has a body.
+pub(super) struct ExplainedRefusals<S> {
+    socket: S,
+    gateway: Arc<App>,
+    /// The bytes that were read since the last write.
+    unanswered: usize,
+    /// What the socket has not accepted of the replacement.
+    rest: Bytes,
+}
+
+impl<S: AsyncWrite + Unpin> ExplainedRefusals<S> {
+    pub(super) fn new(socket: S, gateway: Arc<App>) -> ExplainedRefusals<S> {
+        ExplainedRefusals { socket, gateway, unanswered: 0, rest: Bytes::new() }
+    }
+
+    /// Replaces `bytes` if they are the refusal. Only the first bytes after a large request can be that, so the content of a stream is
+    /// not mistaken for it. The head may have begun together with an earlier request.
+    fn replaces(&mut self, bytes: &[u8]) -> bool {
+        let is_refusal = std::mem::take(&mut self.unanswered) >= HEAD_BYTES_MAX / 2
+            && STATUS_LINES.iter().any(|line| bytes.starts_with(line))
+            && bytes.ends_with(b"\r\n\r\n");
+        if is_refusal {
+            self.rest = refusal(&self.gateway);
+        }
+        is_refusal
+    }
+
+    fn poll_rest(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while !self.rest.is_empty() {
+            match ready!(Pin::new(&mut self.socket).poll_write(cx, &self.rest))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                written => self.rest.advance(written),
+            }
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+/// The whole response.
+fn refusal(gateway: &App) -> Bytes {
+    let (mut head, body) = ursula_protocol::rejection(&Rejection::HeadTooLarge).into_parts();
+    // The origin of the request is unknown, so only a gateway that allows all origins says so.
+    if let Some(origin) = gateway.cors.origin(&http::HeaderMap::new()) {
+        gateway.cors.apply(origin, &mut head.headers);
+    }
+    let start = format!("HTTP/1.1 {}\r\nconnection: close\r\ncontent-length: {}\r\n", head.status, body.len());
+    let mut response = start.into_bytes();
+    for (name, value) in &head.headers {
+        response.extend([name.as_str().as_bytes(), b": ", value.as_bytes(), b"\r\n"].concat());
+    }
+    [&response, &b"\r\n"[..], &body].concat().into()
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for ExplainedRefusals<S> {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let before = buffer.filled().len();
+        ready!(Pin::new(&mut self.socket).poll_read(cx, buffer))?;
+        self.unanswered = self.unanswered.saturating_add(buffer.filled().len() - before);
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for ExplainedRefusals<S> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        match self.replaces(bytes) {
+            true => Poll::Ready(Ok(bytes.len())),
+            false => Pin::new(&mut self.socket).poll_write(cx, bytes),
+        }
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        match parts.first() {
+            Some(first) if self.replaces(first) => Poll::Ready(Ok(first.len())),
+            _ => Pin::new(&mut self.socket).poll_write_vectored(cx, parts),
+        }
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.socket.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.poll_rest(cx))?;
+        Pin::new(&mut self.socket).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.poll_rest(cx))?;
+        Pin::new(&mut self.socket).poll_shutdown(cx)
+    }
+}
