@@ -708,6 +708,7 @@ paths:
       operationId: describeBucket
       tags: [Buckets]
       summary: Describe a bucket, list its streams, or follow many of them
+      description: With `list` or `live`, the path `/v1/stream` stands for `/default`.
       parameters:
         - name: list
           in: query
@@ -732,7 +733,7 @@ paths:
           schema: { type: string, enum: [sse] }
         - name: stream
           in: query
-          description: With `live`, follows the stream with this name. Can be repeated.
+          description: With `live`, follows the stream with this name. Can be repeated, within 64 KiB for the URL and the headers.
           schema: { type: string }
         - name: at
           in: query
