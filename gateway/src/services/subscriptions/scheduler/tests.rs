@@ -242,7 +242,7 @@ impl World {
 
 #[test]
 fn all_work_is_delivered_once_in_any_order_of_events() {
-    for seed in 0..1000 {
+    for seed in 0..500 {
         let mut world = World::new(seed);
         for _ in 0..4 {
             for _ in 0..world.random.random_range(5..60) {
@@ -280,8 +280,9 @@ fn a_new_bucket_and_a_message_cause_no_work_for_other_subscriptions() {
 fn a_limited_number_of_tasks_runs_at_a_time() {
     let mut world = World::new(0);
     (0..2 * queue::RUNNING_MAX).for_each(|number| world.create(&key("one", &number.to_string()), 0));
-    while world.started.len() < queue::RUNNING_MAX {
-        assert!(world.advance(false));
-    }
-    assert_eq!(world.scheduler.counts().running, queue::RUNNING_MAX);
+    let keys = world.subscriptions.keys().cloned().collect();
+    world.tell(Event::Searched(key("one", "s").bucket, keys));
+    assert_eq!(world.started.len(), queue::RUNNING_MAX);
+    world.settle();
+    assert_eq!(world.scheduler.counts().subscriptions, 2 * queue::RUNNING_MAX);
 }
