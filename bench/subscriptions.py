@@ -76,7 +76,8 @@ def main() -> int:
             print(f"streams {numbers.start:>7} to {numbers.stop:>7}: {costs[-1]:.3f} ms of CPU for each message", flush=True)
         status = json.loads(runs.client.send("GET", SUBSCRIPTION).body)["status"]
     growth = costs[-1] / max(costs[0], 1e-9)
-    print(f"beginning {costs[0]:.3f} ms, end {costs[-1]:.3f} ms: {growth:.2f} times, goal {GROWTH_MAX}; {runs.repeated} repeated; status {status}")
+    print(f"beginning {costs[0]:.3f} ms, end {costs[-1]:.3f} ms: {growth:.2f} times, goal {GROWTH_MAX}")
+    print(f"{runs.repeated} messages repeated, status {status}")
     return int(growth > GROWTH_MAX or runs.repeated > 0 or status != "active")
 
 
