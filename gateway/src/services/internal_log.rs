@@ -33,7 +33,7 @@ impl InternalLog {
     }
 
     /// A log in a companion of this one. It does not count as a stream, and ends with this log or when it has not been written
-    /// for `ttl_seconds`.
+    /// for `ttl_seconds`. Storage nodes cannot trim a companion, so its user must delete it before it gets long.
     pub(crate) fn companion(&self, number: u64, ttl_seconds: u64) -> InternalLog {
         let (cluster, key) = (self.cluster.clone(), self.key.companion(number));
         InternalLog { cluster, key, lifetime: Lifetime::Ttl(ttl_seconds) }
@@ -107,11 +107,14 @@ impl InternalLog {
         }
     }
 
-    /// Removes the records before an offset.
+    /// Removes the records before an offset, except in a [companion](InternalLog::companion).
     ///
     /// # Errors
     /// Those of the group.
     pub(crate) async fn trim(&self, to: Offset) -> Result<(), Error> {
+        if self.key.name.is_companion() {
+            return Ok(());
+        }
         self.cluster.submit(&Op::Trim(Trim { key: self.key.clone(), to, cut: None })).await.map(drop)
     }
 

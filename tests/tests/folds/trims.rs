@@ -97,6 +97,7 @@ fn a_state_is_published_before_a_retention_removes_its_events() {
         201
     );
     await_snapshot(&server, "/default/a", None);
+    assert!(!server.gateway().output().contains("a lane was lost"), "the node accepts every op of the publisher");
     for _ in 0..2 {
         add(&mut server.connect(), "POST", "/default/a", &events);
     }

@@ -22,6 +22,7 @@ use super::due::{Due, due};
 use super::read::{bytes_after_snapshot, fold_of};
 use super::{FoldRequestError, Folds, Inner, mark};
 use crate::backoff::Temporary;
+use crate::services::internal_log::InternalLog;
 use crate::services::lease::{Held, Lease};
 
 /// Interval of the searches, and the least time between two snapshots of a stream.
@@ -118,8 +119,7 @@ impl Folds {
     }
 
     fn publisher_state(&self, bucket: &BucketName, table: Arc<FoldTable>) -> Result<PublisherState, Error> {
-        let log = self.0.tables.log(bucket)?.companion(LEASE_COMPANION, LEASE_TTL_SECONDS);
-        let (lease, now) = (Lease::new(log, None, LEASE_PERIOD), Instant::now());
+        let (lease, now) = (Lease::new(self.lease_log(bucket)?, None, LEASE_PERIOD), Instant::now());
         Ok(PublisherState {
             lease,
             table,
@@ -128,6 +128,10 @@ impl Folds {
             searched_at: now,
             changed_at: now,
         })
+    }
+
+    fn lease_log(&self, bucket: &BucketName) -> Result<InternalLog, Error> {
+        Ok(self.0.tables.log(bucket)?.companion(LEASE_COMPANION, LEASE_TTL_SECONDS))
     }
 
     /// The streams whose snapshots are due. Notes those whose snapshots will be due.
@@ -178,6 +182,10 @@ impl Folds {
         if held == Held::Missing {
             state.lease.create().await?;
             held = state.lease.hold(publish_all()).await?;
+        }
+        if held != Held::Elsewhere {
+            // Keeps the log short, and out of the bucket's quota. A gateway that took the lease just now tries again.
+            drop(self.lease_log(bucket)?.delete().await);
         }
         Ok(held == Held::Done(true))
     }
