@@ -68,7 +68,7 @@ struct Source {
     may_have_gap: bool,
     /// Recent changes from a storage node.
     recent: Option<Tail<v1::FollowEvent>>,
-    /// A storage node that did not remember enough, or was silent.
+    /// A storage node that did not remember enough, failed or was silent.
     avoid: Option<NodeId>,
     /// Whether a node has said that it does not remember enough.
     was_forgotten: bool,
@@ -145,8 +145,9 @@ impl Source {
                 (self.avoid, self.silence_max) = (Some(source.node), (2 * self.silence_max).min(SILENCE.end));
                 return Err(Error::Unavailable);
             };
-            let event = event.ok_or(Error::Unavailable)?;
-            let v1::FollowEvent { start, changes, next } = event.map_err(|status| from_status(&status))?;
+            let event = event.map_or(Err(Error::Unavailable), |event| event.map_err(|status| from_status(&status)));
+            // A node without a replica accepts the call and then fails it, so the next attempt must go elsewhere.
+            let v1::FollowEvent { start, changes, next } = event.inspect_err(|_| self.avoid = Some(source.node))?;
             if let Some(start) = start.map(CommitPosition::from).filter(|start| !self.at.reaches(start)) {
                 if !std::mem::replace(&mut self.was_forgotten, true) && cluster.is_replicated(group) {
                     // This node may have been restarted, so another one can remember more.
