@@ -84,6 +84,11 @@ impl Error {
         Error::new(ErrorKind::Malformed, message)
     }
 
+    /// A lasting problem that the server has reported in an event.
+    pub(crate) fn reported(code: String, message: String) -> Error {
+        Error(Arc::new(Details { code: Some(code), ..(*Error::new(ErrorKind::Refused, message).0).clone() }))
+    }
+
     pub(crate) fn refused(refusal: Refusal) -> Error {
         let Refusal { code, message, retry, status, headers, .. } = refusal;
         let kind = if code.is_some() { ErrorKind::Refused } else { ErrorKind::Foreign };

@@ -255,6 +255,12 @@ impl Reader {
     }
 }
 
+#[derive(Deserialize)]
+struct SkippedBody {
+    code: String,
+    message: String,
+}
+
 /// An event about a stream; `None` for a type that this version does not know.
 fn change(kind: &[u8], data: &[u8]) -> Result<Option<Event>, Error> {
     let change = match kind {
@@ -262,7 +268,11 @@ fn change(kind: &[u8], data: &[u8]) -> Result<Option<Event>, Error> {
         b"closed" => EventData::Closed,
         b"trimmed" => EventData::Trimmed,
         b"deleted" => EventData::Deleted,
-        b"skipped" => EventData::Skipped,
+        b"skipped" => match parsed::<SkippedBody>(data)? {
+            SkippedBody { code, .. } if code == "old_position" => EventData::Skipped,
+            // No program may miss messages without knowing.
+            SkippedBody { code, message } => return Err(Error::reported(code, message)),
+        },
         _ => return Ok(None),
     };
     let ChangeBody { stream, offset } = if kind == b"skipped" { ChangeBody::default() } else { parsed(data)? };

@@ -98,6 +98,7 @@ export async function* followMany<T>(bucket: Bucket, options: FollowManyOptions)
             if (!isLast) passed.push([stream, record.next])
             yield resumable({ ...message<T>(record), stream }, last, passed)
           } else if (isChange(event)) {
+            if (event === "skipped") checkSkipped(data)
             const change = event === "skipped" ? { stream: "", offset: "" } : JSON.parse(data)
             if (event === "deleted") received.delete(change.stream)
             if (event === "skipped") received.skip()
@@ -197,6 +198,12 @@ class Received {
   skip(): void {
     for (const [stream, { time }] of this.#last) if (time === undefined) this.#last.delete(stream)
   }
+}
+
+/** Throws unless only deletions and trims were skipped: no program may miss messages without knowing. */
+function checkSkipped(data: string): void {
+  const { code, message } = JSON.parse(data)
+  if (code !== "old_position") throw new UrsulaError(code, message)
 }
 
 function isChange(event: string): event is StreamChange["kind"] {

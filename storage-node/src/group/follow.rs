@@ -32,6 +32,8 @@ pub(crate) struct ChangesPage {
 pub(crate) struct Content {
     pub(crate) content_type: String,
     pub(crate) bytes: Bytes,
+    /// Whether later records are left out because they cannot be read.
+    pub(crate) is_damaged: bool,
 }
 
 impl Group {
@@ -147,11 +149,14 @@ impl Group {
         let content_type = info.content_type.to_string();
         changes.trim(info.earliest);
         let end = changes.records.last().map_or(changes.start, |(end, _)| *end);
-        let (mut next, mut found) = (changes.start, Vec::new());
+        let (mut next, mut found, mut is_damaged) = (changes.start, Vec::new(), false);
         while next < end {
             let range = match self.bytes(&changes.key.bucket, &info, next, Some(end), usize::MAX, Ends::Last).await {
-                // Readers of the stream get the error.
-                Err(Error::HistoryDamaged { .. }) => break,
+                // An error would stop the feed for the other streams, too.
+                Err(Error::HistoryDamaged { .. }) => {
+                    is_damaged = true;
+                    break;
+                }
                 range => range?,
             };
             if range.next == next {
@@ -165,6 +170,6 @@ impl Group {
         let whole = changes.records.last().map_or(0, |(end, _)| end.0 - changes.start.0);
         let mut bytes = pieces::join(&found);
         bytes.truncate(whole as usize);
-        Ok(Content { content_type, bytes })
+        Ok(Content { content_type, bytes, is_damaged })
     }
 }

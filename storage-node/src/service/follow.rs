@@ -142,5 +142,6 @@ fn change(changes: StreamChanges, content: Content) -> v1::StreamChange {
         records,
         closed: closed.map(|at| at.0),
         deleted: deleted.map(|at| at.0),
+        is_damaged: content.is_damaged,
     }
 }

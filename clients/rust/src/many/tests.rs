@@ -108,3 +108,11 @@ async fn follows_more_names_than_fit_into_a_url() {
     let prefixes: String = (0..500).map(|number| format!("&prefix=run%2F{number:03}")).collect();
     assert_eq!(server.requests(), [format!("GET /default?live=sse&stream=a{prefixes}")]);
 }
+
+#[test]
+fn skipped_messages_are_an_error() {
+    let skipped = |code: &str| super::change(b"skipped", format!(r#"{{"code":"{code}","message":"why"}}"#).as_bytes());
+    assert!(matches!(skipped("old_position"), Ok(Some(crate::Event { data: crate::EventData::Skipped, .. }))));
+    let error = skipped("history_damaged").expect_err("messages are missing");
+    assert_eq!((error.code(), error.message(), error.is_temporary()), (Some("history_damaged"), "why", false));
+}

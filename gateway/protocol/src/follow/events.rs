@@ -105,6 +105,19 @@ impl Events {
             .expect("a string takes all");
     }
 
+    /// Adds the event that records of a stream are left out, because their stored bytes are damaged.
+    pub fn skip_damaged(&mut self, stream: &str) {
+        let message =
+            quoted(&format!("records of {stream} are damaged and were left out: a read of the stream says which"));
+        self.begin();
+        let stream = quoted(stream);
+        writeln!(
+            self.0,
+            "event: skipped\ndata:{{\"code\":\"history_damaged\",\"message\":{message},\"stream\":{stream}}}"
+        )
+        .expect("a string takes all");
+    }
+
     /// The bytes to send. `position` is where the client resumes after them.
     pub fn finish(mut self, position: Option<&str>) -> Bytes {
         if let Some(position) = position {

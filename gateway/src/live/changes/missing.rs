@@ -209,6 +209,9 @@ pub(super) fn frame(change: v1::StreamChange) -> Events {
         (kind, Items::new(kind, Offset(start), data, record_ends(records)))
     });
     let mut events = Events::default();
+    if change.is_damaged {
+        events.skip_damaged(&name);
+    }
     events.add(StreamChange {
         stream: &name,
         created: created.map(Offset),

@@ -126,8 +126,10 @@ impl StreamSearch {
                 Err(Error::OffsetGone { earliest, .. }) if from != ReadFrom::At(earliest) => {
                     from = ReadFrom::At(earliest)
                 }
-                // Readers of the stream get the error.
-                Err(Error::HistoryDamaged { until, .. }) if until > offset => return Ok((events, Some(until))),
+                Err(Error::HistoryDamaged { until, .. }) if until > offset => {
+                    events.skip_damaged(key.name.as_str());
+                    return Ok((events, Some(until)));
+                }
                 Err(error) => return Err(error),
             }
         };

@@ -392,3 +392,20 @@ async fn refuses_while_a_node_runs_an_earlier_version() {
     assert_eq!(within(reader.wait_for_groups()).await, Ok(()));
     world.nodes[0].play(Role::Follows { leader: Some(2), term: 2 });
 }
+
+#[tokio::test(start_paused = true)]
+async fn damaged_records_are_not_left_out_silently() {
+    let world = World::new();
+    let stream = world.nodes[0].store("old", "text/plain");
+    stream.append(b"lost");
+    stream.damage(Error::HistoryDamaged { from: ursula_common::Offset(0), until: ursula_common::Offset(4) });
+    let mut live = world.follow(&all(), Start::Now).await;
+    let (bucket, name) = (BUCKET.to_owned(), "new".to_owned());
+    world.changes.push(v1::StreamChange { bucket, name, is_damaged: true, ..Default::default() });
+    assert_eq!(live.take().await, ["new:skipped"]);
+
+    let (hub, until) = (&world.hub, ursula_common::CommitPosition::at(ursula_common::Millis(9000)));
+    let mut search = search::StreamSearch::new(ursula_protocol::follow::Search::default());
+    let events = search.next(hub, &selection(&all()), until).await.expect("a search").expect("events");
+    assert_eq!(live.read(&events.finish(None)), ["old:skipped"]);
+}
