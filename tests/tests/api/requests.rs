@@ -259,6 +259,8 @@ fn subscriptions() -> Vec<Request> {
         ask("checkSubscriptions", "?after=a&limit=1", 200),
         ask("describeSubscription", "/s", 200),
         ask("checkSubscription", "/s", 200),
+        ask("describeSubscription", "/s?pending_only=true", 200),
+        ask("checkSubscription", "/s?pending_only=true", 200),
         ask("describeSubscription", "/missing", 404),
         ask("checkSubscription", "/missing", 404),
         ask("linkStreams", "/s/streams", 204).body(none),
