@@ -299,9 +299,8 @@ fn folds() -> Vec<Request> {
         request("createStream", "/shop/kept-wrong", 201).with(JSON).body("[1,\"two\"]"),
         request("readState", "/shop/__ds/state/kept-closed?live=sse&patch=true", 200),
         request("describeState", "/shop/__ds/state/kept-closed?live=sse&patch=true", 200),
-        request("createStream", "/shop/lacking", 201).with(JSON).body("[1]"),
+        request("createStream", "/shop/lacking", 201).with(JSON).with("Stream-Retention-Max-Bytes: 1").body("[1]"),
         request("append", "/shop/lacking", 204).with(JSON).body("[\"two\"]"),
-        request("deleteStream", "/shop/lacking?before=<2>", 204),
         push("skipping?prefix=lacking&skip-refused=true", 201).body("sum"),
         request("readState", "/shop/__ds/state/lacking", 200),
     ];
