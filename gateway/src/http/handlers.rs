@@ -37,8 +37,6 @@ use crate::http::failures::RequestInfo;
 use crate::http::origin::Peer;
 use crate::http::requests::Operation;
 
-use HandlerError as Refusal;
-
 /// The outcome of a handler.
 type Answer<B = Bytes> = Result<Response<B>, HandlerError>;
 
