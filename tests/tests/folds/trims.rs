@@ -62,6 +62,17 @@ fn states_stay_complete_through_trims_and_forks() {
 }
 
 #[test]
+fn a_trim_knows_the_fold_that_another_gateway_has_just_stored() {
+    let server = Server::tiers();
+    let other = server.another_gateway_with(&[]);
+    let end = add(&mut other.connect(), "PUT", "/default/a", &json!([1, 2]));
+    assert_eq!(other.request("GET", "/default/a/state", &[], "").status, 404, "remembers that there is no fold");
+    push(&server, "sum", "", "sum");
+    trim(&other, "a", &end);
+    assert_eq!(read(&server, "a", ""), complete("3"));
+}
+
+#[test]
 fn a_state_that_lacks_events_says_so_for_good() {
     let server = Server::tiers();
     let mut http = server.connect();

@@ -49,7 +49,8 @@ impl Folds {
     }
 
     async fn publish_for_trim(&self, key: &StreamKey, to: Offset) -> Result<(), FoldRequestError> {
-        let table = self.0.tables.recent(&key.bucket).await?;
+        // A trim cannot be undone, so a fold that another gateway has stored just now counts.
+        let table = self.0.tables.newest(&key.bucket).await?;
         if table.folds.is_empty() {
             return Ok(());
         }
