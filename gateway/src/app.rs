@@ -84,7 +84,8 @@ impl Gateway {
         clock: Arc<dyn Clock>,
     ) -> io::Result<Gateway> {
         let executor = Executor::Threads(BackgroundThreads::new(config.fold_threads));
-        Gateway::start_on(config, seeds, Platform { connect, clock, network: Arc::new(Internet), executor })
+        let (network, finished_batch) = (Arc::new(Internet), ursula_subscriptions::FINISHED_MIN);
+        Gateway::start_on(config, seeds, Platform { connect, clock, network, executor, finished_batch })
     }
 
     /// Like [`Gateway::start`], on any platform.
@@ -92,7 +93,7 @@ impl Gateway {
     /// # Errors
     /// Those of [`Gateway::start`].
     pub fn start_on(config: GatewayConfig, seeds: Vec<Seed>, platform: Platform) -> io::Result<Gateway> {
-        let Platform { connect, clock, network, executor } = platform;
+        let Platform { connect, clock, network, executor, finished_batch } = platform;
         let metrics = Metrics::new(&config)?;
         let tls = acceptor(&config, &metrics).map_err(io::Error::other)?;
         let (time, bytes) = (config.op_timeout(), config.upload_bytes_max);
@@ -114,7 +115,8 @@ impl Gateway {
                 Some(hooks) => Arc::new(hooks),
                 None => Arc::new(WebhooksOff),
             };
-        let subscriptions = Subscriptions::new(cluster.clone(), clock.clone(), metrics.clone(), webhooks);
+        let subscriptions =
+            Subscriptions::new(cluster.clone(), clock.clone(), metrics.clone(), webhooks, finished_batch);
         let operations_token =
             OperationsToken::load(config.operations_token_file.as_deref()).map_err(io::Error::other)?;
         operations_token.keep_fresh();

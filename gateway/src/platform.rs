@@ -19,6 +19,8 @@ pub struct Platform {
     pub network: Arc<dyn Network>,
     /// Runs folds.
     pub executor: Executor,
+    /// Finished streams leave the state of a subscription in batches of this size. Short runs need small ones.
+    pub finished_batch: usize,
 }
 
 /// Where long computations run. Cheap to clone.

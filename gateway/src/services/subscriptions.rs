@@ -98,8 +98,9 @@ impl Subscriptions {
         clock: Arc<dyn Clock>,
         metrics: Arc<Metrics>,
         webhooks: Arc<dyn Webhooks>,
+        finished_batch: usize,
     ) -> Subscriptions {
-        let store = Arc::new(Store::new(cluster.clone(), clock, metrics.clone()));
+        let store = Arc::new(Store::new(cluster.clone(), clock, metrics.clone(), finished_batch));
         let waker = Arc::new(Waker::new(cluster.clone(), store.clone(), metrics.clone(), webhooks.clone()));
         Subscriptions { election: Arc::new(Election::new(cluster.clone())), cluster, metrics, webhooks, store, waker }
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tracing::debug;
 use ursula_common::Millis;
-use ursula_subscriptions::{Delivery, Due, FINISHED_MIN, Linked, State, SubscriptionError, Tails};
+use ursula_subscriptions::{Delivery, Due, Linked, State, SubscriptionError, Tails};
 
 use super::RequestError;
 use super::store::{Needs, Store, SubscriptionKey};
@@ -43,7 +43,8 @@ pub(super) async fn check(store: &Store, key: &SubscriptionKey) -> Result<Option
         None => state.wake.is_none(),
         Some(Due::Delivery(at) | Due::Expiry(at)) => at <= now,
     };
-    let may_tidy = state.cursor_count() >= FINISHED_MIN || state.exceeded.is_some() || state.dead_letter(now).is_some();
+    let may_tidy =
+        state.cursor_count() >= store.finished_batch || state.exceeded.is_some() || state.dead_letter(now).is_some();
     if !is_due && !may_tidy {
         return Ok(Some((state.clone(), Checked::new(key, state, None, now))));
     }

@@ -10,7 +10,7 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::{Instant, timeout};
 use ursula_common::{BucketName, Clock, ClusterId, Error, Millis, Offset};
 use ursula_subscriptions::{
-    Config, Context, Event, FINISHED_MIN, State, SubscriptionError, SubscriptionId, Tails, Transition, decode, encode,
+    Config, Context, Event, State, SubscriptionError, SubscriptionId, Tails, Transition, decode, encode,
 };
 
 use super::RequestError;
@@ -47,6 +47,8 @@ pub(super) struct Store {
     cluster: Cluster,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
+    /// Finished streams leave a state when there are this many.
+    pub(super) finished_batch: usize,
     states: Weighed<Arc<Known>>,
     tails: Weighed<Arc<Mutex<Tracked>>>,
 }
@@ -98,8 +100,8 @@ impl<T> Decided<T> {
 }
 
 impl Store {
-    pub(super) fn new(cluster: Cluster, clock: Arc<dyn Clock>, metrics: Arc<Metrics>) -> Store {
-        Store { cluster, clock, metrics, states: cache(STATES_BYTES), tails: cache(TAILS_BYTES) }
+    pub(super) fn new(cluster: Cluster, clock: Arc<dyn Clock>, metrics: Arc<Metrics>, finished_batch: usize) -> Store {
+        Store { cluster, clock, metrics, finished_batch, states: cache(STATES_BYTES), tails: cache(TAILS_BYTES) }
     }
 
     pub(super) fn now(&self) -> Millis {
@@ -219,7 +221,7 @@ impl Store {
             tracker.refresh(&lister).await?;
             // Closed streams need no cursors if the horizon is after them.
             let closed = tracker.tails.iter().filter(|(_, tail)| tail.is_closed).count();
-            let is_large = closed >= FINISHED_MIN || tracker.has_overflowed();
+            let is_large = closed >= self.finished_batch || tracker.has_overflowed();
             if is_large
                 && horizon == Millis(0)
                 && lister.linked.has_wildcard()
@@ -285,7 +287,7 @@ impl Store {
         let lister = Lister { cluster: &self.cluster, bucket: &key.bucket, state: &known.state, linked: &linked };
         tracked.tracker.refresh(&lister).await?;
         let will_retire = matches!(needs, Needs::Retirement)
-            && tracked.tracker.tails.should_retire()
+            && tracked.tracker.tails.should_retire(self.finished_batch)
             && tracked.retire_after.is_none_or(|at| at <= Instant::now());
         if will_retire {
             tracked.tracker.prepare_retirement(&lister).await?;

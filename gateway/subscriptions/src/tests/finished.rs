@@ -46,7 +46,7 @@ fn a_backlog_of_closed_streams_drains_with_a_small_state() {
         handled += claimed.streams.len();
         world.finish(&claimed).expect("an acknowledgement");
         world.tails.settle(&world.state);
-        if world.tails.should_retire() {
+        if world.tails.should_retire(FINISHED_MIN) {
             world.retire(6000);
         }
         most = most.max(world.state.cursor_count());

@@ -13,7 +13,7 @@ use crate::tails::Tails;
 
 /// Cursors of deleted streams are removed in batches of this size.
 const GONE_MIN: usize = 64;
-/// Cursors of finished streams are removed when there are so many.
+/// Cursors of finished streams are normally removed in batches of this size.
 pub const FINISHED_MIN: usize = 1024;
 /// Cursors that one record removes.
 const REMOVED_MAX: usize = 4096;
@@ -21,9 +21,9 @@ const REMOVED_MAX: usize = 4096;
 const PINNED_MAX: usize = 1024;
 
 impl Tails {
-    /// Whether there are enough finished streams for [`Transition::retire`].
-    pub fn should_retire(&self) -> bool {
-        self.complete_before.is_some() && self.finished().len() >= FINISHED_MIN
+    /// Whether there is a batch of finished streams for [`Transition::retire`].
+    pub fn should_retire(&self, batch: usize) -> bool {
+        self.complete_before.is_some() && self.finished().len() >= batch
     }
 }
 
