@@ -72,7 +72,7 @@ impl Head {
     }
 }
 
-/// The rest of a body.
+/// How the body is delimited.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Body {
     /// This many bytes.

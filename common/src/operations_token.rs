@@ -15,7 +15,7 @@ const SCHEME: &str = "Bearer ";
 /// Load balancers ask for these pages, and send no token.
 const OPEN: [&str; 2] = ["/health", "/ready"];
 
-/// See the module. Cheap to clone; without a file, every request is admitted.
+/// Checks the token of requests to an operations listener. Cheap to clone; without a file, every request is admitted.
 #[derive(Clone, Default)]
 pub struct OperationsToken(Option<Arc<Watched<String>>>);
 

@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 use tonic::transport::server::Connected;
 
-/// See the module. `Guard` is dropped with the connection.
+/// An open socket. `Guard` is dropped with the connection.
 pub struct Connection<Guard> {
     socket: Socket,
     _guard: Guard,

@@ -17,7 +17,7 @@ use ursula_tls::{ClusterTls, explain, is_final, is_without_tls};
 use crate::channel::{CONNECT_TIMEOUT, ChannelError, NodeChannel, endpoint, over, remote};
 use crate::connection::Connection;
 
-/// See the module. Cheap to clone.
+/// The TLS settings for new channels, if there are any. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Dialer(Option<Arc<TlsDialer>>);
 

@@ -22,7 +22,7 @@ use crate::peers::{PeerAddress, Peers};
 use crate::platform::Connect;
 use crate::replicas::{Leads, Refusals, ReplicaCommand, ReplicaStatus};
 
-/// See the module.
+/// The cores, peers and data directory of a node.
 pub(crate) struct Engine {
     dir: Option<DataDir>,
     stored: BTreeSet<GroupId>,

@@ -30,7 +30,7 @@ const OWNER: &str = "cluster";
 /// The size of that object in this version.
 const OWNER_BYTES: u64 = "ursula 1 \n".len() as u64 + 32;
 
-/// See the module. Cheap to clone.
+/// A handle to the store and its cache. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct ObjectStore(Arc<Inner>);
 

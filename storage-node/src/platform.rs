@@ -32,7 +32,7 @@ impl Default for Sizes {
     }
 }
 
-/// See the module. Cheap to clone.
+/// The clock, disk, threads and connections that a node uses. Cheap to clone.
 #[derive(Clone)]
 pub struct Platform {
     /// The wall clock.

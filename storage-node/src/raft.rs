@@ -111,7 +111,7 @@ pub(crate) enum Storage {
 /// Interval of checks whether the log is long enough. Every change of metrics would wake a watcher far more often.
 const RESTORE_VOTE_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Lets a replica vote and stand for election again once its log has reached `wanted`.
+/// Lets a replica vote and stand for election again once its log has reached the position in its tombstone.
 async fn restore_vote<M: StateMachine>(raft: Raft<M>, forgotten: Rc<Cell<Option<Tombstone>>>) {
     while let Some(wanted) = forgotten.get() {
         let last = raft.with_raft_state(|state| state.log_ids.last().copied()).await;

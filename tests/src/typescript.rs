@@ -6,7 +6,7 @@ use std::process::Command;
 
 use crate::program;
 
-/// See the module.
+/// Exclusive use of the built client.
 #[derive(Debug)]
 pub struct TypeScriptClient {
     _turn: File,

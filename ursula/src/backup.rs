@@ -47,7 +47,7 @@ pub(crate) struct Source {
     /// Object store to read: s3://BUCKET, s3://BUCKET/PREFIX or file:///DIRECTORY, like the setting `store` of the nodes.
     #[arg(long, value_name = "URL")]
     from: String,
-    /// Use the state at this time, such as 2030-01-31T12:00:00Z: of each group, the packs made until then.
+    /// Use only packs that were written until this time, such as 2030-01-31T12:00:00Z.
     #[arg(long, value_name = "TIME", value_parser = time_of)]
     at: Option<Millis>,
     #[command(flatten)]

@@ -8,13 +8,13 @@ use crate::{GroupId, NodeId};
 
 /// Voting replicas of a group with streams. Two replicas would be less available than one, because both are needed for
 /// a quorum.
-pub fn replicas_of_groups(nodes: usize) -> usize {
+pub fn replication_factor(nodes: usize) -> usize {
     if nodes >= 3 { 3 } else { 1 }
 }
 
 /// Voting replicas of the meta group. The other nodes have a learner.
 pub fn replicas_of_meta(nodes: usize) -> usize {
-    if nodes >= 5 { 5 } else { replicas_of_groups(nodes) }
+    if nodes >= 5 { 5 } else { replication_factor(nodes) }
 }
 
 /// Assigns the groups of `now` to `nodes`.
@@ -34,7 +34,7 @@ pub fn plan(nodes: &BTreeSet<NodeId>, now: &Placement) -> Placement {
 
     let options: Vec<Vec<(usize, bool)>> =
         data.iter().map(|(_, replicas)| ids.iter().map(|id| replicas.contains(id)).enumerate().collect()).collect();
-    let placed = share_out(&options, ids.len(), replicas_of_groups(ids.len()));
+    let placed = share_out(&options, ids.len(), replication_factor(ids.len()));
 
     let to_lead = |((_, replicas), placed): (&(GroupId, &Vec<NodeId>), &Vec<usize>)| {
         let leads = |holder: &usize| (*holder, replicas.first() == Some(&ids[*holder]));

@@ -15,7 +15,7 @@ const IDLE_MAX: Duration = Duration::from_secs(10);
 /// Added to the nice value of a thread: connections get about ten times its share of a busy processor.
 const NICE: i32 = 10;
 
-/// See the module. Cheap to clone.
+/// A pool of threads with a low priority. Cheap to clone.
 #[derive(Clone)]
 pub struct BackgroundThreads(Arc<Inner>);
 

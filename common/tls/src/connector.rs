@@ -21,7 +21,7 @@ pub type ClientStream<S> = tokio_rustls::client::TlsStream<S>;
 pub struct Connector(Arc<Watched<Arc<ClientConfig>>>);
 
 impl Connector {
-    /// Reads the authorities that sign the certificates of servers, and the own certificate for servers that require one.
+    /// Reads the authorities that sign the certificates of servers, and the client certificate for servers that require one.
     /// `protocols` are offered to servers in this order (ALPN).
     ///
     /// # Errors
@@ -67,7 +67,7 @@ impl Connector {
     /// Performs the handshake on a new connection to the server with this name or address. The caller limits its time.
     ///
     /// # Errors
-    /// If the certificate of the server is not valid for this name, or if the server refuses the own certificate.
+    /// If the certificate of the server is not valid for this name, or if the server refuses the client certificate.
     pub async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         name: &str,

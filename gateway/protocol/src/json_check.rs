@@ -5,7 +5,7 @@
 /// The deepest nesting that is accepted. Common parsers accept 127 levels, and a response adds two around the value.
 const LEVELS_MAX: u32 = 125;
 
-/// See the module.
+/// The state of the check between two pieces.
 #[derive(Debug)]
 pub struct JsonCheck {
     expected: Expected,

@@ -91,7 +91,7 @@ impl ReadParts {
                     limit = Some(count.ok_or(invalid("limit", problem))?);
                 }
                 "format" if value == "records" => format = Format::Records,
-                "format" => return Err(invalid("format", "must be records; omit it for the content alone")),
+                "format" => return Err(invalid("format", "must be records or omitted")),
                 "missing" if value == "wait" => waits_for_stream = true,
                 "missing" => return Err(invalid("missing", "must be wait, or omitted")),
                 query::LAST_EVENT_ID if !value.is_empty() => last_event = Some(value.into_owned()),

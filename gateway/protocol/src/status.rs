@@ -22,7 +22,7 @@ pub fn is_own_failure(status: StatusCode) -> bool {
     status.is_server_error() || status == StatusCode::FAILED_DEPENDENCY
 }
 
-/// Whether a status refuses a request that came too early. Its latency says nothing about the server.
+/// Whether a status is a rate-limit response. Its latency says nothing about the server.
 pub fn is_throttled(status: StatusCode) -> bool {
     status == StatusCode::TOO_MANY_REQUESTS
 }

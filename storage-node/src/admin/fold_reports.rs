@@ -14,7 +14,7 @@ const AGE_MAX: Duration = FOLD_REPORT_INTERVAL.saturating_mul(4);
 /// The size of all reports, which are part of the status of the node.
 const BYTES_MAX: usize = 2 << 20;
 
-/// See the module. Cheap to clone.
+/// The latest reports, by gateway. Cheap to clone.
 #[derive(Clone, Default)]
 pub(crate) struct FoldReports(Arc<Mutex<ByGateway>>);
 

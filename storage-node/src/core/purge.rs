@@ -117,7 +117,7 @@ impl LogPurger {
 }
 
 impl Core {
-    /// See the module. Does nothing without an object store.
+    /// Removes the log segments that are no longer needed. Does nothing without an object store.
     pub(super) async fn trim(&self, purger: &mut LogPurger, hosted: &[Hosted]) -> io::Result<()> {
         match (&self.log, &self.object_store) {
             (Some(log), Some(object_store)) => purger.trim(log, hosted, object_store).await,

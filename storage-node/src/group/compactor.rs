@@ -42,7 +42,7 @@ const ORPHANS_MAX: usize = 10_000;
 /// A round of deletions ends when the store retains this many objects. The oldest are tried first.
 const KEPT_MAX: usize = 32;
 
-/// See the module.
+/// The state of compaction on the leader of one group.
 pub(crate) struct Compactor {
     group: Rc<Group>,
     object_store: ObjectStore,

@@ -35,7 +35,7 @@ const RECORD_BYTES: u64 = 256;
 const BYTES_MIN: u64 = 64 << 10;
 const STREAMS_MIN: u64 = 128;
 
-/// See the module.
+/// The state of the offload on the leader of one group.
 pub(crate) struct Offloader {
     group: Rc<Group>,
     object_store: ObjectStore,

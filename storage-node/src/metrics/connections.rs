@@ -3,7 +3,7 @@
 use metrics::{Counter, Gauge};
 use ursula_common::metrics::Registry;
 
-/// See the module.
+/// The series about incoming connections.
 pub(crate) struct Connections {
     pub(crate) plain: Gauge,
     pub(crate) tls: Gauge,

@@ -7,7 +7,7 @@ use ursula_cold::reader::Reader;
 use ursula_cold::retry::{Health, RetryingStore};
 use ursula_common::metrics::Registry;
 
-/// See the module.
+/// The series about the store and its cache.
 pub(crate) struct ObjectStoreMetrics {
     pub(crate) packs: Counter,
     pub(crate) pack_bytes: Histogram,

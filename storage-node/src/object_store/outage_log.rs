@@ -12,7 +12,7 @@ use ursula_cold::store::StoreError;
 /// The store works again after this time without a failed request.
 const RECOVERY_TIME: Duration = Duration::from_secs(10);
 
-/// See the module.
+/// Whether an outage of the store was logged.
 #[derive(Debug, Default)]
 pub(super) struct OutageLog(Mutex<Inner>);
 

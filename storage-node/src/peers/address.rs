@@ -9,7 +9,7 @@ use crate::platform;
 
 type Connect = dyn Fn() -> Option<NodeChannel> + Send + Sync;
 
-/// See the module. Cheap to clone.
+/// Where a peer is reached. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct PeerAddress {
     name: Arc<str>,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ursula_proto::peer::v1::refused::Reason;
 
-/// See the module.
+/// The error of a request to a peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum PeerError {
     /// The request was not sent.

@@ -101,7 +101,7 @@ impl Peers {
         }
     }
 
-    /// The starts that this node knows.
+    /// The start counters of this node and its peers.
     pub(super) fn known_starts(&self) -> Starts {
         self.0.starts.get().map(|detector| detector.dir.starts()).unwrap_or_default()
     }

@@ -9,7 +9,7 @@ use openraft_rt_tokio::TokioRuntime;
 
 use super::channels::{Mpsc, Oneshot, Watch};
 
-/// See the module.
+/// openraft's tokio runtime, with other channels.
 #[derive(Debug)]
 pub(crate) struct Runtime(TokioRuntime);
 

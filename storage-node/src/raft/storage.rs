@@ -13,7 +13,7 @@ use super::disk::DiskLog;
 use super::log::MemoryLog;
 use super::types::TypeConfig;
 
-/// See the module. Clones share the log.
+/// The Raft log of one group. Clones share the log.
 #[derive(Clone)]
 pub(super) enum LogStorage {
     Memory(MemoryLog),

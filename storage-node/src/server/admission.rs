@@ -27,7 +27,7 @@ const HANDSHAKES_MAX: usize = 1024;
 /// The first byte of a TLS connection. HTTP/2 begins with the letter P.
 const TLS_HANDSHAKE: u8 = 0x16;
 
-/// See the module. Cheap to clone.
+/// Decides which connections the port accepts. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Admission {
     tls: Option<ClusterTls>,

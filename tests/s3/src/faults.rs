@@ -62,7 +62,7 @@ pub struct Counts {
     pub deletes: u64,
 }
 
-/// See the module.
+/// The faults that the server injects.
 #[derive(Debug, Default)]
 pub struct Faults(Mutex<Inner>);
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::Authority;
 use crate::cluster::{Cluster, Member};
 
-/// See the module.
+/// The certificates of a cluster.
 #[derive(Debug, Default)]
 pub(super) struct ClusterTls {
     /// Signs the certificate of all members and commands.

@@ -9,7 +9,7 @@ use ursula_tls::ClusterTls;
 
 use super::failure::Failure;
 
-/// See the module.
+/// The certificate files for connections to storage nodes.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct NodesTls {
     /// Certificate of this command for storage nodes with the setting `cluster_tls`; also needs its key and the authority.

@@ -39,7 +39,7 @@ fn spread(counts: &BTreeMap<NodeId, usize>) -> usize {
 fn check(nodes: &BTreeSet<NodeId>, now: &Placement, plan: &Placement) {
     assert!(plan.keys().eq(now.keys()), "all groups and no others");
     for (group, replicas) in plan {
-        let each = if *group == GroupId::META { replicas_of_meta } else { replicas_of_groups };
+        let each = if *group == GroupId::META { replicas_of_meta } else { replication_factor };
         assert_eq!(replicas.len(), each(nodes.len()));
         assert_eq!(replicas.iter().collect::<BTreeSet<_>>().len(), replicas.len(), "one replica on a node");
         assert!(replicas.iter().all(|id| nodes.contains(id)));

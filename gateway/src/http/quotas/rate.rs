@@ -12,7 +12,7 @@ const ZERO_WAIT: Duration = Duration::from_secs(60);
 /// The use of a rate by the generic cell rate algorithm, which stores only when the whole quota will be available again.
 ///
 /// `governor` keeps this time. Its own limiter refuses for ever what exceeds the quota of a second. This one accepts a large body
-/// while anything is left, and the requests after it wait until it is made up for.
+/// while anything is left, and the requests after it wait until the excess is paid back.
 pub(super) struct Rate {
     per_second: u64,
     /// In nanoseconds since the start of the gateway.

@@ -13,7 +13,7 @@ use crate::{Answer, Destination, Effect, Message, State};
 /// The pools of a bucket; `None` without the quota.
 pub(crate) type Pools = PerQuota<Option<Pool>>;
 
-/// See the module.
+/// The allotments of all groups for one quota.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Pool {
     /// Groups that may have streams from the time before the quota, and have not counted them yet.

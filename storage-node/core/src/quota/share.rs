@@ -14,7 +14,7 @@ use crate::{Effect, State, append, expire};
 /// The shares of a group in the quotas of a bucket; `None` without the quota.
 pub(crate) type Shares = PerQuota<Option<Share>>;
 
-/// See the module. `used` never exceeds `allotted`, except within a command.
+/// The allotment of one group, and its use. `used` never exceeds `allotted`, except within a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Share {
     /// The order of the last allotment.

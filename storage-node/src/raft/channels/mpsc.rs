@@ -11,7 +11,7 @@ use openraft::async_runtime::mpsc;
 
 use super::Waiters;
 
-/// See the module.
+/// The type of bounded queues for openraft.
 #[derive(Debug)]
 pub(crate) struct Mpsc;
 

@@ -9,7 +9,7 @@ use std::task::{Context, Poll, Waker};
 use openraft::OptionalSend;
 use openraft::async_runtime::oneshot;
 
-/// See the module.
+/// The type of one-shot channels for openraft.
 #[derive(Debug)]
 pub(crate) struct Oneshot;
 

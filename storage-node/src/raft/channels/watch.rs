@@ -10,7 +10,7 @@ use openraft::{OptionalSend, OptionalSync};
 
 use super::Waiters;
 
-/// See the module.
+/// The type of watch channels for openraft.
 #[derive(Debug)]
 pub(crate) struct Watch;
 

@@ -35,7 +35,7 @@ const COMMIT_UPDATE_DELAY: Duration = Duration::from_millis(20);
 
 type Item = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
-/// See the module. Ends after the first reply that is not a success.
+/// The requests in flight to one replica. Ends after the first reply that is not a success.
 pub(super) struct AppendPipeline<S> {
     input: Option<S>,
     target: NodeId,

@@ -17,7 +17,7 @@ pub struct Limits {
 /// The tolerance of a retention by size: one part in this many.
 const PART: u64 = 32;
 
-/// See the module.
+/// Where one stream may begin.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Beginning {
     limits: Limits,

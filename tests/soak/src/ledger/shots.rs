@@ -28,7 +28,7 @@ impl Shot {
     }
 }
 
-/// See the module.
+/// The snapshots that one stream may have.
 #[derive(Debug)]
 pub(super) struct Shots {
     /// The possible states, the oldest first.
