@@ -5,7 +5,7 @@ use http::{HeaderMap, Uri};
 
 use crate::headers::AUTHORIZATION;
 use crate::query::{self, ACCESS_TOKEN};
-use crate::{Rejection, headers};
+use crate::{ProtocolError, headers};
 
 const SCHEME: &str = "bearer ";
 
@@ -13,7 +13,7 @@ const SCHEME: &str = "bearer ";
 ///
 /// # Errors
 /// If the header was sent twice or is not text.
-pub fn header_token(headers: &HeaderMap) -> Result<Option<&str>, Rejection> {
+pub fn header_token(headers: &HeaderMap) -> Result<Option<&str>, ProtocolError> {
     let Some(text) = headers::single(headers, AUTHORIZATION)? else { return Ok(None) };
     let scheme = text.get(..SCHEME.len()).filter(|scheme| scheme.eq_ignore_ascii_case(SCHEME));
     Ok(scheme.map(|_| text[SCHEME.len()..].trim()))
@@ -23,7 +23,7 @@ pub fn header_token(headers: &HeaderMap) -> Result<Option<&str>, Rejection> {
 ///
 /// # Errors
 /// If the query has two tokens.
-pub fn take_query_token(uri: &mut Uri) -> Result<Option<String>, Rejection> {
+pub fn take_query_token(uri: &mut Uri) -> Result<Option<String>, ProtocolError> {
     let Some(text) = uri.query() else { return Ok(None) };
     let is_token = |pair: &&str| query::is_parameter(pair, ACCESS_TOKEN);
     let mut tokens = text.split('&').filter(is_token);
@@ -36,7 +36,7 @@ pub fn take_query_token(uri: &mut Uri) -> Result<Option<String>, Rejection> {
     parts.path_and_query = path.parse::<PathAndQuery>().ok();
     *uri = Uri::from_parts(parts).unwrap_or_default();
     if is_repeated {
-        return Err(Rejection::InvalidQuery { name: ACCESS_TOKEN, problem: "must be given only once" });
+        return Err(ProtocolError::InvalidQuery { name: ACCESS_TOKEN, problem: "must be given only once" });
     }
     Ok(token)
 }

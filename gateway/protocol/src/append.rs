@@ -10,7 +10,7 @@ use ursula_common::{ContentType, Offset, StreamKey};
 
 use crate::body::{self, StoredBody};
 use crate::headers::{self, IF_MATCH, PRODUCER_EPOCH, PRODUCER_ID, PRODUCER_SEQ, STREAM_EXPECTED_OFFSET, STREAM_SEQ};
-use crate::{Rejection, request};
+use crate::{ProtocolError, request};
 
 /// The head of an append request.
 #[derive(Debug, Clone, PartialEq)]
@@ -53,7 +53,7 @@ impl AppendParts {
     }
 
     /// Parses the headers, those of producers first, like the reference server.
-    pub(crate) fn parse(key: StreamKey, headers: &HeaderMap) -> Result<Self, Rejection> {
+    pub(crate) fn parse(key: StreamKey, headers: &HeaderMap) -> Result<Self, ProtocolError> {
         if headers::are_common(headers) {
             request::check_length(headers)?;
             let content_type = body::content_type(headers)?;
@@ -84,15 +84,15 @@ impl AppendParts {
     /// Checks the body and converts it to its stored form.
     ///
     /// # Errors
-    /// [`Rejection::EmptyBody`], [`Rejection::MissingContentType`], [`Rejection::BodyTooLarge`], and rejections that
-    /// [yield](Rejection::yields_to_stream_state) to the state of the stream.
-    pub fn store(&self, body: Bytes) -> Result<StoredBody, Rejection> {
+    /// [`ProtocolError::EmptyBody`], [`ProtocolError::MissingContentType`], [`ProtocolError::BodyTooLarge`], and rejections that
+    /// [yield](ProtocolError::yields_to_stream_state) to the state of the stream.
+    pub fn store(&self, body: Bytes) -> Result<StoredBody, ProtocolError> {
         if body.is_empty() {
-            return if self.close { Ok(StoredBody::EMPTY) } else { Err(Rejection::EmptyBody) };
+            return if self.close { Ok(StoredBody::EMPTY) } else { Err(ProtocolError::EmptyBody) };
         }
-        let content_type = self.content_type.as_ref().ok_or(Rejection::MissingContentType)?;
+        let content_type = self.content_type.as_ref().ok_or(ProtocolError::MissingContentType)?;
         let stored = StoredBody::new(content_type, body)?;
-        if stored.is_empty() { Err(Rejection::EmptyArray) } else { Ok(stored) }
+        if stored.is_empty() { Err(ProtocolError::EmptyArray) } else { Ok(stored) }
     }
 
     /// Makes the verb from the result of [`AppendParts::store`].
@@ -115,7 +115,7 @@ impl AppendParts {
     }
 }
 
-fn producer(headers: &HeaderMap) -> Result<Option<Producer>, Rejection> {
+fn producer(headers: &HeaderMap) -> Result<Option<Producer>, ProtocolError> {
     let id = headers::single(headers, PRODUCER_ID)?;
     let epoch = headers::single(headers, PRODUCER_EPOCH)?;
     let seq = headers::single(headers, PRODUCER_SEQ)?;
@@ -140,7 +140,7 @@ fn producer(headers: &HeaderMap) -> Result<Option<Producer>, Rejection> {
     Ok(Some(Producer { id: id.into(), epoch, seq }))
 }
 
-fn stream_seq(headers: &HeaderMap) -> Result<Option<&str>, Rejection> {
+fn stream_seq(headers: &HeaderMap) -> Result<Option<&str>, ProtocolError> {
     match headers::single(headers, STREAM_SEQ)? {
         Some("") => Err(headers::invalid(STREAM_SEQ, "must not be empty")),
         Some(text) if text.len() > STREAM_SEQ_BYTES_MAX => {
@@ -151,7 +151,7 @@ fn stream_seq(headers: &HeaderMap) -> Result<Option<&str>, Rejection> {
 }
 
 /// The offset, and whether it was sent as `If-Match`.
-fn expected_offset(headers: &HeaderMap) -> Result<(Option<Offset>, bool), Rejection> {
+fn expected_offset(headers: &HeaderMap) -> Result<(Option<Offset>, bool), ProtocolError> {
     let problem = "must be an offset that this stream returned";
     let if_match = headers::single(headers, IF_MATCH)?;
     let expected = headers::single(headers, STREAM_EXPECTED_OFFSET)?;

@@ -4,7 +4,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use ursula_common::Millis;
 
-use crate::{Rejection, headers};
+use crate::{ProtocolError, headers};
 
 /// The longest date: one with nanoseconds and a zone takes 35 bytes.
 const BYTES_MAX: usize = 35;
@@ -15,9 +15,9 @@ const DIGITS_OF_SECONDS: usize = 10;
 /// is common, too.
 ///
 /// # Errors
-/// [`Rejection::InvalidQuery`].
-pub(crate) fn parse(text: &str) -> Result<Millis, Rejection> {
-    let invalid = |problem| Rejection::InvalidQuery { name: "at", problem };
+/// [`ProtocolError::InvalidQuery`].
+pub(crate) fn parse(text: &str) -> Result<Millis, ProtocolError> {
+    let invalid = |problem| ProtocolError::InvalidQuery { name: "at", problem };
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
         if text.len() == DIGITS_OF_SECONDS && !text.starts_with('0') {
             return Err(invalid("must be in milliseconds since 1970, and this number looks like seconds"));

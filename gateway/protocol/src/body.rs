@@ -10,7 +10,7 @@ use ursula_common::ContentType;
 use ursula_common::limits::{APPEND_BYTES_MAX, CONTENT_TYPE_BYTES_MAX};
 
 use crate::headers::CONTENT_TYPE;
-use crate::{Rejection, headers};
+use crate::{ProtocolError, headers};
 
 /// The deepest nesting of arrays and objects in a message. Common parsers accept 127 levels, and a page adds one around
 /// all messages.
@@ -23,9 +23,9 @@ pub struct StoredBody(Bytes);
 impl StoredBody {
     pub(crate) const EMPTY: StoredBody = StoredBody(Bytes::new());
 
-    pub(crate) fn new(content_type: &ContentType, body: Bytes) -> Result<Self, Rejection> {
+    pub(crate) fn new(content_type: &ContentType, body: Bytes) -> Result<Self, ProtocolError> {
         let stored = if content_type.is_json() { flatten(&body)? } else { body };
-        if stored.len() > APPEND_BYTES_MAX { Err(Rejection::BodyTooLarge) } else { Ok(StoredBody(stored)) }
+        if stored.len() > APPEND_BYTES_MAX { Err(ProtocolError::BodyTooLarge) } else { Ok(StoredBody(stored)) }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -38,7 +38,7 @@ impl StoredBody {
 }
 
 /// The `Content-Type` of a request; `None` if it is missing or invalid.
-pub(crate) fn content_type(headers: &HeaderMap) -> Result<Option<ContentType>, Rejection> {
+pub(crate) fn content_type(headers: &HeaderMap) -> Result<Option<ContentType>, ProtocolError> {
     let Some(text) = headers::single(headers, CONTENT_TYPE)? else { return Ok(None) };
     if text.len() > CONTENT_TYPE_BYTES_MAX {
         return Err(headers::invalid(CONTENT_TYPE, "is longer than 256 bytes"));
@@ -48,8 +48,9 @@ pub(crate) fn content_type(headers: &HeaderMap) -> Result<Option<ContentType>, R
 }
 
 /// Converts one message, or an array of messages.
-fn flatten(body: &[u8]) -> Result<Bytes, Rejection> {
-    let value: &RawValue = serde_json::from_slice(body).map_err(|error| Rejection::InvalidJson(error.to_string()))?;
+fn flatten(body: &[u8]) -> Result<Bytes, ProtocolError> {
+    let value: &RawValue =
+        serde_json::from_slice(body).map_err(|error| ProtocolError::InvalidJson(error.to_string()))?;
     let text = value.get();
     let inner = text.strip_prefix('[').and_then(|text| text.strip_suffix(']'));
     let mut stored = Vec::with_capacity(text.len() + 1);
@@ -61,7 +62,7 @@ fn flatten(body: &[u8]) -> Result<Bytes, Rejection> {
 }
 
 /// Copies valid JSON without white space between tokens.
-fn compact(text: &[u8], stored: &mut Vec<u8>) -> Result<(), Rejection> {
+fn compact(text: &[u8], stored: &mut Vec<u8>) -> Result<(), ProtocolError> {
     let mut depth = 0usize;
     let mut copied = 0;
     let mut at = 0;
@@ -75,7 +76,7 @@ fn compact(text: &[u8], stored: &mut Vec<u8>) -> Result<(), Rejection> {
             b'[' | b'{' => {
                 depth += 1;
                 if depth > JSON_DEPTH_MAX {
-                    return Err(Rejection::InvalidJson(format!("nested deeper than {JSON_DEPTH_MAX} levels")));
+                    return Err(ProtocolError::InvalidJson(format!("nested deeper than {JSON_DEPTH_MAX} levels")));
                 }
             }
             b']' | b'}' => depth = depth.saturating_sub(1),

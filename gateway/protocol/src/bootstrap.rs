@@ -23,7 +23,7 @@ use crate::headers::{CACHE_CONTROL, CONTENT_TYPE};
 use crate::multipart::Multipart;
 use crate::respond::{self, PageHead};
 use crate::sse::DataKind;
-use crate::{Rejection, query, status};
+use crate::{ProtocolError, query, status};
 
 /// How many bytes are converted at a time. A multiple of three, so that base64 has no padding in between.
 const CHUNK_BYTES: usize = 48 << 10;
@@ -38,7 +38,7 @@ pub enum BootstrapForm {
 }
 
 impl BootstrapForm {
-    pub(crate) fn parse(text: Option<&str>) -> Result<BootstrapForm, Rejection> {
+    pub(crate) fn parse(text: Option<&str>) -> Result<BootstrapForm, ProtocolError> {
         let mut form = BootstrapForm::Multipart;
         for (name, value) in query::pairs(text) {
             let problem = match name {
@@ -51,7 +51,7 @@ impl BootstrapForm {
                 "before" | "at" => "is not supported here: read the snapshot, then the stream after it",
                 _ => continue,
             };
-            return Err(Rejection::InvalidQuery { name, problem });
+            return Err(ProtocolError::InvalidQuery { name, problem });
         }
         Ok(form)
     }

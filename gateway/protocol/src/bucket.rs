@@ -5,7 +5,7 @@ use ursula_common::BucketName;
 use ursula_common::limits::BUCKET_LIMIT_MAX;
 use ursula_common::verb::{Ack, BucketChange};
 
-use crate::Rejection;
+use crate::ProtocolError;
 use crate::headers::{
     self, BUCKET_ACK, BUCKET_MAX_BYTES, BUCKET_MAX_BYTES_PER_SECOND, BUCKET_MAX_READERS,
     BUCKET_MAX_REQUESTS_PER_SECOND, BUCKET_MAX_STREAMS, BUCKET_PUBLIC,
@@ -23,7 +23,7 @@ pub struct CreateBucketParts {
 }
 
 impl CreateBucketParts {
-    pub(crate) fn parse(bucket: BucketName, headers: &HeaderMap) -> Result<Self, Rejection> {
+    pub(crate) fn parse(bucket: BucketName, headers: &HeaderMap) -> Result<Self, ProtocolError> {
         let ack = match headers::single(headers, BUCKET_ACK)? {
             None => Ack::default(),
             Some(text) => {
@@ -36,17 +36,17 @@ impl CreateBucketParts {
 }
 
 /// The settings that a request changes.
-pub(crate) fn change(headers: &HeaderMap) -> Result<BucketChange, Rejection> {
+pub(crate) fn change(headers: &HeaderMap) -> Result<BucketChange, ProtocolError> {
     if headers.contains_key(BUCKET_ACK) {
         return Err(headers::invalid(BUCKET_ACK, "cannot be changed: create another bucket"));
     }
     match settings(headers)? {
-        nothing if nothing == BucketChange::default() => Err(Rejection::NoSetting),
+        nothing if nothing == BucketChange::default() => Err(ProtocolError::NoSetting),
         change => Ok(change),
     }
 }
 
-fn settings(headers: &HeaderMap) -> Result<BucketChange, Rejection> {
+fn settings(headers: &HeaderMap) -> Result<BucketChange, ProtocolError> {
     let is_public = match headers::single(headers, BUCKET_PUBLIC)? {
         None => None,
         Some("true") => Some(true),
@@ -76,7 +76,7 @@ fn limit(
     name: HeaderName,
     range: std::ops::RangeInclusive<u64>,
     problem: &'static str,
-) -> Result<Option<Option<u64>>, Rejection> {
+) -> Result<Option<Option<u64>>, ProtocolError> {
     match headers::single(headers, name.clone())? {
         None => Ok(None),
         Some("none") => Ok(Some(None)),

@@ -12,7 +12,7 @@ use ursula_subscriptions::{SubscriptionError, SubscriptionId, View};
 use crate::headers::{self, CACHE_CONTROL, CONTENT_TYPE};
 use crate::path::decode;
 use crate::refuse::ErrorCode;
-use crate::{Rejection, access, create, query, respond, status};
+use crate::{ProtocolError, access, create, query, respond, status};
 
 /// Subscriptions in one page of a list.
 pub const SUBSCRIPTIONS_LISTED_MAX: usize = 100;
@@ -83,7 +83,7 @@ pub enum ControlAction {
 
 impl ControlRoute {
     /// Parses the part of a path after the bucket; `None` if it names a stream, its state, or folds.
-    pub(crate) fn parse(path: &str) -> Result<Option<ControlRoute>, Rejection> {
+    pub(crate) fn parse(path: &str) -> Result<Option<ControlRoute>, ProtocolError> {
         let (first, rest) = path.split_once('/').unwrap_or((path, ""));
         if !first.starts_with(['_', '%']) || decode(first)? != RESERVED_SEGMENT {
             return Ok(None);
@@ -104,12 +104,12 @@ impl ControlRoute {
                     Some(("claim", None)) => ControlRoute::Action(id, WorkerAction::Claim),
                     Some(("ack", None)) => ControlRoute::Action(id, WorkerAction::Ack),
                     Some(("release", None)) => ControlRoute::Action(id, WorkerAction::Release),
-                    Some(_) => return Err(Rejection::NotFound),
+                    Some(_) => return Err(ProtocolError::NotFound),
                 }
             }
             // The names of folds and streams that follow are parsed like those of other paths.
             ("folds", _) | ("state", Some(_)) => return Ok(None),
-            _ => return Err(Rejection::NotFound),
+            _ => return Err(ProtocolError::NotFound),
         };
         Ok(Some(route))
     }
@@ -132,8 +132,8 @@ impl ControlParts {
         method: &Method,
         text: Option<&str>,
         headers: &HeaderMap,
-    ) -> Result<ControlParts, Rejection> {
-        let id = |text: String| SubscriptionId::parse(&text).map_err(Rejection::Subscription);
+    ) -> Result<ControlParts, ProtocolError> {
+        let id = |text: String| SubscriptionId::parse(&text).map_err(ProtocolError::Subscription);
         let allow = route.allow();
         let is_read = matches!(*method, Method::GET | Method::HEAD);
         let action = match route {
@@ -144,7 +144,7 @@ impl ControlParts {
                 let problem = "must be a number, at least 1";
                 let limit = match limit {
                     None => SUBSCRIPTIONS_LISTED_MAX,
-                    Some(None) => return Err(Rejection::InvalidQuery { name: "limit", problem }),
+                    Some(None) => return Err(ProtocolError::InvalidQuery { name: "limit", problem }),
                     Some(Some(limit)) => usize::try_from(limit).unwrap_or(usize::MAX).min(SUBSCRIPTIONS_LISTED_MAX),
                 };
                 ControlAction::List(query::text(text, "after")?, limit)
@@ -154,7 +154,10 @@ impl ControlParts {
                     None | Some("false") => false,
                     Some("true") => true,
                     Some(_) => {
-                        return Err(Rejection::InvalidQuery { name: "pending_only", problem: "must be true or false" });
+                        return Err(ProtocolError::InvalidQuery {
+                            name: "pending_only",
+                            problem: "must be true or false",
+                        });
                     }
                 };
                 ControlAction::Describe(id(name)?, pending_only)
@@ -164,7 +167,7 @@ impl ControlParts {
             ControlRoute::Streams(name) if *method == Method::POST => ControlAction::Link(id(name)?),
             ControlRoute::Stream(name, stream) if *method == Method::DELETE => ControlAction::Unlink(id(name)?, stream),
             ControlRoute::Action(name, action) if *method == Method::POST => ControlAction::Work(id(name)?, action),
-            _ => return Err(Rejection::Method { allow }),
+            _ => return Err(ProtocolError::Method { allow }),
         };
         let token = access::header_token(headers)?.map(str::to_owned);
         Ok(ControlParts { bucket, action, token })

@@ -15,7 +15,7 @@ use crate::headers::{
     STREAM_RETENTION_MAX_AGE, STREAM_RETENTION_MAX_BYTES, STREAM_RETENTION_MAX_SNAPSHOTS, STREAM_RETENTION_SNAPSHOT,
     STREAM_TTL,
 };
-use crate::{Rejection, Route, request, route};
+use crate::{ProtocolError, Route, request, route};
 
 /// The head of a create request.
 #[derive(Debug, Clone, PartialEq)]
@@ -32,7 +32,7 @@ pub struct CreateParts {
 }
 
 impl CreateParts {
-    pub(crate) fn parse(key: StreamKey, headers: &HeaderMap) -> Result<Self, Rejection> {
+    pub(crate) fn parse(key: StreamKey, headers: &HeaderMap) -> Result<Self, ProtocolError> {
         request::check_length(headers)?;
         let (content_type, lifetime, mut retention) =
             (body::content_type(headers)?, lifetime(headers)?, retention(headers)?);
@@ -58,10 +58,10 @@ impl CreateParts {
     /// Refuses a stream that has expired at `now`.
     ///
     /// # Errors
-    /// [`Rejection::ExpiresInThePast`].
-    pub fn check_lifetime(&self, now: Millis) -> Result<(), Rejection> {
+    /// [`ProtocolError::ExpiresInThePast`].
+    pub fn check_lifetime(&self, now: Millis) -> Result<(), ProtocolError> {
         match &self.lifetime {
-            Lifetime::ExpiresAt { at, .. } if *at <= now => Err(Rejection::ExpiresInThePast { now: date(now) }),
+            Lifetime::ExpiresAt { at, .. } if *at <= now => Err(ProtocolError::ExpiresInThePast { now: date(now) }),
             _ => Ok(()),
         }
     }
@@ -83,7 +83,7 @@ impl CreateParts {
     ///
     /// # Errors
     /// If both together are too long.
-    pub fn choose_fold(&mut self) -> Result<(), Rejection> {
+    pub fn choose_fold(&mut self) -> Result<(), ProtocolError> {
         if let Some(name) = &self.fold {
             self.content_type = Some(fold::stored_type(&self.content_type.take().unwrap_or_default(), name)?);
         }
@@ -93,8 +93,8 @@ impl CreateParts {
     /// Checks the body, which may be empty, and converts it to its stored form.
     ///
     /// # Errors
-    /// [`Rejection::InvalidJson`] or [`Rejection::BodyTooLarge`].
-    pub fn store(&self, body: Bytes) -> Result<StoredBody, Rejection> {
+    /// [`ProtocolError::InvalidJson`] or [`ProtocolError::BodyTooLarge`].
+    pub fn store(&self, body: Bytes) -> Result<StoredBody, ProtocolError> {
         match &self.content_type {
             _ if body.is_empty() => Ok(StoredBody::EMPTY),
             Some(content_type) => StoredBody::new(content_type, body),
@@ -117,7 +117,7 @@ impl CreateParts {
     }
 }
 
-fn lifetime(headers: &HeaderMap) -> Result<Lifetime, Rejection> {
+fn lifetime(headers: &HeaderMap) -> Result<Lifetime, ProtocolError> {
     match (headers::single(headers, STREAM_TTL)?, headers::single(headers, STREAM_EXPIRES_AT)?) {
         (None, None) => Ok(Lifetime::Forever),
         (Some(_), Some(_)) => {
@@ -137,7 +137,7 @@ fn lifetime(headers: &HeaderMap) -> Result<Lifetime, Rejection> {
     }
 }
 
-fn retention(headers: &HeaderMap) -> Result<Retention, Rejection> {
+fn retention(headers: &HeaderMap) -> Result<Retention, ProtocolError> {
     let limit = |name: HeaderName, most, problem| match headers::single(headers, name.clone())? {
         None => Ok(None),
         Some(text) => {
@@ -177,7 +177,7 @@ fn point_in_time(text: &str) -> Option<Millis> {
     Some(Millis(u64::try_from(nanos / 1_000_000).unwrap_or(0)))
 }
 
-fn fork(headers: &HeaderMap) -> Result<Option<ForkFrom>, Rejection> {
+fn fork(headers: &HeaderMap) -> Result<Option<ForkFrom>, ProtocolError> {
     let source = headers::single(headers, STREAM_FORKED_FROM)?;
     let offset = headers::single(headers, STREAM_FORK_OFFSET)?;
     let sub_offset = headers::single(headers, STREAM_FORK_SUB_OFFSET)?;
@@ -205,7 +205,7 @@ fn fork(headers: &HeaderMap) -> Result<Option<ForkFrom>, Rejection> {
 }
 
 /// Parses the path of a stream, or a whole URL of this server.
-fn source_key(text: &str) -> Result<StreamKey, Rejection> {
+fn source_key(text: &str) -> Result<StreamKey, ProtocolError> {
     let problem = "must be the path of a stream on this server, like /v1/stream/<name>";
     match text.parse::<Uri>().ok().and_then(|uri| route(uri.path()).ok()) {
         Some(Route::Stream(key)) => Ok(key),

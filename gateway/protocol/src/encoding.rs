@@ -2,7 +2,7 @@
 
 use http::HeaderMap;
 
-use crate::Rejection;
+use crate::ProtocolError;
 use crate::headers::CONTENT_ENCODING;
 
 /// The supported codings, as in `Accept-Encoding`.
@@ -28,12 +28,12 @@ pub enum Coding {
 /// The codings of a body, in the order in which they were applied; empty for most bodies.
 ///
 /// # Errors
-/// [`Rejection::UnsupportedEncoding`].
-pub fn codings(headers: &HeaderMap) -> Result<Vec<Coding>, Rejection> {
+/// [`ProtocolError::UnsupportedEncoding`].
+pub fn codings(headers: &HeaderMap) -> Result<Vec<Coding>, ProtocolError> {
     let mut codings = Vec::new();
     for value in headers.get_all(CONTENT_ENCODING) {
         let shown = || String::from_utf8_lossy(value.as_bytes()).chars().take(SHOWN_MAX).collect();
-        let refuse = || Rejection::UnsupportedEncoding(shown());
+        let refuse = || ProtocolError::UnsupportedEncoding(shown());
         for name in value.to_str().map_err(|_| refuse())?.split(',') {
             codings.push(match name.trim().to_ascii_lowercase().as_str() {
                 "" | "identity" => continue,

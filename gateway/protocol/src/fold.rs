@@ -10,7 +10,7 @@ use ursula_common::limits::STREAM_NAME_BYTES_MAX;
 use ursula_common::name::is_internal;
 
 use crate::headers::{self, STREAM_FOLD};
-use crate::{Rejection, query};
+use crate::{ProtocolError, query};
 pub use choice::chosen;
 pub(crate) use choice::{plain_type, stored_type};
 pub use state::{StateId, StateParts};
@@ -28,12 +28,12 @@ impl FoldName {
     /// Checks a name.
     ///
     /// # Errors
-    /// [`Rejection::FoldName`].
-    pub fn parse(text: &str) -> Result<FoldName, Rejection> {
+    /// [`ProtocolError::FoldName`].
+    pub fn parse(text: &str) -> Result<FoldName, ProtocolError> {
         let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte);
         match (1..=NAME_BYTES_MAX).contains(&text.len()) && text.bytes().all(is_valid) {
             true => Ok(FoldName(text.to_owned())),
-            false => Err(Rejection::FoldName),
+            false => Err(ProtocolError::FoldName),
         }
     }
 
@@ -57,13 +57,15 @@ pub struct PushFoldParts {
 }
 
 impl PushFoldParts {
-    pub(crate) fn parse(bucket: BucketName, name: FoldName, text: Option<&str>) -> Result<Self, Rejection> {
-        let wrong = |problem| Rejection::InvalidQuery { name: "prefix", problem };
+    pub(crate) fn parse(bucket: BucketName, name: FoldName, text: Option<&str>) -> Result<Self, ProtocolError> {
+        let wrong = |problem| ProtocolError::InvalidQuery { name: "prefix", problem };
         let prefix = query::text(text, "prefix")?;
         let skip_refused = match query::text(text, "skip-refused")?.as_deref() {
             None | Some("false") => false,
             Some("true") => true,
-            Some(_) => return Err(Rejection::InvalidQuery { name: "skip-refused", problem: "must be true or false" }),
+            Some(_) => {
+                return Err(ProtocolError::InvalidQuery { name: "skip-refused", problem: "must be true or false" });
+            }
         };
         match (&prefix, query::text(text, "opt-in")?.as_deref()) {
             // With a default, a new version that is pushed without its prefix would apply to other streams.
@@ -76,7 +78,7 @@ impl PushFoldParts {
             }
             (Some(_), None) | (None, Some("true")) => Ok(PushFoldParts { bucket, name, prefix, skip_refused }),
             (_, Some(_)) => {
-                Err(Rejection::InvalidQuery { name: "opt-in", problem: "must be true, and excludes prefix" })
+                Err(ProtocolError::InvalidQuery { name: "opt-in", problem: "must be true, and excludes prefix" })
             }
         }
     }
@@ -140,8 +142,8 @@ impl FoldTable {
     ///
     /// # Errors
     /// If there is no such fold, or its prefix excludes the stream.
-    pub fn check_choice(&self, stream: &str, fold: &FoldName) -> Result<(), Rejection> {
-        match self.get(fold.as_str()).ok_or(Rejection::FoldNotFound)?.admits(stream) {
+    pub fn check_choice(&self, stream: &str, fold: &FoldName) -> Result<(), ProtocolError> {
+        match self.get(fold.as_str()).ok_or(ProtocolError::FoldNotFound)?.admits(stream) {
             true => Ok(()),
             false => Err(headers::invalid(STREAM_FOLD, "names a fold for another prefix: push one with opt-in=true")),
         }
@@ -151,14 +153,14 @@ impl FoldTable {
     ///
     /// # Errors
     /// If the table is full, or another fold has the same prefix.
-    pub fn put(&mut self, entry: FoldEntry) -> Result<Option<FoldEntry>, Rejection> {
+    pub fn put(&mut self, entry: FoldEntry) -> Result<Option<FoldEntry>, ProtocolError> {
         let mut others = self.folds.iter().filter(|fold| fold.prefix.is_some() && fold.name != entry.name);
         if let Some(other) = others.find(|fold| fold.prefix == entry.prefix) {
-            return Err(Rejection::FoldPrefixTaken { name: other.name.clone() });
+            return Err(ProtocolError::FoldPrefixTaken { name: other.name.clone() });
         }
         match self.folds.binary_search_by(|fold| fold.name.cmp(&entry.name)) {
             Ok(at) => Ok(Some(std::mem::replace(&mut self.folds[at], entry))),
-            Err(_) if self.folds.len() >= FOLDS_MAX => Err(Rejection::TooManyFolds),
+            Err(_) if self.folds.len() >= FOLDS_MAX => Err(ProtocolError::TooManyFolds),
             Err(at) => {
                 self.folds.insert(at, entry);
                 Ok(None)

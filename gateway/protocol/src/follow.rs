@@ -10,7 +10,7 @@ use ursula_common::{BucketName, Millis, Selection, StreamName};
 
 use crate::headers::{self, LAST_EVENT_ID};
 use crate::read::{self, Reconnect};
-use crate::{Rejection, at, query, sse};
+use crate::{ProtocolError, at, query, sse};
 pub use position::{FollowPosition, Origin, Search};
 
 /// The head of a request that follows many streams.
@@ -44,7 +44,7 @@ impl FollowParts {
     }
 
     /// Parses a query that has `live`.
-    pub(crate) fn parse(bucket: BucketName, text: Option<&str>, headers: &HeaderMap) -> Result<Self, Rejection> {
+    pub(crate) fn parse(bucket: BucketName, text: Option<&str>, headers: &HeaderMap) -> Result<Self, ProtocolError> {
         let (mut parts, mut from, mut last_event) = (Vec::new(), None, None);
         for (name, value) in query::pairs(text) {
             match name {
@@ -89,8 +89,8 @@ impl FollowParts {
     }
 }
 
-fn invalid(name: &'static str, problem: &'static str) -> Rejection {
-    Rejection::InvalidQuery { name, problem }
+fn invalid(name: &'static str, problem: &'static str) -> ProtocolError {
+    ProtocolError::InvalidQuery { name, problem }
 }
 
 #[cfg(test)]

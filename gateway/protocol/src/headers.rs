@@ -4,7 +4,7 @@
 
 use http::{HeaderMap, HeaderName};
 
-use crate::Rejection;
+use crate::ProtocolError;
 
 macro_rules! names {
     (@constants $($constant:ident = $text:literal)*) => {
@@ -128,11 +128,11 @@ pub(crate) fn are_common(headers: &HeaderMap) -> bool {
 }
 
 /// The value of a header that may be sent at most once.
-pub(crate) fn single(headers: &HeaderMap, name: HeaderName) -> Result<Option<&str>, Rejection> {
+pub(crate) fn single(headers: &HeaderMap, name: HeaderName) -> Result<Option<&str>, ProtocolError> {
     let mut values = headers.get_all(&name).iter();
     let Some(value) = values.next() else { return Ok(None) };
     if values.next().is_some() {
-        return Err(Rejection::RepeatedHeader(name));
+        return Err(ProtocolError::RepeatedHeader(name));
     }
     match value.to_str() {
         Ok(text) => Ok(Some(text)),
@@ -141,12 +141,12 @@ pub(crate) fn single(headers: &HeaderMap, name: HeaderName) -> Result<Option<&st
 }
 
 /// The rejection of a header with an invalid value.
-pub(crate) fn invalid(name: HeaderName, problem: &'static str) -> Rejection {
-    Rejection::InvalidHeader { name, problem }
+pub(crate) fn invalid(name: HeaderName, problem: &'static str) -> ProtocolError {
+    ProtocolError::InvalidHeader { name, problem }
 }
 
 /// Whether `Stream-Closed` is `true`, in any case. Other values are ignored.
-pub(crate) fn closed(headers: &HeaderMap) -> Result<bool, Rejection> {
+pub(crate) fn closed(headers: &HeaderMap) -> Result<bool, ProtocolError> {
     Ok(single(headers, STREAM_CLOSED)?.is_some_and(|text| text.eq_ignore_ascii_case("true")))
 }
 

@@ -58,7 +58,7 @@ pub use quota::{Quota, QuotaOwner, QuotaUnit, add_quotas};
 pub use read::{Live, ReadParts, Reconnect, accepts_events};
 pub use records::Format;
 pub use refuse::{ErrorCode, error, missing_stream_or_state, rejection};
-pub use rejection::Rejection;
+pub use rejection::ProtocolError;
 pub use request::{ListParts, Request, check_host, parse};
 pub use snapshot::{PublishParts, SnapshotParts, WantedSnapshot};
 pub use status::{is_own_failure, is_throttled, status_number};

@@ -7,7 +7,7 @@ use ursula_common::name::DEFAULT_BUCKET;
 use ursula_common::{BucketName, Offset, StreamKey};
 
 use crate::fold::FoldName;
-use crate::{ControlRoute, Rejection};
+use crate::{ControlRoute, ProtocolError};
 
 /// The resource that a path names.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -92,11 +92,11 @@ const STATE: &str = "__ds/state/";
 /// Parses a path that is still percent-encoded.
 ///
 /// # Errors
-/// [`Rejection::NotFound`], [`Rejection::InvalidPath`], [`Rejection::Name`] or [`Rejection::SnapshotPath`].
-pub fn route(path: &str) -> Result<Route, Rejection> {
-    let path = path.strip_prefix('/').ok_or(Rejection::NotFound)?;
+/// [`ProtocolError::NotFound`], [`ProtocolError::InvalidPath`], [`ProtocolError::Name`] or [`ProtocolError::SnapshotPath`].
+pub fn route(path: &str) -> Result<Route, ProtocolError> {
+    let path = path.strip_prefix('/').ok_or(ProtocolError::NotFound)?;
     match path {
-        "" | "v1" => return Err(Rejection::NotFound),
+        "" | "v1" => return Err(ProtocolError::NotFound),
         "health" => return Ok(Route::Health),
         "ready" => return Ok(Route::Ready),
         _ => {}
@@ -104,7 +104,7 @@ pub fn route(path: &str) -> Result<Route, Rejection> {
     let (bucket, name) = match path.strip_prefix(MOUNT) {
         Some("") => (DEFAULT_BUCKET, Some("")),
         Some(rest) if rest.starts_with('/') => (DEFAULT_BUCKET, Some(&rest[1..])),
-        _ if path.starts_with("v1/") => return Err(Rejection::NotFound),
+        _ if path.starts_with("v1/") => return Err(ProtocolError::NotFound),
         _ => path.split_once('/').map_or((path, None), |(bucket, name)| (bucket, Some(name))),
     };
     let bucket = decode(bucket)?;
@@ -123,11 +123,11 @@ pub(crate) fn is_mount(path: &str) -> bool {
 }
 
 /// The route for a name within a bucket: a stream or what belongs to it, or the folds of the bucket.
-fn within(bucket: &str, name: &str) -> Result<Route, Rejection> {
+fn within(bucket: &str, name: &str) -> Result<Route, ProtocolError> {
     if let Some(stream) = name.strip_prefix(STATE) {
         return match of_stream(bucket, stream)? {
             Route::Stream(key) => Ok(Route::State(key)),
-            _ => Err(Rejection::SnapshotPath),
+            _ => Err(ProtocolError::SnapshotPath),
         };
     }
     match name.strip_prefix(FOLDS).map(|rest| rest.strip_prefix('/').ok_or(rest)) {
@@ -138,16 +138,16 @@ fn within(bucket: &str, name: &str) -> Result<Route, Rejection> {
 }
 
 /// The route for a stream, its snapshots or its bootstrap.
-fn of_stream(bucket: &str, name: &str) -> Result<Route, Rejection> {
+fn of_stream(bucket: &str, name: &str) -> Result<Route, ProtocolError> {
     let key = |name| match StreamKey::parse(bucket, name) {
-        Ok(key) if key.name.is_internal() => Err(Rejection::SnapshotPath),
+        Ok(key) if key.name.is_internal() => Err(ProtocolError::SnapshotPath),
         key => Ok(key?),
     };
     if let Some((rest, last)) = name.rsplit_once('/')
         && let Some(stream) = rest.strip_suffix(SNAPSHOT)
     {
         let key = key(stream)?;
-        return last.parse().map(|at| Route::Snapshot(key, at)).map_err(|_| Rejection::SnapshotPath);
+        return last.parse().map(|at| Route::Snapshot(key, at)).map_err(|_| ProtocolError::SnapshotPath);
     }
     Ok(match (name.strip_suffix(SNAPSHOT), name.strip_suffix(BOOTSTRAP)) {
         (Some(stream), _) => Route::NewestSnapshot(key(stream)?),
@@ -157,7 +157,7 @@ fn of_stream(bucket: &str, name: &str) -> Result<Route, Rejection> {
 }
 
 /// Decodes percent-encoded text.
-pub(crate) fn decode(text: &str) -> Result<Cow<'_, str>, Rejection> {
+pub(crate) fn decode(text: &str) -> Result<Cow<'_, str>, ProtocolError> {
     let mut rest = text.as_bytes();
     if !rest.contains(&b'%') {
         return Ok(Cow::Borrowed(text));
@@ -165,10 +165,10 @@ pub(crate) fn decode(text: &str) -> Result<Cow<'_, str>, Rejection> {
     while let Some(at) = rest.iter().position(|byte| *byte == b'%') {
         match rest[at..] {
             [_, high, low, ..] if high.is_ascii_hexdigit() && low.is_ascii_hexdigit() => rest = &rest[at + 3..],
-            _ => return Err(Rejection::InvalidPath),
+            _ => return Err(ProtocolError::InvalidPath),
         }
     }
-    percent_decode_str(text).decode_utf8().map_err(|_| Rejection::InvalidPath)
+    percent_decode_str(text).decode_utf8().map_err(|_| ProtocolError::InvalidPath)
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use percent_encoding::percent_decode_str;
 
-use crate::{Rejection, path};
+use crate::{ProtocolError, path};
 
 /// The query parameters that the server reads. It ignores all others.
 pub const PARAMETERS: [&str; 18] = [
@@ -38,13 +38,13 @@ pub(crate) const LAST_EVENT_ID: &str = "lastEventId";
 /// The last value of a parameter that must be valid text.
 ///
 /// # Errors
-/// [`Rejection::InvalidQuery`].
-pub(crate) fn text(query: Option<&str>, wanted: &'static str) -> Result<Option<String>, Rejection> {
+/// [`ProtocolError::InvalidQuery`].
+pub(crate) fn text(query: Option<&str>, wanted: &'static str) -> Result<Option<String>, ProtocolError> {
     let mut found = None;
     for (_, value) in encoded_pairs(query).filter(|(name, _)| *name == wanted) {
         let problem = "must be UTF-8, with two hexadecimal digits after each %";
         let value = value.replace('+', " ");
-        let value = path::decode(&value).map_err(|_| Rejection::InvalidQuery { name: wanted, problem })?;
+        let value = path::decode(&value).map_err(|_| ProtocolError::InvalidQuery { name: wanted, problem })?;
         found = Some(value.into_owned());
     }
     Ok(found)

@@ -5,7 +5,7 @@ use ursula_common::verb::{ReadFrom, StreamInfo};
 use ursula_common::{Offset, StreamKey};
 
 use crate::headers::{self, ACCEPT, LAST_EVENT_ID};
-use crate::{Format, IfNoneMatch, Rejection, at, cursor, query, sse};
+use crate::{Format, IfNoneMatch, ProtocolError, at, cursor, query, sse};
 
 /// The head of a read request.
 #[derive(Debug, Clone, PartialEq)]
@@ -58,7 +58,7 @@ pub enum Reconnect {
 }
 
 impl ReadParts {
-    pub(crate) fn parse(key: StreamKey, text: Option<&str>, headers: &HeaderMap) -> Result<Self, Rejection> {
+    pub(crate) fn parse(key: StreamKey, text: Option<&str>, headers: &HeaderMap) -> Result<Self, ProtocolError> {
         let mut from = None;
         let mut live = Live::No;
         let mut client_cursor = None;
@@ -159,7 +159,7 @@ pub fn accepts_events(headers: &HeaderMap) -> bool {
     accepted.flat_map(|types| types.split(',')).any(|kind| kind.trim_start().starts_with("text/event-stream"))
 }
 
-pub(crate) fn read_from(text: &str) -> Result<ReadFrom, Rejection> {
+pub(crate) fn read_from(text: &str) -> Result<ReadFrom, ProtocolError> {
     match text {
         "-1" => Ok(ReadFrom::Start),
         "now" => Ok(ReadFrom::Now),
@@ -170,8 +170,8 @@ pub(crate) fn read_from(text: &str) -> Result<ReadFrom, Rejection> {
     }
 }
 
-fn invalid(name: &'static str, problem: &'static str) -> Rejection {
-    Rejection::InvalidQuery { name, problem }
+fn invalid(name: &'static str, problem: &'static str) -> ProtocolError {
+    ProtocolError::InvalidQuery { name, problem }
 }
 
 #[cfg(test)]

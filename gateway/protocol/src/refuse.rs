@@ -13,7 +13,7 @@ use crate::headers::{
     STREAM_SNAPSHOT_OFFSET, WWW_AUTHENTICATE,
 };
 use crate::respond::{self, TRUE};
-use crate::{Context, Rejection, encoding, etag, status};
+use crate::{Context, ProtocolError, encoding, etag, status};
 
 #[derive(Serialize)]
 struct Body<'a> {
@@ -105,18 +105,20 @@ pub(crate) fn error_with_message(error: &Error, context: Context, message: &str)
 }
 
 /// The response for an invalid request.
-pub fn rejection(rejection: &Rejection) -> Response<Bytes> {
+pub fn rejection(rejection: &ProtocolError) -> Response<Bytes> {
     let text = rejection.to_string();
     let mut response = refusal(status::rejection(rejection), rejection.code(), &text, retry(rejection), (None, None));
     match rejection {
-        Rejection::Method { allow } => _ = response.headers_mut().insert(ALLOW, HeaderValue::from_static(allow)),
-        Rejection::UnsupportedEncoding(_) => {
+        ProtocolError::Method { allow } => _ = response.headers_mut().insert(ALLOW, HeaderValue::from_static(allow)),
+        ProtocolError::UnsupportedEncoding(_) => {
             response.headers_mut().insert(ACCEPT_ENCODING, HeaderValue::from_static(encoding::ACCEPTED));
         }
-        Rejection::TokenKeysMissing | Rejection::StatePending => {
+        ProtocolError::TokenKeysMissing | ProtocolError::StatePending => {
             response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
         }
-        Rejection::QuotaExceeded(quota) => _ = response.headers_mut().insert(RETRY_AFTER, quota.retry_after().into()),
+        ProtocolError::QuotaExceeded(quota) => {
+            _ = response.headers_mut().insert(RETRY_AFTER, quota.retry_after().into())
+        }
         _ => {}
     }
     if let Some(challenge) = challenge(rejection, &text) {
@@ -126,16 +128,16 @@ pub fn rejection(rejection: &Rejection) -> Response<Bytes> {
 }
 
 /// What the client needs to get access (RFC 6750, section 3).
-fn challenge(rejection: &Rejection, text: &str) -> Option<HeaderValue> {
+fn challenge(rejection: &ProtocolError, text: &str) -> Option<HeaderValue> {
     const REALM: &str = "Bearer realm=\"ursula\"";
     let challenge = match rejection {
-        Rejection::TokenMissing => REALM.to_owned(),
-        Rejection::TokenRefused { .. } => {
+        ProtocolError::TokenMissing => REALM.to_owned(),
+        ProtocolError::TokenRefused { .. } => {
             let plain = |c: char| if matches!(c, ' '..='~') && c != '\\' && c != '"' { c } else { '\'' };
             let text: String = text.chars().map(plain).collect();
             format!("{REALM}, error=\"invalid_token\", error_description=\"{text}\"")
         }
-        Rejection::Forbidden { permission } => {
+        ProtocolError::Forbidden { permission } => {
             format!("{REALM}, error=\"insufficient_scope\", scope=\"{permission}\"")
         }
         _ => return None,
@@ -144,14 +146,14 @@ fn challenge(rejection: &Rejection, text: &str) -> Option<HeaderValue> {
 }
 
 /// Whether the same request may succeed later.
-pub(crate) fn retry(rejection: &Rejection) -> Retry {
+pub(crate) fn retry(rejection: &ProtocolError) -> Retry {
     match rejection {
-        Rejection::BodyTimeout
-        | Rejection::BodyIncomplete
-        | Rejection::TokenKeysMissing
-        | Rejection::StatePending
-        | Rejection::QuotaExceeded(_) => Retry::Later,
-        Rejection::Hidden(error) => error.retry(),
+        ProtocolError::BodyTimeout
+        | ProtocolError::BodyIncomplete
+        | ProtocolError::TokenKeysMissing
+        | ProtocolError::StatePending
+        | ProtocolError::QuotaExceeded(_) => Retry::Later,
+        ProtocolError::Hidden(error) => error.retry(),
         _ => Retry::Never,
     }
 }

@@ -11,7 +11,7 @@ use crate::fold::FOLDS_MAX;
 
 /// Why a request is invalid or incomplete.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Rejection {
+pub enum ProtocolError {
     /// The client sent plain HTTP to an address with TLS.
     #[error("this address accepts only HTTPS: use https:// instead of http:// in the URL")]
     HttpsRequired,
@@ -131,7 +131,7 @@ pub enum Rejection {
     /// The body is not valid JSON. If the stream is missing, closed or of another type, that error takes precedence.
     #[error("the body is not valid JSON: {0}")]
     InvalidJson(String),
-    /// The body is an empty JSON array. The same errors as for [`Rejection::InvalidJson`] take precedence.
+    /// The body is an empty JSON array. The same errors as for [`ProtocolError::InvalidJson`] take precedence.
     #[error("the JSON array is empty: an append needs at least one message")]
     EmptyArray,
     /// The request line and the headers exceed what the HTTP library reads.
@@ -174,51 +174,51 @@ pub enum Rejection {
     InvalidBody,
 }
 
-impl Rejection {
+impl ProtocolError {
     /// A stable identifier for programs.
     pub fn code(&self) -> &'static str {
         match self {
-            Rejection::HttpsRequired => "https_required",
-            Rejection::NotFound => "not_found",
-            Rejection::InvalidPath => "invalid_path",
-            Rejection::TokenMissing => "token_missing",
-            Rejection::TokenRefused { code, .. } => code,
-            Rejection::TokenKeysMissing => "token_keys_missing",
-            Rejection::Forbidden { .. } => "forbidden",
-            Rejection::Hidden(error) => error.code(),
-            Rejection::Name(_) => "invalid_name",
-            Rejection::SnapshotPath | Rejection::FoldName => "invalid_name",
-            Rejection::FoldNotFound => "fold_not_found",
-            Rejection::StateNotFound => "state_not_found",
-            Rejection::InvalidFold(_) => "invalid_fold",
-            Rejection::FoldPrefixTaken { .. } => "fold_prefix_taken",
-            Rejection::TooManyFolds => "too_many_folds",
-            Rejection::FoldFailed { .. } => "fold_failed",
-            Rejection::StatePending => "state_pending",
-            Rejection::Method { .. } => "method_not_allowed",
-            Rejection::RepeatedHeader(_) => "repeated_header",
-            Rejection::InvalidHeader { .. } | Rejection::ExpiresInThePast { .. } => "invalid_header",
-            Rejection::InvalidQuery { .. } => "invalid_query",
-            Rejection::NoSetting => "missing_setting",
-            Rejection::EmptyBody => "empty_body",
-            Rejection::MissingContentType => "missing_content_type",
-            Rejection::InvalidJson(_) => "invalid_json",
-            Rejection::EmptyArray => "empty_array",
-            Rejection::HeadTooLarge => "head_too_large",
-            Rejection::BodyTooLarge | Rejection::SnapshotTooLarge { .. } => "body_too_large",
-            Rejection::DigestMismatch(_) => "digest_mismatch",
-            Rejection::UnsupportedEncoding(_) => "unsupported_encoding",
-            Rejection::InvalidEncoding(_) => "invalid_encoding",
-            Rejection::BodyTimeout => "body_timeout",
-            Rejection::BodyIncomplete => "body_incomplete",
-            Rejection::QuotaExceeded(_) => "quota_exceeded",
-            Rejection::Subscription(refusal) => refusal.code(),
-            Rejection::InvalidBody => "invalid_body",
+            ProtocolError::HttpsRequired => "https_required",
+            ProtocolError::NotFound => "not_found",
+            ProtocolError::InvalidPath => "invalid_path",
+            ProtocolError::TokenMissing => "token_missing",
+            ProtocolError::TokenRefused { code, .. } => code,
+            ProtocolError::TokenKeysMissing => "token_keys_missing",
+            ProtocolError::Forbidden { .. } => "forbidden",
+            ProtocolError::Hidden(error) => error.code(),
+            ProtocolError::Name(_) => "invalid_name",
+            ProtocolError::SnapshotPath | ProtocolError::FoldName => "invalid_name",
+            ProtocolError::FoldNotFound => "fold_not_found",
+            ProtocolError::StateNotFound => "state_not_found",
+            ProtocolError::InvalidFold(_) => "invalid_fold",
+            ProtocolError::FoldPrefixTaken { .. } => "fold_prefix_taken",
+            ProtocolError::TooManyFolds => "too_many_folds",
+            ProtocolError::FoldFailed { .. } => "fold_failed",
+            ProtocolError::StatePending => "state_pending",
+            ProtocolError::Method { .. } => "method_not_allowed",
+            ProtocolError::RepeatedHeader(_) => "repeated_header",
+            ProtocolError::InvalidHeader { .. } | ProtocolError::ExpiresInThePast { .. } => "invalid_header",
+            ProtocolError::InvalidQuery { .. } => "invalid_query",
+            ProtocolError::NoSetting => "missing_setting",
+            ProtocolError::EmptyBody => "empty_body",
+            ProtocolError::MissingContentType => "missing_content_type",
+            ProtocolError::InvalidJson(_) => "invalid_json",
+            ProtocolError::EmptyArray => "empty_array",
+            ProtocolError::HeadTooLarge => "head_too_large",
+            ProtocolError::BodyTooLarge | ProtocolError::SnapshotTooLarge { .. } => "body_too_large",
+            ProtocolError::DigestMismatch(_) => "digest_mismatch",
+            ProtocolError::UnsupportedEncoding(_) => "unsupported_encoding",
+            ProtocolError::InvalidEncoding(_) => "invalid_encoding",
+            ProtocolError::BodyTimeout => "body_timeout",
+            ProtocolError::BodyIncomplete => "body_incomplete",
+            ProtocolError::QuotaExceeded(_) => "quota_exceeded",
+            ProtocolError::Subscription(refusal) => refusal.code(),
+            ProtocolError::InvalidBody => "invalid_body",
         }
     }
 
     /// Whether errors of the stream take precedence: a missing or closed stream, or another type.
     pub fn yields_to_stream_state(&self) -> bool {
-        matches!(self, Rejection::InvalidJson(_) | Rejection::EmptyArray)
+        matches!(self, ProtocolError::InvalidJson(_) | ProtocolError::EmptyArray)
     }
 }

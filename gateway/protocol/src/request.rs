@@ -8,8 +8,8 @@ use ursula_common::{BucketName, StreamKey};
 use crate::fold::{FoldName, PushFoldParts, StateParts};
 use crate::headers::{CONTENT_LENGTH, CONTENT_RANGE, HOST, IF_MATCH, IF_NONE_MATCH, TRANSFER_ENCODING};
 use crate::{
-    AppendParts, BootstrapForm, ControlParts, CreateBucketParts, CreateParts, FollowParts, PublishParts, ReadParts,
-    Rejection, Route, SnapshotParts, WantedSnapshot,
+    AppendParts, BootstrapForm, ControlParts, CreateBucketParts, CreateParts, FollowParts, ProtocolError, PublishParts,
+    ReadParts, Route, SnapshotParts, WantedSnapshot,
 };
 use crate::{bucket, encoding, headers, path, query, route, snapshot};
 
@@ -89,7 +89,7 @@ pub struct ListParts {
 ///
 /// # Errors
 /// The first rule that the request breaks.
-pub fn parse(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Request, Rejection> {
+pub fn parse(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Request, ProtocolError> {
     if method == Method::OPTIONS {
         return Ok(Request::Preflight);
     }
@@ -108,7 +108,7 @@ pub fn parse(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Request,
     if has_options {
         check_conditions(method, &route, headers)?;
     }
-    let unsupported = Err(Rejection::Method { allow: route.allow() });
+    let unsupported = Err(ProtocolError::Method { allow: route.allow() });
     let is_read = matches!(*method, Method::GET | Method::HEAD);
     match route {
         Route::Health if is_read => Ok(Request::Health),
@@ -146,7 +146,7 @@ pub fn parse(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Request,
                 let parts = SnapshotParts::new(key, wanted, headers);
                 Ok(if *method == Method::HEAD { Request::HeadSnapshot(parts) } else { Request::ReadSnapshot(parts) })
             }
-            Method::PUT => Err(Rejection::SnapshotPath),
+            Method::PUT => Err(ProtocolError::SnapshotPath),
             _ => unsupported,
         },
         Route::Control(bucket, route) => {
@@ -154,7 +154,7 @@ pub fn parse(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Request,
         }
         Route::Bootstrap(key) => match *method {
             _ if is_read => Ok(Request::Bootstrap(key, BootstrapForm::parse(uri.query())?)),
-            Method::PUT => Err(Rejection::SnapshotPath),
+            Method::PUT => Err(ProtocolError::SnapshotPath),
             _ => unsupported,
         },
         Route::Folds(bucket) if is_read => Ok(Request::ListFolds(bucket)),
@@ -172,7 +172,7 @@ pub fn parse(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Request,
 /// Rejects conditions and ranges that the server does not support, because the client relies on them.
 /// `If-Modified-Since`, `If-Unmodified-Since` and `Range` are ignored instead: HTTP requires that of a server without
 /// dates and ranges.
-fn check_conditions(method: &Method, route: &Route, headers: &HeaderMap) -> Result<(), Rejection> {
+fn check_conditions(method: &Method, route: &Route, headers: &HeaderMap) -> Result<(), ProtocolError> {
     let refuse = |name: HeaderName, problem| match headers.contains_key(&name) {
         true => Err(headers::invalid(name, problem)),
         false => Ok(()),
@@ -202,8 +202,8 @@ fn check_conditions(method: &Method, route: &Route, headers: &HeaderMap) -> Resu
     Ok(())
 }
 
-fn delete_or_trim(key: StreamKey, text: Option<&str>) -> Result<Request, Rejection> {
-    let wrong = |problem| Err(Rejection::InvalidQuery { name: "before", problem });
+fn delete_or_trim(key: StreamKey, text: Option<&str>) -> Result<Request, ProtocolError> {
+    let wrong = |problem| Err(ProtocolError::InvalidQuery { name: "before", problem });
     let mut before = query::pairs(text).filter(|(name, _)| *name == "before");
     match (before.next(), before.next()) {
         (None, _) => Ok(Request::Delete(key)),
@@ -215,7 +215,7 @@ fn delete_or_trim(key: StreamKey, text: Option<&str>) -> Result<Request, Rejecti
     }
 }
 
-fn describe_or_list(bucket: BucketName, text: Option<&str>) -> Result<Request, Rejection> {
+fn describe_or_list(bucket: BucketName, text: Option<&str>) -> Result<Request, ProtocolError> {
     let mut list = ListParts { bucket, prefix: String::new(), after: None, limit: LIST_ITEMS_MAX };
     let mut is_list = false;
     for (name, value) in query::pairs(text) {
@@ -224,7 +224,7 @@ fn describe_or_list(bucket: BucketName, text: Option<&str>) -> Result<Request, R
             "limit" => {
                 let problem = "must be a number, at least 1";
                 let wanted = headers::digits(&value).filter(|limit| *limit > 0);
-                let wanted = wanted.ok_or(Rejection::InvalidQuery { name: "limit", problem })?;
+                let wanted = wanted.ok_or(ProtocolError::InvalidQuery { name: "limit", problem })?;
                 list.limit = u32::try_from(wanted).unwrap_or(LIST_ITEMS_MAX).min(LIST_ITEMS_MAX);
             }
             _ => {}
@@ -236,7 +236,7 @@ fn describe_or_list(bucket: BucketName, text: Option<&str>) -> Result<Request, R
 }
 
 /// Checks what HTTP/1.1 requires and the HTTP library ignores.
-fn check_framing(headers: &HeaderMap) -> Result<(), Rejection> {
+fn check_framing(headers: &HeaderMap) -> Result<(), ProtocolError> {
     match headers::single(headers, TRANSFER_ENCODING)? {
         None => Ok(()),
         Some(coding) if coding.eq_ignore_ascii_case("chunked") => Ok(()),
@@ -248,18 +248,18 @@ fn check_framing(headers: &HeaderMap) -> Result<(), Rejection> {
 ///
 /// # Errors
 /// If there is not exactly one valid `Host`.
-pub fn check_host(headers: &HeaderMap) -> Result<(), Rejection> {
+pub fn check_host(headers: &HeaderMap) -> Result<(), ProtocolError> {
     let host = headers::single(headers, HOST)?.ok_or_else(|| headers::invalid(HOST, "is missing"))?;
     let valid = host.is_empty() || (host.parse::<http::uri::Authority>().is_ok() && !host.contains('@'));
     if valid { Ok(()) } else { Err(headers::invalid(HOST, "must be a host and a port")) }
 }
 
 /// Rejects a request whose `Content-Length` is too large.
-pub(crate) fn check_length(headers: &HeaderMap) -> Result<(), Rejection> {
+pub(crate) fn check_length(headers: &HeaderMap) -> Result<(), ProtocolError> {
     match headers::single(headers, CONTENT_LENGTH)?.map(headers::digits) {
         None => Ok(()),
         Some(Some(length)) if length <= APPEND_BYTES_MAX as u64 => Ok(()),
-        Some(_) => Err(Rejection::BodyTooLarge),
+        Some(_) => Err(ProtocolError::BodyTooLarge),
     }
 }
 

@@ -7,7 +7,7 @@ use ursula_common::verb::{Op, PublishSnapshot, RemoveSnapshot, SnapshotCondition
 use ursula_common::{ContentType, Millis, Offset, StreamKey};
 
 use crate::headers::{self, CONTENT_DIGEST, CONTENT_LENGTH, IF_MATCH, IF_NONE_MATCH, REPR_DIGEST};
-use crate::{IfNoneMatch, Rejection, at, body, etag, query};
+use crate::{IfNoneMatch, ProtocolError, at, body, etag, query};
 
 /// The supported algorithm in [`CONTENT_DIGEST`] and [`REPR_DIGEST`].
 const SHA_256: &str = "sha-256";
@@ -28,7 +28,7 @@ pub struct PublishParts {
 }
 
 impl PublishParts {
-    pub(crate) fn parse(key: StreamKey, at: Offset, headers: &HeaderMap) -> Result<Self, Rejection> {
+    pub(crate) fn parse(key: StreamKey, at: Offset, headers: &HeaderMap) -> Result<Self, ProtocolError> {
         let mut digests = Vec::new();
         for name in [CONTENT_DIGEST, REPR_DIGEST] {
             digests.extend(sha_256(headers, &name)?.map(|digest| (name, digest)));
@@ -47,10 +47,10 @@ impl PublishParts {
     /// Rejects a request whose `Content-Length` exceeds `bytes_max`.
     ///
     /// # Errors
-    /// [`Rejection::SnapshotTooLarge`].
-    pub fn check_length(&self, bytes_max: u64) -> Result<(), Rejection> {
+    /// [`ProtocolError::SnapshotTooLarge`].
+    pub fn check_length(&self, bytes_max: u64) -> Result<(), ProtocolError> {
         match self.length {
-            Some(length) if length > bytes_max => Err(Rejection::SnapshotTooLarge { bytes_max }),
+            Some(length) if length > bytes_max => Err(ProtocolError::SnapshotTooLarge { bytes_max }),
             _ => Ok(()),
         }
     }
@@ -64,10 +64,10 @@ impl PublishParts {
     /// Makes the verb for an upload with this size and SHA-256.
     ///
     /// # Errors
-    /// [`Rejection::DigestMismatch`].
-    pub fn into_op(self, upload: u64, bytes: u64, digest: [u8; 32]) -> Result<Op, Rejection> {
+    /// [`ProtocolError::DigestMismatch`].
+    pub fn into_op(self, upload: u64, bytes: u64, digest: [u8; 32]) -> Result<Op, ProtocolError> {
         if let Some((name, _)) = self.digests.into_iter().find(|(_, expected)| *expected != digest) {
-            return Err(Rejection::DigestMismatch(name));
+            return Err(ProtocolError::DigestMismatch(name));
         }
         Ok(Op::PublishSnapshot(PublishSnapshot {
             key: self.key,
@@ -114,10 +114,10 @@ impl SnapshotParts {
 
 impl WantedSnapshot {
     /// Parses the query of a path without an offset; `None` for a list of all snapshots.
-    pub(crate) fn parse(text: Option<&str>) -> Result<Option<WantedSnapshot>, Rejection> {
+    pub(crate) fn parse(text: Option<&str>) -> Result<Option<WantedSnapshot>, ProtocolError> {
         let (mut wanted, mut is_list) = (None, false);
         for (name, value) in query::pairs(text) {
-            let invalid = |problem| Rejection::InvalidQuery { name, problem };
+            let invalid = |problem| ProtocolError::InvalidQuery { name, problem };
             let parsed = match name {
                 "list" => {
                     is_list = true;
@@ -137,7 +137,7 @@ impl WantedSnapshot {
         }
         match wanted {
             Some(_) if is_list => {
-                Err(Rejection::InvalidQuery { name: "list", problem: "cannot be combined with before or at" })
+                Err(ProtocolError::InvalidQuery { name: "list", problem: "cannot be combined with before or at" })
             }
             _ if is_list => Ok(None),
             wanted => Ok(Some(wanted.unwrap_or(WantedSnapshot::Newest))),
@@ -146,14 +146,14 @@ impl WantedSnapshot {
 }
 
 /// Parses a request that removes a snapshot.
-pub(crate) fn remove(key: StreamKey, at: Offset, headers: &HeaderMap) -> Result<RemoveSnapshot, Rejection> {
+pub(crate) fn remove(key: StreamKey, at: Offset, headers: &HeaderMap) -> Result<RemoveSnapshot, ProtocolError> {
     match condition(headers)? {
         SnapshotCondition::Absent => Err(headers::invalid(IF_NONE_MATCH, "is not supported here: send If-Match")),
         condition => Ok(RemoveSnapshot { key, at, condition }),
     }
 }
 
-fn condition(headers: &HeaderMap) -> Result<SnapshotCondition, Rejection> {
+fn condition(headers: &HeaderMap) -> Result<SnapshotCondition, ProtocolError> {
     match (headers::single(headers, IF_MATCH)?, headers::single(headers, IF_NONE_MATCH)?) {
         (None, None) => Ok(SnapshotCondition::Any),
         (Some(_), Some(_)) => Err(headers::invalid(IF_MATCH, "cannot be combined with If-None-Match")),
@@ -167,7 +167,7 @@ fn condition(headers: &HeaderMap) -> Result<SnapshotCondition, Rejection> {
 }
 
 /// The SHA-256 in a digest header, as in RFC 9530; `None` if the header only has other algorithms.
-fn sha_256(headers: &HeaderMap, name: &HeaderName) -> Result<Option<[u8; 32]>, Rejection> {
+fn sha_256(headers: &HeaderMap, name: &HeaderName) -> Result<Option<[u8; 32]>, ProtocolError> {
     let text = headers::single(headers, name.clone())?.unwrap_or_default();
     // The last one counts.
     let mut members = text.rsplit(',').filter_map(|member| member.split_once('='));

@@ -19,7 +19,7 @@ use http::{HeaderValue, Response};
 use ursula_common::{ContentType, Error, Offset};
 
 use crate::headers::{CACHE_CONTROL, CONTENT_TYPE, STREAM_SSE_DATA_ENCODING, X_ACCEL_BUFFERING};
-use crate::{Context, Format, Rejection, refuse, respond, status};
+use crate::{Context, Format, ProtocolError, refuse, respond, status};
 
 /// The types of events.
 pub const EVENTS: [&str; 3] = ["data", "control", "error"];
@@ -106,7 +106,7 @@ pub fn error(error: &Error) -> Bytes {
 }
 
 /// The same for a request that will be refused until something else changes.
-pub fn rejected(rejection: &Rejection) -> Bytes {
+pub fn rejected(rejection: &ProtocolError) -> Bytes {
     last_error(&refuse::rejection(rejection))
 }
 
@@ -117,14 +117,14 @@ fn last_error(refusal: &Response<Bytes>) -> Bytes {
 
 /// The event that ends a response whose token has expired. Unlike [`error`], it keeps the position of the client, which
 /// continues there with a new token.
-pub fn refused(rejection: &Rejection) -> Bytes {
+pub fn refused(rejection: &ProtocolError) -> Bytes {
     let refusal = refuse::rejection(rejection);
     [b"event: error\ndata:", &refusal.body()[..], b"\n\n"].concat().into()
 }
 
 /// The response to an `EventSource` whose request is refused for a while. After a refusal with another status it would never
 /// come back; after this one it connects again when `pause` is over.
-pub fn come_back(pause: Duration, rejection: &Rejection) -> Response<Bytes> {
+pub fn come_back(pause: Duration, rejection: &ProtocolError) -> Response<Bytes> {
     response(DataKind::Text, Format::Content).map(|()| format!("{}:{rejection}\n", retry(pause)).into())
 }
 

@@ -5,7 +5,7 @@ use ursula_common::Error;
 use ursula_common::verb::Appended;
 use ursula_subscriptions::SubscriptionError;
 
-use crate::{Context, Rejection};
+use crate::{Context, ProtocolError};
 
 pub(crate) const OK: StatusCode = StatusCode::OK;
 pub(crate) const NO_CONTENT: StatusCode = StatusCode::NO_CONTENT;
@@ -96,43 +96,43 @@ pub(crate) fn error(error: &Error, context: Context) -> StatusCode {
 }
 
 /// For a rejected request.
-pub(crate) fn rejection(rejection: &Rejection) -> StatusCode {
+pub(crate) fn rejection(rejection: &ProtocolError) -> StatusCode {
     match rejection {
-        Rejection::Subscription(refusal) => refused(refusal),
-        Rejection::HttpsRequired
-        | Rejection::InvalidPath
-        | Rejection::Name(_)
-        | Rejection::SnapshotPath
-        | Rejection::FoldName
-        | Rejection::InvalidFold(_)
-        | Rejection::RepeatedHeader(_)
-        | Rejection::InvalidHeader { .. }
-        | Rejection::ExpiresInThePast { .. }
-        | Rejection::InvalidQuery { .. }
-        | Rejection::NoSetting
-        | Rejection::EmptyBody
-        | Rejection::MissingContentType
-        | Rejection::InvalidJson(_)
-        | Rejection::EmptyArray
-        | Rejection::InvalidBody
-        | Rejection::DigestMismatch(_)
-        | Rejection::InvalidEncoding(_)
-        | Rejection::BodyIncomplete => StatusCode::BAD_REQUEST,
-        Rejection::UnsupportedEncoding(_) => StatusCode::UNSUPPORTED_MEDIA_TYPE,
-        Rejection::TokenMissing | Rejection::TokenRefused { .. } => StatusCode::UNAUTHORIZED,
-        Rejection::TokenKeysMissing => StatusCode::SERVICE_UNAVAILABLE,
-        Rejection::Forbidden { .. } => StatusCode::FORBIDDEN,
-        Rejection::Hidden(hidden) => error(hidden, Context::default()),
-        Rejection::NotFound | Rejection::FoldNotFound | Rejection::StateNotFound => StatusCode::NOT_FOUND,
-        Rejection::FoldPrefixTaken { .. } | Rejection::TooManyFolds | Rejection::FoldFailed { .. } => {
+        ProtocolError::Subscription(refusal) => refused(refusal),
+        ProtocolError::HttpsRequired
+        | ProtocolError::InvalidPath
+        | ProtocolError::Name(_)
+        | ProtocolError::SnapshotPath
+        | ProtocolError::FoldName
+        | ProtocolError::InvalidFold(_)
+        | ProtocolError::RepeatedHeader(_)
+        | ProtocolError::InvalidHeader { .. }
+        | ProtocolError::ExpiresInThePast { .. }
+        | ProtocolError::InvalidQuery { .. }
+        | ProtocolError::NoSetting
+        | ProtocolError::EmptyBody
+        | ProtocolError::MissingContentType
+        | ProtocolError::InvalidJson(_)
+        | ProtocolError::EmptyArray
+        | ProtocolError::InvalidBody
+        | ProtocolError::DigestMismatch(_)
+        | ProtocolError::InvalidEncoding(_)
+        | ProtocolError::BodyIncomplete => StatusCode::BAD_REQUEST,
+        ProtocolError::UnsupportedEncoding(_) => StatusCode::UNSUPPORTED_MEDIA_TYPE,
+        ProtocolError::TokenMissing | ProtocolError::TokenRefused { .. } => StatusCode::UNAUTHORIZED,
+        ProtocolError::TokenKeysMissing => StatusCode::SERVICE_UNAVAILABLE,
+        ProtocolError::Forbidden { .. } => StatusCode::FORBIDDEN,
+        ProtocolError::Hidden(hidden) => error(hidden, Context::default()),
+        ProtocolError::NotFound | ProtocolError::FoldNotFound | ProtocolError::StateNotFound => StatusCode::NOT_FOUND,
+        ProtocolError::FoldPrefixTaken { .. } | ProtocolError::TooManyFolds | ProtocolError::FoldFailed { .. } => {
             StatusCode::CONFLICT
         }
-        Rejection::StatePending => StatusCode::SERVICE_UNAVAILABLE,
-        Rejection::Method { .. } => StatusCode::METHOD_NOT_ALLOWED,
-        Rejection::BodyTimeout => StatusCode::REQUEST_TIMEOUT,
-        Rejection::QuotaExceeded(_) => StatusCode::TOO_MANY_REQUESTS,
-        Rejection::HeadTooLarge => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
-        Rejection::BodyTooLarge | Rejection::SnapshotTooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
+        ProtocolError::StatePending => StatusCode::SERVICE_UNAVAILABLE,
+        ProtocolError::Method { .. } => StatusCode::METHOD_NOT_ALLOWED,
+        ProtocolError::BodyTimeout => StatusCode::REQUEST_TIMEOUT,
+        ProtocolError::QuotaExceeded(_) => StatusCode::TOO_MANY_REQUESTS,
+        ProtocolError::HeadTooLarge => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
+        ProtocolError::BodyTooLarge | ProtocolError::SnapshotTooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
     }
 }
 

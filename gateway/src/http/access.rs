@@ -13,7 +13,7 @@ use std::sync::Arc;
 use http::HeaderMap;
 use ursula_common::selection::Part;
 use ursula_common::{BucketName, Error, Millis, Selection, StreamName};
-use ursula_protocol::{self as protocol, Rejection, Request};
+use ursula_protocol::{self as protocol, ProtocolError, Request};
 use ursula_tokens::{Permission, Scope, Token, TokenError};
 
 use crate::cluster::Cluster;
@@ -89,11 +89,11 @@ pub(crate) struct Access {
 
 /// The outcome of a check that did not wait for anything.
 enum Checked {
-    Done(Result<Caller, Rejection>),
+    Done(Result<Caller, ProtocolError>),
     /// The key of the token may be new.
     UnknownKey(TokenError),
     /// Only a public bucket can be read without permission.
-    IfPublic(BucketName, Rejection),
+    IfPublic(BucketName, ProtocolError),
 }
 
 impl Access {
@@ -131,12 +131,12 @@ impl Access {
         headers: &HeaderMap,
         in_query: Option<String>,
         now: Millis,
-    ) -> Result<Caller, Rejection> {
+    ) -> Result<Caller, ProtocolError> {
         let Some(keys) = &self.keys else { return Ok(Caller::Anybody) };
         let sent = match (protocol::header_token(headers)?, in_query) {
             (Some(_), Some(_)) => {
                 let problem = "must not be sent together with the header authorization";
-                return Err(Rejection::InvalidQuery { name: "access_token", problem });
+                return Err(ProtocolError::InvalidQuery { name: "access_token", problem });
             }
             (Some(token), None) => Some(Cow::Borrowed(token)),
             (None, token) => token.map(Cow::Owned),
@@ -170,7 +170,7 @@ impl Access {
     ///
     /// # Errors
     /// The refusal.
-    pub(crate) async fn select(&self, caller: &Caller, selection: Selection) -> Result<Selection, Rejection> {
+    pub(crate) async fn select(&self, caller: &Caller, selection: Selection) -> Result<Selection, ProtocolError> {
         let Caller::Holder(token) = caller else { return Ok(selection) };
         let bucket = selection.bucket();
         let (mut parts, mut refusal) = (Vec::new(), None);
@@ -187,7 +187,7 @@ impl Access {
         }
         match refusal {
             Some(refusal) if !self.is_public(bucket).await => Err(refusal),
-            _ if parts.is_empty() => Err(Rejection::Forbidden { permission: Permission::Read.name() }),
+            _ if parts.is_empty() => Err(ProtocolError::Forbidden { permission: Permission::Read.name() }),
             _ => Ok(Selection::new(bucket.clone(), parts)),
         }
     }
@@ -204,10 +204,10 @@ fn check(keys: &KeyRing, request: &Request, sent: Option<&str>, now: Millis) -> 
     if needs.iter().all(Option::is_none) {
         return Checked::Done(Ok(Caller::Anybody));
     }
-    let Some(sent) = sent else { return unless_public(request, Rejection::TokenMissing) };
+    let Some(sent) = sent else { return unless_public(request, ProtocolError::TokenMissing) };
     let token = match keys.verify(sent, now) {
         Ok(token) => token,
-        Err(_) if keys.is_empty() => return Checked::Done(Err(Rejection::TokenKeysMissing)),
+        Err(_) if keys.is_empty() => return Checked::Done(Err(ProtocolError::TokenKeysMissing)),
         Err(error @ TokenError::UnknownKey) => return Checked::UnknownKey(error),
         Err(error) => return Checked::Done(Err(refused(&error))),
     };
@@ -220,7 +220,7 @@ fn check(keys: &KeyRing, request: &Request, sent: Option<&str>, now: Millis) -> 
 }
 
 /// The refusal, unless the request only reads streams that it names, and the bucket may be public.
-fn unless_public(request: &Request, refusal: Rejection) -> Checked {
+fn unless_public(request: &Request, refusal: ProtocolError) -> Checked {
     if let Request::Follow(parts) = request
         && parts.is_by_name()
     {
@@ -234,25 +234,25 @@ fn unless_public(request: &Request, refusal: Rejection) -> Checked {
     }
 }
 
-fn permit(token: &Token, need: &Need<'_>) -> Result<(), Rejection> {
+fn permit(token: &Token, need: &Need<'_>) -> Result<(), ProtocolError> {
     let stream = need.stream.map(StreamName::as_str);
     let knows = token.knows(need.bucket, stream);
     match need.permission {
         None if knows => Ok(()),
         Some(permission) if token.permits(permission, need.bucket, stream) => Ok(()),
-        Some(permission) if knows => Err(Rejection::Forbidden { permission: permission.name() }),
-        _ if need.is_source => Err(Rejection::Hidden(Error::ForkSourceNotFound)),
-        _ if stream.is_some() && token.knows(need.bucket, None) => Err(Rejection::Hidden(Error::StreamNotFound)),
-        _ => Err(Rejection::Hidden(Error::BucketNotFound)),
+        Some(permission) if knows => Err(ProtocolError::Forbidden { permission: permission.name() }),
+        _ if need.is_source => Err(ProtocolError::Hidden(Error::ForkSourceNotFound)),
+        _ if stream.is_some() && token.knows(need.bucket, None) => Err(ProtocolError::Hidden(Error::StreamNotFound)),
+        _ => Err(ProtocolError::Hidden(Error::BucketNotFound)),
     }
 }
 
-fn refused(error: &TokenError) -> Rejection {
-    Rejection::TokenRefused { code: error.code(), message: error.to_string() }
+fn refused(error: &TokenError) -> ProtocolError {
+    ProtocolError::TokenRefused { code: error.code(), message: error.to_string() }
 }
 
 /// The refusal of a live read whose token has expired meanwhile.
-pub(crate) fn expired(token: &Token, now: Millis) -> Rejection {
+pub(crate) fn expired(token: &Token, now: Millis) -> ProtocolError {
     refused(&token.expired(now))
 }
 

@@ -27,7 +27,7 @@ use tokio::time::Instant;
 use ursula_common::Error;
 use ursula_common::metrics::OpenGauge;
 use ursula_common::traces::TRACEPARENT;
-use ursula_protocol::{self as protocol, Context, ErrorCode, Rejection, Request, respond};
+use ursula_protocol::{self as protocol, Context, ErrorCode, ProtocolError, Request, respond};
 
 use crate::app::App;
 use crate::cluster::traced;
@@ -51,8 +51,8 @@ impl From<Error> for HandlerError {
     }
 }
 
-impl From<Rejection> for HandlerError {
-    fn from(rejection: Rejection) -> HandlerError {
+impl From<ProtocolError> for HandlerError {
+    fn from(rejection: ProtocolError) -> HandlerError {
         HandlerError(protocol::rejection(&rejection))
     }
 }
@@ -144,7 +144,7 @@ pub(crate) async fn serve(gateway: &Arc<App>, peer: Option<Peer>, request: HttpR
 /// request a second time.
 fn dispatch<'a>(
     gateway: &'a Arc<App>,
-    parsed: Result<Request, Rejection>,
+    parsed: Result<Request, ProtocolError>,
     peer: Option<Peer>,
     caller: &'a Caller,
     head: http::request::Parts,
@@ -161,7 +161,7 @@ fn dispatch<'a>(
 
 async fn handle(
     gateway: &Arc<App>,
-    parsed: Result<Request, Rejection>,
+    parsed: Result<Request, ProtocolError>,
     peer: Option<Peer>,
     caller: &Caller,
     mut head: http::request::Parts,
@@ -186,7 +186,7 @@ async fn handle(
 /// Calls the handler of a request.
 async fn handle_any(
     gateway: &Arc<App>,
-    parsed: Result<Request, Rejection>,
+    parsed: Result<Request, ProtocolError>,
     caller: &Caller,
     head: http::request::Parts,
     mut body: Body,
@@ -242,7 +242,7 @@ fn decode_body(gateway: &App, head: &http::request::Parts, body: Body) -> Body {
 
 /// Refuses a request that came without TLS to an address that needs it, and closes the connection.
 pub(crate) fn require_https() -> Response<Body> {
-    respond_with::<Bytes>(Err(HandlerError::from(Rejection::HttpsRequired).closing()))
+    respond_with::<Bytes>(Err(HandlerError::from(ProtocolError::HttpsRequired).closing()))
 }
 
 /// Serves `/health` and `/ready` on the operations listener.
@@ -251,7 +251,7 @@ pub(crate) async fn serve_probe(State(gateway): State<Arc<App>>, request: HttpRe
     respond_with(match protocol::parse(&head.method, &head.uri, &head.headers) {
         Ok(Request::Health) => Ok(respond::health()),
         Ok(Request::Ready) => Ok(ready(&gateway)),
-        Ok(_) => Err(Rejection::NotFound.into()),
+        Ok(_) => Err(ProtocolError::NotFound.into()),
         Err(rejection) => Err(rejection.into()),
     })
 }

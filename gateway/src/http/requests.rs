@@ -6,7 +6,7 @@ use std::time::Duration;
 use http::StatusCode;
 use metrics::{Counter, Histogram};
 use ursula_common::metrics::Registry;
-use ursula_protocol::{Live, Rejection, Request, is_throttled, status_number};
+use ursula_protocol::{Live, ProtocolError, Request, is_throttled, status_number};
 
 /// The operation that a client requests; the value of a label.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,7 +74,7 @@ impl Operation {
     }
 
     /// The operation of a parsed request.
-    pub(crate) fn of(request: &Result<Request, Rejection>) -> Operation {
+    pub(crate) fn of(request: &Result<Request, ProtocolError>) -> Operation {
         match request {
             Err(_) => Operation::Unknown,
             Ok(Request::Health | Request::Ready) => Operation::Probe,

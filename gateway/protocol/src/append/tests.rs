@@ -18,11 +18,11 @@ fn headers(pairs: &[(&'static str, &str)]) -> HeaderMap {
     headers
 }
 
-fn parse(pairs: &[(&'static str, &str)]) -> Result<AppendParts, Rejection> {
+fn parse(pairs: &[(&'static str, &str)]) -> Result<AppendParts, ProtocolError> {
     AppendParts::parse(key(), &headers(pairs))
 }
 
-fn run(pairs: &[(&'static str, &str)], body: &'static str) -> Result<(Append, Context), Rejection> {
+fn run(pairs: &[(&'static str, &str)], body: &'static str) -> Result<(Append, Context), ProtocolError> {
     let parts = parse(pairs)?;
     let stored = parts.store(Bytes::from_static(body.as_bytes()))?;
     let AppendOp { op: Op::Append(append), context } = parts.into_op(stored) else { panic!("a POST appends") };
@@ -106,11 +106,14 @@ fn the_expected_offset_is_a_header_or_if_match() {
     let weak = format!("W/{quoted}");
     for bad in [OFFSET, "*", "\"", "\"\"", "\"-1\"", "\"now\"", &weak] {
         let refused = parse(&[("if-match", bad)]).expect_err(bad);
-        assert!(matches!(refused, Rejection::InvalidHeader { name, .. } if name == IF_MATCH), "{bad}");
+        assert!(matches!(refused, ProtocolError::InvalidHeader { name, .. } if name == IF_MATCH), "{bad}");
     }
     for bad in ["", "-1", "now", &quoted, "42"] {
         let refused = parse(&[("stream-expected-offset", bad)]).expect_err(bad);
-        assert!(matches!(refused, Rejection::InvalidHeader { name, .. } if name == STREAM_EXPECTED_OFFSET), "{bad}");
+        assert!(
+            matches!(refused, ProtocolError::InvalidHeader { name, .. } if name == STREAM_EXPECTED_OFFSET),
+            "{bad}"
+        );
     }
     assert!(parse(&[("if-match", &quoted), ("stream-expected-offset", OFFSET)]).is_err());
 }
@@ -130,16 +133,16 @@ fn refuses_incomplete_producer_headers() {
     }
     for number in ["", "-1", "+1", "1.0", "1e3", " 1", "0x1", "9007199254740992", "99999999999999999999", "\u{663}"] {
         let epoch = parse(&[whole[0], ("producer-epoch", number), whole[2]]).expect_err(number);
-        assert!(matches!(epoch, Rejection::InvalidHeader { name, .. } if name == PRODUCER_EPOCH), "{number}");
+        assert!(matches!(epoch, ProtocolError::InvalidHeader { name, .. } if name == PRODUCER_EPOCH), "{number}");
         let seq = parse(&[whole[0], whole[1], ("producer-seq", number)]).expect_err(number);
-        assert!(matches!(seq, Rejection::InvalidHeader { name, .. } if name == PRODUCER_SEQ), "{number}");
+        assert!(matches!(seq, ProtocolError::InvalidHeader { name, .. } if name == PRODUCER_SEQ), "{number}");
     }
 }
 
 #[test]
 fn reports_producer_errors_first() {
     let pairs = [("producer-id", "p"), ("content-length", "999999999"), ("stream-seq", "")];
-    assert!(matches!(parse(&pairs), Err(Rejection::InvalidHeader { name, .. }) if name == PRODUCER_ID));
+    assert!(matches!(parse(&pairs), Err(ProtocolError::InvalidHeader { name, .. }) if name == PRODUCER_ID));
 }
 
 #[test]
@@ -166,21 +169,21 @@ fn refuses_repeated_headers() {
     ];
     for name in names {
         let refused = parse(&[(name, "1"), (name, "1")]).expect_err(name);
-        assert_eq!(refused, Rejection::RepeatedHeader(HeaderName::from_static(name)));
+        assert_eq!(refused, ProtocolError::RepeatedHeader(HeaderName::from_static(name)));
     }
 }
 
 #[test]
 fn refuses_bodies_without_a_type() {
     const JSON: (&str, &str) = ("content-type", "application/json; charset=utf-8");
-    assert_eq!(run(&[TEXT], ""), Err(Rejection::EmptyBody));
-    assert_eq!(run(&[], ""), Err(Rejection::EmptyBody));
-    assert_eq!(run(&[("stream-closed", "false")], ""), Err(Rejection::EmptyBody));
-    assert_eq!(run(&[], "x"), Err(Rejection::MissingContentType));
-    assert_eq!(run(&[("content-type", "")], "x"), Err(Rejection::MissingContentType));
-    assert_eq!(run(&[("content-type", "text")], "x"), Err(Rejection::MissingContentType));
-    assert_eq!(run(&[JSON], "[ ]"), Err(Rejection::EmptyArray));
-    assert!(matches!(run(&[JSON], "{"), Err(Rejection::InvalidJson(_))));
+    assert_eq!(run(&[TEXT], ""), Err(ProtocolError::EmptyBody));
+    assert_eq!(run(&[], ""), Err(ProtocolError::EmptyBody));
+    assert_eq!(run(&[("stream-closed", "false")], ""), Err(ProtocolError::EmptyBody));
+    assert_eq!(run(&[], "x"), Err(ProtocolError::MissingContentType));
+    assert_eq!(run(&[("content-type", "")], "x"), Err(ProtocolError::MissingContentType));
+    assert_eq!(run(&[("content-type", "text")], "x"), Err(ProtocolError::MissingContentType));
+    assert_eq!(run(&[JSON], "[ ]"), Err(ProtocolError::EmptyArray));
+    assert!(matches!(run(&[JSON], "{"), Err(ProtocolError::InvalidJson(_))));
     assert_eq!(run(&[JSON], "[1, 2]").expect("valid").0.body, "1,2,");
     assert_eq!(run(&[TEXT], "[1, 2]").expect("valid").0.body, "[1, 2]");
 }
@@ -189,9 +192,9 @@ fn refuses_bodies_without_a_type() {
 fn refuses_large_bodies_by_announced_and_by_real_length() {
     let length = |length: usize| parse(&[("content-length", &length.to_string())]);
     assert!(length(APPEND_BYTES_MAX).is_ok());
-    assert_eq!(length(APPEND_BYTES_MAX + 1), Err(Rejection::BodyTooLarge));
-    assert_eq!(parse(&[("content-length", "99999999999999999999999")]), Err(Rejection::BodyTooLarge));
+    assert_eq!(length(APPEND_BYTES_MAX + 1), Err(ProtocolError::BodyTooLarge));
+    assert_eq!(parse(&[("content-length", "99999999999999999999999")]), Err(ProtocolError::BodyTooLarge));
     let parts = parse(&[TEXT]).expect("valid");
     assert!(parts.store(vec![0; APPEND_BYTES_MAX].into()).is_ok());
-    assert_eq!(parts.store(vec![0; APPEND_BYTES_MAX + 1].into()), Err(Rejection::BodyTooLarge));
+    assert_eq!(parts.store(vec![0; APPEND_BYTES_MAX + 1].into()), Err(ProtocolError::BodyTooLarge));
 }

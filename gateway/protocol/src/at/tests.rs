@@ -32,7 +32,7 @@ fn accepts_every_common_notation() {
 #[test]
 fn refuses_everything_else_with_a_reason() {
     let reason = |text: &str| match parse(text) {
-        Err(Rejection::InvalidQuery { name: "at", problem }) => problem,
+        Err(ProtocolError::InvalidQuery { name: "at", problem }) => problem,
         other => panic!("{text}: {other:?}"),
     };
     for text in [

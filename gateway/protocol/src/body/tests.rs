@@ -5,7 +5,7 @@ use ursula_common::json;
 
 use super::*;
 
-fn store(body: &str) -> Result<String, Rejection> {
+fn store(body: &str) -> Result<String, ProtocolError> {
     let json = ContentType::parse("application/json");
     let stored = StoredBody::new(&json, Bytes::copy_from_slice(body.as_bytes()))?.into_bytes();
     Ok(String::from_utf8(stored.into()).expect("JSON is UTF-8"))
@@ -56,12 +56,12 @@ fn keeps_the_text_of_messages() {
 #[test]
 fn refuses_invalid_json() {
     for body in ["{", "[1,]", "nope", "1 2", "{'a':1}", "[1] x", "\"\n\"", "01", "\u{feff}1", "[", "]", " "] {
-        assert!(matches!(store(body), Err(Rejection::InvalidJson(_))), "{body}");
+        assert!(matches!(store(body), Err(ProtocolError::InvalidJson(_))), "{body}");
     }
     let json = ContentType::parse("application/json");
     for body in [&b"\"\xff\""[..], b"\xff", b"[\"\xc3\x28\"]", b"\"\xed\xa0\x80\""] {
         let refused = StoredBody::new(&json, Bytes::copy_from_slice(body));
-        assert!(matches!(refused, Err(Rejection::InvalidJson(_))), "{body:?}");
+        assert!(matches!(refused, Err(ProtocolError::InvalidJson(_))), "{body:?}");
     }
 }
 
@@ -70,11 +70,11 @@ fn refuses_deep_nesting_without_a_stack_overflow() {
     let nested = |depth: usize| format!("{}{}", "[".repeat(depth), "]".repeat(depth));
     // The outermost array is not part of the message.
     assert!(store(&nested(JSON_DEPTH_MAX + 1)).is_ok());
-    assert!(matches!(store(&nested(JSON_DEPTH_MAX + 2)), Err(Rejection::InvalidJson(_))));
+    assert!(matches!(store(&nested(JSON_DEPTH_MAX + 2)), Err(ProtocolError::InvalidJson(_))));
     assert!(store(&format!("[{}]", vec!["[[]]"; 1000].join(","))).is_ok());
-    assert!(matches!(store(&nested(1_000_000)), Err(Rejection::InvalidJson(_))));
-    assert!(matches!(store(&"[".repeat(100_000)), Err(Rejection::InvalidJson(_))));
-    assert!(matches!(store(&"{\"a\":".repeat(100_000)), Err(Rejection::InvalidJson(_))));
+    assert!(matches!(store(&nested(1_000_000)), Err(ProtocolError::InvalidJson(_))));
+    assert!(matches!(store(&"[".repeat(100_000)), Err(ProtocolError::InvalidJson(_))));
+    assert!(matches!(store(&"{\"a\":".repeat(100_000)), Err(ProtocolError::InvalidJson(_))));
 
     let page = back(&store(&nested(JSON_DEPTH_MAX + 1)).expect("valid"));
     serde_json::from_slice::<serde_json::Value>(&page).expect("a page that a common parser takes");

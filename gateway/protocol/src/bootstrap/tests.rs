@@ -121,6 +121,6 @@ fn parses_the_requested_form() {
     assert_eq!(ask("?x=y"), Ok(Request::Bootstrap(key.clone(), BootstrapForm::Multipart)));
     assert_eq!(ask("?format=json"), Ok(Request::Bootstrap(key, BootstrapForm::Json)));
     for (query, wrong) in [("?format=xml", "format"), ("?before=x", "before"), ("?at=1", "at")] {
-        assert!(matches!(ask(query), Err(Rejection::InvalidQuery { name, .. }) if name == wrong), "{query}");
+        assert!(matches!(ask(query), Err(ProtocolError::InvalidQuery { name, .. }) if name == wrong), "{query}");
     }
 }

@@ -12,7 +12,7 @@ fn headers(lines: &[(&'static str, &'static str)]) -> HeaderMap {
     headers
 }
 
-fn create(lines: &[(&'static str, &'static str)]) -> Result<(Ack, BucketChange), Rejection> {
+fn create(lines: &[(&'static str, &'static str)]) -> Result<(Ack, BucketChange), ProtocolError> {
     let bucket = BucketName::parse("logs").expect("a bucket name");
     CreateBucketParts::parse(bucket, &headers(lines)).map(|parts| (parts.ack, parts.settings))
 }
@@ -61,14 +61,14 @@ fn refuses_invalid_settings() {
     ];
     for line @ (name, value) in invalid {
         let refused = create(&[line]).expect_err(name);
-        assert!(matches!(&refused, Rejection::InvalidHeader { name: told, .. } if told == name), "{name}: {value}");
-        assert!(matches!(create(&[line, line]), Err(Rejection::RepeatedHeader(told)) if told == name));
+        assert!(matches!(&refused, ProtocolError::InvalidHeader { name: told, .. } if told == name), "{name}: {value}");
+        assert!(matches!(create(&[line, line]), Err(ProtocolError::RepeatedHeader(told)) if told == name));
     }
 }
 
 #[test]
 fn a_change_names_a_setting_that_can_change() {
-    assert_eq!(change(&headers(&[("content-type", "application/json")])), Err(Rejection::NoSetting));
+    assert_eq!(change(&headers(&[("content-type", "application/json")])), Err(ProtocolError::NoSetting));
     let ack = change(&headers(&[("bucket-ack", "quorum"), ("bucket-public", "true")]));
-    assert!(matches!(ack, Err(Rejection::InvalidHeader { name, .. }) if name == "bucket-ack"));
+    assert!(matches!(ack, Err(ProtocolError::InvalidHeader { name, .. }) if name == "bucket-ack"));
 }

@@ -5,7 +5,7 @@ use http::Uri;
 use super::*;
 use crate::{Request, Route, parse, route};
 
-fn ask(method: &str, path: &str) -> Result<ControlAction, Rejection> {
+fn ask(method: &str, path: &str) -> Result<ControlAction, ProtocolError> {
     let headers = HeaderMap::from_iter([(headers::AUTHORIZATION, "Bearer t".parse().expect("a value"))]);
     let method = Method::from_bytes(method.as_bytes()).expect("a method");
     match parse(&method, &path.parse::<Uri>().expect("a path"), &headers)? {
@@ -65,15 +65,15 @@ fn unknown_routes_methods_and_ids_are_refused() {
         "/subscriptions/a/other",
         "/subscriptions/a/claim/x",
     ] {
-        assert_eq!(route(&format!("/logs/__ds{path}")), Err(Rejection::NotFound), "{path}");
+        assert_eq!(route(&format!("/logs/__ds{path}")), Err(ProtocolError::NotFound), "{path}");
     }
     for (method, path) in [("GET", "claim"), ("PUT", "ack"), ("GET", "streams"), ("POST", "streams/a")] {
         let refused = ask(method, &format!("/logs/__ds/subscriptions/a/{path}"));
-        assert!(matches!(refused, Err(Rejection::Method { .. })), "{method} {path}: {refused:?}");
+        assert!(matches!(refused, Err(ProtocolError::Method { .. })), "{method} {path}: {refused:?}");
     }
     for id in ["", "%2E%2E", "..", "a%00", "a%2Fb"] {
         let refused = ask("GET", &format!("/logs/__ds/subscriptions/{id}"));
-        assert!(matches!(refused, Err(Rejection::Subscription(_))), "{id}: {refused:?}");
+        assert!(matches!(refused, Err(ProtocolError::Subscription(_))), "{id}: {refused:?}");
     }
 }
 
@@ -83,7 +83,7 @@ fn no_path_names_an_internal_stream() {
     for rest in ["", "/snapshot", "/bootstrap", "/snapshot/0000000000000000_0000000000000000"] {
         let found = route(&format!("/logs/{name}{rest}"));
         let is_other = matches!(&found, Ok(Route::Bootstrap(key)) if key.name.as_str() == "~ds/subscriptions/a");
-        assert!(is_other || found == Err(Rejection::SnapshotPath), "{rest}: {found:?}");
+        assert!(is_other || found == Err(ProtocolError::SnapshotPath), "{rest}: {found:?}");
     }
 }
 

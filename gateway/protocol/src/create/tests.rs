@@ -8,7 +8,7 @@ fn key() -> StreamKey {
     StreamKey::parse("logs", "a").expect("a valid key")
 }
 
-fn parse(pairs: &[(&'static str, &str)]) -> Result<CreateParts, Rejection> {
+fn parse(pairs: &[(&'static str, &str)]) -> Result<CreateParts, ProtocolError> {
     let mut headers = HeaderMap::new();
     for (name, text) in pairs {
         headers.append(*name, HeaderValue::from_bytes(text.as_bytes()).expect("a header value"));
@@ -16,7 +16,7 @@ fn parse(pairs: &[(&'static str, &str)]) -> Result<CreateParts, Rejection> {
     CreateParts::parse(key(), &headers)
 }
 
-fn run(pairs: &[(&'static str, &str)], body: &'static str) -> Result<Create, Rejection> {
+fn run(pairs: &[(&'static str, &str)], body: &'static str) -> Result<Create, ProtocolError> {
     let parts = parse(pairs)?;
     let stored = parts.store(Bytes::from_static(body.as_bytes()))?;
     let Op::Create(create) = parts.into_op(stored) else { panic!("a PUT creates") };
@@ -62,7 +62,7 @@ fn stores_the_first_content_by_its_type() {
     let json = ("content-type", "application/json");
     assert_eq!(run(&[json], "[]").expect("valid").body, "");
     assert_eq!(run(&[json], "[1,[2]]").expect("valid").body, "1,[2],");
-    assert!(matches!(run(&[json], "nope"), Err(Rejection::InvalidJson(_))));
+    assert!(matches!(run(&[json], "nope"), Err(ProtocolError::InvalidJson(_))));
     assert_eq!(run(&[], "[1]").expect("valid").body, "[1]");
     assert!(run(&[("stream-closed", "True")], "x").expect("valid").closed);
     assert!(!run(&[("stream-closed", "1")], "x").expect("valid").closed);
@@ -177,7 +177,7 @@ fn parses_the_source_of_a_fork() {
     ];
     for text in bad {
         let refused = source(text).expect_err(text);
-        assert!(matches!(refused, Rejection::InvalidHeader { name, .. } if name == STREAM_FORKED_FROM), "{text}");
+        assert!(matches!(refused, ProtocolError::InvalidHeader { name, .. } if name == STREAM_FORKED_FROM), "{text}");
     }
 }
 
@@ -196,7 +196,7 @@ fn parses_the_offset_of_a_fork() {
     }
     for alone in [ZERO, ("stream-fork-sub-offset", "0")] {
         let refused = fork(&[alone]).expect_err("no source");
-        assert!(matches!(refused, Rejection::InvalidHeader { name, .. } if name == alone.0));
+        assert!(matches!(refused, ProtocolError::InvalidHeader { name, .. } if name == alone.0));
     }
 }
 
@@ -230,6 +230,6 @@ fn refuses_repeated_headers() {
     ];
     for name in names {
         let refused = parse(&[(name, "1"), (name, "1")]).expect_err(name);
-        assert_eq!(refused, Rejection::RepeatedHeader(HeaderName::from_static(name)));
+        assert_eq!(refused, ProtocolError::RepeatedHeader(HeaderName::from_static(name)));
     }
 }

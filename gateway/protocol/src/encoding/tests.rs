@@ -4,7 +4,7 @@ use http::HeaderValue;
 
 use super::*;
 
-fn parse(values: &[&[u8]]) -> Result<Vec<Coding>, Rejection> {
+fn parse(values: &[&[u8]]) -> Result<Vec<Coding>, ProtocolError> {
     let mut headers = HeaderMap::new();
     values
         .iter()

@@ -5,7 +5,7 @@ use ursula_common::ContentType;
 use ursula_common::limits::CONTENT_TYPE_BYTES_MAX;
 
 use super::FoldName;
-use crate::Rejection;
+use crate::ProtocolError;
 use crate::headers::{self, CONTENT_TYPE};
 
 const PARAMETER: &str = ";ursula-fold=";
@@ -21,7 +21,7 @@ pub(crate) fn plain_type(stored: &ContentType) -> &str {
 }
 
 /// The content type to store for a stream that chooses this fold.
-pub(crate) fn stored_type(content_type: &ContentType, fold: &FoldName) -> Result<ContentType, Rejection> {
+pub(crate) fn stored_type(content_type: &ContentType, fold: &FoldName) -> Result<ContentType, ProtocolError> {
     let stored = format!("{}{PARAMETER}{}", plain_type(content_type), fold.as_str());
     if stored.len() > CONTENT_TYPE_BYTES_MAX {
         return Err(headers::invalid(CONTENT_TYPE, "and the name of the fold together are longer than 243 bytes"));

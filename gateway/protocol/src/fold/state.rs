@@ -7,7 +7,7 @@ use ursula_common::verb::ReadFrom;
 use ursula_common::{Offset, StreamKey};
 
 use crate::headers::{self, LAST_EVENT_ID};
-use crate::{IfNoneMatch, Reconnect, Rejection, accepts_events, at, query, read, sse};
+use crate::{IfNoneMatch, ProtocolError, Reconnect, accepts_events, at, query, read, sse};
 
 /// The head of a request for the state of a stream.
 #[derive(Debug, Clone, PartialEq)]
@@ -33,8 +33,8 @@ impl StateParts {
     ///
     /// # Errors
     /// The first rule that the request breaks.
-    pub fn parse(key: StreamKey, text: Option<&str>, headers: &HeaderMap) -> Result<Self, Rejection> {
-        let invalid = |name, problem| Rejection::InvalidQuery { name, problem };
+    pub fn parse(key: StreamKey, text: Option<&str>, headers: &HeaderMap) -> Result<Self, ProtocolError> {
+        let invalid = |name, problem| ProtocolError::InvalidQuery { name, problem };
         let (mut from, mut is_live, mut last_event) = (None, false, None);
         let mut accepts_patches = false;
         for (name, value) in query::pairs(text) {

@@ -46,24 +46,24 @@ fn a_table_survives_storage_and_refuses_what_is_ambiguous() {
     let mut table = table(&[("b", "b/"), ("a", "a/")]);
     assert_eq!(FoldTable::parse(&table.message()), Some(table.clone()));
     assert_eq!(FoldTable::parse(b"[]x"), None);
-    assert_eq!(table.put(entry("c", "a/")), Err(Rejection::FoldPrefixTaken { name: "a".to_owned() }));
+    assert_eq!(table.put(entry("c", "a/")), Err(ProtocolError::FoldPrefixTaken { name: "a".to_owned() }));
     assert_eq!(table.put(entry("a", "c/")), Ok(Some(entry("a", "a/"))));
     assert_eq!(table.get("a"), Some(&entry("a", "c/")));
     assert_eq!((table.remove("a"), table.remove("a")), (Some(entry("a", "c/")), None));
     for number in 0..FOLDS_MAX - 1 {
         assert_eq!(table.put(entry(&format!("n{number}"), &format!("{number}/"))), Ok(None));
     }
-    assert_eq!(table.put(entry("more", "more/")), Err(Rejection::TooManyFolds));
+    assert_eq!(table.put(entry("more", "more/")), Err(ProtocolError::TooManyFolds));
     assert_eq!(table.put(entry("b", "more/")), Ok(Some(entry("b", "b/"))), "a full table can be changed");
 }
 
-fn request(method: Method, uri: &str, headers: &[(&str, &str)]) -> Result<Request, Rejection> {
+fn request(method: Method, uri: &str, headers: &[(&str, &str)]) -> Result<Request, ProtocolError> {
     let value = |text: &str| HeaderValue::from_str(text).expect("a value");
     let headers = headers.iter().map(|(name, text)| (name.parse().expect("a name"), value(text)));
     parse(&method, &uri.parse().expect("a path"), &headers.collect())
 }
 
-fn state(query: &str, headers: &[(&str, &str)]) -> Result<StateParts, Rejection> {
+fn state(query: &str, headers: &[(&str, &str)]) -> Result<StateParts, ProtocolError> {
     match request(Method::GET, &format!("/logs/__ds/state/a/b{query}"), headers)? {
         Request::State(parts) => Ok(parts),
         other => panic!("{other:?}"),
@@ -91,7 +91,7 @@ fn a_state_is_that_of_the_tail_or_an_earlier_one() {
         "?patch=true",
         "?live=sse&patch=yes",
     ] {
-        assert!(matches!(at(query), Err(Rejection::InvalidQuery { .. })), "{query}");
+        assert!(matches!(at(query), Err(ProtocolError::InvalidQuery { .. })), "{query}");
     }
 }
 
@@ -112,8 +112,8 @@ fn a_live_client_continues_after_the_state_that_it_has() {
     assert_eq!(seen("?live=sse", &[("last-event-id", &new), events]), Ok((Some(newer), Reconnect::EventSourceClient)));
     let ended = Reconnect::AfterEnd { is_polyfill: false };
     assert_eq!(seen("?live=sse", &[("last-event-id", "end")]), Ok((None, ended)));
-    assert!(matches!(seen("?live=sse", &[("last-event-id", "x")]), Err(Rejection::InvalidHeader { .. })));
-    assert!(matches!(seen("?live=sse&lastEventId=x", &[]), Err(Rejection::InvalidQuery { .. })));
+    assert!(matches!(seen("?live=sse", &[("last-event-id", "x")]), Err(ProtocolError::InvalidHeader { .. })));
+    assert!(matches!(seen("?live=sse&lastEventId=x", &[]), Err(ProtocolError::InvalidQuery { .. })));
 }
 
 #[test]
@@ -124,12 +124,12 @@ fn a_push_names_its_streams() {
         (parts.bucket.as_str(), parts.name.as_str(), parts.prefix.as_deref()),
         ("default", "usage", Some("a/b"))
     );
-    assert!(matches!(push("/logs/__ds/folds/usage"), Err(Rejection::InvalidQuery { name: "prefix", .. })));
-    assert!(matches!(push("/logs/__ds/folds/a%20b?prefix="), Err(Rejection::FoldName)));
-    assert!(matches!(push("/logs/__ds/folds/?prefix="), Err(Rejection::FoldName)));
-    assert!(matches!(push("/logs/__ds/folds?prefix="), Err(Rejection::Method { .. })));
+    assert!(matches!(push("/logs/__ds/folds/usage"), Err(ProtocolError::InvalidQuery { name: "prefix", .. })));
+    assert!(matches!(push("/logs/__ds/folds/a%20b?prefix="), Err(ProtocolError::FoldName)));
+    assert!(matches!(push("/logs/__ds/folds/?prefix="), Err(ProtocolError::FoldName)));
+    assert!(matches!(push("/logs/__ds/folds?prefix="), Err(ProtocolError::Method { .. })));
     let long = format!("/logs/__ds/folds/a?prefix={}", "x".repeat(STREAM_NAME_BYTES_MAX + 1));
-    assert!(matches!(push(&long), Err(Rejection::InvalidQuery { .. })));
+    assert!(matches!(push(&long), Err(ProtocolError::InvalidQuery { .. })));
 }
 
 #[test]

@@ -7,7 +7,7 @@ use crate::headers::ACCEPT;
 
 const EVENTS: &str = "text/event-stream";
 
-fn parse(query: &str, last: Option<&str>, accept: &str) -> Result<FollowParts, Rejection> {
+fn parse(query: &str, last: Option<&str>, accept: &str) -> Result<FollowParts, ProtocolError> {
     let bucket = BucketName::parse("logs").expect("a name");
     let mut headers = HeaderMap::from_iter([(ACCEPT, HeaderValue::from_str(accept).expect("a value"))]);
     headers.extend(last.map(|last| (LAST_EVENT_ID, HeaderValue::from_str(last).expect("a value"))));
@@ -64,12 +64,15 @@ fn refuses_what_has_no_meaning_for_many_streams() {
     ] {
         let refused = parse(query, None, "*/*").expect_err(query);
         assert!(
-            matches!(refused, Rejection::InvalidQuery { name: found, .. } if found == name),
+            matches!(refused, ProtocolError::InvalidQuery { name: found, .. } if found == name),
             "{query}: {refused:?}"
         );
     }
     for name in ["", "a//b", "..", "__ds/x"] {
-        assert!(matches!(parse(&format!("live=sse&stream={name}"), None, "*/*"), Err(Rejection::Name(_))), "{name}");
+        assert!(
+            matches!(parse(&format!("live=sse&stream={name}"), None, "*/*"), Err(ProtocolError::Name(_))),
+            "{name}"
+        );
     }
     let many = |count: usize| format!("live=sse{}", (0..count).map(|i| format!("&stream={i}")).collect::<String>());
     assert_eq!(selected(&many(SELECTED_MAX)).len(), SELECTED_MAX);

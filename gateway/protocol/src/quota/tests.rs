@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::headers::RETRY_AFTER;
-use crate::{Rejection, rejection};
+use crate::{ProtocolError, rejection};
 
 fn quota(unit: QuotaUnit, max: u64, left: u64, wait_ms: u64) -> Quota {
     Quota { owner: QuotaOwner::Token, unit, max, left, wait: Duration::from_millis(wait_ms) }
@@ -44,7 +44,7 @@ fn numbers_fit_into_structured_headers() {
 #[test]
 fn a_refusal_names_the_quota_and_the_time_to_wait() {
     for (wait_ms, seconds) in [(0, "1"), (10, "1"), (1000, "1"), (1001, "2"), (61_000, "61")] {
-        let refused = rejection(&Rejection::QuotaExceeded(of_bucket(quota(QuotaUnit::Requests, 100, 0, wait_ms))));
+        let refused = rejection(&ProtocolError::QuotaExceeded(of_bucket(quota(QuotaUnit::Requests, 100, 0, wait_ms))));
         assert_eq!(refused.headers()[RETRY_AFTER], seconds, "{wait_ms} ms");
         let text = String::from_utf8_lossy(refused.body());
         assert!(text.contains("the bucket logs is at its quota of 100 requests per second"), "{text}");

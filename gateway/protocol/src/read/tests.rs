@@ -8,7 +8,7 @@ use super::*;
 const OFFSET: &str = "0000000000000000_0000000000000042";
 const AT: ReadFrom = ReadFrom::At(Offset(42));
 
-fn parse(query: &str, headers: &HeaderMap) -> Result<ReadParts, Rejection> {
+fn parse(query: &str, headers: &HeaderMap) -> Result<ReadParts, ProtocolError> {
     let key = StreamKey::parse("logs", "a").expect("a valid key");
     ReadParts::parse(key, Some(query), headers)
 }
@@ -55,13 +55,13 @@ fn refuses_invalid_parameters() {
     ];
     for query in bad {
         let refused = parse(query, &HeaderMap::new()).expect_err(query);
-        assert!(matches!(refused, Rejection::InvalidQuery { name: "offset", .. }), "{query}");
+        assert!(matches!(refused, ProtocolError::InvalidQuery { name: "offset", .. }), "{query}");
     }
     let modes = ["longpoll", "true", "", "SSE", "websocket"].map(|mode| format!("offset=now&live={mode}"));
     for query in ["live=sse", "live=long-poll", "cursor=1&live=sse"].into_iter().chain(modes.iter().map(|mode| &**mode))
     {
         let refused = parse(query, &HeaderMap::new()).expect_err(query);
-        assert!(matches!(refused, Rejection::InvalidQuery { name: "live", .. }), "{query}");
+        assert!(matches!(refused, ProtocolError::InvalidQuery { name: "live", .. }), "{query}");
     }
 }
 
@@ -74,9 +74,9 @@ fn parses_a_time() {
     assert_eq!(from("live=long-poll&at=2025-12-22T14:00:00+02:00"), Ok((noon, Live::LongPoll)), "+ means a space");
     assert_eq!(from("at=2025-12-22T14%3A00%3A00%2B02%3A00"), Ok((noon, Live::No)));
     for query in ["at=", "at", "at=now", "at=1&at=1", "offset=-1&at=1"] {
-        assert!(matches!(from(query), Err(Rejection::InvalidQuery { name: "at", .. })), "{query}");
+        assert!(matches!(from(query), Err(ProtocolError::InvalidQuery { name: "at", .. })), "{query}");
     }
-    assert!(matches!(from("at=1&offset=-1"), Err(Rejection::InvalidQuery { name: "offset", .. })));
+    assert!(matches!(from("at=1&offset=-1"), Err(ProtocolError::InvalidQuery { name: "offset", .. })));
     // A browser that reconnects repeats its first URL.
     let headers = HeaderMap::from_iter([(LAST_EVENT_ID, HeaderValue::from_static(OFFSET))]);
     assert_eq!(from_headers("at=1766404800000&live=sse", &headers), AT);
@@ -97,7 +97,7 @@ fn parses_the_limit() {
     let bad = ["=", "=0", "=x", "=-1", "=1.5", "=%2B1", "=1e3", "=18446744073709551616", "=1&limit=1", "=1&limit=2"];
     for value in bad {
         let refused = limit(&format!("offset=-1&limit{value}"));
-        assert!(matches!(refused, Err(Rejection::InvalidQuery { name: "limit", .. })), "{value}");
+        assert!(matches!(refused, Err(ProtocolError::InvalidQuery { name: "limit", .. })), "{value}");
     }
 }
 
@@ -109,7 +109,7 @@ fn parses_the_format() {
         assert_eq!(format(query), Ok(Format::Records), "{query}");
     }
     for query in ["format=", "format", "format=Records", "format=json", "format=records&format=content"] {
-        assert!(matches!(format(query), Err(Rejection::InvalidQuery { name: "format", .. })), "{query}");
+        assert!(matches!(format(query), Err(ProtocolError::InvalidQuery { name: "format", .. })), "{query}");
     }
 }
 
@@ -134,7 +134,7 @@ fn continues_after_the_last_event_of_a_polyfill() {
             |id: &str, headers| parse(&format!("offset=-1&live=sse&{name}={id}"), headers).map(|parts| parts.from);
         assert_eq!(from(OFFSET, &none), Ok(AT), "{name}");
         assert_eq!(from("", &none), Ok(ReadFrom::Start), "{name}: nothing was seen");
-        assert!(matches!(from("17", &none), Err(Rejection::InvalidQuery { name: "lastEventId", .. })), "{name}");
+        assert!(matches!(from("17", &none), Err(ProtocolError::InvalidQuery { name: "lastEventId", .. })), "{name}");
         // A program may set the parameter, and the browser adds the header when it reconnects.
         let newer = HeaderMap::from_iter([(LAST_EVENT_ID, HeaderValue::from_static(OFFSET))]);
         assert_eq!(from("0000000000000000_0000000000000007", &newer), Ok(AT), "{name}");
@@ -165,6 +165,6 @@ fn waits_for_a_missing_stream_only_with_sse() {
     assert_eq!(waits("offset=-1&live=sse"), Ok(false));
     assert_eq!(waits("offset=-1&live=sse&missing=wait"), Ok(true));
     for query in ["offset=-1&live=sse&missing=", "missing=wait", "offset=-1&live=long-poll&missing=wait"] {
-        assert!(matches!(waits(query), Err(Rejection::InvalidQuery { name: "missing", .. })), "{query}");
+        assert!(matches!(waits(query), Err(ProtocolError::InvalidQuery { name: "missing", .. })), "{query}");
     }
 }

@@ -87,7 +87,7 @@ fn errors_have_headers_with_their_details() {
 
 #[test]
 fn an_unsupported_method_lists_the_supported_ones() {
-    let refused = rejection(&Rejection::Method { allow: "GET, PUT" });
+    let refused = rejection(&ProtocolError::Method { allow: "GET, PUT" });
     let allow = vec![("allow".to_owned(), "GET, PUT".to_owned())];
     assert_eq!(summary(&refused), (405, "method_not_allowed".to_owned(), allow));
 }

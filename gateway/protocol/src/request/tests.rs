@@ -9,7 +9,7 @@ use ursula_common::verb::{Ack, ReadFrom};
 use super::*;
 use crate::Live;
 
-fn ask(method: &str, uri: &str) -> Result<Request, Rejection> {
+fn ask(method: &str, uri: &str) -> Result<Request, ProtocolError> {
     let method = Method::from_bytes(method.as_bytes()).expect("a method");
     parse(&method, &uri.parse().expect("a URI"), &HeaderMap::new())
 }
@@ -82,11 +82,11 @@ fn refuses_unsupported_methods() {
         ("POST", "/logs/a/bootstrap", read),
     ];
     for (method, uri, allow) in table {
-        assert_eq!(ask(method, uri), Err(Rejection::Method { allow }), "{method} {uri}");
+        assert_eq!(ask(method, uri), Err(ProtocolError::Method { allow }), "{method} {uri}");
     }
-    assert_eq!(ask("GET", "/"), Err(Rejection::NotFound));
+    assert_eq!(ask("GET", "/"), Err(ProtocolError::NotFound));
     for path in ["/logs/a/snapshot", "/logs/a/snapshot/x", "/logs/a/bootstrap"] {
-        assert_eq!(ask("PUT", path), Err(Rejection::SnapshotPath), "{path}");
+        assert_eq!(ask("PUT", path), Err(ProtocolError::SnapshotPath), "{path}");
     }
 }
 
@@ -96,7 +96,7 @@ fn a_patch_changes_a_bucket() {
     let change = BucketChange { is_public: Some(true), ..BucketChange::default() };
     let patch = parse(&Method::PATCH, &Uri::from_static("/logs"), &headers);
     assert_eq!(patch, Ok(Request::ChangeBucket(bucket(), change)));
-    assert_eq!(ask("PATCH", "/logs"), Err(Rejection::NoSetting));
+    assert_eq!(ask("PATCH", "/logs"), Err(ProtocolError::NoSetting));
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn parses_listings() {
     }
     for limit in ["", "0", "-1", "x", "1.0", "99999999999999999999"] {
         let refused = ask("GET", &format!("/logs?list&limit={limit}")).expect_err(limit);
-        assert!(matches!(refused, Rejection::InvalidQuery { name: "limit", .. }), "{limit}");
+        assert!(matches!(refused, ProtocolError::InvalidQuery { name: "limit", .. }), "{limit}");
     }
 }
 
@@ -216,7 +216,7 @@ fn a_delete_with_an_offset_is_a_trim() {
     let twice = format!("?before={offset}&before={offset}");
     // An invalid `before` never deletes the stream.
     for wrong in ["?before", "?before=", "?before=-1", "?before=now", "?before=12", &twice] {
-        assert!(matches!(parse(wrong), Err(Rejection::InvalidQuery { name: "before", .. })), "{wrong}");
+        assert!(matches!(parse(wrong), Err(ProtocolError::InvalidQuery { name: "before", .. })), "{wrong}");
     }
 }
 
@@ -238,7 +238,7 @@ fn refuses_unsupported_conditions_and_ranges() {
     for (method, name, value) in refused {
         let refused = ask(method, name, value).expect_err(name);
         assert!(
-            matches!(&refused, Rejection::InvalidHeader { name: told, .. } if told == name),
+            matches!(&refused, ProtocolError::InvalidHeader { name: told, .. } if told == name),
             "{method} {refused:?}"
         );
     }
@@ -266,7 +266,7 @@ fn the_mount_follows_and_lists_the_default_bucket() {
             assert_eq!(ask(Method::GET, &format!("{mount}{query}")), Ok(expected));
         }
         for (method, query) in [(Method::GET, ""), (Method::DELETE, "?live=sse"), (Method::PUT, "?list")] {
-            assert!(matches!(ask(method, &format!("{mount}{query}")), Err(Rejection::Name(_))));
+            assert!(matches!(ask(method, &format!("{mount}{query}")), Err(ProtocolError::Name(_))));
         }
     }
 }

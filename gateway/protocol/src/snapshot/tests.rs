@@ -17,7 +17,7 @@ fn headers(lines: &[(HeaderName, &'static str)]) -> HeaderMap {
     lines.iter().map(|(name, value)| (name.clone(), HeaderValue::from_static(value))).collect()
 }
 
-fn parse(lines: &[(HeaderName, &'static str)]) -> Result<PublishParts, Rejection> {
+fn parse(lines: &[(HeaderName, &'static str)]) -> Result<PublishParts, ProtocolError> {
     PublishParts::parse(key(), AT, &headers(lines))
 }
 
@@ -64,11 +64,11 @@ fn refuses_unsupported_conditions() {
         "\"e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855\", \"x\"",
     ]) {
         let refused = parse(&[(IF_MATCH, tag)]).expect_err(tag);
-        assert!(matches!(refused, Rejection::InvalidHeader { name: IF_MATCH, .. }), "{tag}");
+        assert!(matches!(refused, ProtocolError::InvalidHeader { name: IF_MATCH, .. }), "{tag}");
     }
-    assert!(matches!(parse(&[(IF_NONE_MATCH, TAG)]), Err(Rejection::InvalidHeader { name: IF_NONE_MATCH, .. })));
+    assert!(matches!(parse(&[(IF_NONE_MATCH, TAG)]), Err(ProtocolError::InvalidHeader { name: IF_NONE_MATCH, .. })));
     let both = parse(&[(IF_NONE_MATCH, "*"), (IF_MATCH, TAG)]);
-    assert!(matches!(both, Err(Rejection::InvalidHeader { name: IF_MATCH, .. })));
+    assert!(matches!(both, Err(ProtocolError::InvalidHeader { name: IF_MATCH, .. })));
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn parses_a_remove_request() {
     let condition = SnapshotCondition::Is(of_nothing());
     assert_eq!(remove(&[(IF_MATCH, TAG)]), Ok(RemoveSnapshot { key: key(), at: AT, condition }));
     assert_eq!(remove(&[]).expect("a verb").condition, SnapshotCondition::Any);
-    assert!(matches!(remove(&[(IF_NONE_MATCH, "*")]), Err(Rejection::InvalidHeader { name: IF_NONE_MATCH, .. })));
+    assert!(matches!(remove(&[(IF_NONE_MATCH, "*")]), Err(ProtocolError::InvalidHeader { name: IF_NONE_MATCH, .. })));
 }
 
 #[test]
@@ -93,11 +93,11 @@ fn checks_digests() {
         [[(CONTENT_DIGEST, DIGEST), (REPR_DIGEST, wrong)], [(CONTENT_DIGEST, "md5=:AA:"), (REPR_DIGEST, wrong)]]
     {
         let parts = parse(&lines).expect("well-formed");
-        assert_eq!(parts.into_op(7, 0, of_nothing()), Err(Rejection::DigestMismatch(REPR_DIGEST)));
+        assert_eq!(parts.into_op(7, 0, of_nothing()), Err(ProtocolError::DigestMismatch(REPR_DIGEST)));
     }
     for text in ["sha-256=", "sha-256=::", "sha-256=:AAAA:", "sha-256=47DE", "sha-256=:47DE=:", "sha-256=\"x\""] {
         let refused = parse(&[(CONTENT_DIGEST, text)]).expect_err(text);
-        assert!(matches!(refused, Rejection::InvalidHeader { name, .. } if name == CONTENT_DIGEST), "{text}");
+        assert!(matches!(refused, ProtocolError::InvalidHeader { name, .. } if name == CONTENT_DIGEST), "{text}");
     }
     assert_eq!(repr_digest(&of_nothing()), DIGEST);
 }
@@ -106,7 +106,7 @@ fn checks_digests() {
 fn refuses_large_snapshots_by_their_announced_length() {
     let length = |text| parse(&[(CONTENT_LENGTH, text)]).expect("parts").check_length(100);
     assert_eq!((length("0"), length("100")), (Ok(()), Ok(())));
-    let refused = Err(Rejection::SnapshotTooLarge { bytes_max: 100 });
+    let refused = Err(ProtocolError::SnapshotTooLarge { bytes_max: 100 });
     assert_eq!((length("101"), length("99999999999999999999")), (refused.clone(), refused));
     assert_eq!(parse(&[]).expect("parts").check_length(0), Ok(()));
 }
@@ -145,6 +145,6 @@ fn parses_which_snapshot_is_wanted() {
         ("at=1&before=0000000000000000_0000000000000042", "before"),
         ("list&at=1", "list"),
     ] {
-        assert!(matches!(wanted(query), Err(Rejection::InvalidQuery { name, .. }) if name == wrong), "{query}");
+        assert!(matches!(wanted(query), Err(ProtocolError::InvalidQuery { name, .. }) if name == wrong), "{query}");
     }
 }

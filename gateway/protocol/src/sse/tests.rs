@@ -249,7 +249,7 @@ proptest! {
 
 #[test]
 fn an_event_source_is_told_when_to_come_back() {
-    let response = come_back(Duration::from_millis(1500), &Rejection::NotFound);
+    let response = come_back(Duration::from_millis(1500), &ProtocolError::NotFound);
     assert_eq!(
         (response.status(), &response.headers()[CONTENT_TYPE]),
         (status::OK, &"text/event-stream".parse().expect("a value"))

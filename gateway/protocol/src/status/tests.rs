@@ -68,62 +68,62 @@ fn after(error: &Error) -> Option<Error> {
 }
 
 /// The same for rejections.
-fn next(rejection: &Rejection) -> Option<Rejection> {
+fn next(rejection: &ProtocolError) -> Option<ProtocolError> {
     let (name, problem) = (HeaderName::from_static("stream-ttl"), "is wrong");
     Some(match rejection {
-        Rejection::NotFound => Rejection::InvalidPath,
-        Rejection::InvalidPath => Rejection::Name(InvalidName::Bucket),
-        Rejection::Name(InvalidName::Bucket) => Rejection::Name(InvalidName::ReservedBucket),
-        Rejection::Name(InvalidName::ReservedBucket) => Rejection::Name(InvalidName::EmptyStream),
-        Rejection::Name(InvalidName::EmptyStream) => Rejection::Name(InvalidName::LongStream),
-        Rejection::Name(InvalidName::LongStream) => Rejection::Name(InvalidName::ControlCharacter),
-        Rejection::Name(InvalidName::ControlCharacter) => Rejection::Name(InvalidName::Segment),
-        Rejection::Name(InvalidName::Segment) => Rejection::Name(InvalidName::ReservedStream),
-        Rejection::Name(InvalidName::ReservedStream) => Rejection::SnapshotPath,
-        Rejection::SnapshotPath => Rejection::FoldName,
-        Rejection::FoldName => Rejection::FoldNotFound,
-        Rejection::FoldNotFound => Rejection::StateNotFound,
-        Rejection::StateNotFound => Rejection::InvalidFold("too large".into()),
-        Rejection::InvalidFold(_) => Rejection::FoldPrefixTaken { name: "other".into() },
-        Rejection::FoldPrefixTaken { .. } => Rejection::TooManyFolds,
-        Rejection::TooManyFolds => Rejection::FoldFailed { fold: "sum".into(), reason: "a trap".into() },
-        Rejection::FoldFailed { .. } => Rejection::StatePending,
-        Rejection::StatePending => Rejection::Method { allow: "GET" },
-        Rejection::Method { .. } => Rejection::RepeatedHeader(name),
-        Rejection::RepeatedHeader(_) => Rejection::InvalidHeader { name, problem },
-        Rejection::InvalidHeader { .. } => Rejection::ExpiresInThePast { now: "now".into() },
-        Rejection::ExpiresInThePast { .. } => Rejection::InvalidQuery { name: "offset", problem },
-        Rejection::InvalidQuery { .. } => Rejection::NoSetting,
-        Rejection::NoSetting => Rejection::EmptyBody,
-        Rejection::EmptyBody => Rejection::MissingContentType,
-        Rejection::MissingContentType => Rejection::InvalidJson("at line 1".into()),
-        Rejection::InvalidJson(_) => Rejection::EmptyArray,
-        Rejection::EmptyArray => Rejection::HeadTooLarge,
-        Rejection::HeadTooLarge => Rejection::BodyTooLarge,
-        Rejection::BodyTooLarge => Rejection::SnapshotTooLarge { bytes_max: 1 },
-        Rejection::SnapshotTooLarge { .. } => Rejection::DigestMismatch(name),
-        Rejection::DigestMismatch(_) => Rejection::UnsupportedEncoding("lz4".into()),
-        Rejection::UnsupportedEncoding(_) => Rejection::InvalidEncoding("gzip".into()),
-        Rejection::InvalidEncoding(_) => Rejection::BodyTimeout,
-        Rejection::BodyTimeout => Rejection::BodyIncomplete,
-        Rejection::BodyIncomplete => Rejection::QuotaExceeded(quota()),
-        Rejection::QuotaExceeded(_) => Rejection::InvalidBody,
-        Rejection::InvalidBody => Rejection::HttpsRequired,
-        Rejection::HttpsRequired => Rejection::Subscription(SubscriptionError::NotFound),
-        Rejection::Subscription(_) => Rejection::TokenMissing,
-        Rejection::TokenMissing => Rejection::TokenKeysMissing,
-        Rejection::TokenKeysMissing => Rejection::Forbidden { permission: "read" },
-        Rejection::Forbidden { .. } => refused_token("token_expired"),
-        Rejection::TokenRefused { code: "token_expired", .. } => refused_token("token_not_yet_valid"),
-        Rejection::TokenRefused { code: "token_not_yet_valid", .. } => refused_token("token_audience"),
-        Rejection::TokenRefused { code: "token_audience", .. } => refused_token("token_key_unknown"),
-        Rejection::TokenRefused { code: "token_key_unknown", .. } => refused_token("token_signature"),
-        Rejection::TokenRefused { code: "token_signature", .. } => refused_token("token_algorithm"),
-        Rejection::TokenRefused { code: "token_algorithm", .. } => refused_token("token_unsigned"),
-        Rejection::TokenRefused { code: "token_unsigned", .. } => refused_token("token_malformed"),
-        Rejection::TokenRefused { code: "token_malformed", .. } => refused_token("token_too_large"),
+        ProtocolError::NotFound => ProtocolError::InvalidPath,
+        ProtocolError::InvalidPath => ProtocolError::Name(InvalidName::Bucket),
+        ProtocolError::Name(InvalidName::Bucket) => ProtocolError::Name(InvalidName::ReservedBucket),
+        ProtocolError::Name(InvalidName::ReservedBucket) => ProtocolError::Name(InvalidName::EmptyStream),
+        ProtocolError::Name(InvalidName::EmptyStream) => ProtocolError::Name(InvalidName::LongStream),
+        ProtocolError::Name(InvalidName::LongStream) => ProtocolError::Name(InvalidName::ControlCharacter),
+        ProtocolError::Name(InvalidName::ControlCharacter) => ProtocolError::Name(InvalidName::Segment),
+        ProtocolError::Name(InvalidName::Segment) => ProtocolError::Name(InvalidName::ReservedStream),
+        ProtocolError::Name(InvalidName::ReservedStream) => ProtocolError::SnapshotPath,
+        ProtocolError::SnapshotPath => ProtocolError::FoldName,
+        ProtocolError::FoldName => ProtocolError::FoldNotFound,
+        ProtocolError::FoldNotFound => ProtocolError::StateNotFound,
+        ProtocolError::StateNotFound => ProtocolError::InvalidFold("too large".into()),
+        ProtocolError::InvalidFold(_) => ProtocolError::FoldPrefixTaken { name: "other".into() },
+        ProtocolError::FoldPrefixTaken { .. } => ProtocolError::TooManyFolds,
+        ProtocolError::TooManyFolds => ProtocolError::FoldFailed { fold: "sum".into(), reason: "a trap".into() },
+        ProtocolError::FoldFailed { .. } => ProtocolError::StatePending,
+        ProtocolError::StatePending => ProtocolError::Method { allow: "GET" },
+        ProtocolError::Method { .. } => ProtocolError::RepeatedHeader(name),
+        ProtocolError::RepeatedHeader(_) => ProtocolError::InvalidHeader { name, problem },
+        ProtocolError::InvalidHeader { .. } => ProtocolError::ExpiresInThePast { now: "now".into() },
+        ProtocolError::ExpiresInThePast { .. } => ProtocolError::InvalidQuery { name: "offset", problem },
+        ProtocolError::InvalidQuery { .. } => ProtocolError::NoSetting,
+        ProtocolError::NoSetting => ProtocolError::EmptyBody,
+        ProtocolError::EmptyBody => ProtocolError::MissingContentType,
+        ProtocolError::MissingContentType => ProtocolError::InvalidJson("at line 1".into()),
+        ProtocolError::InvalidJson(_) => ProtocolError::EmptyArray,
+        ProtocolError::EmptyArray => ProtocolError::HeadTooLarge,
+        ProtocolError::HeadTooLarge => ProtocolError::BodyTooLarge,
+        ProtocolError::BodyTooLarge => ProtocolError::SnapshotTooLarge { bytes_max: 1 },
+        ProtocolError::SnapshotTooLarge { .. } => ProtocolError::DigestMismatch(name),
+        ProtocolError::DigestMismatch(_) => ProtocolError::UnsupportedEncoding("lz4".into()),
+        ProtocolError::UnsupportedEncoding(_) => ProtocolError::InvalidEncoding("gzip".into()),
+        ProtocolError::InvalidEncoding(_) => ProtocolError::BodyTimeout,
+        ProtocolError::BodyTimeout => ProtocolError::BodyIncomplete,
+        ProtocolError::BodyIncomplete => ProtocolError::QuotaExceeded(quota()),
+        ProtocolError::QuotaExceeded(_) => ProtocolError::InvalidBody,
+        ProtocolError::InvalidBody => ProtocolError::HttpsRequired,
+        ProtocolError::HttpsRequired => ProtocolError::Subscription(SubscriptionError::NotFound),
+        ProtocolError::Subscription(_) => ProtocolError::TokenMissing,
+        ProtocolError::TokenMissing => ProtocolError::TokenKeysMissing,
+        ProtocolError::TokenKeysMissing => ProtocolError::Forbidden { permission: "read" },
+        ProtocolError::Forbidden { .. } => refused_token("token_expired"),
+        ProtocolError::TokenRefused { code: "token_expired", .. } => refused_token("token_not_yet_valid"),
+        ProtocolError::TokenRefused { code: "token_not_yet_valid", .. } => refused_token("token_audience"),
+        ProtocolError::TokenRefused { code: "token_audience", .. } => refused_token("token_key_unknown"),
+        ProtocolError::TokenRefused { code: "token_key_unknown", .. } => refused_token("token_signature"),
+        ProtocolError::TokenRefused { code: "token_signature", .. } => refused_token("token_algorithm"),
+        ProtocolError::TokenRefused { code: "token_algorithm", .. } => refused_token("token_unsigned"),
+        ProtocolError::TokenRefused { code: "token_unsigned", .. } => refused_token("token_malformed"),
+        ProtocolError::TokenRefused { code: "token_malformed", .. } => refused_token("token_too_large"),
         // A hidden resource has the code of a missing one.
-        Rejection::TokenRefused { .. } | Rejection::Hidden(_) => return None,
+        ProtocolError::TokenRefused { .. } | ProtocolError::Hidden(_) => return None,
     })
 }
 
@@ -132,8 +132,8 @@ fn quota() -> Quota {
 }
 
 /// The codes come from `TokenError` in `gateway/tokens`.
-fn refused_token(code: &'static str) -> Rejection {
-    Rejection::TokenRefused { code, message: "it is wrong".to_owned() }
+fn refused_token(code: &'static str) -> ProtocolError {
+    ProtocolError::TokenRefused { code, message: "it is wrong".to_owned() }
 }
 
 /// Each refusal after another one, so that the compiler asks for new ones.
@@ -178,7 +178,7 @@ fn actual() -> BTreeSet<[String; 3]> {
         statuses.dedup();
         [failure.code().to_owned(), statuses.join(", "), word(failure.retry()).to_owned()]
     });
-    let of_rejections = std::iter::successors(Some(Rejection::NotFound), next).map(|refusal| {
+    let of_rejections = std::iter::successors(Some(ProtocolError::NotFound), next).map(|refusal| {
         let retry = crate::refuse::retry(&refusal);
         [refusal.code(), rejection(&refusal).as_str(), word(retry)].map(str::to_owned)
     });

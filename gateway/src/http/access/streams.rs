@@ -1,7 +1,7 @@
 //! Permissions on names that a request has in its body.
 
 use ursula_common::{BucketName, Selection};
-use ursula_protocol::Rejection;
+use ursula_protocol::ProtocolError;
 use ursula_tokens::Permission;
 
 use super::{Access, Caller, Readable};
@@ -10,17 +10,17 @@ impl Access {
     /// Checks a permission on a name, which need not be that of a stream.
     ///
     /// # Errors
-    /// [`Rejection::Forbidden`].
+    /// [`ProtocolError::Forbidden`].
     pub(crate) fn permit_on(
         &self,
         caller: &Caller,
         permission: Permission,
         bucket: &BucketName,
         name: &str,
-    ) -> Result<(), Rejection> {
+    ) -> Result<(), ProtocolError> {
         match caller.token() {
             Some(token) if !token.permits(permission, bucket, Some(name)) => {
-                Err(Rejection::Forbidden { permission: permission.name() })
+                Err(ProtocolError::Forbidden { permission: permission.name() })
             }
             _ => Ok(()),
         }
@@ -29,8 +29,8 @@ impl Access {
     /// Checks that the client may read all selected streams, also those that come later.
     ///
     /// # Errors
-    /// [`Rejection::Forbidden`].
-    pub(crate) async fn permit_reading(&self, caller: &Caller, selection: &Selection) -> Result<(), Rejection> {
+    /// [`ProtocolError::Forbidden`].
+    pub(crate) async fn permit_reading(&self, caller: &Caller, selection: &Selection) -> Result<(), ProtocolError> {
         let Some(token) = caller.token() else { return Ok(()) };
         let bucket = selection.bucket();
         let mut parts = selection.parts().iter();
@@ -40,7 +40,7 @@ impl Access {
         });
         match may_read_all || self.is_public(bucket).await {
             true => Ok(()),
-            false => Err(Rejection::Forbidden { permission: Permission::Read.name() }),
+            false => Err(ProtocolError::Forbidden { permission: Permission::Read.name() }),
         }
     }
 }

@@ -6,7 +6,7 @@ use axum::body::Body;
 use http::request::Parts;
 use ursula_common::BucketName;
 use ursula_protocol::fold::{FoldName, PushFoldParts};
-use ursula_protocol::{Rejection, respond};
+use ursula_protocol::{ProtocolError, respond};
 
 use super::{Answer, HandlerError, upload};
 use crate::app::App;
@@ -42,7 +42,7 @@ pub(super) async fn list(gateway: &App, bucket: &BucketName) -> Answer {
 
 pub(super) async fn describe(gateway: &App, bucket: &BucketName, name: &FoldName) -> Answer {
     let table = gateway.folds.newest_table(bucket).await?;
-    let entry = table.get(name.as_str()).ok_or(Rejection::FoldNotFound)?;
+    let entry = table.get(name.as_str()).ok_or(ProtocolError::FoldNotFound)?;
     Ok(respond::fold(entry, false))
 }
 

@@ -11,7 +11,7 @@ use ursula_common::{Error, Millis, Selection};
 use ursula_protocol::follow::events::{Events, Skipped};
 use ursula_protocol::follow::{FollowFrom, FollowParts, FollowPosition, Origin};
 use ursula_protocol::sse::{self, DataKind};
-use ursula_protocol::{Format, Reconnect, Rejection};
+use ursula_protocol::{Format, ProtocolError, Reconnect};
 
 use super::Answer;
 use super::event_stream::{self, End, EventSink, reconnect_delay};
@@ -44,7 +44,7 @@ pub(super) async fn events(gateway: &Arc<App>, parts: FollowParts, caller: &Call
         }
         Ok(None) => {
             let problem = "must be start, or the id of an event of this bucket";
-            return Err(Rejection::InvalidQuery { name: "after", problem }.into());
+            return Err(ProtocolError::InvalidQuery { name: "after", problem }.into());
         }
     };
     let mut reader = match gateway.changes.follow(selection, start).await {

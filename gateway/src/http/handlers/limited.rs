@@ -10,7 +10,7 @@ use http_body::Body as _;
 use tokio::time::sleep;
 use ursula_common::BucketName;
 use ursula_common::limits::APPEND_BYTES_MAX;
-use ursula_protocol::{self as protocol, Live, Quota, Rejection, Request, sse};
+use ursula_protocol::{self as protocol, Live, ProtocolError, Quota, Request, sse};
 
 use super::{handle, upload};
 use crate::app::App;
@@ -106,7 +106,7 @@ async fn refuse(
     let wait = exceeded.wait.max(Duration::from_secs(1));
     let mut limits = HeaderMap::new();
     quotas.add_exceeded_to(&mut limits, &exceeded);
-    let rejection = Rejection::QuotaExceeded(exceeded);
+    let rejection = ProtocolError::QuotaExceeded(exceeded);
     let refusal = match live == Live::Sse && protocol::accepts_events(&head.headers) {
         // At different times, so that not all of them come back together.
         true => sse::come_back(wait.mul_f64(rand::random_range(1.0..1.5)), &rejection),

@@ -14,7 +14,7 @@ use sha2::{Digest, Sha256};
 use ursula_common::limits::PAGE_BYTES_MAX;
 use ursula_common::verb::{Op, RemoveSnapshot, Reply};
 use ursula_common::{Error, StreamKey};
-use ursula_protocol::{PublishParts, Rejection, SnapshotParts, WantedSnapshot, respond};
+use ursula_protocol::{ProtocolError, PublishParts, SnapshotParts, WantedSnapshot, respond};
 
 use super::encoding::{self, SentDigest};
 use super::upload::{self, BodyReader, Upload};
@@ -80,7 +80,7 @@ async fn store(gateway: &App, key: StreamKey, body: Body) -> Result<(u64, [u8; 3
         let Upload { bytes: piece, reserved: _reserved } = body.next(room).await?;
         bytes += piece.len() as u64;
         if bytes == bytes_max && body.has_more() {
-            return Err(HandlerError::from(Rejection::SnapshotTooLarge { bytes_max }).closing());
+            return Err(HandlerError::from(ProtocolError::SnapshotTooLarge { bytes_max }).closing());
         }
         sha_256.update(&piece);
         let stored = companions::add(&gateway.cluster, &key, tail, piece).await.map_err(HandlerError::from);

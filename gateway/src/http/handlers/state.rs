@@ -12,7 +12,7 @@ use ursula_common::verb::ReadFrom;
 use ursula_common::{Error, StreamKey, StreamName};
 use ursula_protocol::fold::{StateId, StateParts};
 use ursula_protocol::sse::{self, DataKind};
-use ursula_protocol::{self as protocol, ErrorCode, Format, Reconnect, Rejection, Request, Route, respond};
+use ursula_protocol::{self as protocol, ErrorCode, Format, ProtocolError, Reconnect, Request, Route, respond};
 
 use super::Answer;
 use super::event_stream::{self, End, EventSink};
@@ -36,12 +36,12 @@ pub(super) fn may_be_state(head: &Parts) -> bool {
 /// has the whole name. An existing stream always comes first. Storage nodes are asked only for clients that may read the state.
 pub(super) async fn resolve(
     gateway: &App,
-    request: Result<Request, Rejection>,
+    request: Result<Request, ProtocolError>,
     head: &Parts,
     token: Option<String>,
-) -> Result<Request, Rejection> {
+) -> Result<Request, ProtocolError> {
     // A state has other parameters than a stream.
-    if !matches!(request, Ok(Request::Read(_) | Request::Head(_)) | Err(Rejection::InvalidQuery { .. })) {
+    if !matches!(request, Ok(Request::Read(_) | Request::Head(_)) | Err(ProtocolError::InvalidQuery { .. })) {
         return request;
     }
     let Ok(Route::Stream(key)) = protocol::route(head.uri.path()) else { return request };

@@ -5,7 +5,7 @@ use ursula_common::error::Retry;
 use ursula_common::verb::{Created, Op, OpResult, Reply, Trim};
 use ursula_common::{ContentType, Error, StreamKey};
 use ursula_protocol::fold::chosen;
-use ursula_protocol::{self as protocol, AppendParts, CreateParts, Rejection, respond};
+use ursula_protocol::{self as protocol, AppendParts, CreateParts, ProtocolError, respond};
 
 use super::upload::{self, Upload};
 use super::{Answer, HandlerError, location, producers};
@@ -36,7 +36,7 @@ pub(super) async fn append(gateway: &App, parts: AppendParts, body: Body) -> Ans
 }
 
 /// Errors of the stream take precedence over errors of the body.
-async fn refuse(gateway: &App, parts: &AppendParts, rejection: Rejection) -> HandlerError {
+async fn refuse(gateway: &App, parts: &AppendParts, rejection: ProtocolError) -> HandlerError {
     if !rejection.yields_to_stream_state() {
         return rejection.into();
     }

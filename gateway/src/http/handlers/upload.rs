@@ -15,7 +15,7 @@ use http_body::Body as _;
 use http_body_util::BodyExt;
 use tokio::time::timeout;
 use ursula_common::limits::APPEND_BYTES_MAX;
-use ursula_protocol::Rejection;
+use ursula_protocol::ProtocolError;
 
 use super::HandlerError;
 use super::encoding::DecodeError;
@@ -28,7 +28,7 @@ use crate::budget::{Budget, Reservation};
 pub(super) async fn read(budget: &Budget, body: Body, time: Duration) -> Result<Upload, HandlerError> {
     let mut body = BodyReader::new(budget, body, time);
     let whole = body.next(APPEND_BYTES_MAX).await?;
-    if body.has_more() { Err(HandlerError::from(Rejection::BodyTooLarge).closing()) } else { Ok(whole) }
+    if body.has_more() { Err(HandlerError::from(ProtocolError::BodyTooLarge).closing()) } else { Ok(whole) }
 }
 
 /// Reads a body in pieces. If a part of the body stays unread, the connection has to be closed.
@@ -58,7 +58,7 @@ impl BodyReader {
             Some(read) => read,
             None => match timeout(time, reading).await {
                 Ok(read) => read,
-                Err(_) => Err(Rejection::BodyTimeout.into()),
+                Err(_) => Err(ProtocolError::BodyTimeout.into()),
             },
         };
         read.map_err(HandlerError::closing)
@@ -144,15 +144,15 @@ fn unreadable(error: &(dyn Error + 'static)) -> HandlerError {
     let mut causes = successors(Some(error), |error| (*error).source());
     let refusal =
         causes.find_map(|cause| match (cause.downcast_ref::<DecodeError>(), cause.downcast_ref::<io::Error>()) {
-            (Some(DecodeError::Damaged(encoding)), _) => Some(Rejection::InvalidEncoding(encoding.clone()).into()),
+            (Some(DecodeError::Damaged(encoding)), _) => Some(ProtocolError::InvalidEncoding(encoding.clone()).into()),
             (Some(DecodeError::Overloaded), _) => Some(ursula_common::Error::Overloaded.into()),
             (None, Some(io)) => match io.kind() {
-                ErrorKind::InvalidData | ErrorKind::InvalidInput => Some(Rejection::InvalidBody.into()),
-                _ => Some(Rejection::BodyIncomplete.into()),
+                ErrorKind::InvalidData | ErrorKind::InvalidInput => Some(ProtocolError::InvalidBody.into()),
+                _ => Some(ProtocolError::BodyIncomplete.into()),
             },
             (None, None) => None,
         });
-    refusal.unwrap_or_else(|| Rejection::BodyIncomplete.into())
+    refusal.unwrap_or_else(|| ProtocolError::BodyIncomplete.into())
 }
 
 /// A body, or a piece of one, with its share of the memory budget.

@@ -11,7 +11,7 @@ use http::{HeaderValue, Request, Response, Uri};
 use tower::ServiceExt;
 use ursula_common::operations_token::{OperationsToken, TokenProblem};
 use ursula_common::{config, logs, metrics, process};
-use ursula_protocol::{self as protocol, Context, Rejection};
+use ursula_protocol::{self as protocol, Context, ProtocolError};
 
 use crate::app::App;
 use crate::http::handlers;
@@ -32,9 +32,9 @@ impl Operations {
         let authorization = request.headers().get(AUTHORIZATION).map(HeaderValue::as_bytes);
         match self.token.admit(request.uri().path(), authorization) {
             Ok(()) => Box::pin(self.routes.oneshot(request)).await.unwrap_or_else(|never| match never {}),
-            Err(TokenProblem::Missing) => protocol::rejection(&Rejection::TokenMissing).map(Body::from),
+            Err(TokenProblem::Missing) => protocol::rejection(&ProtocolError::TokenMissing).map(Body::from),
             Err(problem @ TokenProblem::Wrong) => {
-                let refused = Rejection::TokenRefused { code: "token_malformed", message: problem.to_string() };
+                let refused = ProtocolError::TokenRefused { code: "token_malformed", message: problem.to_string() };
                 protocol::rejection(&refused).map(Body::from)
             }
         }
@@ -71,6 +71,6 @@ async fn rotate_webhook_keys(State(gateway): State<Arc<App>>) -> Response<Body> 
 async fn set_log_filter(uri: Uri) -> Response<Body> {
     match logs::set_filter(uri.query()) {
         Ok(said) => Response::new(Body::from(said)),
-        Err(problem) => protocol::rejection(&Rejection::InvalidQuery { name: "filter", problem }).map(Body::from),
+        Err(problem) => protocol::rejection(&ProtocolError::InvalidQuery { name: "filter", problem }).map(Body::from),
     }
 }

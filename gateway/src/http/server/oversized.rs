@@ -8,7 +8,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use ursula_protocol::Rejection;
+use ursula_protocol::ProtocolError;
 
 use super::HEAD_BYTES_MAX;
 use crate::app::App;
@@ -56,7 +56,7 @@ impl<S: AsyncWrite + Unpin> ExplainedRefusals<S> {
 
 /// The whole response.
 fn refusal(gateway: &App) -> Bytes {
-    let (mut head, body) = ursula_protocol::rejection(&Rejection::HeadTooLarge).into_parts();
+    let (mut head, body) = ursula_protocol::rejection(&ProtocolError::HeadTooLarge).into_parts();
     // The origin of the request is unknown, so only a gateway that allows all origins says so.
     if let Some(origin) = gateway.cors.origin(&http::HeaderMap::new()) {
         gateway.cors.apply(origin, &mut head.headers);

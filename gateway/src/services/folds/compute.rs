@@ -12,7 +12,7 @@ use ursula_common::{ContentType, Error, Offset, json, pieces};
 use ursula_folds::{Cause, FoldError, Input, Instance, Limits, patch};
 use ursula_protocol::fold::FoldEntry;
 use ursula_protocol::respond::{self, Part};
-use ursula_protocol::{Format, Rejection};
+use ursula_protocol::{Format, ProtocolError};
 
 use super::FoldRequestError;
 use super::activity::Activity;
@@ -289,6 +289,6 @@ impl Computer {
 
     fn refusal(&self, program: &Program, error: &FoldError) -> FoldRequestError {
         let reason = self.problem(error).to_string();
-        Rejection::FoldFailed { fold: program.fold.id().to_owned(), reason }.into()
+        ProtocolError::FoldFailed { fold: program.fold.id().to_owned(), reason }.into()
     }
 }

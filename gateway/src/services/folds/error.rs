@@ -1,7 +1,7 @@
 //! Why a request for a fold or a state failed.
 
 use ursula_common::Error;
-use ursula_protocol::Rejection;
+use ursula_protocol::ProtocolError;
 
 use crate::backoff::Temporary;
 
@@ -11,7 +11,7 @@ pub(crate) enum FoldRequestError {
     /// The storage nodes refused something.
     Stored(Error),
     /// The fold, or the request for it, cannot be used.
-    Refused(Rejection),
+    Refused(ProtocolError),
 }
 
 impl From<Error> for FoldRequestError {
@@ -20,8 +20,8 @@ impl From<Error> for FoldRequestError {
     }
 }
 
-impl From<Rejection> for FoldRequestError {
-    fn from(rejection: Rejection) -> FoldRequestError {
+impl From<ProtocolError> for FoldRequestError {
+    fn from(rejection: ProtocolError) -> FoldRequestError {
         FoldRequestError::Refused(rejection)
     }
 }
@@ -30,7 +30,7 @@ impl Temporary for FoldRequestError {
     fn is_temporary(&self) -> bool {
         match self {
             FoldRequestError::Stored(error) => error.is_temporary(),
-            FoldRequestError::Refused(rejection) => *rejection == Rejection::StatePending,
+            FoldRequestError::Refused(rejection) => *rejection == ProtocolError::StatePending,
         }
     }
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use tokio::sync::Semaphore;
 use ursula_common::{BucketName, Error};
 use ursula_folds::{Fold, FoldError, Limits};
-use ursula_protocol::Rejection;
+use ursula_protocol::ProtocolError;
 use ursula_protocol::fold::FoldEntry;
 
 use super::FoldRequestError;
@@ -57,7 +57,7 @@ impl Programs {
         if let Some(program) = self.by_version.lock().unwrap_or_else(PoisonError::into_inner).get(&entry.version) {
             return Ok(program.clone());
         }
-        let failed = |reason: String| Rejection::FoldFailed { fold: entry.name.clone(), reason };
+        let failed = |reason: String| ProtocolError::FoldFailed { fold: entry.name.clone(), reason };
         let compiled = match &entry.module {
             None => Fold::parse(&entry.version),
             Some(module) => match self.modules.read(bucket, module).await {

@@ -5,7 +5,7 @@ use ursula_common::limits::LIST_ITEMS_MAX;
 use ursula_common::verb::Op;
 use ursula_common::{BucketName, Error, StreamKey, StreamName};
 use ursula_folds::Fold;
-use ursula_protocol::Rejection;
+use ursula_protocol::ProtocolError;
 use ursula_protocol::fold::{FoldEntry, PushFoldParts};
 
 use super::{FoldRequestError, Folds, modules, tables};
@@ -19,11 +19,11 @@ impl Folds {
             true => self.0.programs.compile(body.clone()).await?,
             false => {
                 let problem = "it is neither a WASM module nor the text of a built-in fold";
-                let text = str::from_utf8(&body).map_err(|_| Rejection::InvalidFold(problem.to_owned()))?;
+                let text = str::from_utf8(&body).map_err(|_| ProtocolError::InvalidFold(problem.to_owned()))?;
                 Fold::parse(text.trim_start_matches('\u{feff}').trim())
             }
         };
-        let fold = compiled.map_err(|error| Rejection::InvalidFold(error.to_string()))?;
+        let fold = compiled.map_err(|error| ProtocolError::InvalidFold(error.to_string()))?;
         let mut entry = FoldEntry {
             name: name.as_str().to_owned(),
             prefix: prefix.clone(),
@@ -58,7 +58,8 @@ impl Folds {
 
     /// Removes a fold.
     pub(crate) async fn remove(&self, bucket: &BucketName, name: &str) -> Result<(), FoldRequestError> {
-        let removed = self.0.tables.change(bucket, |table| table.remove(name).ok_or(Rejection::FoldNotFound)).await?;
+        let removed =
+            self.0.tables.change(bucket, |table| table.remove(name).ok_or(ProtocolError::FoldNotFound)).await?;
         self.collect_garbage(bucket, Some(removed));
         Ok(())
     }

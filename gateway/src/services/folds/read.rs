@@ -11,7 +11,7 @@ use ursula_common::verb::{ReadFrom, StreamInfo};
 use ursula_common::{Error, Millis, Offset, StreamKey};
 use ursula_protocol::fold::{FoldEntry, FoldTable, chosen};
 use ursula_protocol::respond::StateHead;
-use ursula_protocol::{Format, Rejection};
+use ursula_protocol::{Format, ProtocolError};
 
 use super::compute::Job;
 use super::snapshots::{Published, is_trimmed};
@@ -71,7 +71,7 @@ impl Folds {
         loop {
             let table = self.0.tables.recent(&key.bucket).await?;
             let info = self.0.cluster.describe_with_touch(key, touch).await?;
-            let fold = fold_of(&table, key, &info).ok_or(Rejection::StateNotFound)?.clone();
+            let fold = fold_of(&table, key, &info).ok_or(ProtocolError::StateNotFound)?.clone();
             let until = self.position(key, &info, from).await?;
             match self.try_read(key, &info, &fold, (from, until), deadline).await {
                 Ok(Some(state)) => return Ok(StreamState { info, fold, state }),
@@ -83,7 +83,7 @@ impl Folds {
                 Err(error) => return Err(error),
             }
             if Instant::now() >= deadline {
-                return Err(Rejection::StatePending.into());
+                return Err(ProtocolError::StatePending.into());
             }
             backoff.wait().await;
         }
@@ -178,7 +178,7 @@ impl Folds {
             folds.account(&job, state)
         };
         match timeout_at(deadline, tokio::spawn(work)).await {
-            Err(_) => Err(Rejection::StatePending.into()),
+            Err(_) => Err(ProtocolError::StatePending.into()),
             Ok(Err(_)) => Err(Error::Unavailable.into()),
             Ok(Ok(state)) => state,
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quick_cache::sync::Cache;
 use tokio::time::Instant;
 use ursula_common::{BucketName, Error};
-use ursula_protocol::Rejection;
+use ursula_protocol::ProtocolError;
 use ursula_protocol::fold::FoldTable;
 
 use super::FoldRequestError;
@@ -70,7 +70,7 @@ impl Tables {
     pub(super) async fn change<T>(
         &self,
         bucket: &BucketName,
-        change: impl Fn(&mut FoldTable) -> Result<T, Rejection>,
+        change: impl Fn(&mut FoldTable) -> Result<T, ProtocolError>,
     ) -> Result<T, FoldRequestError> {
         let change = |table: Option<FoldTable>| {
             let mut table = table.unwrap_or_default();
