@@ -63,6 +63,8 @@ pub struct Options {
     pub node_env: Vec<(String, String)>,
     /// Additional flags of each gateway.
     pub gateway_flags: Vec<String>,
+    /// Settings of each gateway, as lines of TOML.
+    pub gateway_settings: String,
 }
 
 impl Default for Options {
@@ -77,6 +79,7 @@ impl Default for Options {
             node_flags: Vec::new(),
             node_env: Vec::new(),
             gateway_flags: Vec::new(),
+            gateway_settings: String::new(),
         }
     }
 }
@@ -278,6 +281,13 @@ impl Cluster {
                 }
                 args.extend(self.options.gateway_flags.clone());
             }
+        }
+        if matches!(member, Member::Gateway(_)) && !self.options.gateway_settings.is_empty() {
+            let (file, table) =
+                (self.folder.path().join("gateway.toml"), if self.is_single() { "[gateway]\n" } else { "" });
+            std::fs::write(&file, format!("{table}{}", self.options.gateway_settings))
+                .expect("a file for the settings");
+            args.extend(["--config".to_owned(), file.display().to_string()]);
         }
         args.extend(self.tls_flags(member));
         args

@@ -17,8 +17,11 @@ pub trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Socket for S {}
 
+/// A connection that is being opened.
+pub type Opening = Pin<Box<dyn Future<Output = io::Result<Box<dyn Socket>>> + Send>>;
+
 /// Opens a connection to an address.
-pub type Connect = dyn Fn(String) -> Pin<Box<dyn Future<Output = io::Result<Box<dyn Socket>>> + Send>> + Send + Sync;
+pub type Connect = dyn Fn(String) -> Opening + Send + Sync;
 
 /// The current addresses of the gateways, and how to connect. A stopped gateway has none.
 pub struct Gateways {
@@ -131,6 +134,11 @@ impl Client {
     /// Uses one gateway only.
     pub(crate) fn staying(gateways: Arc<Gateways>, at: usize) -> Client {
         Client { stays: true, ..Client::new(gateways, at) }
+    }
+
+    /// The index of the current gateway.
+    pub(crate) fn gateway(&self) -> usize {
+        self.at % self.gateways.count().max(1)
     }
 
     /// Changes to the next gateway.

@@ -5,6 +5,7 @@ mod answer;
 mod client;
 mod ledger;
 mod load;
+mod model;
 mod nemesis;
 mod program;
 mod record;
@@ -12,9 +13,11 @@ mod report;
 mod run;
 mod violation;
 
-pub use client::{Connect, Gateways, Socket};
+pub use client::{Connect, Gateways, Opening, Socket};
 pub use ledger::{Ledger, Limits, Page, Promised, Restored, Shot, Since};
-pub use load::{Ended, Found, LoadOptions, OFFLOADED, Packed, Tasks};
+pub use load::{
+    Ended, FOLD_SNAPSHOT_AFTER_BYTES, FeatureOptions, Found, Listener, LoadOptions, OFFLOADED, Packed, Tasks,
+};
 pub use nemesis::Kind;
 pub use program::Program;
 pub use record::{Format, Record, Tag};

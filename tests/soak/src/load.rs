@@ -4,6 +4,7 @@
 //! closes it. The old stream is read completely and then deleted, or kept until the end. So memory is bounded here
 //! and in the server.
 
+mod features;
 mod finale;
 mod follow;
 mod found;
@@ -11,22 +12,24 @@ mod keep;
 mod life;
 mod lifetimes;
 mod loss;
+mod options;
 mod probe;
 mod publish;
 mod read;
 mod write;
 
+pub use features::{FOLD_SNAPSHOT_AFTER_BYTES, Listener};
 pub use found::Found;
 pub use loss::{Ended, Packed};
+pub use options::{FeatureOptions, LoadOptions, OFFLOADED};
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-use time::OffsetDateTime;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::acks::Acks;
 use crate::client::{Client, Gateways, Request};
@@ -34,87 +37,6 @@ use crate::ledger::{Ledger, Limits, Since};
 use crate::record::{Format, Record, Tag, offset};
 use crate::violation::{Findings, Violation, ViolationKind};
 use crate::{answer::Answer, answer::Done};
-
-/// The amount and the kinds of load.
-#[derive(Debug, Clone)]
-pub struct LoadOptions {
-    /// The seed of random choices and of stream names.
-    pub seed: u64,
-    /// The number of slots: streams with writers.
-    pub slots: usize,
-    /// Connections that append, each to several streams in turn. A stream has one to three writers.
-    pub writers: usize,
-    /// Live readers, half of them with long polls and half with event streams.
-    pub followers: usize,
-    /// Connections that read from the start or from random offsets.
-    pub auditors: usize,
-    /// Readers that request tails at a fixed rate, each at one gateway.
-    pub probes: usize,
-    /// Connections that create, fork, close, delete and recreate streams.
-    pub lives: usize,
-    /// Connections that trim streams and publish snapshots. With any of them, some streams have a retention.
-    pub keepers: usize,
-    /// Connections that create streams with a time to live, an expiry or a retention by age. They require that at
-    /// most one clock is wrong at a time; otherwise the right time is unknown.
-    pub lifetimes: usize,
-    /// The clock of the clients.
-    pub time_of_day: fn() -> OffsetDateTime,
-    /// Whether some streams are in a bucket with `Bucket-Ack: offloaded`.
-    pub offloaded: bool,
-    /// The number of records after which a stream is replaced.
-    pub records_max: usize,
-    /// The limit of appends per second, if any.
-    pub rate: Option<f64>,
-    /// The number of times that the usual record size is doubled; at most 15.
-    pub doublings: u32,
-    /// How long a fault is meant to stop the whole cluster. Requests are repeated for that much longer.
-    pub planned_outage: Duration,
-}
-
-impl Default for LoadOptions {
-    fn default() -> Self {
-        LoadOptions {
-            seed: 1,
-            slots: 240,
-            writers: 64,
-            followers: 60,
-            auditors: 2,
-            probes: 2,
-            lives: 4,
-            keepers: 1,
-            lifetimes: 0,
-            time_of_day: OffsetDateTime::now_utc,
-            offloaded: false,
-            records_max: 10_000,
-            rate: None,
-            doublings: 0,
-            planned_outage: Duration::ZERO,
-        }
-    }
-}
-
-/// The bucket with `Bucket-Ack: offloaded`.
-pub const OFFLOADED: &str = "offloaded";
-/// One of this many streams is in that bucket, if it is used.
-const OFFLOADED_EVERY: u32 = 3;
-
-impl LoadOptions {
-    fn path(&self, index: u32, incarnation: u32) -> String {
-        let is_offloaded = self.offloaded && index % OFFLOADED_EVERY == OFFLOADED_EVERY - 1;
-        let bucket = if is_offloaded { OFFLOADED } else { "v1/stream" };
-        format!("/{bucket}/soak-{}/{index}-{incarnation}", self.seed)
-    }
-
-    /// How long a request is repeated.
-    fn outage_max(&self) -> Duration {
-        OUTAGE_MAX + self.planned_outage
-    }
-
-    /// The retention of the streams in a slot.
-    fn limits(&self, slot: u32) -> Limits {
-        Limits { snapshot: self.keepers > 0 && slot.is_multiple_of(2), ..Limits::default() }
-    }
-}
 
 /// Counters of the run.
 #[derive(Debug, Default)]
@@ -212,6 +134,7 @@ pub(crate) struct Shared {
     pub(crate) findings: Findings,
     pub(crate) acks: Acks,
     pub(crate) counters: Counters,
+    pub(crate) checked: features::Checked,
     slots: Vec<Slot>,
     census: Mutex<loss::Census>,
     /// Closed streams that are read again at the end of the run.
@@ -219,7 +142,9 @@ pub(crate) struct Shared {
     retiring: Mutex<JoinSet<()>>,
     /// Streams that expire during the run.
     ending: Mutex<Vec<(Arc<Stream>, lifetimes::Lifetime)>>,
-    stop: AtomicBool,
+    began: Instant,
+    /// When the load was told to end.
+    stopped: OnceLock<Instant>,
 }
 
 /// The timeout of a response. It is longer than an election and shorter than the timeout of a gateway, so some
@@ -232,7 +157,12 @@ const OUTAGE_MAX: Duration = Duration::from_secs(60);
 
 impl Shared {
     pub(crate) fn stops(&self) -> bool {
-        self.stop.load(Ordering::SeqCst)
+        self.stopped.get().is_some()
+    }
+
+    /// Whether the faults ended so long ago that every task should have finished.
+    fn is_overdue(&self) -> bool {
+        self.stopped.get().is_some_and(|stopped| stopped.elapsed() > OUTAGE_MAX * 3 / 2)
     }
 
     fn client(&self, at: usize) -> Client {
@@ -373,7 +303,8 @@ impl Load {
     /// Creates the streams and starts all tasks.
     pub(crate) fn start(options: LoadOptions, gateways: Arc<Gateways>) -> std::io::Result<Load> {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-        let tasks = runtime.block_on(Tasks::start(options, gateways));
+        let listener = runtime.block_on(Listener::on_loopback())?;
+        let tasks = runtime.block_on(Tasks::start(options, gateways, listener));
         Ok(Load { shared: tasks.shared.clone(), runtime, tasks })
     }
 
@@ -393,7 +324,7 @@ pub struct Tasks {
 
 impl Tasks {
     /// Creates the streams and starts all tasks.
-    pub async fn start(options: LoadOptions, gateways: Arc<Gateways>) -> Tasks {
+    pub async fn start(options: LoadOptions, gateways: Arc<Gateways>, listener: Listener) -> Tasks {
         let formats = [Format::Text, Format::Json, Format::Text, Format::Binary];
         let slot = |index: usize| {
             let (format, index) = (formats[index % formats.len()], index as u32);
@@ -412,9 +343,11 @@ impl Tasks {
             kept: Mutex::default(),
             retiring: Mutex::default(),
             ending: Mutex::default(),
-            stop: AtomicBool::new(false),
+            checked: features::Checked::default(),
+            began: Instant::now(),
+            stopped: OnceLock::new(),
         });
-        let (writers, readers) = start_tasks(&shared).await;
+        let (writers, readers) = start_tasks(&shared, listener).await;
         Tasks { shared, writers, readers }
     }
 
@@ -435,7 +368,7 @@ impl Tasks {
     /// Ends all tasks, then reads every stream whole by way of every gateway.
     pub async fn finish(mut self) -> Ended {
         let shared = self.shared;
-        shared.stop.store(true, Ordering::SeqCst);
+        shared.stopped.get_or_init(Instant::now);
         let ended = async { while self.writers.join_next().await.is_some() {} };
         let ended = timeout(2 * OUTAGE_MAX, ended).await;
         // Live readers would wait for events that never come.
@@ -451,7 +384,11 @@ impl Tasks {
     }
 }
 
-async fn start_tasks(shared: &Arc<Shared>) -> (JoinSet<()>, JoinSet<()>) {
+async fn start_tasks(shared: &Arc<Shared>, listener: Listener) -> (JoinSet<()>, JoinSet<()>) {
+    let (mut writers, mut readers) = (JoinSet::new(), JoinSet::new());
+    if shared.options.features.is_some() {
+        writers.spawn(shared.clone().run_features(listener));
+    }
     let mut client = shared.client(0);
     if shared.options.offloaded {
         shared.create_offloaded(&mut client).await;
@@ -459,7 +396,6 @@ async fn start_tasks(shared: &Arc<Shared>) -> (JoinSet<()>, JoinSet<()>) {
     for slot in &shared.slots {
         shared.create(&mut client, &slot.current()).await;
     }
-    let (mut writers, mut readers) = (JoinSet::new(), JoinSet::new());
     for index in 0..shared.options.writers {
         writers.spawn(shared.clone().write(index));
     }

@@ -7,7 +7,7 @@ use std::process::{Command, ExitCode};
 use std::time::Duration;
 
 use clap::{Parser, ValueEnum};
-use ursula_soak::{Kind, LoadOptions, Program, RunOptions, run};
+use ursula_soak::{FeatureOptions, Kind, LoadOptions, Program, RunOptions, run};
 use ursula_tests::Options;
 
 /// Tests a cluster of real processes under load and faults, and checks every response.
@@ -68,6 +68,9 @@ struct Cli {
     /// Live readers.
     #[arg(long, default_value_t = LoadOptions::default().followers)]
     followers: usize,
+    /// Leave out the load of many-stream reads, states, subscriptions and quotas.
+    #[arg(long)]
+    no_features: bool,
     /// Program of a client library that writes and follows streams meanwhile, and checks them: see
     /// clients/testing/README.md. It needs --faults.
     #[arg(long, value_name = "COMMAND", requires = "faults")]
@@ -127,6 +130,7 @@ fn main() -> ExitCode {
     if can_mount {
         node_flags.extend(["--disk-reserve-bytes".to_owned(), DISK_RESERVE_BYTES.to_string()]);
     }
+    let calm = if kinds.is_empty() { Duration::MAX } else { Duration::ZERO };
     let options = RunOptions {
         cluster: Options {
             nodes: if cli.in_memory { cli.nodes.min(1) } else { cli.nodes },
@@ -148,6 +152,7 @@ fn main() -> ExitCode {
             lifetimes: cli.lifetimes,
             records_max: cli.records,
             rate: cli.rate,
+            features: (!cli.no_features).then_some(FeatureOptions { calm, steady_clocks: true }),
             ..LoadOptions::default()
         },
         kinds,

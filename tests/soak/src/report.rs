@@ -42,7 +42,7 @@ impl Report {
         memory: Vec<(String, u64)>,
     ) -> Report {
         let counters = &shared.counters;
-        let counts = vec![
+        let mut counts = vec![
             ("unknown", load(&counters.unknown)),
             ("refused", load(&counters.refused)),
             ("lifecycle", load(&counters.lifecycle)),
@@ -51,6 +51,7 @@ impl Report {
             ("live_readers_resumed", load(&counters.resumed)),
             ("streams_read_whole", load(&counters.whole)),
         ];
+        counts.extend(shared.checked.counts());
         let violations = shared.findings.counts();
         let good = violations.is_empty() && missing.is_empty();
         let acked = load(&counters.acked);

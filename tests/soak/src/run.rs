@@ -8,7 +8,7 @@ use std::time::Duration;
 use ursula_tests::{Cluster, Options};
 
 use crate::client::Gateways;
-use crate::load::{Load, LoadOptions, Shared};
+use crate::load::{FOLD_SNAPSHOT_AFTER_BYTES, Load, LoadOptions, Shared};
 use crate::nemesis::{Kind, Nemesis, Strike};
 use crate::program::{Program, Running};
 use crate::report::{self, Report};
@@ -48,7 +48,12 @@ const STEP: Duration = Duration::from_millis(200);
 /// # Errors
 /// If it cannot start.
 pub fn run(options: RunOptions, tell: &mut dyn FnMut(&str)) -> std::io::Result<Report> {
-    let mut cluster = Cluster::start(options.cluster.clone());
+    let mut layout = options.cluster.clone();
+    if options.load.features.is_some() {
+        layout.gateway_settings +=
+            &format!("webhook_loopback = true\nfold_snapshot_after_bytes = {FOLD_SNAPSHOT_AFTER_BYTES}\n");
+    }
+    let mut cluster = Cluster::start(layout);
     let gateways = Arc::new(Gateways::over_tcp());
     gateways.set(cluster.gateways());
     let load = Load::start(options.load.clone(), gateways.clone())?;

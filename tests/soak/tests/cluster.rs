@@ -4,7 +4,7 @@ use std::fs::File;
 use std::path::Path;
 use std::time::Duration;
 
-use ursula_soak::{Kind, LoadOptions, Program, RunOptions, run};
+use ursula_soak::{FeatureOptions, Kind, LoadOptions, Program, RunOptions, run};
 use ursula_tests::{Options, TypeScriptClient, program};
 
 /// Appends stop when less than half of it is free.
@@ -12,9 +12,17 @@ const DISK_BYTES: u64 = 2 << 30;
 
 fn options(kinds: &[Kind], faults: usize, appends: u64) -> RunOptions {
     let gateway_flags = ["--long-poll-timeout-ms", "1000"].map(str::to_owned).into();
+    let features = Some(FeatureOptions { calm: Duration::ZERO, steady_clocks: true });
     RunOptions {
         cluster: Options { gateway_flags, ..Options::default() },
-        load: LoadOptions { slots: 60, writers: 24, followers: 20, records_max: 2000, ..LoadOptions::default() },
+        load: LoadOptions {
+            slots: 60,
+            writers: 24,
+            followers: 20,
+            records_max: 2000,
+            features,
+            ..LoadOptions::default()
+        },
         kinds: kinds.to_vec(),
         fatal: false,
         hang_max: Duration::from_secs(5),
@@ -76,7 +84,15 @@ fn serves(command: String) {
     ];
     let options = options(&kinds.concat(), kinds.concat().len(), 0);
     // The load of the soak test only shows when the cluster has recovered.
-    let load = LoadOptions { slots: 8, writers: 4, followers: 2, auditors: 0, lives: 0, ..options.load.clone() };
+    let load = LoadOptions {
+        slots: 8,
+        writers: 4,
+        followers: 2,
+        auditors: 0,
+        lives: 0,
+        features: None,
+        ..options.load.clone()
+    };
     good(RunOptions { load, program: Some(Program { command, messages: 200_000 }), ..options });
 }
 

@@ -1,5 +1,6 @@
 //! The findings of a load, for its caller.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -29,6 +30,11 @@ impl Found {
     /// Whether each stream has accepted one.
     pub fn is_served(&self) -> bool {
         self.0.acks.have_come()
+    }
+
+    /// How often the models of many-stream reads, states, subscriptions and quotas have checked each kind of response.
+    pub fn checked(&self) -> BTreeMap<&'static str, u64> {
+        self.0.checked.counts()
     }
 
     /// The number of acknowledged appends.

@@ -14,8 +14,9 @@ use tokio::time::{Duration, Instant, sleep};
 use crate::answer::{Answer, Done};
 use crate::client::{Client, Request};
 use crate::ledger::{Ledger, Limits};
+use crate::load::options::OFFLOADED_EVERY;
 use crate::load::read::EARLIEST;
-use crate::load::{OFFLOADED_EVERY, PATIENCE, Shared, Stream, count};
+use crate::load::{PATIENCE, Shared, Stream, count};
 use crate::record::{Format, Tag};
 use crate::violation::{Violation, ViolationKind};
 

@@ -1,0 +1,101 @@
+//! The amount and the kinds of load.
+
+use std::time::Duration;
+
+use time::OffsetDateTime;
+
+use crate::ledger::Limits;
+use crate::load::OUTAGE_MAX;
+
+/// The amount and the kinds of load.
+#[derive(Debug, Clone)]
+pub struct LoadOptions {
+    /// The seed of random choices and of stream names.
+    pub seed: u64,
+    /// The number of slots: streams with writers.
+    pub slots: usize,
+    /// Connections that append, each to several streams in turn. A stream has one to three writers.
+    pub writers: usize,
+    /// Live readers, half of them with long polls and half with event streams.
+    pub followers: usize,
+    /// Connections that read from the start or from random offsets.
+    pub auditors: usize,
+    /// Readers that request tails at a fixed rate, each at one gateway.
+    pub probes: usize,
+    /// Connections that create, fork, close, delete and recreate streams.
+    pub lives: usize,
+    /// Connections that trim streams and publish snapshots. With any of them, some streams have a retention.
+    pub keepers: usize,
+    /// Connections that create streams with a time to live, an expiry or a retention by age. They require that at
+    /// most one clock is wrong at a time; otherwise the right time is unknown.
+    pub lifetimes: usize,
+    /// The clock of the clients.
+    pub time_of_day: fn() -> OffsetDateTime,
+    /// Whether some streams are in a bucket with `Bucket-Ack: offloaded`.
+    pub offloaded: bool,
+    /// The number of records after which a stream is replaced.
+    pub records_max: usize,
+    /// The limit of appends per second, if any.
+    pub rate: Option<f64>,
+    /// The number of times that the usual record size is doubled; at most 15.
+    pub doublings: u32,
+    /// How long a fault is meant to stop the whole cluster. Requests are repeated for that much longer.
+    pub planned_outage: Duration,
+    /// The load of many-stream reads, states, subscriptions and quotas, if it runs.
+    pub features: Option<FeatureOptions>,
+}
+
+/// What the models of many-stream reads and states may assume.
+#[derive(Debug, Clone, Copy)]
+pub struct FeatureOptions {
+    /// No fault begins within this time after the start of the load.
+    pub calm: Duration,
+    /// Whether storage nodes ignore jumps of their clocks, as real processes do. Gateways must do so in any case.
+    pub steady_clocks: bool,
+}
+
+impl Default for LoadOptions {
+    fn default() -> Self {
+        LoadOptions {
+            seed: 1,
+            slots: 240,
+            writers: 64,
+            followers: 60,
+            auditors: 2,
+            probes: 2,
+            lives: 4,
+            keepers: 1,
+            lifetimes: 0,
+            time_of_day: OffsetDateTime::now_utc,
+            offloaded: false,
+            records_max: 10_000,
+            rate: None,
+            doublings: 0,
+            planned_outage: Duration::ZERO,
+            features: None,
+        }
+    }
+}
+
+/// The bucket with `Bucket-Ack: offloaded`.
+pub const OFFLOADED: &str = "offloaded";
+/// One of this many streams is in that bucket, if it is used.
+pub(super) const OFFLOADED_EVERY: u32 = 3;
+
+impl LoadOptions {
+    pub(super) fn path(&self, index: u32, incarnation: u32) -> String {
+        let is_offloaded = self.offloaded && index % OFFLOADED_EVERY == OFFLOADED_EVERY - 1;
+        let bucket = if is_offloaded { OFFLOADED } else { "v1/stream" };
+        format!("/{bucket}/soak-{}/{index}-{incarnation}", self.seed)
+    }
+
+    /// How long a request is repeated.
+    pub(super) fn outage_max(&self) -> Duration {
+        OUTAGE_MAX + self.planned_outage
+    }
+
+    /// The retention of the streams in a slot.
+    pub(super) fn limits(&self, slot: u32) -> Limits {
+        Limits { snapshot: self.keepers > 0 && slot.is_multiple_of(2), ..Limits::default() }
+    }
+}
