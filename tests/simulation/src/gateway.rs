@@ -2,27 +2,47 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
-use ursula_gateway::{Gateway, GatewayConfig, Seed, serve_socket};
+use ursula_gateway::{Executor, Gateway, GatewayConfig, Platform, Seed, serve_socket};
+use ursula_soak::FOLD_SNAPSHOT_AFTER_BYTES;
 
 use crate::clock::SimulatedClock;
 use crate::network;
+use crate::plan::Plan;
 
 /// The host of gateway number `index`.
 pub(crate) fn host(index: usize) -> String {
     format!("gateway-{index}")
 }
 
+/// How long a fold waits for a thread: usually a moment, and sometimes long enough for its stream to change.
+fn fold_delay() -> Duration {
+    Duration::from_millis(rand::random_range(0..=if rand::random_ratio(1, 30) { 400 } else { 3 }))
+}
+
 /// Serves forever. `nodes` are hosts of storage nodes.
-pub(crate) async fn run(nodes: Vec<String>, op_timeout_ms: u64, clock: Arc<SimulatedClock>) -> io::Result<()> {
+pub(crate) async fn run(nodes: Vec<String>, plan: Plan, clock: Arc<SimulatedClock>) -> io::Result<()> {
     let seed = |host: &String| {
         let name = network::address(host);
         let channel = network::connect(&name).map_err(io::Error::other)?;
         Ok::<_, io::Error>(Seed { name, channel })
     };
-    let config = GatewayConfig { op_timeout_ms, ..GatewayConfig::default() };
+    let has_features = plan.load.features.is_some();
+    let config = GatewayConfig {
+        op_timeout_ms: plan.op_timeout_ms,
+        fold_threads: 1,
+        fold_snapshot_after_bytes: FOLD_SNAPSHOT_AFTER_BYTES,
+        webhook_loopback: has_features,
+        ..GatewayConfig::default()
+    };
     let seeds = nodes.iter().map(seed).collect::<Result<_, _>>()?;
-    let gateway = Gateway::start_over(config, seeds, Arc::new(network::connect), clock)?;
+    let (connect, network) = (Arc::new(network::connect), Arc::new(network::ToClients));
+    let gateway =
+        Gateway::start_on(config, seeds, Platform { connect, clock, network, executor: Executor::Inline(fold_delay) })?;
+    if has_features {
+        gateway.start_waking();
+    }
     let listener = network::listen().await?;
     loop {
         let (socket, _) = listener.accept().await?;

@@ -95,7 +95,8 @@ impl Machine {
             recent_bytes: plan.recent_bytes,
             section_bytes: SECTION_BYTES,
         };
-        let clock = if plan.load.lifetimes > 0 { SimulatedClock::steady() } else { SimulatedClock::default() };
+        let is_steady = plan.load.lifetimes > 0 || plan.load.features.is_some_and(|features| features.steady_clocks);
+        let clock = if is_steady { SimulatedClock::steady() } else { SimulatedClock::default() };
         let machine = Machine {
             host,
             disk: FaultIo::new(DISK_BYTES),

@@ -1,21 +1,28 @@
-//! Simulated connections for gRPC.
+//! Simulated connections for gRPC and webhooks.
 
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use futures_util::{Stream, stream};
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt as _, Stream, stream};
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
 use tower::service_fn;
 use turmoil::net::{TcpListener, TcpStream};
+use ursula_gateway::{Network, Socket};
 use ursula_proto::{ChannelError, NodeChannel};
+use ursula_soak::{Listener, Opening};
 
 /// The port of storage nodes and gateways.
 pub(crate) const PORT: u16 = 4438;
+
+/// The host of the load.
+pub(crate) const CLIENTS: &str = "clients";
 
 /// The address of a host.
 pub(crate) fn address(host: &str) -> String {
@@ -34,6 +41,29 @@ pub(crate) fn connect(address: &str) -> Result<NodeChannel, ChannelError> {
 /// A listener on this host.
 pub(crate) async fn listen() -> io::Result<TcpListener> {
     TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT)).await
+}
+
+/// The receiver of webhooks on this host, which must be [`CLIENTS`].
+pub(crate) async fn listen_for_webhooks() -> io::Result<Listener> {
+    let listener = Arc::new(listen().await?);
+    let accept = move || -> Opening {
+        let listener = listener.clone();
+        Box::pin(async move { Ok(Box::new(listener.accept().await?.0) as Box<dyn ursula_soak::Socket>) })
+    };
+    Ok(Listener { url: format!("http://localhost:{PORT}"), accept: Box::new(accept) })
+}
+
+/// The network of webhooks. The receiver has no TLS, so gateways know it as `localhost`; it is on the simulated host of the load.
+pub(crate) struct ToClients;
+
+impl Network for ToClients {
+    fn resolve<'a>(&'a self, _: &'a str, port: u16) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
+        async move { Ok(vec![(Ipv4Addr::LOCALHOST, port).into()]) }.boxed()
+    }
+
+    fn connect(&self, to: SocketAddr) -> BoxFuture<'_, io::Result<Socket>> {
+        async move { Ok(Box::new(TcpStream::connect((CLIENTS, to.port())).await?) as Socket) }.boxed()
+    }
 }
 
 /// The connections that a listener accepts.

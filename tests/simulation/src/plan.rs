@@ -5,7 +5,7 @@ use std::time::Duration;
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use ursula_soak::LoadOptions;
+use ursula_soak::{FeatureOptions, LoadOptions};
 use ursula_storage_node::Work;
 
 use crate::clock;
@@ -16,6 +16,9 @@ const ACCIDENT_EVERY: u64 = 200;
 const ACCIDENT_FIRST: u64 = 100;
 /// Duration of other faults after an accident, which takes long itself.
 const TIME_AFTER_ACCIDENT: Duration = Duration::from_secs(2);
+
+/// Seeds with these last digits have the load of many-stream reads, states, subscriptions and quotas, unless they end with a restore.
+const FEATURE_DIGITS: [u64; 3] = [4, 7, 9];
 
 /// The plan of a simulation.
 #[derive(Debug, Clone)]
@@ -152,6 +155,7 @@ impl Plan {
             // Large records fill segments and memory.
             doublings: choose(&[0, 0, 4, 5]) as u32,
             planned_outage: Duration::ZERO,
+            features: None,
         };
         let mut plan = Plan {
             seed,
@@ -222,6 +226,17 @@ impl Plan {
             if let Some(Accident::Hang { disks: Disks::All, time, .. }) = plan.accident {
                 plan.load.planned_outage = time;
             }
+        }
+        if FEATURE_DIGITS.contains(&(seed % 10)) && plan.loss.is_none() {
+            // Gateways publish the first states after 5 s.
+            let calm = Duration::from_secs(choose(&[1, 2, 6]));
+            let features = Some(FeatureOptions { calm, steady_clocks: choose(&[0, 1, 1]) > 0 });
+            plan.gateways = choose(&[1, 2, 2, 2]) as usize;
+            plan.groups = choose(&[1, 2, 2, 3]) as u32;
+            // The other load makes room, so that these seeds do not take much longer.
+            let (rate, followers) = (Some(10.0), plan.load.followers.min(1));
+            plan.load =
+                LoadOptions { features, rate, followers, auditors: 0, probes: 0, lives: 0, keepers: 0, ..plan.load };
         }
         plan
     }

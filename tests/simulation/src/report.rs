@@ -42,13 +42,19 @@ pub fn report(plan: &Plan, verbose: bool, trace: bool, tell: &mut dyn FnMut(&str
             .map(|said| format!("a node reports damage, but its files were not changed: {said}"));
         outcome.violations.extend(complaint);
     }
-    let Outcome { violations, acked, faults, time, disk_calls, .. } = &outcome;
+    let Outcome { violations, acked, checked, faults, time, disk_calls, .. } = &outcome;
     if verbose {
         faults.iter().for_each(|fault| tell(fault));
     }
     violations.iter().for_each(|violation| tell(violation));
     let (count, seconds) = (faults.len(), time.as_secs_f64());
     tell(&format!("seed {}: {acked} appends, {count} faults, {seconds:.3} s, {disk_calls} calls of disks", plan.seed));
+    if !checked.is_empty() {
+        tell(&format!(
+            "checked: {}",
+            checked.iter().map(|(what, count)| format!("{count} {what}")).collect::<Vec<_>>().join(", ")
+        ));
+    }
     if trace {
         let (hash, events) = fingerprint.get();
         tell(&format!("fingerprint {hash:016x} of {events} events"));

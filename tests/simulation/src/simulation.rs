@@ -1,5 +1,6 @@
 //! A simulation from start to end: forms a cluster, runs load and faults, repairs everything, and reads all streams.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -37,6 +38,8 @@ pub struct Outcome {
     pub violations: Vec<String>,
     /// Number of acknowledged appends.
     pub acked: u64,
+    /// How often the models of the features have checked each kind of response.
+    pub checked: BTreeMap<&'static str, u64>,
     /// Faults in order.
     pub faults: Vec<String>,
     /// Simulated duration.
@@ -112,7 +115,7 @@ fn run(plan: &Plan) -> Outcome {
     let hosts = world.add_nodes(plan, "node", Arc::default());
     world.add_gateways(plan);
     let orders = world.add_operator(plan.seed, "operator", hosts);
-    world.sim.client("clients", run_load(plan.clone(), desk.clone()));
+    world.sim.client(network::CLIENTS, run_load(plan.clone(), desk.clone()));
     world.form(plan, &orders);
     desk.begin.send_replace(true);
     let mut nemesis = Nemesis::new(plan, orders.clone(), world.gateway_clocks.clone());
@@ -121,10 +124,15 @@ fn run(plan: &Plan) -> Outcome {
         nemesis.run_accident(&mut world, &desk, accident);
     }
     let begun = world.sim.elapsed();
-    let end = begun + plan.time;
+    let calm = plan.load.features.map_or(Duration::ZERO, |features| features.calm);
+    let end = begun + calm + plan.time;
     // Stops at the first violation: a cluster that has violated a guarantee may not end.
     let is_good = |world: &World| world.violations.is_empty() && desk.is_good();
     world.step_until(Duration::MAX, |world, _| {
+        // The load starts a moment later, and so does its own count of the calm time.
+        if !calm.is_zero() && world.sim.elapsed() <= begun + calm + 2 * TICK {
+            return !is_good(world);
+        }
         match desk.found().is_some() || world.sim.elapsed() < begun + START_UNDER_FAULTS_MAX {
             true => nemesis.act(world),
             false => nemesis.run_scheduled(world),
@@ -151,6 +159,7 @@ fn run(plan: &Plan) -> Outcome {
     Outcome {
         violations: world.violations,
         acked: found.map_or(0, Found::acked),
+        checked: found.map(Found::checked).unwrap_or_default(),
         damaged,
         repeatedly_corrupted: world.objects.repeatedly_corrupted(),
         faults,
@@ -165,7 +174,7 @@ async fn run_load(plan: Plan, desk: Arc<LoadControl>) -> turmoil::Result {
         Box::pin(async move { Ok(Box::new(TcpStream::connect(address).await?) as Box<dyn Socket>) })
     }));
     gateways.set((0..plan.gateways).map(|index| Some(network::address(&gateway::host(index)))).collect());
-    let load = Tasks::start(plan.load, Arc::new(gateways)).await;
+    let load = Tasks::start(plan.load, Arc::new(gateways), network::listen_for_webhooks().await?).await;
     let _ = desk.found.set(load.found());
     let mut end = desk.end.subscribe();
     let how = end.wait_for(Option::is_some).await.map_or(None, |how| *how);
@@ -204,7 +213,9 @@ impl World {
             .tcp_capacity(SOCKET_CAPACITY)
             .enable_random_order()
             .build();
-        let gateway_clocks = (0..plan.gateways).map(|_| Arc::default()).collect();
+        // Leases of subscriptions need the clocks of real gateways, which ignore jumps.
+        let clock = || if plan.load.features.is_some() { SimulatedClock::steady() } else { SimulatedClock::default() };
+        let gateway_clocks = (0..plan.gateways).map(|_| Arc::new(clock())).collect();
         let (machines, all_machines, violations) = Default::default();
         let (objects, seeds) = Default::default();
         World { sim, machines, all_machines, objects, gateway_clocks, seeds, violations }
@@ -234,11 +245,11 @@ impl World {
 
     fn add_gateways(&mut self, plan: &Plan) {
         for (index, clock) in self.gateway_clocks.iter().enumerate() {
-            let (seeds, clock, op_timeout_ms) = (self.seeds.clone(), clock.clone(), plan.op_timeout_ms);
+            let (seeds, clock, plan) = (self.seeds.clone(), clock.clone(), plan.clone());
             self.sim.host(gateway::host(index), move || {
                 let hosts = seeds.lock().unwrap_or_else(PoisonError::into_inner).clone();
-                let clock = clock.clone();
-                async move { Ok(gateway::run(hosts, op_timeout_ms, clock).await?) }
+                let (plan, clock) = (plan.clone(), clock.clone());
+                async move { Ok(gateway::run(hosts, plan, clock).await?) }
             });
         }
     }

@@ -66,6 +66,14 @@ fn nightly_passes_when_power_losses_delay_the_start_of_the_load() {
     assert_eq!(failures(1_798_257_826, 1), [0; 0]);
 }
 
+#[test]
+fn reports_what_the_models_have_checked() {
+    let output = trace(24);
+    for what in ["selection_events", "states", "claims", "webhooks", "quota_decisions"] {
+        assert!(output.lines().any(|line| line.starts_with("checked: ") && line.contains(what)), "{output}");
+    }
+}
+
 /// The fingerprint of all messages of a seed, and the number of events.
 fn trace(seed: u64) -> String {
     let output = Command::new(program()).args(["--trace", "--seed", &seed.to_string()]).output().expect("it runs");
@@ -75,8 +83,8 @@ fn trace(seed: u64) -> String {
 
 #[test]
 fn a_seed_determines_the_simulation() {
-    // Seed 10 includes the loss of all nodes, and a restore.
-    let traces = [1, 2, 10].map(|seed| {
+    // Seed 10 includes the loss of all nodes, and a restore. Seed 14 has folds, subscriptions and webhooks.
+    let traces = [1, 2, 10, 14].map(|seed| {
         let first = trace(seed);
         assert!(first.contains("fingerprint"), "{first}");
         assert_eq!(first, trace(seed));
