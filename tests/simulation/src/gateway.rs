@@ -38,8 +38,9 @@ pub(crate) async fn run(nodes: Vec<String>, plan: Plan, clock: Arc<SimulatedCloc
     };
     let seeds = nodes.iter().map(seed).collect::<Result<_, _>>()?;
     let (connect, network) = (Arc::new(network::connect), Arc::new(network::ToClients));
-    let gateway =
-        Gateway::start_on(config, seeds, Platform { connect, clock, network, executor: Executor::Inline(fold_delay) })?;
+    // With small batches, finished streams leave the state of a subscription within one run.
+    let platform = Platform { connect, clock, network, executor: Executor::Inline(fold_delay), finished_batch: 1 };
+    let gateway = Gateway::start_on(config, seeds, platform)?;
     if has_features {
         gateway.start_waking();
     }
