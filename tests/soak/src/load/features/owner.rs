@@ -125,6 +125,7 @@ impl Owner {
             92..95 if place != TEMPLATE || self.index != PLAIN_OWNER => self.trim(place).await,
             95..98 => self.publish(place).await,
             98.. if place != TEMPLATE => self.close(place).await,
+            80..88 if place != TEMPLATE && place != LASTING => self.close(place).await,
             _ => self.append(place, messages).await,
         }
     }
