@@ -147,7 +147,7 @@ impl ControlParts {
                     Some(None) => return Err(ProtocolError::InvalidQuery { name: "limit", problem }),
                     Some(Some(limit)) => usize::try_from(limit).unwrap_or(usize::MAX).min(SUBSCRIPTIONS_LISTED_MAX),
                 };
-                ControlAction::List(query::text(text, "after")?, limit)
+                ControlAction::List(query::text(text, "after")?.filter(|after| !after.is_empty()), limit)
             }
             ControlRoute::Subscription(name) if is_read => {
                 let pending_only = match query::text(text, "pending_only")?.as_deref() {

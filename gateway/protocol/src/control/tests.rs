@@ -24,6 +24,7 @@ fn both_mounts_have_the_same_routes() {
         ("GET", "jwks.json", ControlAction::Jwks),
         ("GET", "subscriptions", ControlAction::List(None, 100)),
         ("GET", "subscriptions?limit=2&after=a%20b", ControlAction::List(Some("a b".to_owned()), 2)),
+        ("GET", "subscriptions?after=", ControlAction::List(None, 100)),
         ("GET", "subscriptions?limit=5000", ControlAction::List(None, 100)),
         ("PUT", "subscriptions/a%20b", ControlAction::Create(id("a b"))),
         ("HEAD", "subscriptions/a", ControlAction::Describe(id("a"), false)),
