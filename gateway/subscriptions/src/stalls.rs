@@ -1,4 +1,4 @@
-//! Wakes that a worker or a receiver took and ended without progress. Each counts against the first stream that it handed out.
+//! Wakes that a worker or a receiver took and did not finish. Each counts against the first stream that it left unfinished.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub(crate) struct Stalls {
 pub struct Stalled {
     /// The position before the message.
     pub cursor: Cursor,
-    /// How often it was handed out.
+    /// How often it was handed out without success. Zero if a worker may only have stopped before it.
     pub attempts: u32,
     /// When it is tried again, in milliseconds since 1970.
     pub retry_at: u64,
@@ -43,8 +43,9 @@ impl Stalls {
         *self == Stalls::default()
     }
 
-    pub(crate) fn attempts(&self, name: &str) -> u32 {
-        self.streams.get(name).map_or(0, |stalled| stalled.attempts)
+    /// The attempts on a stream; `None`, which sorts first, if it is not stalled.
+    pub(crate) fn attempts(&self, name: &str) -> Option<u32> {
+        self.streams.get(name).map(|stalled| stalled.attempts)
     }
 
     /// The pause of all streams after one more attempt on this one. A single bad message must not delay the other streams.

@@ -44,6 +44,15 @@ pub struct Transition<'a> {
     context: Context,
 }
 
+/// How a lease ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Ending {
+    /// Its holder says that it is done, perhaps with a part of the work.
+    Done,
+    /// It is released, or expires.
+    Abandoned,
+}
+
 impl State {
     /// Checks that a report of a receiver, or of a worker, fits the type of the subscription.
     ///
@@ -192,7 +201,7 @@ impl<'a> Transition<'a> {
         }
         self.forget();
         self.emit(Event::Acked { cursors, until: Some(self.lease_end()), note: None });
-        Ok(body.done && self.end())
+        Ok(body.done && self.end(Ending::Done))
     }
 
     /// Ends the lease without progress.
@@ -201,7 +210,7 @@ impl<'a> Transition<'a> {
     /// [`SubscriptionError::TokenInvalid`] or [`SubscriptionError::Fenced`].
     pub fn release(&mut self, token: Option<&str>, body: &ReleaseBody) -> Result<(), SubscriptionError> {
         self.check_fence(token, &body.wake_id, body.generation)?;
-        self.end();
+        self.end(Ending::Abandoned);
         Ok(())
     }
 
@@ -246,7 +255,7 @@ impl<'a> Transition<'a> {
                 let ahead = wake.snapshot.iter().filter(is_ahead);
                 let cursors = ahead.map(|(name, cursor)| (name.clone(), *cursor)).collect();
                 self.emit(Event::Acked { cursors, until: Some(self.lease_end()), note: None });
-                self.end();
+                self.end(Ending::Done);
             }
             // The receiver or a worker was faster than its answer.
             _ if wake.is_delivered => {}
@@ -258,7 +267,7 @@ impl<'a> Transition<'a> {
             Report::TooLarge(_) if self.state.short_list.is_none() || wake.snapshot.len() > 1 => {
                 let streams = self.state.short_list.map_or(SHORT_LIST_MAX, |_| wake.snapshot.len() / 2);
                 self.note(Note::ShortList(streams));
-                self.end();
+                self.end(Ending::Done);
             }
             Report::TooLarge(reason) => self.fail(&reason, None),
             Report::Failed { reason, retry_after } => self.fail(&reason, retry_after),
@@ -291,31 +300,39 @@ impl<'a> Transition<'a> {
 
     fn expire(&mut self) {
         if self.state.wake.as_ref().is_some_and(|wake| self.is_expired(wake)) {
-            self.count_stall();
+            self.count_stall(Ending::Abandoned);
             self.emit(Event::Ended);
         }
     }
 
     /// Ends the wake. Returns whether another one began.
-    fn end(&mut self) -> bool {
-        self.count_stall();
+    fn end(&mut self, ending: Ending) -> bool {
+        self.count_stall(ending);
         self.emit(Event::Ended);
         self.wake()
     }
 
-    /// Counts a lease that ends without progress against the first stream of its list, unless that stream is gone.
-    fn count_stall(&mut self) {
+    /// Counts a lease against the first stream that it left unfinished, unless its holder is done after some progress.
+    fn count_stall(&mut self, ending: Ending) {
         let (state, Context { now, random }) = (&self.state, self.context);
-        let Some(wake) = state.wake.as_ref().filter(|wake| wake.until.is_some() && !wake.has_progress) else { return };
-        let first = state.first_of(&wake.snapshot).and_then(|name| self.tails.get_key_value(name));
-        let Some((name, tail)) =
-            first.filter(|(name, tail)| wake.snapshot[*name].is_of(tail) && state.has_work(name, tail))
-        else {
+        let is_failure = |wake: &&Wake| wake.until.is_some() && (!wake.has_progress || ending == Ending::Abandoned);
+        let Some(wake) = state.wake.as_ref().filter(is_failure) else { return };
+        let handed_out = || wake.snapshot.iter().filter_map(|(name, end)| Some((name, self.tails.get(name)?, end)));
+        let unfinished = handed_out().filter(|(name, tail, end)| {
+            end.is_of(tail) && state.has_work(name, tail) && state.next_message(name, tail) < end.offset()
+        });
+        let Some((name, tail, _)) = unfinished.min_by_key(|(name, ..)| state.stalls.attempts(name)) else { return };
+        // A replaced stream makes the server refuse the acknowledgements for the others, too.
+        let is_replaced = handed_out().any(|(_, tail, end)| !end.is_of(tail));
+        if is_replaced || !wake.has_progress && state.first_of(&wake.snapshot) != Some(name) {
             return;
-        };
+        }
         let cursor = tail.cursor(state.next_message(name, tail));
-        let before = state.stalls.streams.get(name).filter(|stalled| stalled.cursor == cursor);
-        let attempts = before.map_or(0, |stalled| stalled.attempts).saturating_add(1);
+        let attempts = match state.stalls.streams.get(name).filter(|stalled| stalled.cursor == cursor) {
+            Some(before) => before.attempts.saturating_add(1),
+            // After progress, the worker may have stopped for another reason. The stream only loses its place.
+            None => u32::from(!wake.has_progress),
+        };
         // Without a pause no time is stored: the clock of the next gateway may be behind.
         let after = |pause: Duration| if pause.is_zero() { 0 } else { now.after(pause).0 };
         let mut stalled = Stalled { cursor, attempts, retry_at: after(stalls::pause(attempts, random)), error: None };

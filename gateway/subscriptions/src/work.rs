@@ -95,7 +95,9 @@ impl State {
             let end = match wake.snapshot.get(name).filter(|cursor| cursor.is_of(tail)) {
                 Some(cursor) => cursor.offset(),
                 // The worker may do more, if that neither needs the snapshot nor lets the cursors grow without a limit.
-                None if is_claim && !tail.is_fork && !tail.is_closed && self.stalls.attempts(name) == 0 => tail.tail,
+                None if is_claim && !tail.is_fork && !tail.is_closed && self.stalls.attempts(name).is_none() => {
+                    tail.tail
+                }
                 None => Offset::ZERO,
             };
             self.link(name, Some(tail), end)

@@ -93,3 +93,41 @@ fn a_message_goes_to_the_dead_letter_stream_after_its_attempts() {
     world.decide(|transition| transition.report_dead_letter(&letter, Ok(Offset(9))));
     assert_eq!((world.state.status(), world.pending()), (Status::Active, vec![("a".to_owned(), 4)]));
 }
+
+#[test]
+fn progress_in_a_busy_stream_does_not_hide_a_bad_message() {
+    for is_short in [true, false] {
+        let mut world = world(r#","dead_letter":{"stream":"dead","max_attempts":2}"#);
+        ["b", "c"].iter().for_each(|name| world.put(name, 1));
+        // Each worker handles its list in order, and fails at "b".
+        for end in 10..16 {
+            world.put("a", end);
+            let claimed = if is_short { world.claim_short() } else { world.claim("w") }.expect("a lease");
+            let pending = claimed.streams.iter().filter(|link| link.has_pending);
+            let done =
+                pending.take_while(|link| &*link.path != "b").map(|link| (&*link.path, offset(&link.tail_offset)));
+            world.ack(&claimed, &done.collect::<Vec<_>>(), false).expect("an acknowledgement");
+            world.release(&claimed).expect("a release");
+        }
+        let letter = world.state.dead_letter(Millis(world.now)).expect("a dead letter");
+        assert_eq!((&*letter.stream, letter.attempts), ("b", 2));
+        assert!(world.pending().iter().all(|(name, _)| name != "c"), "{:?}", world.pending());
+    }
+}
+
+#[test]
+fn a_worker_that_stops_or_loses_a_stream_makes_no_dead_letter() {
+    let mut world = world(r#","dead_letter":{"stream":"dead","max_attempts":1}"#);
+    let claimed = world.claim_short().expect("a lease");
+    world.ack(&claimed, &[("a", 5)], false).expect("an acknowledgement");
+    world.release(&claimed).expect("a release");
+    assert_eq!((world.state.dead_letter(Millis(world.now)), world.state.status()), (None, Status::Active));
+
+    let mut world = self::world(r#","dead_letter":{"stream":"dead","max_attempts":1}"#);
+    world.tails.insert("b".into(), fork(7, 0, 1));
+    let claimed = world.claim_short().expect("a lease");
+    world.tails.insert("b".into(), fork(8, 0, 1));
+    assert!(world.ack(&claimed, &[("a", 10), ("b", 1)], true).is_err());
+    world.release(&claimed).expect("a release");
+    assert_eq!(world.state.dead_letter(Millis(world.now)), None);
+}

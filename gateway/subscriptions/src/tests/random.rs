@@ -103,13 +103,13 @@ impl Model {
                 assert!(pending.is_sorted_by_key(|link| self.world.state.stalls.attempts(&link.path)));
                 for link in pending {
                     assert_eq!(offset(&link.acked_offset), self.streams[&*link.path].processed, "{link:?}");
-                    assert!(self.world.state.stalls.attempts(&link.path) < ATTEMPTS);
+                    assert!(self.world.state.stalls.attempts(&link.path) < Some(ATTEMPTS));
                 }
                 let read = self.streams.iter().map(|(name, stream)| (name.clone(), stream.tail.id)).collect();
                 self.claims.insert(worker, (claimed, read));
             }
             Err(SubscriptionError::NoPendingWork) => {
-                let is_given_up = |(name, _): &(String, u64)| self.world.state.stalls.attempts(name) >= ATTEMPTS;
+                let is_given_up = |(name, _): &(String, u64)| self.world.state.stalls.attempts(name) >= Some(ATTEMPTS);
                 assert!(self.unprocessed().iter().all(is_given_up));
             }
             Err(error) => assert!(had_holder, "{error}"),
