@@ -397,6 +397,7 @@ async fn refuses_while_a_node_runs_an_earlier_version() {
 async fn damaged_records_are_not_left_out_silently() {
     let world = World::new();
     let stream = world.nodes[0].store("old", "text/plain");
+    world.nodes.iter().for_each(|node| drop(node.put("old", stream.clone())));
     stream.append(b"lost");
     stream.damage(Error::HistoryDamaged { from: ursula_common::Offset(0), until: ursula_common::Offset(4) });
     let mut live = world.follow(&all(), Start::Now).await;
