@@ -60,7 +60,7 @@ class Ursula:
         """The events of all streams whose names begin with `prefix`, also of new ones, on one connection.
 
         To continue after a restart, pass the `token` of the last event, or the event, as `start`. With `changes`, there are also events
-        of the kinds `created`, `closed`, `trimmed` and `deleted`.
+        of the kinds `created`, `closed`, `trimmed` and `deleted`, and `skipped` if the reader was away for so long that some are unknown.
         """
         return portal.iterate(self._client._follow(prefix, start, changes))
 
