@@ -30,6 +30,20 @@ class Workers(ServerTest):
         client = self.connect(proxy.url) if proxy else self.client
         return client.subscription(name)
 
+    def test_the_lease_is_released_before_an_exception_reaches_the_caller(self) -> None:
+        subscription = self.prepare(lease_ms=60_000)
+
+        def fail(event: Event) -> None:
+            raise Bad
+
+        for number in range(5):
+            self.client.stream(f"{subscription.name}/a").append(number)
+            with self.assertRaises(Bad):
+                subscription.work(fail, until_idle=True)
+            seen: list[Event] = []
+            subscription.work(seen.append, until_idle=True)
+            self.assertEqual([event.data for event in seen], [number])
+
     def test_workers_get_every_message_in_spite_of_faults(self) -> None:
         proxy = self.proxy()
         subscription = self.prepare(proxy)

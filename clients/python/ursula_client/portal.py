@@ -57,8 +57,8 @@ class Portal:
         for batch in self.batches(batches):
             yield from batch
 
-    def batches(self, batches: AsyncGenerator[T, None]) -> Generator[T, None, None]:
-        """What an asynchronous generator yields."""
+    def batches(self, batches: AsyncGenerator[T, None], wait_for_end: bool = False) -> Generator[T, None, None]:
+        """What an asynchronous generator yields. It is closed in the background, unless `wait_for_end`."""
 
         async def following() -> tuple[T] | None:
             async for batch in batches:
@@ -74,7 +74,10 @@ class Portal:
             while found := self.call(following()):
                 yield found[0]
         finally:
-            self.start(end())
+            if wait_for_end:
+                self.call(end())
+            else:
+                self.start(end())
 
     def _running(self) -> asyncio.AbstractEventLoop:
         with self._lock:

@@ -286,7 +286,7 @@ class Subscription:
             until_idle: returns when nothing is left to do, instead of waiting for more.
         """
         # After an exception, the lease must not last as long as the traceback.
-        with closing(portal.batches(self._subscription._events(worker, until_idle))) as arriving:
+        with closing(portal.batches(self._subscription._events(worker, until_idle), wait_for_end=True)) as arriving:
             for event in arriving:
                 handler(event)
 
