@@ -44,6 +44,22 @@ class Workers(ServerTest):
             subscription.work(seen.append, until_idle=True)
             self.assertEqual([event.data for event in seen], [number])
 
+    def test_a_stream_that_is_replaced_repeats_no_message_of_another(self) -> None:
+        subscription = self.prepare(lease_ms=60_000)
+        replaced = f"{subscription.name}/b"
+        for name in "abc":
+            self.client.stream(f"{subscription.name}/{name}").append(name)
+        seen: list[str] = []
+
+        def handle(event: Event) -> None:
+            seen.append(event.data)
+            if event.data == "b":
+                self.client.stream(replaced).delete()
+                self.connect(self.server.url).stream(replaced).append("new")
+
+        subscription.work(handle, until_idle=True)
+        self.assertEqual(seen, ["a", "b", "c", "new"])
+
     def test_workers_get_every_message_in_spite_of_faults(self) -> None:
         proxy = self.proxy()
         subscription = self.prepare(proxy)

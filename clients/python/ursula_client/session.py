@@ -32,6 +32,8 @@ class Answer:
     status: int
     headers: Mapping[str, str]
     body: bytes
+    code: str | None = None
+    """That of an expected error."""
 
 
 class Attempts:
@@ -159,7 +161,7 @@ class Session:
                 except Lost as error:
                     response = retries.lost(f"no complete response from {self.base_url} ({error})")
             if response.code in expected and response.status is not None:
-                return Answer(response.status, response.headers or {}, b"")
+                return Answer(response.status, response.headers or {}, b"", response.code)
             await attempts.failed(response)
 
 

@@ -116,6 +116,7 @@ class Lease:
         """The positions after the last messages that are done and not acknowledged yet, by stream."""
         self._is_lost = False
         self._is_finished = False
+        self._has_replaced_stream = False
         self.may_have_more = True
 
     async def events(self) -> AsyncGenerator[Event, None]:
@@ -173,15 +174,21 @@ class Lease:
         """Stores what is done, and ends the lease."""
         content = self._content({"acks": acks(self._done), "done": True})
         answer = await self._session.ask("POST", f"{self._path}/ack", self._headers, content, expected=ENDED)
-        self._done.clear()
         if answer.status == 200:
+            self._done.clear()
             self._is_finished = True
             self.may_have_more = json.loads(answer.body)["next_wake"]
+        else:
+            self._note_refusal(answer.code)
 
     async def _release(self) -> None:
         """Gives the rest of the work to another worker, unless nothing is left."""
         if self._done and not self._is_lost:
             await self._acknowledge()
+        if self._has_replaced_stream:
+            # One invalid offset refuses the whole request, and the other streams must not come again.
+            for stream, offset in self._done.items():
+                await self._attempt("ack", {"acks": acks({stream: offset}), "done": False})
         if not self._is_finished:
             # The server may still count a lost lease, for example if a stream was deleted.
             await self._attempt("release", {})
@@ -193,8 +200,12 @@ class Lease:
         if isinstance(response, Response):
             response.close()
             return True
-        self._is_lost |= response.code in ENDED
+        self._note_refusal(response.code)
         return False
+
+    def _note_refusal(self, code: str | None) -> None:
+        self._is_lost |= code in ENDED
+        self._has_replaced_stream |= code == "INVALID_OFFSET"
 
     @property
     def _headers(self) -> dict[str, str]:

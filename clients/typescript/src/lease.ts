@@ -87,6 +87,7 @@ export class Lease {
       clearInterval(this.#renewals)
       await this.#renewing
       const isLost = this.#lost.signal.aborted || isOneOf(error, ENDED)
+      if (isOneOf(this.#lost.signal.reason ?? error, ["INVALID_OFFSET"])) await this.#acknowledgeEach()
       // The server may still count the lease, for example if a stream was deleted.
       if (isLost) this.#done.clear()
       if (isOneOf(this.#lost.signal.reason ?? error, EXPIRED)) console.warn(`${this.url}: ${LOST}`)
@@ -137,6 +138,14 @@ export class Lease {
     for (const [stream, offset] of sent) if (this.#done.get(stream) === offset) this.#done.delete(stream)
     this.#extend(since)
     return parseJson(body).next_wake
+  }
+
+  /** The offset of a replaced stream refuses a whole request, and the other streams must not come again. */
+  async #acknowledgeEach(): Promise<void> {
+    const patienceMs = this.claim.lease_ttl_ms / RENEWALS
+    for (const [stream, offset] of this.#done) {
+      await this.#post("ack", { acks: [{ stream, offset }], done: false }, patienceMs).catch(() => {})
+    }
   }
 
   /** Gives the rest of the work to another worker. */

@@ -31,6 +31,18 @@ suite("subscriptions", () => {
     return { folder, subscription: u.subscription<number>(id) }
   }
 
+  test("a stream that is replaced repeats no message of another", async () => {
+    const { folder, subscription } = await prepare({ lease_ttl_ms: 60_000 })
+    for (const n of [1, 2, 3]) await u.stream<number>(`${folder}/${n}`).append(n)
+    const seen: unknown[] = []
+    const replace = async () => {
+      await clientOf(server).stream(`${folder}/2`).delete()
+      await clientOf(server).stream<number>(`${folder}/2`).append(4)
+    }
+    await subscription.work(({ data }) => seen.push(data) === 2 && replace(), { untilIdle: true })
+    assert.deepEqual(seen, [1, 2, 3, 4])
+  })
+
   test("workers get every message, in spite of lost requests", async () => {
     const { folder, subscription } = await prepare()
     const [seen, stop] = [new Set<string>(), new AbortController()]

@@ -174,7 +174,22 @@ impl<'a> Lease<'a> {
             return Ok(());
         }
         let error = Error::refused(Refusal::parse(response.status, response.headers, &response.body));
+        self.acknowledge_each(&error).await;
         if has_ended(&error) { Err(error) } else { Ok(()) }
+    }
+
+    /// Acknowledges the streams one by one if the offset of a replaced stream has refused a whole request, so that the others do
+    /// not come again.
+    async fn acknowledge_each(&self, refusal: &Error) {
+        let done = self.progress().done.clone();
+        if !refusal.has_code("INVALID_OFFSET") || done.len() < 2 {
+            return;
+        }
+        let patience = Duration::from_millis(self.claim.lease_ttl_ms) / RENEWALS;
+        for one in done {
+            let request = self.request("ack", &json!({ "acks": acks(&BTreeMap::from([one])), "done": false }));
+            let _ = self.client.send_once(&request, patience).await;
+        }
     }
 
     /// Stores what is done, and ends the lease. Returns whether there may be more to claim at once.
@@ -183,6 +198,7 @@ impl<'a> Lease<'a> {
         match self.client.send(&self.request("ack", &content)).await {
             Ok(response) => Ok(parsed::<Acknowledged>(&response.body)?.next_wake),
             Err(error) if has_ended(&error) => {
+                self.acknowledge_each(&error).await;
                 self.progress().done.clear();
                 self.release().await;
                 Ok(true)

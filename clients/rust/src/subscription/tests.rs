@@ -78,6 +78,20 @@ async fn a_worker_without_lease_claims_again() {
 }
 
 #[tokio::test]
+async fn a_replaced_stream_does_not_undo_the_work_on_the_others() {
+    let link = |path| json!({ "path": path, "acked_offset": "1", "tail_offset": "2", "has_pending": true });
+    let streams = [link("a"), link("b")];
+    let both = json!({ "wake_id": "w", "generation": 7, "token": "t", "streams": streams, "lease_ttl_ms": 600_000 });
+    let (invalid, released) = (|| error(409, "INVALID_OFFSET"), response(204, &[], ""));
+    let work_on_both = [response(200, &[], &both.to_string()), records(1, &["1"]), records(1, &["2"])];
+    let ending = [invalid(), invalid(), acknowledged(false), released, error(409, "NO_PENDING_WORK")];
+    let server = Scripted::start(work_on_both.into_iter().chain(ending)).await;
+    assert!(work(&server, None).await.1.is_ok());
+    assert_eq!(requests(&server)[3..], ["POST /ack", "POST /ack", "POST /ack", "POST /release", "POST /claim"]);
+    assert_eq!(bodies(&server)[3]["acks"], json!([{ "stream": "b", "offset": "2" }]));
+}
+
+#[tokio::test]
 async fn deleted_and_trimmed_streams_do_not_stop_a_worker() {
     let script = [claim(2), error(404, "stream_not_found"), acknowledged(true), error(409, "NO_PENDING_WORK")];
     let server = Scripted::start(script).await;
