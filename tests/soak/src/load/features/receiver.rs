@@ -77,10 +77,15 @@ impl Round {
                 self.handle(&mut client, &mut random, &wake).await?;
             }
             _ => {
-                for link in wake.links.iter().filter(|link| link.has_pending) {
-                    let read =
-                        self.read_link(&mut client, link, 1000).await?.into_iter().flat_map(|read| read.messages);
-                    self.models().work[kind].handled(read.filter(|(_, index)| *index < link.tail.index));
+                for mut link in wake.links.iter().filter(|link| link.has_pending).cloned() {
+                    // The page of a replica that lags can end before the tail.
+                    while link.acked.index < link.tail.index
+                        && let Some(read) = self.read_link(&mut client, &link, 1000).await?
+                    {
+                        link.acked = read.next;
+                        let messages = read.messages.into_iter().filter(|(_, index)| *index < link.tail.index);
+                        self.models().work[kind].handled(messages);
+                    }
                 }
                 pause(&mut random, if self.is_written() { 0 } else { 400 }).await;
                 self.models().leases[kind].ending(wake.generation);

@@ -51,7 +51,7 @@ pub(super) struct Wake {
 /// What a worker has read of a stream.
 pub(super) struct Progress {
     name: String,
-    next: Position,
+    pub(super) next: Position,
     pub(super) messages: Vec<(StreamId, usize)>,
 }
 
