@@ -60,7 +60,8 @@ impl Group {
     }
 
     /// The changes after a position, as soon as there is a selected one, or else after a while. None is after the entry
-    /// `until`.
+    /// `until`. A replica that has not applied that entry reports no changes yet: it could send records of a stream whose deletion
+    /// has kept the earlier ones from the reader.
     ///
     /// # Errors
     /// [`Error::Unavailable`] if they are no longer known, or if the bytes cannot be read.
@@ -70,6 +71,10 @@ impl Group {
         selections: &[Selection],
         until: u64,
     ) -> Result<ChangesPage, Error> {
+        let has_applied = |changes: &RecentChanges| changes.range().filter(|(_, end)| end.index >= until).map(|_| true);
+        if until != u64::MAX && !self.await_changes(has_applied, |_| false).await? {
+            return Ok(ChangesPage { changes: Vec::new(), next: after });
+        }
         let selected = self.selected_after(after, selections, until).await?;
         let mut changes = Vec::with_capacity(selected.streams.len());
         for mut stream in selected.streams {

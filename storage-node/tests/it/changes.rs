@@ -154,6 +154,21 @@ async fn a_feed_continues_after_a_position() {
 }
 
 #[tokio::test]
+async fn a_feed_with_an_end_waits_until_the_replica_has_applied_it() {
+    let mut world = World::start().await;
+    keep(&world, 0).await;
+    let keys = streams(&mut world, &["a"]).await;
+    let mut live = Feed::open(&world, &all(), None, 0).await;
+    world.append(&keys[0], BINARY, "1").await;
+    live.records(1).await;
+    let mut early = Feed::open(&world, &all(), Some(live.start), live.next.index + 1).await;
+    world.append(&keys[0], BINARY, "2").await;
+    let changes = early.changes().await.expect("changes");
+    let data: Vec<u8> = changes.iter().flat_map(|change| change.data.to_vec()).collect();
+    assert_eq!(early.next.index, live.next.index + 1, "one page, made after the last entry: {data:?}");
+}
+
+#[tokio::test]
 async fn the_time_of_an_idle_group_moves_on_request() {
     let mut world = World::start().await;
     let keys = streams(&mut world, &["a"]).await;

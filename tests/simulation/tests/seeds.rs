@@ -57,6 +57,11 @@ fn passes_when_the_disk_of_a_follower_hangs() {
 }
 
 #[test]
+fn passes_when_a_reader_catches_up_at_a_replica_that_lags() {
+    assert_eq!(failures(349, 1), [0; 0]);
+}
+
+#[test]
 fn nightly_passes_when_all_disks_hang_for_two_minutes() {
     assert_eq!(failures(1_798_257_900, 1), [0; 0]);
 }

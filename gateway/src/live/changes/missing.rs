@@ -117,7 +117,8 @@ impl Source {
             }
             (self.search, self.may_have_gap) = (None, true);
         }
-        if self.may_have_gap && self.at.reaches(&self.until) {
+        // A new feed may come from a replica that lags, and must wait until it knows of the removal, too.
+        if self.may_have_gap && (self.recent.is_none() || self.at.reaches(&self.until)) {
             self.until = self.hub.read_index(self.group).await?;
             (self.may_have_gap, self.recent) = (false, None);
         }
