@@ -136,6 +136,11 @@ bench-folds *modules:
     cd clients/typescript && npm ci --silent && npm ci --silent --prefix guides && npm run --silent build:tests
     URSULA_PROGRAM=target/release/ursula node clients/typescript/target/bench-yjs.js
 
+# Idle buckets with folds, and small appends to a large state, compared with a program that `bench-against` has built
+bench-fold-costs program *flags:
+    cargo build --release -p ursula
+    python3 -B bench/fold_costs.py {{ program }} {{ flags }}
+
 # Time from an append to one of 1,000 workers while leaders and gateways are killed. Goal: at most 5 s after service resumes
 bench-workers:
     cargo build --release -p ursula -p ursula-gateway -p ursula-storage-node
