@@ -80,7 +80,7 @@ impl Reader {
             read_indexes,
             sent_up_to_date: false,
         };
-        // A token has room for one search, so that one ends before any other group catches up.
+        // A resume token holds only one search, so the interrupted search must finish before another group catches up.
         reader.resume_search();
         reader.meet_all(&positions);
         reader

@@ -15,7 +15,7 @@ use crate::tails::Tails;
 const GONE_MIN: usize = 64;
 /// Cursors of finished streams are normally removed in batches of this size.
 pub const FINISHED_MIN: usize = 1024;
-/// Cursors that one record removes.
+/// The maximum number of cursors removed per log record.
 const REMOVED_MAX: usize = 4096;
 /// Closed streams with work that get a cursor, so that the horizon can pass them. More of them hold it back.
 const PINNED_MAX: usize = 1024;

@@ -28,7 +28,7 @@ impl Shot {
     }
 }
 
-/// The snapshots that one stream may have.
+/// The model of a stream's snapshot: every state that is consistent with the responses so far.
 #[derive(Debug)]
 pub(super) struct Shots {
     /// The possible states, the oldest first.
