@@ -19,12 +19,12 @@ use http::Response;
 use http_body::Frame;
 use tokio::time::Instant;
 use ursula_common::Error;
-use ursula_common::error::Retry;
 use ursula_protocol::Format;
 use ursula_protocol::sse::{self, DataKind};
 use ursula_tokens::Token;
 
 use crate::app::App;
+use crate::backoff::Temporary as _;
 use timers::{Due, Timers};
 
 /// Reconnect delay that event streams send to clients, spread at random.
@@ -59,7 +59,7 @@ pub(super) struct End(pub(super) Option<Bytes>);
 impl From<Error> for End {
     /// After a temporary error the client reconnects, and continues at its last position.
     fn from(error: Error) -> End {
-        End((error.retry() != Retry::Later).then(|| sse::error(&error)))
+        End((!error.is_temporary()).then(|| sse::error(&error)))
     }
 }
 

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use axum::body::Body;
 use bytes::Bytes;
 use tokio::time::timeout;
-use ursula_common::error::Retry;
 use ursula_common::verb::ReadFrom;
 use ursula_common::{Error, Offset, StreamId, pieces};
 use ursula_protocol::records;
@@ -18,7 +17,7 @@ use super::Answer;
 use super::event_stream::{self, End, EventSink};
 use super::read::page_alone;
 use crate::app::App;
-use crate::backoff::Backoff;
+use crate::backoff::{Backoff, Temporary as _};
 use crate::cluster::pages::{Extent, Page};
 use crate::live::hub::{Content, Form, Frame, Reader, Step};
 use crate::live::outlet::Outlet;
@@ -142,7 +141,7 @@ pub(super) async fn events(
 fn is_transient(error: &Error, parts: &ReadParts) -> bool {
     // Any other client has received a part of the stream, and has to learn that it is gone.
     let has_nothing = parts.reconnect == Reconnect::No || parts.from == ReadFrom::At(Offset::ZERO);
-    error.retry() == Retry::Later || (is_missing(error) && parts.waits_for_stream && has_nothing)
+    error.is_temporary() || (is_missing(error) && parts.waits_for_stream && has_nothing)
 }
 
 fn is_missing(error: &Error) -> bool {

@@ -8,7 +8,6 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use tokio::time::{Instant, timeout};
-use ursula_common::error::Retry;
 use ursula_common::name::is_internal;
 use ursula_common::{CommitPosition, ContentType, Error, Millis, NodeId, Offset, Selection};
 use ursula_proto::{from_status, v1};
@@ -20,7 +19,7 @@ use ursula_protocol::sse::DataKind;
 use super::ChangeHub;
 use super::feeds::group_id;
 use super::search::StreamSearch;
-use crate::backoff::Backoff;
+use crate::backoff::{Backoff, Temporary as _};
 use crate::cluster::link::record_ends;
 use crate::cluster::{Tail, WantedChanges};
 
@@ -98,7 +97,7 @@ impl ChangeHub {
             loop {
                 match source.next().await {
                     Ok(part) => return Ok(part.map(|part| (part, source))),
-                    Err(error) if error.retry() == Retry::Later => source.recent = None,
+                    Err(error) if error.is_temporary() => source.recent = None,
                     Err(error) => return Err(error),
                 }
                 backoff.wait().await;
