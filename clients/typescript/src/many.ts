@@ -18,6 +18,8 @@ export interface FollowManyOptions {
   from?: string | Date | { resume: string }
   /** Also returns that streams were created, closed, trimmed or deleted, and that such changes were skipped. */
   changes?: boolean
+  /** Called on each connection, when the reader has returned everything that was stored before it connected. */
+  onUpToDate?: () => void
   /** Ends the reader with the reason of this signal. */
   signal?: AbortSignal
 }
@@ -98,6 +100,8 @@ export async function* followMany<T>(bucket: Bucket, options: FollowManyOptions)
             if (!record || wanted?.has(stream) === false || !received.add(stream, record)) continue
             if (!isLast) passed.push([stream, record.next])
             yield resumable({ ...message<T>(record), stream }, last, passed)
+          } else if (event === "control") {
+            if (JSON.parse(data).upToDate) options.onUpToDate?.()
           } else if (isChange(event)) {
             if (event === "skipped") checkSkipped(data)
             const change = event === "skipped" ? { stream: "", offset: "" } : JSON.parse(data)
@@ -255,6 +259,7 @@ async function* poll<T>(
     }
     // Streams that appear later are new.
     first = "start"
+    options.onUpToDate?.()
     await pause(POLL_MS, signal)
   }
 }
