@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """An HTTP proxy in front of one server that injects scripted faults, for tests of client libraries.
 
-usage: faulty_proxy.py --server http://127.0.0.1:PORT
+usage: faulty_proxy.py --server http://127.0.0.1:PORT [--prefix /PATH]
 
 The first line of output is the base URL of the proxy. README.md describes the faults. Serves loopback only, and needs
 nothing but the standard library.
@@ -29,11 +29,12 @@ FAULTS: dict[str, dict[str, type]] = {
     "status-after": {"status": int, "headers": dict, "body": object},
     "cut": {"bytes": int},
     "slow": {"bytes": int, "delay_ms": int},
+    "delay": {"delay_ms": int},
     "duplicate": {},
     "hang": {},
 }
 FIELDS = {"method": str, "path": str, "fault": str, "times": int, "skip": int}
-REQUIRED = {"status": ["status"], "status-after": ["status"], "cut": ["bytes"], "slow": ["bytes", "delay_ms"]}
+REQUIRED = {"status": ["status"], "status-after": ["status"], "cut": ["bytes"], "slow": ["bytes", "delay_ms"], "delay": ["delay_ms"]}
 
 # The log keeps this many requests.
 REQUESTS_MAX = 1000
@@ -110,6 +111,7 @@ class State:
     """The script, and what happened."""
 
     server: tuple[str, int]
+    prefix: str = ""
     script: list[Fault] = field(default_factory=list)
     counts: Counter[str] = field(default_factory=Counter)
     requests: deque[dict[str, Any]] = field(default_factory=lambda: deque(maxlen=REQUESTS_MAX))
@@ -174,15 +176,21 @@ class Client:
 
     async def respond(self, request: Message) -> bool:
         """Whether the connection stays open."""
-        method, path, _ = request.start.split(" ", 2)
+        method, path, version = request.start.split(" ", 2)
         if path in ("/_faults", "/_server"):
             return self.control(method, path, request.body)
+        if not path.startswith(f"{self.state.prefix}/"):
+            return self.answer(404, "<h1>Not Found</h1>", {"content-type": "text/html"})
+        path = path.removeprefix(self.state.prefix)
+        request.start = f"{method} {path} {version}"
         fault = self.state.take(method, path)
         kind = fault.get("fault")
         note: dict[str, Any] = {"ms": int(time.monotonic() * 1000), "method": method, "path": path, "fault": kind}
         note["headers"] = {name.lower(): value for name, value in request.headers}
         self.state.counts["requests"] += 1
         self.state.requests.append(note)
+        if kind == "delay":
+            await self.delay(request, fault["delay_ms"] / 1000)
         if kind in ("duplicate", "drop-after", "status-after", "hang"):
             await self.discard(request)
         if kind == "hang":
@@ -193,6 +201,16 @@ class Client:
             note["status"] = fault["status"]
             return self.answer(fault["status"], fault.get("body", ""), fault.get("headers", {}))
         return await self.forward(request, note, fault)
+
+    async def delay(self, request: Message, seconds: float) -> None:
+        """Waits. If the client leaves meanwhile, its request still arrives, as one that is under way does."""
+        waiting = asyncio.ensure_future(asyncio.sleep(seconds))
+        try:
+            await asyncio.shield(waiting)
+        except asyncio.CancelledError:
+            await waiting
+            await self.discard(request)
+            raise
 
     def control(self, method: str, path: str, body: bytes) -> bool:
         """Sets or returns the script, or sets the server."""
@@ -277,7 +295,7 @@ class Client:
                     await self.writer.drain()
                 if left == 0:
                     return False
-                if "delay_ms" in fault:
+                if fault.get("fault") == "slow":
                     await asyncio.sleep(fault["delay_ms"] / 1000)
         if not length:
             self.writer.write(b"0\r\n\r\n")
@@ -349,7 +367,9 @@ def address(url: str) -> tuple[str, int]:
 async def main() -> None:
     parser = argparse.ArgumentParser(description="Proxy with scripted faults")
     parser.add_argument("--server", required=True, help="base URL of the server, such as http://127.0.0.1:4437")
-    state = State(address(parser.parse_args().server))
+    parser.add_argument("--prefix", default="", help="path below which the server is served, such as /streams")
+    arguments = parser.parse_args()
+    state = State(address(arguments.server), arguments.prefix)
     server = await asyncio.get_running_loop().create_server(lambda: Connection(state), "127.0.0.1", 0)
     print(f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}", flush=True)
     await server.serve_forever()
