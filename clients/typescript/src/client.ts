@@ -1,49 +1,83 @@
 // The client for one bucket of a server.
 
+import { Address } from "./address.js"
+import { isOneOf, malformed } from "./errors.js"
 import { Http } from "./http.js"
-import type { ClientOptions } from "./http.js"
-import { Events } from "./iterable.js"
+import type { ClientOptions, Request } from "./http.js"
+import { Content, Events } from "./iterable.js"
+import { parseObject } from "./json.js"
 import { followMany, list } from "./many.js"
-import type { Bucket, FollowManyOptions, StreamEvent, StreamMessage } from "./many.js"
-import { Stream, encodeName } from "./stream.js"
-import type { StreamOptions } from "./stream.js"
+import type { FollowManyOptions, StreamEvent, StreamMessage } from "./many.js"
+import { bucketHeaders, bucketSettings } from "./settings.js"
+import type { BucketOptions, BucketSettings, StreamOptions } from "./settings.js"
+import { Stream } from "./stream.js"
 import { Subscription } from "./subscription.js"
 
 /**
- * A client for the server at `url`. A path in the URL is that of a bucket, such as `https://streams.example.com/shop`; without
- * one, streams are in the bucket `default`.
+ * A client for the server at `url`. A path in the URL is a bucket, such as `https://streams.example.com/shop`, the prefix of a
+ * proxy, or both: the client asks the server. Without a bucket, streams are in the bucket `default`.
  */
 export function ursula(url: string | URL, options: ClientOptions = {}): Ursula {
   return new Ursula(new URL(url, globalThis.location?.href), options)
 }
 
 export class Ursula {
-  readonly #bucket: Bucket
+  readonly #http: Http
 
-  constructor({ origin, pathname }: URL, options: ClientOptions) {
-    const url = origin + (pathname === "/" ? "/default" : pathname.replace(/\/+$/, ""))
-    this.#bucket = { http: new Http(origin, options), url, urlOf: (name) => `${url}/${encodeName(name)}` }
+  constructor(url: URL, options: ClientOptions) {
+    this.#http = new Http(new Address(url), options)
   }
 
   /** A stream. It is created by the first message, with these options. */
   stream<T = unknown, S = never>(name: string, options: StreamOptions = {}): Stream<T, S> {
-    return new Stream(this.#bucket.http, name, this.#bucket.urlOf(name), options)
+    return new Stream(this.#http, name, options)
   }
 
   /** The messages of many streams as they are stored, on one connection. */
   follow<T = unknown>(options: FollowManyOptions & { changes: true }): Events<StreamEvent<T>>
   follow<T = unknown>(options?: FollowManyOptions): Events<StreamMessage<T>>
   follow<T = unknown>(options: FollowManyOptions = {}): Events<StreamEvent<T>> {
-    return new Events(options.signal, (signal) => followMany<T>(this.#bucket, { ...options, signal }))
+    return new Events(options.signal, (signal) => followMany<T>(this.#http, { ...options, signal }))
   }
 
   /** A subscription that exists, for its workers. */
   subscription<T = unknown, S = never>(id: string): Subscription<T, S> {
-    return new Subscription(this.#bucket, id)
+    return new Subscription(this.#http, id)
   }
 
-  /** The names of the streams that begin with `prefix`, in order. */
-  list(prefix = ""): Events<string> {
-    return new Events(undefined, (signal) => list(this.#bucket, prefix, signal))
+  /** The names of the streams that begin with `prefix`, in order: an array if you await it, or one after the other. */
+  list(prefix = ""): Content<string> {
+    return new Content(undefined, (signal) => list(this.#http, prefix, signal))
+  }
+
+  /** Creates the bucket of this client, unless it exists with these settings. */
+  createBucket(options: BucketOptions = {}): Promise<BucketSettings> {
+    return this.#settings({ method: "PUT", headers: bucketHeaders(options) })
+  }
+
+  /** The settings of the bucket. */
+  bucketSettings(): Promise<BucketSettings> {
+    return this.#settings({})
+  }
+
+  /** Changes these settings of the bucket, and keeps the others. */
+  updateBucket(options: Omit<BucketOptions, "ack">): Promise<BucketSettings> {
+    return this.#settings({ method: "PATCH", headers: bucketHeaders(options) })
+  }
+
+  /** Deletes the bucket, if it exists. It must be empty. */
+  async deleteBucket(): Promise<void> {
+    try {
+      await this.#http.remove("", { isForBucket: true })
+    } catch (error) {
+      // An earlier attempt may have deleted it.
+      if (!isOneOf(error, ["bucket_not_found"])) throw error
+    }
+  }
+
+  async #settings(request: Request): Promise<BucketSettings> {
+    const json = parseObject((await this.#http.send("", { ...request, isForBucket: true })).body)
+    if (typeof json.bucket !== "string") throw malformed("no settings of a bucket")
+    return bucketSettings(json)
   }
 }

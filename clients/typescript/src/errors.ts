@@ -37,18 +37,52 @@ export class UrsulaError extends Error {
   }
 }
 
+/** A conditional append was refused, because the stream does not end at the offset of its condition. */
+export class ConflictError extends UrsulaError {
+  /** Where the stream ends. */
+  readonly tail: string
+
+  constructor(code: string, message: string, details: Details = {}) {
+    super(code, message, details)
+    this.tail = this.headers.get("stream-next-offset") ?? ""
+  }
+}
+
+/** An error of the class that belongs to its code. */
+function errorOf(code: string, message: string, details: Details): UrsulaError {
+  return new (code === "offset_mismatch" ? ConflictError : UrsulaError)(code, message, details)
+}
+
+/** The same error with another message, or with other details. */
+export function amended(error: UrsulaError, changes: Details & { message?: string }): UrsulaError {
+  const { code, message, status, retry, mayBeApplied, headers, cause } = error
+  return errorOf(code, changes.message ?? message, { status, retry, mayBeApplied, headers, cause, ...changes })
+}
+
+export function isOneOf(error: unknown, codes: string[]): error is UrsulaError {
+  return error instanceof UrsulaError && codes.includes(error.code)
+}
+
+/** The error of a response that does not come from Ursula. */
+export function foreign(status: number, headers: Headers): UrsulaError {
+  // A proxy has answered. Only a rate limit says that the server did not get the request.
+  const retry = status === 429 ? "later" : status >= 500 || status === 408 ? "if_idempotent" : "no"
+  const text = `the response with status ${status} does not come from Ursula: check the URL`
+  return new UrsulaError("foreign_response", text, { status, headers, retry })
+}
+
+/** The error of a response that breaks the protocol. */
+export function malformed(what: string, cause?: unknown): UrsulaError {
+  return new UrsulaError("malformed_response", `the server sent ${what}`, { cause })
+}
+
 /** The error of a response that is not a success. */
 export function refusal(status: number, headers: Headers, body: string): UrsulaError {
   const { code, message, retry } = details(body)
-  if (code === undefined) {
-    // A proxy has answered. Only a rate limit says that the server did not get the request.
-    const advice = status === 429 ? "later" : status >= 500 || status === 408 ? "if_idempotent" : "no"
-    const text = `the response with status ${status} does not come from Ursula: check the URL`
-    return new UrsulaError("foreign_response", text, { status, headers, retry: advice })
-  }
+  if (code === undefined) return foreign(status, headers)
   const isKnown = retry === "no" || retry === "later" || retry === "if_idempotent"
   const advice = isKnown ? { retry } : { mayBeApplied: true }
-  return new UrsulaError(code, message ?? code, { status, headers, ...advice })
+  return errorOf(code, message ?? code, { status, headers, ...advice })
 }
 
 function details(body: string): { code?: string; message?: string; retry?: string } {

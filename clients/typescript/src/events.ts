@@ -1,5 +1,7 @@
 // What readers return, and how it arrives.
 
+import { parseJson } from "./json.js"
+
 /** A message of a JSON stream, or a record of another stream. */
 export interface Message<T> {
   kind: "data"
@@ -11,6 +13,8 @@ export interface Message<T> {
   next: string
   /** When the message was stored, if the server knows. */
   time: Date | undefined
+  /** Set on the first message of a read from the start, if earlier messages were trimmed and no snapshot replaces them. */
+  afterTrim?: true
 }
 
 /** The state that replaces everything before `next`, because the messages after the last position were trimmed. */
@@ -38,9 +42,9 @@ export interface RecordJson {
 }
 
 /** Parses a message. Returns nothing if the server does not know `format=records`, and has sent something else. */
-export function parseRecord(json: string): RecordJson | undefined {
+export function parseRecord(json: string, bigInts?: boolean): RecordJson | undefined {
   try {
-    const record: RecordJson = JSON.parse(json)
+    const record: RecordJson = parseJson(json, bigInts)
     return typeof record?.next === "string" && typeof record.offset === "string" ? record : undefined
   } catch {
     return undefined
@@ -67,13 +71,9 @@ export function toBase64(bytes: Uint8Array): string {
 }
 
 /** The content of a response by its type: a JSON value, text, or bytes. */
-export function content(type: string, body: Uint8Array): unknown {
-  if (isJson(type)) return parseJson(body)
+export function content(type: string, body: Uint8Array, bigInts?: boolean): unknown {
+  if (isJson(type)) return parseJson(body, bigInts)
   return isText(type) ? new TextDecoder().decode(body) : body
-}
-
-export function parseJson(body: Uint8Array): any {
-  return JSON.parse(new TextDecoder().decode(body))
 }
 
 export function isJson(type: string): boolean {

@@ -2,12 +2,16 @@
 //
 // Every request of this library can be repeated: reads, creates, deletes, snapshots, and appends with producer headers.
 
-import { UrsulaError, decide, lost, pauseMs, refusal } from "./errors.js"
+import type { Address, Paths } from "./address.js"
+import { Connection } from "./connection.js"
+import { UrsulaError, amended, decide, foreign, lost, pauseMs, refusal } from "./errors.js"
+import { PREEMPTED, PREEMPTED_MS, watch } from "./sharing.js"
+import { Tokens } from "./tokens.js"
 
 export interface ClientOptions {
   /**
    * An access token, or a function that returns one. The function is called before the first request, and again when the
-   * server refuses its last token.
+   * server refuses its last token. If it fails or returns no token, it is called again after a pause.
    */
   token?: string | (() => string | Promise<string>)
   /** How long a request is repeated while the server does not respond or cannot serve it. Five minutes by default. */
@@ -16,6 +20,15 @@ export interface ClientOptions {
   onRetry?: (error: UrsulaError, waitMs: number) => void
   /** Sends the requests, instead of the global `fetch`. */
   fetch?: typeof globalThis.fetch
+  /** Reads integers beyond 2^53 - 1 as `bigint` instead of rounding them, and writes a `bigint` as a JSON number. */
+  bigInts?: boolean
+}
+
+/** Where a stream is. */
+export interface Source {
+  http: Http
+  /** Below the bucket. */
+  path: string
 }
 
 export interface Request {
@@ -28,6 +41,8 @@ export interface Request {
   patienceMs?: number | undefined
   /** Replaces the token of the client. */
   token?: string
+  /** The request concerns the bucket itself, which `/v1/stream` does not stand for. */
+  isForBucket?: boolean
 }
 
 /** A complete response. */
@@ -46,83 +61,28 @@ const RESPONSE_MS = 60_000
 const BYTES_PER_MS = 16
 /** Browsers send small bodies even if the page is closed, up to 64 KiB at a time. */
 const KEEP_ALIVE_LENGTH = 8 << 10
-/** A body that is silent for this time has lost its connection: event streams contain comments more often. */
-const SILENCE_MS = 45_000
 
-/** One attempt, which ends with its caller, in time, or when `signal` says so. */
-export class Connection {
-  token: Promise<string | undefined> | undefined
-  #controller = new AbortController()
-  #abort = () => this.#controller.abort(this.caller?.reason)
-
-  constructor(readonly caller?: AbortSignal) {
-    caller?.throwIfAborted()
-    caller?.addEventListener("abort", this.#abort)
-  }
-
-  get signal(): AbortSignal {
-    return this.#controller.signal
-  }
-
-  /** Ends the connection if `work` takes too long. */
-  async within<R>(ms: number, work: Promise<R>): Promise<R> {
-    const timer = setTimeout(() => this.#controller.abort(new Error(`nothing within ${ms / 1000} s`)), ms)
-    try {
-      return await work
-    } finally {
-      clearTimeout(timer)
-    }
-  }
-
-  /** The body as it arrives. */
-  async *body(response: Response): AsyncGenerator<Uint8Array, void> {
-    const reader = response.body?.getReader()
-    if (!reader) return
-    for (;;) {
-      const { value, done } = await this.within(SILENCE_MS, reader.read())
-      if (done) return
-      yield value
-    }
-  }
-
-  /** The whole body. Not a `Blob`, which a browser would pass to another process and back. */
-  async bytes(response: Response): Promise<Uint8Array> {
-    const parts: Uint8Array[] = []
-    for await (const part of this.body(response)) parts.push(part)
-    const whole = new Uint8Array(parts.reduce((length, part) => length + part.length, 0))
-    let at = 0
-    for (const part of parts) {
-      whole.set(part, at)
-      at += part.length
-    }
-    return whole
-  }
-
-  end(): void {
-    this.caller?.removeEventListener("abort", this.#abort)
-    this.#controller.abort()
-  }
-}
-
-/** A client for one server. */
+/** A client for one bucket. Paths of requests are relative to it. */
 export class Http {
-  #token: Promise<string | undefined> | undefined
+  readonly #tokens: Tokens
   #hasResponded = false
 
   constructor(
-    readonly origin: string,
+    readonly address: Address,
     readonly options: ClientOptions,
-  ) {}
+  ) {
+    this.#tokens = new Tokens(options.token, options.patienceMs ?? PATIENCE_MS)
+  }
 
   /** Sends a request until a successful response is complete. */
-  async send(url: string, request: Request = {}): Promise<Answer> {
+  async send(path: string, request: Request = {}): Promise<Answer> {
     const retries = this.retries(request.signal, request.patienceMs)
     retries.isChange = request.method !== undefined
     retries.hasOwnToken = request.token !== undefined
     for (;;) {
       const connection = new Connection(request.signal)
       try {
-        const response = await this.open(url, request, connection)
+        const response = await this.open(path, request, connection)
         return { status: response.status, headers: response.headers, body: await connection.bytes(response) }
       } catch (error) {
         await retries.after(error)
@@ -132,19 +92,69 @@ export class Http {
     }
   }
 
+  /** Sends a `DELETE`. */
+  async remove(path: string, request: Request = {}): Promise<void> {
+    const { status, headers } = await this.send(path, { ...request, method: "DELETE" })
+    if (status !== 204) throw foreign(status, headers)
+  }
+
   /** Sends a request once. The body of the response lasts until the end of `connection`. */
-  async open(url: string, request: Request, connection: Connection): Promise<Response> {
-    connection.token = request.token === undefined ? (this.#token ??= this.#nextToken()) : undefined
-    const token = request.token ?? (await connection.token)
-    const headers = new Headers(request.headers)
+  async open(path: string, request: Request, connection: Connection): Promise<Response> {
+    const { address } = this
+    const { root, bucket, streams } = address.known ?? (await connection.during(this.#resolve()))
+    const response = await this.#fetch(root + (request.isForBucket ? bucket : streams) + path, request, connection)
+    const { status, headers } = response
+    // A web server can have a page for every path.
+    const isKnown = headers.has("stream-next-offset") || headers.has("stream-snapshot-offset") || status === 204
+    if (isKnown || /^(application\/json|text\/event-stream)/.test(headers.get("content-type") ?? "")) return response
+    throw foreign(status, headers)
+  }
+
+  /** What the address means. */
+  async paths(): Promise<Paths> {
+    for (const retries = this.retries(); ; ) {
+      try {
+        return this.address.known ?? (await this.#resolve())
+      } catch (error) {
+        await retries.after(error)
+      }
+    }
+  }
+
+  #resolve(): Promise<Paths> {
+    return this.address.resolve(async (path) => {
+      const connection = new Connection()
+      try {
+        // Inside a bucket, this is a read of a stream.
+        return (await this.#fetch(`${path}/health?offset=now`, {}, connection)).headers.has("stream-next-offset")
+      } catch (thrown) {
+        const error = thrown instanceof UrsulaError ? thrown : lost(this.address.origin, thrown)
+        const isForeign = error.code === "foreign_response"
+        const isLogin = isForeign && (error.status === 401 || error.status === 403)
+        if (error.status > 0 && error.retry === "no" && !isLogin) return !isForeign
+        // The request that waits for the result was not sent.
+        throw amended(error, { mayBeApplied: false })
+      } finally {
+        connection.end()
+      }
+    })
+  }
+
+  /** A successful response. `path` is that of the URL. */
+  async #fetch(path: string, request: Request, connection: Connection): Promise<Response> {
+    const { origin } = this.address
+    const { method = "GET", body, isLive = false } = request
+    const headers = headersOf(request.headers)
+    const token = request.token ?? (await connection.during((connection.token = this.#tokens.get())))
     if (token) headers.set("authorization", `Bearer ${token}`)
-    const { method = "GET", body, isLive } = request
     const init: RequestInit = { method, headers, signal: connection.signal }
     if (body !== undefined) init.body = body as BodyInit
     if (isLive) init.cache = "no-store"
     if (method === "POST" && (body?.length ?? 0) < KEEP_ALIVE_LENGTH) init.keepalive = true
     const limit = RESPONSE_MS + (body?.length ?? 0) / BYTES_PER_MS
-    const response = await connection.within(limit, (this.options.fetch ?? fetch)(url, init))
+    const onResponse = watch(origin, connection, isLive)
+    const response = await connection.within(limit, Promise.resolve((this.options.fetch ?? fetch)(origin + path, init)))
+    onResponse()
     this.#hasResponded = true
     if (response.ok) return response
     const error = refusal(response.status, response.headers, await connection.within(RESPONSE_MS, response.text()))
@@ -152,22 +162,9 @@ export class Http {
     throw error
   }
 
-  async #nextToken(): Promise<string | undefined> {
-    const { token } = this.options
-    if (typeof token !== "function") return token?.trim()
-    try {
-      return (await token()).trim()
-    } catch (cause) {
-      this.#token = undefined
-      // `fetch` reports a lost connection as a TypeError.
-      const retry = cause instanceof TypeError ? "later" : "no"
-      throw new UrsulaError("token_unavailable", `there is no access token: ${cause}`, { cause, retry })
-    }
-  }
-
-  /** The next request gets a new token, unless another request has already asked for one. */
+  /** The next request does not use the token of this connection. */
   forget(connection: Connection): void {
-    if (this.#token === connection.token) this.#token = undefined
+    this.#tokens.forget(connection.token)
   }
 
   /** The retries of one operation. */
@@ -178,6 +175,23 @@ export class Http {
   patienceMs(wanted: number): number {
     return this.#hasResponded ? wanted : Math.min(wanted, FIRST_PATIENCE_MS)
   }
+}
+
+/** `fetch` reports an invalid header like a lost connection, which would be retried. */
+function headersOf(headers: Record<string, string> = {}): Headers {
+  for (const [name, value] of Object.entries(headers)) {
+    if (/[\0\r\n\u0100-\uffff]/.test(value.trim())) {
+      throw new UrsulaError("invalid_header", `${JSON.stringify(value)} cannot be sent as ${name}: use ASCII on one line`)
+    }
+  }
+  return new Headers(headers)
+}
+
+/** The offset that each response about a stream has. */
+export function nextOffset({ status, headers }: { status: number; headers: Headers }): string {
+  const next = headers.get("stream-next-offset")
+  if (next === null) throw foreign(status, headers)
+  return next
 }
 
 /** Decides after each failed attempt of an operation whether there is another one, and waits for it. */
@@ -208,14 +222,15 @@ export class Retries {
   /** Waits until the next attempt. Throws if there is none. */
   async after(thrown: unknown): Promise<void> {
     this.signal?.throwIfAborted()
-    // The server has sent something that is not what it should be, or this library has a fault.
+    if (thrown === PREEMPTED) return pause(PREEMPTED_MS, this.signal)
+    // A position is invalid, or this library has a fault.
     if (thrown instanceof SyntaxError || thrown instanceof RangeError) throw thrown
-    const { origin, options } = this.http
-    const error = thrown instanceof UrsulaError ? thrown : lost(origin, thrown)
+    const { address, options } = this.http
+    const error = thrown instanceof UrsulaError ? thrown : lost(address.origin, thrown)
     this.#isUncertain ||= this.isChange && error.mayBeApplied
     const isRenewable = typeof options.token === "function" && !this.hasOwnToken && !this.#isRenewed
     const decision = decide(error, true, isRenewable)
-    if (decision === "fail") throw this.#isUncertain ? uncertain(error) : error
+    if (decision === "fail") throw this.#final(error)
     if (decision === "renew") {
       this.#isRenewed = true
       return
@@ -223,21 +238,20 @@ export class Retries {
     const waitMs = pauseMs(this.#count, error)
     this.#count += 1
     this.#since ??= Date.now()
-    if (Date.now() + waitMs - this.#since > this.http.patienceMs(this.patienceMs)) throw error
+    if (Date.now() + waitMs - this.#since > this.http.patienceMs(this.patienceMs)) throw this.#final(error)
     options.onRetry?.(error, waitMs)
     await pause(waitMs, this.signal)
   }
-}
 
-/** The same error, after an earlier attempt that may have been applied. */
-function uncertain(error: UrsulaError): UrsulaError {
-  const { code, message, status, retry, headers, cause } = error
-  return new UrsulaError(code, message, { status, retry, headers, cause, mayBeApplied: true })
+  #final(error: UrsulaError): UrsulaError {
+    return this.#isUncertain ? amended(error, { mayBeApplied: true }) : error
+  }
 }
 
 /** Waits. A browser that is online again does not wait any longer. */
 export function pause(ms: number, signal?: AbortSignal): Promise<void> {
   return new Promise((resolve, reject) => {
+    signal?.throwIfAborted()
     const end = () => {
       clearTimeout(timer)
       signal?.removeEventListener("abort", end)

@@ -1,10 +1,10 @@
 // The lease of a worker: renewed while it works, and ended with what it has done.
 
-import { UrsulaError } from "./errors.js"
-import { parseJson } from "./events.js"
+import { UrsulaError, isOneOf } from "./errors.js"
 import type { Event } from "./events.js"
-import type { Answer, Request } from "./http.js"
-import type { Bucket } from "./many.js"
+import type { Answer, Http, Request } from "./http.js"
+import { parseObject } from "./json.js"
+import { sourceOf } from "./names.js"
 import { read } from "./reader.js"
 
 /** A message, or the snapshot that replaces trimmed messages, with the name of its stream. */
@@ -55,8 +55,8 @@ export class Lease {
 
   /** `since` is a time before the claim. */
   constructor(
-    private readonly bucket: Bucket,
-    private readonly url: string,
+    private readonly http: Http,
+    private readonly path: string,
     private readonly claim: Claim,
     since: number,
   ) {
@@ -90,7 +90,7 @@ export class Lease {
       if (isOneOf(this.#lost.signal.reason ?? error, ["INVALID_OFFSET"])) await this.#acknowledgeEach()
       // The server may still count the lease, for example if a stream was deleted.
       if (isLost) this.#done.clear()
-      if (isOneOf(this.#lost.signal.reason ?? error, EXPIRED)) console.warn(`${this.url}: ${LOST}`)
+      if (isOneOf(this.#lost.signal.reason ?? error, EXPIRED)) console.warn(`${this.http.address.url}${this.path}: ${LOST}`)
       // The error of the handler is more important than another one.
       await this.#release().catch(() => {})
       if (!isLost) throw error
@@ -102,7 +102,7 @@ export class Lease {
 
   /** The pending messages of a stream. When all are done, the stream is done up to the tail. */
   async *#pending<T, S>({ path, acked_offset, tail_offset }: Link): AsyncGenerator<Task<T, S>, void> {
-    const source = { http: this.bucket.http, url: this.bucket.urlOf(path) }
+    const source = sourceOf(this.http, path)
     for (let from = acked_offset; from < tail_offset;) {
       try {
         const options = { from, to: tail_offset, signal: this.#lost.signal }
@@ -137,7 +137,7 @@ export class Lease {
     const { body } = await this.#post("ack", { acks, done }, patienceMs)
     for (const [stream, offset] of sent) if (this.#done.get(stream) === offset) this.#done.delete(stream)
     this.#extend(since)
-    return parseJson(body).next_wake
+    return parseObject(body).next_wake
   }
 
   /** The offset of a replaced stream refuses a whole request, and the other streams must not come again. */
@@ -157,7 +157,7 @@ export class Lease {
 
   #post(action: string, content: object, patienceMs?: number): Promise<Answer> {
     const { wake_id, generation, token } = this.claim
-    return post(this.bucket, `${this.url}/${action}`, { wake_id, generation, ...content }, { token, patienceMs })
+    return post(this.http, `${this.path}/${action}`, { wake_id, generation, ...content }, { token, patienceMs })
   }
 
   /** The server may count from `since` on. A worker without a connection must not outlive its lease. */
@@ -168,11 +168,7 @@ export class Lease {
   }
 }
 
-export function post({ http }: Bucket, url: string, content: object, request: Request): Promise<Answer> {
+export function post(http: Http, path: string, content: object, request: Request): Promise<Answer> {
   const headers = { "content-type": "application/json" }
-  return http.send(url, { ...request, method: "POST", headers, body: JSON.stringify(content) })
-}
-
-export function isOneOf(error: unknown, codes: string[]): error is UrsulaError {
-  return error instanceof UrsulaError && codes.includes(error.code)
+  return http.send(path, { ...request, method: "POST", headers, body: JSON.stringify(content) })
 }

@@ -1,5 +1,7 @@
 // Text that arrives in pieces: lines, and server-sent events.
 
+import { malformed } from "./errors.js"
+
 /** The longest line or event, in characters. One message has at most 16 MiB. */
 const LENGTH_MAX = 128 << 20
 
@@ -18,7 +20,7 @@ export class Lines {
     // Long lines arrive in many pieces, which are searched only once.
     if (!/[\r\n]/.test(text)) {
       this.#rest += text
-      if (this.#rest.length > LENGTH_MAX) throw new RangeError("the server sent a line that is too long")
+      if (this.#rest.length > LENGTH_MAX) throw malformed("a line that is too long")
       return []
     }
     const lines = (this.#rest + text).split(/\r\n|\r|\n/)
@@ -66,7 +68,7 @@ export class EventParser {
     const value = colon < 0 ? "" : line.slice(line[colon + 1] === " " ? colon + 2 : colon + 1)
     if (name === "data") {
       this.#data = this.#data === undefined ? value : `${this.#data}\n${value}`
-      if (this.#data.length > LENGTH_MAX) throw new RangeError("the server sent an event that is too long")
+      if (this.#data.length > LENGTH_MAX) throw malformed("an event that is too long")
     } else if (name === "event") {
       this.#type = value
     } else if (name === "id" && !value.includes("\0")) {

@@ -1,13 +1,16 @@
 // Follows many streams of a bucket on one connection.
 
-import { UrsulaError } from "./errors.js"
-import { message, parseJson, parseRecord } from "./events.js"
+import { Connection } from "./connection.js"
+import { UrsulaError, isOneOf, malformed } from "./errors.js"
+import { message, parseRecord } from "./events.js"
 import type { Message, RecordJson } from "./events.js"
-import { Connection, pause } from "./http.js"
+import { pause } from "./http.js"
 import type { Http } from "./http.js"
+import { parseObject } from "./json.js"
 import { EventParser } from "./lines.js"
+import { sourceOf } from "./names.js"
 import { place } from "./position.js"
-import { read, reconnectMs, reported } from "./reader.js"
+import { isEventStream, read, reconnectMs, reported } from "./reader.js"
 
 export interface FollowManyOptions {
   /** Only streams whose names begin with this text, also among `streams`. */
@@ -46,14 +49,6 @@ export interface StreamChange {
 
 export type StreamEvent<T> = StreamMessage<T> | StreamChange
 
-/** Where a bucket is. */
-export interface Bucket {
-  http: Http
-  url: string
-  /** The URL of a stream. */
-  urlOf(name: string): string
-}
-
 /** Streams whose last message is remembered, because the server may repeat messages after a reconnect. */
 const SEEN_MAX = 100_000
 /** The most names and prefixes of a request, and their size. A server takes 64 KiB for the URL and the headers together. */
@@ -62,8 +57,7 @@ const SELECTION_BYTES_MAX = 60 << 10
 /** How often streams are read on a server that cannot follow many of them. */
 const POLL_MS = 1000
 
-export async function* followMany<T>(bucket: Bucket, options: FollowManyOptions): AsyncGenerator<StreamEvent<T>, void> {
-  const { http, url } = bucket
+export async function* followMany<T>(http: Http, options: FollowManyOptions): AsyncGenerator<StreamEvent<T>, void> {
   const { signal, prefix = "", from = "now" } = options
   const streams = options.streams?.filter((name) => name.startsWith(prefix))
   const selection = streams ? select(streams) : `&prefix=${encodeURIComponent(prefix)}`
@@ -79,8 +73,8 @@ export async function* followMany<T>(bucket: Bucket, options: FollowManyOptions)
     const connection = new Connection(signal)
     let waitMs = 0
     try {
-      const response = await http.open(`${url}?live=sse${selection}${after}`, { isLive: true }, connection)
-      isSupported = response.headers.get("content-type")?.startsWith("text/event-stream") ?? false
+      const response = await http.open(`?live=sse${selection}${after}`, { isLive: true }, connection)
+      isSupported = isEventStream(response)
       if (!isSupported) continue
       retries.patienceMs = Infinity
       const parser = new EventParser()
@@ -95,16 +89,17 @@ export async function* followMany<T>(bucket: Bucket, options: FollowManyOptions)
             after = begin(id)
           }
           if (event === "data") {
-            const record = parseRecord(data)
-            const stream = record?.stream ?? ""
-            if (!record || wanted?.has(stream) === false || !received.add(stream, record)) continue
+            const record = parseRecord(data, http.options.bigInts)
+            if (!record) throw malformed(`${data.slice(0, 100)} instead of a message`)
+            const stream = record.stream ?? ""
+            if (wanted?.has(stream) === false || !received.add(stream, record)) continue
             if (!isLast) passed.push([stream, record.next])
             yield resumable({ ...message<T>(record), stream }, last, passed)
           } else if (event === "control") {
-            if (JSON.parse(data).upToDate) options.onUpToDate?.()
+            if (parseObject(data).upToDate) options.onUpToDate?.()
           } else if (isChange(event)) {
             if (event === "skipped") checkSkipped(data)
-            const change = event === "skipped" ? { stream: "", offset: "" } : JSON.parse(data)
+            const change = event === "skipped" ? { stream: "", offset: "" } : parseObject(data)
             if (event === "deleted") received.delete(change.stream)
             if (event === "skipped") received.skip()
             const isWanted = event === "skipped" || wanted?.has(change.stream) !== false
@@ -115,7 +110,7 @@ export async function* followMany<T>(bucket: Bucket, options: FollowManyOptions)
       waitMs = reconnectMs(parser)
     } catch (error) {
       // Some nodes of the cluster have an earlier version.
-      const isUpgrade = error instanceof UrsulaError && error.code === "upgrade_pending"
+      const isUpgrade = isOneOf(error, ["upgrade_pending"])
       isSupported = !isUpgrade || hasId
       if (isSupported) await retries.after(error)
     } finally {
@@ -123,7 +118,7 @@ export async function* followMany<T>(bucket: Bucket, options: FollowManyOptions)
     }
     await pause(waitMs, signal)
   }
-  yield* poll<T>(bucket, { ...options, streams }, start)
+  yield* poll<T>(http, { ...options, streams }, start)
 }
 
 /** The parameters that select these streams. If they do not fit into a request, long names are cut to prefixes. */
@@ -207,7 +202,7 @@ class Received {
 
 /** Throws unless only deletions and trims were skipped: no program may miss messages without knowing. */
 function checkSkipped(data: string): void {
-  const { code, message } = JSON.parse(data)
+  const { code, message } = parseObject(data)
   if (code !== "old_position") throw new UrsulaError(code, message)
 }
 
@@ -216,12 +211,14 @@ function isChange(event: string): event is StreamChange["kind"] {
 }
 
 /** The names of streams, in order. */
-export async function* list({ http, url }: Bucket, prefix: string, signal?: AbortSignal): AsyncGenerator<string, void> {
+export async function* list(http: Http, prefix: string, signal?: AbortSignal): AsyncGenerator<string, void> {
   let after: string | undefined
   do {
     const more = after === undefined ? "" : `&after=${encodeURIComponent(after)}`
-    const { body } = await http.send(`${url}?list&prefix=${encodeURIComponent(prefix)}${more}`, { signal })
-    const page: { streams: { name: string }[]; next?: string } = parseJson(body)
+    const { body } = await http.send(`?list&prefix=${encodeURIComponent(prefix)}${more}`, { signal })
+    const page: { streams: { name: string }[]; next?: string } = parseObject(body)
+    if (!Array.isArray(page.streams)) throw malformed("no list of streams")
+    if (page.next !== undefined && page.next === after) throw malformed("a list that does not advance")
     for (const { name } of page.streams) yield name
     after = page.next
   } while (after !== undefined)
@@ -234,7 +231,7 @@ function isList(from: string | Date): from is string {
 
 /** Reads all streams again and again, and returns no changes of them. */
 async function* poll<T>(
-  bucket: Bucket,
+  http: Http,
   options: FollowManyOptions,
   start: string | Date,
 ): AsyncGenerator<StreamMessage<T>, void> {
@@ -242,8 +239,8 @@ async function* poll<T>(
   const positions = new Map<string, string>(isList(start) ? JSON.parse(start) : [])
   let first = isList(start) ? "start" : start
   for (;;) {
-    for await (const stream of streams ?? list(bucket, prefix, signal)) {
-      const source = { http: bucket.http, url: bucket.urlOf(stream) }
+    for await (const stream of streams ?? list(http, prefix, signal)) {
+      const source = sourceOf(http, stream)
       const events = read<T, never>(source, { from: positions.get(stream) ?? first, signal }, Infinity)
       try {
         for (let next = await events.next(); ; next = await events.next()) {

@@ -14,6 +14,9 @@ export type Position = string | Date | { offset: string; next: string }
  */
 export type Place = { offset: string; skip: number } | { at: number }
 
+/** The start of every stream. */
+export const START = "0000000000000000_0000000000000000"
+
 /** Where a read from `position` begins. @throws RangeError if it is neither an offset nor a time. */
 export function begin(position: Position): Place {
   return place(typeof position === "object" && "next" in position ? position.next : position)

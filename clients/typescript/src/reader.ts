@@ -1,19 +1,16 @@
 // Reads one stream, up to its tail or live. Continues after lost connections, restarts and trims.
 
-import { UrsulaError, refusal } from "./errors.js"
+import { Connection } from "./connection.js"
+import { UrsulaError, foreign, isOneOf, malformed, refusal } from "./errors.js"
 import { content, isJson, isText, message, parseRecord } from "./events.js"
-import type { Event, RecordJson, Snapshot } from "./events.js"
-import { Connection, pause } from "./http.js"
-import type { Answer, Http, Retries } from "./http.js"
+import type { Event, RecordJson } from "./events.js"
+import { nextOffset, pause } from "./http.js"
+import type { Answer, Http, Retries, Source } from "./http.js"
+import { parseObject } from "./json.js"
 import { EventParser, Lines } from "./lines.js"
-import { begin, end, place, plus, query, text } from "./position.js"
+import { START, begin, end, place, plus, query, text } from "./position.js"
 import type { Place, Position } from "./position.js"
-
-/** Where a stream is. */
-export interface Source {
-  http: Http
-  url: string
-}
+import { readSnapshot } from "./snapshots.js"
 
 export interface FollowOptions {
   /** Where to begin: at the start by default. Pass the last event, or its `next`, to continue after it. */
@@ -40,35 +37,57 @@ const PAGE = 1_000_000
 /** The longest pause after a planned end, unless the server names another. */
 const RECONNECT_MS = 150
 const RECONNECT_MAX_MS = 30_000
-/** The start of every stream. */
-export const START = "0000000000000000_0000000000000000"
+
+/** Where a reader is. */
+class Cursor {
+  at: Place
+  /** Whether the reader began at the start and has returned nothing. Only then it may leave out trimmed messages. */
+  isAtStart: boolean
+  /** Whether it has done so. */
+  isAfterTrim = false
+
+  constructor(from: Position = "start") {
+    this.at = begin(from)
+    this.isAtStart = this.isAt("-1")
+  }
+
+  isAt(offset: string): boolean {
+    return "offset" in this.at && this.at.offset === offset
+  }
+
+  /** The event for the next message. */
+  take<T, S>(record: RecordJson): Event<T, S> {
+    const event = message<T>(record)
+    if (this.isAfterTrim) event.afterTrim = true
+    this.isAtStart = this.isAfterTrim = false
+    return event
+  }
+}
 
 /** The messages between two positions. */
 export async function* read<T, S>(
   source: Source,
   options: ReadOptions,
   patienceMs?: number,
+  cursor?: Cursor,
 ): AsyncGenerator<Event<T, S>, End, void> {
-  const { http, url } = source
-  const { signal, from = "start" } = options
+  const { http, path } = source
+  const { signal, limit = Infinity } = options
+  if (!(limit >= 0) || Math.floor(limit) !== limit) throw new RangeError(`a limit is a whole number from 0, not ${limit}`)
+  cursor ??= new Cursor(options.from)
   const until = options.to === undefined ? undefined : end(options.to)
   const retries = http.retries(signal, patienceMs)
-  let at = begin(from)
-  let left = options.limit ?? Infinity
+  let left = limit
   let page = PAGE
-  // The messages after the offset of `until` that come before it.
-  let inner = until && "skip" in until ? until.skip : 0
-  if (inner > 0 && "skip" in at && "offset" in until!) {
-    if (at.offset > until.offset) throw new UrsulaError("unsupported", "this server cannot compare these positions")
-    if (at.offset === until.offset) inner -= at.skip
-  }
+  let inner = innerMessages(cursor.at, until)
   while (left > 0) {
     const connection = new Connection(signal)
+    const { at } = cursor
     try {
-      const path = `${url}?${query(at)}&format=records&limit=${Math.min(left + skipped(at), page)}`
-      const response = await http.open(path, {}, connection)
+      const target = `${path}?${query(at)}&format=records&limit=${Math.min(left + skipped(at), page)}`
+      const response = await http.open(target, {}, connection)
       const { headers } = response
-      const next = headers.get("stream-next-offset") ?? ""
+      const next = checkPage(response, cursor)
       const isOld = !headers.get("content-type")?.startsWith("application/x-ndjson")
       if (isOld && ("at" in at || (until && "at" in until))) {
         throw new UrsulaError("unsupported", "this server does not know the time of messages")
@@ -77,28 +96,72 @@ export async function* read<T, S>(
         page = 1
         continue
       }
-      const parts = isOld && "offset" in at ? plain(connection, response, at.offset) : records(connection, response)
+      const parts =
+        isOld && "offset" in at ? plain(http, connection, response, at.offset) : records(http, connection, response)
       let skip = skipped(at)
       for await (const part of parts) {
         for (const record of part) {
           retries.reset()
           if (skip-- > 0) continue
           if (until && !isBefore(record, until) && inner-- <= 0) return { next: record.offset, isClosed: false }
-          at = place(record.next)
-          yield message<T>(record) as Event<T, S>
+          cursor.at = place(record.next)
+          yield cursor.take<T, S>(record)
           left -= 1
           if (left <= 0) return { next: record.next, isClosed: false }
         }
       }
-      at = { offset: next, skip: Math.max(skip, 0) }
+      cursor.at = { offset: next, skip: Math.max(skip, 0) }
       if (headers.has("stream-up-to-date")) return { next, isClosed: headers.has("stream-closed") }
     } catch (error) {
-      at = yield* recover<T, S>(source, at, error, retries)
+      // The recovery may need the connection for its own requests.
+      connection.end()
+      yield* recover<T, S>(source, cursor, error, retries, until)
     } finally {
       connection.end()
     }
   }
-  return { next: String(text(at)), isClosed: false }
+  return { next: String(text(cursor.at)), isClosed: false }
+}
+
+/** The messages after the offset of `until` that come before it. */
+function innerMessages(at: Place, until: Place | undefined): number {
+  if (!until || "at" in until) return 0
+  if (until.skip === 0 || "at" in at) return until.skip
+  if (at.offset > until.offset) throw new UrsulaError("unsupported", "this server cannot compare these positions")
+  return at.offset === until.offset ? until.skip - at.skip : until.skip
+}
+
+/** The offset after a page. Throws unless the page continues at the cursor. */
+function checkPage(response: Response, cursor: Cursor): string {
+  const { headers } = response
+  const next = checkStream(response)
+  // The server begins with the earliest message, and a snapshot may replace those before it.
+  if (cursor.isAt("-1") && (headers.get("stream-earliest-offset") ?? START) !== START) {
+    throw new UrsulaError("offset_gone", "the beginning of the stream was trimmed", { status: 410, headers })
+  }
+  if (cursor.isAt(next) && !headers.has("stream-up-to-date")) throw malformed("an offset that does not advance")
+  return next
+}
+
+/** The next offset of a response. Throws unless the response comes from a stream. */
+export function checkStream(response: { status: number; headers: Headers }): string {
+  // The server answers for a missing stream `NAME/state` with the state of `NAME`.
+  if (response.headers.has("stream-fold-version")) {
+    throw new UrsulaError("stream_not_found", "the stream does not exist", { status: 404 })
+  }
+  return nextOffset(response)
+}
+
+/** The headers that describe a stream. */
+export async function describe({ http, path }: Source, signal?: AbortSignal): Promise<Answer> {
+  try {
+    return await http.send(path, { method: "HEAD", signal })
+  } catch (error) {
+    if (!isOneOf(error, ["foreign_response"])) throw error
+    // Errors of `HEAD` have no body, so another request asks for the reason. If it finds none, the stream is new.
+    await http.send(`${path}?offset=now`, { signal })
+    return http.send(path, { method: "HEAD", signal })
+  }
 }
 
 function skipped(at: Place): number {
@@ -110,12 +173,12 @@ function isBefore(record: RecordJson, until: Place): boolean {
   return "at" in until ? !(Date.parse(record.time ?? "") > until.at) : record.offset < until.offset
 }
 
-async function* records(connection: Connection, response: Response): AsyncGenerator<RecordJson[], void> {
+async function* records(http: Http, connection: Connection, response: Response): AsyncGenerator<RecordJson[], void> {
   const lines = new Lines()
   for await (const chunk of connection.body(response)) {
     yield lines.push(chunk).map((line) => {
-      const record = parseRecord(line)
-      if (!record) throw new SyntaxError(`the server sent ${line.slice(0, 100)} instead of a message`)
+      const record = parseRecord(line, http.options.bigInts)
+      if (!record) throw malformed(`${line.slice(0, 100)} instead of a message`)
       return record
     })
   }
@@ -128,14 +191,20 @@ function needsRecords(headers: Headers, until: Place | undefined, next: string):
 }
 
 /** A page of a server without `format=records`. Positions of messages are counted from its start. */
-async function* plain(connection: Connection, response: Response, from: string): AsyncGenerator<RecordJson[], void> {
+async function* plain(
+  http: Http,
+  connection: Connection,
+  response: Response,
+  from: string,
+): AsyncGenerator<RecordJson[], void> {
   const { headers } = response
   const body = await connection.bytes(response)
   if (body.length === 0) return
   const type = headers.get("content-type") ?? ""
-  const data = content(type, body)
-  const messages = isJson(type) ? (data as unknown[]) : [data]
-  const start = from === "-1" ? (headers.get("stream-earliest-offset") ?? START) : from
+  const data = content(type, body, http.options.bigInts)
+  const messages = isJson(type) ? data : [data]
+  if (!Array.isArray(messages)) throw malformed("no array of messages")
+  const start = from === "-1" ? START : from
   const after = headers.get("stream-next-offset") ?? ""
   yield messages.map((data, n) => {
     const next = n + 1 < messages.length ? plus(start, n + 1) : after
@@ -144,89 +213,56 @@ async function* plain(connection: Connection, response: Response, from: string):
 }
 
 /**
- * Handles a failed request at a position, and returns where the next one begins. If the messages there were trimmed, the newest
+ * Handles a failed request, and moves the cursor to where the next one begins. If the messages there were trimmed, the newest
  * snapshot takes their place. After other errors it waits.
  */
 async function* recover<T, S>(
   source: Source,
-  at: Place,
+  cursor: Cursor,
   error: unknown,
   retries: Retries,
-): AsyncGenerator<Event<T, S>, Place, void> {
-  if (!(error instanceof UrsulaError) || error.code !== "offset_gone") {
-    await retries.after(error)
-    return at
-  }
-  const snapshot = await readSnapshot<S>(source, "", retries.signal)
-  if (!snapshot || ("offset" in at && at.offset === snapshot.next)) throw error
-  yield snapshot as Event<T, S>
-  return place(snapshot.next)
-}
-
-/** The newest snapshot, or the newest before a position. */
-export async function readSnapshot<S>(
-  { http, url }: Source,
-  query: string,
-  signal?: AbortSignal,
-): Promise<Snapshot<S> | undefined> {
-  try {
-    return snapshotOf(await http.send(`${url}/snapshot${query}`, { signal }), "stream-snapshot-offset")
-  } catch (error) {
-    if (error instanceof UrsulaError && error.code === "snapshot_not_found") return undefined
+  until?: Place,
+): AsyncGenerator<Event<T, S>, void, void> {
+  if (!isOneOf(error, ["offset_gone"])) return await retries.after(error)
+  const { signal } = retries
+  // An event has no headers.
+  const { headers } = error.headers.has("stream-earliest-offset") ? error : await describe(source, signal)
+  const earliest = headers.get("stream-earliest-offset") ?? START
+  const snapshot = await readSnapshot<S>(source, cursor.isAtStart ? until : undefined, signal)
+  if (snapshot && snapshot.next >= earliest && !cursor.isAt(snapshot.next)) {
+    const { etag: _, ...event } = snapshot
+    cursor.at = place(snapshot.next)
+    cursor.isAtStart = cursor.isAfterTrim = false
+    yield event as Event<T, S>
+  } else if (cursor.isAtStart && !cursor.isAt(earliest)) {
+    cursor.at = place(earliest)
+    cursor.isAfterTrim = true
+  } else {
     throw error
   }
-}
-
-/** What a fold of the server has computed from the messages before `next`. */
-export interface FoldedState<S> extends Snapshot<S> {
-  /** The text of a built-in fold, or the digest of a module. Absent if an earlier version computed the state. */
-  version: string | undefined
-  /** Why the state is not that of the whole stream: the fold stopped before the tail, or it has a `start`. */
-  problem: string | undefined
-  /** The position where an incomplete state begins, because earlier messages were trimmed. Absent if it is complete. */
-  start: string | undefined
-  /** How many messages the fold has refused and skipped. */
-  skipped: number
-}
-
-export async function readState<S>(http: Http, url: string): Promise<FoldedState<S> | undefined> {
-  try {
-    const answer = await http.send(url)
-    const header = (name: string) => answer.headers.get(`stream-fold-${name}`) ?? undefined
-    const [version, problem, start] = ["version", "error", "start"].map(header)
-    const skipped = Number(header("skipped") ?? 0)
-    return { ...snapshotOf<S>(answer, "stream-next-offset"), version, problem, start, skipped }
-  } catch (error) {
-    // Servers without folds answer 501.
-    if (error instanceof UrsulaError && (error.code === "state_not_found" || error.status === 501)) return undefined
-    throw error
-  }
-}
-
-function snapshotOf<S>({ headers, body }: Answer, offsetHeader: string): Snapshot<S> {
-  const type = headers.get("content-type") ?? ""
-  const offset = headers.get(offsetHeader) ?? ""
-  return { kind: "snapshot", data: content(type, body) as S, type, offset, next: offset, time: undefined }
 }
 
 /** The messages from a position on, until the stream is closed. */
 export async function* follow<T, S>(source: Source, options: FollowOptions): AsyncGenerator<Event<T, S>, void, void> {
-  const { http, url } = source
-  const { signal, from = "start" } = options
+  const { http, path } = source
+  const { signal } = options
   const retries = http.retries(signal)
-  let at = begin(from)
+  let cursor = new Cursor(options.from)
   // A reader may come before the writer that creates the stream.
-  let isWaiting = "at" in at || at.offset === "-1" || at.offset === "now"
+  let isWaiting = "at" in cursor.at || cursor.isAt("-1") || cursor.isAt("now")
   for (;;) {
     const connection = new Connection(signal)
     let waitMs = 0
     let isOld = false
     // Only a stream that exists has a "now". All messages of one that is missing are new.
-    const isNow = "offset" in at && at.offset === "now"
+    const isNow = cursor.isAt("now")
     try {
-      const path = `${url}?${query(at)}&live=sse&format=records${isWaiting && !isNow ? "&missing=wait" : ""}`
-      const response = await http.open(path, { isLive: true }, connection)
+      // With `-1`, an event stream does not tell that the beginning was trimmed.
+      const from = cursor.isAt("-1") ? `offset=${START}` : query(cursor.at)
+      const target = `${path}?${from}&live=sse&format=records${isWaiting && !isNow ? "&missing=wait" : ""}`
+      const response = await http.open(target, { isLive: true }, connection)
       if (response.status === 204) return
+      if (!isEventStream(response)) throw foreign(response.status, response.headers)
       // From now on, the address is known to be right.
       retries.patienceMs = Infinity
       const parser = new EventParser()
@@ -235,39 +271,39 @@ export async function* follow<T, S>(source: Source, options: FollowOptions): Asy
         hasContent = true
         for (const { event, data, id } of parser.push(chunk)) {
           retries.reset()
+          if (event === "error") throw reported(http, connection, data)
           isWaiting = false
+          const skip = skipped(cursor.at)
           if (event === "data") {
-            const record = parseRecord(data)
-            if (record?.next !== id) {
-              isOld = true
-              break reading
-            }
-            const skip = skipped(at)
-            at = { offset: id, skip: Math.max(skip - 1, 0) }
-            if (skip === 0) yield message<T>(record) as Event<T, S>
+            const record = parseRecord(data, http.options.bigInts)
+            isOld = record?.next !== id
+            if (!record || isOld) break reading
+            cursor.at = { offset: id, skip: Math.max(skip - 1, 0) }
+            if (skip === 0) yield cursor.take<T, S>(record)
           } else if (event === "control") {
-            const control = JSON.parse(data)
-            if (control.streamClosed) return
-            at = { offset: control.streamNextOffset, skip: skipped(at) }
-          } else if (event === "error") {
-            throw reported(http, connection, data)
+            const { streamClosed, streamNextOffset: offset } = parseObject(data)
+            if (streamClosed) return
+            if (typeof offset !== "string") throw malformed("a control event without an offset")
+            cursor.at = { offset, skip }
           }
         }
       }
       if (!hasContent) throw new Error("the event stream was empty")
       waitMs = reconnectMs(parser)
     } catch (error) {
-      at = isNow && isMissing(error) ? begin("start") : yield* recover<T, S>(source, at, error, retries)
+      connection.end()
+      if (isNow && isOneOf(error, ["stream_not_found", "bucket_not_found"])) cursor = new Cursor()
+      else yield* recover<T, S>(source, cursor, error, retries)
     } finally {
       connection.end()
     }
-    if (isOld) return yield* poll<T, S>(source, text(at), signal)
+    if (isOld) return yield* poll<T, S>(source, cursor, signal)
     if (waitMs) await pause(waitMs, signal)
   }
 }
 
-function isMissing(error: unknown): boolean {
-  return error instanceof UrsulaError && (error.code === "stream_not_found" || error.code === "bucket_not_found")
+export function isEventStream({ headers }: Response): boolean {
+  return headers.get("content-type")?.startsWith("text/event-stream") ?? false
 }
 
 /** The error in the last event of a response. */
@@ -283,17 +319,12 @@ export function reconnectMs({ retryMs = RECONNECT_MS }: EventParser): number {
 }
 
 /** Follows a stream of a server without `format=records`. */
-async function* poll<T, S>(
-  source: Source,
-  from: string | Date,
-  signal?: AbortSignal,
-): AsyncGenerator<Event<T, S>, void> {
-  const { http, url } = source
+async function* poll<T, S>(source: Source, cursor: Cursor, signal?: AbortSignal): AsyncGenerator<Event<T, S>, void> {
+  const { http, path } = source
   for (;;) {
-    const place = yield* read<T, S>(source, { from, signal }, Infinity)
-    if (place.isClosed) return
-    from = place.next
-    const path = `${url}?offset=${encodeURIComponent(from)}&live=long-poll`
-    await http.send(path, { signal, isLive: true, patienceMs: Infinity })
+    const { next, isClosed } = yield* read<T, S>(source, { signal }, Infinity, cursor)
+    if (isClosed) return
+    const target = `${path}?offset=${encodeURIComponent(next)}&live=long-poll`
+    await http.send(target, { signal, isLive: true, patienceMs: Infinity })
   }
 }

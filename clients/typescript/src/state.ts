@@ -1,11 +1,13 @@
 // The state that a fold computes from the messages of a stream: now, earlier, and what changed between.
 
-import { UrsulaError } from "./errors.js"
+import { UrsulaError, isOneOf } from "./errors.js"
 import type { Event, Message } from "./events.js"
-import { begin, text } from "./position.js"
+import type { Source } from "./http.js"
+import { parseJson, toJson } from "./json.js"
+import { START, begin, text } from "./position.js"
 import type { Place, Position } from "./position.js"
-import { START, read, readSnapshot } from "./reader.js"
-import type { Source } from "./reader.js"
+import { read } from "./reader.js"
+import { readSnapshot } from "./snapshots.js"
 
 /** Computes the next state from a message. It may change `state` and return it. */
 export type Fold<S, T> = (state: S, data: T, message: Message<T>) => S
@@ -73,7 +75,14 @@ export class State<S, T> {
     const known = this.#known
     const isBefore = known && ("at" in to ? known.time <= to.at : known.next <= to.offset)
     const base = isBefore ? { ...known, state: structuredClone(known.state) } : await this.#start(to)
-    await this.#fold(base, to)
+    try {
+      await this.#fold(base, to)
+    } catch (error) {
+      if (!isBefore || !isOneOf(error, ["offset_gone"])) throw error
+      // The stream may have been deleted and created again.
+      this.#known = undefined
+      return this.at(position)
+    }
     return base.state
   }
 
@@ -96,12 +105,15 @@ export class State<S, T> {
   }
 
   async #advance(): Promise<S> {
+    const earlier = this.#known
     const known = (this.#known ??= await this.#start())
     try {
       await this.#fold(known)
     } catch (error) {
       // The fold may have changed a part of the state.
       this.#known = undefined
+      // The stream may have been deleted and created again.
+      if (earlier && isOneOf(error, ["offset_gone"])) return this.#advance()
       throw error
     }
     if (this.#type && known.fresh >= (this.options.checkpointEvery ?? CHECKPOINT_EVERY)) {
@@ -150,8 +162,7 @@ export class State<S, T> {
   async #start(to?: Place): Promise<Known<S>> {
     const start = this.#initial()
     if (!this.#type) return start
-    const query = !to ? "" : "at" in to ? `?at=${to.at}` : `?before=${encodeURIComponent(to.offset)}`
-    const snapshot = await readSnapshot<S>(this.source, query)
+    const snapshot = await readSnapshot<S>(this.source, to)
     if (snapshot?.type !== this.#type) return start
     const known = { ...start, state: snapshot.data, next: snapshot.next }
     return to && !isWithin(known, to) ? start : known
@@ -159,10 +170,11 @@ export class State<S, T> {
 
   /** Publishes a checkpoint. The stream may have a newer one, and not every reader may publish. */
   async #store(type: string, { state, next }: Known<S>): Promise<void> {
-    const body = toJson(state)
-    const { http, url } = this.source
+    const { http, path } = this.source
+    checkJson(state, http.options.bigInts)
+    const body = toJson(state, http.options.bigInts)
     try {
-      await http.send(`${url}/snapshot/${next}`, {
+      await http.send(`${path}/snapshot/${next}`, {
         method: "PUT",
         headers: { "content-type": type },
         body,
@@ -183,20 +195,25 @@ function trimmed(why: string): UrsulaError {
   return new UrsulaError("offset_gone", `the beginning of the stream was trimmed, and ${why}`, { status: 410 })
 }
 
-/** A state as JSON. Values that JSON would change are an error. */
-function toJson(state: unknown): string {
-  return JSON.stringify(state, function (this: { [key: string]: unknown }, key, value) {
+/** Throws if a value would be another one after a round trip through JSON. */
+function checkJson(state: unknown, bigInts = false): void {
+  JSON.stringify(state, function (this: { [key: string]: unknown }, key, value) {
     const original = this[key]
-    const isPlain = typeof original !== "object" || original === null || Array.isArray(original)
-    const prototype = isPlain ? null : Object.getPrototypeOf(original)
-    if (
-      (prototype !== null && prototype !== Object.prototype) ||
-      (typeof value === "number" && !Number.isFinite(value))
-    ) {
-      throw new TypeError(`a checkpoint must be JSON, but ${key || "the state"} is ${String(original)}`)
+    // A member that is `undefined` reads the same when it is absent.
+    const isAbsent = original === undefined && key !== "" && !Array.isArray(this)
+    if (!isAbsent && !isKept(original, bigInts)) {
+      throw new TypeError(`a checkpoint must be JSON, but ${key || "the state"} is ${String(original)} (${typeof original})`)
     }
-    return value
+    return typeof original === "bigint" ? 0 : value
   })
+}
+
+/** Whether JSON keeps a value, apart from its members. With `bigInts`, the size of an integer decides its type. */
+function isKept(value: unknown, bigInts: boolean): boolean {
+  if (typeof value === "bigint") return bigInts && !Number.isSafeInteger(Number(value))
+  if (typeof value === "number") return Number.isFinite(value) && typeof parseJson(`${value}`, bigInts) === "number"
+  if (!isObject(value)) return value === null || typeof value === "string" || typeof value === "boolean"
+  return Array.isArray(value) || [null, Object.prototype].includes(Object.getPrototypeOf(value))
 }
 
 /** The differences between two JSON values, in the order of their paths. */

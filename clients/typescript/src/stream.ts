@@ -1,47 +1,36 @@
 // A handle of one stream, with everything that can be done with it.
 
-import { UrsulaError } from "./errors.js"
-import { parseJson } from "./events.js"
-import type { Event, Snapshot } from "./events.js"
-import type { Answer, Http } from "./http.js"
+import { UrsulaError, foreign, isOneOf } from "./errors.js"
+import { isText } from "./events.js"
+import type { Event } from "./events.js"
+import { nextOffset } from "./http.js"
+import type { Http } from "./http.js"
 import { Content, Events } from "./iterable.js"
-import { end, query } from "./position.js"
+import { parseJson, toJson } from "./json.js"
+import { encodeName, sourceOf } from "./names.js"
+import { end } from "./position.js"
 import type { Place, Position } from "./position.js"
-import { follow, read, readSnapshot, readState } from "./reader.js"
-import type { FoldedState, FollowOptions, ReadOptions } from "./reader.js"
+import { checkStream, describe, follow, read } from "./reader.js"
+import type { FollowOptions, ReadOptions } from "./reader.js"
+import { JSON_TYPE, defined, streamHeaders, streamInfo } from "./settings.js"
+import type { StreamInfo, StreamOptions } from "./settings.js"
+import { listSnapshots, readSnapshot, readState } from "./snapshots.js"
+import type { FoldedState, SnapshotInfo, StoredSnapshot } from "./snapshots.js"
 import { State } from "./state.js"
 import type { Fold, StateOptions } from "./state.js"
 import { Writer } from "./writer.js"
 import type { Target, WriterOptions } from "./writer.js"
 
-/** The settings with which a stream is created. They have no effect on a stream that exists. */
-export interface StreamOptions {
-  /** The media type: `application/json` by default. Streams of `text/...` contain strings, all others bytes. */
-  type?: string
-  /** The stream expires after this time without a read or an append. */
-  ttlSeconds?: number
-  /** The stream expires at this time. */
-  expiresAt?: Date
-  /** Older messages are trimmed. */
-  maxAgeSeconds?: number
-  /** What exceeds this size is trimmed, oldest messages first. */
-  maxBytes?: number
-  /** What is older than the newest snapshot is trimmed. */
-  trimsAtSnapshot?: boolean
-  /** The fold of the bucket with which the server computes the state of the stream. */
-  fold?: string
+export interface SnapshotOptions {
+  /** The `etag` of a snapshot. The operation fails with `snapshot_mismatch` unless this snapshot is at the offset. */
+  ifMatch?: string
+  /** Ends the operation with the reason of this signal. */
+  signal?: AbortSignal
 }
 
-/** What the server says about a stream. */
-export interface StreamInfo {
-  type: string
-  /** The end of the stream. */
-  next: string
-  isClosed: boolean
-  /** Where a trimmed stream begins. */
-  earliest: string | undefined
-  /** The offset of the newest snapshot. */
-  snapshot: string | undefined
+export interface PublishOptions extends SnapshotOptions {
+  /** The media type of the snapshot: `application/json` by default. */
+  type?: string
 }
 
 /** One stream. `T` is the type of its messages, `S` that of its snapshots. Creating a handle sends nothing. */
@@ -52,10 +41,14 @@ export class Stream<T = unknown, S = never> {
   constructor(
     http: Http,
     readonly name: string,
-    readonly url: string,
     private readonly options: StreamOptions,
   ) {
-    this.#target = { http, url, type: options.type ?? "application/json", create: () => this.create() }
+    this.#target = { ...sourceOf(http, name), type: options.type ?? JSON_TYPE, create: () => this.create() }
+  }
+
+  /** The URL of the stream. If the address of the client is the prefix of a proxy, it is right only after the first request. */
+  get url(): string {
+    return `${this.#target.http.address.url}/${encodeName(this.name)}`
   }
 
   /**
@@ -95,39 +88,25 @@ export class Stream<T = unknown, S = never> {
 
   /** The current state that a fold of the server has computed, or nothing if the stream has no fold. */
   folded(): Promise<FoldedState<S> | undefined> {
-    return readState(this.#target.http, `${this.#folder}__ds/state/${encodeName(this.name)}`)
+    return readState(this.#target)
   }
 
   /** Creates the stream, if it does not exist. The first message does the same. */
   async create(): Promise<void> {
-    const { type, ttlSeconds, expiresAt, maxAgeSeconds, maxBytes, trimsAtSnapshot, fold } = this.options
-    await this.#put({
-      "content-type": type ?? "application/json",
-      "stream-ttl": ttlSeconds,
-      "stream-expires-at": expiresAt?.toISOString(),
-      "stream-retention-max-age": maxAgeSeconds,
-      "stream-retention-max-bytes": maxBytes,
-      "stream-retention-snapshot": trimsAtSnapshot || undefined,
-      "stream-fold": fold,
-    })
+    await this.#put(streamHeaders({ ...this.options, type: this.#target.type }))
   }
 
   /** Creates another stream that begins with the messages before `at`, or with all. Returns its handle. */
   async fork(name: string, at?: string | { offset: string; next: string }): Promise<Stream<T, S>> {
     const { http } = this.#target
-    const fork = new Stream<T, S>(http, name, new URL(encodeName(name), this.#folder).href, this.options)
+    const fork = new Stream<T, S>(http, name, this.options)
     const place = at === undefined ? undefined : await this.#append(end(at))
     await fork.#put({
-      "stream-forked-from": new URL(this.url).pathname,
+      "stream-forked-from": `${(await http.paths()).streams}/${encodeName(this.name)}`,
       "stream-fork-offset": place?.offset,
       "stream-fork-sub-offset": place?.skip || undefined,
     })
     return fork
-  }
-
-  /** The URL to which names are relative. */
-  get #folder(): string {
-    return this.url.slice(0, -encodeName(this.name).length)
   }
 
   /** The append that contains a place, and how many of its messages come before. */
@@ -136,7 +115,7 @@ export class Stream<T = unknown, S = never> {
     let { offset, skip } = place
     // Only positions of servers without `format=records` are not exact already. A page there has one append.
     while (skip > 0) {
-      const { headers, body } = await this.#target.http.send(`${this.url}?offset=${offset}&limit=1`)
+      const { headers, body } = await this.#target.http.send(`${this.#target.path}?offset=${offset}&limit=1`)
       const { length } = parseJson(body)
       if (length > skip || length === 0) break
       skip -= length
@@ -146,50 +125,35 @@ export class Stream<T = unknown, S = never> {
   }
 
   async #put(settings: Record<string, string | number | boolean | undefined>): Promise<void> {
-    const given = Object.entries(settings).filter(([, value]) => value !== undefined)
-    const headers = Object.fromEntries(given.map(([name, value]) => [name, String(value)]))
+    const headers = defined(settings)
     try {
-      await this.#target.http.send(this.url, { method: "PUT", headers })
+      nextOffset(await this.#target.http.send(this.#target.path, { method: "PUT", headers }))
     } catch (error) {
       // Another client has created it with other settings.
-      if (!(error instanceof UrsulaError) || error.code !== "stream_exists" || "stream-forked-from" in headers)
-        throw error
+      if (!isOneOf(error, ["stream_exists"]) || "stream-forked-from" in headers) throw error
     }
   }
 
-  /** The tail, the type and whether the stream is closed. */
+  /** The tail, the settings, and whether the stream is closed. */
   async info(): Promise<StreamInfo> {
-    const { headers } = await this.#describe()
-    const type = headers.get("content-type") ?? ""
-    const isClosed = headers.has("stream-closed")
-    const [earliest, snapshot] = ["earliest", "snapshot"].map(
-      (name) => headers.get(`stream-${name}-offset`) ?? undefined,
-    )
-    return { type, next: headers.get("stream-next-offset") ?? "", isClosed, earliest, snapshot }
-  }
-
-  async #describe(): Promise<Answer> {
-    const { http, url } = this.#target
-    try {
-      return await http.send(url, { method: "HEAD" })
-    } catch (error) {
-      // Errors of `HEAD` have no body, so another request asks for the reason.
-      await http.send(`${url}?offset=now`)
-      throw error
-    }
+    const answer = await describe(this.#target)
+    return streamInfo(answer.headers, checkStream(answer))
   }
 
   /** The newest snapshot, or the newest before a position. */
-  snapshot(before?: Position): Promise<Snapshot<S> | undefined> {
-    const place = before === undefined ? undefined : end(before)
-    const text = !place ? "" : "at" in place ? `?${query(place)}` : `?before=${encodeURIComponent(place.offset)}`
-    return readSnapshot(this.#target, text)
+  snapshot(before?: Position): Promise<StoredSnapshot<S> | undefined> {
+    return readSnapshot(this.#target, before === undefined ? undefined : end(before))
+  }
+
+  /** All snapshots without their content, the oldest first. */
+  snapshots(): Promise<SnapshotInfo[]> {
+    return listSnapshots(this.#target)
   }
 
   /** The content type of the newest snapshot, without downloading it. Nothing if the stream or the snapshot does not exist. */
   async snapshotType(): Promise<string | undefined> {
     try {
-      const { headers } = await this.#target.http.send(`${this.url}/snapshot`, { method: "HEAD" })
+      const { headers } = await this.#target.http.send(`${this.#target.path}/snapshot`, { method: "HEAD" })
       return headers.get("content-type") ?? ""
     } catch (error) {
       if (error instanceof UrsulaError && error.status === 404) return undefined
@@ -197,39 +161,49 @@ export class Stream<T = unknown, S = never> {
     }
   }
 
-  /** Publishes the state of the stream up to an offset: the `next` of the last message that it contains. */
-  async publish(next: string, state: S, type = "application/json"): Promise<void> {
-    const body = state instanceof Uint8Array ? state : JSON.stringify(state)
-    const url = `${this.url}/snapshot/${encodeURIComponent(next)}`
-    await this.#target.http.send(url, { method: "PUT", headers: { "content-type": type }, body })
+  /**
+   * Publishes the state of the stream up to an offset: the `next` of the last message that it contains.
+   * @param options the options, or only the media type
+   */
+  async publish(next: string, state: S, options: string | PublishOptions = {}): Promise<void> {
+    const { type = JSON_TYPE, ifMatch, signal }: PublishOptions = typeof options === "string" ? { type: options } : options
+    const { http } = this.#target
+    const isRaw = state instanceof Uint8Array || (typeof state === "string" && isText(type))
+    const body = isRaw ? state : toJson(state, http.options.bigInts)
+    const headers = defined({ "content-type": type, "if-match": ifMatch })
+    const answer = await http.send(this.#snapshotPath(next), { method: "PUT", headers, body, signal })
+    if (!answer.headers.has("stream-snapshot-offset")) throw foreign(answer.status, answer.headers)
+  }
+
+  /** Deletes the snapshot at an offset, if there is one. */
+  async deleteSnapshot(offset: string, { ifMatch, signal }: SnapshotOptions = {}): Promise<void> {
+    try {
+      await this.#target.http.remove(this.#snapshotPath(offset), { headers: defined({ "if-match": ifMatch }), signal })
+    } catch (error) {
+      // An earlier attempt may have deleted it.
+      if (!isOneOf(error, ["snapshot_not_found"])) throw error
+    }
+  }
+
+  #snapshotPath(offset: string): string {
+    // A URL loses such a segment, so the request would reach the stream or the newest snapshot.
+    if (!offset || /^\.\.?$/.test(offset)) throw new RangeError(`${JSON.stringify(offset)} is no offset`)
+    return `${this.#target.path}/snapshot/${encodeURIComponent(offset)}`
   }
 
   /** Removes the messages before an offset. */
   async trim(before: string): Promise<void> {
-    await this.#remove(`?before=${encodeURIComponent(before)}`)
+    await this.#target.http.remove(`${this.#target.path}?before=${encodeURIComponent(before)}`)
   }
 
   /** Deletes the stream, if it exists. */
   async delete(): Promise<void> {
-    await this.#remove("")
-  }
-
-  async #remove(query: string): Promise<void> {
     try {
-      await this.#target.http.send(`${this.url}${query}`, { method: "DELETE" })
+      await this.#target.http.remove(this.#target.path)
     } catch (error) {
-      // An earlier attempt may have deleted it.
-      if (query || !(error instanceof UrsulaError) || error.code !== "stream_not_found") throw error
+      // An earlier attempt may have deleted it. A stream with forks is then `stream_gone`.
+      const isDeleted = isOneOf(error, ["stream_gone"]) && error.mayBeApplied
+      if (!isDeleted && !isOneOf(error, ["stream_not_found"])) throw error
     }
   }
-}
-
-/** @throws RangeError for names that a URL cannot contain */
-export function encodeName(name: string): string {
-  const segments = name.split("/")
-  // Clients remove such segments from a URL, so the request would reach another stream.
-  if (segments.some((segment) => ["", ".", ".."].includes(segment))) {
-    throw new RangeError(`${JSON.stringify(name)} has an empty segment, "." or ".."`)
-  }
-  return segments.map(encodeURIComponent).join("/")
 }

@@ -1,13 +1,13 @@
 // The workers of a subscription: they wait for a wake-up, claim it, and handle its messages.
 
-import { UrsulaError } from "./errors.js"
-import { parseJson } from "./events.js"
-import { pause } from "./http.js"
-import { Lease, isOneOf, post } from "./lease.js"
+import { UrsulaError, isOneOf } from "./errors.js"
+import { nextOffset, pause } from "./http.js"
+import type { Http, Source } from "./http.js"
+import { parseObject } from "./json.js"
+import { Lease, post } from "./lease.js"
 import type { Claim, Handler } from "./lease.js"
-import type { Bucket } from "./many.js"
+import { sourceOf } from "./names.js"
 import { follow } from "./reader.js"
-import type { Source } from "./reader.js"
 import { randomName } from "./writer.js"
 
 export interface WorkOptions {
@@ -39,13 +39,13 @@ const isAfter = (wake: Wake, { generation, ts = Infinity }: Claimed) => wake.gen
 
 /** A subscription of the type `pull-wake`. */
 export class Subscription<T = unknown, S = never> {
-  readonly #url: string
+  readonly #path: string
 
   constructor(
-    private readonly bucket: Bucket,
+    private readonly http: Http,
     readonly id: string,
   ) {
-    this.#url = `${bucket.url}/__ds/subscriptions/${encodeURIComponent(id)}`
+    this.#path = `/__ds/subscriptions/${encodeURIComponent(id)}`
   }
 
   /**
@@ -72,10 +72,10 @@ export class Subscription<T = unknown, S = never> {
       signal?.throwIfAborted()
       const since = Date.now()
       try {
-        const { body } = await post(this.bucket, `${this.#url}/claim`, { worker, pending_only: true }, { signal })
-        const claim = parseJson(body)
+        const { body } = await post(this.http, `${this.#path}/claim`, { worker, pending_only: true }, { signal })
+        const claim = parseObject(body)
         claimed = claim
-        if (await new Lease(this.bucket, this.#url, claim, since).work(handler, signal)) continue
+        if (await new Lease(this.http, this.#path, claim, since).work(handler, signal)) continue
       } catch (error) {
         if (!isOneOf(error, IDLE)) throw error
       }
@@ -86,13 +86,12 @@ export class Subscription<T = unknown, S = never> {
 
   /** The wake stream, and its tail. */
   async #wakes(signal?: AbortSignal): Promise<Source & { from: string }> {
-    const { http, urlOf } = this.bucket
-    const { body } = await http.send(`${this.#url}?pending_only=true`, { signal })
-    const { type, wake_stream: name } = parseJson(body)
+    const { http } = this
+    const { body } = await http.send(`${this.#path}?pending_only=true`, { signal })
+    const { type, wake_stream: name } = parseObject(body)
     if (type !== "pull-wake") throw new UrsulaError("wrong_type", `${this.id} is a ${type}: it has no workers`)
-    const url = urlOf(name)
-    const { headers } = await http.send(`${url}?offset=now`, { signal })
-    return { http, url, from: headers.get("stream-next-offset") ?? "start" }
+    const source = sourceOf(http, name)
+    return { ...source, from: nextOffset(await http.send(`${source.path}?offset=now`, { signal })) }
   }
 
   /** Returns after a wake-up that is later than `claimed`, or after a while, with the position in the wake stream. */

@@ -5,7 +5,7 @@
 
 import { UrsulaError } from "./errors.js"
 import { isJson, isText } from "./events.js"
-import type { Http } from "./http.js"
+import type { Source } from "./http.js"
 
 export interface WriterOptions {
   /** The most characters and bytes that wait to be stored: 64 Mi by default. A full writer refuses messages. */
@@ -17,9 +17,7 @@ export interface WriterOptions {
 }
 
 /** The stream of a writer. */
-export interface Target {
-  http: Http
-  url: string
+export interface Target extends Source {
   type: string
   /** Creates the stream, if it does not exist. */
   create(): Promise<unknown>
@@ -322,7 +320,7 @@ export class Writer<T> {
   }
 
   async #post(epoch: number, sequence: number, body?: string | Uint8Array, closes = false): Promise<Headers> {
-    const { http, url, type } = this.target
+    const { http, path, type } = this.target
     const headers: Record<string, string> = {
       "producer-id": this.name,
       "producer-epoch": String(epoch),
@@ -331,7 +329,7 @@ export class Writer<T> {
     if (body !== undefined) headers["content-type"] = type
     if (closes) headers["stream-closed"] = "true"
     const { signal, patienceMs } = this.options
-    const answer = await http.send(url, { method: "POST", headers, body, signal, patienceMs })
+    const answer = await http.send(path, { method: "POST", headers, body, signal, patienceMs })
     return answer.headers
   }
 

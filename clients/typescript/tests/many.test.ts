@@ -20,7 +20,7 @@ async function scripted(t: TestContext, responses: string[]) {
   }).listen(0, "127.0.0.1")
   await once(server, "listening")
   t.after(() => server.close())
-  return { u: clientOf({ url: `http://127.0.0.1:${(server.address() as AddressInfo).port}/shop` }), queries }
+  return { u: clientOf({ url: `http://127.0.0.1:${(server.address() as AddressInfo).port}/v1/stream` }), queries }
 }
 
 suite("many streams", () => {

@@ -13,7 +13,7 @@ import { bundle, install } from "./lib/guides.js"
 import { Server, clientOf, freshName } from "./lib/processes.js"
 
 const folder = fileURLToPath(new URL("..", import.meta.url))
-const BUNDLE_BYTES_MAX = 12_000
+const BUNDLE_BYTES_MAX = 17_000
 
 function temporary(t: TestContext): string {
   const path = mkdtempSync(join(tmpdir(), "ursula-package-"))

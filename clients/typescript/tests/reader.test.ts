@@ -229,7 +229,7 @@ suite("reader", () => {
     })
     const url = `http://127.0.0.1:${(gate.address() as AddressInfo).port}`
     let tokens = 0
-    const client = clientOf({ url }, { token: async () => `token ${(tokens += 1)}\n` })
+    const client = clientOf({ url }, { token: async () => `token-${(tokens += 1)}\n` })
     const run = client.stream<number>(name)
     assert.deepEqual(dataOf(await run.read()), [1])
     assert.deepEqual(dataOf(await run.read()), [1])
@@ -237,7 +237,7 @@ suite("reader", () => {
     assert.equal((await events.next()).value?.data, 1)
     await events.return()
     assert.ok(tokens >= 3)
-    const fixed = clientOf({ url }, { token: "token 1" })
+    const fixed = clientOf({ url }, { token: "token-1" })
     await assert.rejects(async () => fixed.stream(name).read(), { code: "token_expired", status: 401 })
   })
 })

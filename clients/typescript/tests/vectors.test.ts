@@ -1,19 +1,13 @@
 // The cases that all clients share: see `clients/testing/vectors`.
 import assert from "node:assert/strict"
-import { readFileSync } from "node:fs"
-import { join } from "node:path"
 import { suite, test } from "node:test"
 
 import { decide, lost, pauseMs, refusal, retryAfterMs } from "../dist/errors.js"
 import { EventParser } from "../dist/lines.js"
 import { place } from "../dist/position.js"
-import { shared } from "./lib/processes.js"
+import { vectors } from "./lib/processes.js"
 
 process.env["TZ"] = "UTC"
-
-function vectors(name: string): any {
-  return JSON.parse(readFileSync(join(shared, "vectors", `${name}.json`), "utf8"))
-}
 
 suite("sse", () => {
   for (const { name, text, events, retry } of vectors("sse").cases) {

@@ -3,7 +3,7 @@ import assert from "node:assert/strict"
 import { spawn } from "node:child_process"
 import type { ChildProcess } from "node:child_process"
 import { once } from "node:events"
-import { mkdtempSync, rmSync } from "node:fs"
+import { mkdtempSync, readFileSync, rmSync } from "node:fs"
 import { createServer } from "node:net"
 import type { AddressInfo } from "node:net"
 import { tmpdir } from "node:os"
@@ -17,6 +17,11 @@ import type { ClientOptions, Ursula } from "ursula-client"
 
 /** Files that all clients share. */
 export const shared = fileURLToPath(new URL("../../../testing", import.meta.url))
+
+/** The content of a file of shared cases. */
+export function vectors(name: string): any {
+  return JSON.parse(readFileSync(join(shared, "vectors", `${name}.json`), "utf8"))
+}
 
 /** A test or a suite, which ends what it has started. */
 export interface Owner {

@@ -1,0 +1,70 @@
+// What the address of a client means: where the server is, and which bucket has the streams. See `addresses.json` of the
+// shared vectors.
+
+import { UrsulaError } from "./errors.js"
+
+/** Paths without a slash at the end. */
+export interface Paths {
+  /** The prefix of a proxy, or nothing. */
+  root: string
+  /** The bucket, below `root`. */
+  bucket: string
+  /** The streams, below `root`: the bucket, or `/v1/stream`. */
+  streams: string
+}
+
+/** Asks whether a path lies inside a server. */
+export type Probe = (path: string) => Promise<boolean>
+
+const PROTOCOL = "/v1/stream"
+
+export class Address {
+  readonly origin: string
+  readonly #path: string
+  #paths: Paths | undefined
+  #asking: Promise<Paths> | undefined
+
+  constructor({ protocol, origin, pathname }: URL) {
+    if (protocol !== "http:" && protocol !== "https:") {
+      throw new UrsulaError("invalid_address", `the address must begin with http:// or https://, not with ${protocol}`)
+    }
+    this.origin = origin
+    const path = (this.#path = pathname.replace(/\/+$/, ""))
+    if (path === "") this.#paths = pathsOf("", "/default")
+    if (path.endsWith(PROTOCOL)) this.#paths = { ...pathsOf(path.slice(0, -PROTOCOL.length), "/default"), streams: PROTOCOL }
+  }
+
+  /** The URL of the streams. Until the server has said otherwise, the path counts as a bucket. */
+  get url(): string {
+    return this.origin + (this.#paths ? this.#paths.root + this.#paths.streams : this.#path)
+  }
+
+  /** The paths, if they are known. */
+  get known(): Paths | undefined {
+    return this.#paths
+  }
+
+  /** Asks the server. Concurrent requests share the result; after a failure the next one asks again. */
+  resolve(isInside: Probe): Promise<Paths> {
+    return (this.#asking ??= this.#ask(isInside).then(
+      (paths) => (this.#paths = paths),
+      (error) => {
+        this.#asking = undefined
+        throw error
+      },
+    ))
+  }
+
+  async #ask(isInside: Probe): Promise<Paths> {
+    const path = this.#path
+    if (!(await isInside(path))) return pathsOf(path, "/default")
+    const root = path.slice(0, path.lastIndexOf("/"))
+    if (root === "" || !(await isInside(root))) return pathsOf(root, path.slice(root.length))
+    const text = `${this.origin}${path} lies inside a bucket: pass the address of the bucket, and the rest as the name of a stream`
+    throw new UrsulaError("invalid_address", text)
+  }
+}
+
+function pathsOf(root: string, bucket: string): Paths {
+  return { root, bucket, streams: bucket }
+}

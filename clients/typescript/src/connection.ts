@@ -1,0 +1,74 @@
+// One attempt of a request: its time limits, and its end. Sends nothing, and decides no retry.
+
+/** A body that is silent for this time has lost its connection: event streams contain comments more often. */
+const SILENCE_MS = 45_000
+
+/** One attempt, which ends with its caller, in time, or when `abort` is called. */
+export class Connection {
+  token: Promise<string | undefined> | undefined
+  #controller = new AbortController()
+  #abort = () => this.abort(this.caller?.reason)
+
+  constructor(readonly caller?: AbortSignal) {
+    caller?.throwIfAborted()
+    caller?.addEventListener("abort", this.#abort)
+  }
+
+  get signal(): AbortSignal {
+    return this.#controller.signal
+  }
+
+  abort(reason: unknown): void {
+    this.#controller.abort(reason)
+  }
+
+  /** The result of `work`, unless the connection ends first. */
+  during<R>(work: Promise<R>): Promise<R> {
+    const { signal } = this
+    return new Promise((resolve, reject) => {
+      const abort = () => reject(signal.reason)
+      if (signal.aborted) abort()
+      signal.addEventListener("abort", abort)
+      void work.then(resolve, reject).finally(() => signal.removeEventListener("abort", abort))
+    })
+  }
+
+  /** Ends the connection if `work` takes too long. */
+  async within<R>(ms: number, work: Promise<R>): Promise<R> {
+    const timer = setTimeout(() => this.abort(new Error(`nothing within ${ms / 1000} s`)), ms)
+    try {
+      return await this.during(work)
+    } finally {
+      clearTimeout(timer)
+    }
+  }
+
+  /** The body as it arrives. */
+  async *body(response: Response): AsyncGenerator<Uint8Array, void> {
+    const reader = response.body?.getReader()
+    if (!reader) return
+    for (;;) {
+      const { value, done } = await this.within(SILENCE_MS, reader.read())
+      if (done) return
+      yield value
+    }
+  }
+
+  /** The whole body. Not a `Blob`, which a browser would pass to another process and back. */
+  async bytes(response: Response): Promise<Uint8Array> {
+    const parts: Uint8Array[] = []
+    for await (const part of this.body(response)) parts.push(part)
+    const whole = new Uint8Array(parts.reduce((length, part) => length + part.length, 0))
+    let at = 0
+    for (const part of parts) {
+      whole.set(part, at)
+      at += part.length
+    }
+    return whole
+  }
+
+  end(): void {
+    this.caller?.removeEventListener("abort", this.#abort)
+    this.#controller.abort()
+  }
+}

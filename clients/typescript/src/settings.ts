@@ -1,0 +1,125 @@
+// The settings of streams and buckets, and their headers.
+
+/** The settings with which a stream is created. They have no effect on a stream that exists. */
+export interface StreamOptions {
+  /** The media type: `application/json` by default. Streams of `text/...` contain strings, all others bytes. */
+  type?: string
+  /** The stream expires after this time without a read or an append. */
+  ttlSeconds?: number
+  /** The stream expires at this time. */
+  expiresAt?: Date
+  /** Older messages are trimmed. */
+  maxAgeSeconds?: number
+  /** What exceeds this size is trimmed, oldest messages first. */
+  maxBytes?: number
+  /** How many snapshots the stream keeps: 1 to 100, one by default. */
+  maxSnapshots?: number
+  /** What is older than the oldest of these snapshots is trimmed. */
+  trimsAtSnapshot?: boolean
+  /** The fold of the bucket with which the server computes the state of the stream. */
+  fold?: string
+}
+
+/** What the server says about a stream. Settings that are not set are absent. */
+export interface StreamInfo extends StreamOptions {
+  type: string
+  /** The end of the stream. */
+  next: string
+  isClosed: boolean
+  /** Where a trimmed stream begins. */
+  earliest: string | undefined
+  /** The offset of the newest snapshot. */
+  snapshot: string | undefined
+}
+
+/** The settings of a bucket. A quota of `null` is removed. */
+export interface BucketOptions {
+  /** When a change is acknowledged: at a majority of the replicas, or in the object store too. It cannot be changed later. */
+  ack?: "quorum" | "offloaded"
+  /** Whether everyone can read the streams without a token. */
+  public?: boolean
+  maxStreams?: number | null
+  maxBytes?: number | null
+  maxRequestsPerSecond?: number | null
+  maxBytesPerSecond?: number | null
+  /** The live readers that each gateway serves at the same time. */
+  maxReaders?: number | null
+}
+
+/** What the server says about a bucket. Quotas that are not set are absent. */
+export interface BucketSettings extends Partial<Record<keyof typeof QUOTAS, number>> {
+  name: string
+  ack: "quorum" | "offloaded"
+  public: boolean
+}
+
+const NUMBERS = {
+  ttlSeconds: "stream-ttl",
+  maxAgeSeconds: "stream-retention-max-age",
+  maxBytes: "stream-retention-max-bytes",
+  maxSnapshots: "stream-retention-max-snapshots",
+} as const
+
+/** The names in JSON. Those of the headers follow from them. */
+const QUOTAS = {
+  maxStreams: "max_streams",
+  maxBytes: "max_bytes",
+  maxRequestsPerSecond: "max_requests_per_second",
+  maxBytesPerSecond: "max_bytes_per_second",
+  maxReaders: "max_readers",
+} as const
+
+export const JSON_TYPE = "application/json"
+
+/** The headers that create a stream. */
+export function streamHeaders(options: StreamOptions): Record<string, string> {
+  return defined({
+    "content-type": options.type,
+    ...Object.fromEntries(entries(NUMBERS).map(([name, header]) => [header, options[name]])),
+    "stream-expires-at": options.expiresAt?.toISOString(),
+    "stream-retention-snapshot": options.trimsAtSnapshot || undefined,
+    "stream-fold": options.fold,
+  })
+}
+
+export function streamInfo(headers: Headers, next: string): StreamInfo {
+  const get = (name: string) => headers.get(name) ?? undefined
+  const info: StreamInfo = {
+    type: get("content-type") ?? "",
+    next,
+    isClosed: headers.has("stream-closed"),
+    earliest: get("stream-earliest-offset"),
+    snapshot: get("stream-snapshot-offset"),
+  }
+  for (const [name, header] of entries(NUMBERS)) if (headers.has(header)) info[name] = Number(get(header))
+  const [expiresAt, fold] = [get("stream-expires-at"), get("stream-fold")]
+  if (expiresAt) info.expiresAt = new Date(expiresAt)
+  if (fold) info.fold = fold
+  if (get("stream-retention-snapshot") === "true") info.trimsAtSnapshot = true
+  return info
+}
+
+export function bucketHeaders(options: BucketOptions): Record<string, string> {
+  const quotas = entries(QUOTAS).map(([name, field]) => [
+    `bucket-${field.replaceAll("_", "-")}`,
+    options[name] === null ? "none" : options[name],
+  ])
+  return defined({ "bucket-ack": options.ack, "bucket-public": options.public, ...Object.fromEntries(quotas) })
+}
+
+/** From the body, because browsers show a page only some of the headers. */
+export function bucketSettings(json: Record<string, any>): BucketSettings {
+  const settings: BucketSettings = { name: json["bucket"], ack: json["ack"], public: json["public"] === true }
+  for (const [name, field] of entries(QUOTAS)) if (field in json) settings[name] = json[field]
+  return settings
+}
+
+/** Headers without those that have no value. */
+export function defined(headers: Record<string, string | number | boolean | undefined>): Record<string, string> {
+  const given = Object.entries(headers).filter(([, value]) => value !== undefined)
+  return Object.fromEntries(given.map(([name, value]) => [name, String(value)]))
+}
+
+function entries<O extends object>(object: O): [keyof O, O[keyof O]][] {
+  return Object.entries(object) as [keyof O, O[keyof O]][]
+}
