@@ -51,6 +51,8 @@ export class Lease {
   readonly #done = new Map<string, string>()
   readonly #renewals: ReturnType<typeof setInterval>
   #renewing: Promise<void> | undefined
+  /** When the next renewal is due. */
+  #renewAt: number
   #end: ReturnType<typeof setTimeout> | undefined
 
   /** `since` is a time before the claim. */
@@ -61,6 +63,7 @@ export class Lease {
     since: number,
   ) {
     this.#extend(since)
+    this.#renewAt = since + claim.lease_ttl_ms / RENEWALS
     this.#renewals = setInterval(() => (this.#renewing ??= this.#renew()), claim.lease_ttl_ms / RENEWALS)
   }
 
@@ -77,6 +80,9 @@ export class Lease {
           await handler(task, this.#lost.signal)
           this.#lost.signal.throwIfAborted()
           this.#done.set(link.path, task.next)
+          // Handlers that never wait for I/O give the timer no turn.
+          if (Date.now() >= this.#renewAt) await (this.#renewing ??= this.#renew())
+          this.#lost.signal.throwIfAborted()
         }
       }
       clearInterval(this.#renewals)
@@ -119,6 +125,7 @@ export class Lease {
   }
 
   async #renew(): Promise<void> {
+    this.#renewAt = Date.now() + this.claim.lease_ttl_ms / RENEWALS
     try {
       await this.#acknowledge(false, this.claim.lease_ttl_ms / RENEWALS)
     } catch (error) {

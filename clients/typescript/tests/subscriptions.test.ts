@@ -142,6 +142,33 @@ suite("subscriptions", () => {
     assert.equal(count, 2)
   })
 
+  /** Blocks the thread, as a handler does that computes. */
+  const block = (ms: number) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms)
+
+  test("a worker warns when a handler has outlasted its lease", async (t) => {
+    const { folder, subscription } = await prepare()
+    await u.stream<number>(`${folder}/a`).append(1)
+    const warn = t.mock.method(console, "warn", () => {})
+    const stop = new AbortController()
+    let count = 0
+    await subscription.work(() => ((count += 1) === 1 ? block(2500) : stop.abort()), { signal: stop.signal })
+    assert.match(String(warn.mock.calls[0]?.arguments[0]), /the lease ended before the work was acknowledged/)
+  })
+
+  test("handlers that outlast the lease only together keep it", async () => {
+    const { folder, subscription } = await prepare({ lease_ttl_ms: 3000 })
+    const messages = Array.from({ length: 40 }, (_, n) => n)
+    await u.stream<number>(`${folder}/a`).appendMany(messages)
+    const seen: number[] = []
+    const handle = (data: number) => {
+      assert.equal(data, seen.push(data) - 1, "no message comes again")
+      block(100)
+    }
+    await subscription.work(({ data }) => handle(data), { untilIdle: true })
+    await subscription.work(({ data }) => handle(data), { untilIdle: true })
+    assert.deepEqual(seen, messages)
+  })
+
   test("the worker of the documentation handles new messages", async (t) => {
     const document = readFileSync(new URL("../../../docs/subscriptions.md", import.meta.url), "utf8")
     const [, block = ""] = /^```js\n([^]*?)^```$/m.exec(document) ?? []
