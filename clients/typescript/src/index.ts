@@ -1,5 +1,6 @@
 // What programs import from `ursula-client`.
 
+export type { AppendOptions } from "./appender.js"
 export { ursula } from "./client.js"
 export type { Ursula } from "./client.js"
 export { ConflictError, UrsulaError } from "./errors.js"
@@ -14,6 +15,6 @@ export type { FollowOptions, ReadOptions } from "./reader.js"
 export type { BucketOptions, BucketSettings, StreamInfo, StreamOptions } from "./settings.js"
 export type { FoldedState, SnapshotInfo, StoredSnapshot } from "./snapshots.js"
 export type { Change, Fold, State, StateOptions } from "./state.js"
-export type { PublishOptions, SnapshotOptions, Stream } from "./stream.js"
+export type { CreateOptions, PublishOptions, SnapshotOptions, Stream } from "./stream.js"
 export type { Subscription, WorkOptions } from "./subscription.js"
 export type { Writer, WriterOptions } from "./writer.js"

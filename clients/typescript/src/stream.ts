@@ -1,5 +1,8 @@
 // A handle of one stream, with everything that can be done with it.
 
+import { Appender } from "./appender.js"
+import type { AppendOptions } from "./appender.js"
+import { Encoder } from "./encode.js"
 import { UrsulaError, foreign, isOneOf } from "./errors.js"
 import { isText } from "./events.js"
 import type { Event } from "./events.js"
@@ -10,6 +13,7 @@ import { parseJson, toJson } from "./json.js"
 import { encodeName, sourceOf } from "./names.js"
 import { end } from "./position.js"
 import type { Place, Position } from "./position.js"
+import type { Target, WriterOptions } from "./producer.js"
 import { checkStream, describe, follow, read } from "./reader.js"
 import type { FollowOptions, ReadOptions } from "./reader.js"
 import { JSON_TYPE, defined, streamHeaders, streamInfo } from "./settings.js"
@@ -19,7 +23,14 @@ import type { FoldedState, SnapshotInfo, StoredSnapshot } from "./snapshots.js"
 import { State } from "./state.js"
 import type { Fold, StateOptions } from "./state.js"
 import { Writer } from "./writer.js"
-import type { Target, WriterOptions } from "./writer.js"
+
+/** The settings and the first content of a new stream. */
+export interface CreateOptions<T = unknown> extends Omit<StreamOptions, "type"> {
+  /** The first messages. A stream that exists does not get them. */
+  messages?: Iterable<T>
+  /** The stream is closed after them. */
+  closed?: boolean
+}
 
 export interface SnapshotOptions {
   /** The `etag` of a snapshot. The operation fails with `snapshot_mismatch` unless this snapshot is at the offset. */
@@ -36,14 +47,16 @@ export interface PublishOptions extends SnapshotOptions {
 /** One stream. `T` is the type of its messages, `S` that of its snapshots. Creating a handle sends nothing. */
 export class Stream<T = unknown, S = never> {
   readonly #target: Target
-  #writer: Writer<T> | undefined
+  readonly #appender: Appender
 
   constructor(
     http: Http,
     readonly name: string,
     private readonly options: StreamOptions,
   ) {
-    this.#target = { ...sourceOf(http, name), type: options.type ?? JSON_TYPE, create: () => this.create() }
+    const encoder = new Encoder(options.type ?? JSON_TYPE, http.options.bigInts)
+    this.#target = { ...sourceOf(http, name), encoder, url: () => this.url, create: () => this.#ensure() }
+    this.#appender = new Appender(this.#target)
   }
 
   /** The URL of the stream. If the address of the client is the prefix of a proxy, it is right only after the first request. */
@@ -59,16 +72,19 @@ export class Stream<T = unknown, S = never> {
     return new Writer(this.#target, name, options)
   }
 
-  /** Appends a message. Resolves when it is stored, with an offset after it. */
-  async append(message: T): Promise<string> {
-    const writer = (this.#writer ??= this.writer())
-    try {
-      return await writer.append(message)
-    } catch (error) {
-      // A writer stops after an error; the next message gets another one.
-      if (this.#writer === writer && writer.hasFailed) this.#writer = undefined
-      throw error
-    }
+  /** Appends a message, and creates a missing stream. Resolves when the message is stored, with an offset after it. */
+  async append(message: T, options: AppendOptions = {}): Promise<string> {
+    return this.#appender.append(this.#target.encoder.one(message), options)
+  }
+
+  /** The same for several messages, which are stored together: all or none, and nothing between them. */
+  async appendMany(messages: Iterable<T>, options: AppendOptions = {}): Promise<string> {
+    return this.#appender.append(this.#target.encoder.many(messages), options)
+  }
+
+  /** Closes the stream after the earlier appends of this handle. Resolves with its end. */
+  close(): Promise<string> {
+    return this.#appender.close()
   }
 
   /** The messages up to the tail: an array if you await it, or one after the other in a `for await` loop. */
@@ -92,26 +108,59 @@ export class Stream<T = unknown, S = never> {
   }
 
   /** Creates the stream, if it does not exist. The first message does the same. */
-  async create(): Promise<void> {
-    await this.#put(streamHeaders({ ...this.options, type: this.#target.type }))
+  create(): Promise<void>
+  /**
+   * Creates the stream with these options, beside those of the handle. Fails with `stream_exists` if it has other settings.
+   * @returns false if the stream existed, which includes an earlier attempt of this call whose response was lost
+   */
+  create(options: CreateOptions<T>): Promise<boolean>
+  async create(options?: CreateOptions<T>): Promise<boolean | void> {
+    if (options) return this.#put({ ...this.options, ...options, type: this.#target.encoder.type })
+    if (await this.#ensure()) return
+    // A deleted stream keeps its name while it has forks. A token that cannot read does not learn that.
+    await describe(this.#target).catch((error) => {
+      if (isOneOf(error, ["stream_gone"])) throw error
+    })
   }
 
-  /** Creates another stream that begins with the messages before `at`, or with all. Returns its handle. */
-  async fork(name: string, at?: string | { offset: string; next: string }): Promise<Stream<T, S>> {
-    const { http } = this.#target
-    const fork = new Stream<T, S>(http, name, this.options)
-    const place = at === undefined ? undefined : await this.#append(end(at))
-    await fork.#put({
+  /** Creates the stream, if its name is free. Returns whether it has the settings of this handle. */
+  async #ensure(): Promise<boolean> {
+    try {
+      await this.#put({ ...this.options, type: this.#target.encoder.type })
+      return true
+    } catch (error) {
+      if (!isOneOf(error, ["stream_exists"])) throw error
+      return false
+    }
+  }
+
+  /**
+   * Creates another stream that begins with the messages before an offset or an event, with those up to a time, or with all.
+   * It has the settings of this stream, unless `options` names others. Returns its handle.
+   */
+  async fork(name: string, at?: Position, options: CreateOptions<T> = {}): Promise<Stream<T, S>> {
+    const { http, encoder } = this.#target
+    const { messages, closed, ...settings } = options
+    const fork = new Stream<T, S>(http, name, { ...this.options, ...settings })
+    const place = at === undefined ? undefined : await this.#locate(end(at))
+    const source = defined({
       "stream-forked-from": `${(await http.paths()).streams}/${encodeName(this.name)}`,
       "stream-fork-offset": place?.offset,
       "stream-fork-sub-offset": place?.skip || undefined,
     })
+    await fork.#put({ ...settings, messages, closed, type: messages && encoder.type }, source)
     return fork
   }
 
   /** The append that contains a place, and how many of its messages come before. */
-  async #append(place: Place): Promise<{ offset: string; skip: number }> {
-    if ("at" in place) throw new RangeError("a fork begins at an offset, not at a time")
+  async #locate(place: Place): Promise<{ offset: string; skip: number }> {
+    if ("at" in place) {
+      const events = read<T, S>(this.#target, { from: new Date(place.at + 1), limit: 1 })
+      const { done, value } = await events.next()
+      // The reader ends its connection after the last message.
+      await events.next()
+      return { offset: done ? value.next : value.offset, skip: 0 }
+    }
     let { offset, skip } = place
     // Only positions of servers without `format=records` are not exact already. A page there has one append.
     while (skip > 0) {
@@ -124,14 +173,14 @@ export class Stream<T = unknown, S = never> {
     return { offset, skip }
   }
 
-  async #put(settings: Record<string, string | number | boolean | undefined>): Promise<void> {
-    const headers = defined(settings)
-    try {
-      nextOffset(await this.#target.http.send(this.#target.path, { method: "PUT", headers }))
-    } catch (error) {
-      // Another client has created it with other settings.
-      if (!isOneOf(error, ["stream_exists"]) || "stream-forked-from" in headers) throw error
-    }
+  /** Returns whether the stream is new. */
+  async #put(options: StreamOptions & CreateOptions<T>, more: Record<string, string> = {}): Promise<boolean> {
+    const { http, path, encoder } = this.#target
+    const headers = { ...streamHeaders(options), ...defined({ "stream-closed": options.closed || undefined }), ...more }
+    const body = encoder.body([encoder.many(options.messages ?? []).content])
+    const answer = await http.send(path, { method: "PUT", headers, body })
+    nextOffset(answer)
+    return answer.status === 201
   }
 
   /** The tail, the settings, and whether the stream is closed. */
@@ -191,9 +240,10 @@ export class Stream<T = unknown, S = never> {
     return `${this.#target.path}/snapshot/${encodeURIComponent(offset)}`
   }
 
-  /** Removes the messages before an offset. */
-  async trim(before: string): Promise<void> {
-    await this.#target.http.remove(`${this.#target.path}?before=${encodeURIComponent(before)}`)
+  /** Removes the messages before an offset or an event, or those up to a time. */
+  async trim(before: Position): Promise<void> {
+    const { offset } = await this.#locate(end(before))
+    await this.#target.http.remove(`${this.#target.path}?before=${encodeURIComponent(offset)}`)
   }
 
   /** Deletes the stream, if it exists. */

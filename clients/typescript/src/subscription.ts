@@ -7,8 +7,8 @@ import { parseObject } from "./json.js"
 import { Lease, post } from "./lease.js"
 import type { Claim, Handler } from "./lease.js"
 import { sourceOf } from "./names.js"
+import { randomName } from "./producer.js"
 import { follow } from "./reader.js"
-import { randomName } from "./writer.js"
 
 export interface WorkOptions {
   /** The name of this worker. Others see it while it holds the lease. Random by default. */

@@ -1,6 +1,6 @@
 // Servers and proxies that tests start. They end with the test.
 import assert from "node:assert/strict"
-import { spawn } from "node:child_process"
+import { execFile, spawn } from "node:child_process"
 import type { ChildProcess } from "node:child_process"
 import { once } from "node:events"
 import { mkdtempSync, readFileSync, rmSync } from "node:fs"
@@ -150,8 +150,9 @@ export interface Fault {
 export class Proxy {
   private constructor(readonly url: string) {}
 
-  static async start(owner: Owner, server: string): Promise<Proxy> {
-    const { url } = await start(owner, "python3", [join(shared, "faulty_proxy.py"), "--server", server])
+  static async start(owner: Owner, server: string, prefix = ""): Promise<Proxy> {
+    const args = [join(shared, "faulty_proxy.py"), "--server", server, "--prefix", prefix]
+    const { url } = await start(owner, "python3", args)
     return new Proxy(url)
   }
 
@@ -168,6 +169,17 @@ export class Proxy {
   }> {
     return (await fetch(`${this.url}/_faults`)).json() as never
   }
+}
+
+/** Runs a module that has imported the library, in a process of its own. */
+export function runProgram(code: string): Promise<{ status: unknown; stdout: string; stderr: string }> {
+  const args = ["--input-type=module", "-e", `import { ConflictError, ursula } from "ursula-client"\n${code}`]
+  const options = { cwd: fileURLToPath(new URL("../..", import.meta.url)), timeout: 60_000 }
+  return new Promise((resolve) => {
+    execFile(process.execPath, args, options, (error, stdout, stderr) => {
+      resolve({ status: error ? (error.code ?? error.signal) : 0, stdout, stderr })
+    })
+  })
 }
 
 let names = 0

@@ -1,0 +1,147 @@
+// The appends of a stream handle: in the order of their calls, with or without a condition.
+
+import type { Part } from "./encode.js"
+import { UrsulaError, amended, isOneOf } from "./errors.js"
+import { nextOffset } from "./http.js"
+import type { Answer } from "./http.js"
+import { START } from "./position.js"
+import { BUFFER_BYTES, Producer, randomName, writerFull } from "./producer.js"
+import type { Target } from "./producer.js"
+import { describe, read } from "./reader.js"
+import { hold, release } from "./unstored.js"
+
+export interface AppendOptions {
+  /**
+   * Appends only if the stream ends here, and fails with a `ConflictError` otherwise: an offset, `"start"` for an empty or
+   * missing stream, or something with the offset in `next`, such as the last event or the result of `info`.
+   */
+  ifMatch?: string | { next: string }
+}
+
+/** Producer ids that no conditional append uses now. A stream remembers only so many ids, so they are used again. */
+const idle: { id: string; epoch: number }[] = []
+const IDLE_MAX = 64
+
+export class Appender {
+  #producer: Producer | undefined
+  /** Resolves when the next call may begin. */
+  #turn: Promise<unknown> = Promise.resolve()
+  /** The calls that have not passed on their turn, with the number and the length of their messages. */
+  readonly #queued = { calls: 0, count: 0, length: 0 }
+
+  constructor(private readonly target: Target) {}
+
+  async append(part: Part, { ifMatch }: AppendOptions): Promise<string> {
+    if (ifMatch === undefined) {
+      if (part.content.length === 0) return this.#inTurn(part, true, () => this.#tail())
+      return this.#queued.calls === 0 ? this.#send(part) : this.#inTurn(part, false, () => this.#send(part))
+    }
+    const offset = conditionOf(ifMatch)
+    if (part.content.length === 0) throw new RangeError("a conditional append needs a message that is not empty")
+    return this.#inTurn(part, true, () => this.#sendIf(part, offset))
+  }
+
+  /** Closes the stream after the earlier appends. */
+  close(): Promise<string> {
+    const { http, path } = this.target
+    const request = { method: "POST", headers: { "stream-closed": "true" } }
+    return this.#inTurn({ content: "", count: 0 }, true, async () => nextOffset(await http.send(path, request)))
+  }
+
+  get url(): string {
+    return this.target.url()
+  }
+
+  unreported(): { count: number } {
+    return this.#queued
+  }
+
+  /** Begins `work` after that of earlier calls. If it `isAlone`, they have ended before, and later ones wait for its end. */
+  async #inTurn({ content, count }: Part, isAlone: boolean, work: () => Promise<string>): Promise<string> {
+    const queued = this.#queued
+    if (queued.length > 0 && queued.length + content.length > BUFFER_BYTES) throw writerFull()
+    const change = (sign: number) => {
+      queued.calls += sign
+      queued.count += sign * count
+      queued.length += sign * content.length
+      if (queued.calls > 0) hold(this)
+      else release(this)
+    }
+    const earlier = this.#turn
+    let pass!: () => void
+    this.#turn = new Promise<void>((resolve) => (pass = resolve))
+    change(1)
+    try {
+      await earlier
+      if (!isAlone) return work()
+      await this.#producer?.drained()
+      return await work()
+    } finally {
+      change(-1)
+      pass()
+    }
+  }
+
+  async #send(part: Part): Promise<string> {
+    // A producer stops after an error; the next message gets another one.
+    if (!this.#producer || this.#producer.hasFailed) this.#producer = new Producer(this.target, undefined, {}, true)
+    return this.#producer.append(part)
+  }
+
+  async #tail(): Promise<string> {
+    await this.target.create()
+    return nextOffset(await describe(this.target))
+  }
+
+  /** The server recognises a repeated append before it looks at the condition, so a retry never conflicts with itself. */
+  async #sendIf(part: Part, offset: string): Promise<string> {
+    const { http, path, encoder } = this.target
+    const producer = idle.pop() ?? { id: randomName(), epoch: -1 }
+    producer.epoch += 1
+    const headers = {
+      "content-type": encoder.type,
+      "if-match": `"${offset}"`,
+      "producer-id": producer.id,
+      "producer-epoch": String(producer.epoch),
+      "producer-seq": "0",
+    }
+    const post = () => http.send(path, { method: "POST", headers, body: encoder.body([part.content]) })
+    let answer: Answer
+    try {
+      answer = await post()
+    } catch (error) {
+      if (offset !== START || !isOneOf(error, ["stream_not_found"])) throw error
+      await this.target.create().catch((cause) => {
+        throw cause instanceof UrsulaError ? amended(cause, { mayBeApplied: error.mayBeApplied }) : cause
+      })
+      answer = await post()
+    } finally {
+      if (idle.length < IDLE_MAX) idle.push(producer)
+    }
+    const tail = nextOffset(answer)
+    // The response to a repeated append has the tail. As the next condition, it would hide the appends of others.
+    return answer.status === 204 ? this.#after(offset, encoder.isJson ? part.count : 1) : tail
+  }
+
+  /** The offset after so many messages, or `from` if they cannot be read. That one matches no more. */
+  async #after(from: string, limit: number): Promise<string> {
+    let [next, left] = [from, limit]
+    try {
+      for await (const event of read<unknown, unknown>(this.target, { from, limit })) {
+        if (event.kind === "snapshot") break
+        ;[next, left] = [event.next, left - 1]
+      }
+    } catch (error) {
+      // The append is stored, so it must not fail.
+      if (!(error instanceof UrsulaError)) throw error
+    }
+    return left === 0 ? next : from
+  }
+}
+
+function conditionOf(ifMatch: string | { next: string }): string {
+  const offset: unknown = typeof ifMatch === "object" ? ifMatch?.next : ifMatch
+  if (offset === "start" || offset === "-1") return START
+  if (typeof offset === "string" && offset !== "now" && /^[\w+]+$/.test(offset)) return offset
+  throw new RangeError(`\`ifMatch\` is an offset or "start", not ${JSON.stringify(ifMatch)}`)
+}

@@ -1,0 +1,62 @@
+// Reports messages that are not stored, if no caller learns of them. Never changes how a process ends.
+
+/** A promise that knows whether a caller has awaited it, or given it a handler. It is never an unhandled rejection. */
+export class Watched<R> extends Promise<R> {
+  isWatched = false
+
+  constructor(executor: ConstructorParameters<typeof Promise<R>>[0]) {
+    super(executor)
+    void super.then(undefined, () => {})
+  }
+
+  static override get [Symbol.species](): PromiseConstructor {
+    return Promise
+  }
+
+  override then<A = R, B = never>(
+    onFulfilled?: ((result: R) => A | PromiseLike<A>) | null,
+    onRejected?: ((reason: any) => B | PromiseLike<B>) | null,
+  ): Promise<A | B> {
+    this.isWatched = true
+    return super.then(onFulfilled, onRejected)
+  }
+
+  /** The same result for the library, which does not count as a caller. */
+  unwatched(): Promise<R> {
+    return super.then()
+  }
+}
+
+/** Something that holds messages until they are stored. */
+export interface Holder {
+  readonly url: string
+  /** How many of them no caller knows to be lost, and the failure, if there was one. */
+  unreported(): { count: number; failure?: { error: unknown } | undefined }
+}
+
+/** Only holders that have messages now, so the set keeps nothing else alive. */
+const holders = new Set<Holder>()
+let isListening = false
+
+/** Notes that a holder has messages. If Node ends before `release`, also by an uncaught exception, it says so. */
+export function hold(holder: Holder): void {
+  holders.add(holder)
+  if (isListening) return
+  isListening = true
+  const { process } = globalThis as { process?: { on?(event: string, listener: () => void): void } }
+  process?.on?.("exit", () => holders.forEach(report))
+}
+
+export function release(holder: Holder): void {
+  holders.delete(holder)
+}
+
+/** Warns of the messages that no caller knows to be lost, once. */
+export function report(holder: Holder): void {
+  if (!holders.delete(holder)) return
+  const { count, failure } = holder.unreported()
+  if (count === 0) return
+  const what = `${count} ${count === 1 ? "message" : "messages"} for ${holder.url}`
+  const why = failure ? String(failure.error) : "the program ended first; await `append` or `flush`"
+  console.warn(`ursula: not stored, or not confirmed: ${what}: ${why}`)
+}
