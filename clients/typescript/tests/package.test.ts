@@ -1,6 +1,7 @@
 // The package as users get it: small, without dependencies, and with all that it needs.
 import assert from "node:assert/strict"
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs"
+import { execFileSync } from "node:child_process"
+import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { before, suite, test } from "node:test"
@@ -13,7 +14,8 @@ import { bundle, install } from "./lib/guides.js"
 import { Server, clientOf, freshName } from "./lib/processes.js"
 
 const folder = fileURLToPath(new URL("..", import.meta.url))
-const BUNDLE_BYTES_MAX = 17_000
+const MAIN_BYTES_MAX = 18_000
+const BUNDLE_BYTES_MAX = 12_000
 
 function temporary(t: TestContext): string {
   const path = mkdtempSync(join(tmpdir(), "ursula-package-"))
@@ -27,9 +29,40 @@ suite("package", () => {
   test("is small and has no dependencies", () => {
     const size = (...args: Parameters<typeof bundle>) => gzipSync(bundle(...args)).length
     const [main, yjs] = [size("ursula-client"), size("ursula-client/yjs", "--external:yjs", "--external:y-protocols")]
-    assert.ok(main < BUNDLE_BYTES_MAX, `ursula-client has ${main} bytes`)
+    assert.ok(main < MAIN_BYTES_MAX, `ursula-client has ${main} bytes`)
     assert.ok(yjs < BUNDLE_BYTES_MAX, `ursula-client/yjs has ${yjs} bytes`)
     assert.equal(JSON.parse(readFileSync(join(folder, "package.json"), "utf8")).dependencies, undefined)
+  })
+
+  /** An empty folder with the files of the installed package. */
+  const app = (t: TestContext) => {
+    const path = temporary(t)
+    cpSync(join(folder, "guides/node_modules/ursula-client"), join(path, "node_modules/ursula-client"), { recursive: true })
+    return path
+  }
+  const node = (cwd: string, ...args: string[]) => execFileSync(process.execPath, args, { cwd, encoding: "utf8", stdio: "pipe" })
+
+  test("a CommonJS program compiles with `module: node16`, and runs without `require` of ES modules", async (t) => {
+    const [path, server] = [app(t), await Server.start(t)]
+    writeFileSync(
+      join(path, "main.cts"),
+      `import { ursula } from "ursula-client"
+      const run = ursula("${server.url}").stream<number>("a")
+      run.writer().append(7).catch(console.error).then(() => run.read()).then(([event]) => console.log(event.data))`,
+    )
+    const flags = ["--module", "node16", "--target", "es2022", "--strict", "main.cts"]
+    execFileSync(join(folder, "node_modules/.bin/tsc"), flags, { cwd: path, encoding: "utf8" })
+    const hasFlag = process.allowedNodeEnvironmentFlags.has("--experimental-require-module")
+    assert.equal(node(path, ...(hasFlag ? ["--no-experimental-require-module"] : []), "main.cjs"), "7\n")
+    assert.equal(node(path, "main.cjs"), "7\n")
+  })
+
+  test("a package that was not built names the cause", (t) => {
+    const path = app(t)
+    rmSync(join(path, "node_modules/ursula-client/dist"), { recursive: true })
+    for (const code of ['import("ursula-client")', 'require("ursula-client")']) {
+      assert.throws(() => node(path, "-e", code), /missing-if-install-scripts-were-ignored/)
+    }
   })
 
   test("the bundle works in a browser", { skip: chromium() ? false : "there is no Chromium on PATH" }, async (t) => {
