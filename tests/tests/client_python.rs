@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
-use ursula_tests::{Server, blocks, program};
+use ursula_tests::{Server, blocks, program, python};
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace")
@@ -23,8 +23,10 @@ fn run(folder: &Path, command: &mut Command) -> String {
 
 #[test]
 fn tests_of_the_python_client_pass() {
+    // This environment has Pydantic, whose models the client encodes.
+    let python = python().join("bin/python3");
     for folder in ["clients/testing", "clients/python"] {
-        let output = run(root(), Command::new("python3").args(["-m", "unittest", "discover", folder]));
+        let output = run(root(), Command::new(&python).args(["-m", "unittest", "discover", folder]));
         assert!(!output.contains("skipped"), "{output}");
     }
 }
