@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import atexit
+import contextlib
 import http.client
 import itertools
 import json
@@ -13,15 +14,16 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import textwrap
 import threading
 import time
 import unittest
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Any, TypeVar
 from urllib.parse import urlsplit
 
-from ursula_client import Stream, Ursula
+from ursula_client import Event, Stream, Ursula
 from ursula_client.session import Token
 
 T = TypeVar("T")
@@ -96,8 +98,8 @@ class Server:
 class Proxy:
     """The faulty proxy in front of a server."""
 
-    def __init__(self, server: str) -> None:
-        self.program = Program([sys.executable, str(PROXY), "--server", server])
+    def __init__(self, server: str, *flags: str) -> None:
+        self.program = Program([sys.executable, str(PROXY), "--server", server, *flags])
         self.url = self.program.url
 
     def _ask(self, method: str, path: str, body: str | None = None) -> dict[str, Any]:
@@ -133,16 +135,29 @@ def shared_server() -> Server:
     return _shared[0]
 
 
+def ask(server: Server, method: str, path: str, body: str | None = None) -> int:
+    """Sends a request without the library, and returns the status."""
+    connection = http.client.HTTPConnection(urlsplit(server.url).netloc, timeout=PATIENCE_SECONDS)
+    with contextlib.closing(connection):
+        connection.request(method, path, body)
+        return connection.getresponse().status
+
+
+def refusal(status: int, code: str, retry: str = "no") -> dict[str, Any]:
+    """A fault of the proxy: an error in the form that the server uses."""
+    return {"fault": "status", "status": status, "body": {"error": {"code": code, "message": "scripted", "retry": retry}}}
+
+
+def data_of(events: Iterable[Event]) -> list[Any]:
+    return [event.data for event in events]
+
+
 def subscribe(server: Server, name: str, **settings: Any) -> None:
     """Creates a subscription for workers, and its wake stream."""
     with Ursula(server.url) as client:
         client.stream(f"wakes/{name}").create()
     body = {"type": "pull-wake", "wake_stream": f"wakes/{name}", **settings}
-    connection = http.client.HTTPConnection(urlsplit(server.url).netloc, timeout=PATIENCE_SECONDS)
-    connection.request("PUT", f"/v1/stream/__ds/subscriptions/{name}", json.dumps(body))
-    response = connection.getresponse()
-    assert response.status == 201, response.read()
-    connection.close()
+    assert ask(server, "PUT", f"/v1/stream/__ds/subscriptions/{name}", json.dumps(body)) == 201
 
 
 class ServerTest(unittest.TestCase):
@@ -172,6 +187,17 @@ class ServerTest(unittest.TestCase):
         proxy = Proxy((server or self.server).url)
         self.addCleanup(proxy.stop)
         return proxy
+
+    def python(self, program: str, *arguments: str) -> subprocess.Popen[str]:
+        """Runs a program that uses the library. It is a file, because child processes import it."""
+        file = Path(self.folder()) / "program.py"
+        file.write_text(textwrap.dedent(program), encoding="utf-8")
+        env = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[1])}
+        pipe = subprocess.PIPE
+        process = subprocess.Popen([sys.executable, "-u", file, *arguments], env=env, text=True, stdin=pipe, stdout=pipe, stderr=pipe)
+        self.addCleanup(process.__exit__, None, None, None)
+        self.addCleanup(process.kill)
+        return process
 
     def own_server(self, *flags: str, env: dict[str, str] | None = None) -> Server:
         server = Server(*flags, env=env)

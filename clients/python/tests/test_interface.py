@@ -26,6 +26,7 @@ def interface(kind: type) -> dict[str, tuple[str, str]]:
     """Signature and description of each public method, without the words that differ."""
 
     def plain(text: str) -> str:
+        text = re.sub(r"AsyncGenerator\[(.*), None\]", r"Generator[\1, None, None]", text)
         text = text.replace("Async", "").replace("an `async with`", "a `with`")
         return re.sub(r"\s+", " ", text.replace(" Threads can share a writer.", ""))
 

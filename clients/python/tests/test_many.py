@@ -9,7 +9,7 @@ from pathlib import Path
 
 from ursula_client import AsyncUrsula
 
-from .support import ServerTest, in_background, take
+from .support import ServerTest, data_of, in_background, take
 
 
 class ManyStreams(ServerTest):
@@ -70,6 +70,38 @@ class ManyStreams(ServerTest):
         self.client.stream(f"{prefix}/a").append(2)
         events = self.connect(proxy.url).follow(f"{prefix}/", first)
         self.assertEqual([first.data, next(events).data], [1, 2])
+
+    def test_follows_names_and_a_prefix(self) -> None:
+        prefix = self.name("many")
+        for name in ("other", "a", "ab", "p/1"):
+            self.client.stream(f"{prefix}/{name}").append(name)
+        named = self.client.follow(start="start", streams=[f"{prefix}/a", f"{prefix}/later"])
+        both = self.client.follow(f"{prefix}/p/", "start", streams=[f"{prefix}/a", f"{prefix}/later"])
+        self.assertEqual((data_of(take(named, 1)), sorted(data_of(take(both, 2)))), (["a"], ["a", "p/1"]))
+        self.client.stream(f"{prefix}/later").append("later")
+        self.assertEqual((next(named).data, next(both).data), ("later", "later"))
+
+    def test_an_empty_list_has_no_events(self) -> None:
+        self.stream().append(1)
+        self.assertEqual(take(self.client.follow(start="start", streams=[]), 1), [])
+        self.assertRaises(TypeError, self.client.follow, streams="one name")
+
+    def test_follows_more_names_than_a_request_can_have(self) -> None:
+        prefix = self.name("many")
+        names = [f"{prefix}/{n:05}" for n in range(0, 10_000, 2)]
+        for n in (1, 2, 9997):
+            self.client.stream(f"{prefix}/{n:05}").append(n)
+        follow = self.client.follow(start="start", streams=names)
+        self.assertEqual(next(follow).data, 2)
+        self.client.stream(names[-1]).append(9998)
+        self.assertEqual(next(follow).data, 9998)
+
+    def test_marks_the_message_after_a_trim(self) -> None:
+        stream = self.stream()
+        stream.trim(stream.append(1))
+        stream.append_many([2, 3])
+        events = take(self.client.follow(start="start", streams=[stream.name]), 2)
+        self.assertEqual([(event.data, event.after_trim) for event in events], [(2, True), (3, False)])
 
     def test_reports_changes(self) -> None:
         prefix = self.name("many")

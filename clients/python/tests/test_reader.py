@@ -17,7 +17,7 @@ from typing import Any
 
 from ursula_client import AsyncUrsula, Event, NotFoundError, Stream, TrimmedError, Ursula, UrsulaError
 
-from .support import ServerTest, eventually, in_background, take
+from .support import ServerTest, ask, data_of, eventually, in_background, take
 
 
 class Readers(ServerTest):
@@ -166,6 +166,31 @@ class Readers(ServerTest):
         self.assertEqual(next(follow).data, 1)
         stream.delete()
         self.assertRaises(NotFoundError, next, follow)
+
+    def test_a_deletion_between_two_connections_is_reported(self) -> None:
+        stream = self.stream()
+        offset = stream.append(1)
+        stream.delete()
+        self.assertRaises(NotFoundError, in_background(lambda: next(stream.follow(offset))))
+        stream.append(2)
+        self.assertRaises(TrimmedError, next, stream.follow(offset))
+
+    def test_refuses_a_negative_limit(self) -> None:
+        self.assertRaisesRegex(ValueError, "limit", self.stream().read, limit=-20)
+
+    def test_the_state_of_a_fold_is_not_taken_for_a_stream(self) -> None:
+        run, proxy = self.stream(), self.proxy()
+        self.assertEqual(ask(self.server, "PUT", f"/default/__ds/folds/state-names?prefix={run.name}", "count"), 201)
+        run.trim(run.append(1))
+        stream = self.connect(proxy.url).stream(f"{run.name}/state")
+        for operation in (stream.info, lambda: list(stream.read()), lambda: list(stream.read("14:32"))):
+            self.assertEqual(error_of(operation), "stream_not_found")
+        proxy.script()
+        following = [in_background(partial(data_of, stream.follow(start))) for start in ("start", "now")]
+        eventually(lambda: proxy.report()["counts"].get("requests", 0) >= 5)
+        stream.finish("hello")
+        self.assertEqual([result() for result in following], [["hello"]] * 2)
+        self.assertTrue(stream.info().is_closed)
 
     def test_forks_before_an_event(self) -> None:
         stream = self.filled()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Callable
 from typing import Any
 
@@ -123,6 +124,25 @@ class States(ServerTest):
                 writer.append({"add": 1})
         self.assertEqual(stream.state(FOLDS["sum"], 0, checkpoint="sum").now(), folding_module.CHECKPOINT_EVENTS)
         self.assertIsNotNone(stream.snapshot())
+
+    def test_refuses_a_checkpoint_that_json_would_change(self) -> None:
+        stream = self.stream()
+        stream.append(1)
+        changed: list[Any] = [{7: 1}, {"a": [(1, 2)]}, Counter("ab"), {"a": {1, 2}}, {"a": {None: 1}}]
+        for wrong in changed:
+            state = stream.state(lambda state, data: state, wrong, checkpoint="same")
+            state.now()
+            self.assertRaisesRegex(TypeError, "JSON would change", state.save)
+        self.assertIsNone(stream.snapshot())
+
+    def test_folds_a_stream_that_was_created_again_from_its_start(self) -> None:
+        stream = self.stream()
+        now, earlier = stream.state(FOLDS["sum"], 0), stream.state(FOLDS["sum"], 0)
+        stream.append({"add": 5})
+        self.assertEqual((now.now(), earlier.now()), (5, 5))
+        stream.delete()
+        offset = stream.append({"add": 2})
+        self.assertEqual((now.now(), earlier.at(offset)), (2, 2))
 
     def test_serves_asyncio(self) -> None:
         async def run() -> None:

@@ -7,8 +7,11 @@ import re
 import subprocess
 import sys
 import threading
+import time
+from collections.abc import AsyncIterator, Iterator
 from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 from ursula_client import AsyncUrsula, Event, Subscription, UrsulaError
 from ursula_client.work import Worker
@@ -169,7 +172,7 @@ class Workers(ServerTest):
         eventually(is_done)
 
     def test_a_wake_up_of_a_recreated_subscription_is_new(self) -> None:
-        worker = Worker(None, "default", "mail", None, False)  # type: ignore[arg-type]
+        worker = Worker(None, "/default", "mail", None, False)  # type: ignore[arg-type]
         worker._generation, worker._claimed_at = 7, 1000
         wakes = [("mail", 7, 1000), ("mail", 6, 900), ("other", 8, 1100), ("mail", 8, 1000), ("mail", 1, 1100)]
         found = [worker._is_new({"subscription_id": name, "generation": number, "ts": at}) for name, number, at in wakes]
@@ -191,6 +194,75 @@ class Workers(ServerTest):
             return seen
 
         self.assertEqual(asyncio.run(work()), [0])
+
+    def test_threads_await_an_async_handler(self) -> None:
+        subscription = self.prepare(lease_ms=60_000)
+        stream = self.client.stream(f"{subscription.name}/a")
+        seen: list[int] = []
+        loops = set()
+
+        async def handle(event: Event) -> None:
+            await asyncio.sleep(0)
+            seen.append(event.data)
+            loops.add(asyncio.get_running_loop())
+            if seen == [0, 1]:
+                raise Bad
+
+        stream.append_many([0, 1, 2])
+        self.assertRaises(Bad, subscription.work, handle, until_idle=True)
+        self.assertEqual(len(loops), 1)
+        subscription.work(lambda event: handle(event), until_idle=True)
+        self.assertEqual(seen, [0, 1, 1, 2])
+
+    def test_a_handler_that_would_not_run_is_refused(self) -> None:
+        subscription = self.prepare(lease_ms=60_000)
+        self.client.stream(f"{subscription.name}/a").append(0)
+
+        def generator(event: Event) -> Iterator[Event]:
+            yield event
+
+        async def async_generator(event: Event) -> AsyncIterator[Event]:
+            yield event
+
+        async def in_asyncio(handler: Any) -> None:
+            async with AsyncUrsula(self.server.url) as client:
+                await client.subscription(subscription.name).work(handler, until_idle=True)
+
+        async def in_a_running_loop() -> None:
+            subscription.work(lambda event: asyncio.sleep(0), until_idle=True)
+
+        handlers: list[Any] = [generator, async_generator, lambda event: generator(event)]
+        for handler in handlers:
+            self.assertRaisesRegex(TypeError, "generator", subscription.work, handler, until_idle=True)
+            self.assertRaisesRegex(TypeError, "generator", asyncio.run, in_asyncio(handler))
+        self.assertRaisesRegex(TypeError, "use AsyncUrsula", asyncio.run, in_a_running_loop())
+        seen: list[Event] = []
+
+        def is_done() -> bool:
+            subscription.work(seen.append, until_idle=True)
+            return bool(seen)
+
+        eventually(is_done)
+        self.assertEqual([event.data for event in seen], [0])
+
+    def test_warns_of_a_handler_that_outlasts_its_lease(self) -> None:
+        subscription = self.prepare()
+        self.client.stream(f"{subscription.name}/a").append(0)
+        seen: list[int] = []
+
+        def block(event: Event) -> None:
+            seen.append(event.data)
+            if len(seen) > 1:
+                raise Bad
+            time.sleep(1.5)
+
+        async def work() -> None:
+            async with AsyncUrsula(self.server.url) as client:
+                await client.subscription(subscription.name).work(block)
+
+        with self.assertLogs("ursula_client", "WARNING") as logged:
+            self.assertRaises(Bad, asyncio.run, work())
+        self.assertIn(f"the lease ended while a message of {subscription.name}/a was handled", logged.output[0])
 
     def test_reports_a_missing_subscription(self) -> None:
         with self.assertRaises(UrsulaError) as raised:

@@ -131,7 +131,51 @@ class Writers(ServerTest):
         writer.flush()
         stream.delete()
         writer.append(2)
-        self.assertRaises(NotFoundError, writer.flush)
+        self.assertRaisesRegex(NotFoundError, "open a new writer", writer.flush)
+
+    def test_a_writer_does_not_continue_in_a_new_stream_of_the_same_name(self) -> None:
+        stream = self.stream()
+        writer = stream.writer()
+        writer.append(1)
+        writer.flush()
+        stream.delete()
+        stream.create()
+        writer.append(2)
+        self.assertRaisesRegex(UrsulaError, "open a new writer", writer.flush)
+        self.assertEqual(self.data(stream), [])
+
+    def test_takes_several_messages_or_none(self) -> None:
+        proxy, stream = self.proxy(), self.stream()
+        stream.create()
+        large = ["x" * 600_000] * 3
+        with self.connect(proxy.url).stream(stream.name).writer(buffer_bytes=0) as writer:
+            self.assertRaises(TypeError, writer.append_many, [1, object()])
+            writer.append_many([])
+            writer.append_many(large)
+        self.assertEqual((self.data(stream), proxy.report()["counts"]["requests"]), (large, 1))
+
+    def test_an_empty_message_does_not_stop_a_writer(self) -> None:
+        text, binary = self.stream("text/plain"), self.stream("application/octet-stream")
+        with text.writer() as words, binary.writer() as parts:
+            words.append("")
+            words.flush()
+            words.append("a")
+            self.assertRaisesRegex(UrsulaError, "empty_body", parts.append, b"")
+            parts.append(b"a")
+        self.assertEqual((self.data(text), self.data(binary)), (["a"], [b"a"]))
+
+    def test_calls_that_wait_for_room_keep_their_order(self) -> None:
+        name, messages = self.name(), ["a" * 60, "b" * 60, "c", "withdrawn", "d" * 60, "e"]
+
+        async def write() -> None:
+            async with AsyncUrsula(self.server.url) as client, client.stream(name).writer(buffer_bytes=100) as writer:
+                calls = [asyncio.ensure_future(writer.append(message)) for message in messages]
+                await asyncio.sleep(0)
+                calls[3].cancel()
+                await asyncio.wait(calls)
+
+        asyncio.run(write())
+        self.assertEqual(self.data(self.client.stream(name)), messages[:3] + messages[4:])
 
     def test_survives_a_server_that_is_killed(self) -> None:
         server = self.own_server()

@@ -3,9 +3,11 @@
 `Ursula` is for threads, `AsyncUrsula` for asyncio. Both have the same methods.
 """
 
-from .aio import AsyncState, AsyncStream, AsyncSubscription, AsyncUrsula, AsyncWriter, StreamInfo
+from .aio import AsyncState, AsyncStream, AsyncSubscription, AsyncUrsula, AsyncWriter
+from .descriptions import BucketSettings, Folded, SnapshotInfo, StreamInfo
 from .errors import (
     ClosedError,
+    ConflictError,
     FencedError,
     NotFoundError,
     TooLargeError,
@@ -15,6 +17,7 @@ from .errors import (
     UrsulaError,
 )
 from .events import Event, Position
+from .settings import BucketOptions, StreamOptions
 from .state import MISSING, Change
 from .sync import State, Stream, Subscription, Ursula, Writer
 
@@ -25,15 +28,21 @@ __all__ = [
     "AsyncSubscription",
     "AsyncUrsula",
     "AsyncWriter",
+    "BucketOptions",
+    "BucketSettings",
     "Change",
     "ClosedError",
+    "ConflictError",
     "Event",
     "FencedError",
+    "Folded",
     "NotFoundError",
     "Position",
+    "SnapshotInfo",
     "State",
     "Stream",
     "StreamInfo",
+    "StreamOptions",
     "Subscription",
     "TooLargeError",
     "TrimmedError",

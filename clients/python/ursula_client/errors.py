@@ -1,14 +1,18 @@
-"""Exceptions of this package."""
+"""Exceptions of this package, and its log."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import logging
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+
+log = logging.getLogger("ursula_client")
 
 
 class UrsulaError(Exception):
     """A request failed, or a message was not stored.
 
-    `code` is an error code of the server, which docs/errors.md explains, or None if the server did not answer.
+    `code` is an error code of the server, which docs/errors.md explains, or one of REFERENCE.md. None if the server did not answer.
     """
 
     def __init__(
@@ -28,10 +32,10 @@ class UrsulaError(Exception):
         self.may_be_applied = may_be_applied
         """Whether the change may have been applied in spite of the error."""
 
-    def again(self) -> UrsulaError:
+    def again(self, message: str | None = None) -> UrsulaError:
         """A copy to raise in another call, because a traceback belongs to one."""
         error = type(self)(
-            self.message,
+            message or self.message,
             code=self.code,
             status=self.status,
             headers=self.headers,
@@ -61,6 +65,18 @@ class ClosedError(UrsulaError):
     """The stream is closed, so nothing can be appended."""
 
 
+class ConflictError(UrsulaError):
+    """The condition `if_match` does not hold. `tail` is where the stream ends, `etag` that of the snapshot that is there."""
+
+    @property
+    def tail(self) -> str:
+        return self.headers.get("stream-next-offset", "")
+
+    @property
+    def etag(self) -> str | None:
+        return self.headers.get("etag")
+
+
 class FencedError(UrsulaError):
     """Another writer with the same name has taken over."""
 
@@ -78,9 +94,29 @@ KINDS: dict[str, type[UrsulaError]] = {
     "bucket_not_found": NotFoundError,
     "fork_source_not_found": NotFoundError,
     "offset_gone": TrimmedError,
+    "offset_mismatch": ConflictError,
     "producer_epoch_stale": FencedError,
+    "snapshot_mismatch": ConflictError,
     "snapshot_not_found": NotFoundError,
+    "state_not_found": NotFoundError,
     "stream_closed": ClosedError,
     "stream_gone": NotFoundError,
     "stream_not_found": NotFoundError,
 }
+
+
+def foreign(status: int) -> UrsulaError:
+    return UrsulaError(f"the response {status} does not come from an Ursula server: check the URL", code="foreign_response", status=status)
+
+
+def malformed(reason: str) -> UrsulaError:
+    return UrsulaError(f"the response of the server is malformed: {reason}", code="malformed_response")
+
+
+@contextmanager
+def parsing(what: str) -> Iterator[None]:
+    """Turns the errors of code that takes a response apart into one of this package."""
+    try:
+        yield
+    except (ValueError, LookupError, TypeError, AttributeError, RecursionError) as error:
+        raise malformed(f"cannot read the {what} ({type(error).__name__}: {str(error)[:200]})") from error

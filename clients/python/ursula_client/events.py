@@ -8,7 +8,18 @@ import json
 import re
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta, timezone
-from typing import Any, Literal
+from functools import lru_cache
+from typing import TYPE_CHECKING, Any, Generic, Literal
+
+# The type of messages. Only type checkers need its default, which `typing` has from Python 3.13 on.
+if TYPE_CHECKING:
+    from typing_extensions import TypeVar
+
+    T = TypeVar("T", default=Any)
+else:
+    from typing import TypeVar
+
+    T = TypeVar("T")
 
 RECORDS = "application/x-ndjson"
 START = "-1"
@@ -20,12 +31,14 @@ DATE = re.compile(r"\d{4}-\d\d-\d\d([T ].*)?")
 scan = json.JSONDecoder().raw_decode
 TIME_OF_DAY = re.compile(r"\d\d:\d\d(:\d\d)?")
 
+Kind = Literal["data", "snapshot", "created", "closed", "trimmed", "deleted", "skipped"]
+
 
 @dataclass(slots=True)
-class Event:
+class Event(Generic[T]):
     """A message of a JSON stream, a record of another one, or a change of the stream."""
 
-    data: Any
+    data: T
     """The JSON value; text for streams of text, unless it is damaged; otherwise bytes."""
     offset: str
     """Where it begins. A fork at this offset has everything before it."""
@@ -35,11 +48,33 @@ class Event:
     """When it was stored. None if the server does not know."""
     stream: str = ""
     """The name of the stream."""
-    kind: Literal["data", "snapshot", "created", "closed", "trimmed", "deleted", "skipped"] = "data"
+    kind: Kind = "data"
     """`snapshot`: `data` is the state that replaces all events before, because they were trimmed. The others have no data, and only
     readers of several streams receive them. `skipped` has no stream: deletions and trims before it are unknown."""
     _place: Place | None = field(default=None, repr=False, compare=False)
     """Where the event is among those of several streams."""
+    after_trim: bool = False
+    """Whether messages right before this one were trimmed, so that the reader has not received them."""
+    etag: str | None = field(default=None, repr=False, compare=False)
+    """That of a snapshot, for `if_match`."""
+    content_type: str | None = field(default=None, repr=False, compare=False)
+    """That of a snapshot."""
+
+    if TYPE_CHECKING:
+        # With `data: T`, a list of events that a program builds from different data would have the type `list[object]`.
+        def __init__(
+            self,
+            data: Any,
+            offset: str,
+            next: str,
+            time: datetime | None = None,
+            stream: str = "",
+            kind: Kind = "data",
+            _place: Place | None = None,
+            after_trim: bool = False,
+            etag: str | None = None,
+            content_type: str | None = None,
+        ) -> None: ...
 
     @property
     def token(self) -> str:
@@ -73,13 +108,23 @@ def parse_position(value: str | datetime, now: datetime | None = None) -> str | 
     if not value:
         raise ValueError("a position is an offset or a time, not an empty text")
     if DATE.fullmatch(value):
-        return datetime.fromisoformat(re.sub("[Zz]$", "+00:00", value)).astimezone(timezone.utc)
+        return parse_time(value).astimezone(timezone.utc)
     if TIME_OF_DAY.fullmatch(value):
         now = (now or datetime.now()).astimezone()
         hours, minutes, *seconds = map(int, value.split(":"))
         last = now.replace(hour=hours, minute=minutes, second=seconds[0] if seconds else 0, microsecond=0)
         return (last if last <= now else last - timedelta(days=1)).astimezone(timezone.utc)
     return value
+
+
+def parse_time(text: str) -> datetime:
+    # Python 3.10 knows no `Z`, and only fractions of three or six digits.
+    text = re.sub(r"\.(\d+)", lambda fraction: f".{fraction[1][:6]:0<6}", text)
+    return datetime.fromisoformat(re.sub("[Zz]$", "+00:00", text))
+
+
+def from_text(text: str | None) -> datetime | None:
+    return parse_time(text) if text else None
 
 
 def to_text(time: datetime) -> str:
@@ -98,6 +143,7 @@ def is_text(content_type: str) -> bool:
     return media_type(content_type).startswith("text/")
 
 
+@lru_cache(maxsize=64)
 def media_type(content_type: str) -> str:
     return content_type.partition(";")[0].strip().lower()
 
@@ -158,4 +204,6 @@ def from_page(content_type: str, body: bytes, end: str, stream: str) -> list[Eve
 def earlier(offset: str, size: int) -> str:
     """The offset that is `size` bytes before `offset`."""
     incarnation, _, position = offset.rpartition("_")
+    if size > int(position):
+        raise ValueError(f"{size} bytes cannot end at {offset}")
     return f"{incarnation}_{int(position) - size:016}"

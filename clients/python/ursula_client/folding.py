@@ -5,12 +5,13 @@ never in the event loop of the client for threads.
 from __future__ import annotations
 
 import copy
-import json
 from collections.abc import AsyncIterator, Callable
+from contextlib import suppress
 from datetime import datetime
 from typing import Any, Generic, Protocol, TypeVar
 
 from . import events
+from .encoding import exact_json
 from .errors import TrimmedError
 from .events import NOW, START, ZERO, Event, Position
 from .state import Change, compare
@@ -34,24 +35,35 @@ class Source(Protocol):
 
 
 class Folding(Generic[S]):
-    def __init__(self, source: Source, fold: Callable[[S, Any], S], initial: S, checkpoint: str | None) -> None:
+    def __init__(
+        self, source: Source, fold: Callable[[S, Any], S], initial: S, checkpoint: str | None, convert: Callable[[Event], Event] | None
+    ) -> None:
         if checkpoint is not None and not (checkpoint.isascii() and checkpoint.isprintable() and '"' not in checkpoint):
             raise ValueError("the name of a checkpoint has printable ASCII characters and no quotes")
         self._source, self._fold, self._initial = source, fold, copy.deepcopy(initial)
         self._type = f'application/json; fold="{checkpoint}"' if checkpoint else None
+        self._convert = convert
         self._state = initial
         self._offset: str | None = None
         """Where the next event begins that is not in the state. None if there is no state yet."""
         self._since_checkpoint = 0
 
     async def now(self) -> S:
+        if self._offset is not None:
+            # The stream may be another one by now, or a checkpoint may contain what was trimmed since the last call.
+            with suppress(TrimmedError):
+                return await self._now()
+            self._offset = None
+        return await self._now()
+
+    async def _now(self) -> S:
         if self._offset is None:
             self._state, self._offset = await self._base(None)
             self._since_checkpoint = 0
         state, offset = self._state, self._offset
         # A fold that fails may have changed the state in place.
         self._offset = None
-        async for batch in self._source.batches(offset, None):
+        async for batch in self._batches(offset, None):
             for event in batch:
                 state = self._fold(state, event.data)
             offset = batch[-1].next
@@ -65,8 +77,15 @@ class Folding(Generic[S]):
         end = await self._end(position)
         if end is None:
             return await self.now()
+        if self._offset is not None and self._offset <= end:
+            with suppress(TrimmedError):
+                return await self._at(end)
+            self._offset = None
+        return await self._at(end)
+
+    async def _at(self, end: str) -> S:
         state, start = await self._base(end)
-        async for batch in self._source.batches(start, end):
+        async for batch in self._batches(start, end):
             for event in batch:
                 state = self._fold(state, event.data)
         return state
@@ -86,7 +105,7 @@ class Folding(Generic[S]):
         return await self._first(predicate, state, start)
 
     async def _first(self, predicate: Callable[[S], bool], state: S, start: str) -> Event | None:
-        async for batch in self._source.batches(start, None):
+        async for batch in self._batches(start, None):
             for event in batch:
                 state = self._fold(state, event.data)
                 if predicate(state):
@@ -99,9 +118,12 @@ class Folding(Generic[S]):
             raise ValueError("name the checkpoint when you create the state")
         if self._offset is None or self._offset == ZERO:
             return
-        body = json.dumps(self._state, ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode()
-        await self._source.publish(self._offset, self._type, body)
+        await self._source.publish(self._offset, self._type, exact_json(self._state))
         self._since_checkpoint = 0
+
+    async def _batches(self, start: str, stop: str | None) -> AsyncIterator[list[Event]]:
+        async for batch in self._source.batches(start, stop):
+            yield [self._convert(event) for event in batch] if self._convert else batch
 
     async def _base(self, end: str | None) -> tuple[S, str]:
         """A state to begin with, up to the offset `end`, and the offset after it."""

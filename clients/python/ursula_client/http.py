@@ -13,8 +13,9 @@ import ssl
 from collections.abc import AsyncIterator, Mapping
 from urllib.parse import urlsplit
 
-from . import generation
+from . import generation, proxies
 
+USER_AGENT = "user-agent: ursula-python"
 CONNECT_SECONDS = 10.0
 HEAD_BYTES_MAX = 64 << 10
 PIECE_BYTES = 256 << 10
@@ -33,6 +34,10 @@ class Unreachable(Exception):
 
 class Untrusted(Exception):
     """The server cannot prove who it is, or does not use TLS. Another attempt would not change that."""
+
+
+class ProxyRefused(Exception):
+    """The proxy for outgoing connections does not let the client through."""
 
 
 class Chunks:
@@ -187,26 +192,29 @@ class Response:
 class Http:
     """Sends requests to one server."""
 
-    def __init__(self, base_url: str, tls: ssl.SSLContext | str | None) -> None:
+    def __init__(self, base_url: str, tls: ssl.SSLContext | str | None, proxy: str | None) -> None:
         parts = urlsplit(base_url)
         if parts.scheme not in ("http", "https") or not parts.hostname or parts.query or parts.username is not None:
             raise ValueError(f"a server looks like http://127.0.0.1:4437 or https://streams.example.com, not {base_url}")
-        self.prefix = parts.path.rstrip("/")
         self._host = parts.hostname
         self._port = parts.port or (443 if parts.scheme == "https" else 80)
         self._authority = parts.netloc
         self._tls: ssl.SSLContext | None = None
         if parts.scheme == "https":
             self._tls = tls if isinstance(tls, ssl.SSLContext) else ssl.create_default_context(cafile=tls)
+        self._proxy = proxies.choose(parts.scheme, self._host, self._port, proxy)
         self._idle: list[Connection] = []
         self._idle_max = IDLE_MAX
 
     async def send(self, method: str, target: str, headers: Mapping[str, str], body: bytes = b"", seconds: float = 30.0) -> Response:
         """Sends a request, and returns when the response begins. `seconds` limit each wait for a part of it."""
-        lines = [f"{method} {self.prefix}{target} HTTP/1.1", f"host: {self._authority}"]
+        # A proxy sees the requests only if they are not encrypted.
+        proxy = None if self._tls else self._proxy
+        origin = f"http://{self._authority}" if proxy else ""
+        lines = [f"{method} {origin}{target} HTTP/1.1", f"host: {self._authority}", *(proxy.headers if proxy else ())]
         if not any(name.lower() == "user-agent" for name in headers):
             # Firewalls refuse requests without one.
-            lines.append("user-agent: ursula-python")
+            lines.append(USER_AGENT)
         lines += [f"{name}: {value}" for name, value in headers.items()]
         if body or method in ("POST", "PUT", "PATCH"):
             lines.append(f"content-length: {len(body)}")
@@ -220,7 +228,10 @@ class Http:
             answer = await connection.read(seconds, line=True)
             while answer.startswith(b"HTTP/1.1 1"):
                 answer = await connection.read(seconds, line=True)
-            return Response(self, connection, answer, method != "HEAD", seconds)
+            response = Response(self, connection, answer, method != "HEAD", seconds)
+            if proxy and response.status == 407:
+                raise refusal(proxy, response.status)
+            return response
         except BaseException:
             connection.close()
             raise
@@ -256,12 +267,7 @@ class Http:
 
     async def _connect(self) -> Connection:
         try:
-            try:
-                return await self._open(self._host)
-            except RuntimeError:
-                # At the end of the program there are no threads to look up the host, so this one does.
-                found = socket.getaddrinfo(self._host, self._port, type=socket.SOCK_STREAM)
-                return await self._open(str(found[0][4][0]))
+            return await self._open_in_time()
         except TimeoutError:
             raise Unreachable(f"no connection within {CONNECT_SECONDS:g} s") from None
         except OSError as error:
@@ -269,12 +275,11 @@ class Http:
                 raise Untrusted(f"its certificate was not accepted: {error.verify_message}") from error
             if isinstance(error, ssl.SSLError) and error.reason == "WRONG_VERSION_NUMBER":
                 raise Untrusted("it does not use TLS: begin the URL with http://") from error
-            raise Unreachable(reason(error)) from error
+            through = f", through the proxy {self._proxy.host}:{self._proxy.port}" if self._proxy else ""
+            raise Unreachable(reason(error) + through) from error
 
-    async def _open(self, host: str) -> Connection:
-        name = self._host if self._tls else None
-        connect = asyncio.open_connection(host, self._port, ssl=self._tls, server_hostname=name, limit=HEAD_BYTES_MAX)
-        opening = asyncio.ensure_future(connect)
+    async def _open_in_time(self) -> Connection:
+        opening = asyncio.ensure_future(self._open())
         try:
             # `asyncio.wait_for` can ignore that its caller is cancelled, before Python 3.12.
             await asyncio.wait({opening}, timeout=CONNECT_SECONDS)
@@ -285,6 +290,68 @@ class Http:
             opening.cancel()
             opening.add_done_callback(discard)
             raise
+
+    async def _open(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        proxy = self._proxy
+        connected = await (dial(proxy.host, proxy.port) if proxy else dial(self._host, self._port))
+        try:
+            if proxy and self._tls:
+                await tunnel(connected, proxy, f"[{self._host}]:{self._port}" if ":" in self._host else f"{self._host}:{self._port}")
+        except BaseException:
+            connected.close()
+            raise
+        name = self._host if self._tls else None
+        return await asyncio.open_connection(sock=connected, ssl=self._tls, server_hostname=name, limit=HEAD_BYTES_MAX)
+
+
+async def dial(host: str, port: int) -> socket.socket:
+    """A connection to the first address of a host that accepts one."""
+    loop = asyncio.get_running_loop()
+    try:
+        addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
+    except socket.gaierror:
+        try:
+            addresses = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+        except RuntimeError:
+            # At the end of the program there are no threads to look up the host, so this one does.
+            addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    failure = OSError(f"{host} has no address")
+    for family, kind, protocol, _, address in addresses:
+        try:
+            with contextlib.ExitStack() as unless_connected:
+                attempt = unless_connected.enter_context(socket.socket(family, kind, protocol))
+                attempt.setblocking(False)
+                await loop.sock_connect(attempt, address)
+                unless_connected.pop_all()
+                return attempt
+        except OSError as error:
+            failure = error
+    raise failure
+
+
+async def tunnel(connected: socket.socket, proxy: proxies.Proxy, authority: str) -> None:
+    """Makes a proxy connect to the server. With TLS the client speaks first, so nothing follows the response of the proxy."""
+    loop = asyncio.get_running_loop()
+    lines = [f"CONNECT {authority} HTTP/1.1", f"host: {authority}", USER_AGENT, *proxy.headers, "", ""]
+    await loop.sock_sendall(connected, "\r\n".join(lines).encode("latin-1"))
+    head = b""
+    while b"\r\n\r\n" not in head:
+        piece = await loop.sock_recv(connected, HEAD_BYTES_MAX)
+        head += piece
+        if not piece or len(head) > HEAD_BYTES_MAX:
+            raise OSError("no response to CONNECT")
+    if not (head.startswith(b"HTTP/1.") and head[9:12].isdigit()):
+        raise ProxyRefused(f"the proxy {proxy.host}:{proxy.port} does not speak HTTP")
+    status = int(head[9:12])
+    if status >= 500 or status in (408, 429):
+        raise OSError(f"the response to CONNECT is {status}")
+    if status >= 300:
+        raise refusal(proxy, status)
+
+
+def refusal(proxy: proxies.Proxy, status: int) -> ProxyRefused:
+    advice = "check the user and the password in its URL" if status == 407 else "allow the server there, or name it in NO_PROXY"
+    return ProxyRefused(f"the proxy {proxy.host}:{proxy.port} refuses with {status}: {advice}")
 
 
 def discard(opening: asyncio.Future[tuple[asyncio.StreamReader, asyncio.StreamWriter]]) -> None:

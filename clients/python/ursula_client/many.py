@@ -1,22 +1,22 @@
-"""Follows all streams of a bucket whose names begin with a prefix."""
+"""Follows many streams of a bucket: those with a prefix, and those of a list."""
 
 from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Callable, Iterable
 from contextlib import aclosing
 from datetime import datetime
 from typing import Any
 from urllib.parse import quote
 
 from . import events
-from .errors import NotFoundError, TrimmedError, UnsupportedError
+from .errors import NotFoundError, TrimmedError, UnsupportedError, UrsulaError, log, parsing
 from .events import NOW, START, ZERO, Event, Place
 from .live import connections
 from .reader import Reader
 from .retries import Failure
-from .session import Attempts, Session, log
+from .session import Attempts, Session
 from .sse import ServerEvent
 
 # Servers that follow only single streams are asked for new ones this often, and need a connection for each.
@@ -24,16 +24,56 @@ LIST_SECONDS = 1.0
 # Streams whose last event is remembered, because the server may repeat events after a reconnect.
 RECEIVED_MAX = 100_000
 CHANGES = {"created", "closed", "trimmed", "deleted"}
+# What the query of one request can have.
+PARAMETERS_MAX = 4096
+QUERY_BYTES_MAX = 60 << 10
 
 Names = Callable[[str], AsyncGenerator[list[str], None]]
 
 
-async def follow(session: Session, bucket: str, prefix: str, start: str | datetime, names: Names) -> AsyncGenerator[list[Event], None]:
+class Selection:
+    """The streams to follow. Beside a list of names, an empty prefix selects nothing more."""
+
+    def __init__(self, prefix: str, streams: Iterable[str] | None) -> None:
+        if not isinstance(prefix, str):
+            raise TypeError(f"a prefix is a text, not {type(prefix).__name__}: pass a list of names as streams=")
+        if isinstance(streams, str):
+            raise TypeError("streams is a list of names, not one name")
+        self.names = frozenset(streams or ())
+        self.prefix = prefix if prefix or streams is None else None
+
+    def has(self, stream: str) -> bool:
+        """Whether a stream that the server has reported is selected. It reports others only for a list of names."""
+        return not self.names or stream in self.names or (self.prefix is not None and stream.startswith(self.prefix))
+
+    def query(self) -> str:
+        """The parameters of the request. Names that are too many for it are cut to the longest prefixes that fit."""
+        fits, too_long = 0, max(map(len, self.names), default=0)
+        if whole := self._cut(too_long):
+            return whole
+        while too_long - fits > 1:
+            middle = (fits + too_long) // 2
+            fits, too_long = (middle, too_long) if self._cut(middle) else (fits, middle)
+        return self._cut(fits) or "prefix="
+
+    def _cut(self, length: int) -> str | None:
+        parameters = {("prefix", name[:length]) if len(name) > length else ("stream", name) for name in self.names}
+        if self.prefix is not None:
+            parameters.add(("prefix", self.prefix))
+        query = "&".join(f"{kind}={quote(value, safe='')}" for kind, value in sorted(parameters))
+        return query if len(parameters) <= PARAMETERS_MAX and len(query) <= QUERY_BYTES_MAX else None
+
+
+async def follow(
+    session: Session, bucket: str, selection: Selection, start: str | datetime, names: Names
+) -> AsyncGenerator[list[Event], None]:
     """The events from `start`: a time, or the token of an event."""
+    if selection.prefix is None and not selection.names:
+        return
     if not (isinstance(start, str) and start.startswith("{")):
         after, brace, ends = start.partition("{") if isinstance(start, str) else (start, "", "")
         start = events.parse_position(after)
-        feed = Feed(session, bucket, prefix, start, json.loads(brace + ends) if brace else {})
+        feed = Feed(session, bucket, selection, start, json.loads(brace + ends) if brace else {})
         try:
             async with aclosing(feed.follow()) as batches:
                 async for batch in batches:
@@ -41,7 +81,7 @@ async def follow(session: Session, bucket: str, prefix: str, start: str | dateti
         except UnsupportedError:
             if feed.is_open:
                 raise
-    async with aclosing(Readers(session, bucket, prefix, names).follow(start)) as batches:
+    async with aclosing(Readers(session, bucket, selection, names).follow(start)) as batches:
         async for batch in batches:
             yield batch
 
@@ -49,20 +89,30 @@ async def follow(session: Session, bucket: str, prefix: str, start: str | dateti
 class Feed:
     """One event stream of the server for all streams, and the position to continue it."""
 
-    def __init__(self, session: Session, bucket: str, prefix: str, start: str | datetime, received: dict[str, str]) -> None:
-        self.session, self._start = session, start
-        self._target = f"/{quote(bucket, safe='')}?live=sse&prefix={quote(prefix, safe='')}"
+    def __init__(self, session: Session, bucket: str, selection: Selection, start: str | datetime, received: dict[str, str]) -> None:
+        self.session, self._selection, self._start = session, selection, start
+        self._target = f"{bucket}?live=sse&{selection.query()}"
         self.is_open = False
         # The end and the time of the last event of each stream. Those from a token have no time.
         self._received: dict[str, tuple[str, datetime | None]] = {stream: (end, None) for stream, end in received.items()}
         # The stream and the end of each event since the last position.
         self._ends = list(received.items())
+        # Where streams begin that were trimmed beyond their last event.
+        self._trimmed: dict[str, str] = {}
 
     async def follow(self) -> AsyncGenerator[list[Event], None]:
         async with aclosing(connections(self.session, FeedAttempts(self), self._next)) as arriving:
             async for received in arriving:
                 self.is_open = True
-                if batch := [found for event in received if (found := self._parse(event))]:
+                batch: list[Event] = []
+                try:
+                    with parsing("event"):
+                        batch.extend(found for event in received if (found := self._parse(event)))
+                except UrsulaError:
+                    # The events before the error are valid.
+                    yield batch
+                    raise
+                if batch:
                     yield batch
 
     @property
@@ -83,16 +133,26 @@ class Feed:
             self._start, self._ends = event.id, []
         if event.event == "data":
             found = events.from_record(json.loads(event.data), "")
-            if self._is_repeated(found):
+            if not self._selection.has(found.stream) or self._is_repeated(found):
                 return None
+            found.after_trim = self._trimmed.pop(found.stream, None) == found.offset
             if not event.id:
                 self._ends.append((found.stream, found.next))
         elif event.event in CHANGES:
             found = change(event.event, **json.loads(event.data))
+            if not self._selection.has(found.stream):
+                return None
             if event.event == "deleted":
                 self._received.pop(found.stream, None)
+                self._trimmed.pop(found.stream, None)
+            elif event.event == "trimmed" and found.offset > self._received.get(found.stream, ("", None))[0]:
+                self._trimmed[found.stream] = found.offset
+                if len(self._trimmed) > RECEIVED_MAX:
+                    del self._trimmed[next(iter(self._trimmed))]
         elif event.event == "skipped":
             skipped = json.loads(event.data)
+            if "stream" in skipped and not self._selection.has(skipped["stream"]):
+                return None
             if skipped["code"] != "old_position":
                 raise TrimmedError(skipped["message"], code=skipped["code"])
             log.warning("%s", skipped["message"])
@@ -133,8 +193,8 @@ class FeedAttempts(Attempts):
 class Readers:
     """A reader for each stream, for servers that follow only single streams. The token has the offsets of all streams."""
 
-    def __init__(self, session: Session, bucket: str, prefix: str, names: Names) -> None:
-        self._session, self._bucket, self._prefix, self._names = session, bucket, prefix, names
+    def __init__(self, session: Session, bucket: str, selection: Selection, names: Names) -> None:
+        self._session, self._bucket, self._selection, self._names = session, bucket, selection, names
         self._arrived: asyncio.Queue[list[Event] | Exception] = asyncio.Queue(1)
         self._offsets: dict[str, str] = {}
         self._tasks: dict[str, asyncio.Task[None]] = {}
@@ -179,8 +239,10 @@ class Readers:
 
     async def _find(self, start: str) -> None:
         """Starts to read streams that are new."""
-        for name in [name async for page in self._names(self._prefix) for name in page if name not in self._tasks]:
-            path = f"/{quote(self._bucket, safe='')}/{quote(name)}"
+        selection = self._selection
+        listed = "" if selection.names else selection.prefix or ""
+        for name in [name async for page in self._names(listed) for name in page if selection.has(name) and name not in self._tasks]:
+            path = f"{self._bucket}/{quote(name)}"
             if name not in self._offsets:
                 head = await self._session.ask("HEAD", path, expected=["stream_not_found"]) if start == NOW else None
                 self._offsets[name] = head.headers.get("stream-next-offset", ZERO) if head else ZERO

@@ -1,4 +1,4 @@
-"""Stores the messages of one writer: numbered, in order, and each once, whatever happens to connections and servers.
+"""The queue of one writer: its messages are stored in order, or their loss is reported.
 
 Threads may write at the same time. Requests are sent from the event loop, one after the other; what is written meanwhile goes into
 the next one.
@@ -6,245 +6,307 @@ the next one.
 
 from __future__ import annotations
 
-import random
-import secrets
+import asyncio
+import contextlib
 import threading
 from collections import deque
+from collections.abc import Mapping
 from concurrent.futures import Future
 from dataclasses import dataclass
 
 from . import generation
-from .errors import FencedError, TooLargeError, UrsulaError
+from .encoding import body_of
+from .errors import UnavailableError, UrsulaError, log
 from .events import is_json, is_text
-from .session import Answer, Session, log
+from .producer import Append, Producer, Target
+from .session import Attempts
 
-APPEND_BYTES_MAX = 16 << 20
+# Messages of one writer that are not stored yet. A full writer makes its caller wait.
+BUFFER_BYTES = 8 << 20
 BATCH_BYTES = 1 << 20
-NAME_MAX = 256
-NUMBER_MAX = (1 << 53) - 1
-# A run draws its epoch from this many after the current one, so that runs that start together have different ones.
-EPOCHS = 1 << 24
-# The same after an epoch that is a time in milliseconds: some writers use the clock, and can take over again after a minute.
-EPOCHS_OF_CLOCK = 60_000
-CLOCK = 1 << 40
-# How often a run that has stored nothing yet draws another epoch because another run has fenced it.
-CLAIMS_MAX = 10
+# How long messages are still sent after a cancellation.
+LAST_ATTEMPT_SECONDS = 3.0
+
+# The outboxes with messages that are not stored yet, for the end of their client or of the program.
+busy: set[Outbox] = set()
 
 
 @dataclass(slots=True)
-class Batch:
-    """The content of one append."""
+class Entry:
+    """What one call has written. It is never divided."""
 
     body: bytes
     count: int
-    bytes: int
-    closes: bool
+    settings: Mapping[str, str]
+    closes: bool = False
+    stored: Future[str] | None = None
+    """Gets an offset after the entry, if its caller waits for that."""
+
+
+@dataclass(slots=True)
+class Waiter:
+    entries: int
+    """How many entries must be stored."""
+    future: Future[str]
+    reports: bool
+    """Whether the future brings an error to the program."""
 
 
 class Outbox:
-    """Messages that are not stored yet, and the state of their producer."""
+    """Messages that are not stored yet. That of a writer belongs to one stream; the others go on after a close or a deletion."""
 
-    def __init__(
-        self,
-        session: Session,
-        path: str,
-        content_type: str,
-        name: str | None,
-        buffer_bytes: int,
-    ) -> None:
-        if name is not None and not (name.isascii() and name.isprintable() and 0 < len(name) <= NAME_MAX):
-            raise ValueError(f"the name of a writer has 1 to {NAME_MAX} printable ASCII characters")
-        self._session, self._path, self._content_type = session, path, content_type
-        self._buffer_bytes = buffer_bytes
-        self._is_json, self._is_text = is_json(content_type), is_text(content_type)
+    def __init__(self, target: Target, name: str | None, buffer_bytes: int, *, is_writer: bool) -> None:
+        self.session = target.session
+        self._target, self._buffer_bytes, self._is_writer = target, buffer_bytes, is_writer
+        self._producer = Producer(target, name, outlives_stream=not is_writer)
+        self._is_json = is_json(target.content_type)
+        self._joins = self._is_json or is_text(target.content_type)
         self._generation = generation.current
-
-        self._is_shared = name is not None
-        self._name = name or f"python-{secrets.token_hex(16)}"
-        self._epoch: int | None = None if self._is_shared else 0
-        self._number = 0
-        self._may_create = True
 
         self._lock = threading.Lock()
         # The lock guards everything below.
-        self._waiting: deque[bytes] = deque()
+        self._blocked: deque[tuple[Entry, Future[str]]] = deque()
+        """Entries whose callers wait for room, in the order of the calls."""
+        self._waiting: deque[Entry] = deque()
+        self._in_flight: list[Entry] = []
+        self._append: Append | None = None
+        """The entries in flight. They stay here if the sender is interrupted, so that it sends the same again."""
         self._bytes = 0
         """Bytes that are waiting or in flight."""
         self._written = self._stored = 0
-        self._closes: bool | None = False
-        """Whether the stream is closed after the last message. None if it was."""
-        self._is_sending = False
+        self._is_finished = False
+        self._sender: asyncio.Task[None] | None = None
         self._error: UrsulaError | None = None
-        self._waiters: list[tuple[int, Future[None]]] = []
+        self._unlogged: str | None = None
+        """The line for the log about messages that are lost."""
+        self._waiters: list[Waiter] = []
         self.offset: str | None = None
         """The offset after the last stored message."""
 
-    def write(self, message: bytes) -> Future[None] | None:
-        """Takes a message, or returns what to wait for before the next try."""
-        if len(message) > APPEND_BYTES_MAX - 2:
-            raise TooLargeError(f"a message has up to 16 MiB, not {len(message)} bytes", code="body_too_large")
+    # For callers
+
+    def write(self, entry: Entry) -> Future[str] | None:
+        """Takes an entry. Returns what its caller must wait for. To cancel that withdraws an entry for which there was no room yet."""
+        future = entry.stored
         with self._lock:
             self._check()
-            if self._closes is not False:
+            if self._is_finished and (entry.body or not entry.closes):
                 raise ValueError("the writer has finished the stream")
-            if self._bytes and self._bytes + len(message) > self._buffer_bytes:
-                return self._wait_for(self._stored + 1)
-            self._waiting.append(message)
-            self._bytes += len(message)
-            self._written += 1
-            if self._is_sending:
+            if self._is_finished or not (entry.body or entry.closes):
                 return None
-            self._is_sending = True
-        self._session.start(self._send())
-        return None
+            if self._blocked or not self._has_room(entry):
+                self._blocked = deque(blocked for blocked in self._blocked if not blocked[1].cancelled())
+                future = future or Future()
+                self._blocked.append((entry, future))
+            else:
+                self._admit(entry)
+            starts = self not in busy or self._has_lost_sender()
+            busy.add(self)
+        if starts:
+            self.session.start(self._send())
+        return future
 
-    def close_stream(self) -> None:
-        """Closes the stream after the last message."""
-        with self._lock:
-            self._check()
-            if self._closes is not False:
-                return
-            self._closes = True
-            self._written += 1
-            if self._is_sending:
-                return
-            self._is_sending = True
-        self._session.start(self._send())
-
-    def flushed(self) -> Future[None] | None:
+    def flushed(self) -> Future[str] | None:
         """What to wait for until everything that was written is stored."""
+        return self._watch(reports=True)
+
+    def settled(self) -> Future[str] | None:
+        """The same for a caller that leaves it to others to report an error."""
+        return self._watch(reports=False)
+
+    async def wait(self, future: Future[str]) -> str:
+        """The result of a future of this outbox."""
+        try:
+            return await asyncio.wrap_future(future)
+        except BaseException as error:
+            self._leave(future, error)
+            raise
+
+    def block(self, future: Future[str]) -> str:
+        """The same for a thread."""
+        try:
+            return future.result()
+        except BaseException as error:
+            self._leave(future, error)
+            raise
+
+    def hurry(self) -> None:
+        """Makes the sender try again at once, and give up soon."""
+        if sender := self._sender:
+            # It fails if the event loop is closed.
+            with contextlib.suppress(RuntimeError):
+                sender.get_loop().call_soon_threadsafe(sender.cancel)
+
+    def abandon(self) -> None:
+        """Gives up the messages that are not stored yet."""
+        self._fail(UnavailableError("the writer had to stop before the server took its messages", code="abandoned"))
+        self.hurry()
+
+    def adopt(self) -> None:
+        """Continues in the running event loop, if that of the sender has stopped for good."""
+        with self._lock:
+            if self not in busy or (self._sender and self._sender.get_loop().is_running()) or self.session.has_own_loop:
+                return
+            self._sender = None
+        self.session.start(self._send())
+
+    def raise_error(self) -> None:
         with self._lock:
             self._check()
-            return None if self._stored == self._written else self._wait_for(self._written)
 
     @property
-    def is_usable(self) -> bool:
-        return self._error is None and self._closes is False and self._generation == generation.current
+    def has_failed(self) -> bool:
+        return self._error is not None
 
     @property
-    def unstored(self) -> int:
-        """The number of messages that are not known to be stored."""
-        return self._written - self._stored
+    def is_inherited(self) -> bool:
+        return self._generation != generation.current
 
     def _check(self) -> None:
-        if self._generation != generation.current:
+        if self.is_inherited:
             raise ValueError("this writer belongs to the parent process: open another one in each process")
         if self._error:
+            self.session.unnoticed.pop(self, None)
             raise self._error.again()
 
-    def _wait_for(self, stored: int) -> Future[None]:
-        future: Future[None] = Future()
-        self._waiters.append((stored, future))
-        return future
+    def _watch(self, reports: bool) -> Future[str] | None:
+        with self._lock:
+            if reports:
+                self._check()
+            if self._error or self._stored == self._written:
+                return None
+            waiter = Waiter(self._written, Future(), reports)
+            self._waiters = [*(other for other in self._waiters if not other.future.cancelled()), waiter]
+            restarts = self._has_lost_sender()
+        if restarts:
+            self.session.start(self._send())
+        return waiter.future
+
+    def _leave(self, future: Future[str], error: BaseException) -> None:
+        """A caller has stopped waiting."""
+        if isinstance(error, UrsulaError):
+            self.session.unnoticed.pop(self, None)
+        elif not future.cancel():
+            self._log()
+
+    def _has_room(self, entry: Entry) -> bool:
+        return not self._bytes or self._bytes + len(entry.body) <= self._buffer_bytes
+
+    def _admit(self, entry: Entry) -> None:
+        self._waiting.append(entry)
+        self._bytes += len(entry.body)
+        self._written += 1
+        self._is_finished |= entry.closes and self._is_writer
+
+    def _has_lost_sender(self) -> bool:
+        """Whether Ctrl-C has hit the sender, or its event loop was closed without waiting for it. The caller then starts another one."""
+        if self._sender is None or not (self._sender.done() or self._sender.get_loop().is_closed()):
+            return False
+        self._sender = None
+        return True
+
+    # The sender
 
     async def _send(self) -> None:
         """Sends until nothing waits."""
-        try:
-            while batch := self._take():
-                answer = await self._store(batch)
-                self._settle(batch, answer)
-        except BaseException as error:
-            self._fail(error)
-            if not isinstance(error, Exception):
-                raise
+        loop, sender = asyncio.get_running_loop(), asyncio.current_task()
+        self._sender = sender
+        deadline: asyncio.TimerHandle | None = None
+        while append := self._take():
+            try:
+                self._settle(await self._producer.store(append))
+            except asyncio.CancelledError:
+                # `asyncio.run` cancels all tasks at its end, and waits for them. The sender goes on while the server takes messages.
+                if uncancel := getattr(sender, "uncancel", None):
+                    uncancel()
+                deadline = deadline or loop.call_later(LAST_ATTEMPT_SECONDS, self.abandon)
+            except Exception as error:
+                self._fail(error)
+            else:
+                if deadline:
+                    deadline.cancel()
+                    deadline = loop.call_later(LAST_ATTEMPT_SECONDS, self.abandon)
+        if deadline:
+            deadline.cancel()
 
-    def _take(self) -> Batch | None:
+    def _take(self) -> Append | None:
         with self._lock:
-            messages: list[bytes] = []
-            waiting, size = self._waiting, 0
-            while waiting and (not messages or size + len(waiting[0]) < BATCH_BYTES):
-                size += len(waiting[0]) + 1
-                messages.append(waiting.popleft())
-                if not self._is_json and not self._is_text:
-                    break
-            closes = self._closes is True and not waiting
-            if not messages and not closes:
-                self._is_sending = False
+            if self._error or not (self._append or self._waiting):
+                self._sender = None
+                busy.discard(self)
                 return None
-        body = b"[" + b",".join(messages) + b"]" if self._is_json and messages else b"".join(messages)
-        return Batch(body, len(messages) + closes, size - len(messages), closes)
+            if self._append:
+                return self._append
+            waiting = self._waiting
+            entries = [waiting.popleft()]
+            size = len(entries[0].body)
+            while waiting and not entries[-1].closes:
+                more = len(waiting[0].body)
+                if more and not (self._joins and size + more < BATCH_BYTES):
+                    break
+                size += more + 1
+                entries.append(waiting.popleft())
+            body = body_of(self._is_json, [entry.body for entry in entries if entry.body])
+            self._in_flight = entries
+            self._append = Append(body, entries[0].settings, Attempts(self.session, "POST"), entries[-1].closes)
+            return self._append
 
-    def _settle(self, batch: Batch, answer: Answer) -> None:
+    def _settle(self, offset: str) -> None:
         with self._lock:
-            self.offset = answer.headers.get("stream-next-offset", self.offset)
-            self._bytes -= batch.bytes
-            self._stored += batch.count
-            self._closes = None if batch.closes else self._closes
-            due = [future for stored, future in self._waiters if stored <= self._stored]
-            self._waiters = [waiter for waiter in self._waiters if waiter[0] > self._stored]
+            if self._error:
+                return
+            entries, self._in_flight, self._append = self._in_flight, [], None
+            self.offset = offset or self.offset
+            self._bytes -= sum(len(entry.body) for entry in entries)
+            self._stored += len(entries)
+            due = [entry.stored for entry in entries if entry.stored]
+            due += [waiter.future for waiter in self._waiters if waiter.entries <= self._stored]
+            self._waiters = [waiter for waiter in self._waiters if waiter.entries > self._stored]
+            while self._blocked and (self._blocked[0][1].cancelled() or self._has_room(self._blocked[0][0])):
+                entry, future = self._blocked.popleft()
+                if not future.cancelled():
+                    self._admit(entry)
+                    due += [] if entry.stored else [future]
         for future in due:
             if future.set_running_or_notify_cancel():
-                future.set_result(None)
+                future.set_result(offset)
 
-    def _fail(self, reason: BaseException) -> None:
+    def _fail(self, reason: Exception) -> None:
         if isinstance(reason, UrsulaError):
             error = reason
         else:
             error = UrsulaError(f"the writer has stopped: {reason!r}", may_be_applied=True)
             error.__cause__ = reason
         with self._lock:
+            if self._error or self._stored == self._written:
+                return
+            error.may_be_applied |= self._append is not None and self._append.attempts.may_be_applied
+            entries = [*self._in_flight, *self._waiting]
+            unknown = sum(entry.count for entry in self._in_flight) if error.may_be_applied else 0
+            lost = sum(entry.count for entry in entries) - unknown
+            self._unlogged = f"messages for {self._target.name}: {lost} not stored, {unknown} possibly stored: {error}"
             self._error = error
+            if self._is_writer:
+                self.session.remember_unnoticed(self)
+            owners = [entry.stored for entry in entries if entry.stored]
+            reporting = [waiter.future for waiter in self._waiters if waiter.reports] + [future for _, future in self._blocked]
+            others = [waiter.future for waiter in self._waiters if not waiter.reports]
+            self._waiters, self._in_flight, self._append = [], [], None
             self._waiting.clear()
-            waiters, self._waiters = self._waiters, []
-        for _, future in waiters:
-            if future.set_running_or_notify_cancel():
-                future.set_exception(error.again())
-        if not waiters:
+            self._blocked.clear()
+            busy.discard(self)
+        told = {future for future in (*owners, *reporting) if future.set_running_or_notify_cancel()}
+        if not told or not told.issuperset(owners):
             # The program may never ask.
-            log.error("%d messages of the writer %s are not stored: %s", self.unstored, self._name, error)
+            self._log()
+        for future in told:
+            future.set_exception(error.again())
+        for future in others:
+            if future.set_running_or_notify_cancel():
+                future.set_result("")
 
-    async def _store(self, batch: Batch) -> Answer:
-        claims = 0
-        while True:
-            try:
-                if self._epoch is None:
-                    self._epoch = await self._claim()
-                headers = self._headers(self._epoch, self._number)
-                if batch.closes:
-                    headers["stream-closed"] = "true"
-                answer = await self._append(headers, batch.body)
-            except FencedError as error:
-                current = int(error.headers.get("producer-epoch", NUMBER_MAX))
-                # The server forgets producers that are silent for long.
-                is_forgotten = current == self._epoch
-                if error.may_be_applied or claims == CLAIMS_MAX or not (is_forgotten or self._number == 0):
-                    raise
-                claims += 1
-                self._number = 0
-                self._epoch = None if self._is_shared else current + 1
-                continue
-            except UrsulaError as error:
-                if error.code == "stream_closed" and not batch.body:
-                    return Answer(200, error.headers, b"")
-                raise
-            self._number += 1
-            self._may_create = False
-            return answer
-
-    async def _claim(self) -> int:
-        """Draws an epoch after the current one."""
-        # This number is never the next one, so the server refuses the append and returns the state of the producer.
-        headers = self._headers(0, NUMBER_MAX)
-        answer = await self._append(headers, b"0", ["producer_gap", "producer_epoch_stale"])
-        current, expected = answer.headers.get("producer-epoch"), answer.headers.get("producer-expected-seq")
-        first = int(current) + 1 if current else 0 if expected == "0" else 1
-        return random.randint(first, min(NUMBER_MAX, first + (EPOCHS if first < CLOCK else EPOCHS_OF_CLOCK) - 1))
-
-    def _headers(self, epoch: int, number: int) -> dict[str, str]:
-        return {
-            "content-type": self._content_type,
-            "producer-id": self._name,
-            "producer-epoch": str(epoch),
-            "producer-seq": str(number),
-        }
-
-    async def _append(self, headers: dict[str, str], body: bytes, expected: list[str] | None = None) -> Answer:
-        """Appends, and creates the stream if the first request finds none."""
-        missing = ["stream_not_found"] if self._may_create else []
-        while True:
-            answer = await self._session.ask("POST", self._path, headers, body, expected=[*(expected or ()), *missing])
-            if answer.status != 404:
-                return answer
-            self._may_create, missing = False, []
-            # Another writer may be faster.
-            await self._session.ask("PUT", self._path, {"content-type": self._content_type}, expected=["stream_exists"])
+    def _log(self) -> None:
+        with self._lock:
+            line, self._unlogged = self._unlogged, None
+        if line:
+            log.error("%s", line)

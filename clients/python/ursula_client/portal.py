@@ -3,20 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-import atexit
 import contextlib
 import os
 import threading
-from collections.abc import AsyncGenerator, Coroutine, Generator, Iterator
+from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
 from typing import Any, TypeVar
 
 from . import generation
-from .session import log
 
 T = TypeVar("T")
-
-# How long the end of the program waits for messages that are not stored yet.
-EXIT_SECONDS = 60.0
 
 
 class Portal:
@@ -27,7 +22,8 @@ class Portal:
     def reset(self) -> None:
         """Forgets the event loop, which belongs to the parent process: closing it would disturb the original."""
         generation.abandoned.append(self._loop)
-        self._lock = threading.Lock()
+        # The garbage collector can close a generator, which takes the lock, while the same thread has it.
+        self._lock = threading.RLock()
         self._loop = None
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -52,10 +48,11 @@ class Portal:
 
         loop.call_soon_threadsafe(begin)
 
-    def iterate(self, batches: AsyncGenerator[list[T], None]) -> Iterator[T]:
-        """The elements of all batches."""
-        for batch in self.batches(batches):
-            yield from batch
+    def iterate(self, batches: AsyncGenerator[list[T], None], convert: Callable[[T], T] | None = None) -> Generator[T, None, None]:
+        """The elements of all batches. `convert` runs in the thread of the caller."""
+        with contextlib.closing(self.batches(batches)) as arriving:
+            for batch in arriving:
+                yield from map(convert, batch) if convert else batch
 
     def batches(self, batches: AsyncGenerator[T, None], wait_for_end: bool = False) -> Generator[T, None, None]:
         """What an asynchronous generator yields. It is closed in the background, unless `wait_for_end`."""
@@ -86,23 +83,8 @@ class Portal:
                 threading.Thread(target=self._loop.run_forever, name="ursula_client", daemon=True).start()
             return self._loop
 
-    def finish(self) -> None:
-        """Waits for what is still being sent, because the thread ends with the program."""
-        if self._loop is None:
-            return
-
-        async def wait() -> int:
-            if not self._tasks:
-                return 0
-            _, left = await asyncio.wait(set(self._tasks), timeout=EXIT_SECONDS)
-            return len(left)
-
-        if self.call(wait()):
-            log.error("the program ends before all messages are stored")
-
 
 portal = Portal()
-atexit.register(portal.finish)
 if hasattr(os, "register_at_fork"):
     # The thread does not exist in a child process.
     os.register_at_fork(after_in_child=portal.reset)

@@ -2,23 +2,27 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from collections.abc import AsyncGenerator, Awaitable
 from contextlib import aclosing
 from datetime import datetime
+from urllib.parse import quote
 
 from . import events, retries
-from .errors import NotFoundError, TrimmedError, UnsupportedError
-from .events import NOW, RECORDS, START, Event
+from .errors import NotFoundError, TrimmedError, UnsupportedError, UrsulaError, foreign, malformed, parsing
+from .events import NOW, RECORDS, START, ZERO, Event
 from .http import Lost, Response
 from .live import SILENCE_SECONDS, connections
 from .session import Attempts, Session
-from .sse import ServerEvent
+from .sse import EVENT_BYTES_MAX, ServerEvent
 
 # The limit of a response: messages, or bytes from servers without the format `records`.
 PAGE = 1_000_000
 # The errors for a stream that may still be created.
 MISSING_CODES = ("stream_not_found", "bucket_not_found")
+# How often a reader asks for a missing stream for which the server does not wait.
+POLL_SECONDS = 0.5
 
 
 class Reader:
@@ -26,7 +30,11 @@ class Reader:
 
     def __init__(self, session: Session, path: str, name: str, start: str, has_snapshots: bool) -> None:
         self._session, self._path, self._name = session, path, name
-        self._position = start
+        # From "-1" the server would leave out a trimmed beginning without a word.
+        self._position = ZERO if start == START else start
+        self._is_at_start = start == START
+        """Whether the reader begins wherever the stream does, and has returned nothing yet."""
+        self._after_trim = False
         self._has_snapshots = has_snapshots
         self._snapshot: str | None = None
         """The offset of the last snapshot that replaced trimmed events."""
@@ -36,15 +44,20 @@ class Reader:
         """The events up to an offset or the tail, in parts. If it is live, up to the end of a closed stream."""
         while (limit is None or limit > 0) and (end is None or self._position < end):
             size = "live=long-poll" if is_live else f"limit={PAGE if limit is None else min(limit, PAGE)}"
-            target = f"{self._path}?format=records&{size}&offset={self._position}"
+            target = f"{self._path}?format=records&{size}&offset={quote(self._position, safe='')}"
             response = await self._session.attempt("GET", target, {}, seconds=SILENCE_SECONDS)
             if not isinstance(response, Response):
                 try:
                     await self._attempts.failed(response)
                 except TrimmedError as trimmed:
-                    yield [await self._replace(trimmed)]
+                    if snapshot := await self._replace(trimmed, end):
+                        limit = None if limit is None else limit - 1
+                        yield [snapshot]
                 continue
+            start = self._position
             try:
+                if "stream-next-offset" not in response.headers:
+                    raise foreign(response.status)
                 async for batch in self._records(response, end):
                     self._attempts.succeeded()
                     is_last = end is not None and batch[-1].next >= end
@@ -60,9 +73,13 @@ class Reader:
                 continue
             finally:
                 response.close()
-            self._position = response.headers.get("stream-next-offset", self._position)
+            if limit == 0:
+                return
+            self._position = response.headers["stream-next-offset"]
             if response.headers.get("stream-closed" if is_live else "stream-up-to-date") == "true":
                 return
+            if self._position <= start != NOW and response.status != 204:
+                raise malformed(f"the offset does not advance from {start}")
 
     async def follow(self) -> AsyncGenerator[list[Event], None]:
         """The events up to the end of a closed stream, in parts, as they are stored."""
@@ -76,8 +93,9 @@ class Reader:
                         is_closed = False
                         for event in received:
                             if event.event == "control":
-                                control = json.loads(event.data)
-                                self._position, is_closed = control["streamNextOffset"], "streamClosed" in control
+                                with parsing("event"):
+                                    control = json.loads(event.data)
+                                    self._position, is_closed = str(control["streamNextOffset"]), "streamClosed" in control
                             elif event.event == "data":
                                 record = parse_record(event, self._name)
                                 if record is None:
@@ -91,36 +109,49 @@ class Reader:
                         if is_closed:
                             return
             except TrimmedError as trimmed:
-                yield [await self._replace(trimmed)]
+                if snapshot := await self._replace(trimmed, None):
+                    yield [snapshot]
             except NotFoundError as error:
-                if self._position != NOW or error.code not in MISSING_CODES:
+                if self._position == NOW and error.code in MISSING_CODES:
+                    self._position, self._is_at_start = ZERO, True
+                elif self._position == ZERO and error.code == "stream_not_found" and self._name.endswith("/state"):
+                    await asyncio.sleep(POLL_SECONDS)
+                else:
                     raise
-                self._position = START
         # A server without the format returns content without offsets, and pages with more details.
         async with aclosing(self.read(None, None, is_live=True)) as batches:
             async for batch in batches:
                 yield batch
 
     def _live_target(self) -> str:
-        # Only a stream that exists has a "now". All events of one that is missing are new.
-        wait = "" if self._position == NOW else "&missing=wait"
-        return f"{self._path}?format=records&live=sse{wait}&offset={self._position}"
+        # Only a stream that exists has a "now". After any other offset a missing stream was deleted, and to wait would hide that.
+        wait = "&missing=wait" if self._position == ZERO else ""
+        return f"{self._path}?format=records&live=sse{wait}&offset={quote(self._position, safe='')}"
 
-    async def _replace(self, trimmed: TrimmedError) -> Event:
-        """The newest snapshot, which replaces the events that were trimmed."""
-        found = await read_snapshot(self._session, self._path, self._name) if self._has_snapshots else None
-        if found is None or found[1].offset == self._snapshot:
+    async def _replace(self, trimmed: TrimmedError, end: str | None) -> Event | None:
+        """Moves behind the events that were trimmed. Returns the snapshot that replaces them, if there is one."""
+        earliest = trimmed.earliest or ""
+        before = end if self._is_at_start else None
+        snapshot = await read_snapshot(self._session, self._path, self._name, before) if self._has_snapshots else None
+        if snapshot and snapshot.next >= earliest and snapshot.offset != self._snapshot:
+            self._position, self._snapshot = snapshot.next, snapshot.offset
+            self._is_at_start = self._after_trim = False
+            return snapshot
+        if not self._is_at_start or earliest <= self._position:
             raise trimmed
-        snapshot = found[1]
-        self._position, self._snapshot = snapshot.next, snapshot.offset
-        return snapshot
+        self._position, self._after_trim = earliest, True
+        return None
 
     def _advance(self, batch: list[Event]) -> list[Event]:
         """Moves behind these events. Removes those before the position: some servers begin with the append that contains it."""
         if not batch:
             return batch
         start, self._position = self._position, batch[-1].next
-        return batch if batch[0].offset >= start or start == NOW else [event for event in batch if event.offset >= start]
+        if batch[0].offset < start != NOW:
+            batch = [event for event in batch if event.offset >= start]
+        if batch:
+            batch[0].after_trim, self._after_trim, self._is_at_start = self._after_trim, False, False
+        return batch
 
     async def _records(self, response: Response, end: str | None) -> AsyncGenerator[list[Event], None]:
         """The events of a response, as they arrive. Without the format `records`, they are known when all have arrived."""
@@ -130,11 +161,14 @@ class Reader:
         async for piece in response.pieces():
             if is_records:
                 *lines, rest = (rest + piece).split(b"\n")
+                if len(rest) > EVENT_BYTES_MAX:
+                    raise malformed("a record has no end")
                 if not lines:
                     continue
                 try:
-                    batch = [events.from_record(json.loads(line), self._name) for line in lines]
-                except (ValueError, LookupError, TypeError):
+                    with parsing("record"):
+                        batch = [events.from_record(json.loads(line), self._name) for line in lines]
+                except UrsulaError:
                     if not is_first:
                         raise
                     # The content itself has this type, and the server does not know the format.
@@ -144,8 +178,14 @@ class Reader:
                     yield batch
                     continue
             whole.append(piece)
-        after = response.headers.get("stream-next-offset", self._position)
-        if not is_records and (page := events.from_page(content_type, b"".join(whole), after, self._name)):
+        if is_records and rest and not is_first:
+            raise malformed("the last record has no end")
+        if is_records and not rest:
+            return
+        with parsing("content"):
+            body = rest if is_records else b"".join(whole)
+            page = events.from_page(content_type, body, response.headers["stream-next-offset"], self._name)
+        if page:
             yield page
 
 
@@ -157,21 +197,24 @@ def parse_record(event: ServerEvent, name: str) -> Event | None:
         record = json.loads(event.data)
     except ValueError:
         return None
-    return events.from_record(record, name) if record.get("next") == event.id else None
+    with parsing("record"):
+        return events.from_record(record, name) if record.get("next") == event.id else None
 
 
-async def read_snapshot(session: Session, path: str, name: str, before: str | None = None) -> tuple[str, Event] | None:
-    """The newest snapshot, or the newest one up to an offset, with its type."""
-    target = f"{path}/snapshot" + (f"?before={before}" if before and before != NOW else "")
+async def read_snapshot(session: Session, path: str, name: str, before: str | None = None) -> Event | None:
+    """The newest snapshot, or the newest one up to an offset."""
+    target = f"{path}/snapshot" + (f"?before={quote(before, safe='')}" if before and before != NOW else "")
     answer = await session.ask("GET", target, expected=["snapshot_not_found"])
     if answer.status != 200:
         return None
     content_type = answer.headers.get("content-type", "")
-    offset, after = answer.headers["stream-snapshot-offset"], answer.headers["stream-next-offset"]
+    offset, after = answer.header("stream-snapshot-offset"), answer.header("stream-next-offset")
     if before and after > before:
         # A server that keeps only one snapshot returns it in any case.
         return None
-    return content_type, Event(events.decode(content_type, answer.body), offset, after, None, name, "snapshot")
+    with parsing("snapshot"):
+        data = events.decode(content_type, answer.body)
+    return Event(data, offset, after, None, name, "snapshot", etag=answer.headers.get("etag"), content_type=content_type)
 
 
 async def offset_of(session: Session, path: str, position: str | datetime, later_ms: int = 0) -> str:
@@ -183,7 +226,8 @@ async def offset_of(session: Session, path: str, position: str | datetime, later
     if events.media_type(answer.headers.get("content-type", "")) != RECORDS:
         raise UnsupportedError("the server does not know when events were stored: use an offset instead of a time")
     first = answer.body.partition(b"\n")[0]
-    return str(json.loads(first)["offset"]) if first else answer.headers["stream-next-offset"]
+    with parsing("record"):
+        return str(json.loads(first)["offset"]) if first else answer.header("stream-next-offset")
 
 
 async def or_start(offset: Awaitable[str]) -> str:

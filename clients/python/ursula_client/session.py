@@ -3,26 +3,29 @@
 from __future__ import annotations
 
 import asyncio
-import inspect
-import logging
+import json
 import random
 import ssl
-from collections.abc import Awaitable, Callable, Collection, Coroutine, Mapping
+from collections.abc import Callable, Collection, Coroutine, Mapping
 from dataclasses import dataclass
 from typing import Any
 
 from . import retries
-from .http import Http, Lost, Response, Unreachable, Untrusted
+from .address import Address
+from .errors import NotFoundError, foreign, log, parsing
+from .events import media_type
+from .http import Http, Lost, ProxyRefused, Response, Unreachable, Untrusted
 from .retries import Failure
-
-Token = str | Callable[[], str] | Callable[[], Awaitable[str]] | None
+from .single_flight import SingleFlight
+from .tokens import Token as Token
+from .tokens import Tokens
 
 # While nothing has ever listened at an address, it is probably wrong.
 FIRST_CONTACT_SECONDS = 5.0
 # Shorter disturbances are not worth a line in the log.
 SILENT_RETRIES = 4
-
-log = logging.getLogger("ursula_client")
+# Failed writers that a client keeps for `close`. The log has all of them.
+UNNOTICED_MAX = 100
 
 
 @dataclass(slots=True)
@@ -34,6 +37,16 @@ class Answer:
     body: bytes
     code: str | None = None
     """That of an expected error."""
+
+    def header(self, name: str) -> str:
+        """A header that Ursula always sends in this response."""
+        if name not in self.headers:
+            raise foreign(self.status)
+        return self.headers[name]
+
+    def json(self) -> Any:
+        with parsing("response"):
+            return json.loads(self.body)
 
 
 class Attempts:
@@ -47,6 +60,22 @@ class Attempts:
         """When the first failure without a success after it happened."""
         self._is_new_token = False
         self._may_be_applied = False
+        self._is_in_flight = False
+
+    @property
+    def may_be_applied(self) -> bool:
+        """Whether an attempt without a clear response may have changed something."""
+        return self._may_be_applied or self._is_in_flight
+
+    def aside(self) -> Attempts:
+        """For a request between two attempts, whose errors say whether this one may be applied."""
+        other = Attempts(self._session)
+        other._may_be_applied = self.may_be_applied
+        return other
+
+    def begin(self) -> None:
+        """An attempt begins. The one before is still in flight if it was cancelled."""
+        self._may_be_applied, self._is_in_flight = self.may_be_applied, self._changes
 
     def succeeded(self) -> None:
         self._retries, self._since, self._is_new_token = 0, None, False
@@ -59,10 +88,11 @@ class Attempts:
         """
         session, now = self._session, asyncio.get_running_loop().time()
         self._may_be_applied |= failure.may_be_applied and self._changes
-        verdict = retries.judge(failure, self._repeatable, session.can_renew and not self._is_new_token)
+        self._is_in_flight = False
+        verdict = retries.judge(failure, self._repeatable, session.tokens.can_renew and not self._is_new_token)
+        self._is_new_token = verdict.then == "renew"
         if verdict.then == "renew":
-            self._is_new_token = True
-            session.forget_token()
+            session.tokens.forget()
             return
         wait = max(verdict.wait_ms, retries.backoff_ms(self._retries, random.random())) / 1000
         self._since = self._since if self._since is not None else now
@@ -80,62 +110,119 @@ class Attempts:
 class Session:
     """What the requests of one client share."""
 
-    def __init__(self, base_url: str, token: Token, tls: ssl.SSLContext | str | None, retry_seconds: float, timeout: float) -> None:
-        self.http = Http(base_url, tls)
+    def __init__(
+        self,
+        base_url: str,
+        bucket: str | None,
+        token: Token,
+        tls: ssl.SSLContext | str | None,
+        proxy: str | None,
+        retry_seconds: float,
+        timeout: float,
+    ) -> None:
+        self.http = Http(base_url, tls, proxy)
+        self.address = Address(base_url, bucket)
+        self.tokens = Tokens(token, timeout)
         self.base_url = base_url.rstrip("/")
         self.retry_seconds = retry_seconds
         self.timeout = timeout
         self.has_answered = False
+        self.start_in_own_loop: Callable[[Coroutine[Any, Any, None]], None] | None = None
+        """Set by the client for threads, whose callers have no event loop."""
+        self.unnoticed: dict[Any, None] = {}
+        """The outboxes of writers whose error no call has raised yet, oldest first."""
         self._tasks: set[asyncio.Task[None]] = set()
-        self._source = token
-        self._token: str | None = None
+        self._resolving: SingleFlight[Failure | None] = SingleFlight()
+
+    @property
+    def has_own_loop(self) -> bool:
+        return self.start_in_own_loop is not None
 
     def start(self, work: Coroutine[Any, Any, None]) -> None:
-        """Runs something in the background. The client for threads replaces this."""
+        """Runs something in the background."""
+        if self.start_in_own_loop:
+            self.start_in_own_loop(work)
+            return
         task = asyncio.get_running_loop().create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    @property
-    def can_renew(self) -> bool:
-        return callable(self._source)
-
-    def forget_token(self) -> None:
-        self._token = None
-
-    async def _authorization(self) -> dict[str, str]:
-        if self._token is None and self._source is not None:
-            self._token = await call(self._source) if callable(self._source) else self._source
-        return {"authorization": f"Bearer {self._token.strip()}"} if self._token else {}
+    def remember_unnoticed(self, outbox: object) -> None:
+        if len(self.unnoticed) < UNNOTICED_MAX:
+            self.unnoticed[outbox] = None
 
     async def attempt(
         self, method: str, target: str, headers: Mapping[str, str], body: bytes = b"", seconds: float | None = None
     ) -> Response | Failure:
         """Sends a request once. Returns the head of a response that counts as a success."""
-        try:
-            if "authorization" not in headers:
-                headers = {**headers, **await self._authorization()}
-        except Exception as error:
-            # The service that issues tokens may come back.
-            failure = retries.unreachable(f"the function for the token has failed ({error!r})")
-            failure.cause = error
+        if failure := await self._resolve():
             return failure
+        target = self.address.root + self.address.in_server(target)
+        path = target.partition("?")[0]
+        if method in ("GET", "HEAD") and path.endswith("/state") and "/__ds/" not in path and (failure := await self._exists(path)):
+            return failure
+        response = await self._send(method, target, headers, body, seconds)
+        if isinstance(response, Response):
+            # The stream may be gone by now. Only a state names its fold in the response to a read.
+            marker = "stream-fold" if method == "GET" else "stream-fold-version"
+            if method in ("GET", "HEAD") and marker in response.headers and "/__ds/" not in path:
+                response.close()
+                return Failure("the stream does not exist (stream_not_found)", "no", False, "stream_not_found", 404)
+        elif method == "HEAD" and response.code is None and response.status is not None:
+            # The reason is in the body, which only another request has.
+            reason = await self._send("GET", f"{target}?offset=now", headers)
+            if isinstance(reason, Failure):
+                return reason
+            reason.close()
+            return retries.unreachable(f"the response to HEAD was {response.status}")
+        return response
+
+    async def _exists(self, path: str) -> Failure | None:
+        """A read of a missing stream `NAME/state` is answered with the state of `NAME`. Its snapshots have no such second meaning."""
+        response = await self._send("GET", f"{path}/snapshot?list", {})
+        if isinstance(response, Response):
+            response.close()
+            return None
+        return None if response.code == "snapshot_not_found" else response
+
+    async def _resolve(self) -> Failure | None:
+        if self.address.is_known:
+            return None
+        return await self._resolving.run(lambda: self.address.resolve(lambda target: self._send("GET", target, {})))
+
+    async def path_in_server(self, target: str) -> str:
+        """What the server calls a target, for a header that names it."""
+        attempts = Attempts(self)
+        while failure := await self._resolve():
+            await attempts.failed(failure)
+        return self.address.in_server(target)
+
+    async def _send(
+        self, method: str, target: str, headers: Mapping[str, str], body: bytes = b"", seconds: float | None = None
+    ) -> Response | Failure:
+        if "authorization" not in headers:
+            token = await self.tokens.current()
+            if isinstance(token, Failure):
+                return token
+            headers = {**headers, "authorization": f"Bearer {token}"} if token else headers
         try:
             response = await self.http.send(method, target, headers, body, seconds or self.timeout)
             self.has_answered = True
-            if response.status < 300:
-                return response
-            body = await response.read()
-            if method == "HEAD":
-                # The reason is in the body, which only another request has.
-                return await self.attempt("GET", f"{target}?offset=now", headers)
-            return retries.refused(response.status, response.headers, body)
+            if response.status >= 300:
+                return retries.refused(response.status, response.headers, await response.read())
         except Unreachable as error:
             return retries.unreachable(f"cannot connect to {self.base_url} ({error})")
         except Untrusted as error:
             return Failure(f"cannot connect to {self.base_url}: {error}", "no", False)
+        except ProxyRefused as error:
+            return Failure(f"cannot connect to {self.base_url}: {error}", "no", False, "proxy_refused")
         except Lost as error:
             return retries.lost(f"no complete response from {self.base_url} ({error})")
+        if is_foreign(response):
+            response.close()
+            # A proxy may have replaced the response of the server.
+            return Failure(foreign(response.status).message, "no", True, "foreign_response", response.status, response.headers)
+        return response
 
     async def ask(
         self,
@@ -144,16 +231,17 @@ class Session:
         headers: Mapping[str, str] | None = None,
         body: bytes = b"",
         *,
-        repeatable: bool = True,
         expected: Collection[str] = (),
+        attempts: Attempts | None = None,
     ) -> Answer:
         """Sends a request until there is a response, and reads all of it. Errors with an `expected` code are answers.
 
         Raises:
             UrsulaError: if the server refuses the request, or another attempt would not be safe or take too long.
         """
-        attempts = Attempts(self, method, repeatable)
+        attempts = attempts or Attempts(self, method)
         while True:
+            attempts.begin()
             response = await self.attempt(method, target, headers or {}, body)
             if isinstance(response, Response):
                 try:
@@ -164,8 +252,20 @@ class Session:
                 return Answer(response.status, response.headers or {}, b"", response.code)
             await attempts.failed(response)
 
+    async def delete(self, target: str, headers: Mapping[str, str] | None = None) -> None:
+        """Deletes something. It counts as deleted if it is missing after an attempt whose response was lost."""
+        try:
+            answer = await self.ask("DELETE", target, headers)
+        except NotFoundError as error:
+            if error.may_be_applied:
+                return
+            raise
+        if answer.status != 204:
+            raise foreign(answer.status)
 
-async def call(source: Callable[[], str] | Callable[[], Awaitable[str]]) -> str:
-    """Calls a function that returns a token. One that waits must not stop everything else."""
-    found = source() if inspect.iscoroutinefunction(source) else await asyncio.to_thread(source)
-    return await found if inspect.isawaitable(found) else str(found)
+
+def is_foreign(response: Response) -> bool:
+    """Whether a success has none of the forms that Ursula uses, like the page that a web server has for every path."""
+    if response.status == 204 or "stream-next-offset" in response.headers or "stream-snapshot-offset" in response.headers:
+        return False
+    return media_type(response.headers.get("content-type", "")) not in ("application/json", "text/event-stream")

@@ -4,6 +4,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from .errors import malformed
+
+# The longest event or line. A record of 16 MiB has up to six times its size in JSON.
+EVENT_BYTES_MAX = 128 << 20
 BYTE_ORDER_MARK = b"\xef\xbb\xbf"
 
 
@@ -22,6 +26,8 @@ class Parser:
         """The last reconnection time that the server asked for."""
         self._pieces: list[bytes] = []
         """The start of the current line."""
+        self._bytes = 0
+        """What has arrived since the last empty line, to within one part."""
         self._after_cr = False
         self._is_first = True
         self._event = "message"
@@ -35,6 +41,9 @@ class Parser:
             self._after_cr = False
         if not data:
             return []
+        self._bytes += len(data)
+        if self._bytes > EVENT_BYTES_MAX:
+            raise malformed("an event has no end")
         self._after_cr = data.endswith(b"\r")
         if b"\r" in data:
             data = data.replace(b"\r\n", b"\n").replace(b"\r", b"\n")
@@ -55,7 +64,7 @@ class Parser:
                     text = b"\n".join(self._data).decode(errors="replace")
                     events.append(ServerEvent(self._event, text, self._id))
                     self._data = []
-                self._event = "message"
+                self._event, self._bytes = "message", 0
         return events
 
     def _field(self, line: bytes) -> None:

@@ -3,20 +3,21 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 import json
 import math
 import secrets
-from collections.abc import AsyncGenerator, Mapping
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from contextlib import aclosing
 from typing import Any
 from urllib.parse import quote
 
 from . import events
-from .errors import NotFoundError, TrimmedError, UrsulaError
+from .errors import NotFoundError, TrimmedError, UrsulaError, log, parsing
 from .events import Event
 from .http import Response
 from .reader import Reader
-from .session import Session, log
+from .session import Session
 
 # How long a worker waits for a wake-up before it asks for work without one.
 WAIT_SECONDS = 60.0
@@ -26,14 +27,18 @@ RENEWALS = 3
 IDLE = ("ALREADY_CLAIMED", "NO_PENDING_WORK")
 # The lease has ended, or a stream was deleted and is another one now. A new claim helps.
 ENDED = ("FENCED", "TOKEN_EXPIRED", "TOKEN_INVALID", "INVALID_OFFSET")
-LOST = "the lease ended while a message of %s was handled, so it may come again: a handler must not block the event loop for %g s"
+LOST = (
+    "the lease ended while a message of %s was handled, so it may come again: "
+    "a handler must not block the event loop, and the server must not be away, for %g s"
+)
+GENERATOR = "a handler cannot be a generator, because a call does not run its body: remove the yield"
 
 
 class Worker:
     """One worker. Several can share a subscription, and the one with the lease works."""
 
     def __init__(self, session: Session, bucket: str, subscription: str, name: str | None, until_idle: bool) -> None:
-        self._session, self._bucket = session, f"/{quote(bucket, safe='')}"
+        self._session, self._bucket = session, bucket
         self._id, self._path = subscription, f"{self._bucket}/__ds/subscriptions/{quote(subscription, safe='')}"
         self._name = name or secrets.token_hex(8)
         self._until_idle = until_idle
@@ -51,9 +56,10 @@ class Worker:
             since = asyncio.get_running_loop().time()
             answer = await self._session.ask("POST", f"{self._path}/claim", {"content-type": "application/json"}, body, expected=IDLE)
             if answer.status == 200:
-                claim = json.loads(answer.body)
-                self._generation, self._claimed_at = claim["generation"], claim.get("ts", math.inf)
-                lease = Lease(self._session, self._bucket, self._path, claim, since)
+                claim = answer.json()
+                with parsing("claim"):
+                    self._generation, self._claimed_at = claim["generation"], claim.get("ts", math.inf)
+                    lease = Lease(self._session, self._bucket, self._path, claim, since)
                 async with aclosing(lease.events()) as pending:
                     async for event in pending:
                         yield event
@@ -65,11 +71,12 @@ class Worker:
 
     async def _find_wakes(self) -> None:
         """Finds the wake stream and its tail, before the first claim, so that no later wake-up is missed."""
-        about = json.loads((await self._session.ask("GET", f"{self._path}?pending_only=true")).body)
-        if about["type"] != "pull-wake":
-            raise UrsulaError(f"{self._id} is a {about['type']}: it has no workers")
-        self._wakes = about["wake_stream"]
-        self._position = (await self._session.ask("HEAD", f"{self._bucket}/{quote(self._wakes)}")).headers["stream-next-offset"]
+        about = (await self._session.ask("GET", f"{self._path}?pending_only=true")).json()
+        with parsing("subscription"):
+            if about["type"] != "pull-wake":
+                raise UrsulaError(f"{self._id} is a {about['type']}: it has no workers")
+            self._wakes = about["wake_stream"]
+        self._position = (await self._session.ask("HEAD", f"{self._bucket}/{quote(self._wakes)}")).header("stream-next-offset")
 
     async def _wait(self) -> None:
         """Returns after the next wake-up, or after a while."""
@@ -98,19 +105,23 @@ class Worker:
         # The stream is closed.
         await asyncio.sleep(WAIT_SECONDS)
 
-    def _is_new(self, wake: Mapping[str, Any]) -> bool:
+    def _is_new(self, wake: object) -> bool:
         """Generations begin again when the subscription is deleted and created again. Then the time tells."""
-        if wake["subscription_id"] != self._id:
+        if not isinstance(wake, dict) or wake.get("subscription_id") != self._id:
             return False
-        return bool(wake["generation"] > self._generation or wake.get("ts", 0) > self._claimed_at)
+        with parsing("wake-up"):
+            return bool(wake["generation"] > self._generation or wake.get("ts", 0) > self._claimed_at)
 
 
 class Lease:
     """What a worker has claimed. It is renewed in the background, and ends with the events."""
 
     def __init__(self, session: Session, bucket: str, path: str, claim: Mapping[str, Any], since: float) -> None:
-        self._session, self._bucket, self._path, self._claim = session, bucket, path, claim
+        self._session, self._bucket, self._path = session, bucket, path
         self._seconds = claim["lease_ttl_ms"] / 1000
+        self._links = [(link["path"], link["acked_offset"], link["tail_offset"]) for link in claim["streams"] if link["has_pending"]]
+        self._headers = {"authorization": f"Bearer {claim['token']}", "content-type": "application/json"}
+        self._wake = {"wake_id": claim["wake_id"], "generation": claim["generation"]}
         self._end = since + self._seconds
         self._done: dict[str, str] = {}
         """The positions after the last messages that are done and not acknowledged yet, by stream."""
@@ -123,10 +134,8 @@ class Lease:
         """The pending messages of all streams. After the last one, the lease ends."""
         renewing = asyncio.ensure_future(self._renew())
         try:
-            for link in self._claim["streams"]:
-                if not link["has_pending"]:
-                    continue
-                async with aclosing(self._pending(link["path"], link["acked_offset"], link["tail_offset"])) as batches:
+            for stream, start, end in self._links:
+                async with aclosing(self._pending(stream, start, end)) as batches:
                     async for batch in batches:
                         for event in batch:
                             yield event
@@ -142,17 +151,19 @@ class Lease:
             await self._release()
 
     async def _pending(self, stream: str, start: str, end: str) -> AsyncGenerator[list[Event], None]:
-        path = f"{self._bucket}/{quote(stream)}"
+        path, after_trim = f"{self._bucket}/{quote(stream)}", False
         while start < end:
             try:
                 async with aclosing(Reader(self._session, path, stream, start, True).read(end, None)) as batches:
                     async for batch in batches:
+                        batch[0].after_trim |= after_trim and batch[0].kind == "data"
+                        after_trim = False
                         yield batch
                 break
             except TrimmedError as trimmed:
                 if not trimmed.earliest or trimmed.earliest <= start:
                     raise
-                start = trimmed.earliest
+                start, after_trim = trimmed.earliest, True
             except NotFoundError:
                 return
         self._done[stream] = end
@@ -177,7 +188,8 @@ class Lease:
         if answer.status == 200:
             self._done.clear()
             self._is_finished = True
-            self.may_have_more = json.loads(answer.body)["next_wake"]
+            with parsing("acknowledgement"):
+                self.may_have_more = answer.json()["next_wake"]
         else:
             self._note_refusal(answer.code)
 
@@ -207,12 +219,25 @@ class Lease:
         self._is_lost |= code in ENDED
         self._has_replaced_stream |= code == "INVALID_OFFSET"
 
-    @property
-    def _headers(self) -> dict[str, str]:
-        return {"authorization": f"Bearer {self._claim['token']}", "content-type": "application/json"}
-
     def _content(self, content: Mapping[str, Any]) -> bytes:
-        return json.dumps({"wake_id": self._claim["wake_id"], "generation": self._claim["generation"], **content}).encode()
+        return json.dumps({**self._wake, **content}).encode()
+
+
+def check_handler(handler: Callable[[Event], Any]) -> None:
+    if not callable(handler):
+        raise TypeError(f"a handler is a function, not {type(handler).__name__}")
+    if inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
+        raise TypeError(GENERATOR)
+
+
+def call_handler(handler: Callable[[Event], Any], event: Event) -> Awaitable[Any] | None:
+    """Returns what must be awaited before the message is done."""
+    result = handler(event)
+    if inspect.isawaitable(result):
+        return result
+    if inspect.isgenerator(result) or inspect.isasyncgen(result):
+        raise TypeError(GENERATOR)
+    return None
 
 
 def acks(done: Mapping[str, str]) -> list[dict[str, str]]:

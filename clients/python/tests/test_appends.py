@@ -1,0 +1,167 @@
+"""Appends whose callers wait: after deletions, as one unit, and with conditions."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+from collections.abc import Callable
+from datetime import datetime, timezone
+
+from ursula_client import AsyncUrsula, ClosedError, ConflictError, NotFoundError, Stream, TooLargeError, UrsulaError
+
+from .support import PATIENCE_SECONDS, ServerTest, data_of, eventually, in_background, refusal
+
+POPPER = """
+import json, sys
+from ursula_client import ConflictError, Ursula
+
+url, name, me = sys.argv[1:]
+queue = Ursula(url).stream(name)
+left, tail, mine = [], "start", []
+print("ready")
+input()
+while True:
+    for event in queue.read(tail):
+        left = [*left, event.data["push"]] if "push" in event.data else left[1:]
+        tail = event.next
+    if not left:
+        break
+    try:
+        tail = queue.append({"pop": me}, if_match=tail)
+    except ConflictError:
+        continue
+    mine.append(left.pop(0))
+print(json.dumps(mine))
+"""
+
+
+def is_missing(stream: Stream) -> bool:
+    try:
+        stream.info()
+    except NotFoundError:
+        return True
+    return False
+
+
+class Appends(ServerTest):
+    def test_creates_a_stream_that_was_deleted_or_replaced(self) -> None:
+        stream, source = self.stream(), self.stream()
+        source.append("inherited")
+        replacements: list[tuple[Callable[[], object], list[str]]] = [
+            (lambda: None, []),
+            (stream.create, []),
+            (lambda: source.fork(stream.name), ["inherited"]),
+        ]
+        for replace, expected in replacements:
+            stream.append("old")
+            stream.delete()
+            replace()
+            self.client.stream(stream.name).append("new")
+            self.assertEqual(data_of(stream.read()), [*expected, "new"])
+        stream.close()
+        stream.delete()
+        stream.append("after a close")
+        self.assertEqual(data_of(stream.read()), ["after a close"])
+
+    def test_creates_an_expired_stream_with_the_settings_of_its_handle(self) -> None:
+        created, given = self.stream(), self.client.stream(self.name(), ttl=2, max_bytes=5000)
+        created.create(ttl=2, max_bytes=5000)
+        for stream in (created, given):
+            stream.append(1)
+        for stream in (created, given):
+            eventually(lambda: is_missing(stream))  # noqa: B023
+            stream.append(2)
+            info = stream.info()
+            self.assertEqual((info.ttl, info.max_bytes, data_of(stream.read())), (2, 5000, [2]))
+        created.delete()
+        created.create()
+        self.assertIsNone(created.info().ttl)
+
+    def test_reports_a_lifetime_that_is_over(self) -> None:
+        stream = self.client.stream(self.name(), expires_at=datetime(2020, 1, 31, tzinfo=timezone.utc))
+        self.assertRaisesRegex(UrsulaError, "(?i)expires.at", stream.append, 1)
+
+    def test_stores_several_messages_as_one_append(self) -> None:
+        stream = self.stream()
+
+        async def write() -> list[str]:
+            async with AsyncUrsula(self.server.url) as client:
+                return await asyncio.gather(*(client.stream(stream.name).append_many([n, [n], n]) for n in range(20)))
+
+        offsets = asyncio.run(write())
+        events = list(stream.read())
+        self.assertEqual(data_of(events), [data for n in range(20) for data in (n, [n], n)])
+        self.assertTrue(all(offset >= event.next for offset, event in zip(offsets, events[2::3], strict=True)))
+
+    def test_invalid_messages_store_nothing(self) -> None:
+        stream, binary = self.stream(), self.stream("application/octet-stream")
+        self.assertRaises(ValueError, stream.append_many, [1, float("nan")])
+        self.assertRaises(TypeError, stream.append_many, {"one": "message"})
+        self.assertRaises(TooLargeError, stream.append_many, ["x" * (9 << 20)] * 2)
+        self.assertRaisesRegex(UrsulaError, "empty", stream.append_many, [])
+        self.assertRaisesRegex(TypeError, "JSON or text", binary.append_many, [b"a", b"b"])
+        for condition in ("now", "14:32", "", "a\nb"):
+            self.assertRaises(ValueError, stream.append, 1, if_match=condition)
+        self.assertTrue(is_missing(stream) and is_missing(binary))
+
+    def test_a_condition_holds_only_at_the_tail(self) -> None:
+        stream = self.stream()
+        first = stream.append(1, if_match="start")
+        second = stream.append_many([2, 3], if_match=first)
+        for stale in ("start", first):
+            with self.assertRaises(ConflictError) as raised:
+                stream.append("refused", if_match=stale)
+            self.assertEqual((raised.exception.code, raised.exception.tail), ("offset_mismatch", second))
+        tail = stream.append(4, if_match=list(stream.read())[-1])
+        self.assertEqual((data_of(stream.read()), stream.close()), ([1, 2, 3, 4], tail))
+        self.assertRaises(ClosedError, stream.append, 5, if_match=tail)
+        stream.delete()
+        self.assertRaises(NotFoundError, stream.append, 5, if_match=tail)
+        self.assertTrue(is_missing(stream))
+
+    def test_a_retry_does_not_conflict_with_its_first_attempt(self) -> None:
+        proxy = self.proxy()
+        for is_trimmed in (False, True):
+            stream = self.stream()
+            start = stream.append(0)
+            # The retry is held up until another program has appended.
+            proxy.script({"method": "POST", "fault": "drop-after"}, {**refusal(503, "unavailable", "later"), "times": 1000})
+            behind = self.connect(proxy.url).stream(stream.name)
+            appending = in_background(lambda: behind.append_many([1, 2], if_match=start))  # noqa: B023
+            eventually(lambda: proxy.report()["counts"].get("status"))
+            end = stream.info().tail
+            stream.append("other")
+            self.assertEqual(data_of(stream.read()), [0, 1, 2, "other"])
+            if is_trimmed:
+                stream.trim(end)
+            proxy.script()
+            self.assertEqual(appending(), start if is_trimmed else end)
+
+    def test_conditional_appends_of_a_child_process_are_no_repeats(self) -> None:
+        stream = self.stream()
+        stream.append("parent", if_match="start")
+        if (child := os.fork()) == 0:
+            try:
+                stream.append("child", if_match=stream.info().tail)
+            finally:
+                os._exit(0)
+        os.waitpid(child, 0)
+        stream.append("parent", if_match=stream.info().tail)
+        self.assertEqual(data_of(stream.read()), ["parent", "child", "parent"])
+
+    def test_two_processes_never_pop_the_same_item(self) -> None:
+        queue, proxy, items = self.stream(), self.proxy(), list(range(150))
+        queue.append_many({"push": item} for item in items)
+        proxy.script(*({"method": "POST", "fault": fault, "skip": 4} for fault in ("drop-after", "duplicate", "drop-after") * 10))
+        poppers = {name: self.python(POPPER, proxy.url, queue.name, name) for name in "ab"}
+        for popper in poppers.values():
+            assert popper.stdout
+            self.assertEqual(popper.stdout.readline(), "ready\n")
+        results = {name: in_background(lambda p=p: p.communicate("\n", PATIENCE_SECONDS)) for name, p in poppers.items()}  # type: ignore[misc]
+        popped = {name: json.loads(result()[0]) for name, result in results.items()}
+        self.assertEqual(sorted(popped["a"] + popped["b"]), items)
+        owners = [data["pop"] for data in data_of(queue.read()) if "pop" in data]
+        self.assertEqual(popped, {name: [item for item, owner in zip(items, owners, strict=True) if owner == name] for name in "ab"})
+        self.assertTrue(popped["a"] and popped["b"])
+        self.assertEqual(proxy.report()["left"], [])

@@ -1,0 +1,198 @@
+"""What was appended is stored at the end of a block or a program, or its loss is reported."""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+import subprocess
+import time
+
+from ursula_client import AsyncUrsula, ClosedError, Ursula
+
+from .support import PATIENCE_SECONDS, ServerTest, data_of, eventually, refusal
+
+CHILDREN = """
+import concurrent.futures, multiprocessing, sys, threading
+from ursula_client import Ursula
+
+def write(url, name):
+    writer = Ursula(url, token=lambda: "token").stream(name).writer()
+    for n in range(100):
+        writer.append(n)
+
+def write_after_the_main_thread(url, name):
+    threading.Thread(target=lambda: (threading.main_thread().join(), write(url, name))).start()
+
+if __name__ == "__main__":
+    url, prefix = sys.argv[1:]
+    write(url, f"{prefix}/parent")
+    for method in ("fork", "forkserver", "spawn"):
+        context = multiprocessing.get_context(method)
+        child = context.Process(target=write, args=(url, f"{prefix}/{method}"))
+        child.start()
+        child.join()
+        with concurrent.futures.ProcessPoolExecutor(1, context) as pool:
+            pool.submit(write, url, f"{prefix}/pool-{method}").result()
+    multiprocessing.get_context("fork").Process(target=write_after_the_main_thread, args=(url, f"{prefix}/thread")).start()
+"""
+LOOPS = """
+import asyncio, sys
+from ursula_client import AsyncUrsula
+
+url, prefix = sys.argv[1:]
+
+async def write(name):
+    writer = AsyncUrsula(url).stream(f"{prefix}/{name}").writer()
+    for n in range(100):
+        await writer.append(n)
+
+async def write_when_cancelled():
+    try:
+        await asyncio.Event().wait()
+    finally:
+        await write("finally")
+
+async def leave_a_task():
+    global task
+    task = asyncio.create_task(write_when_cancelled())
+    await asyncio.sleep(0)
+
+asyncio.run(leave_a_task())
+asyncio.new_event_loop().run_until_complete(write("stopped"))
+"""
+INTERRUPTED = """
+import signal, sys, time
+from ursula_client import Ursula
+
+signal.signal(signal.SIGINT, signal.default_int_handler)
+url, name, where = sys.argv[1:]
+writer = Ursula(url).stream(name).writer()
+
+def write():
+    writer.append(1)
+    print("ready")
+
+if where == "no block":
+    write()
+    time.sleep(600)
+with writer:
+    write()
+    if where == "in the block":
+        time.sleep(600)
+"""
+AWAY = {**refusal(503, "unavailable", "later"), "times": 10_000}
+# Far less than the time of retries, and enough for a busy machine.
+SOON_SECONDS = 20
+
+
+class Ending(ServerTest):
+    def ended(self, process: subprocess.Popen[str]) -> str:
+        _, errors = process.communicate(timeout=PATIENCE_SECONDS)
+        self.assertEqual(process.returncode, 0, errors)
+        return errors
+
+    def stored(self, prefix: str) -> dict[str, list[int]]:
+        return {name.removeprefix(f"{prefix}/"): data_of(self.client.stream(name).read()) for name in self.client.list(f"{prefix}/")}
+
+    def test_child_processes_store_their_messages(self) -> None:
+        prefix = self.name()
+        errors = self.ended(self.python(CHILDREN, self.server.url, prefix))
+        names = ["parent", "thread", *(pool + method for pool in ("", "pool-") for method in ("fork", "forkserver", "spawn"))]
+        self.assertEqual(self.stored(prefix), {name: list(range(100)) for name in names}, errors)
+
+    def test_the_end_of_the_program_stores_what_a_stopped_event_loop_has_left(self) -> None:
+        prefix = self.name()
+        errors = self.ended(self.python(LOOPS, self.server.url, prefix))
+        self.assertEqual(self.stored(prefix), {name: list(range(100)) for name in ("finally", "stopped")}, errors)
+
+    def test_the_end_of_asyncio_run_stores_each_message_once(self) -> None:
+        stream, proxy = self.stream(), self.proxy()
+        stream.create()
+        proxy.script({"method": "POST", "fault": "hang"})
+
+        async def write() -> None:
+            client = AsyncUrsula(proxy.url)
+            # A closed client keeps no idle connection, which would outlive the event loop.
+            await client.close()
+            writer = client.stream(stream.name).writer()
+            await writer.append(1)
+            await asyncio.to_thread(eventually, lambda: data_of(stream.read()))
+            await writer.append(2)
+
+        with self.assertNoLogs("ursula_client"):
+            asyncio.run(write())
+        self.assertEqual(data_of(stream.read()), [1, 2])
+
+    def test_the_end_of_asyncio_run_reports_what_may_be_stored(self) -> None:
+        stream, proxy = self.stream(), self.proxy()
+        stream.create()
+        proxy.script({"method": "POST", "fault": "hang", "times": 100})
+
+        async def write() -> None:
+            writer = AsyncUrsula(proxy.url).stream(stream.name).writer()
+            await writer.append_many([1, 2])
+            await asyncio.to_thread(eventually, lambda: data_of(stream.read()))
+            await writer.append(3)
+
+        with self.assertLogs("ursula_client", "ERROR") as logged:
+            asyncio.run(write())
+        self.assertIn(f"{stream.name}: 1 not stored, 2 possibly stored", logged.output[0])
+
+    def test_the_block_of_a_client_stores_the_messages_of_its_writers(self) -> None:
+        stream, proxy = self.stream(), self.proxy()
+        proxy.script({"fault": "delay", "delay_ms": 100, "times": 100})
+        with Ursula(proxy.url) as client:
+            client.stream(stream.name).writer().append(1)
+        self.assertEqual(data_of(stream.read()), [1])
+
+        async def write() -> None:
+            async with AsyncUrsula(proxy.url) as client:
+                await client.stream(stream.name).writer().append(2)
+            self.assertEqual(data_of(stream.read()), [1, 2])
+
+        asyncio.run(write())
+
+    def test_the_block_of_a_client_raises_an_error_that_no_call_has_raised(self) -> None:
+        stream = self.stream()
+        stream.close()
+        with self.assertLogs("ursula_client", "ERROR"), self.assertRaises(ClosedError), Ursula(self.server.url) as client:
+            client.stream(stream.name).writer().append(1)
+        with self.assertLogs("ursula_client", "ERROR"), self.assertRaises(KeyError), Ursula(self.server.url) as client:
+            client.stream(stream.name).writer().append(1)
+            raise KeyError
+
+    def test_a_cancelled_block_ends_soon_with_its_cancellation(self) -> None:
+        stream, proxy = self.stream(), self.proxy()
+
+        async def write(data: int, waits_in_block: bool) -> None:
+            async with AsyncUrsula(proxy.url) as client, client.stream(stream.name).writer() as writer:
+                await writer.append(data)
+                if waits_in_block:
+                    await asyncio.Event().wait()
+
+        async def cancel(*calls: tuple[int, bool]) -> list[BaseException | None]:
+            return await asyncio.gather(*(asyncio.wait_for(write(*call), 0.5) for call in calls), return_exceptions=True)
+
+        proxy.script(AWAY)
+        began = time.monotonic()
+        with self.assertLogs("ursula_client", "ERROR") as logged:
+            results = asyncio.run(cancel((1, True), (2, False)))
+        self.assertLess(time.monotonic() - began, SOON_SECONDS)
+        self.assertEqual(([type(result) for result in results], len(logged.output)), ([asyncio.TimeoutError] * 2, 2))
+        # The last attempt does not wait for the end of a pause.
+        proxy.script({**AWAY, "times": 1, "headers": {"Retry-After": "60"}})
+        self.assertIsInstance(asyncio.run(cancel((3, True)))[0], asyncio.TimeoutError)
+        self.assertEqual(data_of(stream.read()), [3])
+
+    def test_ctrl_c_ends_a_program_soon(self) -> None:
+        proxy, name = self.proxy(), self.name()
+        proxy.script(AWAY)
+        programs = [self.python(INTERRUPTED, proxy.url, name, where) for where in ("in the block", "at its end", "no block")]
+        for program in programs:
+            assert program.stdout
+            self.assertEqual(program.stdout.readline(), "ready\n")
+            program.send_signal(signal.SIGINT)
+        for program in programs:
+            _, errors = program.communicate(timeout=SOON_SECONDS)
+            self.assertEqual(program.returncode, -signal.SIGINT, errors)
+            self.assertRegex(errors, f"{name}: (1 not stored|0 not stored, 1 possibly)")

@@ -1,0 +1,125 @@
+"""Values of a program as messages, and their types. mypy checks this file as it does the code of a user."""
+
+from __future__ import annotations
+
+import asyncio
+import importlib
+import importlib.util
+import unittest
+from collections.abc import AsyncIterator, Iterator
+from contextlib import aclosing
+from dataclasses import dataclass
+from datetime import date, datetime, time, timedelta, timezone
+from decimal import Decimal
+from enum import Enum
+from fractions import Fraction
+from pathlib import PurePosixPath
+from types import MappingProxyType
+from typing import TYPE_CHECKING, Any, TypedDict
+from uuid import UUID
+
+from ursula_client import AsyncStream, AsyncUrsula, Event, Stream, Ursula, Writer
+
+from .support import ServerTest, data_of
+
+if TYPE_CHECKING:
+    from typing_extensions import assert_type
+
+NOON = datetime(2030, 1, 31, 12, 0, 0, 5, tzinfo=timezone.utc)
+
+
+class Color(Enum):
+    RED = "red"
+
+
+@dataclass
+class Order:
+    id: int
+    at: datetime
+
+
+class Step(TypedDict):
+    text: str
+
+
+class Values(ServerTest):
+    def test_converts_common_types(self) -> None:
+        pairs = [
+            (Order(1, NOON), {"id": 1, "at": "2030-01-31T12:00:00.000005+00:00"}),
+            ([date(2030, 1, 31), time(14, 32)], ["2030-01-31", "14:32:00"]),
+            ([timedelta(days=1), timedelta(seconds=-1.5), timedelta()], ["PT86400S", "-PT1.5S", "PT0S"]),
+            (Decimal("0.10000000000000000000001"), "0.10000000000000000000001"),
+            (UUID(int=1), "00000000-0000-0000-0000-000000000001"),
+            (MappingProxyType({"a": {Color.RED}}), {"a": ["red"]}),
+            (PurePosixPath("a/b"), "a/b"),
+            (1234567890123456789, 1234567890123456789),
+        ]
+        stream = self.stream()
+        stream.append_many(value for value, _ in pairs)
+        self.assertEqual(data_of(stream.read()), [expected for _, expected in pairs])
+        for unknown in (b"bytes", Order, ValueError("boom")):
+            self.assertRaisesRegex(TypeError, "json_default", stream.append, unknown)
+
+    def test_a_hook_comes_before_the_built_in_conversions(self) -> None:
+        def hook(value: Any) -> Any:
+            if isinstance(value, (Fraction, Decimal)):
+                return float(value)
+            raise TypeError
+
+        with Ursula(self.server.url, json_default=hook) as client:
+            stream = client.stream(self.name())
+            stream.publish(Fraction(1, 4), stream.append([Fraction(1, 2), Decimal("2.5"), Color.RED]))
+            snapshot = stream.snapshot()
+            self.assertEqual((data_of(stream.read()), snapshot and snapshot.data), ([[0.5, 2.5, "red"]], 0.25))
+
+    @unittest.skipUnless(importlib.util.find_spec("pydantic"), "needs the packages of tests/py/requirements.txt")
+    def test_models_of_pydantic_are_read_as_they_were_written(self) -> None:
+        pydantic = importlib.import_module("pydantic")
+        model = pydantic.create_model("Payment", at=(datetime, ...), amount=(Decimal, pydantic.Field(alias="sum")))
+        payment = model(at=NOON, sum=Decimal("0.10000000000000000000001"))
+        stream = self.client.stream(self.name(), decode=model.model_validate)
+        stream.append(payment)
+        self.assertEqual(data_of(stream.read()), [payment])
+
+    def test_decodes_messages_but_no_snapshots(self) -> None:
+        orders = self.client.stream(self.name(), decode=lambda data: Order(data["id"], datetime.fromisoformat(data["at"])))
+        offset = orders.append(Order(1, NOON))
+        orders.finish(Order(2, NOON))
+        self.assertEqual(orders.state(lambda total, order: total + order.id, 0).now(), 3)
+        orders.publish("first", offset)
+        orders.trim(offset)
+
+        async def read() -> list[Any]:
+            async with AsyncUrsula(self.server.url) as client:
+                return [event.data async for event in client.stream(orders.name, decode=lambda data: data["id"]).follow()]
+
+        self.assertEqual((data_of(orders.read()), asyncio.run(read())), (["first", Order(2, NOON)], ["first", 2]))
+        if TYPE_CHECKING:
+            assert_type(orders, Stream[Order])
+
+    def test_streams_writers_and_events_take_the_type_of_their_messages(self) -> None:
+        steps: Stream[Step] = self.client.stream(self.name())
+        with steps.writer() as writer:
+            writer.append({"text": "a"})
+        events = steps.follow()
+        event = next(events)
+        events.close()
+        self.assertEqual((event.data["text"], list(events)), ("a", []))
+        self.assertEqual([alias.__args__ for alias in list[Any]((Stream[Step], Writer[Step], Event[Step]))], [(Step,)] * 3)
+
+        async def first() -> Step:
+            async with AsyncUrsula(self.server.url) as client:
+                stream: AsyncStream[Step] = client.stream(steps.name)
+                async with aclosing(stream.follow()) as following:
+                    return (await anext(following)).data
+
+        self.assertEqual(asyncio.run(first()), {"text": "a"})
+        if TYPE_CHECKING:
+            assert_type(writer, Writer[Step])
+            assert_type(event, Event[Step])
+            steps.append(1)  # type: ignore[arg-type]
+            steps.create(time_to_live=1)  # type: ignore[call-arg]
+            # Code without a type argument.
+            plain = self.client.stream("plain")
+            assert_type(next(plain.read()).data, Any)
+            _iterators: tuple[Iterator[Event], AsyncIterator[Event]] = plain.read(), AsyncUrsula().follow()

@@ -1,0 +1,380 @@
+"""Streams and writers for asyncio. `sync_stream.py` offers the same for threads."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from collections.abc import AsyncGenerator, Callable, Iterable, Mapping
+from concurrent.futures import Future
+from contextlib import aclosing
+from dataclasses import dataclass, replace
+from datetime import datetime
+from types import TracebackType
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from urllib.parse import quote
+
+from . import descriptions, ending, events
+from .aio_state import AsyncState
+from .appends import Appends
+from .descriptions import Folded, SnapshotInfo, StreamInfo
+from .encoding import JSON, Encoder, body_of, join
+from .errors import ConflictError, UrsulaError
+from .events import NOW, START, ZERO, Event, Position, T
+from .folding import Folding
+from .outbox import BUFFER_BYTES, Entry, Outbox
+from .producer import Target
+from .reader import Reader, offset_of, or_start, read_snapshot
+from .session import Answer
+from .settings import StreamOptions, header_text, override, stream_headers
+from .state import MISSING, Missing
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+S = TypeVar("S")
+
+# Appends between two pauses of a writer.
+BURST = 500
+
+
+@dataclass(slots=True)
+class Shared:
+    """What the streams of one client share beside their session."""
+
+    appends: Appends
+    encoder: Encoder
+
+
+class AsyncStream(Generic[T]):
+    """One stream, whose messages have the type `T`. Nothing is sent before a method is called."""
+
+    def __init__(self, shared: Shared, target: Target, settings: Mapping[str, str], decode: Callable[[Any], T] | None) -> None:
+        self.name, self.content_type = target.name, target.content_type
+        self._shared, self._target, self._decode = shared, target, decode
+        self._session = target.session
+        self._is_json = events.is_json(self.content_type)
+        self._given = settings
+        self._settings = settings
+        """The headers with which an append creates the stream: the given ones, and those of the last `create`."""
+
+    # Writing
+
+    def writer(self, name: str | None = None, *, buffer_bytes: int = BUFFER_BYTES) -> AsyncWriter[T]:
+        """A writer. Another one with the same name takes over, for example when a program starts again."""
+        return AsyncWriter(self, Outbox(self._target, name, buffer_bytes, is_writer=True))
+
+    async def append(self, data: T, *, if_match: Event | str | None = None) -> str:
+        """Stores one message, and returns an offset after it. Creates a missing stream. Concurrent calls share requests.
+
+        With `if_match`, the stream must end at this offset or after this event, or else be empty for `start`: see `ConflictError`.
+        """
+        return await self._store(self._entry(data), if_match)
+
+    async def append_many(self, messages: Iterable[T], *, if_match: Event | str | None = None) -> str:
+        """Stores messages as one append: all of them or none, and nothing between them. Otherwise like `append`."""
+        return await self._store(self._entry_of_many(messages), if_match)
+
+    async def create(self, *, closed: bool = False, messages: Iterable[T] = (), **settings: Unpack[StreamOptions]) -> bool:
+        """Creates the stream, unless it exists with the same settings. Later appends create it with these, if it is missing by then.
+
+        Returns False if it existed: then `messages`, the first ones of a new stream, were not stored by this request.
+        """
+        return await self._create(self._entry_of_many(messages), closed, stream_headers(settings))
+
+    async def finish(self, data: T | Missing = MISSING) -> None:
+        """Closes the stream, after a last message if there is one. Readers then end."""
+        await self._store(self._last_entry(data), None)
+
+    async def close(self) -> str:
+        """Closes the stream, and returns the offset where it ends. Readers then end."""
+        return await self._store(self._last_entry(MISSING), None)
+
+    async def fork(
+        self,
+        name: str,
+        before: Position | None = None,
+        *,
+        closed: bool = False,
+        messages: Iterable[T] = (),
+        **settings: Unpack[StreamOptions],
+    ) -> AsyncStream[T]:
+        """Creates a stream that begins with the events of this one: all, or those before an event, offset or time.
+
+        The other options are those of `create`. A lifetime or a retention that they do not name is that of this stream.
+        """
+        return await self._fork(name, before, self._entry_of_many(messages), closed, stream_headers(settings))
+
+    async def trim(self, before: Position) -> str:
+        """Removes the events before an event, offset or time. Returns where the stream begins now."""
+        offset = await self._offset(before)
+        answer = await self._session.ask("DELETE", f"{self._path}?before={quote(offset)}")
+        return answer.header("stream-earliest-offset")
+
+    async def delete(self) -> None:
+        """Deletes the stream with its snapshots."""
+        await self._session.delete(self._path)
+
+    # Reading
+
+    def read(
+        self,
+        start: Position = "start",
+        stop: Position | None = None,
+        *,
+        limit: int | None = None,
+        snapshots: bool = True,
+    ) -> AsyncGenerator[Event[T], None]:
+        """The events from `start` to `stop`, or up to the tail.
+
+        If `start` was trimmed, the newest snapshot comes first, as an event of the kind `snapshot`. Without a snapshot, or with
+        `snapshots=False`, an offset is an error, and `start` is the earliest message, which has `after_trim` set.
+        """
+        return flatten(self._read(start, stop, checked_limit(limit), snapshots), self._convert)
+
+    def follow(self, start: Position = "start", *, snapshots: bool = True) -> AsyncGenerator[Event[T], None]:
+        """The events from `start`, and all that are stored later, until the stream is closed. Survives restarts of the server.
+
+        Waits for a stream that does not exist yet. Snapshots are those of `read`.
+        """
+        return flatten(self._follow(start, snapshots), self._convert)
+
+    async def info(self) -> StreamInfo:
+        """The type of the stream, its ends, its settings, and whether it is closed."""
+        return descriptions.stream_info(await self._session.ask("HEAD", self._path))
+
+    # States and snapshots
+
+    def state(self, fold: Callable[[S, T], S], initial: S, *, checkpoint: str | None = None) -> AsyncState[S]:
+        """The state of the stream: `fold` takes the state and the data of an event, and returns the next state.
+
+        With the name of a checkpoint, states are stored as snapshots from time to time, so that other programs with the same fold
+        continue there. Such a state must consist of JSON values. Change the name together with the fold.
+        """
+        return AsyncState(Folding(StreamSource(self), fold, initial, checkpoint, self._convert))
+
+    async def folded(self, at: Position = "now") -> Folded:
+        """The state that a fold of the server computes: now, after an event, at an offset, or at a time."""
+        position = at.next if isinstance(at, Event) else events.parse_position(at)
+        query = f"at={events.to_ms(position)}" if isinstance(position, datetime) else f"offset={quote(position, safe='')}"
+        return descriptions.folded(await self._session.ask("GET", f"{self._target.bucket}/__ds/state/{quote(self.name)}?{query}"))
+
+    async def publish(self, data: Any, position: Event | str, content_type: str = JSON, *, if_match: str | None = None) -> str:
+        """Publishes the state after an event, or at an offset, and returns its `etag`. `if_match` replaces the snapshot with that one."""
+        return await self._publish_encoded(self._shared.encoder.encode(content_type, data), position, content_type, if_match)
+
+    async def snapshot(self, before: Position | None = None) -> Event | None:
+        """The newest snapshot, or the newest one before an event, offset or time. Reading continues at its `next`."""
+        offset = None if before is None else await self._offset(before)
+        return await read_snapshot(self._session, self._path, self.name, offset)
+
+    async def snapshots(self) -> list[SnapshotInfo]:
+        """All snapshots without their content, oldest first."""
+        return descriptions.snapshot_infos(await self._session.ask("GET", f"{self._path}/snapshot?list"))
+
+    async def delete_snapshot(self, position: SnapshotInfo | Event | str, *, if_match: str | None = None) -> None:
+        """Deletes a snapshot, or the one at an offset. With `if_match`, only if it has this `etag`."""
+        offset = position.offset if isinstance(position, SnapshotInfo) else exact_offset(position)
+        await self._session.delete(f"{self._path}/snapshot/{quote(offset, safe='')}", condition(if_match))
+
+    # For this package. The client for threads encodes and decodes in the thread of its caller.
+
+    @property
+    def _path(self) -> str:
+        return self._target.path
+
+    def _entry(self, data: Any) -> Entry:
+        return self._entry_of([self._shared.encoder.encode(self.content_type, data)])
+
+    def _entry_of_many(self, messages: Iterable[Any]) -> Entry:
+        return self._entry_of(self._shared.encoder.encode_all(self.content_type, messages))
+
+    def _last_entry(self, data: Any) -> Entry:
+        entry = self._entry_of([]) if data is MISSING else self._entry(data)
+        entry.closes = True
+        return entry
+
+    def _entry_of(self, parts: list[bytes]) -> Entry:
+        body = join(self._is_json, parts)
+        if parts and not body and not events.is_text(self.content_type):
+            raise UrsulaError("a message cannot be empty (empty_body)", code="empty_body")
+        return Entry(body, len(parts), self._settings)
+
+    async def _store(self, entry: Entry, if_match: Event | str | None) -> str:
+        if if_match is not None:
+            return await self._shared.appends.store_if(self._target, with_content(entry), exact_offset(if_match))
+        outbox, stored = self._enqueue(entry)
+        return await outbox.wait(stored)
+
+    def _enqueue(self, entry: Entry) -> tuple[Outbox, Future[str]]:
+        ending.guard_child_process()
+        return self._shared.appends.write(self._target, with_content(entry))
+
+    async def _create(self, first: Entry, closed: bool, settings: Mapping[str, str]) -> bool:
+        settings = override(self._given, settings)
+        answer = await self._put({"content-type": self.content_type, **settings}, first, closed)
+        self._settings = settings
+        return answer.status == 201
+
+    async def _fork(self, name: str, before: Position | None, first: Entry, closed: bool, settings: Mapping[str, str]) -> AsyncStream[T]:
+        headers = {"stream-forked-from": await self._session.path_in_server(self._path), **settings}
+        if before is not None:
+            headers["stream-fork-offset"] = await self._offset(before)
+        if first.body:
+            headers["content-type"] = self.content_type
+        fork = AsyncStream(self._shared, replace(self._target, name=name), {}, self._decode)
+        await fork._put(headers, first, closed)
+        fork._settings = override(self._settings, settings)
+        return fork
+
+    async def _put(self, headers: Mapping[str, str], first: Entry, closed: bool) -> Answer:
+        headers = {**headers, "stream-closed": "true"} if closed else headers
+        answer = await self._session.ask("PUT", self._path, headers, body_of(self._is_json, [first.body] if first.body else []))
+        answer.header("stream-next-offset")
+        return answer
+
+    @property
+    def _convert(self) -> Callable[[Event], Event] | None:
+        if (decode := self._decode) is None:
+            return None
+        return lambda event: replace(event, data=decode(event.data)) if event.kind == "data" else event
+
+    async def _read(self, start: Position, stop: Position | None, limit: int | None, snapshots: bool) -> AsyncGenerator[list[Event], None]:
+        end = None if stop is None else await self._offset(stop)
+        reader = Reader(self._session, self._path, self.name, await self._start(start), snapshots)
+        async with aclosing(reader.read(None if end == NOW else end, limit)) as batches:
+            async for batch in batches:
+                yield batch
+
+    async def _follow(self, start: Position, snapshots: bool) -> AsyncGenerator[list[Event], None]:
+        reader = Reader(self._session, self._path, self.name, await or_start(self._start(start)), snapshots)
+        async with aclosing(reader.follow()) as batches:
+            async for batch in batches:
+                yield batch
+
+    async def _start(self, position: Position) -> str:
+        return position.next if isinstance(position, Event) else await self._offset(position)
+
+    async def _offset(self, position: Position) -> str:
+        """The offset before which everything is earlier than the position."""
+        if isinstance(position, Event):
+            return position.offset
+        return await offset_of(self._session, self._path, events.parse_position(position))
+
+    async def _publish_encoded(self, body: bytes, position: Event | str, content_type: str, if_match: str | None) -> str:
+        offset = position.next if isinstance(position, Event) else position
+        try:
+            return (await self._publish(offset, {"content-type": content_type, **condition(if_match)}, body, ())).header("etag")
+        except ConflictError as error:
+            # After a lost response, a retry finds the snapshot of its first attempt.
+            if error.may_be_applied and error.etag == (etag := f'"{hashlib.sha256(body).hexdigest()}"'):
+                return etag
+            raise
+
+    async def _publish(self, offset: str, headers: Mapping[str, str], body: bytes, expected: tuple[str, ...]) -> Answer:
+        return await self._session.ask("PUT", f"{self._path}/snapshot/{quote(offset)}", headers, body, expected=expected)
+
+
+class AsyncWriter(Generic[T]):
+    """Appends messages in the background, in order, each stored once. Made by `AsyncStream.writer`.
+
+    `append` returns when there is room for the message, `flush` when everything is stored. An error is raised by the next call, and at
+    the latest by `flush`, which the end of an `async with` block calls.
+    """
+
+    def __init__(self, stream: AsyncStream[T], outbox: Outbox) -> None:
+        self.stream = stream
+        self._outbox = outbox
+        self._burst = 0
+
+    async def append(self, data: T) -> None:
+        """Takes a message. Waits only while the buffer is full."""
+        await self._write(self.stream._entry(data))
+
+    async def append_many(self, messages: Iterable[T]) -> None:
+        """Takes messages that are stored in one append: all of them or none, and nothing between them."""
+        await self._write(self.stream._entry_of_many(messages))
+
+    async def flush(self) -> str | None:
+        """Returns when everything is stored, with the offset after it."""
+        if flushed := self._outbox.flushed():
+            await self._outbox.wait(flushed)
+        return self._outbox.offset
+
+    async def finish(self, data: T | Missing = MISSING) -> None:
+        """Stores everything, with a last message if there is one, and closes the stream."""
+        await self._write(self.stream._last_entry(data))
+        await self.flush()
+
+    async def __aenter__(self) -> AsyncWriter[T]:
+        return self
+
+    async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+        if ending.is_cancellation(kind):
+            await ending.last_attempt([self._outbox])
+        else:
+            await ending.or_last_attempt(self.flush(), [self._outbox])
+
+    async def _write(self, entry: Entry) -> None:
+        ending.guard_child_process()
+        if room := self._outbox.write(entry):
+            await self._outbox.wait(room)
+        self._burst += 1
+        if self._burst == BURST:
+            # A loop of appends must not keep the event loop from sending them.
+            self._burst = 0
+            await asyncio.sleep(0)
+
+
+class StreamSource:
+    """A stream, as far as folds need it."""
+
+    def __init__(self, stream: AsyncStream) -> None:
+        self._stream = stream
+
+    def batches(self, start: str, stop: str | None) -> AsyncGenerator[list[Event], None]:
+        return self._stream._read(start, stop, None, False)
+
+    async def offset_of(self, position: str | datetime, later_ms: int) -> str:
+        return await offset_of(self._stream._session, self._stream._path, position, later_ms)
+
+    async def checkpoint(self, content_type: str, before: str | None) -> Event | None:
+        found = await read_snapshot(self._stream._session, self._stream._path, self._stream.name, before)
+        return found if found and found.content_type == content_type else None
+
+    async def publish(self, offset: str, content_type: str, body: bytes) -> None:
+        # Another program may have published a newer one. A program that may only read folds without checkpoints.
+        expected = ("snapshot_stale", "snapshot_differs", "forbidden")
+        await self._stream._publish(offset, {"content-type": content_type}, body, expected)
+
+
+async def flatten(batches: AsyncGenerator[list[S], None], convert: Callable[[S], S] | None = None) -> AsyncGenerator[S, None]:
+    """The elements of all batches."""
+    async with aclosing(batches):
+        async for batch in batches:
+            for element in batch:
+                yield convert(element) if convert else element
+
+
+def checked_limit(limit: int | None) -> int | None:
+    if limit is not None and limit < 0:
+        raise ValueError(f"limit counts events from the start of the read, so it cannot be {limit}")
+    return limit
+
+
+def with_content(entry: Entry) -> Entry:
+    """An append without content has no offset to return."""
+    if not entry.body and not entry.closes:
+        raise UrsulaError("an append cannot be empty (empty_body)", code="empty_body")
+    return entry
+
+
+def exact_offset(position: Event | str) -> str:
+    """The offset after an event, or one that needs no request to be known."""
+    offset = events.parse_position(position.next if isinstance(position, Event) else position)
+    if not isinstance(offset, str) or offset == NOW:
+        raise ValueError(f'this position must be an offset, an event or "start", not {position!r}')
+    return ZERO if offset == START else header_text("an offset", offset)
+
+
+def condition(etag: str | None) -> dict[str, str]:
+    return {} if etag is None else {"if-match": header_text("if_match", etag)}

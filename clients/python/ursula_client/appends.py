@@ -1,0 +1,95 @@
+"""Appends whose callers wait until they are stored: the outboxes that such calls share, and conditional appends."""
+
+from __future__ import annotations
+
+import threading
+from concurrent.futures import Future
+from contextlib import aclosing, suppress
+
+from . import generation
+from .encoding import body_of
+from .errors import ConflictError, UrsulaError
+from .events import ZERO, is_json
+from .outbox import BUFFER_BYTES, Entry, Outbox, busy
+from .producer import Append, Target, random_id, send
+from .reader import Reader
+from .session import Attempts
+
+# Idle outboxes that a client keeps, so that `append` needs no new producer for each message.
+OUTBOXES_MAX = 1000
+# Idle producer ids for conditional appends. A stream remembers a limited number of producers, so ids are used again.
+IDLE_IDS_MAX = 1000
+
+
+class Appends:
+    """The producers behind `append` of all streams of one client."""
+
+    def __init__(self) -> None:
+        self._reset()
+
+    def _reset(self) -> None:
+        self._generation = generation.current
+        self._lock = threading.Lock()
+        self._outboxes: dict[Target, Outbox] = {}
+        self._idle_ids: list[tuple[str, int]] = []
+        """Each with its next epoch."""
+
+    def _locked(self) -> threading.Lock:
+        # With the ids of its parent, the appends of a child process would count as repeats.
+        if self._generation != generation.current:
+            generation.abandoned.append(self._outboxes)
+            self._reset()
+        return self._lock
+
+    def write(self, target: Target, entry: Entry) -> tuple[Outbox, Future[str]]:
+        """Takes an entry. Returns its outbox, and the future of the offset after it."""
+        stored: Future[str] = Future()
+        entry.stored = stored
+        with self._locked():
+            outbox = self._outboxes.pop(target, None)
+            if outbox is None or outbox.has_failed:
+                outbox = Outbox(target, None, BUFFER_BYTES, is_writer=False)
+            # A busy outbox stays, because the next call must not overtake its messages.
+            if len(self._outboxes) >= OUTBOXES_MAX and (oldest := next((t for t, box in self._outboxes.items() if box not in busy), None)):
+                del self._outboxes[oldest]
+            self._outboxes[target] = outbox
+            outbox.write(entry)
+        return outbox, stored
+
+    async def store_if(self, target: Target, entry: Entry, offset: str) -> str:
+        """Stores an entry if the stream ends at an offset. Returns the offset after it."""
+        with self._locked():
+            outbox = self._outboxes.get(target)
+            name, epoch = self._idle_ids.pop() if self._idle_ids else (random_id(), 0)
+        append = Append(
+            body_of(is_json(target.content_type), [entry.body]), entry.settings, Attempts(target.session, "POST"), False, offset
+        )
+        try:
+            if outbox and (earlier := outbox.settled()):
+                await outbox.wait(earlier)
+            answer = await send(target, append, (name, epoch, 0), creates=offset == ZERO)
+        except ConflictError as error:
+            # The server checks the producer first, so it would have recognised an earlier attempt.
+            conflict = error.again(f"the stream {target.name} ends at {error.tail}, not at {offset} ({error.code})")
+            conflict.may_be_applied = False
+            raise conflict from None
+        finally:
+            with self._locked():
+                if len(self._idle_ids) < IDLE_IDS_MAX:
+                    self._idle_ids.append((name, epoch + 1))
+        tail = answer.header("stream-next-offset")
+        if answer.status != 204:
+            return tail
+        end = await end_of(target, offset, entry.count if is_json(target.content_type) else 1)
+        return end if end <= tail else offset
+
+
+async def end_of(target: Target, start: str, count: int) -> str:
+    """The offset after the messages of a repeated append, whose response has only the tail. `start` if they cannot be read."""
+    end = start
+    # The append is stored, so its caller must not get an error.
+    with suppress(UrsulaError):
+        async with aclosing(Reader(target.session, target.path, target.name, start, False).read(None, count)) as batches:
+            async for batch in batches:
+                end, count = batch[-1].next, count - len(batch)
+    return start if count else end

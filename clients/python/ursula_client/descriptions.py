@@ -1,0 +1,136 @@
+"""What the server says about streams, snapshots, states and buckets."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any
+
+from . import events
+from .errors import parsing
+from .session import Answer
+
+
+@dataclass(slots=True)
+class StreamInfo:
+    """What the server knows about a stream. The settings are those of `StreamOptions`."""
+
+    content_type: str
+    tail: str
+    """The offset of the next append."""
+    is_closed: bool
+    earliest: str
+    """Where the stream begins, after its beginning was trimmed."""
+    snapshot: str | None
+    """The offset of the newest snapshot."""
+    ttl: int | None = None
+    expires_at: datetime | None = None
+    max_age: int | None = None
+    max_bytes: int | None = None
+    max_snapshots: int | None = None
+    trims_at_snapshot: bool = False
+    fold: str | None = None
+
+
+@dataclass(slots=True)
+class SnapshotInfo:
+    """A snapshot without its content."""
+
+    offset: str
+    time: datetime | None
+    """When it was published."""
+    content_type: str
+    bytes: int
+    etag: str
+
+
+@dataclass(slots=True)
+class Folded:
+    """The state that a fold of the server has computed."""
+
+    data: Any
+    next: str
+    """The offset after the last event in the state."""
+    fold: str
+    version: str | None
+    error: str | None
+    """Why the state is not that of all events up to the position: the fold has stopped, or the beginning was trimmed."""
+    start: str | None
+    """Where the state begins, if earlier events were trimmed."""
+    skipped: int
+    """How many events the fold has refused and left out."""
+
+
+@dataclass(slots=True)
+class BucketSettings:
+    """The settings of a bucket. None stands for no quota."""
+
+    name: str
+    ack: str
+    public: bool
+    max_streams: int | None
+    max_bytes: int | None
+    max_requests_per_second: int | None
+    max_bytes_per_second: int | None
+    max_readers: int | None
+
+
+def stream_info(answer: Answer) -> StreamInfo:
+    headers = answer.headers
+    with parsing("description of the stream"):
+        return StreamInfo(
+            headers.get("content-type", ""),
+            answer.header("stream-next-offset"),
+            headers.get("stream-closed") == "true",
+            headers.get("stream-earliest-offset", events.ZERO),
+            headers.get("stream-snapshot-offset"),
+            number(headers, "stream-ttl"),
+            events.from_text(headers.get("stream-expires-at")),
+            number(headers, "stream-retention-max-age"),
+            number(headers, "stream-retention-max-bytes"),
+            number(headers, "stream-retention-max-snapshots"),
+            headers.get("stream-retention-snapshot") == "true",
+            headers.get("stream-fold"),
+        )
+
+
+def snapshot_infos(answer: Answer) -> list[SnapshotInfo]:
+    with parsing("list of snapshots"):
+        return [
+            SnapshotInfo(found["offset"], events.from_text(found.get("time")), found["content_type"], found["bytes"], found["etag"])
+            for found in answer.json()["snapshots"]
+        ]
+
+
+def folded(answer: Answer) -> Folded:
+    headers = answer.headers
+    with parsing("state"):
+        return Folded(
+            events.decode(headers.get("content-type", ""), answer.body),
+            answer.header("stream-next-offset"),
+            answer.header("stream-fold"),
+            headers.get("stream-fold-version"),
+            headers.get("stream-fold-error"),
+            headers.get("stream-fold-start"),
+            number(headers, "stream-fold-skipped") or 0,
+        )
+
+
+def bucket_settings(answer: Answer) -> BucketSettings:
+    headers = answer.headers
+    with parsing("description of the bucket"):
+        return BucketSettings(
+            answer.json()["bucket"],
+            answer.header("bucket-ack"),
+            headers.get("bucket-public") == "true",
+            number(headers, "bucket-max-streams"),
+            number(headers, "bucket-max-bytes"),
+            number(headers, "bucket-max-requests-per-second"),
+            number(headers, "bucket-max-bytes-per-second"),
+            number(headers, "bucket-max-readers"),
+        )
+
+
+def number(headers: Mapping[str, str], name: str) -> int | None:
+    return int(headers[name]) if name in headers else None

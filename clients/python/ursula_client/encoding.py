@@ -1,0 +1,120 @@
+"""Turns the values of a program into the bytes of messages. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+from collections import deque
+from collections.abc import Callable, Iterable, Mapping, Set
+from datetime import date, time, timedelta
+from decimal import Decimal
+from enum import Enum
+from pathlib import PurePath
+from typing import Any
+from uuid import UUID
+
+from . import events
+from .errors import TooLargeError
+
+JSON = "application/json"
+APPEND_BYTES_MAX = 16 << 20
+
+JsonDefault = Callable[[Any], Any] | None
+
+
+class Encoder:
+    """The encoder of one client."""
+
+    def __init__(self, hook: JsonDefault) -> None:
+        self._hook = hook
+        self._to_json = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=self._default).encode
+
+    def _default(self, value: Any) -> Any:
+        if self._hook is None:
+            return json_value(value)
+        try:
+            return self._hook(value)
+        except TypeError:
+            return json_value(value)
+
+    def encode(self, content_type: str, data: Any) -> bytes:
+        """The bytes of a message or a snapshot. Text streams take `str`, others also bytes."""
+        if events.is_json(content_type):
+            return self._to_json(data).encode()
+        if isinstance(data, str) and events.is_text(content_type):
+            return data.encode(events.charset(content_type))
+        if isinstance(data, (bytes, bytearray, memoryview)):
+            return bytes(data)
+        raise TypeError(f"a stream of the type {content_type} does not take {type(data).__name__}")
+
+    def encode_all(self, content_type: str, messages: Iterable[Any]) -> list[bytes]:
+        """The messages of one append."""
+        if isinstance(messages, (str, bytes, bytearray, memoryview, Mapping)):
+            raise TypeError(f"messages are a list, not one {type(messages).__name__}")
+        parts = [self.encode(content_type, data) for data in messages]
+        if len(parts) > 1 and not (events.is_json(content_type) or events.is_text(content_type)):
+            raise TypeError(f"one append to a stream of the type {content_type} is one message: several need JSON or text")
+        return parts
+
+
+def join(is_json: bool, parts: list[bytes]) -> bytes:
+    """Messages as a part of an append."""
+    joined = (b"," if is_json else b"").join(parts)
+    if len(joined) > APPEND_BYTES_MAX - 2:
+        raise TooLargeError(f"an append has up to 16 MiB, not {len(joined)} bytes", code="body_too_large")
+    return joined
+
+
+def body_of(is_json: bool, parts: list[bytes]) -> bytes:
+    """The body of an append. JSON messages are always in an array, so that one that is an array stays whole."""
+    return b"[" + b",".join(parts) + b"]" if is_json and parts else b"".join(parts)
+
+
+def json_value(value: Any) -> Any:
+    """What stands for a value that JSON does not have."""
+    kind = type(value)
+    if isinstance(value, Enum):
+        return value.value
+    if isinstance(value, (date, time)):
+        return value.isoformat()
+    if isinstance(value, timedelta):
+        length = abs(value)
+        seconds = f"{length.days * 86400 + length.seconds}.{length.microseconds:06}".rstrip("0").rstrip(".")
+        return f"{'-' if value < timedelta() else ''}PT{seconds}S"
+    if isinstance(value, (Decimal, UUID, PurePath)):
+        # Readers would round a decimal that is written as a number.
+        return str(value)
+    # Models of Pydantic 2 and 1. They are validated by the aliases of their fields, so they are written with those.
+    if hasattr(kind, "model_dump"):
+        return value.model_dump(mode="json", by_alias=True)
+    if hasattr(kind, "__fields__") and hasattr(kind, "dict"):
+        return value.dict(by_alias=True)
+    if dataclasses.is_dataclass(kind):
+        return {field.name: getattr(value, field.name) for field in dataclasses.fields(kind)}
+    if isinstance(value, Mapping):
+        return dict(value)
+    if isinstance(value, (Set, deque)):
+        return list(value)
+    raise TypeError(f"JSON has no {kind.__name__}: convert the value, or give the client a function as json_default")
+
+
+def exact_json(state: Any) -> bytes:
+    """A state as JSON, from which the same state is read again."""
+    body = json.dumps(state, ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=lambda _: None, skipkeys=True)
+    # `dumps` has refused cycles.
+    require_json(state, "state")
+    return body.encode()
+
+
+def require_json(value: Any, path: str) -> None:
+    advice = "a checkpoint needs dict with str keys, list, str, int, float, bool and None"
+    if type(value) is dict:
+        for key, member in value.items():
+            if type(key) is not str:
+                raise TypeError(f"JSON would change the key {key!r} of {path}: {advice}")
+            require_json(member, f"{path}[{key!r}]")
+    elif type(value) is list:
+        for index, element in enumerate(value):
+            require_json(element, f"{path}[{index}]")
+    elif value is not None and type(value) not in (str, int, float, bool):
+        raise TypeError(f"JSON would change {path}, which is a {type(value).__name__}: {advice}")

@@ -1,0 +1,144 @@
+"""Numbers appends, so that the server stores each once, however often it is sent. Creates the stream if it is missing."""
+
+from __future__ import annotations
+
+import random
+import re
+import secrets
+from collections.abc import Mapping
+from dataclasses import dataclass
+from urllib.parse import quote
+
+from .errors import FencedError, NotFoundError, UrsulaError
+from .session import Answer, Attempts, Session
+
+NAME_MAX = 256
+NUMBER_MAX = (1 << 53) - 1
+# A run draws its epoch from this many after the current one, so that runs that start together have different ones.
+EPOCHS = 1 << 24
+# The same after an epoch that is a time in milliseconds: some writers use the clock, and can take over again after a minute.
+EPOCHS_OF_CLOCK = 60_000
+CLOCK = 1 << 40
+# How often one append draws another epoch because another run has fenced it, or the stream was replaced.
+CLAIMS_MAX = 10
+# How often one append creates a stream that disappears again at once.
+CREATIONS_MAX = 5
+# The answers to a producer whose stream was deleted, or deleted and created again.
+REPLACED = ("stream_not_found", "producer_gap")
+# With these names the server would not refuse a request, but apply it to a bucket, a snapshot or a fold.
+OTHER_RESOURCE = re.compile(r"(^|/)\.{0,2}(/|$)|^__ds(/|$)|/snapshot(/[^/]*)?$|/bootstrap$")
+
+
+@dataclass(slots=True, frozen=True)
+class Target:
+    """A stream to append to."""
+
+    session: Session
+    bucket: str
+    """The path of the bucket."""
+    name: str
+    content_type: str
+
+    @property
+    def path(self) -> str:
+        if OTHER_RESOURCE.search(self.name):
+            rule = "it has no empty, . or .. segment, does not begin with __ds, and does not end in /snapshot, /snapshot/X or /bootstrap"
+            raise UrsulaError(f"{self.name!r} is not the name of a stream: {rule} (invalid_name)", code="invalid_name", status=400)
+        return f"{self.bucket}/{quote(self.name)}"
+
+
+@dataclass(slots=True)
+class Append:
+    """One append, for all attempts to store it."""
+
+    body: bytes
+    settings: Mapping[str, str]
+    """The headers with which a missing stream is created."""
+    attempts: Attempts
+    closes: bool = False
+    condition: str | None = None
+
+
+class Producer:
+    """The epoch and the sequence of one producer id. A cancelled `store` can be called again with the same append."""
+
+    def __init__(self, target: Target, name: str | None, *, outlives_stream: bool) -> None:
+        if name is not None and not (name.isascii() and name.isprintable() and 0 < len(name) <= NAME_MAX):
+            raise ValueError(f"the name of a writer has 1 to {NAME_MAX} printable ASCII characters")
+        self._target, self._outlives_stream = target, outlives_stream
+        self._is_shared = name is not None
+        self._name = name or random_id()
+        self._epoch: int | None = None if self._is_shared else 0
+        self._number = 0
+        self._has_stored = False
+
+    async def store(self, append: Append) -> str:
+        """Returns an offset after the append."""
+        claims = 0
+        while True:
+            # An append with a later number fails in a new stream, so it must not create one.
+            creates = self._number == 0 and (self._outlives_stream or not self._has_stored)
+            try:
+                if self._epoch is None:
+                    self._epoch = await self._claim(append, creates)
+                answer = await send(self._target, append, (self._name, self._epoch, self._number), creates)
+            except FencedError as error:
+                current = int(error.headers.get("producer-epoch", NUMBER_MAX))
+                # The server forgets producers that are silent for long.
+                is_forgotten = current == self._epoch
+                if error.may_be_applied or claims == CLAIMS_MAX or not (is_forgotten or self._number == 0):
+                    raise
+                self._epoch = None if self._is_shared else current + 1
+            except UrsulaError as error:
+                if error.code == "stream_closed" and not append.body:
+                    return error.headers.get("stream-next-offset", "")
+                if error.code not in REPLACED or creates or claims == CLAIMS_MAX:
+                    raise
+                if not self._outlives_stream:
+                    advice = f"the stream {self._target.name} was deleted or has expired since the last append: open a new writer"
+                    raise error.again(f"{advice} ({error.code})") from None
+                # What an earlier attempt has stored is gone with its stream.
+                self._epoch = (self._epoch or 0) + 1
+            else:
+                self._number += 1
+                self._has_stored = True
+                return answer.header("stream-next-offset")
+            claims += 1
+            self._number = 0
+
+    async def _claim(self, append: Append, creates: bool) -> int:
+        """Draws an epoch after the current one."""
+        # This number is never the next one, so the server refuses the append and returns the state of the producer.
+        probe = Append(b"0", append.settings, Attempts(self._target.session))
+        answer = await send(self._target, probe, (self._name, 0, NUMBER_MAX), creates, ("producer_gap", "producer_epoch_stale"))
+        current, expected = answer.headers.get("producer-epoch"), answer.headers.get("producer-expected-seq")
+        first = int(current) + 1 if current else 0 if expected == "0" else 1
+        return random.randint(first, min(NUMBER_MAX, first + (EPOCHS if first < CLOCK else EPOCHS_OF_CLOCK) - 1))
+
+
+async def send(target: Target, append: Append, producer: tuple[str, int, int], creates: bool, expected: tuple[str, ...] = ()) -> Answer:
+    """Sends an append with the id, the epoch and the sequence of a producer."""
+    name, epoch, number = producer
+    headers = {"content-type": target.content_type, "producer-id": name, "producer-epoch": str(epoch), "producer-seq": str(number)}
+    if append.closes:
+        headers["stream-closed"] = "true"
+    if append.condition is not None:
+        headers["if-match"] = f'"{append.condition}"'
+    session, creations = target.session, 0
+    while True:
+        try:
+            return await session.ask("POST", target.path, headers, append.body, expected=expected, attempts=append.attempts)
+        except NotFoundError as error:
+            if error.code != "stream_not_found" or not creates:
+                raise
+            if creations == CREATIONS_MAX:
+                message = f"the stream {target.name} disappears as soon as it is created: check its ttl or expires_at ({error.code})"
+                raise error.again(message) from None
+        creations += 1
+        settings = {"content-type": target.content_type, **append.settings}
+        # Another program may be faster. An error says whether the append may be applied, not whether the creation may.
+        await session.ask("PUT", target.path, settings, expected=["stream_exists"], attempts=append.attempts.aside())
+
+
+def random_id() -> str:
+    return f"python-{secrets.token_hex(16)}"

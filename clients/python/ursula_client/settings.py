@@ -1,0 +1,99 @@
+"""The settings of streams and buckets as options, and as the headers of a request. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from datetime import datetime
+from typing import Any, Literal, TypedDict
+
+from .events import to_text
+
+
+class StreamOptions(TypedDict, total=False):
+    """The settings with which a stream is created. Times are in seconds. None leaves a setting out."""
+
+    ttl: int | None
+    """The stream is deleted after this time without a read or an append."""
+    expires_at: datetime | None
+    """The stream is deleted at this time."""
+    max_age: int | None
+    """Older records are trimmed."""
+    max_bytes: int | None
+    """The oldest records beyond this size are trimmed."""
+    max_snapshots: int | None
+    """How many snapshots are kept, 1 by default."""
+    trims_at_snapshot: bool
+    """What is older than the oldest snapshot is trimmed."""
+    fold: str | None
+    """The fold of the bucket with which the server computes the state of the stream."""
+    # Other names of the same settings.
+    retention_max_age: int | None
+    retention_max_bytes: int | None
+    retention_max_snapshots: int | None
+    retention_snapshot: bool
+
+
+class BucketOptions(TypedDict, total=False):
+    """The settings of a bucket that can be changed. None removes a quota."""
+
+    public: bool
+    max_streams: int | None
+    max_bytes: int | None
+    max_requests_per_second: int | None
+    max_bytes_per_second: int | None
+    max_readers: int | None
+
+
+Ack = Literal["quorum", "offloaded"]
+
+STREAM_HEADERS = {
+    "ttl": "stream-ttl",
+    "expires_at": "stream-expires-at",
+    "max_age": "stream-retention-max-age",
+    "max_bytes": "stream-retention-max-bytes",
+    "max_snapshots": "stream-retention-max-snapshots",
+    "trims_at_snapshot": "stream-retention-snapshot",
+    "fold": "stream-fold",
+    "retention_max_age": "stream-retention-max-age",
+    "retention_max_bytes": "stream-retention-max-bytes",
+    "retention_max_snapshots": "stream-retention-max-snapshots",
+    "retention_snapshot": "stream-retention-snapshot",
+}
+# A stream has one of these, or none.
+LIFETIMES = {"stream-ttl", "stream-expires-at"}
+
+
+def stream_headers(options: Mapping[str, Any]) -> dict[str, str]:
+    headers: dict[str, str] = {}
+    for name, value in options.items():
+        header = STREAM_HEADERS.get(name)
+        if header is None:
+            raise TypeError(f"a stream has no setting {name!r}: it has {', '.join(STREAM_HEADERS)}")
+        if header == "stream-retention-snapshot":
+            value = True if value else None
+        if value is None:
+            continue
+        if header in headers:
+            raise TypeError(f"{name} is another name of a setting that is given already")
+        headers[header] = header_text(name, value)
+    return headers
+
+
+def override(earlier: Mapping[str, str], later: Mapping[str, str]) -> dict[str, str]:
+    """The headers of both. A later lifetime also replaces one of the other kind."""
+    replaced = LIFETIMES if LIFETIMES & later.keys() else set()
+    return {**{name: value for name, value in earlier.items() if name not in replaced}, **later}
+
+
+def bucket_headers(options: Mapping[str, Any]) -> dict[str, str]:
+    for name in options.keys() - BucketOptions.__annotations__.keys():
+        raise TypeError(f"{name!r} is not a setting of a bucket that can be changed: those are {', '.join(BucketOptions.__annotations__)}")
+    return {f"bucket-{name.replace('_', '-')}": "none" if value is None else header_text(name, value) for name, value in options.items()}
+
+
+def header_text(name: str, value: object) -> str:
+    """The value of an option in a header. The server checks its range."""
+    text = to_text(value) if isinstance(value, datetime) else str(value).lower() if isinstance(value, bool) else str(value)
+    if not (text.isascii() and text.isprintable()):
+        raise ValueError(f"{name} cannot be {value!r}: it has characters that are not printable ASCII")
+    return text

@@ -1,0 +1,198 @@
+"""Streams and writers for threads: the counterpart of `aio_stream.py`.
+
+Messages are encoded and decoded in the thread of the caller, so that the thread of the client runs no code of the program.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator, Iterable
+from types import TracebackType
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
+
+from .aio_stream import AsyncStream, AsyncWriter, checked_limit
+from .descriptions import Folded, SnapshotInfo, StreamInfo
+from .encoding import JSON
+from .ending import guard_child_process
+from .events import Event, Position, T
+from .folding import Folding
+from .outbox import BUFFER_BYTES, Entry
+from .portal import portal
+from .settings import StreamOptions, stream_headers
+from .state import MISSING, Missing
+from .sync_state import Blocking, State
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+S = TypeVar("S")
+
+
+class Stream(Generic[T]):
+    """One stream, whose messages have the type `T`. Nothing is sent before a method is called."""
+
+    def __init__(self, stream: AsyncStream[T]) -> None:
+        self._stream = stream
+        self.name, self.content_type = stream.name, stream.content_type
+
+    # Writing
+
+    def writer(self, name: str | None = None, *, buffer_bytes: int = BUFFER_BYTES) -> Writer[T]:
+        """A writer. Another one with the same name takes over, for example when a program starts again."""
+        return Writer(self, self._stream.writer(name, buffer_bytes=buffer_bytes))
+
+    def append(self, data: T, *, if_match: Event | str | None = None) -> str:
+        """Stores one message, and returns an offset after it. Creates a missing stream. Concurrent calls share requests.
+
+        With `if_match`, the stream must end at this offset or after this event, or else be empty for `start`: see `ConflictError`.
+        """
+        return self._store(self._stream._entry(data), if_match)
+
+    def append_many(self, messages: Iterable[T], *, if_match: Event | str | None = None) -> str:
+        """Stores messages as one append: all of them or none, and nothing between them. Otherwise like `append`."""
+        return self._store(self._stream._entry_of_many(messages), if_match)
+
+    def create(self, *, closed: bool = False, messages: Iterable[T] = (), **settings: Unpack[StreamOptions]) -> bool:
+        """Creates the stream, unless it exists with the same settings. Later appends create it with these, if it is missing by then.
+
+        Returns False if it existed: then `messages`, the first ones of a new stream, were not stored by this request.
+        """
+        return portal.call(self._stream._create(self._stream._entry_of_many(messages), closed, stream_headers(settings)))
+
+    def finish(self, data: T | Missing = MISSING) -> None:
+        """Closes the stream, after a last message if there is one. Readers then end."""
+        self._store(self._stream._last_entry(data), None)
+
+    def close(self) -> str:
+        """Closes the stream, and returns the offset where it ends. Readers then end."""
+        return self._store(self._stream._last_entry(MISSING), None)
+
+    def fork(
+        self,
+        name: str,
+        before: Position | None = None,
+        *,
+        closed: bool = False,
+        messages: Iterable[T] = (),
+        **settings: Unpack[StreamOptions],
+    ) -> Stream[T]:
+        """Creates a stream that begins with the events of this one: all, or those before an event, offset or time.
+
+        The other options are those of `create`. A lifetime or a retention that they do not name is that of this stream.
+        """
+        first = self._stream._entry_of_many(messages)
+        return Stream(portal.call(self._stream._fork(name, before, first, closed, stream_headers(settings))))
+
+    def trim(self, before: Position) -> str:
+        """Removes the events before an event, offset or time. Returns where the stream begins now."""
+        return portal.call(self._stream.trim(before))
+
+    def delete(self) -> None:
+        """Deletes the stream with its snapshots."""
+        portal.call(self._stream.delete())
+
+    # Reading
+
+    def read(
+        self,
+        start: Position = "start",
+        stop: Position | None = None,
+        *,
+        limit: int | None = None,
+        snapshots: bool = True,
+    ) -> Generator[Event[T], None, None]:
+        """The events from `start` to `stop`, or up to the tail.
+
+        If `start` was trimmed, the newest snapshot comes first, as an event of the kind `snapshot`. Without a snapshot, or with
+        `snapshots=False`, an offset is an error, and `start` is the earliest message, which has `after_trim` set.
+        """
+        return portal.iterate(self._stream._read(start, stop, checked_limit(limit), snapshots), self._stream._convert)
+
+    def follow(self, start: Position = "start", *, snapshots: bool = True) -> Generator[Event[T], None, None]:
+        """The events from `start`, and all that are stored later, until the stream is closed. Survives restarts of the server.
+
+        Waits for a stream that does not exist yet. Snapshots are those of `read`.
+        """
+        return portal.iterate(self._stream._follow(start, snapshots), self._stream._convert)
+
+    def info(self) -> StreamInfo:
+        """The type of the stream, its ends, its settings, and whether it is closed."""
+        return portal.call(self._stream.info())
+
+    # States and snapshots
+
+    def state(self, fold: Callable[[S, T], S], initial: S, *, checkpoint: str | None = None) -> State[S]:
+        """The state of the stream: `fold` takes the state and the data of an event, and returns the next state.
+
+        With the name of a checkpoint, states are stored as snapshots from time to time, so that other programs with the same fold
+        continue there. Such a state must consist of JSON values. Change the name together with the fold.
+        """
+        return State(Folding(Blocking(self._stream), fold, initial, checkpoint, self._stream._convert))
+
+    def folded(self, at: Position = "now") -> Folded:
+        """The state that a fold of the server computes: now, after an event, at an offset, or at a time."""
+        return portal.call(self._stream.folded(at))
+
+    def publish(self, data: Any, position: Event | str, content_type: str = JSON, *, if_match: str | None = None) -> str:
+        """Publishes the state after an event, or at an offset, and returns its `etag`. `if_match` replaces the snapshot with that one."""
+        body = self._stream._shared.encoder.encode(content_type, data)
+        return portal.call(self._stream._publish_encoded(body, position, content_type, if_match))
+
+    def snapshot(self, before: Position | None = None) -> Event | None:
+        """The newest snapshot, or the newest one before an event, offset or time. Reading continues at its `next`."""
+        return portal.call(self._stream.snapshot(before))
+
+    def snapshots(self) -> list[SnapshotInfo]:
+        """All snapshots without their content, oldest first."""
+        return portal.call(self._stream.snapshots())
+
+    def delete_snapshot(self, position: SnapshotInfo | Event | str, *, if_match: str | None = None) -> None:
+        """Deletes a snapshot, or the one at an offset. With `if_match`, only if it has this `etag`."""
+        portal.call(self._stream.delete_snapshot(position, if_match=if_match))
+
+    def _store(self, entry: Entry, if_match: Event | str | None) -> str:
+        if if_match is not None:
+            return portal.call(self._stream._store(entry, if_match))
+        outbox, stored = self._stream._enqueue(entry)
+        return outbox.block(stored)
+
+
+class Writer(Generic[T]):
+    """Appends messages in the background, in order, each stored once. Made by `Stream.writer`.
+
+    `append` returns when there is room for the message, `flush` when everything is stored. An error is raised by the next call, and at
+    the latest by `flush`, which the end of a `with` block calls. Threads can share a writer.
+    """
+
+    def __init__(self, stream: Stream[T], writer: AsyncWriter[T]) -> None:
+        self.stream = stream
+        self._writer, self._outbox = writer, writer._outbox
+
+    def append(self, data: T) -> None:
+        """Takes a message. Waits only while the buffer is full."""
+        self._write(self._writer.stream._entry(data))
+
+    def append_many(self, messages: Iterable[T]) -> None:
+        """Takes messages that are stored in one append: all of them or none, and nothing between them."""
+        self._write(self._writer.stream._entry_of_many(messages))
+
+    def flush(self) -> str | None:
+        """Returns when everything is stored, with the offset after it."""
+        if flushed := self._outbox.flushed():
+            self._outbox.block(flushed)
+        return self._outbox.offset
+
+    def finish(self, data: T | Missing = MISSING) -> None:
+        """Stores everything, with a last message if there is one, and closes the stream."""
+        self._write(self._writer.stream._last_entry(data))
+        self.flush()
+
+    def __enter__(self) -> Writer[T]:
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+        portal.call(self._writer.__aexit__(kind, error, trace))
+
+    def _write(self, entry: Entry) -> None:
+        guard_child_process()
+        if room := self._outbox.write(entry):
+            self._outbox.block(room)

@@ -1,0 +1,95 @@
+"""The access token of a client: fixed, or from a function. clients/testing/vectors/tokens.json tests what counts as one."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import re
+import threading
+from collections.abc import Awaitable, Callable
+from concurrent.futures import Future
+
+from .retries import Failure
+from .single_flight import SingleFlight
+
+Token = str | Callable[[], str] | Callable[[], Awaitable[str]] | None
+
+# RFC 6750, section 2.1.
+FORM = re.compile(r"[A-Za-z0-9\-._~+/]+=*")
+
+
+class Tokens:
+    """The current token. An empty one stands for requests without a token."""
+
+    def __init__(self, source: Token, timeout: float) -> None:
+        self._function = source if callable(source) else None
+        self._timeout = timeout
+        self._token = None if callable(source) else trim(source or "")
+        self._fetching: SingleFlight[str | Failure] = SingleFlight()
+        if self._token and not (self._token.isascii() and self._token.isprintable()):
+            raise ValueError("the token cannot be sent: it has a line break, or another character that is not printable ASCII")
+
+    @property
+    def can_renew(self) -> bool:
+        return self._function is not None
+
+    def forget(self) -> None:
+        self._token = None
+
+    async def current(self) -> str | Failure:
+        token = self._token
+        return await self._fetching.run(self._fetch) if token is None else token
+
+    async def _fetch(self) -> str | Failure:
+        assert self._function, "a fixed token is never forgotten"
+        calling = asyncio.ensure_future(call(self._function))
+        try:
+            await asyncio.wait({calling}, timeout=self._timeout)
+            if not calling.done() or calling.cancelled():
+                return unavailable(f"has not returned within {self._timeout:g} s")
+            found = calling.result()
+        except Exception as error:
+            return unavailable(f"has failed ({error!r})", error)
+        finally:
+            calling.cancel()
+        token = "" if found is None else trim(str(found))
+        if token and not FORM.fullmatch(token):
+            # The result stays out of the message, because it may contain a secret.
+            return unavailable("has returned something that is not a token, such as an error page")
+        self._token = token
+        return token
+
+
+def trim(token: str) -> str:
+    return token.removeprefix("\ufeff").strip()
+
+
+def unavailable(reason: str, cause: Exception | None = None) -> Failure:
+    """The service that issues tokens may come back."""
+    return Failure(f"the function for the token {reason}", "later", False, "token_unavailable", cause=cause)
+
+
+async def call(function: Callable[[], object]) -> object:
+    """Calls a function. One that blocks must hold up neither the event loop nor, like a thread of a pool, the end of the program."""
+    result: Future[object] = Future()
+
+    def run() -> None:
+        if result.set_running_or_notify_cancel():
+            try:
+                result.set_result(function())
+            except StopIteration as error:
+                # A future of asyncio cannot carry this exception.
+                result.set_exception(RuntimeError(repr(error)))
+            except Exception as error:
+                result.set_exception(error)
+
+    if inspect.iscoroutinefunction(function):
+        run()
+    else:
+        try:
+            threading.Thread(target=run, name="ursula_client token", daemon=True).start()
+        except RuntimeError:
+            # No thread can start at the end of the program.
+            run()
+    found = await asyncio.wrap_future(result)
+    return await found if inspect.isawaitable(found) else found
