@@ -236,8 +236,8 @@ export class Producer {
     for (let batch = this.#unsent; batch && !this.#failure; batch = this.#unsent) {
       if (this.#inFlight === 0) this.#isOutOfOrder = false
       // The first append of an epoch decides whether another writer has taken over, and a closed stream refuses also the
-      // copy of an earlier batch.
-      const isAlone = !this.#isConfirmed || this.#isOutOfOrder || batch.closes
+      // copy of an earlier batch. In a new stream, the late copy of a batch could overtake those after it.
+      const isAlone = !this.#isConfirmed || this.#isOutOfOrder || batch.closes || this.recreates
       if (this.#inFlight >= (isAlone ? 1 : IN_FLIGHT_MAX)) return
       if (this.#inFlight > 0 && !batch.isDue) {
         batch.timer ??= setTimeout(() => {

@@ -37,7 +37,7 @@ suite("appends", () => {
       const writer = run.writer("w")
       await Promise.all([run.append(Uint8Array.of(99)), writer.append(Uint8Array.of(99))])
       await change(run.name)
-      // Each of these is a request, so several are in flight.
+      // Each of these is a request, so the later ones wait for the new stream.
       await Promise.all(range(10).map((n) => run.append(Uint8Array.of(n))))
       assert.deepEqual((await contents(run)).map(([n]) => n), range(10))
       await assert.rejects(writer.append(Uint8Array.of(1)), /use a new writer/)
