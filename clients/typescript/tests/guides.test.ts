@@ -1,6 +1,7 @@
 // The guides work as they are written, in a real browser. With `GUIDES=fresh`, they begin in an empty folder, and use a cluster.
 import assert from "node:assert/strict"
 import { before, suite, test } from "node:test"
+import type { TestContext } from "node:test"
 
 import { Browser, chromium } from "./lib/browser.js"
 import type { Page } from "./lib/browser.js"
@@ -24,15 +25,28 @@ suite("guides", () => {
   test("agent-log: the agent writes its log and ends", async (t) => {
     const run = freshName()
     const log = clientOf(server).stream<{ text?: string; end?: string }>(`agent/${run}`)
-    const agent = guides.start(
-      t,
-      guides.extract("agent-log", { ...addresses(), "sleep(500": "sleep(1" }),
-      "agent.mjs",
-      run,
-    )
+    const place = guides.extract("agent-log", { ...addresses(), "sleep(500": "sleep(1" })
+    const agent = guides.start(t, place, "agent.mjs", run)
     assert.equal(await agent.ended, 0, agent.output())
     const lines = (await log.read()).map(({ data }) => data.text ?? data.end)
     assert.deepEqual([lines.length, lines[0], lines[100], lines[101]], [102, "I begin", "step 100 is done", "done"])
+    const again = guides.start(t, place, "agent.mjs", run)
+    assert.equal(await again.ended, 0, again.output())
+    assert.equal((await log.read()).length, 204)
+  })
+
+  test("agent-log: an agent that throws stores its last steps, and the next run continues", async (t) => {
+    const run = freshName()
+    const work = "await sleep(500, undefined, { signal: stop.signal })"
+    const log = clientOf(server).stream<object>(`agent/${run}`)
+    const place = guides.extract("agent-log", { ...addresses(), [work]: `if (step === 2) throw new Error("boom")` })
+    const messages = [{ text: "I begin" }, { text: "step 1 is done" }, { end: "failed: Error: boom" }]
+    assert.equal(await guides.start(t, place, "agent.mjs", run).ended, 1)
+    await log.append({ stop: true })
+    const again = guides.start(t, guides.extract("agent-log", { ...addresses(), "sleep(500": "sleep(1" }), "agent.mjs", run)
+    assert.equal(await again.ended, 0, again.output())
+    const stored = (await log.read()).map(({ data }) => data)
+    assert.deepEqual([stored.slice(0, 3), stored.length, stored.at(-1)], [messages, 106, { end: "done" }])
   })
 
   test("agent-log: the page shows the log and stops the agent", options, async (t) => {
@@ -82,13 +96,15 @@ suite("guides", () => {
     await late.until(`document.querySelector(".cm-content")?.innerText.includes("hello")`)
   })
 
-  test("ai-sdk: an answer continues after a reload, and stays", options, async (t) => {
+  /** Starts the backend of the AI SDK guide, and a browser. `open` opens a page of one chat. */
+  const startChat = async (t: TestContext, changes: Record<string, string> = {}) => {
     const port = await freePort()
     const place = guides.extract("ai-sdk", {
       ...addresses(),
       "http://127.0.0.1:3000": `http://127.0.0.1:${port}`,
       "listen(3000,": `listen(${port},`,
       "chunkDelayInMs: 100": "chunkDelayInMs: 20",
+      ...changes,
     })
     guides.build("ai-sdk", place)
     const backend = guides.start(t, place, "server.mjs")
@@ -101,31 +117,64 @@ suite("guides", () => {
       "the backend",
     )
     const browser = await Browser.start(t, program ?? "")
-    const page = await browser.open(
-      `${await guides.pages(t, place)}/page.html#${freshName("chat").replace("/", "-")}`,
-    )
+    const id = freshName("chat").replace("/", "-")
+    const url = `${await guides.pages(t, place)}/page.html#${id}`
+    return { backend, chat: clientOf(server).stream(`chat/${id}`), open: () => browser.open(url) }
+  }
+
+  const ask = async (page: Page, question: string) => {
     await page.until(`document.querySelector("input")`)
     await page.evaluate(`document.querySelector("input").focus()`)
-    await page.type("Why?")
+    await page.type(question)
     await page.press("Enter", 13)
+  }
+
+  test("ai-sdk: an answer that ends while a page loads appears", options, async (t) => {
+    // The backend holds back the request for an unfinished answer until the answer has ended.
+    const held = "console.log('held'); for await (const _ of answer.follow());"
+    const { backend, open } = await startChat(t, {
+      "chunkDelayInMs: 20": "chunkDelayInMs: 100",
+      "  return answer && !": `${held}\n  return answer && !`,
+    })
+    const page = await open()
+    await ask(page, "Why?")
+    await page.until(`document.querySelector("main").innerText.includes("Everything")`)
+    await page.reload()
+    await eventually(() => backend.output() === "held\n", "the request of the new page")
+    await page.until(`document.querySelector("main").innerText.split("in order.").length === 4`)
+  })
+
+  test("ai-sdk: a second page shows questions, and answers as they arrive", options, async (t) => {
+    const { backend, chat, open } = await startChat(t, { "chunkDelayInMs: 20": "chunkDelayInMs: 60" })
+    const [a, b] = [await open(), await open()]
+    const text = `document.querySelector("main").innerText`
+    await b.until(`document.querySelector("input")`)
+    for (const [n, [asking, other]] of [[a, b] as const, [b, a] as const].entries()) {
+      await ask(asking, `Why ${n}?`)
+      const answer = `${text}.split("Why ${n}?")[1]`
+      await other.until(`${answer}.includes("Everything") && ${answer}.split("in order.").length < 4`)
+      await eventually(async () => (await chat.read()).length === 2 * n + 2, "a stored answer")
+      for (const page of [a, b]) await page.until(`${answer}.split("in order.").length === 4`)
+    }
+    const whole = /^(user: Why \d\?\s+assistant: (Everything that is written [^.]*? in order\.\s*){3}){2}$/
+    for (const page of [a, b]) assert.match(await page.evaluate(text), whole)
+    assert.equal(backend.output(), "")
+  })
+
+  test("ai-sdk: an answer continues after a reload, and stays", options, async (t) => {
+    const { backend, chat, open } = await startChat(t)
+    const page = await open()
+    await ask(page, "Why?")
     await page.until(`document.querySelector("main").innerText.includes("Everything that is")`)
     await page.reload()
     const text = `document.querySelector("main")?.innerText`
     await page.until(`${text}?.split("in order.").length === 4`)
     const answer: string = await page.evaluate(text)
     assert.match(answer, /^user: Why\?\s+assistant: (Everything that is written [^]*? in order\. ?){3}$/)
-    await eventually(async () => {
-      const chat = clientOf(server).stream((await firstName(server, "chat/")) ?? "")
-      return (await chat.read()).length === 2
-    }, "a stored answer")
+    await eventually(async () => (await chat.read()).length === 2, "a stored answer")
     await page.reload()
     await page.until(`${text}?.includes("in order.")`)
     assert.equal(await page.evaluate(text), answer)
     assert.equal(backend.output(), "")
   })
 })
-
-async function firstName(server: Server, prefix: string): Promise<string | undefined> {
-  for await (const name of clientOf(server).list(prefix)) return name
-  return undefined
-}
