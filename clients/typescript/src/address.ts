@@ -60,7 +60,7 @@ export class Address {
     if (!(await isInside(path))) return pathsOf(path, "/default")
     const root = path.slice(0, path.lastIndexOf("/"))
     if (root === "" || !(await isInside(root))) return pathsOf(root, path.slice(root.length))
-    const text = `${this.origin}${path} lies inside a bucket: pass the address of the bucket, and the rest as the name of a stream`
+    const text = `${this.origin}${path} lies inside a bucket: the rest belongs in the name of a stream`
     throw new UrsulaError("invalid_address", text)
   }
 }

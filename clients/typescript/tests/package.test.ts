@@ -40,7 +40,8 @@ suite("package", () => {
     cpSync(join(folder, "guides/node_modules/ursula-client"), join(path, "node_modules/ursula-client"), { recursive: true })
     return path
   }
-  const node = (cwd: string, ...args: string[]) => execFileSync(process.execPath, args, { cwd, encoding: "utf8", stdio: "pipe" })
+  const node = (cwd: string, ...args: string[]) =>
+    execFileSync(process.execPath, args, { cwd, encoding: "utf8", stdio: "pipe" })
 
   test("a CommonJS program compiles with `module: node16`, and runs without `require` of ES modules", async (t) => {
     const [path, server] = [app(t), await Server.start(t)]
@@ -48,7 +49,8 @@ suite("package", () => {
       join(path, "main.cts"),
       `import { ursula } from "ursula-client"
       const run = ursula("${server.url}").stream<number>("a")
-      run.writer().append(7).catch(console.error).then(() => run.read()).then(([event]) => console.log(event.data))`,
+      run.writer().append(7).catch(console.error).then(() => run.read())
+        .then(([event]) => console.log(event.data))`,
     )
     const flags = ["--module", "node16", "--target", "es2022", "--strict", "main.cts"]
     execFileSync(join(folder, "node_modules/.bin/tsc"), flags, { cwd: path, encoding: "utf8" })
