@@ -6,12 +6,13 @@ use std::process::Command;
 
 use ursula_tests::{Process, blocks, program};
 
-const REPOSITORY: &str = "https://github.com/OWNER/ursula";
+/// Where the documents expect a checkout.
+const REPOSITORY: &str = "../ursula";
 
-/// Runs a documented command in `folder`, with this repository instead of the public one. Returns its output.
+/// Runs a documented command in `folder`, with this repository as the checkout. Returns its output.
 fn shell(folder: &Path, command: &str) -> String {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace");
-    let command = command.replace(REPOSITORY, &format!("file://{}", root.display()));
+    let command = command.replacen(REPOSITORY, &root.display().to_string(), 1);
     // A folder of its own, so that the programs of other tests stay as they are.
     let target = program("").parent().expect("the folder of all profiles").join("install");
     let mut bash = Command::new("bash");
@@ -21,7 +22,7 @@ fn shell(folder: &Path, command: &str) -> String {
     String::from_utf8(output.stdout).expect("text")
 }
 
-/// The only block with commands that contain the address of the repository.
+/// The only block with commands that contain the path of the checkout.
 fn documented(document: &str) -> String {
     let found: Vec<String> = blocks(document, "text").into_iter().filter(|text| text.contains(REPOSITORY)).collect();
     assert_eq!(found.len(), 1, "{document}: {found:?}");
