@@ -1,10 +1,14 @@
 //! The client library for Rust against real servers, whose responses are lost, doubled and late, and which are restarted.
 
+mod command_line;
+mod documents;
+mod losses;
+mod model;
+mod operations;
 mod work;
 
 use std::convert::Infallible;
 use std::future::ready;
-use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -13,7 +17,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use ursula_client::{Client, Error, Event, EventData, Follow, Offset, Position, Settings, Stream, WriterOptions};
-use ursula_tests::{Http, Link, Process, Proxy, Server, address_of, blocks, eventually, program, run};
+use ursula_tests::{Http, Link, Process, Proxy, Server, address_of, blocks, eventually, run};
 
 /// The offset of the start of every stream.
 const START: &str = "0000000000000000_0000000000000000";
@@ -35,6 +39,34 @@ async fn messages(stream: &Stream, from: impl Into<Position>) -> Vec<Value> {
 
 fn numbers(count: u32) -> Vec<Value> {
     (0..count).map(Value::from).collect()
+}
+
+fn json_settings() -> Settings {
+    Settings { content_type: Some("application/json".to_owned()), ..Settings::default() }
+}
+
+/// The code of the error of an operation that must fail.
+#[track_caller]
+fn code<T: std::fmt::Debug>(result: Result<T, Error>) -> String {
+    result.expect_err("an error").code().unwrap_or_default().to_owned()
+}
+
+/// Runs the current test in a process of its own, where [`child_url`] returns `url`.
+fn child(url: &str) -> Process {
+    let test = std::thread::current().name().expect("the name of the test").to_owned();
+    let mut command = Command::new(std::env::current_exe().expect("this program"));
+    command.args(["--exact", &test, "--nocapture"]).env("URSULA_CHILD_URL", url);
+    Process::spawn("a child", command)
+}
+
+fn child_url() -> Option<String> {
+    std::env::var("URSULA_CHILD_URL").ok()
+}
+
+/// The whole output of a child that succeeds.
+fn output_of(child: &Process) -> String {
+    assert!(child.wait().success(), "{}", child.output());
+    eventually("the end of the output", || Some(child.output()).filter(|output| output.contains("test result")))
 }
 
 /// The proxy of all client libraries.
@@ -459,20 +491,4 @@ fn checkpoints_replace_trimmed_messages() {
         let other = sum("b").now().await.expect_err("its messages were trimmed");
         assert!(other.to_string().contains("no checkpoint of this state"), "{other}");
     });
-}
-
-#[test]
-fn the_examples_of_the_readme_run() {
-    let server = Server::dev();
-    let [programs, outputs] = ["rust", "text"].map(|language| blocks("clients/rust/README.md", language));
-    for (index, name) in ["quickstart", "balance"].into_iter().enumerate() {
-        let source =
-            std::fs::read_to_string(Path::new(CLIENTS).join(format!("rust/examples/{name}.rs"))).expect("a file");
-        let (_, source) = source.split_once("\n\n").expect("a summary");
-        assert_eq!(programs[index], source, "{name}");
-        let output =
-            Command::new(program(&format!("examples/{name}"))).arg(&server.base_url).output().expect("it runs");
-        // The first block has the commands that install the library.
-        assert_eq!(String::from_utf8_lossy(&output.stdout), outputs[index + 1], "{name}: {output:?}");
-    }
 }

@@ -47,7 +47,7 @@ pub(crate) struct Source {
     /// Object store to read: s3://BUCKET, s3://BUCKET/PREFIX or file:///DIRECTORY, like the setting `store` of the nodes.
     #[arg(long, value_name = "URL")]
     from: String,
-    /// Use only packs that were written until this time, such as 2030-01-31T12:00:00Z.
+    /// Use only packs that were written until this time, such as 2030-01-31T12:00:00Z or 14:32 (UTC).
     #[arg(long, value_name = "TIME", value_parser = time_of)]
     at: Option<Millis>,
     #[command(flatten)]
@@ -250,6 +250,9 @@ pub(crate) fn lost_json(lost: &MissingBytes) -> Value {
 }
 
 fn time_of(text: &str) -> Result<Millis, String> {
+    if let Some(millis) = crate::time_flag::time_of_day(text) {
+        return Ok(Millis(millis));
+    }
     let time =
         OffsetDateTime::parse(text, &Rfc3339).map_err(|error| format!("{error}: such as 2030-01-31T12:00:00Z"))?;
     let millis = u64::try_from(time.unix_timestamp_nanos() / 1_000_000);

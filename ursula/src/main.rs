@@ -11,6 +11,7 @@ mod log;
 mod restore;
 mod stream;
 mod subscription;
+mod time_flag;
 mod token;
 
 use std::io::Write;

@@ -14,19 +14,19 @@ mod state;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use ::http::Method;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
-use ursula_client::request::{Repeat, Request};
+use ursula_client::request::Repeat;
 use ursula_client::{Client, Offset, Properties};
 use ursula_common::cli;
 
-pub(crate) use self::http::ServerFlags;
+pub(crate) use self::http::{ServerFlags, delete};
 use self::read::Reader;
 use self::sink::Sink;
 use crate::cluster::failure::{End, Failure};
 use crate::cluster::output::Output;
 use crate::format::Format;
+use crate::time_flag;
 
 /// Arguments of `ursula stream`.
 #[derive(Debug, Args)]
@@ -72,8 +72,8 @@ enum StreamCommand {
         /// First offset: one that the server returned, or -1 for the beginning.
         #[arg(long, default_value = "-1", allow_hyphen_values = true)]
         offset: String,
-        /// Begin with the first record of this time or later, such as 2030-01-31T12:00:00Z, or in milliseconds since 1970.
-        #[arg(long, value_name = "TIME", conflicts_with = "offset")]
+        /// Begin with the first record of this time or later, such as 2030-01-31T12:00:00Z, 14:32 (UTC), or milliseconds since 1970.
+        #[arg(long, value_name = "TIME", conflicts_with = "offset", value_parser = time_flag::for_server)]
         at: Option<String>,
         #[command(flatten)]
         flags: read::ReadFlags,
@@ -85,8 +85,8 @@ enum StreamCommand {
         /// First offset: one that the server returned, -1 for the beginning, or now.
         #[arg(long, default_value = "now", allow_hyphen_values = true)]
         offset: String,
-        /// Begin with the first record of this time or later, such as 2030-01-31T12:00:00Z, or in milliseconds since 1970.
-        #[arg(long, value_name = "TIME", conflicts_with = "offset")]
+        /// Begin with the first record of this time or later, such as 2030-01-31T12:00:00Z, 14:32 (UTC), or milliseconds since 1970.
+        #[arg(long, value_name = "TIME", conflicts_with = "offset", value_parser = time_flag::for_server)]
         at: Option<String>,
     },
     /// Print the newest snapshot of a stream, or an earlier one.
@@ -276,7 +276,7 @@ async fn dispatch(arguments: &StreamArguments, output: &Output) -> Result<(), Fa
             (format!("closed at {next}"), json!({ "closed": true, "next_offset": next }))
         }
         StreamCommand::Delete { name, .. } => {
-            client.send(&Request::new(Method::DELETE, client.stream(name).path(), Repeat::Never)).await?;
+            delete(client, client.stream(name).path(), Repeat::Never).await?;
             ("deleted".to_owned(), json!({ "deleted": true }))
         }
         StreamCommand::Trim { name, before, .. } => {

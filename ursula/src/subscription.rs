@@ -130,7 +130,7 @@ async fn dispatch(arguments: &SubscriptionArguments, output: &Output) -> Result<
             output.result(text, &created);
         }
         SubscriptionCommand::Delete { id } => {
-            client.send(&Request::new(Method::DELETE, path(id), Repeat::Idempotent)).await?;
+            crate::stream::delete(&client, path(id), Repeat::Idempotent).await?;
             output.result("deleted", &json!({ "deleted": true }));
         }
     }

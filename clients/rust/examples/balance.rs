@@ -13,11 +13,8 @@ struct Payment {
 async fn main() -> Result<(), Error> {
     let url = std::env::args().nth(1).unwrap_or_else(|| "http://127.0.0.1:4437".to_owned());
     let account = Client::new(&url)?.stream("accounts/7");
-    let writer = account.writer("shop");
-    for amount in [100, -30, -80, 50] {
-        writer.append(&Payment { amount }).await?;
-    }
-    writer.flush().await?;
+    account.delete().await?; // of an earlier run
+    account.append_many([100, -30, -80, 50].map(|amount| Payment { amount })).await?; // all or none
 
     let balance = account.state(0, |sum: &mut i64, payment: Payment| *sum += payment.amount);
     println!("now: {}", balance.now().await?);

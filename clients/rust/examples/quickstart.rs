@@ -8,6 +8,7 @@ use ursula_client::{Client, Error, Position};
 async fn main() -> Result<(), Error> {
     let url = std::env::args().nth(1).unwrap_or_else(|| "http://127.0.0.1:4437".to_owned());
     let run = Client::new(&url)?.stream("agent/run-7"); // created by the first append
+    run.delete().await?; // of an earlier run, which has closed it
 
     let writer = run.writer("planner");
     for word in ["I", "see", "a", "bear"] {

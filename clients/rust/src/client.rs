@@ -5,14 +5,17 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{Method, Uri};
+use http::{HeaderValue, Method, Uri};
 use hyper::body::Incoming;
 use rustls::ClientConfig;
 use serde::Deserialize;
 
+use crate::address::Address;
+use crate::error::code;
 use crate::request::{Repeat, Request, Response, encoded};
+use crate::stream::Appends;
 use crate::tls::TlsFiles;
-use crate::token::Tokens;
+use crate::token::{self, Tokens};
 use crate::transport::{Options, Transport};
 use crate::{Error, Follow, ManyEvents, Stream, Subscription};
 
@@ -28,6 +31,7 @@ const FIRST_PATIENCE: Duration = Duration::from_secs(5);
 pub struct Client {
     transport: Transport,
     bucket: Option<Arc<str>>,
+    appends: Arc<Appends>,
 }
 
 /// One page of a list of streams.
@@ -52,7 +56,8 @@ struct NameBody {
 }
 
 impl Client {
-    /// A client for an open server, such as `http://127.0.0.1:4437`.
+    /// A client for an open server, such as `http://127.0.0.1:4437`. A path in the URL is a bucket, the prefix of a proxy, or both:
+    /// the first request asks the server.
     ///
     /// # Errors
     /// If the URL is not valid, or this machine has no certificates of authorities.
@@ -77,12 +82,12 @@ impl Client {
     /// A client for another bucket.
     #[must_use]
     pub fn bucket(&self, name: &str) -> Client {
-        Client { transport: self.transport.clone(), bucket: Some(name.into()) }
+        Client { bucket: Some(name.into()), ..self.clone() }
     }
 
     /// A stream, which may not exist yet.
     pub fn stream(&self, name: &str) -> Stream {
-        Stream::new(self.transport.clone(), self.bucket.clone(), name.into())
+        Stream::new(self.clone(), name.into())
     }
 
     /// Follows many streams on one connection.
@@ -95,16 +100,35 @@ impl Client {
         Subscription::new(self.clone(), id)
     }
 
+    /// The names of all streams that begin with `prefix`, in the order of their bytes. [`Client::names`] returns them in pages.
+    ///
+    /// # Errors
+    /// Those of [`Client::names`].
+    pub async fn list(&self, prefix: &str) -> Result<Vec<String>, Error> {
+        let (mut names, mut after) = (Vec::new(), Some(String::new()));
+        while let Some(last) = after {
+            let page = self.names(prefix, &last).await?;
+            names.extend(page.names);
+            after = page.next;
+        }
+        Ok(names)
+    }
+
     /// A page of the names of streams that begin with `prefix`, after the name `after`.
     ///
     /// # Errors
     /// The bucket does not exist, the token does not permit it, or the server was away for too long.
     pub async fn names(&self, prefix: &str, after: &str) -> Result<Names, Error> {
-        let path = format!("{}?list&prefix={}&after={}", self.bucket_path(), encoded(prefix), encoded(after));
+        let path = format!("{}?list&prefix={}&after={}", self.bucket_path().await?, encoded(prefix), encoded(after));
         let response = self.send(&Request::new(Method::GET, path, Repeat::Read)).await?;
         let NamesBody { streams, next } = serde_json::from_slice(&response.body).map_err(|error| {
             Error::malformed(format!("the server did not return a list of streams: {error}; check the URL"))
         })?;
+        if next.as_deref().is_some_and(|next| next <= after) {
+            return Err(Error::malformed(format!(
+                "the list of streams does not advance beyond {after:?}: check the URL"
+            )));
+        }
         Ok(Names { names: streams.into_iter().map(|stream| stream.name).collect(), next })
     }
 
@@ -143,11 +167,25 @@ impl Client {
 
     /// A client that retries without a time limit.
     pub(crate) fn patient(&self) -> Client {
-        Client { transport: self.transport.patient(), bucket: self.bucket.clone() }
+        Client { transport: self.transport.patient(), ..self.clone() }
     }
 
-    pub(crate) fn bucket_path(&self) -> String {
-        format!("/{}", self.bucket.as_deref().unwrap_or(DEFAULT_BUCKET))
+    pub(crate) fn appends(&self) -> &Appends {
+        &self.appends
+    }
+
+    /// The bucket that the caller named beside the address.
+    pub(crate) fn named_bucket(&self) -> Option<&str> {
+        self.bucket.as_deref()
+    }
+
+    /// The bucket that the caller named, or else that of the address; `None` for the default one.
+    pub(crate) async fn bucket_name(&self) -> Result<Option<Arc<str>>, Error> {
+        if self.bucket.is_some() { Ok(self.bucket.clone()) } else { self.transport.bucket().await }
+    }
+
+    pub(crate) async fn bucket_path(&self) -> Result<String, Error> {
+        Ok(format!("/{}", encoded(self.bucket_name().await?.as_deref().unwrap_or(DEFAULT_BUCKET))))
     }
 }
 
@@ -168,10 +206,11 @@ pub struct ClientBuilder {
 impl ClientBuilder {
     /// An access token.
     pub fn token(self, token: &str) -> ClientBuilder {
-        ClientBuilder { tokens: Tokens::Fixed(token.trim().to_owned()), ..self }
+        ClientBuilder { tokens: Tokens::Fixed(token::trimmed(token).to_owned()), ..self }
     }
 
     /// A function that returns an access token. It is called at the first request, and again after the server has refused a token.
+    /// If it fails, hangs or returns something else, it is called again with pauses, within the patience.
     pub fn token_from<F, R, E>(self, fetch: F) -> ClientBuilder
     where
         F: Fn() -> R + Send + Sync + 'static,
@@ -181,7 +220,7 @@ impl ClientBuilder {
         ClientBuilder { tokens: Tokens::renewed(fetch), ..self }
     }
 
-    /// The bucket; by default that of `/v1/stream/`.
+    /// The bucket; by default that of the URL, or else of `/v1/stream/`.
     pub fn bucket(self, name: &str) -> ClientBuilder {
         ClientBuilder { bucket: Some(name.into()), ..self }
     }
@@ -216,9 +255,12 @@ impl ClientBuilder {
     /// The client. Connections are opened by requests.
     ///
     /// # Errors
-    /// If the URL is not valid, or a certificate cannot be used.
+    /// If the URL is not valid, or the token or a certificate cannot be used.
     pub fn build(self) -> Result<Client, Error> {
         let base = base_url(&self.url)?;
+        if matches!(&self.tokens, Tokens::Fixed(token) if !token.is_ascii() || HeaderValue::from_str(token).is_err()) {
+            return Err(Error::invalid("the token cannot be sent: it must be one line of ASCII text"));
+        }
         let tls = match self.tls {
             Some(tls) => tls,
             None => {
@@ -232,20 +274,25 @@ impl ClientBuilder {
         };
         let options =
             Options { tls, tokens: self.tokens, patience: self.patience, first_patience: self.first_patience };
-        Ok(Client { transport: Transport::new(base, options), bucket: self.bucket })
+        let transport = Transport::new(Address { url: base, bucket: self.bucket.clone() }, options);
+        Ok(Client { transport, bucket: self.bucket, appends: Arc::new(Appends::new()) })
     }
 }
 
-/// Checks a URL: `http://host:port` or `https://host`, and optionally a path prefix.
+/// Checks a URL: `http://host:port` or `https://host`, and optionally a path.
 ///
 /// # Errors
 /// If it is something else.
 pub fn base_url(url: &str) -> Result<String, Error> {
-    let wrong = || Error::invalid("a gateway looks like http://127.0.0.1:4437 or https://streams.example");
+    let wrong = || {
+        Error::invalid("a gateway looks like http://127.0.0.1:4437 or https://streams.example")
+            .with_code(code::INVALID_ADDRESS)
+    };
     let uri: Uri = url.parse().map_err(|_| wrong())?;
     let host = uri.authority().filter(|at| !at.as_str().contains('@') && !at.host().is_empty());
     match (uri.scheme_str(), host, uri.query()) {
-        (Some("http" | "https"), Some(_), None) => Ok(url.trim_end_matches('/').to_owned()),
+        // The path of a request would become a part of a fragment.
+        (Some("http" | "https"), Some(_), None) if !url.contains('#') => Ok(url.trim_end_matches('/').to_owned()),
         _ => Err(wrong()),
     }
 }

@@ -1,6 +1,7 @@
 //! Errors: what failed, whether a retry can succeed, and whether the request may have been applied.
 
 use std::fmt::{self, Display, Formatter};
+use std::io::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use serde::Deserialize;
 use crate::Offset;
 use crate::tls::TlsProblem;
 
-/// Codes of the server that this library handles; docs/errors.md lists all.
+/// Codes that this library handles or reports; docs/errors.md lists all those of the server.
 pub(crate) mod code {
     /// Another instance of a producer has taken over, or the server has forgotten the producer.
     pub(crate) const STALE_EPOCH: &str = "producer_epoch_stale";
@@ -21,13 +22,22 @@ pub(crate) mod code {
     pub(crate) const STREAM_CLOSED: &str = "stream_closed";
     pub(crate) const OFFSET_GONE: &str = "offset_gone";
     pub(crate) const SNAPSHOT_NOT_FOUND: &str = "snapshot_not_found";
+    pub(crate) const STREAM_EXISTS: &str = "stream_exists";
+    pub(crate) const OFFSET_MISMATCH: &str = "offset_mismatch";
+    pub(crate) const FOLD_FAILED: &str = "fold_failed";
+
+    // The library itself reports these.
+    pub(crate) const FOREIGN_RESPONSE: &str = "foreign_response";
+    pub(crate) const MALFORMED_RESPONSE: &str = "malformed_response";
+    pub(crate) const INVALID_ADDRESS: &str = "invalid_address";
+    pub(crate) const TOKEN_UNAVAILABLE: &str = "token_unavailable";
 }
 
 /// Why an operation failed. Cheap to clone.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct Error(Arc<Details>);
 
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 struct Details {
     kind: ErrorKind,
     message: String,
@@ -81,17 +91,38 @@ impl Error {
     }
 
     pub(crate) fn malformed(message: impl Into<String>) -> Error {
-        Error::new(ErrorKind::Malformed, message)
+        Error::new(ErrorKind::Malformed, message).with_code(code::MALFORMED_RESPONSE)
     }
 
-    /// A lasting problem that the server has reported in an event.
-    pub(crate) fn reported(code: String, message: String) -> Error {
-        Error(Arc::new(Details { code: Some(code), ..(*Error::new(ErrorKind::Refused, message).0).clone() }))
+    /// A response that no gateway would send.
+    pub(crate) fn foreign(status: StatusCode) -> Error {
+        Error::refused(Refusal::parse(status, HeaderMap::new(), b""))
+    }
+
+    /// A reader would request the same offset forever.
+    pub(crate) fn stuck(at: &str) -> Error {
+        Error::malformed(format!("the server does not advance beyond the offset {at}: check the URL"))
+    }
+
+    pub(crate) fn with_code(self, code: &str) -> Error {
+        Error(Arc::new(Details { code: Some(code.to_owned()), ..(*self.0).clone() }))
+    }
+
+    /// The same error with a message that fits the operation better than that of the server.
+    pub(crate) fn reworded(self, message: &str) -> Error {
+        let message = self.code().map_or_else(|| message.to_owned(), |code| format!("{message} ({code})"));
+        Error(Arc::new(Details { message, ..(*self.0).clone() }))
+    }
+
+    /// A lasting problem that the server has reported in an event or a header.
+    pub(crate) fn reported(code: &str, message: String) -> Error {
+        Error::new(ErrorKind::Refused, message).with_code(code)
     }
 
     pub(crate) fn refused(refusal: Refusal) -> Error {
         let Refusal { code, message, retry, status, headers, .. } = refusal;
         let kind = if code.is_some() { ErrorKind::Refused } else { ErrorKind::Foreign };
+        let code = code.or_else(|| Some(code::FOREIGN_RESPONSE.to_owned()));
         let is_temporary = matches!(retry, Retry::Later | Retry::IfIdempotent);
         let (status, cause, hint, may_be_applied) = (Some(status), String::new(), "", false);
         Error(Arc::new(Details { kind, message, cause, hint, code, status, headers, is_temporary, may_be_applied }))
@@ -112,7 +143,7 @@ impl Error {
         self.0.kind
     }
 
-    /// The code of an error response, such as `stream_not_found`.
+    /// The code of an error response, such as `stream_not_found`, or one of the library, such as `foreign_response`.
     pub fn code(&self) -> Option<&str> {
         self.0.code.as_deref()
     }
@@ -157,6 +188,11 @@ impl Error {
         self.header("stream-earliest-offset").map(Offset::from)
     }
 
+    /// The conflict, if a conditional append was refused because the stream ends at another offset.
+    pub fn conflict(&self) -> Option<ConflictError> {
+        self.next_offset().filter(|_| self.has_code(code::OFFSET_MISMATCH)).map(|tail| ConflictError { tail })
+    }
+
     pub(crate) fn has_code(&self, code: &str) -> bool {
         self.code() == Some(code)
     }
@@ -172,7 +208,36 @@ impl Display for Error {
     }
 }
 
+/// Brief, because this is what a program prints whose `main` returns the error.
+impl fmt::Debug for Error {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}: {self}", self.0.kind)
+    }
+}
+
 impl std::error::Error for Error {}
+
+/// A conditional append was not stored, because the stream ends at another offset. [`Error::conflict`] returns it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ConflictError {
+    /// Where the stream ends.
+    pub tail: Offset,
+}
+
+impl Display for ConflictError {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "the stream ends at {}, not at the expected offset ({})", self.tail, code::OFFSET_MISMATCH)
+    }
+}
+
+impl std::error::Error for ConflictError {}
+
+/// Reports a loss for which no call is left to return an error.
+pub(crate) fn warn(text: &str) {
+    // There is no other place to report a failure of this write.
+    let _ = writeln!(std::io::stderr(), "ursula-client: {text}");
+}
 
 /// The advice of an error response about retries; see docs/errors.md.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -211,6 +276,25 @@ struct ErrorDetails {
 }
 
 impl Refusal {
+    /// Whether the same request could get this response after an earlier attempt was applied.
+    pub(crate) fn hides_earlier_attempt(&self) -> bool {
+        // The server checks access and quotas before it recognises a repeated request. A later instance may have fenced the
+        // producer, and another client may have closed, deleted or replaced the stream, or published a snapshot.
+        let access = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN, StatusCode::TOO_MANY_REQUESTS];
+        let overtaken = [
+            code::STALE_EPOCH,
+            code::GAP,
+            code::STREAM_CLOSED,
+            code::STREAM_NOT_FOUND,
+            code::STREAM_GONE,
+            "snapshot_mismatch",
+            "snapshot_stale",
+        ];
+        self.retry != Retry::No
+            || access.contains(&self.status)
+            || self.code.as_deref().is_none_or(|code| overtaken.contains(&code))
+    }
+
     /// Parses an error response, which may come from a proxy.
     pub(crate) fn parse(status: StatusCode, headers: HeaderMap, body: &[u8]) -> Refusal {
         let seconds = headers.get("retry-after").and_then(|value| value.to_str().ok()?.trim().parse().ok());

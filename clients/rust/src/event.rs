@@ -27,6 +27,9 @@ pub struct Event {
     pub time: Option<SystemTime>,
     /// What happened.
     pub data: EventData,
+    /// Whether this is the first message that a reader gets of a trimmed stream: those before it are gone, and no snapshot replaces
+    /// them.
+    pub after_trim: bool,
 }
 
 /// The content of an [`Event`].
@@ -132,6 +135,7 @@ pub(crate) fn record(json: &Bytes, stream: &Arc<str>) -> Option<Event> {
         next: Offset::from(&*next),
         time: time.and_then(|time| time::parse(&time)),
         data,
+        after_trim: false,
     })
 }
 

@@ -1,6 +1,7 @@
 //! A client for Ursula, a server for append-only event streams over HTTP.
 //!
-//! - [`Client`] knows the server, the token and the bucket. [`Stream`] is a handle of one stream.
+//! - [`Client`] knows the server, the token and the bucket. [`Stream`] is a handle of one stream, with appends that
+//!   return when they are stored, also under a condition.
 //! - [`Writer`] stores each message once, in order, or returns an error.
 //! - [`Events`] reads a stream, and follows it through lost connections, restarts and trimmed history.
 //! - [`ManyEvents`] follows many streams on one connection.
@@ -9,10 +10,13 @@
 //!
 //! Depends on the protocol only, not on code of the server.
 
+mod address;
+mod bucket;
 mod client;
 mod error;
 mod event;
 mod many;
+mod message;
 mod offset;
 mod reader;
 pub mod request;
@@ -28,15 +32,16 @@ mod token;
 mod transport;
 mod writer;
 
+pub use bucket::{Ack, BucketOptions, BucketSettings};
 pub use client::{Client, ClientBuilder, Names, base_url};
-pub use error::{Error, ErrorKind};
+pub use error::{ConflictError, Error, ErrorKind};
 pub use event::{Event, EventData};
 pub use many::{Follow, ManyEvents};
 pub use offset::{Offset, Position};
 pub use reader::{Content, ContentKind, Contents, Events};
-pub use snapshot::Snapshot;
+pub use snapshot::{Snapshot, SnapshotInfo};
 pub use state::{Difference, PathPart, State};
-pub use stream::{Created, Properties, Settings, Stream};
+pub use stream::{CreateOptions, Created, Folded, Info, Properties, Settings, Stream};
 pub use subscription::Subscription;
 pub use tls::TlsProblem;
 pub use writer::{Progress, Writer, WriterOptions};

@@ -6,6 +6,7 @@ mod resume;
 mod separate;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::{self, Debug, Formatter};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
@@ -31,18 +32,16 @@ pub struct Follow {
 }
 
 #[derive(Debug, Clone)]
-enum Selection {
-    Prefix(String),
-    Names(BTreeSet<String>),
+struct Selection {
+    prefix: Option<String>,
+    names: BTreeSet<String>,
 }
 
 impl Selection {
     /// Whether an event that the server sent is wanted.
     fn contains(&self, event: &Event) -> bool {
-        match self {
-            Selection::Prefix(_) => true,
-            Selection::Names(names) => event.stream.is_empty() || names.contains(&*event.stream),
-        }
+        let has_prefix = self.prefix.as_ref().is_some_and(|prefix| event.stream.starts_with(prefix));
+        has_prefix || event.stream.is_empty() || self.names.contains(&*event.stream)
     }
 }
 
@@ -55,14 +54,21 @@ enum Begin {
 impl Follow {
     /// All streams whose names begin with `prefix`, also those that are created later.
     pub fn prefix(prefix: impl Into<String>) -> Follow {
-        Follow { streams: Selection::Prefix(prefix.into()), from: Begin::At(Position::Now), with_changes: false }
+        let streams = Selection { prefix: Some(prefix.into()), names: BTreeSet::new() };
+        Follow { streams, from: Begin::At(Position::Now), with_changes: false }
     }
 
     /// These streams, which may not exist yet. If their names do not fit into a URL, the reader follows prefixes of them and leaves
     /// out the other streams.
     pub fn streams<N: Into<String>>(names: impl IntoIterator<Item = N>) -> Follow {
-        let names = names.into_iter().map(Into::into).collect();
-        Follow { streams: Selection::Names(names), from: Begin::At(Position::Now), with_changes: false }
+        let streams = Selection { prefix: None, names: BTreeSet::new() };
+        Follow { streams, from: Begin::At(Position::Now), with_changes: false }.and_streams(names)
+    }
+
+    /// Also follows these streams.
+    pub fn and_streams<N: Into<String>>(mut self, names: impl IntoIterator<Item = N>) -> Follow {
+        self.streams.names.extend(names.into_iter().map(Into::into));
+        self
     }
 
     /// Begins at the start of all streams or at a time, instead of now.
@@ -112,6 +118,12 @@ impl ManyEvents {
     /// first event.
     pub fn resume(&self) -> Option<String> {
         self.resume.text()
+    }
+}
+
+impl Debug for ManyEvents {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ManyEvents").field("resume", &self.resume()).finish_non_exhaustive()
     }
 }
 
@@ -240,11 +252,8 @@ impl Reader {
                 ));
             }
         };
-        let streams = match &self.streams.streams {
-            Selection::Prefix(prefix) => format!("&prefix={}", encoded(prefix)),
-            Selection::Names(names) => names::query(names),
-        };
-        let path = format!("{}?live=sse{streams}{from}", self.client.bucket_path());
+        let streams = names::query(&self.streams.streams);
+        let path = format!("{}?live=sse{streams}{from}", self.client.bucket_path().await?);
         let transport = self.client.transport();
         let live = Live::open(transport, path).await?;
         if live.is_event_stream() {
@@ -271,13 +280,13 @@ fn change(kind: &[u8], data: &[u8]) -> Result<Option<Event>, Error> {
         b"skipped" => match parsed::<SkippedBody>(data)? {
             SkippedBody { code, .. } if code == "old_position" => EventData::Skipped,
             // No program may miss messages without knowing.
-            SkippedBody { code, message } => return Err(Error::reported(code, message)),
+            SkippedBody { code, message } => return Err(Error::reported(&code, message)),
         },
         _ => return Ok(None),
     };
     let ChangeBody { stream, offset } = if kind == b"skipped" { ChangeBody::default() } else { parsed(data)? };
     let offset = Offset::from(&*offset);
-    Ok(Some(Event { stream: stream.into(), next: offset.clone(), offset, time: None, data: change }))
+    Ok(Some(Event { stream: stream.into(), next: offset.clone(), offset, time: None, data: change, after_trim: false }))
 }
 
 #[cfg(test)]

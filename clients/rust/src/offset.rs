@@ -9,7 +9,7 @@ use std::time::SystemTime;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::request::encoded;
-use crate::{Error, time};
+use crate::{Error, START, time};
 
 /// A position that the server returned. Store it as text, and pass it back to continue there.
 ///
@@ -25,6 +25,12 @@ pub struct Offset {
 const SKIPPED: char = '+';
 
 impl Offset {
+    /// The start of every stream. Unlike [`Position::Start`], a read from here fails if messages were trimmed and no snapshot
+    /// replaces them.
+    pub fn start() -> Offset {
+        Offset::from(START)
+    }
+
     /// The position after `messages` more messages.
     pub(crate) fn plus(&self, messages: u32) -> Offset {
         Offset { text: self.text.clone(), skipped: self.skipped + messages }
@@ -83,7 +89,7 @@ impl<'de> Deserialize<'de> for Offset {
 /// Where to begin, or to end.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Position {
-    /// The beginning of the stream.
+    /// The beginning of the stream. If it was trimmed: the newest snapshot, or else the earliest message.
     Start,
     /// The end of the stream at the time of the request.
     Now,

@@ -4,6 +4,7 @@ mod batches;
 mod contents;
 mod events;
 mod live;
+mod records;
 mod sse;
 
 pub(crate) use batches::Batches;

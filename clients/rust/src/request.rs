@@ -10,6 +10,9 @@ use crate::{Error, Offset};
 const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 const PATH: &AsciiSet = &SEGMENT.remove(b'/');
 
+/// The path of the default bucket in the protocol.
+pub(crate) const MOUNT: &str = "/v1/stream";
+
 /// Whether a request may be sent again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Repeat {
@@ -26,7 +29,7 @@ pub enum Repeat {
 pub struct Request {
     /// The method.
     pub method: Method,
-    /// The path with its query.
+    /// The path at the server, with its query. If the address of the client names a bucket, `/v1/stream/` stands for it.
     pub path: String,
     /// Headers. The client adds its token, unless there is an `authorization`.
     pub headers: Vec<(&'static str, String)>,
@@ -79,6 +82,11 @@ impl Response {
     pub fn is(&self, name: &str) -> bool {
         is(&self.headers, name)
     }
+
+    /// Checks the response to a `DELETE`, which has no header that only a gateway would send.
+    pub(crate) fn deleted(self) -> Result<Response, Error> {
+        if self.status == StatusCode::NO_CONTENT { Ok(self) } else { Err(Error::foreign(self.status)) }
+    }
 }
 
 pub(crate) fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
@@ -87,6 +95,19 @@ pub(crate) fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
 
 pub(crate) fn is(headers: &HeaderMap, name: &str) -> bool {
     text(headers, name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+}
+
+/// Whether a successful response is a web page, and neither a stream nor a snapshot that contains HTML.
+pub(crate) fn is_web_page(headers: &HeaderMap) -> bool {
+    text(headers, "content-type").is_some_and(|value| value.starts_with("text/html"))
+        && !["stream-next-offset", "stream-snapshot-offset"].iter().any(|name| headers.contains_key(*name))
+}
+
+/// The values of headers that are present.
+pub(crate) fn present(
+    headers: impl IntoIterator<Item = (&'static str, Option<String>)>,
+) -> Vec<(&'static str, String)> {
+    headers.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
 }
 
 pub(crate) fn next_offset(headers: &HeaderMap) -> Result<Offset, Error> {
@@ -104,6 +125,6 @@ pub fn path_of(bucket: Option<&str>, name: &str) -> String {
     let name = utf8_percent_encode(name, PATH);
     match bucket {
         Some(bucket) => format!("/{bucket}/{name}"),
-        None => format!("/v1/stream/{name}"),
+        None => format!("{MOUNT}/{name}"),
     }
 }

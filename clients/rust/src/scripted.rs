@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
+use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -76,6 +77,24 @@ async fn read(socket: &mut TcpStream) -> Option<String> {
 pub(crate) fn response(status: u16, headers: &[&str], body: &str) -> String {
     let headers: String = headers.iter().map(|header| format!("{header}\r\n")).collect();
     format!("HTTP/1.1 {status} Status\r\ncontent-length: {}\r\nconnection: close\r\n{headers}\r\n{body}", body.len())
+}
+
+/// The cases that all client libraries share.
+pub(crate) fn vectors(name: &str) -> Value {
+    let path = format!("{}/../testing/vectors/{name}.json", env!("CARGO_MANIFEST_DIR"));
+    let vectors: Value = serde_json::from_str(&std::fs::read_to_string(path).expect("the cases")).expect("JSON");
+    assert!(vectors["cases"].as_array().is_some_and(|cases| !cases.is_empty()));
+    vectors
+}
+
+/// A response as these cases describe it.
+pub(crate) fn described(found: &Value) -> String {
+    let headers = found["headers"].as_object().expect("headers").iter();
+    let headers: Vec<String> =
+        headers.map(|(name, value)| format!("{name}: {}", value.as_str().expect("text"))).collect();
+    let body = found["body"].as_str().map_or_else(|| found["body"].to_string(), str::to_owned);
+    let status = found["status"].as_u64().and_then(|status| u16::try_from(status).ok()).expect("a status");
+    response(status, &headers.iter().map(String::as_str).collect::<Vec<_>>(), &body)
 }
 
 /// An error response.

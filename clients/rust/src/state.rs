@@ -2,22 +2,22 @@
 //! true. Checkpoints are stored as snapshots.
 
 mod difference;
+mod exact;
 
+use std::fmt::{self, Debug, Formatter};
 use std::marker::PhantomData;
 use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 pub use self::difference::{Difference, PathPart};
-use crate::{Error, Event, EventData, Offset, Position, START, Snapshot, Stream};
+use crate::error::code;
+use crate::{Error, Event, EventData, Offset, Position, Snapshot, Stream};
 
 /// A checkpoint is published after this many messages.
 const CHECKPOINT_MESSAGES: u64 = 1000;
-/// Times of records have this precision.
-const MILLISECOND: Duration = Duration::from_millis(1);
 
 /// The state of a stream, computed by a fold.
 ///
@@ -64,16 +64,12 @@ where
     /// The state after all messages.
     ///
     /// # Errors
-    /// The stream cannot be read, a message has another form, or the beginning was trimmed and there is no checkpoint.
+    /// The stream cannot be read, a message has another form, or the beginning was trimmed and there is no checkpoint. Or the
+    /// state is due as a checkpoint, and JSON would change it.
     pub async fn now(&self) -> Result<S, Error> {
-        let newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let begin = match newest {
-            Some(newest) => newest,
-            None => self.checkpoint(None).await?,
-        };
-        let mut folded = self.fold_until(begin, Position::Now).await?;
+        let mut folded = self.resume(None).await?;
         if folded.messages >= CHECKPOINT_MESSAGES {
-            self.publish(&folded).await;
+            self.publish(&folded).await?;
             folded.messages = 0;
         }
         let state = folded.state.clone();
@@ -90,20 +86,12 @@ where
             Position::Start => return Ok(self.initial.clone()),
             Position::Now => return self.now().await,
             Position::Offset(end) => end,
-            Position::Time(time) => {
-                let mut later = self.stream.read(time + MILLISECOND).limit(1);
-                match later.next().await.transpose()? {
-                    Some(event) => event.offset,
-                    None => return self.now().await,
-                }
-            }
+            Position::Time(time) => match self.stream.offset_at(time).await? {
+                Some(end) => end,
+                None => return self.now().await,
+            },
         };
-        let newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let begin = match newest.filter(|newest| newest.at <= end) {
-            Some(newest) => newest,
-            None => self.checkpoint(Some(&end)).await?,
-        };
-        Ok(self.fold_until(begin, end.into()).await?.state)
+        Ok(self.resume(Some(&end)).await?.state)
     }
 
     /// What differs between the states at two positions.
@@ -124,6 +112,9 @@ where
         let mut state = self.initial.clone();
         let mut events = self.stream.read(self.begin().at);
         while let Some(event) = events.next().await.transpose()? {
+            if matches!(event.data, EventData::Snapshot(_)) {
+                return Err(trimmed(&event, "a snapshot does not tell when the condition became true"));
+            }
             (self.fold)(&mut state, event.json()?);
             if condition(&state) {
                 return Ok(Some(event));
@@ -133,22 +124,30 @@ where
     }
 
     fn begin(&self) -> Folded<S> {
-        // Unlike the position `Start`, this offset is refused if the stream was trimmed.
-        Folded { state: self.initial.clone(), at: Offset::from(START), messages: 0 }
+        Folded { state: self.initial.clone(), at: Offset::start(), messages: 0 }
     }
 
-    /// The newest checkpoint before an offset, or the initial state.
-    async fn checkpoint(&self, before: Option<&Offset>) -> Result<Folded<S>, Error> {
-        let snapshot = match (&self.checkpoint_type, before) {
-            (None, _) => None,
-            (Some(_), None) => self.stream.snapshot().await?,
-            (Some(_), Some(offset)) => self.stream.snapshot_before(offset).await?,
-        };
-        let is_usable = |found: &Snapshot| self.is_checkpoint(found) && before.is_none_or(|end| found.offset <= *end);
-        match snapshot.filter(is_usable) {
-            Some(found) => Ok(Folded { state: found.json()?, at: found.offset, messages: 0 }),
-            None => Ok(self.begin()),
+    /// The state at an offset or at the tail. Continues from the newest state if it can.
+    async fn resume(&self, end: Option<&Offset>) -> Result<Folded<S>, Error> {
+        let until = end.map_or(Position::Now, Position::from);
+        let newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        if let Some(newest) = newest.filter(|newest| end.is_none_or(|end| newest.at <= *end)) {
+            match self.fold_until(newest, until.clone()).await {
+                // The stream may be a new one with the same name. If it was only trimmed, its start is gone, too.
+                Err(error) if error.has_code(code::OFFSET_GONE) => {}
+                folded => return folded,
+            }
         }
+        let begin = self.checkpoint(&until).await?;
+        self.fold_until(begin, until).await
+    }
+
+    /// The newest checkpoint until a position, or the initial state.
+    async fn checkpoint(&self, until: &Position) -> Result<Folded<S>, Error> {
+        let found = if self.checkpoint_type.is_some() { self.stream.snapshot_at(until.clone()).await? } else { None };
+        // The messages can still give the state of a checkpoint that cannot be read.
+        let read = |found: Snapshot| Some(Folded { state: found.json().ok()?, at: found.offset, messages: 0 });
+        Ok(found.filter(|found| self.is_checkpoint(found)).and_then(read).unwrap_or_else(|| self.begin()))
     }
 
     fn is_checkpoint(&self, snapshot: &Snapshot) -> bool {
@@ -162,10 +161,7 @@ where
             match &event.data {
                 EventData::Snapshot(snapshot) if self.is_checkpoint(snapshot) => folded.state = snapshot.json()?,
                 EventData::Snapshot(_) => {
-                    return Err(Error::invalid(format!(
-                        "the messages before {} were trimmed, and the snapshot there is no checkpoint of this state",
-                        event.next
-                    )));
+                    return Err(trimmed(&event, "the snapshot there is no checkpoint of this state"));
                 }
                 _ => (self.fold)(&mut folded.state, event.json()?),
             }
@@ -175,10 +171,26 @@ where
         Ok(folded)
     }
 
-    /// Stores a checkpoint. Another reader may have stored a newer one, or the token may not permit it: nothing depends on it.
-    async fn publish(&self, folded: &Folded<S>) {
-        if let (Some(content_type), Ok(state)) = (&self.checkpoint_type, serde_json::to_vec(&folded.state)) {
-            let _ = self.stream.publish(&folded.at, content_type, state).await;
-        }
+    /// Stores a checkpoint, unless JSON would change it.
+    async fn publish(&self, folded: &Folded<S>) -> Result<(), Error> {
+        let Some(content_type) = &self.checkpoint_type else { return Ok(()) };
+        let state = exact::json(&folded.state).map_err(|why| {
+            Error::invalid(format!("the state cannot be a checkpoint, because JSON does not keep it: {why}"))
+        })?;
+        // Another reader may have stored a newer one, or the token may not permit it: nothing depends on it.
+        let _ = self.stream.publish(&folded.at, content_type, state).await;
+        Ok(())
     }
+}
+
+impl<S, T, F> Debug for State<S, T, F> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        f.debug_struct("State").field("stream", &self.stream.name()).finish_non_exhaustive()
+    }
+}
+
+/// The error of a state that needs the messages that a snapshot replaces.
+fn trimmed(snapshot: &Event, why: &str) -> Error {
+    Error::invalid(format!("the messages before {} were trimmed, and {why}", snapshot.next))
+        .with_code(code::OFFSET_GONE)
 }

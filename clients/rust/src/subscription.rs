@@ -13,11 +13,12 @@ use http::Method;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::code;
 use crate::request::{Repeat, Request, encoded};
-use crate::{Client, Error, Event, Events, Position, Stream};
+use crate::{Client, Error, Event, EventData, Events, Position, Stream};
 use lease::Lease;
 
 /// How long a worker waits for a wake-up before it asks for work without one.
@@ -106,7 +107,7 @@ impl Subscription {
         E: From<Error>,
     {
         let stop = Stop(stop.shared());
-        let path = format!("{}/__ds/subscriptions/{}", self.client.bucket_path(), encoded(&self.id));
+        let path = format!("{}/__ds/subscriptions/{}", self.client.bucket_path().await?, encoded(&self.id));
         // Found before the first claim, so that no later wake-up is missed.
         let mut wakes = if self.until_idle { None } else { Some(self.wakes(&path).await?) };
         let worker = self.worker.clone().unwrap_or_else(|| format!("{:016x}", rand::random::<u64>()).into());
@@ -134,6 +135,28 @@ impl Subscription {
         Ok(())
     }
 
+    /// [`Subscription::work`] for an `async` closure, which can change variables of its caller.
+    ///
+    /// # Errors
+    /// Those of [`Subscription::work`].
+    pub async fn run<E: From<Error>>(&self, handler: impl AsyncFnMut(Event) -> Result<(), E>) -> Result<(), E> {
+        self.run_until(pending::<()>(), handler).await
+    }
+
+    /// [`Subscription::work_until`] for an `async` closure, and for a `stop` with any output, such as `tokio::signal::ctrl_c()`.
+    ///
+    /// # Errors
+    /// Those of [`Subscription::work`].
+    pub async fn run_until<E: From<Error>>(
+        &self,
+        stop: impl Future,
+        handler: impl AsyncFnMut(Event) -> Result<(), E>,
+    ) -> Result<(), E> {
+        // The future of a call borrows the closure. Calls never overlap, so the lock is always free.
+        let handler = &Mutex::new(handler);
+        self.work_until(stop.map(drop), |event| async move { (handler.lock().await)(event).await }).await
+    }
+
     /// The wake stream from its current tail on.
     async fn wakes(&self, path: &str) -> Result<Wakes, Error> {
         let about =
@@ -142,7 +165,14 @@ impl Subscription {
         let name = wake_stream
             .ok_or_else(|| Error::invalid(format!("the subscription {} is a {kind}: it has no workers", self.id)))?;
         let stream = self.client.stream(&name);
-        let tail = stream.properties().await?.next_offset().map_or(Position::Start, Position::from);
+        let tail = match stream.info().await {
+            Err(error) if error.has_code(code::STREAM_NOT_FOUND) => {
+                let id = &self.id;
+                return Err(error
+                    .reworded(&format!("the wake stream {name} of {id} does not exist: create it as a JSON stream")));
+            }
+            info => info?.tail,
+        };
         Ok(Wakes { id: self.id.clone(), claimed: (0, None), events: stream.follow(tail), stream })
     }
 }
@@ -161,6 +191,8 @@ impl Wakes {
     async fn next(&mut self) -> Result<(), Error> {
         while let Some(event) = self.events.next().await {
             match event {
+                // It replaces wake-ups that were trimmed.
+                Ok(Event { data: EventData::Snapshot(_), .. }) => return Ok(()),
                 Ok(event) => {
                     let wake: Wake = event.json()?;
                     if *wake.subscription_id == *self.id && wake.is_after(self.claimed) {

@@ -1,12 +1,12 @@
 //! Connections to one gateway, with or without TLS. Retries requests if that is safe.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use http::{Method, Version};
+use http::{HeaderValue, Method, Version};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
@@ -17,8 +17,9 @@ use rustls::ClientConfig;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::address::{Address, Root};
 use crate::error::{Refusal, Retry, code};
-use crate::request::{Repeat, Request, Response};
+use crate::request::{Repeat, Request, Response, is_web_page};
 use crate::token::Tokens;
 use crate::{Error, ErrorKind, tls};
 
@@ -58,7 +59,9 @@ pub(crate) struct Transport {
 
 #[derive(Debug)]
 struct Shared {
-    base: String,
+    address: Address,
+    /// Known after the first request.
+    root: OnceLock<Root>,
     tls: ClientConfig,
     tokens: Tokens,
     first_patience: Duration,
@@ -77,8 +80,8 @@ enum AttemptError {
     NoToken(String),
     /// The request was sent, and no complete response arrived.
     Lost(String),
-    /// The connection was refused.
-    Tls(Error),
+    /// No retry helps: TLS has failed, or the address is not that of a gateway.
+    Final(Error),
     /// The request cannot be sent.
     Invalid(String),
     /// The server responded with an error.
@@ -99,11 +102,11 @@ enum Next {
 type Take<T> = fn(http::Response<Incoming>) -> BoxFuture<'static, Result<T, AttemptError>>;
 
 impl Transport {
-    pub(crate) fn new(base: String, options: Options) -> Transport {
+    pub(crate) fn new(address: Address, options: Options) -> Transport {
         let Options { tls, tokens, patience, first_patience } = options;
         let client = client(Client::builder(TokioExecutor::new()), &tls, false);
         let (has_responded, in_order) = (AtomicBool::new(false), Mutex::default());
-        let shared = Shared { base, tls, tokens, first_patience, has_responded, in_order };
+        let shared = Shared { address, root: OnceLock::new(), tls, tokens, first_patience, has_responded, in_order };
         Transport { client, keeps_order: false, patience, shared: Arc::new(shared) }
     }
 
@@ -122,12 +125,14 @@ impl Transport {
         }
         let mut builder = Client::builder(TokioExecutor::new());
         // With TLS, the version is negotiated.
-        builder.http2_only(self.shared.base.starts_with("http:"));
+        builder.http2_only(self.base().starts_with("http:"));
         let transport = with(client(builder, &self.shared.tls, true));
-        let token = self.shared.tokens.get(None).await.ok()?;
+        let token = self.shared.tokens.get(None, self.patience).await.ok()?;
+        let url = self.root().await.ok()?.url_of(path);
         let request = Request::new(Method::HEAD, path.to_owned(), Repeat::Read);
         // A failure may be temporary, so it is not remembered.
-        let response = timeout(CONNECT_TIMEOUT, transport.attempt(&request, token.as_deref())).await.ok()?.ok()?;
+        let response =
+            timeout(CONNECT_TIMEOUT, transport.attempt(&url, &request, token.as_deref())).await.ok()?.ok()?;
         let is_http2 = response.version() == Version::HTTP_2;
         *known = Some(is_http2.then(|| transport.client.clone()));
         is_http2.then_some(transport)
@@ -135,7 +140,26 @@ impl Transport {
 
     /// The URL of the gateway.
     pub(crate) fn base(&self) -> &str {
-        &self.shared.base
+        &self.shared.address.url
+    }
+
+    /// The bucket that the address names. May ask the server.
+    pub(crate) async fn bucket(&self) -> Result<Option<Arc<str>>, Error> {
+        Ok(self.root().await?.bucket.clone())
+    }
+
+    async fn root(&self) -> Result<&Root, Error> {
+        if let Some(root) = self.shared.root.get() {
+            return Ok(root);
+        }
+        let probe = |url: String| {
+            let request = Request::new(Method::GET, String::new(), Repeat::Read);
+            async move { self.persist(&url, &request, whole).await }
+        };
+        // Requests that begin together each ask: the first may be that of a reader that is no longer polled. The box keeps this
+        // rare work out of the future of every request.
+        let root = Box::pin(self.shared.address.resolve(probe)).await?;
+        Ok(self.shared.root.get_or_init(|| root))
     }
 
     /// Whether requests arrive in the order in which they were sent.
@@ -145,40 +169,34 @@ impl Transport {
 
     /// Sends a request, with retries, and reads the whole response.
     pub(crate) async fn send(&self, request: &Request) -> Result<Response, Error> {
-        self.persist(request, |response| {
-            Box::pin(async {
-                let (head, body) = response.into_parts();
-                let body = collect(body, RESPONSE_BYTES_MAX).await.map_err(AttemptError::Lost)?;
-                Ok(Response { status: head.status, headers: head.headers, body })
-            })
-        })
-        .await
+        let url = self.root().await?.url_of(&request.path);
+        self.persist(&url, request, whole).await
     }
 
     /// Sends a request, with retries, and returns when the response begins.
     pub(crate) async fn open(&self, request: &Request) -> Result<http::Response<Incoming>, Error> {
-        self.persist(request, |response| Box::pin(async { Ok(response) })).await
+        let url = self.root().await?.url_of(&request.path);
+        self.persist(&url, request, |response| Box::pin(async { Ok(response) })).await
     }
 
     /// Sends a request once, and returns any response.
     pub(crate) async fn send_once(&self, request: &Request, patience: Duration) -> Result<Response, Error> {
         let once = async {
-            let token = self.shared.tokens.get(None).await.map_err(AttemptError::NoToken)?;
-            let (head, body) = self.attempt(request, token.as_deref()).await?.into_parts();
-            let body = collect(body, RESPONSE_BYTES_MAX).await.map_err(AttemptError::Lost)?;
-            Ok(Response { status: head.status, headers: head.headers, body })
+            let url = self.root().await.map_err(AttemptError::Final)?.url_of(&request.path);
+            let token = self.shared.tokens.get(None, patience).await.map_err(AttemptError::NoToken)?;
+            whole(self.attempt(&url, request, token.as_deref()).await?).await
         };
         let late = || AttemptError::Lost(format!("no response within {} s", patience.as_secs()));
         let sent = timeout(patience, once).await.unwrap_or_else(|_| Err(late()));
         sent.map_err(|error| self.error(error, false))
     }
 
-    async fn persist<T>(&self, request: &Request, take: Take<T>) -> Result<T, Error> {
+    async fn persist<T>(&self, url: &str, request: &Request, take: Take<T>) -> Result<T, Error> {
         let begin = Instant::now();
         let (mut retries, mut uncertain, mut refused) = (0, false, None);
         loop {
-            let (token, error) = match self.shared.tokens.get(refused.as_deref()).await {
-                Ok(token) => match self.once(request, token.as_deref(), take).await {
+            let (token, error) = match self.shared.tokens.get(refused.as_deref(), self.patience).await {
+                Ok(token) => match self.once(url, request, token.as_deref(), take).await {
                     Ok(taken) => return Ok(taken),
                     Err(error) => (token, error),
                 },
@@ -207,26 +225,40 @@ impl Transport {
         if may_be_wrong { self.patience.min(self.shared.first_patience) } else { self.patience }
     }
 
-    async fn once<T>(&self, request: &Request, token: Option<&str>, take: Take<T>) -> Result<T, AttemptError> {
+    async fn once<T>(
+        &self,
+        url: &str,
+        request: &Request,
+        token: Option<&str>,
+        take: Take<T>,
+    ) -> Result<T, AttemptError> {
         let once = async {
-            let response = self.attempt(request, token).await?;
+            let response = self.attempt(url, request, token).await?;
+            if response.status().is_success() && is_web_page(response.headers()) {
+                return Err(AttemptError::Final(Error::foreign(response.status())));
+            }
             if response.status().is_success()
                 || request.wanted.iter().any(|name| response.headers().contains_key(*name))
             {
                 return take(response).await;
             }
-            let (head, body) = response.into_parts();
-            let body = collect(body, RESPONSE_BYTES_MAX).await.unwrap_or_default();
-            Err(AttemptError::Refused(Box::new(Refusal::parse(head.status, head.headers, &body))))
+            let Response { status, headers, body } = whole(response).await?;
+            Err(AttemptError::Refused(Box::new(Refusal::parse(status, headers, &body))))
         };
         let late = || AttemptError::Lost(format!("no response within {} s", RESPONSE_TIMEOUT.as_secs()));
         timeout(RESPONSE_TIMEOUT, once).await.unwrap_or_else(|_| Err(late()))
     }
 
-    async fn attempt(&self, ask: &Request, token: Option<&str>) -> Result<http::Response<Incoming>, AttemptError> {
-        let mut request = http::Request::builder().method(&ask.method).uri(format!("{}{}", self.shared.base, ask.path));
+    async fn attempt(
+        &self,
+        url: &str,
+        ask: &Request,
+        token: Option<&str>,
+    ) -> Result<http::Response<Incoming>, AttemptError> {
+        let mut request = http::Request::builder().method(&ask.method).uri(url);
         for (name, value) in &ask.headers {
-            request = request.header(*name, value);
+            let invalid = |_| AttemptError::Invalid(format!("the header {name} contains a control character"));
+            request = request.header(*name, HeaderValue::from_str(value).map_err(invalid)?);
         }
         if let Some(token) = token.filter(|_| !ask.has_own_token()) {
             request = request.header("authorization", format!("Bearer {token}"));
@@ -235,8 +267,8 @@ impl Transport {
             request.body(Full::new(ask.body.clone())).map_err(|error| AttemptError::Invalid(error.to_string()))?;
         let response = self.client.request(request).await.map_err(|error| {
             if let Some((problem, cause)) = tls::problem(&error) {
-                let message = format!("no secure connection to {} ({cause})", self.shared.base);
-                return AttemptError::Tls(Error::new(ErrorKind::Tls(problem), message));
+                let message = format!("no secure connection to {} ({cause})", self.base());
+                return AttemptError::Final(Error::new(ErrorKind::Tls(problem), message));
             }
             let why = root_cause(&error);
             if error.is_connect() { AttemptError::Unreachable(why) } else { AttemptError::Lost(why) }
@@ -246,22 +278,22 @@ impl Transport {
     }
 
     fn error(&self, error: AttemptError, uncertain: bool) -> Error {
-        let base = &self.shared.base;
+        let base = self.base();
         let (error, is_final) = match error {
             AttemptError::Unreachable(why) => {
                 (Error::new(ErrorKind::Unreachable, format!("cannot connect to {base} ({why})")).because(why), false)
             }
             AttemptError::NoToken(why) => {
-                (Error::new(ErrorKind::Unreachable, format!("there is no access token ({why})")).because(why), false)
+                let error = Error::new(ErrorKind::Unreachable, format!("there is no access token ({why})"));
+                (error.with_code(code::TOKEN_UNAVAILABLE).because(why), false)
             }
             AttemptError::Lost(why) => {
                 (Error::new(ErrorKind::Lost, format!("no complete response from {base} ({why})")).because(why), false)
             }
-            AttemptError::Tls(error) => (error, true),
+            AttemptError::Final(error) => (error, false),
             AttemptError::Invalid(why) => (Error::invalid(format!("the request is not valid: {why}")), true),
-            // A later instance may have fenced this producer after the first attempt was stored.
             AttemptError::Refused(refusal) => {
-                let is_final = refusal.retry == Retry::No && refusal.code.as_deref() != Some(code::STALE_EPOCH);
+                let is_final = !refusal.hides_earlier_attempt();
                 (Error::refused(*refusal), is_final)
             }
         };
@@ -275,7 +307,7 @@ impl AttemptError {
         match self {
             AttemptError::Unreachable(_)
             | AttemptError::NoToken(_)
-            | AttemptError::Tls(_)
+            | AttemptError::Final(_)
             | AttemptError::Invalid(_) => false,
             AttemptError::Lost(_) => true,
             AttemptError::Refused(refusal) => matches!(refusal.retry, Retry::IfIdempotent | Retry::Unknown),
@@ -290,7 +322,7 @@ impl AttemptError {
                 Next::Renew
             }
             AttemptError::Refused(refusal) if matches!(refusal.retry, Retry::No | Retry::Unknown) => Next::Fail,
-            AttemptError::Tls(_) | AttemptError::Invalid(_) => Next::Fail,
+            AttemptError::Final(_) | AttemptError::Invalid(_) => Next::Fail,
             AttemptError::Refused(refusal) if is_safe => Next::Retry(refusal.retry_after),
             AttemptError::Unreachable(_) | AttemptError::NoToken(_) => Next::Retry(Duration::ZERO),
             AttemptError::Lost(_) if is_safe => Next::Retry(Duration::ZERO),
@@ -320,6 +352,14 @@ fn client(mut builder: Builder, tls: &ClientConfig, is_in_order: bool) -> HttpCl
         false => https.enable_http1().wrap_connector(tcp),
     };
     Arc::new(builder.build(https))
+}
+
+fn whole(response: http::Response<Incoming>) -> BoxFuture<'static, Result<Response, AttemptError>> {
+    Box::pin(async {
+        let (head, body) = response.into_parts();
+        let body = collect(body, RESPONSE_BYTES_MAX).await.map_err(AttemptError::Lost)?;
+        Ok(Response { status: head.status, headers: head.headers, body })
+    })
 }
 
 /// Reads a whole body.

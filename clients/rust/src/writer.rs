@@ -3,6 +3,7 @@
 mod pipeline;
 mod producer;
 mod queue;
+mod task;
 
 use std::sync::Arc;
 
@@ -10,12 +11,11 @@ use bytes::Bytes;
 use serde::Serialize;
 
 use self::producer::Producer;
-use self::queue::{Form, Queue};
-use crate::transport::Transport;
-use crate::{ContentKind, Error, Offset};
+pub(crate) use self::producer::producer_request;
+use self::queue::{Form, Owner, Queue};
+use crate::message::Encoded;
+use crate::{ContentKind, Error, Offset, Stream};
 
-/// The deepest nesting of a message that servers accept.
-const LEVELS_MAX: usize = 126;
 /// Memory for messages that are not stored yet.
 const BUFFER_BYTES: usize = 4 << 20;
 
@@ -23,31 +23,39 @@ const BUFFER_BYTES: usize = 4 << 20;
 #[derive(Debug, Clone)]
 pub struct WriterOptions {
     name: Option<String>,
-    content_type: String,
+    content_type: Option<String>,
     creates: bool,
     joins: bool,
     buffer_bytes: usize,
+    warns: bool,
 }
 
 impl Default for WriterOptions {
     fn default() -> WriterOptions {
-        let content_type = "application/json".to_owned();
-        WriterOptions { name: None, content_type, creates: true, joins: true, buffer_bytes: BUFFER_BYTES }
+        WriterOptions {
+            name: None,
+            content_type: None,
+            creates: true,
+            joins: true,
+            buffer_bytes: BUFFER_BYTES,
+            warns: true,
+        }
     }
 }
 
 impl WriterOptions {
     /// The name of the writer, which stays the same after a restart. Of two writers with the same name, the later one takes over,
-    /// and the earlier one fails. Without a name, a writer is independent of all others.
+    /// and the earlier one fails. Without a name, a writer is independent of all others. A name has 1 to 256 printable
+    /// characters of ASCII.
     #[must_use]
     pub fn name(self, name: impl Into<String>) -> WriterOptions {
         WriterOptions { name: Some(name.into()), ..self }
     }
 
-    /// The type of the stream; `application/json` by default.
+    /// The type of the stream; by default that of the handle, or else `application/json`.
     #[must_use]
     pub fn content_type(self, content_type: impl Into<String>) -> WriterOptions {
-        WriterOptions { content_type: content_type.into(), ..self }
+        WriterOptions { content_type: Some(content_type.into()), ..self }
     }
 
     /// Whether the first append creates a missing stream; true by default.
@@ -57,16 +65,24 @@ impl WriterOptions {
     }
 
     /// Whether messages and texts that are appended at the same time are sent in one request; true by default. Texts then become one
-    /// record. Otherwise each append is a request with exactly the given bytes, as is always the case for other types.
+    /// record. Otherwise each call is a request, as is always the case for other types.
     #[must_use]
     pub fn joins(self, joins: bool) -> WriterOptions {
         WriterOptions { joins, ..self }
     }
 
-    /// Memory for messages that are not stored yet. A writer that has more than this makes its callers wait.
+    /// Memory for messages that are not stored yet. A writer that has more than this makes its callers wait. An empty one accepts
+    /// a message of any valid size.
     #[must_use]
     pub fn buffer_bytes(self, buffer_bytes: usize) -> WriterOptions {
         WriterOptions { buffer_bytes, ..self }
+    }
+
+    /// Whether a loss that no call has returned is reported on standard error; true by default. Turn it off only in a program that
+    /// reports [`Writer::progress`] itself.
+    #[must_use]
+    pub fn warns(self, warns: bool) -> WriterOptions {
+        WriterOptions { warns, ..self }
     }
 }
 
@@ -83,24 +99,36 @@ pub struct Progress {
 /// Appends messages to a stream. Tasks can share a writer.
 ///
 /// Appends are sent in the background, in batches. Call [`Writer::flush`] or [`Writer::finish`] before the program ends. A message
-/// that was not stored is an error of this and each later call.
+/// that was not stored is an error of this and each later call; if no call follows, a warning on standard error. A writer stops with
+/// the runtime of its first append.
 #[derive(Debug)]
 pub struct Writer {
     queue: Arc<Queue>,
-    is_json: bool,
+    kind: ContentKind,
 }
 
 impl Writer {
-    pub(crate) fn new(transport: Transport, path: String, options: WriterOptions) -> Writer {
-        let WriterOptions { name, content_type, creates, joins, buffer_bytes } = options;
+    pub(crate) fn new(stream: Stream, options: WriterOptions) -> Writer {
+        let WriterOptions { name, content_type, creates, joins, buffer_bytes, warns } = options;
+        let content_type = content_type.unwrap_or_else(|| stream.content_type().to_owned());
         let kind = ContentKind::of(&content_type);
         let form = match kind {
             ContentKind::Json if joins => Form::Messages,
+            ContentKind::Json => Form::Message,
             ContentKind::Text if joins => Form::Text,
-            ContentKind::Json | ContentKind::Text | ContentKind::Binary => Form::Records,
+            ContentKind::Text | ContentKind::Binary => Form::Records,
         };
-        let producer = Producer::new(transport, path, content_type, name, creates);
-        Writer { queue: Queue::new(form, buffer_bytes, producer), is_json: kind == ContentKind::Json }
+        let owner = Owner {
+            stream: stream.name().to_owned(),
+            identity: name.as_ref().map(|name| format!("{} {} {name}", stream.transport().base(), stream.path())),
+            warns,
+        };
+        let invalid = name.as_deref().and_then(|name| producer::check_name(name).err());
+        let queue = Queue::new(form, buffer_bytes, owner, Producer::new(stream, content_type, name, creates));
+        if let Some(error) = invalid {
+            queue.fail(error);
+        }
+        Writer { queue, kind }
     }
 
     /// Appends a message. Returns when the writer has taken it, and waits while the writer is full.
@@ -109,15 +137,24 @@ impl Writer {
     /// The message cannot be JSON or is too large: then it is not appended, and the writer continues. Or an earlier message was not
     /// stored: then the writer has stopped.
     pub async fn append<T: Serialize + ?Sized>(&self, message: &T) -> Result<(), Error> {
-        self.queue.push(self.json(message)?, false).await
+        self.queue.push(Encoded::one(self.kind, message)?, false).await
     }
 
-    /// Appends bytes as they are: text, a record, or the JSON text of a message, which must be valid.
+    /// Appends JSON messages or texts within one append: all or none, and nothing between them.
+    ///
+    /// # Errors
+    /// Those of [`Writer::append`]. If one message is invalid, none is appended.
+    pub async fn append_many<T: Serialize>(&self, messages: impl IntoIterator<Item = T>) -> Result<(), Error> {
+        let messages = Encoded::many(self.kind, messages)?;
+        self.queue.push(messages, false).await
+    }
+
+    /// Appends bytes as they are: text, a record, or the JSON text of one message.
     ///
     /// # Errors
     /// Those of [`Writer::append`].
     pub async fn append_bytes(&self, bytes: impl Into<Bytes>) -> Result<(), Error> {
-        self.queue.push(self.sized(bytes.into())?, false).await
+        self.queue.push(Encoded::bytes(self.kind, bytes.into())?, false).await
     }
 
     /// Waits until all messages that were appended before are stored.
@@ -133,7 +170,7 @@ impl Writer {
     /// # Errors
     /// If a message was not stored, or the stream was not closed.
     pub async fn finish(self) -> Result<Offset, Error> {
-        self.end(Bytes::new()).await
+        self.end(Encoded::default()).await
     }
 
     /// Appends a last message and closes the stream in one step.
@@ -141,7 +178,7 @@ impl Writer {
     /// # Errors
     /// Those of [`Writer::append`] and [`Writer::finish`].
     pub async fn finish_with<T: Serialize + ?Sized>(self, last: &T) -> Result<Offset, Error> {
-        let last = self.json(last)?;
+        let last = Encoded::one(self.kind, last)?;
         self.end(last).await
     }
 
@@ -155,61 +192,18 @@ impl Writer {
         self.queue.failure().await
     }
 
-    async fn end(self, last: Bytes) -> Result<Offset, Error> {
+    async fn end(self, last: Encoded) -> Result<Offset, Error> {
         self.queue.push(last, true).await?;
         let next = self.queue.flush().await?.next;
         next.ok_or_else(|| Error::malformed("the server did not return the end of the stream"))
     }
-
-    fn json<T: Serialize + ?Sized>(&self, message: &T) -> Result<Bytes, Error> {
-        if !self.is_json {
-            return Err(Error::invalid("the stream has no JSON messages: use append_bytes"));
-        }
-        let json =
-            serde_json::to_vec(message).map_err(|error| Error::invalid(format!("not a JSON message: {error}")))?;
-        // The server would refuse the whole batch.
-        match levels(&json) > LEVELS_MAX {
-            true => Err(Error::invalid(format!("the message has more than {LEVELS_MAX} levels"))),
-            false => self.sized(json.into()),
-        }
-    }
-
-    fn sized(&self, message: Bytes) -> Result<Bytes, Error> {
-        match message.len() > self.queue.message_bytes_max() {
-            true => Err(Error::invalid(format!(
-                "the message has {} bytes, and at most 16 MiB can be stored",
-                message.len()
-            ))),
-            false if message.is_empty() => Err(Error::invalid("there is nothing to append: the message is empty")),
-            false => Ok(message),
-        }
-    }
 }
 
-/// The messages that were appended are still sent.
+/// The messages that were appended are still sent while the runtime runs, and before those of a later writer with the same name.
 impl Drop for Writer {
     fn drop(&mut self) {
         self.queue.end();
     }
-}
-
-/// The depth of arrays and objects in valid JSON.
-fn levels(json: &[u8]) -> usize {
-    let (mut depth, mut deepest, mut in_string, mut is_escaped) = (0_usize, 0, false, false);
-    for byte in json {
-        match byte {
-            _ if is_escaped => is_escaped = false,
-            b'\\' => is_escaped = true,
-            b'"' => in_string = !in_string,
-            b'[' | b'{' if !in_string => {
-                depth += 1;
-                deepest = deepest.max(depth);
-            }
-            b']' | b'}' if !in_string => depth = depth.saturating_sub(1),
-            _ => {}
-        }
-    }
-    deepest
 }
 
 #[cfg(test)]

@@ -120,14 +120,88 @@ fn the_worker_of_the_documents_handles_messages() {
     let page = std::fs::read_to_string(format!("{CLIENTS}/../docs/subscriptions.md")).expect("a document");
     assert_eq!(blocks("clients/rust/README.md", "rust")[2], source);
     assert!(page.contains(&format!("```rust\n{source}```\n")), "the page has another worker");
+    handles_a_message("worker");
+    handles_a_message("earlier_worker");
+}
+
+fn handles_a_message(example: &str) {
     let server = Server::dev();
     block(subscribe(&server, "mail"));
-    let mut command = Command::new(program("examples/worker"));
-    command.arg(&server.base_url);
-    let worker = Process::spawn("the worker", command);
+    let worker = Process::start(&format!("examples/{example}"), &[&server.base_url], &[]);
     let message = json!([{ "to": "ada@example.com" }]).to_string();
     let headers = [("content-type", "application/json")];
     let created = Http::connect(&server.base_url).request("PUT", "/v1/stream/mail/7", &headers, message);
     assert_eq!(created.status, 201, "{}", created.text());
     assert_eq!(worker.line_with("mail/7"), "mail/7 \"ada@example.com\"");
+}
+
+#[test]
+fn a_missing_wake_stream_is_named() {
+    let server = Server::dev();
+    block(async {
+        subscribe(&server, "mail").await;
+        let client = client(&server.base_url);
+        client.stream("wakes").delete().await.expect("it is deleted");
+        let failed = client.subscription("mail").work(|_| ready(Ok::<_, Error>(()))).await.expect_err("no wake-ups");
+        assert!(failed.message().contains("the wake stream wakes of mail does not exist"), "{failed}");
+    });
+}
+
+#[test]
+fn an_async_closure_changes_a_local_until_any_future_completes() {
+    let server = Server::dev();
+    block(async {
+        subscribe(&server, "sum").await;
+        let client = client(&server.base_url);
+        client.stream("sum/a").append_many([1, 2, 3]).await.expect("they are stored");
+        let ((stop, stopped), mut sum) = (tokio::sync::oneshot::channel::<u32>(), 0);
+        let mut stop = Some(stop);
+        let add = async |event: Event| {
+            sum += event.json::<u32>()?;
+            drop(stop.take_if(|_| sum == 6));
+            Ok::<_, Error>(())
+        };
+        client.subscription("sum").run_until(stopped, add).await.expect("it is stopped");
+        assert_eq!(sum, 6);
+    });
+}
+
+#[test]
+fn a_message_that_fails_does_not_block_other_streams() {
+    let server = Server::dev();
+    block(async {
+        subscribe(&server, "jobs").await;
+        let client = client(&server.base_url);
+        append(&client, "jobs/a", 0).await;
+        append(&client, "jobs/b", 1).await;
+        let mut handled = Vec::new();
+        for _ in 0..3 {
+            let handle = async |event: Event| {
+                handled.push(event.stream.to_string());
+                event.json::<std::num::NonZeroU32>().map(drop)
+            };
+            client.subscription("jobs").run(handle).await.expect_err("the message 0 ends each worker");
+        }
+        assert!(handled.contains(&"jobs/b".to_owned()), "{handled:?}");
+    });
+}
+
+#[test]
+fn a_handler_that_blocks_beyond_its_lease_causes_a_warning() {
+    if let Some(url) = child_url() {
+        let (worker, mut calls) = (client(&url).subscription("slow").until_idle(), 0);
+        let handle = async |_| {
+            calls += 1;
+            let watch = ursula_tests::Stopwatch::start();
+            eventually("the end of the lease", || (calls > 1 || watch.elapsed().as_millis() > 1100).then_some(()));
+            Ok::<_, Error>(())
+        };
+        return block(worker.run(handle)).expect("it is done");
+    }
+    let server = Server::dev();
+    block(async {
+        subscribe(&server, "slow").await;
+        append(&client(&server.base_url), "slow/a", 1).await;
+    });
+    child(&server.base_url).line_with("of slow/a has outlasted the lease of 1000 ms");
 }

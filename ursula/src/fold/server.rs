@@ -133,8 +133,7 @@ pub(super) async fn list(flags: &ListFlags) -> Result<Printed, Failure> {
 }
 
 pub(super) async fn remove(flags: &RemoveFlags) -> Result<Printed, Failure> {
-    let request = Request::new(Method::DELETE, fold_path(&flags.common, &flags.name), Repeat::Never);
-    flags.common.server.client()?.send(&request).await?;
+    crate::stream::delete(&flags.common.server.client()?, fold_path(&flags.common, &flags.name), Repeat::Never).await?;
     Ok(Printed(format!("removed {}", flags.name), vec![json!({ "removed": true })]))
 }
 

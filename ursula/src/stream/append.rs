@@ -63,6 +63,8 @@ pub(super) async fn append(
     };
     let is_json = ContentKind::of(&content_type) == ContentKind::Json;
     let options = WriterOptions::default().content_type(&content_type).creates(false).joins(flags.lines && is_json);
+    // The message of a failure says how much is stored.
+    let options = options.warns(false);
     let options = match &flags.producer {
         Some(name) => options.name(name),
         None => options,
@@ -79,7 +81,11 @@ pub(super) async fn append(
     }
     let next = if flags.producer.is_some() {
         let writer = stream.writer_with(options);
-        writer.append_bytes(record).await?;
+        // The elements of an array are messages, as they are without a producer.
+        match serde_json::from_slice::<Vec<&RawValue>>(&record).ok().filter(|_| is_json) {
+            Some(messages) => writer.append_many(messages).await?,
+            None => writer.append_bytes(record.clone()).await?,
+        }
         writer.flush().await?.next
     } else {
         let mut request = Request::new(Method::POST, stream.path(), Repeat::Never);

@@ -5,6 +5,8 @@ mod tls;
 use std::time::Duration;
 
 use clap::Args;
+use http::Method;
+use ursula_client::request::{Repeat, Request};
 use ursula_client::{Client, Error, ErrorKind, TlsProblem, base_url};
 use ursula_common::BucketName;
 
@@ -14,12 +16,12 @@ use tls::TlsFlags;
 /// The flags of commands that use a gateway.
 #[derive(Debug, Args)]
 pub(crate) struct ServerFlags {
-    /// URL of a gateway or load balancer.
+    /// URL of a gateway or load balancer, or of a bucket there.
     #[arg(long, global = true, env = "URSULA_URL", default_value = "http://127.0.0.1:4437", value_parser = base_of)]
     url: String,
     #[command(flatten)]
     tls: TlsFlags,
-    /// Bucket of the stream. The default is the bucket of /v1/stream/.
+    /// Bucket of the stream. The default is the bucket of the URL, or else of /v1/stream/.
     #[arg(long, global = true, env = "URSULA_BUCKET", value_parser = bucket_of)]
     bucket: Option<String>,
     /// Access token, for a server that needs one.
@@ -57,7 +59,15 @@ impl ServerFlags {
     }
 }
 
-/// Checks a URL: `http://host:port` or `https://host`, and optionally a path prefix.
+/// Deletes what is at a path. Only the status tells a gateway from a server that accepts every request.
+pub(crate) async fn delete(client: &Client, path: String, repeat: Repeat) -> Result<(), Failure> {
+    match client.send(&Request::new(Method::DELETE, path, repeat)).await?.status {
+        status if status == 204 => Ok(()),
+        status => Err(Failure::refused(format!("the response {status} does not come from a gateway: check --url"))),
+    }
+}
+
+/// Checks a URL: `http://host:port` or `https://host`, and optionally a path.
 fn base_of(url: &str) -> Result<String, String> {
     base_url(url).map_err(|error| error.to_string())
 }
@@ -83,7 +93,9 @@ impl From<Error> for Failure {
             text += "; it may have been applied: check before you repeat it";
             end = End::Unknown;
         }
-        Failure { text, end, code: error.code().map(str::to_owned) }
+        // The output has only codes of the server.
+        let code = error.code().filter(|code| error.kind() == ErrorKind::Refused || *code == "invalid_json");
+        Failure { text, end, code: code.map(str::to_owned) }
     }
 }
 

@@ -93,7 +93,9 @@ pub(super) async fn append(
         progress.has_messages.set(!records.are_lines());
         progress.at(appended, records.line());
         has_array |= records.messages.is_some() && record.starts_with(b"[");
-        writer.append_bytes(record).await?;
+        if let Err(error) = writer.append_bytes(record).await {
+            break Err(error.into());
+        }
         appended += 1;
     };
     let stored = writer.flush().await?;

@@ -12,6 +12,7 @@ use tokio::time::timeout;
 use ursula_client::request::{Repeat, Request, encoded};
 use ursula_client::{Client, ContentKind as Kind, Offset, Stream};
 
+use super::say;
 use super::sink::{Sink, lines_of};
 use crate::cluster::failure::{End, Failure};
 
@@ -108,6 +109,7 @@ impl Reader<'_> {
     /// Those of the gateway and of the sink.
     pub(super) async fn read(&self, flags: &ReadFlags) -> Result<bool, Failure> {
         let (format, page_max) = if flags.records { ("&format=records", PAGE_RECORDS) } else { ("", PAGE) };
+        self.check_name().await?;
         let (mut left, mut has_printed) = (flags.limit.unwrap_or(u64::MAX), false);
         loop {
             let page = self.page(&format!("&limit={}{format}", left.min(page_max))).await?;
@@ -134,8 +136,10 @@ impl Reader<'_> {
     /// # Errors
     /// Those of the gateway and of the sink.
     pub(super) async fn follow(&self) -> Result<(), Failure> {
-        if self.time.is_some() {
-            // The server knows more notations of a time than the library. Its response has the offset to continue at.
+        self.check_name().await?;
+        if self.is_at_beginning() {
+            // The server knows more notations of a time than the library. Its response has the offset to continue at, and tells
+            // of a trim.
             let page = self.page(&format!("&limit={PAGE}")).await?;
             self.print(&printed(page.kind, &page.body)?, page.next).await?;
             if page.up_to_date && page.closed {
@@ -149,13 +153,44 @@ impl Reader<'_> {
         Ok(())
     }
 
+    /// Whether nothing was read yet, and the server chooses the first offset from the start or a time.
+    fn is_at_beginning(&self) -> bool {
+        matches!(&*self.next(), "" | "-1")
+    }
+
+    /// Fails for a missing stream `NAME/state`, whose reads the server answers with the state of `NAME`.
+    async fn check_name(&self) -> Result<(), Failure> {
+        if self.stream.name().ends_with("/state") {
+            self.stream.info().await?;
+        }
+        Ok(())
+    }
+
+    /// Says that the output lacks the beginning of the stream. A snapshot has another form than the content, so it is only named.
+    async fn note_trim(&self, earliest: &str) {
+        let name = self.stream.name();
+        let snapshot = self.stream.info().await.ok().and_then(|info| info.snapshot_offset);
+        let hint = match snapshot.filter(|at| *at >= Offset::from(earliest)) {
+            Some(at) => format!("; `ursula stream snapshot {name}` prints the state up to {at}"),
+            None => String::new(),
+        };
+        say(&format!("earlier messages are gone: the stream was trimmed, and begins at {earliest}{hint}"));
+    }
+
     async fn page(&self, how: &str) -> Result<Page, Failure> {
         let path = format!("{}?{}{how}", self.stream.path(), self.position());
         let response = self.client.send(&Request::new(Method::GET, path, Repeat::Read)).await?;
+        let (next, up_to_date) = (response.next_offset()?.to_string(), response.is("stream-up-to-date"));
+        if next == self.next() && !(up_to_date && matches!(&*response.body, b"" | b"[]")) {
+            return Err(Failure::refused(format!("the server does not advance beyond the offset {next}: check --url")));
+        }
+        if let Some(earliest) = response.header("stream-earliest-offset").filter(|_| self.is_at_beginning()) {
+            self.note_trim(earliest).await;
+        }
         Ok(Page {
             kind: Kind::of(response.header("content-type").unwrap_or_default()),
-            next: response.next_offset()?.to_string(),
-            up_to_date: response.is("stream-up-to-date"),
+            next,
+            up_to_date,
             closed: response.is("stream-closed"),
             body: response.body,
         })

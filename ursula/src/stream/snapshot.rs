@@ -16,6 +16,7 @@ use super::input::Input;
 use super::sink::Sink;
 use crate::cluster::failure::Failure;
 use crate::format::Format;
+use crate::time_flag;
 
 /// The largest snapshot that this program sends. Gateways have a limit of their own.
 const SNAPSHOT_BYTES_MAX: usize = 1 << 30;
@@ -40,8 +41,8 @@ pub(super) struct WantedFlags {
     /// The newest snapshot at or before this offset.
     #[arg(long, value_name = "OFFSET")]
     before: Option<String>,
-    /// The newest snapshot until this time, such as 2030-01-31T12:00:00Z, or milliseconds since 1970.
-    #[arg(long, value_name = "TIME")]
+    /// The newest snapshot until this time, such as 2030-01-31T12:00:00Z, 14:32 (UTC), or milliseconds since 1970.
+    #[arg(long, value_name = "TIME", value_parser = time_flag::for_server)]
     at: Option<String>,
 }
 

@@ -7,7 +7,7 @@ fn accepts_only_http_urls() {
     let base = |url| base_url(url).map_err(|error| error.to_string());
     assert_eq!(base("https://streams.example/").as_deref(), Ok("https://streams.example"));
     assert_eq!(base("http://[::1]:4437/below").as_deref(), Ok("http://[::1]:4437/below"));
-    for wrong in ["", "127.0.0.1:4437", "ftp://h", "http://", "http://user@h", "http://h?x", "/path"] {
+    for wrong in ["", "127.0.0.1:4437", "ftp://h", "http://", "http://user@h", "http://h?x", "http://h#x", "/path"] {
         assert!(base(wrong).is_err(), "{wrong}");
     }
 }

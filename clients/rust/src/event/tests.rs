@@ -31,7 +31,12 @@ fn other_json_is_no_record() {
 
 #[test]
 fn a_snapshot_is_not_taken_for_a_message() {
-    let snapshot = Snapshot { offset: Offset::from("1"), content_type: "application/json".into(), data: "1".into() };
+    let snapshot = Snapshot {
+        offset: Offset::from("1"),
+        content_type: "application/json".into(),
+        data: "1".into(),
+        etag: String::new(),
+    };
     let event = Event { data: EventData::Snapshot(snapshot), ..parsed(r#"{"offset":"1","next":"1","data":1}"#) };
     let error = event.json::<u8>().expect_err("a snapshot");
     assert!(error.to_string().contains("it is a snapshot"), "{error}");

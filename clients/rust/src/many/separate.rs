@@ -80,18 +80,10 @@ impl Separate {
 
     /// Follows streams that are not followed yet.
     async fn find(&mut self) -> Result<(), Error> {
-        let names = match &self.streams {
-            Selection::Names(names) => names.iter().cloned().collect(),
-            Selection::Prefix(prefix) => {
-                let (mut names, mut after) = (Vec::new(), Some(String::new()));
-                while let Some(last) = after {
-                    let page = self.client.names(prefix, &last).await?;
-                    names.extend(page.names);
-                    after = page.next;
-                }
-                names
-            }
-        };
+        let mut names: Vec<String> = self.streams.names.iter().cloned().collect();
+        if let Some(prefix) = &self.streams.prefix {
+            names.extend(self.client.list(prefix).await?);
+        }
         for name in names {
             let Err(place) = self.known.binary_search(&name) else { continue };
             if self.known.len() == STREAMS_MAX {

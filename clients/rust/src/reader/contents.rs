@@ -2,6 +2,7 @@
 //! known, so a lost connection causes neither a gap nor a repetition.
 
 use std::collections::VecDeque;
+use std::fmt::{self, Debug, Formatter};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -11,6 +12,7 @@ use tokio::time::sleep;
 
 use super::live::{Live, LiveEvent, invalid, retry_pause};
 use crate::request::{Repeat, Request};
+use crate::stream::refuse_state;
 use crate::transport::Transport;
 use crate::{Error, Offset, Position, START};
 
@@ -110,7 +112,7 @@ impl Contents {
                 Source::Polls => Some(self.page(true).await?),
                 Source::Events(kind) => {
                     let (kind, path) = (*kind, format!("{}?{}&live=sse", self.path, self.position.query()));
-                    let connection = Box::new(Live::open(&self.transport, path).await?);
+                    let connection = Box::new(Live::open(&self.transport, path).await?.checked()?);
                     self.source = Source::Live { connection, events: VecDeque::new(), content: Bytes::new(), kind };
                     None
                 }
@@ -141,6 +143,10 @@ impl Contents {
                 }
             };
             if let Some(content) = next {
+                let is_empty = content.bytes.is_empty() || content.kind == ContentKind::Json && content.bytes == "[]";
+                if !is_empty && self.is_at(&content.next) {
+                    return Err(Error::stuck(content.next.known()));
+                }
                 self.position = Position::Offset(content.next.clone());
                 if content.is_end {
                     self.source = Source::End;
@@ -150,13 +156,21 @@ impl Contents {
         }
     }
 
+    fn is_at(&self, offset: &Offset) -> bool {
+        matches!(&self.position, Position::Offset(position) if position == offset)
+    }
+
     /// The next page; with `waits`, at the tail also one that is not there yet.
     async fn page(&mut self, waits: bool) -> Result<Content, Error> {
         let how = if waits { "live=long-poll".to_owned() } else { format!("limit={}", self.page_bytes) };
         let path = format!("{}?{}&{how}", self.path, self.position.query());
         let response = self.transport.send(&Request::new(Method::GET, path, Repeat::Read)).await?;
+        refuse_state(&response.headers)?;
         let kind = response.header("content-type").map_or(ContentKind::Binary, ContentKind::of);
         let (next, is_tail) = (response.next_offset()?, response.is("stream-up-to-date"));
+        if !is_tail && !waits && self.is_at(&next) {
+            return Err(Error::stuck(next.known()));
+        }
         let is_end = is_tail && response.is("stream-closed");
         if is_tail && !is_end && !waits {
             self.source = match (self.follows, kind) {
@@ -172,6 +186,12 @@ impl Contents {
             Position::Now => next.clone(),
         };
         Ok(Content { kind, bytes: response.body, offset, next, is_end })
+    }
+}
+
+impl Debug for Contents {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Contents").field("path", &self.path).field("position", &self.position).finish_non_exhaustive()
     }
 }
 

@@ -1,27 +1,27 @@
 //! Events of one stream, with their positions and times. Continues after lost connections where it was, and after trimmed messages
 //! at the newest snapshot.
 
+use std::fmt::{self, Debug, Formatter};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use bytes::BytesMut;
 use futures_util::stream::{StreamExt, try_unfold};
 use http::Method;
-use http_body_util::BodyExt;
-use hyper::body::Incoming;
 use serde_json::Value;
 use serde_json::value::RawValue;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::batches::Batches;
 use super::contents::{Content, ContentKind, Contents};
-use super::live::{Live, LiveEvent, PAUSE, SILENCE};
+use super::live::{EVENT_STREAM, Live, LiveEvent, PAUSE};
+use super::records::Records;
 use crate::error::code;
 use crate::event::record;
-use crate::request::{Repeat, Request, is, next_offset, text};
+use crate::request::{Repeat, Request, text};
+use crate::stream::{may_be_state, properties, refuse_state};
 use crate::transport::Transport;
-use crate::{Error, ErrorKind, Event, EventData, Offset, Position, snapshot};
+use crate::{Error, ErrorKind, Event, EventData, Offset, Position, Snapshot, snapshot};
 
 /// The type of a response with records. Servers without them ignore the parameter, and respond with the type of the stream.
 const RECORDS: &str = "application/x-ndjson";
@@ -89,6 +89,12 @@ impl Events {
     }
 }
 
+impl Debug for Events {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Events").finish_non_exhaustive()
+    }
+}
+
 impl futures_util::Stream for Events {
     type Item = Result<Event, Error>;
 
@@ -106,6 +112,10 @@ struct Reader {
     transport: Transport,
     plan: Plan,
     position: Position,
+    /// The offset at which the connection began.
+    requested: Option<Offset>,
+    /// The beginning of a trimmed stream, until the first event tells the caller that earlier ones are gone.
+    gap: Option<Offset>,
     /// Events that the server returns again, and that come before the position.
     skipped: u32,
     /// Events before the end that come after the last offset that the server knows.
@@ -140,7 +150,20 @@ impl Reader {
         let is_live = plan.follows && position == Position::Now;
         let waits_for_stream = plan.follows && !matches!(position, Position::Offset(_));
         let (attempts, snapshots, connection) = (0, 0, Connection::None);
-        Reader { transport, plan, position, skipped, last, is_live, waits_for_stream, attempts, snapshots, connection }
+        Reader {
+            transport,
+            plan,
+            position,
+            requested: None,
+            gap: None,
+            skipped,
+            last,
+            is_live,
+            waits_for_stream,
+            attempts,
+            snapshots,
+            connection,
+        }
     }
 
     /// The next events; `None` at the end.
@@ -148,7 +171,10 @@ impl Reader {
         while self.plan.limit != Some(0) {
             let read = match &mut self.connection {
                 Connection::End => return Ok(None),
-                Connection::None => self.connect().await.map(|()| Vec::new()),
+                Connection::None => match self.connect().await {
+                    Ok(Some(snapshot)) => return Ok(Some(vec![snapshot])),
+                    connected => connected.map(|_| Vec::new()),
+                },
                 Connection::Records(_) => self.records().await,
                 Connection::Live(_) => self.live().await,
                 Connection::Contents(contents) => match contents.next().await {
@@ -165,8 +191,10 @@ impl Reader {
                 },
             };
             let events = match read {
-                Err(error) if error.has_code(code::OFFSET_GONE) => vec![self.snapshot(error).await?],
-                read => self.accept(read?),
+                Err(error) if error.has_code(code::OFFSET_GONE) => {
+                    vec![self.snapshot(error.earliest_offset()).await?.ok_or(error)?]
+                }
+                read => self.accept(read?)?,
             };
             if !events.is_empty() {
                 return Ok(Some(events));
@@ -176,7 +204,15 @@ impl Reader {
     }
 
     /// Leaves out events before the position and after the end, and moves the position.
-    fn accept(&mut self, mut events: Vec<Event>) -> Vec<Event> {
+    fn accept(&mut self, mut events: Vec<Event>) -> Result<Vec<Event>, Error> {
+        if let Some(repeated) =
+            events.iter().find(|event| Some(&event.next) == self.requested.as_ref() && event.next.skipped() == 0)
+        {
+            return Err(Error::stuck(repeated.next.known()));
+        }
+        if let Some(first) = events.first_mut() {
+            first.after_trim = self.gap.take().is_some_and(|earliest| first.offset <= earliest);
+        }
         if let Some(last) = events.last() {
             self.position = (&last.next).into();
             (self.attempts, self.snapshots) = (0, 0);
@@ -200,57 +236,83 @@ impl Reader {
             events.truncate(usize::try_from(*limit).unwrap_or(usize::MAX));
             *limit -= events.len() as u64;
         }
-        events
+        Ok(events)
     }
 
-    async fn connect(&mut self) -> Result<(), Error> {
+    /// Opens the next connection, or returns the snapshot that replaces the beginning of the stream.
+    async fn connect(&mut self) -> Result<Option<Event>, Error> {
         self.attempts += 1;
         if self.attempts > 1 {
             sleep(PAUSE).await;
         }
-        let at = self.position.query();
-        if self.is_live {
-            // Only a stream that exists has a "now". Every record of one that is missing is new.
-            let is_now = self.position == Position::Now;
-            let wait = if self.waits_for_stream && !is_now { "&missing=wait" } else { "" };
-            let path = format!("{}?{at}&live=sse&format=records{wait}", self.plan.path);
-            self.connection = match Live::open(&self.transport, path).await {
-                Err(error)
-                    if is_now && (error.has_code(code::STREAM_NOT_FOUND) || error.has_code("bucket_not_found")) =>
-                {
-                    (self.attempts, self.position) = (0, Position::Start);
-                    return Ok(());
+        if may_be_state(&self.plan.path) {
+            match properties(&self.transport, &self.plan.path).await {
+                // The server would not wait for this stream, but send the state of another one.
+                Err(error) if error.has_code(code::STREAM_NOT_FOUND) && self.waits_for_stream => {
+                    (self.position, self.transport) = (Position::Start, self.transport.patient());
+                    return Ok(None);
                 }
-                live => Connection::Live(live?),
-            };
-            // The address is right, so a reader that follows a stream waits for the server however long it is away.
-            self.transport = self.transport.patient();
-            return Ok(());
+                found => drop(found?),
+            }
         }
+        self.requested = if let Position::Offset(offset) = &self.position { Some(offset.clone()) } else { None };
+        if self.is_live { self.connect_live().await.map(|()| None) } else { self.connect_records().await }
+    }
+
+    async fn connect_live(&mut self) -> Result<(), Error> {
+        // An event stream does not say that it begins after a trim, but it refuses this offset then.
+        let at = if self.position == Position::Start { Position::from(Offset::start()) } else { self.position.clone() };
+        // Only a stream that exists has a "now". Every record of one that is missing is new.
+        let is_now = at == Position::Now;
+        let wait = if self.waits_for_stream && !is_now { "&missing=wait" } else { "" };
+        let path = format!("{}?{}&live=sse&format=records{wait}", self.plan.path, at.query());
+        match Live::open(&self.transport, path).await {
+            Err(error) if is_now && (error.has_code(code::STREAM_NOT_FOUND) || error.has_code("bucket_not_found")) => {
+                (self.attempts, self.position) = (0, Position::Start);
+            }
+            Err(error) if error.has_code(code::OFFSET_GONE) && self.position == Position::Start => {
+                (self.attempts, self.is_live) = (0, false);
+            }
+            live => {
+                self.connection = Connection::Live(live?.checked()?);
+                // The address is right, so a reader that follows a stream waits for the server however long it is away.
+                self.transport = self.transport.patient();
+            }
+        }
+        Ok(())
+    }
+
+    async fn connect_records(&mut self) -> Result<Option<Event>, Error> {
         // The limit spares the server work. This library counts, too.
         let limit = self.plan.limit.map(|limit| format!("&limit={}", limit.saturating_add(self.skipped.into())));
-        let limit = limit.unwrap_or_default();
-        let path = format!("{}?{at}&format=records{limit}", self.plan.path);
+        let path = format!("{}?{}&format=records{}", self.plan.path, self.position.query(), limit.unwrap_or_default());
         let response = match self.transport.open(&Request::new(Method::GET, path, Repeat::Read)).await {
             Err(error) if error.has_code(code::STREAM_NOT_FOUND) && self.waits_for_stream => {
                 // Every record of a stream that does not exist yet is a new one.
                 (self.is_live, self.attempts, self.position) = (true, 0, Position::Start);
-                return Ok(());
+                return Ok(None);
             }
             response => response?,
         };
+        refuse_state(response.headers())?;
         self.waits_for_stream = false;
-        let headers = response.headers();
-        self.connection = if text(headers, "content-type").is_some_and(|value| value.starts_with(RECORDS)) {
-            let (next, is_tail) = (next_offset(headers)?, is(headers, "stream-up-to-date"));
-            let is_closed = is(headers, "stream-closed");
-            let (body, buffer) = (response.into_body(), BytesMut::new());
-            Connection::Records(Records { body, buffer, is_complete: false, next, is_tail, is_closed })
-        } else {
-            let kind = text(headers, "content-type").map_or(ContentKind::Binary, ContentKind::of);
-            self.contents(kind == ContentKind::Binary)?
+        if matches!(self.position, Position::Start | Position::Time(_)) {
+            self.gap = text(response.headers(), "stream-earliest-offset").map(Offset::from);
+        }
+        if self.position == Position::Start
+            && let Some(earliest) = self.gap.clone()
+            && let Some(snapshot) = self.snapshot(Some(earliest)).await?
+        {
+            return Ok(Some(snapshot));
+        }
+        self.connection = match text(response.headers(), "content-type") {
+            Some(media) if media.starts_with(RECORDS) => Connection::Records(Records::new(response)?),
+            Some(media) if media.starts_with(EVENT_STREAM) => {
+                return Err(Error::malformed("the server sent an event stream instead of records"));
+            }
+            media => self.contents(media.map_or(ContentKind::Binary, ContentKind::of) == ContentKind::Binary)?,
         };
-        Ok(())
+        Ok(None)
     }
 
     /// The next events of a response with records.
@@ -268,6 +330,9 @@ impl Reader {
             None if !records.is_complete => self.connection = Connection::None,
             None => {
                 let (next, is_tail, is_closed) = (records.next.clone(), records.is_tail, records.is_closed);
+                if !is_tail && self.requested.as_ref().is_some_and(|begin| begin.known() == next.known()) {
+                    return Err(Error::stuck(next.known()));
+                }
                 (self.position, self.attempts) = (next.into(), 0);
                 let is_end = is_tail && (is_closed || !self.plan.follows);
                 self.is_live = is_tail;
@@ -350,28 +415,32 @@ impl Reader {
             next: if index + 1 == count { content.next.clone() } else { begin.plus(index as u32 + 1) },
             time: None,
             data,
+            after_trim: false,
         };
         Ok(messages.into_iter().enumerate().map(event).collect())
     }
 
-    /// The newest snapshot, which replaces messages that were trimmed.
-    async fn snapshot(&mut self, gone: Error) -> Result<Event, Error> {
+    /// Continues at the newest snapshot, if it replaces all messages that were trimmed: those before `earliest`.
+    async fn snapshot(&mut self, earliest: Option<Offset>) -> Result<Option<Event>, Error> {
         self.snapshots += 1;
-        let found = match &self.plan.to {
-            _ if self.snapshots > SNAPSHOTS_MAX => None,
-            // A state after the end is not what the caller wants.
-            Some(Position::Offset(end)) => {
-                snapshot::read(&self.transport, &self.plan.path, None).await?.filter(|found| found.offset <= *end)
-            }
-            Some(Position::Start | Position::Time(_)) => None,
-            Some(Position::Now) | None => snapshot::read(&self.transport, &self.plan.path, None).await?,
+        let end = match &self.plan.to {
+            _ if self.snapshots > SNAPSHOTS_MAX => return Ok(None),
+            Some(Position::Start | Position::Time(_)) => return Ok(None),
+            Some(Position::Offset(end)) => Some(end),
+            Some(Position::Now) | None => None,
         };
-        let snapshot = found.ok_or(gone)?;
+        // A state after the end is not what the caller wants.
+        let fits = |found: &Snapshot| {
+            earliest.as_ref().is_none_or(|earliest| *earliest <= found.offset)
+                && end.is_none_or(|end| found.offset <= *end)
+        };
+        let found = snapshot::read(&self.transport, &self.plan.path, &Position::Now).await?;
+        let Some(snapshot) = found.filter(fits) else { return Ok(None) };
         let (offset, next) = (snapshot.offset.clone(), snapshot.offset.clone());
         (self.position, self.skipped, self.connection) = ((&next).into(), 0, Connection::None);
-        (self.attempts, self.plan.limit) = (0, self.plan.limit.map(|limit| limit - 1));
+        (self.attempts, self.gap, self.plan.limit) = (0, None, self.plan.limit.map(|limit| limit - 1));
         let (stream, data) = (self.plan.stream.clone(), EventData::Snapshot(snapshot));
-        Ok(Event { stream, offset, next, time: None, data })
+        Ok(Some(Event { stream, offset, next, time: None, data, after_trim: false }))
     }
 }
 
@@ -379,44 +448,6 @@ impl Reader {
 fn ends_within(plan: &Plan, content: &Content) -> bool {
     let Some(Position::Offset(end)) = &plan.to else { return false };
     content.offset.known() < end.known() && end.known() < content.next.known()
-}
-
-/// A response with one record on each line.
-struct Records {
-    body: Incoming,
-    buffer: BytesMut,
-    /// Whether the whole response was received.
-    is_complete: bool,
-    /// Where the stream continues after the whole response.
-    next: Offset,
-    is_tail: bool,
-    is_closed: bool,
-}
-
-impl Records {
-    /// The next events; `None` at the end of the response, or of the connection.
-    async fn read(&mut self, stream: &Arc<str>) -> Result<Option<Vec<Event>>, Error> {
-        loop {
-            let bytes = match timeout(SILENCE, self.body.frame()).await {
-                Ok(Some(Ok(frame))) => frame.into_data().unwrap_or_default(),
-                // The last line may have no line feed. A part of a record means that the connection was lost.
-                Ok(None) => {
-                    let rest = self.buffer.split().freeze();
-                    let last = record(&rest, stream);
-                    self.is_complete = rest.is_empty() || last.is_some();
-                    return Ok(last.map(|event| vec![event]));
-                }
-                Ok(Some(Err(_))) | Err(_) => return Ok(None),
-            };
-            self.buffer.extend_from_slice(&bytes);
-            let Some(end) = bytes.iter().rposition(|byte| *byte == b'\n') else { continue };
-            let lines = self.buffer.split_to(self.buffer.len() - bytes.len() + end + 1).freeze();
-            let lines =
-                lines.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()).map(|line| lines.slice_ref(line));
-            let events: Option<Vec<Event>> = lines.map(|line| record(&line, stream)).collect();
-            return events.map(Some).ok_or_else(|| Error::malformed("the server sent an invalid record"));
-        }
-    }
 }
 
 #[cfg(test)]

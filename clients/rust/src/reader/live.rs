@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use http::Method;
+use http::{Method, StatusCode};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use serde::Deserialize;
@@ -14,6 +14,8 @@ use crate::Error;
 use crate::request::{Repeat, Request, text};
 use crate::transport::Transport;
 
+/// The type of a response with server-sent events.
+pub(crate) const EVENT_STREAM: &str = "text/event-stream";
 /// A connection that is silent for this time is dead, since the server sends comments more often.
 pub(crate) const SILENCE: Duration = Duration::from_secs(45);
 /// Pause before a reconnect, if the last connection delivered nothing.
@@ -66,7 +68,12 @@ impl Live {
 
     /// Whether the response is an event stream. Servers that do not support a request may respond with something else.
     pub(crate) fn is_event_stream(&self) -> bool {
-        self.content_type.as_deref().is_some_and(|value| value.starts_with("text/event-stream"))
+        self.content_type.as_deref().is_some_and(|value| value.starts_with(EVENT_STREAM))
+    }
+
+    /// Fails unless the response is an event stream.
+    pub(crate) fn checked(self) -> Result<Live, Error> {
+        if self.is_event_stream() { Ok(self) } else { Err(Error::foreign(StatusCode::OK)) }
     }
 
     /// Whether the data of events is encoded.

@@ -1,20 +1,22 @@
 //! The lease of a worker: renewed while it works, and ended with what it has done.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{Stop, parsed, post};
-use crate::error::{Refusal, code};
+use crate::error::{Refusal, code, warn};
 use crate::request::Request;
 use crate::{Client, Error, Event, Offset};
 
 /// The lease is renewed this often during its time.
 const RENEWALS: u32 = 3;
+/// How often a worker whose lease is over looks whether a renewal in flight has succeeded.
+const RECHECK: Duration = Duration::from_millis(10);
 /// The lease has ended, or a stream was deleted and is another one now. A new claim helps.
 const ENDED: [&str; 4] = ["FENCED", "TOKEN_EXPIRED", "TOKEN_INVALID", "INVALID_OFFSET"];
 
@@ -58,12 +60,15 @@ struct Progress {
     done: BTreeMap<String, Offset>,
     /// When the server may end the lease.
     end: Instant,
+    /// The stream and the offset of the message that the handler has.
+    handling: Option<(Arc<str>, Offset)>,
 }
 
 impl<'a> Lease<'a> {
     /// `since` is a time before the claim.
     pub(super) fn new(client: &'a Client, path: &'a str, claim: Claim, since: Instant) -> Lease<'a> {
-        let progress = Progress { done: BTreeMap::new(), end: since + Duration::from_millis(claim.lease_ttl_ms) };
+        let end = since + Duration::from_millis(claim.lease_ttl_ms);
+        let progress = Progress { done: BTreeMap::new(), end, handling: None };
         Lease { client, path, claim, progress: Mutex::new(progress) }
     }
 
@@ -85,6 +90,7 @@ impl<'a> Lease<'a> {
         let handled = tokio::select! {
             handled = self.handle(handler, stop) => handled,
             () = self.renew() => {
+                self.warn_if_late();
                 // The server may still count the lease, for example if a stream was deleted.
                 self.progress().done.clear();
                 self.release().await;
@@ -109,7 +115,7 @@ impl<'a> Lease<'a> {
         E: From<Error>,
     {
         for link in self.claim.streams.iter().filter(|link| link.has_pending) {
-            let mut from = link.acked_offset.clone();
+            let (mut from, mut after_trim) = (link.acked_offset.clone(), false);
             'reading: while from < link.tail_offset {
                 let mut events = self.client.stream(&link.path).read(&from).to(&link.tail_offset);
                 while let Some(event) = events.next().await {
@@ -118,14 +124,20 @@ impl<'a> Lease<'a> {
                     }
                     match event {
                         Ok(event) => {
+                            // Another worker may have this message by now. The renewal ends this work, or the lease is extended.
+                            while self.is_over() {
+                                sleep(RECHECK).await;
+                            }
                             from = event.next.clone();
-                            handler(event).await?;
+                            self.progress().handling = Some((event.stream.clone(), event.offset.clone()));
+                            handler(Event { after_trim: std::mem::take(&mut after_trim), ..event }).await?;
+                            self.warn_if_late();
                             self.progress().done.insert(link.path.clone(), from.clone());
                         }
                         // Without a snapshot, the rest of the stream is what there is.
                         Err(error) if error.has_code(code::OFFSET_GONE) => match error.earliest_offset() {
                             Some(earliest) if earliest > from => {
-                                from = earliest;
+                                (from, after_trim) = (earliest, true);
                                 continue 'reading;
                             }
                             _ => return Err(error.into()),
@@ -142,6 +154,22 @@ impl<'a> Lease<'a> {
             }
         }
         Ok(!stop.is_complete())
+    }
+
+    fn is_over(&self) -> bool {
+        Instant::now() >= self.progress().end
+    }
+
+    /// Ends the call of the handler, with a warning if it has outlasted the lease.
+    fn warn_if_late(&self) {
+        let handling = self.progress().handling.take();
+        if let Some((stream, offset)) = handling.filter(|_| self.is_over()) {
+            warn(&format!(
+                "the handler of the message at {offset} of {stream} has outlasted the lease of {} ms, so the message may come \
+                 again: move blocking work to another thread, or lengthen the lease",
+                self.claim.lease_ttl_ms
+            ));
+        }
     }
 
     /// Renews the lease until it is lost.

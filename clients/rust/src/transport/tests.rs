@@ -4,11 +4,8 @@ use http::{HeaderMap, HeaderName, StatusCode};
 use serde_json::Value;
 
 use super::*;
-
-fn vectors() -> Value {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../testing/vectors/retries.json");
-    serde_json::from_str(&std::fs::read_to_string(path).expect("the cases")).expect("JSON")
-}
+use crate::scripted::{Scripted, described, error, response, vectors};
+use crate::{Offset, Position, Settings};
 
 fn failure(failure: &Value) -> AttemptError {
     match failure.as_str() {
@@ -30,13 +27,13 @@ fn failure(failure: &Value) -> AttemptError {
 fn transport() -> Transport {
     let tls = tls::TlsFiles::default().config(false).expect("no certificates");
     let options = Options { tls, tokens: Tokens::None, patience: Duration::MAX, first_patience: Duration::ZERO };
-    Transport::new("http://127.0.0.1:1".to_owned(), options)
+    Transport::new(Address { url: "http://127.0.0.1:1".to_owned(), bucket: None }, options)
 }
 
 #[test]
 fn retries_only_if_that_is_safe() {
     let transport = transport();
-    let vectors = vectors();
+    let vectors = vectors("retries");
     let cases = vectors["cases"].as_array().expect("cases");
     assert!(!cases.is_empty());
     for case in cases {
@@ -63,7 +60,7 @@ fn retries_only_if_that_is_safe() {
 
 #[test]
 fn the_backoff_grows_up_to_a_limit() {
-    for case in vectors()["backoff"].as_array().expect("cases") {
+    for case in vectors("retries")["backoff"].as_array().expect("cases") {
         let number = |name: &str| case[name].as_u64().expect("a number");
         let retries = u32::try_from(number("retries")).expect("it is small");
         let limits = Duration::from_millis(number("min_ms"))..=Duration::from_millis(number("max_ms"));
@@ -80,4 +77,68 @@ fn a_server_that_never_responded_may_be_a_wrong_address() {
     assert_eq!(transport.patience_after(&AttemptError::Lost(String::new())), Duration::MAX);
     transport.shared.has_responded.store(true, Ordering::Relaxed);
     assert_eq!(transport.patience_after(&unreachable), Duration::MAX);
+}
+
+#[tokio::test]
+async fn a_refusal_after_a_lost_response_may_hide_a_stored_append() {
+    let cases = [(409, "stream_closed", true), (403, "forbidden", true), (412, "offset_mismatch", false)];
+    for (status, code, may_be_applied) in cases {
+        let server = Scripted::start([String::new(), error(status, code)]).await;
+        let refused = server.client.stream("a").append(&1).await.expect_err("a refusal");
+        assert_eq!((refused.code(), refused.may_be_applied()), (Some(code), may_be_applied));
+    }
+}
+
+#[tokio::test]
+async fn an_error_response_that_breaks_off_is_requested_again() {
+    let whole = error(404, "stream_not_found");
+    let server = Scripted::start([whole[..whole.len() - 10].to_owned(), whole]).await;
+    assert!(!server.client.stream("a").delete().await.expect("it is missing"));
+}
+
+async fn perform(client: &crate::Client, name: &str, operation: &str) -> Result<(), Error> {
+    let stream = client.stream(name);
+    match operation {
+        "append" => stream.append(&1).await.map(drop),
+        "create" => stream.create(&Settings::default()).await.map(drop),
+        "info" => stream.info().await.map(drop),
+        "read" => stream.read(Position::Start).next().await.transpose().map(drop),
+        "follow" => stream.follow(Position::Start).next().await.transpose().map(drop),
+        "follow_now" => stream.follow(Position::Now).next().await.transpose().map(drop),
+        "trim" => stream.trim(&Offset::start()).await.map(drop),
+        "delete" => stream.delete().await.map(drop),
+        "snapshot" => stream.snapshot().await.map(drop),
+        "list" => client.list("").await.map(drop),
+        operation => panic!("{operation}"),
+    }
+}
+
+#[tokio::test]
+async fn foreign_and_malformed_responses_are_errors() {
+    for case in vectors("responses")["cases"].as_array().expect("cases") {
+        let name = if case["code"] == "stream_not_found" { "run/8/state" } else { "a" };
+        for operation in case["operations"].as_array().expect("a list") {
+            // Further requests get another error.
+            let server = Scripted::start(vec![described(&case["response"]); 4]).await;
+            let failed = perform(&server.client, name, operation.as_str().expect("text")).await;
+            assert_eq!(failed.expect_err("an error").code(), case["code"].as_str(), "{operation} of {}", case["name"]);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_server_that_accepts_everything_is_no_gateway() {
+    for operation in ["delete", "trim", "follow_now"] {
+        let server = Scripted::start([response(200, &["content-type: application/json"], "{}")]).await;
+        let failed = perform(&server.client, "a", operation).await.expect_err("an error");
+        assert_eq!(failed.kind(), ErrorKind::Foreign, "{operation}");
+    }
+}
+
+#[tokio::test]
+async fn an_error_is_debugged_without_headers() {
+    let body = r#"{"error":{"code":"forbidden","message":"no","retry":"no"}}"#;
+    let server = Scripted::start([response(403, &["x-header: 1"], body)]).await;
+    let refused = server.client.stream("a").close().await.expect_err("a refusal");
+    assert_eq!(format!("{refused:?}"), "Refused: no (forbidden)");
 }

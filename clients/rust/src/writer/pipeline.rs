@@ -2,7 +2,6 @@
 //! are always the first ones.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesOrdered, StreamExt};
@@ -31,13 +30,7 @@ pub(super) trait Target: Send + 'static {
 }
 
 /// Sends batches until the queue ends, or one could not be stored.
-pub(super) async fn run(mut target: impl Target, queue: Arc<Queue>) {
-    if let Err(error) = send_all(&mut target, &queue).await {
-        queue.fail(error);
-    }
-}
-
-async fn send_all(target: &mut impl Target, queue: &Queue) -> Result<(), Error> {
+pub(super) async fn send_all(mut target: impl Target, queue: &Queue) -> Result<(), Error> {
     // Batches that were sent, or must be sent again. `number` is that of the first one.
     let (mut sent, mut number) = (VecDeque::<Batch>::new(), 0);
     let mut in_flight = FuturesOrdered::new();

@@ -10,8 +10,10 @@ use super::queue::Batch;
 use crate::error::code;
 use crate::request::{Repeat, Request};
 use crate::transport::Transport;
-use crate::{ContentKind, Error, Offset};
+use crate::{ContentKind, Error, Offset, Stream};
 
+/// The longest producer id.
+const NAME_BYTES_MAX: usize = 256;
 /// The largest epoch and number of an append.
 const NUMBER_MAX: u64 = (1 << 53) - 1;
 /// An instance draws its epoch from this many epochs after the current one, so that instances that start together have different
@@ -30,6 +32,7 @@ const EXPECTED: &str = "producer-expected-seq";
 
 /// One instance of a producer of one stream.
 pub(super) struct Producer {
+    stream: Stream,
     transport: Transport,
     path: String,
     content_type: String,
@@ -41,19 +44,26 @@ pub(super) struct Producer {
     epoch: u64,
     /// Epochs that were drawn since an append was stored.
     claims: u32,
+    has_stored: bool,
 }
 
 impl Producer {
-    pub(super) fn new(
-        transport: Transport,
-        path: String,
-        content_type: String,
-        name: Option<String>,
-        creates: bool,
-    ) -> Producer {
+    pub(super) fn new(stream: Stream, content_type: String, name: Option<String>, creates: bool) -> Producer {
         let is_shared = name.is_some();
         let name = name.unwrap_or_else(|| format!("ursula-{:032x}", rand::random::<u128>()));
-        Producer { transport, path, content_type, name, is_shared, creates, epoch: 0, claims: 0 }
+        let (transport, path) = (stream.transport().clone(), stream.path());
+        Producer {
+            stream,
+            transport,
+            path,
+            content_type,
+            name,
+            is_shared,
+            creates,
+            epoch: 0,
+            claims: 0,
+            has_stored: false,
+        }
     }
 
     /// Whether the producer may continue after a refusal of an append that was certainly not stored.
@@ -75,10 +85,10 @@ impl Producer {
         if let Some(refusal) = refusal
             && !self.may_continue(&refusal)
         {
-            return Err(refusal);
+            return Err(self.explained(refusal));
         }
         if is_missing {
-            self.create().await?;
+            self.stream.create_missing(&self.content_type).await?;
         }
         self.claims += 1;
         if !self.is_shared {
@@ -88,22 +98,12 @@ impl Producer {
         match self.draw().await {
             // Instances that find no stream at the same time need different epochs, too.
             Err(error) if error.has_code(code::STREAM_NOT_FOUND) && std::mem::take(&mut self.creates) => {
-                self.create().await?;
+                self.stream.create_missing(&self.content_type).await?;
                 self.draw().await
             }
             // The append gets the same error, unless it is not needed.
             Err(error) if error.has_code(code::STREAM_CLOSED) => Ok(()),
             drawn => drawn,
-        }
-    }
-
-    async fn create(&self) -> Result<(), Error> {
-        let mut request = Request::new(Method::PUT, self.path.clone(), Repeat::Idempotent);
-        request.headers = vec![("content-type", self.content_type.clone())];
-        match self.transport.send(&request).await {
-            // Another client was faster. If its stream has another type, the append is refused.
-            Err(error) if error.has_code("stream_exists") => Ok(()),
-            created => created.map(drop),
         }
     }
 
@@ -127,15 +127,47 @@ impl Producer {
     }
 
     fn request(&self, repeat: Repeat, epoch: u64, number: u64) -> Request {
-        let mut request = Request::new(Method::POST, self.path.clone(), repeat);
-        request.headers = vec![
-            ("producer-id", self.name.clone()),
-            (EPOCH, epoch.to_string()),
-            ("producer-seq", number.to_string()),
-            ("content-type", self.content_type.clone()),
-        ];
-        request
+        producer_request(&self.path, &self.content_type, &self.name, repeat, (epoch, number))
     }
+
+    /// The refusal with advice for the user of a writer. That of the server is for a program that numbers its appends itself.
+    fn explained(&self, refusal: Error) -> Error {
+        let is_gone = [code::STREAM_NOT_FOUND, code::STREAM_GONE, code::GAP].iter().any(|code| refusal.has_code(code));
+        if !is_gone || !self.has_stored {
+            return refusal;
+        }
+        let name = self.stream.name();
+        refusal.reworded(&format!(
+            "the stream {name} was deleted or has expired since this writer began: open a new writer"
+        ))
+    }
+}
+
+/// An append without its body, with the epoch and the number of a producer.
+pub(crate) fn producer_request(
+    path: &str,
+    content_type: &str,
+    name: &str,
+    repeat: Repeat,
+    (epoch, number): (u64, u64),
+) -> Request {
+    let mut request = Request::new(Method::POST, path.to_owned(), repeat);
+    request.headers = vec![
+        ("producer-id", name.to_owned()),
+        (EPOCH, epoch.to_string()),
+        ("producer-seq", number.to_string()),
+        ("content-type", content_type.to_owned()),
+    ];
+    request
+}
+
+/// Checks that a name can be a producer id.
+pub(super) fn check_name(name: &str) -> Result<(), Error> {
+    if name.trim().is_empty() || name.len() > NAME_BYTES_MAX || !name.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
+        let rule = format!("1 to {NAME_BYTES_MAX} printable characters of ASCII");
+        return Err(Error::invalid(format!("{name:?} cannot be the name of a writer, which has {rule}")));
+    }
+    Ok(())
 }
 
 impl Target for Producer {
@@ -154,7 +186,7 @@ impl Target for Producer {
     }
 
     fn window(&mut self) -> BoxFuture<'_, usize> {
-        (self.claims, self.creates) = (0, false);
+        (self.claims, self.creates, self.has_stored) = (0, false, true);
         async {
             if !self.transport.keeps_order()
                 && let Some(in_order) = self.transport.in_order(&self.path).await

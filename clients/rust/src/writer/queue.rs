@@ -4,14 +4,17 @@ use std::collections::VecDeque;
 use std::fmt::{self, Debug, Formatter};
 use std::mem::take;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use bytes::{Bytes, BytesMut};
+use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
-use super::Progress;
-use super::pipeline::{self, Target};
-use crate::{APPEND_BYTES_MAX, Error, Offset};
+use super::pipeline::Target;
+use super::{Progress, task};
+use crate::error::warn;
+use crate::message::Encoded;
+use crate::{Error, Offset};
 
 /// A batch of this size gets no more messages.
 const BATCH_BYTES: usize = 256 << 10;
@@ -23,10 +26,32 @@ const APPEND_OVERHEAD: usize = 256;
 pub(super) enum Form {
     /// An array with many messages.
     Messages,
+    /// An array with the messages of one call.
+    Message,
     /// Texts one after the other.
     Text,
-    /// Each message is a record.
+    /// Each call is a record.
     Records,
+}
+
+impl Form {
+    fn is_json(self) -> bool {
+        matches!(self, Form::Messages | Form::Message)
+    }
+
+    fn joins(self) -> bool {
+        matches!(self, Form::Messages | Form::Text)
+    }
+}
+
+/// The writer that a queue belongs to.
+#[derive(Default)]
+pub(super) struct Owner {
+    pub(super) stream: String,
+    /// The server, the stream and the name of a writer that has one.
+    pub(super) identity: Option<String>,
+    /// Whether a failure that no call has returned goes to standard error.
+    pub(super) warns: bool,
 }
 
 /// The content of one append.
@@ -47,12 +72,16 @@ struct Building {
     closes: bool,
 }
 
-type Start = Box<dyn FnOnce(Arc<Queue>) + Send>;
+type Start = Box<dyn FnOnce(&Handle, Arc<Queue>) + Send>;
 
 /// The queue of one writer.
 pub(super) struct Queue {
     form: Form,
     bytes_max: usize,
+    pub(super) owner: Owner,
+    /// Starts the task with the first message, when a runtime is there.
+    start: Mutex<Option<Start>>,
+    runtime: OnceLock<Handle>,
     state: Mutex<State>,
     /// Wakes the pipeline.
     input: Notify,
@@ -61,8 +90,6 @@ pub(super) struct Queue {
 }
 
 struct State {
-    /// Starts the pipeline with the first message, when a runtime is there.
-    start: Option<Start>,
     waiting: VecDeque<Building>,
     /// Bytes of waiting messages and of those in flight.
     bytes: usize,
@@ -75,7 +102,23 @@ struct State {
     /// Whether an append will close the stream, and whether it is stored.
     is_closing: bool,
     is_closed: bool,
+    /// Whether the task sends nothing more.
+    is_stopped: bool,
     failure: Option<Error>,
+    /// Whether a call has returned the failure, or a warning has named it.
+    is_reported: bool,
+}
+
+impl State {
+    /// The failure, for a caller that passes it on.
+    fn report(&mut self) -> Option<Error> {
+        self.is_reported |= self.failure.is_some();
+        self.failure.clone()
+    }
+
+    fn has_unstored(&self) -> bool {
+        self.progress.messages < self.appended || self.is_closing != self.is_closed
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -96,10 +139,9 @@ pub(super) enum Next {
 
 impl Queue {
     /// A queue whose messages are sent to `target`.
-    pub(super) fn new(form: Form, bytes_max: usize, target: impl Target) -> Arc<Queue> {
-        let start = |queue| drop(tokio::spawn(pipeline::run(target, queue)));
+    pub(super) fn new(form: Form, bytes_max: usize, owner: Owner, target: impl Target) -> Arc<Queue> {
+        let start: Start = Box::new(|runtime, queue| task::start(runtime, target, queue));
         let state = State {
-            start: Some(Box::new(start)),
             waiting: VecDeque::new(),
             bytes: 0,
             appended: 0,
@@ -108,84 +150,99 @@ impl Queue {
             is_ended: false,
             is_closing: false,
             is_closed: false,
+            is_stopped: false,
             failure: None,
+            is_reported: false,
         };
+        let (start, runtime) = (Mutex::new(Some(start)), OnceLock::new());
         let (state, input, changed) = (Mutex::new(state), Notify::new(), Notify::new());
-        Arc::new(Queue { form, bytes_max, state, input, changed })
+        Arc::new(Queue { form, bytes_max, owner, start, runtime, state, input, changed })
     }
 
-    /// The largest message.
-    pub(super) fn message_bytes_max(&self) -> usize {
-        // An array has two brackets.
-        if self.form == Form::Messages { APPEND_BYTES_MAX - 2 } else { APPEND_BYTES_MAX }
-    }
-
-    /// Adds a message when there is room. With `closes`, the append that contains it closes the stream.
-    pub(super) async fn push(self: &Arc<Queue>, message: Bytes, closes: bool) -> Result<(), Error> {
+    /// Adds messages to one batch when there is room. With `closes`, the append that contains them closes the stream.
+    pub(super) async fn push(self: &Arc<Queue>, messages: Encoded, closes: bool) -> Result<(), Error> {
         // Callers that never wait would keep the pipeline from running.
         tokio::task::coop::consume_budget().await;
+        if self.runtime.get().is_none() {
+            self.start()?;
+        }
         self.until(|state| {
-            // One message is accepted in any case, however large it is.
-            (state.bytes < self.bytes_max).then(|| self.add(state, &message, closes))
+            // An empty queue accepts messages in any case, however large they are.
+            let has_room = state.bytes == 0 || state.bytes < self.bytes_max;
+            state.report().map(Err).or_else(|| has_room.then(|| self.add(state, &messages, closes)).map(Ok))
         })
-        .await
+        .await?
+    }
+
+    fn start(self: &Arc<Queue>) -> Result<(), Error> {
+        let runtime = Handle::try_current().map_err(|_| Error::invalid("a writer needs a runtime of tokio"))?;
+        let start = self.start.lock().unwrap_or_else(PoisonError::into_inner).take();
+        if let Some(start) = start {
+            start(self.runtime.get_or_init(|| runtime), self.clone());
+        }
+        Ok(())
     }
 
     /// Waits until everything that was appended is stored.
-    pub(super) async fn flush(self: &Arc<Queue>) -> Result<Progress, Error> {
+    pub(super) async fn flush(&self) -> Result<Progress, Error> {
         let appended = self.lock().appended;
         self.until(|state| {
             let is_done = state.progress.messages >= appended && state.is_closing == state.is_closed;
-            is_done.then(|| state.progress.clone())
+            // The end of the runtime is no failure of a writer that has stored everything.
+            let is_whole = is_done && state.progress.messages == state.appended;
+            let failure = if is_whole { None } else { state.report() };
+            failure.map(Err).or_else(|| is_done.then(|| Ok(state.progress.clone())))
         })
-        .await
+        .await?
     }
 
-    pub(super) async fn failure(self: &Arc<Queue>) -> Error {
-        match self.until(|_| None::<()>).await {
-            Err(error) => error,
-            Ok(()) => unreachable!("it waits for nothing else"),
-        }
+    pub(super) async fn failure(&self) -> Error {
+        self.until(State::report).await.unwrap_or_else(|stalled| stalled)
+    }
+
+    /// Waits until the task sends nothing more.
+    pub(super) async fn stopped(&self) {
+        // A task whose runtime does not run is fenced, and reports its loss itself.
+        let _ = self.until(|state| state.is_stopped.then_some(())).await;
+    }
+
+    pub(super) fn is_ended(&self) -> bool {
+        self.lock().is_ended
     }
 
     pub(super) fn progress(&self) -> Progress {
         self.lock().progress.clone()
     }
 
-    /// There will be no more messages.
+    /// There will be no more messages, and no call that could return an error.
     pub(super) fn end(&self) {
         self.lock().is_ended = true;
         self.input.notify_one();
+        self.warn();
     }
 
-    /// Waits until `done` returns something, or a message could not be stored.
-    async fn until<T>(self: &Arc<Queue>, mut done: impl FnMut(&mut State) -> Option<T>) -> Result<T, Error> {
-        let mut look = || {
-            let mut state = self.lock();
-            match &state.failure {
-                Some(error) => Some(Err(error.clone())),
-                None => done(&mut state).map(Ok),
-            }
-        };
+    /// Waits until `done` returns something. Fails if the runtime of the task does not run.
+    async fn until<T>(&self, mut done: impl FnMut(&mut State) -> Option<T>) -> Result<T, Error> {
+        let mut look = || done(&mut self.lock());
         if let Some(result) = look() {
-            return result;
+            return Ok(result);
         }
         loop {
             let mut changed = pin!(self.changed.notified());
             // From here on no change is missed.
             changed.as_mut().enable();
             if let Some(result) = look() {
-                return result;
+                return Ok(result);
             }
-            changed.await;
+            tokio::select! {
+                () = changed => {}
+                error = task::stalled(self.runtime.get()) => return Err(error),
+            }
         }
     }
 
-    fn add(self: &Arc<Queue>, state: &mut State, message: &Bytes, closes: bool) {
-        if let Some(start) = state.start.take() {
-            start(self.clone());
-        }
-        let joins = self.form != Form::Records || message.is_empty();
+    fn add(&self, state: &mut State, Encoded { bytes: message, count }: &Encoded, closes: bool) {
+        let joins = self.form.joins() || message.is_empty();
         let has_room = |last: &&mut Building| joins && !last.is_full && last.body.len() + message.len() <= BATCH_BYTES;
         if state.waiting.back_mut().filter(has_room).is_none() {
             if let Some(last) = state.waiting.back_mut() {
@@ -195,17 +252,18 @@ impl Queue {
             state.bytes += APPEND_OVERHEAD;
         }
         let Some(batch) = state.waiting.back_mut() else { return };
+        let before = batch.body.len();
         if !message.is_empty() {
-            if self.form == Form::Messages {
+            if self.form.is_json() {
                 batch.body.extend_from_slice(if batch.messages == 0 { b"[" } else { b"," });
             }
             batch.body.extend_from_slice(message);
-            batch.messages += 1;
-            state.appended += 1;
-            state.bytes += message.len();
+            batch.messages += count;
+            state.appended += count;
         }
+        state.bytes += batch.body.len() - before;
         (batch.closes, state.is_closing) = (closes, closes);
-        batch.is_full = closes || self.form == Form::Records || batch.body.len() >= BATCH_BYTES;
+        batch.is_full = closes || !self.form.joins() || batch.body.len() >= BATCH_BYTES;
         let is_wanted = match state.wanted {
             Wanted::Nothing => false,
             Wanted::FullBatch => batch.is_full || state.waiting.len() > 1,
@@ -225,7 +283,7 @@ impl Queue {
         match state.waiting.front_mut().filter(can_go).map(take) {
             Some(Building { mut body, messages, closes, .. }) => {
                 state.waiting.pop_front();
-                if self.form == Form::Messages && messages > 0 {
+                if self.form.is_json() && messages > 0 {
                     body.extend_from_slice(b"]");
                 }
                 Next::Batch(Batch { body: body.freeze(), messages, closes })
@@ -246,9 +304,9 @@ impl Queue {
     /// Notes that a batch is stored.
     pub(super) fn stored(&self, batch: &Batch, next: Offset) {
         let mut state = self.lock();
-        let brackets = if self.form == Form::Messages { batch.messages as usize + 1 } else { 0 };
-        let bytes = if batch.messages > 0 { batch.body.len() - brackets } else { 0 };
-        state.bytes -= bytes + APPEND_OVERHEAD;
+        // The closing bracket was added after the bytes were counted.
+        let bracket = usize::from(self.form.is_json() && batch.messages > 0);
+        state.bytes -= batch.body.len() - bracket + APPEND_OVERHEAD;
         state.progress.messages += batch.messages;
         state.progress.next = Some(next);
         state.is_closed |= batch.closes;
@@ -256,13 +314,51 @@ impl Queue {
         self.changed.notify_waiters();
     }
 
-    /// Notes that a batch was not stored. Nothing more is sent.
+    /// Refuses all further messages.
     pub(super) fn fail(&self, error: Error) {
         let mut state = self.lock();
         state.waiting = VecDeque::new();
-        state.failure = Some(error);
-        drop(state);
+        state.failure.get_or_insert(error);
+    }
+
+    /// Notes that the task has sent everything, or that a batch was not stored.
+    pub(super) fn stop(&self, failure: Option<Error>) {
+        failure.into_iter().for_each(|error| self.fail(error));
+        self.lock().is_stopped = true;
         self.changed.notify_waiters();
+        if self.is_ended() {
+            self.warn();
+        }
+    }
+
+    /// Notes that the task is gone. Unless it has stopped before, its runtime has ended, and the program may end next.
+    pub(super) fn abandon(&self) {
+        let (is_stopped, has_unstored) = {
+            let state = self.lock();
+            (state.is_stopped, state.has_unstored())
+        };
+        if !is_stopped {
+            let error =
+                Error::invalid("the runtime of the writer has ended: flush a writer before, and use it in one runtime");
+            self.stop(Some(if has_unstored { error.uncertain() } else { error }));
+            self.warn();
+        }
+    }
+
+    /// Reports a failure that no call has returned.
+    fn warn(&self) {
+        let mut state = self.lock();
+        if !self.owner.warns || state.is_reported || !state.has_unstored() {
+            return;
+        }
+        let Some(error) = state.report() else { return };
+        let (stored, appended) = (state.progress.messages, state.appended);
+        let what = match appended - stored {
+            0 => "the close".to_owned(),
+            unstored => format!("{unstored} of {appended} messages"),
+        };
+        drop(state);
+        warn(&format!("the server has not confirmed {what} of a writer of {}: {error}", self.owner.stream));
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

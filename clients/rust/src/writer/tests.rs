@@ -1,6 +1,7 @@
 //! Messages that a writer refuses before it sends anything.
 
 use super::*;
+use crate::message::{LEVELS_MAX, levels};
 use crate::{APPEND_BYTES_MAX, Client};
 
 fn writer(options: WriterOptions) -> Writer {
@@ -33,4 +34,19 @@ async fn only_json_streams_have_messages() {
 fn brackets_in_strings_are_no_levels() {
     assert_eq!(levels(br#"{"a[[\"[":["\\",{}]}"#), 3);
     assert_eq!(levels(b"12"), 0);
+}
+
+#[tokio::test]
+async fn a_name_that_cannot_be_sent_is_named() {
+    for name in ["Zo\u{eb}", "", "a\nb", &"x".repeat(257)] {
+        let refused = writer(WriterOptions::default().name(name)).append(&1).await.expect_err("no name");
+        assert!(refused.message().contains("cannot be the name of a writer"), "{refused}");
+    }
+}
+
+#[test]
+fn a_writer_without_a_runtime_is_an_error() {
+    let writer = writer(WriterOptions::default());
+    let appended = futures_util::FutureExt::now_or_never(writer.append(&1)).expect("an answer");
+    assert!(appended.expect_err("no runtime").message().contains("needs a runtime"));
 }

@@ -7,6 +7,8 @@ use super::*;
 use crate::scripted::{Scripted, error, events, record, records, response};
 use crate::{Client, time};
 
+const FROM_START: &str = "GET a?offset=0000000000000000_0000000000000000&live=sse&format=records&missing=wait";
+
 /// The data and the positions of all events.
 async fn read(events: Events) -> Result<Vec<String>, Error> {
     let text = |event: &Event| match &event.data {
@@ -65,7 +67,7 @@ async fn waits_for_a_missing_stream() {
     let live = events(2, &[("data", record(1, "1")), control(2, true)]);
     let server = Scripted::start([error(404, "stream_not_found"), live]).await;
     assert_eq!(read(server.client.stream("a").follow(Position::Start)).await.expect("events"), ["1..2 1"]);
-    assert_eq!(server.requests()[1], "GET a?offset=-1&live=sse&format=records&missing=wait");
+    assert_eq!(server.requests()[1], FROM_START);
     let server = Scripted::start([error(404, "stream_not_found")]).await;
     let failed = read(server.client.stream("a").follow(Offset::from("1"))).await.expect_err("it existed");
     assert_eq!(failed.code(), Some("stream_not_found"));
@@ -149,6 +151,37 @@ async fn follows_a_stream_that_is_missing_now_from_its_start() {
     let live = events(2, &[("data", record(1, "1")), control(2, true)]);
     let server = Scripted::start([error(404, "stream_not_found"), live]).await;
     assert_eq!(read(server.client.stream("a").follow(Position::Now)).await.expect("events"), ["1..2 1"]);
-    let expected = ["GET a?offset=now&live=sse&format=records", "GET a?offset=-1&live=sse&format=records&missing=wait"];
+    let expected = ["GET a?offset=now&live=sse&format=records", FROM_START];
     assert_eq!(server.requests(), expected);
+}
+
+#[tokio::test]
+async fn a_server_that_repeats_itself_is_an_error() {
+    let again = records(1, &["1"]).replace("stream-up-to-date: true\r\n", "");
+    let server = Scripted::start(vec![again; 3]).await;
+    let mut events = server.client.stream("a").read(Position::Start);
+    assert_eq!(format!("{events:?}"), "Events { .. }");
+    assert_eq!(events.next().await.expect("an event").expect("no error").json::<u32>().expect("a number"), 1);
+    assert_eq!(events.next().await.expect("an end").expect_err("a repetition").code(), Some("malformed_response"));
+
+    let server = Scripted::start([page("text/plain", 9, "a")]).await;
+    let repeated = server.client.stream("a").contents(Offset::from("9")).next().await;
+    assert_eq!(repeated.expect_err("a repetition").code(), Some("malformed_response"));
+}
+
+#[tokio::test]
+async fn tells_of_a_trim_of_the_stream_that_it_waited_for() {
+    let trimmed = records(5, &["5"]).replacen("connection", "stream-earliest-offset: 5\r\nconnection", 1);
+    let script = [error(404, "stream_not_found"), error(410, "offset_gone"), trimmed, error(404, "snapshot_not_found")];
+    let server = Scripted::start(script).await;
+    let first = server.client.stream("a").follow(Position::Start).next().await.expect("an event").expect("no error");
+    assert!(first.after_trim);
+}
+
+#[tokio::test]
+async fn a_snapshot_that_ends_before_the_beginning_replaces_nothing() {
+    let gone = error(410, "offset_gone").replacen("connection", "stream-earliest-offset: 8\r\nconnection", 1);
+    let server = Scripted::start([gone, response(200, &["stream-snapshot-offset: 7"], "{}")]).await;
+    let first = server.client.stream("a").read(Offset::from("4")).next().await.expect("an end");
+    assert_eq!(first.expect_err("a gap").code(), Some("offset_gone"));
 }

@@ -1,16 +1,17 @@
 //! Order, batches and epochs, when appends arrive out of order or are refused.
 
 use std::future::{pending, poll_fn, ready};
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::task::Poll;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
 use http::{HeaderMap, StatusCode};
 
-use super::super::queue::Form;
+use super::super::queue::{Form, Owner};
 use super::*;
 use crate::error::{Refusal, Retry};
+use crate::message::Encoded;
 
 /// A server that stores the appends of a producer, and refuses a number that is too high.
 #[derive(Default)]
@@ -94,12 +95,16 @@ impl Target for Shared {
     }
 }
 
+fn one(message: impl Into<Bytes>) -> Encoded {
+    Encoded { bytes: message.into(), count: 1 }
+}
+
 /// Appends numbers, and returns what the server has then.
 async fn append(form: Form, count: u32, server: Server) -> (Result<u64, Error>, Server) {
     let shared = Shared(Arc::new(Mutex::new(server)));
-    let queue = Queue::new(form, 1 << 20, shared.clone());
+    let queue = Queue::new(form, 1 << 20, Owner::default(), shared.clone());
     for number in 0..count {
-        if queue.push(number.to_string().into(), false).await.is_err() {
+        if queue.push(one(number.to_string()), false).await.is_err() {
             break;
         }
     }
@@ -185,10 +190,10 @@ impl Target for Silent {
 #[tokio::test]
 async fn a_full_writer_makes_its_caller_wait() {
     let message = Bytes::from(vec![b'x'; 10_000]);
-    let queue = Queue::new(Form::Records, 100_000, Silent);
-    let accepted = (0..20).take_while(|_| queue.push(message.clone(), false).now_or_never().is_some()).count();
+    let queue = Queue::new(Form::Records, 100_000, Owner::default(), Silent);
+    let accepted = (0..20).take_while(|_| queue.push(one(message.clone()), false).now_or_never().is_some()).count();
     assert_eq!(accepted, 10);
-    let queue = Queue::new(Form::Records, 5, Silent);
-    assert!(queue.push(message.clone(), false).now_or_never().is_some(), "one large message is accepted");
-    assert!(queue.push(message, false).now_or_never().is_none());
+    let queue = Queue::new(Form::Records, 5, Owner::default(), Silent);
+    assert!(queue.push(one(message.clone()), false).now_or_never().is_some(), "one large message is accepted");
+    assert!(queue.push(one(message), false).now_or_never().is_none());
 }

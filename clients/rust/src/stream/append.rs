@@ -1,0 +1,196 @@
+//! Appends that return when they are stored. Each is the first append of a new epoch of the client's producer, so it depends on
+//! nothing that the server remembers: a stream may be deleted or replaced between two of them.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use http::StatusCode;
+use serde::Serialize;
+
+use crate::error::code;
+use crate::message::Encoded;
+use crate::request::{Repeat, encoded};
+use crate::writer::producer_request;
+use crate::{ContentKind, Error, EventData, Offset, Position, Stream};
+
+/// How often one append creates a stream that another client keeps deleting.
+const CREATES_MAX: u32 = 5;
+
+/// What the appends of a client share.
+#[derive(Debug)]
+pub(crate) struct Appends {
+    id: u128,
+    epochs: AtomicU64,
+    /// The streams that calls append to or wait for. A lock is granted in the order of the calls.
+    turns: Mutex<BTreeMap<String, Turns>>,
+}
+
+#[derive(Debug, Default)]
+struct Turns {
+    lock: Arc<tokio::sync::Mutex<()>>,
+    calls: usize,
+}
+
+/// The place of a call in the queue of a stream.
+struct Turn<'a> {
+    appends: &'a Appends,
+    path: &'a str,
+    lock: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl Appends {
+    pub(crate) fn new() -> Appends {
+        Appends { id: rand::random(), epochs: AtomicU64::new(0), turns: Mutex::default() }
+    }
+
+    fn queue<'a>(&'a self, path: &'a str) -> Turn<'a> {
+        let mut turns = self.turns();
+        let turns = turns.entry(path.to_owned()).or_default();
+        turns.calls += 1;
+        Turn { appends: self, path, lock: turns.lock.clone() }
+    }
+
+    fn turns(&self) -> MutexGuard<'_, BTreeMap<String, Turns>> {
+        self.turns.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        let mut turns = self.appends.turns();
+        match turns.get_mut(self.path) {
+            Some(others) if others.calls > 1 => others.calls -= 1,
+            _ => drop(turns.remove(self.path)),
+        }
+    }
+}
+
+impl Stream {
+    /// Appends a message, and creates a missing stream. Returns when the message is stored, with an offset after it.
+    ///
+    /// Appends of a client to one stream are sent one after the other, in the order in which they were first polled. A
+    /// [`Writer`](crate::Writer) is faster for many messages. A call that is cancelled may be stored, but not after a later one.
+    ///
+    /// # Errors
+    /// The message is not stored, unless [`Error::may_be_applied`].
+    pub async fn append<T: Serialize + ?Sized>(&self, message: &T) -> Result<Offset, Error> {
+        self.store(Encoded::one(self.kind(), message)?, None).await
+    }
+
+    /// Appends JSON messages or texts as one append: all or none, and nothing between them.
+    ///
+    /// # Errors
+    /// Those of [`Stream::append`].
+    pub async fn append_many<T: Serialize>(&self, messages: impl IntoIterator<Item = T>) -> Result<Offset, Error> {
+        let messages = Encoded::many(self.kind(), messages)?;
+        self.store(messages, None).await
+    }
+
+    /// Appends text, a record, or the JSON text of one message.
+    ///
+    /// # Errors
+    /// Those of [`Stream::append`].
+    pub async fn append_bytes(&self, bytes: impl Into<Bytes>) -> Result<Offset, Error> {
+        self.store(Encoded::bytes(self.kind(), bytes.into())?, None).await
+    }
+
+    /// Appends a message only if the stream ends at the offset `tail`, or is empty or missing for [`Position::Start`]. Returns the
+    /// offset after the message, which can be the next condition.
+    ///
+    /// # Errors
+    /// A [conflict](Error::conflict) if the stream ends elsewhere, and those of [`Stream::append`].
+    pub async fn append_if_match<T: Serialize + ?Sized>(
+        &self,
+        message: &T,
+        tail: impl Into<Position>,
+    ) -> Result<Offset, Error> {
+        self.store(Encoded::one(self.kind(), message)?, Some(condition(tail.into())?)).await
+    }
+
+    /// [`Stream::append_many`] with the condition of [`Stream::append_if_match`].
+    ///
+    /// # Errors
+    /// Those of [`Stream::append_if_match`].
+    pub async fn append_many_if_match<T: Serialize>(
+        &self,
+        messages: impl IntoIterator<Item = T>,
+        tail: impl Into<Position>,
+    ) -> Result<Offset, Error> {
+        let messages = Encoded::many(self.kind(), messages)?;
+        self.store(messages, Some(condition(tail.into())?)).await
+    }
+
+    /// [`Stream::append_bytes`] with the condition of [`Stream::append_if_match`].
+    ///
+    /// # Errors
+    /// Those of [`Stream::append_if_match`].
+    pub async fn append_bytes_if_match(
+        &self,
+        bytes: impl Into<Bytes>,
+        tail: impl Into<Position>,
+    ) -> Result<Offset, Error> {
+        self.store(Encoded::bytes(self.kind(), bytes.into())?, Some(condition(tail.into())?)).await
+    }
+
+    fn kind(&self) -> ContentKind {
+        ContentKind::of(self.content_type())
+    }
+
+    async fn store(&self, messages: Encoded, condition: Option<Offset>) -> Result<Offset, Error> {
+        let (appends, path) = (self.client.appends(), self.path());
+        let turn = appends.queue(&path);
+        let _sending = turn.lock.lock().await;
+        // One stream can have two paths, and so two queues, whose appends must not fence each other.
+        let producer =
+            format!("ursula-{:032x}-{}", appends.id, encoded(self.client.named_bucket().unwrap_or_default()));
+        // The greater epoch fences an earlier append that was given up and is still on its way.
+        let epoch = appends.epochs.fetch_add(1, Ordering::Relaxed);
+        let mut request = producer_request(&path, self.content_type(), &producer, Repeat::Idempotent, (epoch, 0));
+        request.headers.extend(condition.iter().map(|tail| ("if-match", format!("\"{}\"", tail.known()))));
+        request.body = messages.body(self.kind());
+        let mut creates = if condition.as_ref().is_none_or(|tail| *tail == Offset::start()) { CREATES_MAX } else { 0 };
+        let response = loop {
+            match self.transport().send(&request).await {
+                Err(error) if error.has_code(code::STREAM_NOT_FOUND) && creates > 0 => {
+                    creates -= 1;
+                    self.create_missing(self.content_type()).await?;
+                }
+                response => break response?,
+            }
+        };
+        let tail = response.next_offset()?;
+        match condition {
+            // An earlier attempt was stored, and others may have appended since.
+            Some(begin) if response.status == StatusCode::NO_CONTENT => {
+                let events = if self.kind() == ContentKind::Json { messages.count } else { 1 };
+                Ok(self.end_of(&begin, events).await.unwrap_or(begin))
+            }
+            _ => Ok(tail),
+        }
+    }
+
+    /// The offset after this many events from `begin` on, if they can be read.
+    async fn end_of(&self, begin: &Offset, count: u64) -> Option<Offset> {
+        let (mut events, mut end) = (self.read(begin).limit(count), None);
+        for _ in 0..count {
+            let event = events.next().await?.ok()?;
+            if matches!(event.data, EventData::Snapshot(_)) {
+                return None;
+            }
+            end = Some(event.next);
+        }
+        end
+    }
+}
+
+fn condition(tail: Position) -> Result<Offset, Error> {
+    match tail {
+        Position::Start => Ok(Offset::start()),
+        Position::Offset(offset) => Ok(offset),
+        Position::Now | Position::Time(_) => {
+            Err(Error::invalid("the condition of an append is an offset or the start"))
+        }
+    }
+}

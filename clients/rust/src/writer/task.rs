@@ -1,0 +1,71 @@
+//! The task that sends the messages of a writer. It waits for dropped writers of the same name, which it would fence, and reports
+//! the end of its runtime.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+use tokio::time::{sleep, timeout};
+
+use super::pipeline::{self, Target};
+use super::queue::Queue;
+use crate::Error;
+
+/// A runtime that runs no task for this time counts as stopped.
+const STALL: Duration = Duration::from_secs(3);
+
+/// The queues of named writers whose tasks run, by their identity. Not a part of a client, since a program may build a new one
+/// for each writer.
+static RUNNING: Mutex<BTreeMap<String, Vec<Arc<Queue>>>> = Mutex::new(BTreeMap::new());
+
+/// Starts the task of a queue.
+pub(super) fn start(runtime: &Handle, target: impl Target, queue: Arc<Queue>) {
+    let mut dropped = Vec::new();
+    if let Some(identity) = &queue.owner.identity {
+        let mut running = running();
+        let earlier = running.entry(identity.clone()).or_default();
+        dropped.extend(earlier.iter().filter(|earlier| earlier.is_ended()).cloned());
+        earlier.push(queue.clone());
+    }
+    // Outside of the future, which a runtime may drop before it has run.
+    let task = Task(queue);
+    runtime.spawn(async move {
+        for earlier in dropped {
+            earlier.stopped().await;
+        }
+        let sent = pipeline::send_all(target, &task.0).await;
+        task.0.stop(sent.err());
+    });
+}
+
+/// Completes if the caller is in another runtime than `home`, and `home` runs no tasks: a runtime with one thread runs them only
+/// within its `block_on`.
+pub(super) async fn stalled(home: Option<&Handle>) -> Error {
+    let Some(home) = home.filter(|home| Handle::try_current().is_ok_and(|here| here.id() != home.id())) else {
+        return std::future::pending().await;
+    };
+    while timeout(STALL, home.spawn(async {})).await.is_ok() {
+        sleep(STALL).await;
+    }
+    Error::invalid("the runtime in which this writer began does not run: use a writer in one runtime").uncertain()
+}
+
+struct Task(Arc<Queue>);
+
+impl Drop for Task {
+    fn drop(&mut self) {
+        self.0.abandon();
+        let Some(identity) = &self.0.owner.identity else { return };
+        let mut running = running();
+        let Some(queues) = running.get_mut(identity) else { return };
+        queues.retain(|queue| !Arc::ptr_eq(queue, &self.0));
+        if queues.is_empty() {
+            running.remove(identity);
+        }
+    }
+}
+
+fn running() -> MutexGuard<'static, BTreeMap<String, Vec<Arc<Queue>>>> {
+    RUNNING.lock().unwrap_or_else(PoisonError::into_inner)
+}
