@@ -257,7 +257,8 @@ impl World {
         let call = self.ledger.send(Source::Appends, 1);
         self.stream.append(&call.start).await.expect("there are no faults");
         self.ledger.report(call.clone(), Fate::Stored);
-        while self.ledger.received.last().and_then(|(_, event)| event.json().ok()) != Some(call.start) {
+        // Messages of a dropped writer can follow it.
+        while !self.ledger.received.iter().any(|(_, event)| event.json().ok() == Some(call.start)) {
             self.follow().await;
         }
     }
