@@ -9,7 +9,7 @@ import time
 
 from ursula_client import AsyncUrsula, ClosedError, Ursula
 
-from .support import PATIENCE_SECONDS, ServerTest, data_of, eventually, refusal
+from .support import PATIENCE_SECONDS, ServerTest, data_of, eventually, in_background, refusal
 
 CHILDREN = """
 import concurrent.futures, multiprocessing, sys, threading
@@ -100,6 +100,17 @@ class Ending(ServerTest):
         names = ["parent", "thread", *(pool + method for pool in ("", "pool-") for method in ("fork", "forkserver", "spawn"))]
         self.assertEqual(self.stored(prefix), {name: list(range(100)) for name in names}, errors)
 
+    def test_the_thread_of_the_client_imports_nothing_that_a_forked_child_could_wait_for(self) -> None:
+        program = """
+            import sys
+            from ursula_client import Ursula
+
+            before = set(sys.modules)
+            Ursula(sys.argv[1], token=lambda: "token").stream(sys.argv[2]).append(1)
+            assert set(sys.modules) == before, set(sys.modules) - before
+        """
+        self.ended(self.python(program, self.server.url.replace("127.0.0.1", "localhost"), self.name()))
+
     def test_the_end_of_the_program_stores_what_a_stopped_event_loop_has_left(self) -> None:
         prefix = self.name()
         errors = self.ended(self.python(LOOPS, self.server.url, prefix))
@@ -137,6 +148,18 @@ class Ending(ServerTest):
         with self.assertLogs("ursula_client", "ERROR") as logged:
             asyncio.run(write())
         self.assertIn(f"{stream.name}: 1 not stored, 2 possibly stored", logged.output[0])
+
+    def test_a_writer_goes_on_when_the_program_cancels_all_tasks(self) -> None:
+        stream = self.stream()
+
+        async def write() -> None:
+            async with AsyncUrsula(self.server.url) as client, client.stream(stream.name).writer() as writer:
+                await writer.append(1)
+                for task in asyncio.all_tasks() - {asyncio.current_task()}:
+                    task.cancel()
+
+        in_background(lambda: asyncio.run(write()))()
+        self.assertEqual(data_of(stream.read()), [1])
 
     def test_the_block_of_a_client_stores_the_messages_of_its_writers(self) -> None:
         stream, proxy = self.stream(), self.proxy()

@@ -58,7 +58,7 @@ class AsyncUrsula:
         proxy: str | None = None,
         json_default: JsonDefault = None,
     ) -> None:
-        self._session = Session(url, bucket, token, tls, proxy, retry_seconds, timeout)
+        self._session = Session(url, bucket, token, tls, proxy, retry_seconds, timeout, ending.guard_child_process)
         self._shared = Shared(Appends(), Encoder(json_default))
         self._other_bucket: str | None = None
 

@@ -17,7 +17,7 @@ from . import descriptions, ending, events
 from .aio_state import AsyncState
 from .appends import Appends
 from .descriptions import Folded, SnapshotInfo, StreamInfo
-from .encoding import JSON, Encoder, body_of, join
+from .encoding import JSON, Encoder, body_of, within_limit
 from .errors import ConflictError, UrsulaError
 from .events import NOW, START, ZERO, Event, Position, T
 from .folding import Folding
@@ -183,6 +183,9 @@ class AsyncStream(Generic[T]):
         return self._target.path
 
     def _entry(self, data: Any) -> Entry:
+        if self._is_json:
+            # The path of nearly every message.
+            return Entry(within_limit(self._shared.encoder.to_json(data).encode()), 1, self._settings)
         return self._entry_of([self._shared.encoder.encode(self.content_type, data)])
 
     def _entry_of_many(self, messages: Iterable[Any]) -> Entry:
@@ -194,7 +197,7 @@ class AsyncStream(Generic[T]):
         return entry
 
     def _entry_of(self, parts: list[bytes]) -> Entry:
-        body = join(self._is_json, parts)
+        body = within_limit((b"," if self._is_json else b"").join(parts))
         if parts and not body and not events.is_text(self.content_type):
             raise UrsulaError("a message cannot be empty (empty_body)", code="empty_body")
         return Entry(body, len(parts), self._settings)
@@ -206,7 +209,6 @@ class AsyncStream(Generic[T]):
         return await outbox.wait(stored)
 
     def _enqueue(self, entry: Entry) -> tuple[Outbox, Future[str]]:
-        ending.guard_child_process()
         return self._shared.appends.write(self._target, with_content(entry))
 
     async def _create(self, first: Entry, closed: bool, settings: Mapping[str, str]) -> bool:
@@ -315,7 +317,6 @@ class AsyncWriter(Generic[T]):
             await ending.or_last_attempt(self.flush(), [self._outbox])
 
     async def _write(self, entry: Entry) -> None:
-        ending.guard_child_process()
         if room := self._outbox.write(entry):
             await self._outbox.wait(room)
         self._burst += 1

@@ -27,7 +27,7 @@ class Encoder:
 
     def __init__(self, hook: JsonDefault) -> None:
         self._hook = hook
-        self._to_json = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=self._default).encode
+        self.to_json = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=self._default).encode
 
     def _default(self, value: Any) -> Any:
         if self._hook is None:
@@ -40,7 +40,7 @@ class Encoder:
     def encode(self, content_type: str, data: Any) -> bytes:
         """The bytes of a message or a snapshot. Text streams take `str`, others also bytes."""
         if events.is_json(content_type):
-            return self._to_json(data).encode()
+            return self.to_json(data).encode()
         if isinstance(data, str) and events.is_text(content_type):
             return data.encode(events.charset(content_type))
         if isinstance(data, (bytes, bytearray, memoryview)):
@@ -57,12 +57,11 @@ class Encoder:
         return parts
 
 
-def join(is_json: bool, parts: list[bytes]) -> bytes:
-    """Messages as a part of an append."""
-    joined = (b"," if is_json else b"").join(parts)
-    if len(joined) > APPEND_BYTES_MAX - 2:
-        raise TooLargeError(f"an append has up to 16 MiB, not {len(joined)} bytes", code="body_too_large")
-    return joined
+def within_limit(messages: bytes) -> bytes:
+    """Refuses messages that no append can hold together with the brackets of an array."""
+    if len(messages) > APPEND_BYTES_MAX - 2:
+        raise TooLargeError(f"an append has up to 16 MiB, not {len(messages)} bytes", code="body_too_large")
+    return messages
 
 
 def body_of(is_json: bool, parts: list[bytes]) -> bytes:

@@ -7,10 +7,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import ipaddress
 import os
 import socket
 import ssl
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Mapping, Sequence
+from typing import Any
 from urllib.parse import urlsplit
 
 from . import generation, proxies
@@ -307,9 +309,11 @@ class Http:
 async def dial(host: str, port: int) -> socket.socket:
     """A connection to the first address of a host that accepts one."""
     loop = asyncio.get_running_loop()
+    addresses: Sequence[tuple[Any, ...]]
     try:
-        addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
-    except socket.gaierror:
+        family = socket.AF_INET6 if ipaddress.ip_address(host).version == 6 else socket.AF_INET
+        addresses = [(family, socket.SOCK_STREAM, socket.IPPROTO_TCP, "", (host, port))]
+    except ValueError:
         try:
             addresses = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
         except RuntimeError:

@@ -89,7 +89,8 @@ class Outbox:
         """Takes an entry. Returns what its caller must wait for. To cancel that withdraws an entry for which there was no room yet."""
         future = entry.stored
         with self._lock:
-            self._check()
+            if self._error or self._generation != generation.current:
+                self._check()
             if self._is_finished and (entry.body or not entry.closes):
                 raise ValueError("the writer has finished the stream")
             if self._is_finished or not (entry.body or entry.closes):
@@ -100,10 +101,10 @@ class Outbox:
                 self._blocked.append((entry, future))
             else:
                 self._admit(entry)
-            starts = self not in busy or self._has_lost_sender()
+            if self in busy and (self.session.start_in_own_loop or not self._has_lost_sender()):
+                return future
             busy.add(self)
-        if starts:
-            self.session.start(self._send())
+        self._start()
         return future
 
     def flushed(self) -> Future[str] | None:
@@ -148,7 +149,7 @@ class Outbox:
             if self not in busy or (self._sender and self._sender.get_loop().is_running()) or self.session.has_own_loop:
                 return
             self._sender = None
-        self.session.start(self._send())
+        self._start()
 
     def raise_error(self) -> None:
         with self._lock:
@@ -179,7 +180,7 @@ class Outbox:
             self._waiters = [*(other for other in self._waiters if not other.future.cancelled()), waiter]
             restarts = self._has_lost_sender()
         if restarts:
-            self.session.start(self._send())
+            self._start()
         return waiter.future
 
     def _leave(self, future: Future[str], error: BaseException) -> None:
@@ -196,7 +197,8 @@ class Outbox:
         self._waiting.append(entry)
         self._bytes += len(entry.body)
         self._written += 1
-        self._is_finished |= entry.closes and self._is_writer
+        if entry.closes:
+            self._is_finished = self._is_writer
 
     def _has_lost_sender(self) -> bool:
         """Whether Ctrl-C has hit the sender, or its event loop was closed without waiting for it. The caller then starts another one."""
@@ -206,6 +208,16 @@ class Outbox:
         return True
 
     # The sender
+
+    def _start(self) -> None:
+        if sender := self.session.start(self._send()):
+            self._sender = sender
+            sender.add_done_callback(self._replace_cancelled)
+
+    def _replace_cancelled(self, sender: asyncio.Task[None]) -> None:
+        """A task that is cancelled before its first step cannot catch the cancellation."""
+        if sender.cancelled() and sender is self._sender:
+            self._start()
 
     async def _send(self) -> None:
         """Sends until nothing waits."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import importlib
 import os
 import threading
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
@@ -12,6 +13,10 @@ from typing import Any, TypeVar
 from . import generation
 
 T = TypeVar("T")
+
+# The thread would import these on first use. A child that is forked during an import waits for its lock forever.
+for module in ("encodings.idna", "concurrent.futures.thread"):
+    importlib.import_module(module)
 
 
 class Portal:

@@ -124,7 +124,7 @@ class Reader:
                 yield batch
 
     def _live_target(self) -> str:
-        # Only a stream that exists has a "now". After any other offset a missing stream was deleted, and to wait would hide that.
+        # Only a stream that exists has a "now". After any other offset a missing stream was deleted, which the reader must learn at once.
         wait = "&missing=wait" if self._position == ZERO else ""
         return f"{self._path}?format=records&live=sse{wait}&offset={quote(self._position, safe='')}"
 

@@ -119,6 +119,7 @@ class Session:
         proxy: str | None,
         retry_seconds: float,
         timeout: float,
+        before_start: Callable[[], None],
     ) -> None:
         self.http = Http(base_url, tls, proxy)
         self.address = Address(base_url, bucket)
@@ -127,6 +128,7 @@ class Session:
         self.retry_seconds = retry_seconds
         self.timeout = timeout
         self.has_answered = False
+        self._before_start = before_start
         self.start_in_own_loop: Callable[[Coroutine[Any, Any, None]], None] | None = None
         """Set by the client for threads, whose callers have no event loop."""
         self.unnoticed: dict[Any, None] = {}
@@ -138,14 +140,16 @@ class Session:
     def has_own_loop(self) -> bool:
         return self.start_in_own_loop is not None
 
-    def start(self, work: Coroutine[Any, Any, None]) -> None:
-        """Runs something in the background."""
+    def start(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None] | None:
+        """Runs something in the background. Returns its task, if that is in the event loop of the program."""
+        self._before_start()
         if self.start_in_own_loop:
             self.start_in_own_loop(work)
-            return
+            return None
         task = asyncio.get_running_loop().create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
+        return task
 
     def remember_unnoticed(self, outbox: object) -> None:
         if len(self.unnoticed) < UNNOTICED_MAX:

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 from .aio_stream import AsyncStream, AsyncWriter, checked_limit
 from .descriptions import Folded, SnapshotInfo, StreamInfo
 from .encoding import JSON
-from .ending import guard_child_process
 from .events import Event, Position, T
 from .folding import Folding
 from .outbox import BUFFER_BYTES, Entry
@@ -193,6 +192,5 @@ class Writer(Generic[T]):
         portal.call(self._writer.__aexit__(kind, error, trace))
 
     def _write(self, entry: Entry) -> None:
-        guard_child_process()
         if room := self._outbox.write(entry):
             self._outbox.block(room)
