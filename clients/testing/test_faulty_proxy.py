@@ -7,6 +7,7 @@ import json
 import subprocess
 import sys
 import threading
+import time
 import unittest
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -52,7 +53,8 @@ class FaultyProxy(unittest.TestCase):
         threading.Thread(target=self.origin.serve_forever, args=(0.01,), daemon=True).start()
         program = [sys.executable, str(Path(__file__).with_name("faulty_proxy.py"))]
         url = f"http://127.0.0.1:{self.origin.server_port}"
-        self.process = subprocess.Popen([*program, "--server", url], stdout=subprocess.PIPE, text=True)
+        prefix = ["--prefix", "/api"] if "prefix" in self.id() else []
+        self.process = subprocess.Popen([*program, "--server", url, *prefix], stdout=subprocess.PIPE, text=True)
         assert self.process.stdout
         self.address = urlsplit(self.process.stdout.readline().strip()).netloc
         self.client = http.client.HTTPConnection(self.address, timeout=30)
@@ -135,6 +137,21 @@ class FaultyProxy(unittest.TestCase):
             status, body = self.ask("PUT", "/_faults", json.dumps([wrong]))
             self.assertEqual(status, 400)
             self.assertIn(reason, json.loads(body)["error"])
+
+    def test_serves_below_a_prefix(self) -> None:
+        self.assertEqual(self.ask("POST", "/api/a", b"x"), (200, b"1 x"))
+        self.assertEqual([self.ask("POST", path, b"x")[0] for path in ("/a", "/apia")], [404, 404])
+        self.assertEqual([note["path"] for note in json.loads(self.ask("GET", "/_faults")[1])["requests"]], ["/a"])
+
+    def test_a_delayed_request_arrives_after_its_client_has_left(self) -> None:
+        self.script({"fault": "delay", "delay_ms": 200})
+        self.client.request("POST", "/a", b"x")
+        self.client.close()
+        deadline = time.monotonic() + 30
+        while not Origin.arrived:
+            self.assertLess(time.monotonic(), deadline)
+            time.sleep(0.01)
+        self.assertEqual(self.ask("POST", "/a", b"y"), (200, b"2 y"))
 
     def test_leads_to_another_server(self) -> None:
         self.assertEqual(self.ask("POST", "/a", b"x")[0], 200)
