@@ -15,5 +15,8 @@ export function encodeName(name: string): string {
   if (segments.some((segment) => ["", ".", ".."].includes(segment))) {
     throw new RangeError(`${JSON.stringify(name)} has an empty segment, "." or ".."`)
   }
+  if (segments[0] === "__ds" || /\/(snapshot(\/[^/]+)?|bootstrap)$/.test(name)) {
+    throw new RangeError(`${JSON.stringify(name)} is the address of something else than a stream`)
+  }
   return segments.map(encodeURIComponent).join("/")
 }

@@ -72,6 +72,10 @@ suite("operations", () => {
     assert.deepEqual(shown, [[first, "text/plain", 3, true], [second, "application/json", 9, true]])
     await assert.rejects(run.deleteSnapshot(second, { ifMatch: etag }), { code: "snapshot_mismatch" })
     await assert.rejects(run.deleteSnapshot(".."), RangeError)
+    // As streams, these would delete a snapshot or a subscription.
+    for (const name of ["a/snapshot/0", "a/snapshot", "a/bootstrap", "__ds/subscriptions/a", "", "a/../b"]) {
+      assert.throws(() => clientOf(server).stream(name), RangeError)
+    }
     await run.deleteSnapshot(second, { ifMatch: listed[1]!.etag })
     await run.deleteSnapshot(second)
     assert.equal((await run.snapshot())?.next, first)
