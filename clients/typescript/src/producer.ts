@@ -23,7 +23,7 @@ export interface Target extends Source {
   encoder: Encoder
   url(): string
   /** Creates the stream, if it does not exist. */
-  create(): Promise<unknown>
+  create(signal?: AbortSignal): Promise<unknown>
 }
 
 export const BUFFER_BYTES = 64 << 20
@@ -325,7 +325,7 @@ export class Producer {
         } else if (code === "producer_epoch_stale" && this.#canRestart(error, epoch, attempts)) {
           this.#restart()
         } else if (code === "stream_not_found" && !this.#isConfirmed && batch.index === 0 && attempts === 1) {
-          await this.target.create()
+          await this.target.create(this.options.signal)
         } else if (isReplaced && this.recreates && attempts < ATTEMPTS_MAX) {
           this.#restart()
         } else if (code === "stream_closed" && body === undefined) {
@@ -379,7 +379,7 @@ export class Producer {
       if (!(error instanceof UrsulaError)) throw error
       const epoch = error.headers.get("producer-epoch")
       const expected = error.headers.get("producer-expected-seq")
-      if (error.code === "stream_not_found") await this.target.create()
+      if (error.code === "stream_not_found") await this.target.create(this.options.signal)
       else if (epoch !== null) first = Number(epoch) + 1
       else if (expected === null) throw error
       else if (expected !== "0") first = 1

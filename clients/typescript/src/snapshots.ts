@@ -65,9 +65,9 @@ export async function listSnapshots({ http, path }: Source, signal?: AbortSignal
   }))
 }
 
-export async function readState<S>({ http, path }: Source): Promise<FoldedState<S> | undefined> {
+export async function readState<S>({ http, path }: Source, signal?: AbortSignal): Promise<FoldedState<S> | undefined> {
   try {
-    const answer = await http.send(`/__ds/state${path}`)
+    const answer = await http.send(`/__ds/state${path}`, { signal })
     const header = (name: string) => answer.headers.get(`stream-fold-${name}`) ?? undefined
     const [version, problem, start] = ["version", "error", "start"].map(header)
     const skipped = Number(header("skipped") ?? 0)

@@ -32,11 +32,14 @@ export interface CreateOptions<T = unknown> extends Omit<StreamOptions, "type"> 
   closed?: boolean
 }
 
-export interface SnapshotOptions {
-  /** The `etag` of a snapshot. The operation fails with `snapshot_mismatch` unless this snapshot is at the offset. */
-  ifMatch?: string
+export interface RequestOptions {
   /** Ends the operation with the reason of this signal. */
   signal?: AbortSignal
+}
+
+export interface SnapshotOptions extends RequestOptions {
+  /** The `etag` of a snapshot. The operation fails with `snapshot_mismatch` unless this snapshot is at the offset. */
+  ifMatch?: string
 }
 
 export interface PublishOptions extends SnapshotOptions {
@@ -55,7 +58,7 @@ export class Stream<T = unknown, S = never> {
     private readonly options: StreamOptions,
   ) {
     const encoder = new Encoder(options.type ?? JSON_TYPE, http.options.bigInts)
-    this.#target = { ...sourceOf(http, name), encoder, url: () => this.url, create: () => this.#ensure() }
+    this.#target = { ...sourceOf(http, name), encoder, url: () => this.url, create: (signal) => this.#ensure(signal) }
     this.#appender = new Appender(this.#target)
   }
 
@@ -103,8 +106,8 @@ export class Stream<T = unknown, S = never> {
   }
 
   /** The current state that a fold of the server has computed, or nothing if the stream has no fold. */
-  folded(): Promise<FoldedState<S> | undefined> {
-    return readState(this.#target)
+  folded({ signal }: RequestOptions = {}): Promise<FoldedState<S> | undefined> {
+    return readState(this.#target, signal)
   }
 
   /** Creates the stream, if it does not exist. The first message does the same. */
@@ -124,9 +127,9 @@ export class Stream<T = unknown, S = never> {
   }
 
   /** Creates the stream, if its name is free. Returns whether it has the settings of this handle. */
-  async #ensure(): Promise<boolean> {
+  async #ensure(signal?: AbortSignal): Promise<boolean> {
     try {
-      await this.#put({ ...this.options, type: this.#target.encoder.type })
+      await this.#put({ ...this.options, type: this.#target.encoder.type }, {}, signal)
       return true
     } catch (error) {
       if (!isOneOf(error, ["stream_exists"])) throw error
@@ -174,35 +177,39 @@ export class Stream<T = unknown, S = never> {
   }
 
   /** Returns whether the stream is new. */
-  async #put(options: StreamOptions & CreateOptions<T>, more: Record<string, string> = {}): Promise<boolean> {
+  async #put(
+    options: StreamOptions & CreateOptions<T>,
+    more: Record<string, string> = {},
+    signal?: AbortSignal,
+  ): Promise<boolean> {
     const { http, path, encoder } = this.#target
     const headers = { ...streamHeaders(options), ...defined({ "stream-closed": options.closed || undefined }), ...more }
     const body = encoder.body([encoder.many(options.messages ?? []).content])
-    const answer = await http.send(path, { method: "PUT", headers, body })
+    const answer = await http.send(path, { method: "PUT", headers, body, signal })
     nextOffset(answer)
     return answer.status === 201
   }
 
   /** The tail, the settings, and whether the stream is closed. */
-  async info(): Promise<StreamInfo> {
-    const answer = await describe(this.#target)
+  async info({ signal }: RequestOptions = {}): Promise<StreamInfo> {
+    const answer = await describe(this.#target, signal)
     return streamInfo(answer.headers, checkStream(answer))
   }
 
   /** The newest snapshot, or the newest before a position. */
-  snapshot(before?: Position): Promise<StoredSnapshot<S> | undefined> {
-    return readSnapshot(this.#target, before === undefined ? undefined : end(before))
+  snapshot(before?: Position, { signal }: RequestOptions = {}): Promise<StoredSnapshot<S> | undefined> {
+    return readSnapshot(this.#target, before === undefined ? undefined : end(before), signal)
   }
 
   /** All snapshots without their content, the oldest first. */
-  snapshots(): Promise<SnapshotInfo[]> {
-    return listSnapshots(this.#target)
+  snapshots({ signal }: RequestOptions = {}): Promise<SnapshotInfo[]> {
+    return listSnapshots(this.#target, signal)
   }
 
   /** The content type of the newest snapshot, without downloading it. Nothing if the stream or the snapshot does not exist. */
-  async snapshotType(): Promise<string | undefined> {
+  async snapshotType({ signal }: RequestOptions = {}): Promise<string | undefined> {
     try {
-      const { headers } = await this.#target.http.send(`${this.#target.path}/snapshot`, { method: "HEAD" })
+      const { headers } = await this.#target.http.send(`${this.#target.path}/snapshot`, { method: "HEAD", signal })
       return headers.get("content-type") ?? ""
     } catch (error) {
       if (error instanceof UrsulaError && error.status === 404) return undefined

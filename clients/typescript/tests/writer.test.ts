@@ -245,4 +245,13 @@ suite("writer", () => {
     await assert.rejects(async () => stored, /enough/)
     assert.throws(() => writer.append(3), /enough/)
   })
+
+  test("stops at a signal while it creates the stream", async () => {
+    const stop = new AbortController()
+    await proxy.fail({ fault: "hang", method: "PUT" })
+    const stored = u.stream(freshName()).writer(undefined, { signal: stop.signal }).append(1)
+    await eventually(async () => (await proxy.report()).left.length === 0, "the request")
+    stop.abort(new Error("enough"))
+    await assert.rejects(async () => stored, /enough/)
+  })
 })
