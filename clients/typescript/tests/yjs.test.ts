@@ -108,7 +108,7 @@ suite("yjs", () => {
 
   test("a long document is compacted, and continues", async (t) => {
     const name = freshName()
-    const a = open(t, name, { compactEvery: 20 })
+    const a = open(t, name, { compactEvery: 20, keepsHistory: false })
     await a.provider.loaded
     const stream = clientOf(server).stream(name)
     for (let n = 0; n < 40; n += 1) {
@@ -154,7 +154,7 @@ suite("yjs", () => {
 
   test("a later fold does not hide what an editor has compacted", async (t) => {
     const name = freshName()
-    const a = open(t, name)
+    const a = open(t, name, { keepsHistory: false })
     a.text.insert(0, "early")
     await a.provider.flush()
     const stream = clientOf(server).stream<unknown, Uint8Array>(name)

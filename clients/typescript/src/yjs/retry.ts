@@ -1,0 +1,19 @@
+// Repeats an operation for any time, because an editor can be offline for any time.
+
+import { UrsulaError, pauseMs } from "../errors.js"
+import { pause } from "../http.js"
+
+/** Calls `attempt` again whenever the client has lost its patience with a temporary failure. */
+export async function persistently<R>(signal: AbortSignal, attempt: () => Promise<R>): Promise<R> {
+  for (let failures = 0; ; failures += 1) {
+    try {
+      const result = await attempt()
+      signal.throwIfAborted()
+      return result
+    } catch (error) {
+      signal.throwIfAborted()
+      if (!(error instanceof UrsulaError) || error.retry === "no") throw error
+      await pause(pauseMs(failures, error), signal)
+    }
+  }
+}
