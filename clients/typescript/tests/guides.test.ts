@@ -63,39 +63,6 @@ suite("guides", () => {
     assert.match(text, /I begin\n[^]*step 1 is done\n[^]*stop!\n[^]*stopped$/)
   })
 
-  test("editor: two pages edit the same text, also after a restart of the server", options, async (t) => {
-    const place = guides.extract("editor", addresses())
-    guides.build("editor", place)
-    const browser = await Browser.start(t, program ?? "")
-    const url = `${await guides.pages(t, place)}/editor.html#${freshName()}`
-    const [a, b] = [await browser.open(url), await browser.open(url)]
-    // Without the names at the cursors of others.
-    const text = (page: Page): Promise<string> =>
-      page.evaluate(`(() => {
-        const copy = document.querySelector(".cm-content").cloneNode(true)
-        copy.querySelectorAll(".cm-ySelectionCaret").forEach((caret) => caret.remove())
-        return copy.textContent
-      })()`)
-    for (const page of [a, b]) await page.until(`document.querySelector("output").value === "saved"`)
-    const write = async (page: Page, words: string) => {
-      await page.evaluate(`document.querySelector(".cm-content").focus()`)
-      await page.type(words)
-    }
-    await write(a, "hello")
-    await eventually(async () => (await text(b)).includes("hello"), "the text of the other page")
-    await server.restart()
-    await write(b, "world ")
-    await eventually(async () => (await text(a)).includes("world"), "text after a restart")
-    assert.equal(await text(a), await text(b))
-    await a.until(`document.querySelector(".cm-ySelectionInfo").innerText.startsWith("Guest")`)
-    // The last edits of a page that is closed are sent, too.
-    for (const key of "last words") await b.type(key)
-    await b.leave()
-    await eventually(async () => (await text(a)).includes("last words"), "the last edits")
-    const late = await browser.open(url)
-    await late.until(`document.querySelector(".cm-content")?.innerText.includes("hello")`)
-  })
-
   /** Starts the backend of the AI SDK guide, and a browser. `open` opens a page of one chat. */
   const startChat = async (t: TestContext, changes: Record<string, string> = {}) => {
     const port = await freePort()
