@@ -24,6 +24,7 @@ pub(crate) mod code {
     pub(crate) const SNAPSHOT_NOT_FOUND: &str = "snapshot_not_found";
     pub(crate) const STREAM_EXISTS: &str = "stream_exists";
     pub(crate) const OFFSET_MISMATCH: &str = "offset_mismatch";
+    pub(crate) const INVALID_NAME: &str = "invalid_name";
     pub(crate) const FOLD_FAILED: &str = "fold_failed";
 
     // The library itself reports these.

@@ -98,7 +98,7 @@ impl Stream {
     /// # Errors
     /// The stream is missing, or the token does not permit it.
     pub async fn close(&self) -> Result<Offset, Error> {
-        let mut request = Request::new(Method::POST, self.path(), Repeat::Idempotent);
+        let mut request = Request::new(Method::POST, self.own_path()?, Repeat::Idempotent);
         request.headers.push(("stream-closed", "true".to_owned()));
         self.transport().send(&request).await?.next_offset()
     }
@@ -108,7 +108,7 @@ impl Stream {
     /// # Errors
     /// The token does not permit it, or the server was away for too long.
     pub async fn delete(&self) -> Result<bool, Error> {
-        match self.transport().send(&Request::new(Method::DELETE, self.path(), Repeat::Idempotent)).await {
+        match self.transport().send(&Request::new(Method::DELETE, self.own_path()?, Repeat::Idempotent)).await {
             Err(error) if error.has_code(code::STREAM_NOT_FOUND) => Ok(false),
             response => response?.deleted().map(|_| true),
         }
@@ -119,7 +119,7 @@ impl Stream {
     /// # Errors
     /// The stream is missing, or the token does not permit it.
     pub async fn trim(&self, before: &Offset) -> Result<Offset, Error> {
-        let path = format!("{}?before={}", self.path(), encoded(before.known()));
+        let path = format!("{}?before={}", self.own_path()?, encoded(before.known()));
         let response =
             self.transport().send(&Request::new(Method::DELETE, path, Repeat::Idempotent)).await?.deleted()?;
         Ok(response.header("stream-earliest-offset").map_or_else(|| before.clone(), Offset::from))
@@ -135,6 +135,20 @@ impl Stream {
             )),
             event => Ok(event.map(|event| event.offset)),
         }
+    }
+
+    /// The path for a change. With some names it would change a snapshot, a subscription or the bucket instead.
+    pub(crate) fn own_path(&self) -> Result<String, Error> {
+        let segments: Vec<&str> = self.name.split('/').collect();
+        let is_other =
+            matches!(segments[..], ["__ds", ..] | [_, .., "snapshot" | "bootstrap"] | [_, .., "snapshot", _]);
+        if is_other || segments.iter().any(|segment| matches!(*segment, "" | "." | "..")) {
+            let rule = "it cannot have an empty segment, `.` or `..`, begin with `__ds`, or end in `/snapshot`, \
+                        `/snapshot/<x>` or `/bootstrap`";
+            let message = format!("{:?} is not the name of a stream: {rule} ({})", self.name, code::INVALID_NAME);
+            return Err(Error::reported(code::INVALID_NAME, message));
+        }
+        Ok(self.path())
     }
 
     pub(crate) fn transport(&self) -> &Transport {

@@ -145,6 +145,8 @@ fn snapshots_are_listed_replaced_and_deleted() {
         for (at, state) in [(&first, "<p>1"), (&second, "<p>3")] {
             assert!(stream.publish(at, "text/html", state).await.expect("a snapshot"));
         }
+        let disguised = client(&server.base_url).stream(&format!("snapshots/snapshot/{first}"));
+        assert_eq!(code(disguised.delete().await), "invalid_name");
         let older = stream.snapshot_at(&first).await.expect("an answer").expect("a snapshot");
         let newest = stream.snapshot().await.expect("an answer").expect("a snapshot");
         let listed = stream.snapshots().await.expect("a list");

@@ -139,7 +139,7 @@ impl Stream {
     }
 
     async fn store(&self, messages: Encoded, condition: Option<Offset>) -> Result<Offset, Error> {
-        let (appends, path) = (self.client.appends(), self.path());
+        let (appends, path) = (self.client.appends(), self.own_path()?);
         let turn = appends.queue(&path);
         let _sending = turn.lock.lock().await;
         // One stream can have two paths, and so two queues, whose appends must not fence each other.

@@ -95,7 +95,7 @@ impl Stream {
     /// # Errors
     /// Those of [`Stream::create`].
     pub async fn create_with(&self, options: &CreateOptions) -> Result<Created, Error> {
-        let mut request = Request::new(Method::PUT, self.path(), Repeat::Idempotent);
+        let mut request = Request::new(Method::PUT, self.own_path()?, Repeat::Idempotent);
         request.headers = options.settings.headers(self.client.bucket_name().await?.as_deref());
         request.headers.extend(options.closed.then(|| ("stream-closed", "true".to_owned())));
         request.body = options.body.clone();
