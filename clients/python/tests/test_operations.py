@@ -12,6 +12,12 @@ from .support import ServerTest, ask, data_of, refusal
 
 
 class Operations(ServerTest):
+    def test_forks_and_trims_at_the_start_and_now(self) -> None:
+        stream = self.client.stream(self.name())
+        tail = stream.append_many([1, 2])
+        self.assertEqual([data_of(stream.fork(self.name(), at).read()) for at in ("start", "now")], [[], [1, 2]])
+        self.assertEqual((stream.trim("start") < tail, stream.trim("now")), (True, tail))
+
     def test_creates_a_stream_with_all_settings(self) -> None:
         self.assertEqual(ask(self.server, "PUT", "/default/__ds/folds/chosen?opt-in=true", "count"), 201)
         stream = self.stream()

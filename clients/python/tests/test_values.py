@@ -81,6 +81,12 @@ class Values(ServerTest):
         stream.append(payment)
         self.assertEqual(data_of(stream.read()), [payment])
 
+    def test_a_decoder_cannot_end_a_reader_silently(self) -> None:
+        stream = self.client.stream(self.name(), decode=lambda data: next(iter(data)))
+        stream.append_many([[1], [], [3]])
+        with self.assertRaisesRegex(RuntimeError, "StopIteration"):
+            list(stream.read())
+
     def test_decodes_messages_but_no_snapshots(self) -> None:
         orders = self.client.stream(self.name(), decode=lambda data: Order(data["id"], datetime.fromisoformat(data["at"])))
         offset = orders.append(Order(1, NOON))

@@ -238,7 +238,15 @@ class AsyncStream(Generic[T]):
     def _convert(self) -> Callable[[Event], Event] | None:
         if (decode := self._decode) is None:
             return None
-        return lambda event: replace(event, data=decode(event.data)) if event.kind == "data" else event
+
+        def decoded(event: Event[Any]) -> Event[T]:
+            try:
+                return replace(event, data=decode(event.data)) if event.kind == "data" else event
+            except (StopIteration, StopAsyncIteration) as error:
+                # The loop of the caller would take it for the end of the stream.
+                raise RuntimeError(f"decode raised {type(error).__name__} at {event.offset}") from error
+
+        return decoded
 
     async def _read(self, start: Position, stop: Position | None, limit: int | None, snapshots: bool) -> AsyncGenerator[list[Event], None]:
         end = None if stop is None else await self._offset(stop)
@@ -260,7 +268,10 @@ class AsyncStream(Generic[T]):
         """The offset before which everything is earlier than the position."""
         if isinstance(position, Event):
             return position.offset
-        return await offset_of(self._session, self._path, events.parse_position(position))
+        offset = await offset_of(self._session, self._path, events.parse_position(position))
+        if offset == "now":
+            return (await self.info()).tail
+        return events.ZERO if offset == events.START else offset
 
     async def _publish_encoded(self, body: bytes, position: Event | str, content_type: str, if_match: str | None) -> str:
         offset = position.next if isinstance(position, Event) else position
