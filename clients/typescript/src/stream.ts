@@ -11,7 +11,7 @@ import type { Http } from "./http.js"
 import { Content, Events } from "./iterable.js"
 import { parseJson, toJson } from "./json.js"
 import { encodeName, sourceOf } from "./names.js"
-import { end } from "./position.js"
+import { START, end } from "./position.js"
 import type { Place, Position } from "./position.js"
 import type { Target, WriterOptions } from "./producer.js"
 import { checkStream, describe, follow, read } from "./reader.js"
@@ -165,6 +165,8 @@ export class Stream<T = unknown, S = never> {
       return { offset: done ? value.next : value.offset, skip: 0 }
     }
     let { offset, skip } = place
+    if (offset === "-1") return { offset: START, skip }
+    if (offset === "now") return { offset: (await this.info()).next, skip }
     // Only positions of servers without `format=records` are not exact already. A page there has one append.
     while (skip > 0) {
       const { headers, body } = await this.#target.http.send(`${this.#target.path}?offset=${offset}&limit=1`)

@@ -52,8 +52,14 @@ suite("operations", () => {
     await run.append(2)
     assert.deepEqual(await contents(await run.fork(freshName(), time)), [1])
     assert.deepEqual(await contents(await run.fork(freshName(), new Date(Date.now() + 1000))), [1, 2])
+    for (const [at, kept] of [["start", []], ["now", [1, 2]]] as const) {
+      assert.deepEqual(await contents(await run.fork(freshName(), at)), kept)
+    }
+    await run.trim("start")
     await run.trim(time)
     assert.deepEqual(await contents(run), [2])
+    await run.trim("now")
+    assert.deepEqual(await contents(run), [])
   })
 
   test("publishes, replaces, lists and deletes snapshots", async () => {
