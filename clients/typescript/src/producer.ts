@@ -14,6 +14,8 @@ export interface WriterOptions {
   bufferBytes?: number
   /** How long the writer repeats a request while the server cannot store it. That of the client by default. */
   patienceMs?: number
+  /** Whether the first message creates a missing stream: true by default. */
+  creates?: boolean
   /** Stops the writer. Messages that are not stored yet are lost. */
   signal?: AbortSignal
 }
@@ -325,7 +327,7 @@ export class Producer {
         } else if (code === "producer_epoch_stale" && this.#canRestart(error, epoch, attempts)) {
           this.#restart()
         } else if (code === "stream_not_found" && !this.#isConfirmed && batch.index === 0 && attempts === 1) {
-          await this.target.create(this.options.signal)
+          await this.#create(error)
         } else if (isReplaced && this.recreates && attempts < ATTEMPTS_MAX) {
           this.#restart()
         } else if (code === "stream_closed" && body === undefined) {
@@ -336,6 +338,11 @@ export class Producer {
         }
       }
     }
+  }
+
+  async #create(missing: UrsulaError): Promise<void> {
+    if (this.options.creates === false) throw missing
+    await this.target.create(this.options.signal)
   }
 
   /** Begins a new epoch with the first batch that is not stored. */
@@ -379,7 +386,7 @@ export class Producer {
       if (!(error instanceof UrsulaError)) throw error
       const epoch = error.headers.get("producer-epoch")
       const expected = error.headers.get("producer-expected-seq")
-      if (error.code === "stream_not_found") await this.target.create(this.options.signal)
+      if (error.code === "stream_not_found") await this.#create(error)
       else if (epoch !== null) first = Number(epoch) + 1
       else if (expected === null) throw error
       else if (expected !== "0") first = 1

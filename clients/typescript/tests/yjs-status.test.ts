@@ -220,6 +220,72 @@ suite("yjs: status", { concurrency: 4 }, () => {
     })
   }
 
+  for (const successor of ["nothing", "another document"]) {
+    test(`stores no edit if ${successor} takes the place of its document before its first append`, async (t) => {
+      const name = freshName()
+      const first = open(t, name)
+      await type(first, "deleted")
+      await first.provider.destroy()
+      const a = open(t, name)
+      const { promise: replaced, resolve } = deferred()
+      a.link.hold = () => (a.provider.status === "loading" ? undefined : replaced)
+      await a.provider.loaded
+      await clientOf(server).stream(name).delete()
+      if (successor !== "nothing") await type(open(t, name), "new")
+      a.doc.getMap("notes").set("late", true)
+      resolve()
+      await assert.rejects(a.provider.flush(), { status: successor === "nothing" ? 404 : 410 })
+      const history = readHistory(clientOf(server), name)
+      if (successor === "nothing") await assert.rejects(history, { code: "stream_not_found" })
+      else assert.equal((await history).versions.length, 1)
+    })
+  }
+
+  test("stores an update from elsewhere whose predecessor arrives through the stream", async (t) => {
+    const name = freshName()
+    const [a, other, updates] = [open(t, name), new Y.Doc(), [] as Uint8Array[]]
+    other.on("update", (update) => updates.push(update))
+    for (const [at, digit] of ["1", "2"].entries()) other.getText("body").insert(at, digit)
+    await a.provider.loaded
+    Y.applyUpdate(a.doc, updates[1]!)
+    await clientOf(server).stream(name).append({ update: Buffer.from(updates[0]!).toString("base64") })
+    await eventually(() => a.text.toString() === "12")
+    await type(a, "3")
+    assert.equal(await stored(t, name), "123")
+  })
+
+  test("goes on after an observer has thrown", async (t) => {
+    const name = freshName()
+    const [a, b] = [open(t, name), open(t, name)]
+    const observer = () => {
+      b.text.unobserve(observer)
+      throw new Error("a fault of the page, which this test expects")
+    }
+    b.text.observe(observer)
+    await type(a, "one")
+    await eventually(() => b.text.toString() === "one")
+    await type(b, " two")
+    assert.equal(await stored(t, name), "one two")
+  })
+
+  test("fails when a server in memory has lost its document, whose offsets another one has now", async (t) => {
+    const [memory, name] = [await Server.start(t), freshName()]
+    const between = await Network.start(t, memory.url)
+    const link = between.link()
+    const a = open(t, name, { client: ursula(between.url, { fetch: link.fetch }) })
+    await type(a, "old")
+    const b = open(t, name, { client: clientOf(memory) })
+    await type(b, "er")
+    await b.provider.destroy()
+    await eventually(() => a.text.length === 5 && link.open.size === 1, "a live connection")
+    link.isOnline = false
+    await memory.restart()
+    await type(open(t, name, { client: clientOf(memory) }), "new".repeat(1000))
+    link.isOnline = true
+    await eventually(() => a.provider.status === "failed")
+    assert.equal(a.text.length, 5)
+  })
+
   test("stores more edits than its outbox holds", async (t) => {
     const name = freshName()
     const a = open(t, name)

@@ -11,6 +11,8 @@ export interface Follower {
   readonly name: string
   /** Events may have been missed until now. Those after this call arrive. */
   catchUp(): void
+  /** Reads the whole stream, because offsets may have another meaning now. */
+  load(): void
   receive(event: StreamEvent<Content>): void
   /** The server refuses to follow this stream. */
   fail(error: unknown): void
@@ -68,8 +70,9 @@ class Feed {
         }
       } catch (error) {
         signal.throwIfAborted()
-        // An accepted connection can lose its position, for example in a restore. A new one needs none.
         if (!(error instanceof UrsulaError) || (error.retry === "no" && !isAccepted)) return this.#onRefused(error)
+        // The position is of another server: one that was restored, or restarted in memory. A new connection needs none.
+        if (error.code === "invalid_query") for (const follower of this.#followers.keys()) follower.load()
         await pause(pauseMs(failures, error), signal)
       }
     }

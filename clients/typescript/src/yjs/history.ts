@@ -3,10 +3,9 @@
 import * as Y from "yjs"
 
 import type { Ursula } from "../client.js"
-import { START } from "../position.js"
 import { updateOf, warnOfSkipped } from "./messages.js"
 import type { DocumentStream, OnSkipped } from "./messages.js"
-import { readAfter } from "./source.js"
+import { readFromStart } from "./source.js"
 
 export interface HistoryOptions {
   /** Ends the read with the reason of this signal. */
@@ -31,7 +30,7 @@ const STRIDE_MIN = 200
 export async function readHistory(client: Ursula, name: string, options: HistoryOptions = {}): Promise<YjsHistory> {
   const { signal = new AbortController().signal, onSkipped = warnOfSkipped(name) } = options
   const stream: DocumentStream = client.stream(name)
-  const events = await readAfter(stream, START, signal)
+  const events = await readFromStart(stream, signal)
   const [versions, updates]: [Version[], Uint8Array[]] = [[], []]
   for (const event of events) {
     const update = updateOf(event, onSkipped)

@@ -16,6 +16,10 @@ const OVERHEAD_BYTES = 100
 export interface OutboxListener {
   /** The presence of this editor, in base64. */
   presence(): string
+  /** Whether the document has content of the stream. Then a missing stream was deleted. */
+  isAttached(): boolean
+  /** Resolves when a new read has shown that the stream is still that of the document, or the outbox was stopped. */
+  confirm(): Promise<void>
   /** A round of messages is stored. */
   onStored(edits: Uint8Array[]): void
   /** Edits cannot be stored. The outbox has stopped. */
@@ -64,7 +68,7 @@ export class Outbox {
   /** A page that closes cannot wait for the request in flight, so another writer sends what may be missing. */
   sendLast(presence: string): void {
     if (this.signal.aborted || (this.#isViewer && this.edits.length === 0)) return
-    const writer = this.stream.writer(undefined, { signal: this.signal })
+    const writer = this.stream.writer(undefined, { creates: !this.listener.isAttached(), signal: this.signal })
     for (const edit of this.#round()) writer.append({ update: toBase64(edit) })
     // If the page comes back, the outbox still has the edits.
     writer.append({ presence }).then(undefined, () => {})
@@ -84,25 +88,31 @@ export class Outbox {
   }
 
   async #sendRound(): Promise<void> {
-    this.signal.throwIfAborted()
-    const edits = this.#round()
-    const writer = (this.#writer ??= this.stream.writer(undefined, { patienceMs: Infinity, signal: this.signal }))
+    const { stream, listener, signal } = this
+    signal.throwIfAborted()
+    // The first append of a writer goes to whichever stream has the name, and all later ones to that stream only. So it
+    // has no edits until a read has confirmed the stream.
+    const [isFirst, isAttached] = [!this.#writer, listener.isAttached()]
+    const edits = isFirst && isAttached ? [] : this.#round()
+    const writer = (this.#writer ??= stream.writer(undefined, { creates: !isAttached, patienceMs: Infinity, signal }))
     for (const edit of edits) writer.append({ update: toBase64(edit) })
-    if (this.#hasPresence) writer.append({ presence: this.listener.presence() })
+    if (this.#hasPresence || edits.length === 0) writer.append({ presence: listener.presence() })
     this.#hasPresence = false
     try {
       await writer.flush()
     } catch (error) {
       // Updates may be stored twice, so a new writer can repeat the round.
       this.#writer = undefined
-      this.#isViewer = edits.length === 0 && isForbidden(error)
+      this.#isViewer = this.edits.length === 0 && isForbidden(error)
       if (!this.#isViewer) throw error
       this.#hasPresence = false
       return
     }
     this.#isViewer = false
+    if (isFirst && listener.isAttached()) await listener.confirm()
+    signal.throwIfAborted()
     for (const edit of this.edits.splice(0, edits.length)) this.#bytes -= edit.length + OVERHEAD_BYTES
-    this.listener.onStored(edits)
+    listener.onStored(edits)
   }
 
   #round(): Uint8Array[] {

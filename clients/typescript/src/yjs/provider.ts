@@ -82,12 +82,21 @@ export class YjsProvider {
     this.#stream = client.stream(name, { trimsAtSnapshot: options.keepsHistory === false })
     this.#presence = new Presence(doc, options.awareness, this, () => this.#isLoaded && this.#outbox.announce())
     this.awareness = this.#presence.awareness
-    const onStored = (edits: Uint8Array[]) => {
-      this.#replica.noteStored(edits)
-      this.#onChange()
-    }
-    const presence = () => this.#presence.encode()
-    this.#outbox = new Outbox(this.#stream, { presence, onStored, onFailure: this.#failWriting }, writing)
+    this.#outbox = new Outbox(
+      this.#stream,
+      {
+        presence: () => this.#presence.encode(),
+        isAttached: () => this.#replica.isAttached,
+        // Reading goes on after the provider has stopped writing.
+        confirm: () => Promise.race([this.#replica.confirm(), this.#until(() => false)]),
+        onStored: (edits) => {
+          this.#replica.noteStored(edits)
+          this.#onChange()
+        },
+        onFailure: this.#failWriting,
+      },
+      writing,
+    )
     this.#replica = new Replica(
       this.#stream,
       doc,
@@ -103,6 +112,10 @@ export class YjsProvider {
           this.#presence.apply(messages, onSkipped)
           this.#checkRetention()
           void compactor.check()
+        },
+        onPending: (update) => {
+          this.#outbox.add(update)
+          if (this.#isTracking) this.#onChange()
         },
         onClosed: () => this.#failWriting(new UrsulaError("stream_closed", "the stream of the document is closed")),
         onFailure: (error) => {

@@ -23,6 +23,8 @@ export interface ReplicaListener {
   onWhole(updates: Uint8Array[], apply: () => void): void
   /** These messages follow those that the document had. */
   onMessages(messages: Message<Content>[]): void
+  /** The document has an update from elsewhere that waits for its predecessor. Yjs will not report it if that is a stored one. */
+  onPending(update: Uint8Array): void
   /** The replica has stopped. */
   onFailure(error: unknown): void
   /** The stream takes no more edits. */
@@ -42,6 +44,9 @@ export class Replica implements Follower {
   #witness: number | undefined
   #due: "nothing" | "rest" | "whole" = "nothing"
   #isReading = false
+  #reading: Promise<void> = Promise.resolve()
+  /** What Yjs could not integrate after the last stored updates. */
+  #pending: Uint8Array[] = []
   #waiting: Message<Content>[] = []
 
   constructor(
@@ -57,15 +62,25 @@ export class Replica implements Follower {
     return this.stream.name
   }
 
-  /** Reads the whole stream. */
+  /** Whether the stream is known to have existed. */
+  get isAttached(): boolean {
+    return this.next !== START || this.#witness !== undefined
+  }
+
   load(): void {
     this.#due = "whole"
-    void this.#readWhileDue()
+    this.catchUp()
   }
 
   catchUp(): void {
     if (this.#due === "nothing") this.#due = "rest"
-    void this.#readWhileDue()
+    if (!this.#isReading) this.#reading = this.#readWhileDue()
+  }
+
+  /** Resolves after a read that begins now or later, also if that has stopped the replica. */
+  confirm(): Promise<void> {
+    this.catchUp()
+    return this.#reading
   }
 
   receive(event: StreamEvent<Content>): void {
@@ -110,7 +125,6 @@ export class Replica implements Follower {
   }
 
   async #readWhileDue(): Promise<void> {
-    if (this.#isReading) return
     this.#isReading = true
     try {
       while (this.#due !== "nothing") await this.#readDue()
@@ -179,11 +193,31 @@ export class Replica implements Follower {
 
   #apply(updates: Uint8Array[]): void {
     if (updates.length === 0) return
-    const { origin } = this.listener
-    // One transaction, so that observers run once. Undo managers and bindings ask whether it is local.
-    Y.transact(this.doc, () => updates.forEach((update) => Y.applyUpdate(this.doc, update, origin)), origin, false)
+    const { doc, listener } = this
+    for (const pending of pendingIn(doc)) {
+      if (!this.#pending.includes(pending)) listener.onPending(Y.convertUpdateFormatV2ToV1(pending))
+    }
+    let isApplied = false
+    const applyAll = () => {
+      for (const update of updates) Y.applyUpdate(doc, update, listener.origin)
+      this.#pending = pendingIn(doc)
+      isApplied = true
+    }
+    try {
+      // One transaction, so that observers run once. Undo managers and bindings ask whether it is local.
+      Y.transact(doc, applyAll, listener.origin, false)
+    } catch (error) {
+      if (!isApplied) throw error
+      // A fault of the page must not keep edits from being stored.
+      console.error("ursula: an observer of the document has failed:", error)
+    }
     this.noteStored(updates)
   }
+}
+
+/** Yjs replaces these updates whenever it adds to them. */
+function pendingIn({ store }: Y.Doc): Uint8Array[] {
+  return [store.pendingStructs?.update, store.pendingDs].filter((update) => update != null)
 }
 
 function hasEditOf(client: number, events: Stored[]): boolean {

@@ -3,7 +3,7 @@
 import { UrsulaError } from "../errors.js"
 import type { Snapshot } from "../events.js"
 import { START } from "../position.js"
-import { isDocument } from "./messages.js"
+import { incomplete, isDocument } from "./messages.js"
 import type { DocumentStream, Stored } from "./messages.js"
 
 export const SNAPSHOT_TYPE = "application/x-yjs-update"
@@ -21,10 +21,19 @@ export async function readAll(stream: DocumentStream, needsVersions: boolean, si
   if (state) return [state]
   const snapshot = await stream.snapshot(undefined, { signal })
   const isUsable = snapshot && isDocument(snapshot) && (!needsVersions || hasVersions(snapshot))
-  // Unlike a read from "start", a read from the first offset fails if messages are gone.
-  if (!isUsable) return readAfter(stream, START, signal)
+  if (!isUsable) return readFromStart(stream, signal)
   const events = await readAfter(stream, snapshot.next, signal)
   return events[0]?.kind === "snapshot" ? events : [snapshot, ...events]
+}
+
+/** All messages, or the snapshot that replaces the trimmed ones. @throws if there is none */
+export async function readFromStart(stream: DocumentStream, signal: AbortSignal): Promise<Stored[]> {
+  const events = await readAfter(stream, "start", signal)
+  const [first] = events
+  // Without a message, nothing marks a gap. A read from the first offset refuses one.
+  if (!first) return readAfter(stream, START, signal)
+  if (first.kind === "data" && first.afterTrim) throw incomplete()
+  return events
 }
 
 /** The messages after an offset. If some of them are gone, the result begins with the snapshot that replaces them. */
