@@ -7,7 +7,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use crate::placement::SlotTable;
-use crate::{GroupId, NodeId};
+use crate::{FeatureLevel, GroupId, NodeId};
 
 /// The identity of a cluster, drawn at random when the cluster is formed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -99,6 +99,8 @@ pub struct Cluster {
     pub slots: SlotTable,
     /// All groups, with the meta group.
     pub groups: BTreeMap<GroupId, GroupRecord>,
+    /// What every node supports.
+    pub feature_level: FeatureLevel,
 }
 
 impl Cluster {
@@ -182,6 +184,23 @@ pub enum ClusterChange {
     Place(Placement),
     /// Records that groups have elected their first leader. Proposed by the nodes that lead them.
     Begin(BTreeSet<GroupId>),
+    /// Records that every node supports this level. Proposed by the leader of the meta group, for the version whose nodes it has asked.
+    RaiseFeatureLevel(FeatureLevel),
+}
+
+impl ClusterChange {
+    /// The level that the cluster needs before this change is proposed.
+    pub fn feature_level(&self) -> FeatureLevel {
+        match self {
+            ClusterChange::Form(_)
+            | ClusterChange::AddNode(_)
+            | ClusterChange::SetNodeState { .. }
+            | ClusterChange::SetNodeAddress { .. }
+            | ClusterChange::Place(_)
+            | ClusterChange::Begin(_)
+            | ClusterChange::RaiseFeatureLevel(_) => FeatureLevel::NONE,
+        }
+    }
 }
 
 /// A cluster to form.

@@ -14,6 +14,7 @@ pub mod content_type;
 #[cfg(feature = "config")]
 pub mod encoding;
 pub mod error;
+mod feature_level;
 pub mod ids;
 pub mod json;
 pub mod limits;
@@ -49,6 +50,7 @@ pub use cluster::ClusterId;
 pub use commit::CommitPosition;
 pub use content_type::ContentType;
 pub use error::{Error, Outcome};
+pub use feature_level::FeatureLevel;
 pub use ids::{GroupId, NodeId, SagaId, SessionId, Slot, StreamId};
 pub use name::{BucketName, InternalKind, StreamKey, StreamName};
 pub use offset::Offset;

@@ -5,6 +5,7 @@
 
 mod bucket;
 mod fork;
+mod levels;
 mod quota;
 mod snapshot;
 

@@ -13,6 +13,7 @@ pub(crate) mod pages;
 mod recent;
 mod topology;
 pub(crate) mod traced;
+mod upgrade;
 pub(crate) mod view;
 
 use std::sync::Arc;
@@ -26,7 +27,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 use ursula_common::limits::QUOTA_WAIT;
 use ursula_common::verb::{BucketSettings, Op, OpResult, StreamInfo};
-use ursula_common::{BucketName, Error, GroupId, NodeId, Offset, StreamId, StreamKey, StreamName};
+use ursula_common::{BucketName, Error, FeatureLevel, GroupId, NodeId, Offset, StreamId, StreamKey, StreamName};
 use ursula_proto::admin::v1::FoldReport;
 use ursula_proto::in_process::Messages;
 use ursula_proto::{NodeChannel, TargetRef, v1};
@@ -40,6 +41,7 @@ use jitter::Jitter;
 use lanes::{Lanes, SessionClass};
 use link::{NewFeature, NodeLink, RangeRequest, ReadRange, StreamSnapshots};
 use topology::TopologyFollower;
+use upgrade::UpgradeWait;
 use view::{Connect, SharedView, View};
 
 /// A node that the gateway asks for the topology first.
@@ -158,8 +160,14 @@ impl Cluster {
         let key = op.stream_key();
         let of_bucket = key.map_or(SessionClass::Local, |key| self.session_class(&key.bucket, now));
         let class = of_bucket.max(SessionClass::of(op));
+        let (needed, mut level_wait) = (op.feature_level(), UpgradeWait::since(now));
         loop {
             let view = self.view(deadline).await?;
+            // A node of an earlier version would end the lane when it receives the op.
+            if needed > view.feature_level {
+                level_wait.pause().await?;
+                continue;
+            }
             let group = key.map_or(Some(GroupId::META), |key| view.group_of(key));
             let group = group.filter(|group| view.placement(*group).is_some()).ok_or(Error::Unavailable)?;
             match self.0.lanes.submit((group, class), op, deadline).await {
@@ -167,6 +175,8 @@ impl Cluster {
                 Err(Error::NotLeader { .. }) if Instant::now() < deadline => {}
                 // The group may have a larger part of the quota now.
                 Err(Error::QuotaPending) if Instant::now() + QUOTA_WAIT.min(self.0.op_timeout / 2) < deadline => {}
+                // The leader learns of the level a moment after this gateway.
+                Err(Error::UpgradePending) if needed > FeatureLevel::NONE => level_wait.pause().await?,
                 result => return result,
             }
         }

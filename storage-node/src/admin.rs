@@ -81,6 +81,7 @@ impl v1::admin_server::Admin for AdminService {
             unfit: hosting.fitness().reasons(),
             clock_ahead_ms: hosting.fitness().clock_ahead_ms(),
             fold_reports: self.fold_reports.all(),
+            feature_level: identity.feature_level.0,
         }))
     }
 

@@ -6,6 +6,7 @@
 
 mod agent;
 mod alone;
+mod feature_level;
 mod hosting;
 mod leave;
 mod neighbours;

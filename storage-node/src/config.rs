@@ -34,6 +34,8 @@ cluster_settings! {
         /// Requests then need the header `Authorization: Bearer <token>`, except for `/health` and `/ready`. A changed file is
         /// used within 10 s.
         operations_token_file: PathBuf, flag "FILE";
+        /// Keeps the [feature level](cluster.md#feature-level) of the cluster from rising above this one, so that an upgrade can be undone.
+        feature_level_max: u32, default "no limit", flag "LEVEL";
         /// Format of log lines.
         ///
         /// `text`, or `json` with one object per line.

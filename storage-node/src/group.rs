@@ -19,7 +19,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, oneshot, watch};
+use ursula_common::cluster::Cluster;
 use ursula_common::verb::Op;
 use ursula_common::{Clock, Error, GroupId, Millis, SagaId, StreamKey};
 use ursula_stream_core::{Answer, Command, Proposed};
@@ -72,6 +73,8 @@ pub(crate) struct Group {
     max_snapshots_wanted: Cell<bool>,
     /// Notified when quotas are used while internal streams still count in them.
     exemption_wanted: Notify,
+    /// The cluster as the meta group of this node has it.
+    cluster: watch::Receiver<Option<Arc<Cluster>>>,
     /// The data directory, if there is one.
     dir: Option<DataDir>,
     /// The object store, if there is one.
@@ -113,11 +116,18 @@ impl Group {
             exemption_wanted: Notify::new(),
             settings_wanted: Cell::new(false),
             max_snapshots_wanted: Cell::new(false),
+            cluster: watch::channel(None).1,
             dir,
             object_store,
             clock,
             metrics,
         }
+    }
+
+    /// Lets the group know its cluster. Without one it has no feature level.
+    #[must_use]
+    pub(crate) fn with_cluster(self, cluster: watch::Receiver<Option<Arc<Cluster>>>) -> Group {
+        Group { cluster, ..self }
     }
 
     /// The time that stamps ops.

@@ -12,7 +12,7 @@ use ursula_common::cluster::NodeState;
 use ursula_common::operations_token::OperationsToken;
 use ursula_common::traces::Traces;
 use ursula_common::workers::Workers;
-use ursula_common::{Clock, ClusterId, GroupId, NodeId};
+use ursula_common::{Clock, ClusterId, FeatureLevel, GroupId, NodeId};
 use ursula_proto::{Dialer, NodeChannel};
 use ursula_tls::ClusterTls;
 use ursula_wal::RecoveredGroup;
@@ -360,14 +360,15 @@ fn is_led(leads: &Leads, group: GroupId) -> bool {
 
 /// The identity from the data directory, or a new one for this process.
 fn identity(config: &NodeConfig, formation: Formation, dir: Option<&DataDir>) -> io::Result<Identity> {
+    let feature_level = config.feature_level_max.map_or(FeatureLevel::LATEST, FeatureLevel).min(FeatureLevel::LATEST);
     let Some(dir) = dir else {
         let (node, incarnation) = (NodeId(config.node_id), runtime::random());
-        return Ok(Identity { node, incarnation, groups: config.new_groups(formation), cluster: None });
+        return Ok(Identity { node, incarnation, groups: config.new_groups(formation), cluster: None, feature_level });
     };
     let stored = dir.identity();
     let cluster = stored.cluster.as_deref().map(str::parse).transpose().map_err(io::Error::other)?;
     let (node, incarnation) = (NodeId(stored.node_id), stored.incarnation);
-    Ok(Identity { node, incarnation, groups: stored.groups, cluster })
+    Ok(Identity { node, incarnation, groups: stored.groups, cluster, feature_level })
 }
 
 /// An open data directory, and the state that its log holds.

@@ -20,6 +20,7 @@ fn every_member_hosts_the_meta_group() {
     let cluster = Cluster {
         id: ClusterId(1),
         version: 1,
+        feature_level: crate::FeatureLevel::NONE,
         nodes: BTreeMap::from([
             (NodeId(1), node(NodeState::Active)),
             (NodeId(2), node(NodeState::Draining)),

@@ -8,7 +8,7 @@ use super::field::{Field, fields, message};
 use crate::cluster::{self, ClusterChange, ClusterId, GroupRecord, NewNode, NodeRecord, NodeState};
 use crate::limits::ADDRESS_BYTES_MAX;
 use crate::placement::SlotTable;
-use crate::{Error, GroupId, NodeId};
+use crate::{Error, FeatureLevel, GroupId, NodeId};
 
 /// Encodes a cluster.
 pub fn encode(cluster: &cluster::Cluster) -> Vec<u8> {
@@ -30,6 +30,7 @@ message! {
         nodes: Vec<Node> = 3 (message, repeated),
         slots: Vec<u32> = 4 (uint32, repeated),
         groups: Vec<Group> = 5 (message, repeated),
+        feature_level: u32 = 6 (uint32),
     }
 }
 
@@ -88,7 +89,7 @@ pub struct ClusterOp {
     #[prost(uint64, optional, tag = 1)]
     pub version: Option<u64>,
     /// Present in every valid op.
-    #[prost(oneof = "Change", tags = "2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "Change", tags = "2, 3, 4, 5, 6, 7, 8")]
     pub change: Option<Change>,
 }
 
@@ -107,6 +108,8 @@ pub enum Change {
     Place(Groups),
     #[prost(message, tag = 7)]
     Begin(Groups),
+    #[prost(uint32, tag = 8)]
+    RaiseFeatureLevel(u32),
 }
 
 impl From<&cluster::Cluster> for Cluster {
@@ -132,6 +135,7 @@ impl From<cluster::ClusterOp> for ClusterOp {
                 let group = |group: GroupId| Group { id: group.0, begun: true, ..Group::default() };
                 Change::Begin(Groups { groups: groups.into_iter().map(group).collect() })
             }
+            ClusterChange::RaiseFeatureLevel(level) => Change::RaiseFeatureLevel(level.0),
         };
         ClusterOp { version: op.version, change: Some(change) }
     }
@@ -154,12 +158,14 @@ impl TryFrom<ClusterOp> for cluster::ClusterOp {
             Change::Begin(Groups { groups }) => {
                 ClusterChange::Begin(groups.into_iter().map(|group| GroupId(group.id)).collect())
             }
+            Change::RaiseFeatureLevel(level) => ClusterChange::RaiseFeatureLevel(FeatureLevel(level)),
         };
         Ok(cluster::ClusterOp { version: op.version, change })
     }
 }
 
 fields! {
+    FeatureLevel as u32: |level| level.0, |level| Some(FeatureLevel(level));
     ClusterId as Vec<u8>: |id| id.0.to_be_bytes().to_vec(),
         |bytes| bytes.try_into().ok().map(|bytes| ClusterId(u128::from_be_bytes(bytes)));
     NodeState as u32: |state| match state {

@@ -1,6 +1,7 @@
 //! The encoding of ops and outcomes, which is stored and sent: these bytes must never change.
 
 mod buckets;
+mod clusters;
 mod kept_snapshots;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -311,25 +312,6 @@ fn forming_a_cluster_is_golden() {
         "9204b12012ae200a10000000000000000000000000000000ab120b0801190500000000000000\
          1a8020SLOTS220312010122050801120101"
     );
-}
-
-#[test]
-fn a_cluster_is_golden_and_survives_a_round_trip() {
-    let node = NodeRecord { address: "n:1".into(), incarnation: 258, state: NodeState::Removed };
-    let group = GroupRecord { replicas: vec![NodeId(4)], begun: true };
-    let cluster = Cluster {
-        id: ClusterId(0xab),
-        version: 7,
-        nodes: BTreeMap::from([(NodeId(4), node)]),
-        slots: SlotTable::spread(1),
-        groups: BTreeMap::from([(GroupId(1), group)]),
-    };
-    let wire = cluster::Cluster::from(&cluster);
-    let bytes = hex(&wire.encode_to_vec()).replace(&"01".repeat(4096), "SLOTS");
-    let golden = "0a10000000000000000000000000000000ab10071a12080412036e3a311902010000000000002002\
-                  228020SLOTS2a0708011201041801";
-    assert_eq!(bytes, golden);
-    assert_eq!(Cluster::try_from(wire), Ok(cluster));
 }
 
 #[test]

@@ -14,9 +14,9 @@ use ursula_common::verb::{Ack, BucketLimits, BucketSettings, ConfigureBucket, Op
 use ursula_common::{BucketName, Error};
 
 use super::Cluster;
-use crate::backoff::Backoff;
 use crate::cluster::lanes::SessionClass;
 use crate::cluster::link::NewFeature;
+use crate::cluster::upgrade::UpgradeWait;
 
 /// Older settings are looked up again when they are needed.
 const AGE_MAX: Duration = Duration::from_secs(10);
@@ -32,10 +32,6 @@ const BUCKETS_MAX: usize = 4096;
 const FAILED_MAX: usize = 1024;
 /// Concurrent look-ups in the background. Unknown names get half of them.
 const LOOKUPS_MAX: usize = 64;
-/// How long a change of settings waits until the storage nodes know whether all of them support it.
-const ENABLE_TIME: Duration = Duration::from_secs(3);
-/// Pause between two attempts to change settings.
-const ENABLE_BACKOFF: Backoff = Backoff::from_millis(25, 100);
 
 /// The cached settings of buckets, and the features that all storage nodes are known to support.
 pub(super) struct SettingsCache {
@@ -262,17 +258,17 @@ impl Cluster {
     /// # Errors
     /// The error of the meta group; [`Error::UpgradePending`] while not all storage nodes are known to support this.
     pub(crate) async fn configure_bucket(&self, configure: ConfigureBucket) -> OpResult {
-        let (op, since, mut backoff) = (Op::ConfigureBucket(configure), Instant::now(), ENABLE_BACKOFF);
+        let (op, mut wait) = (Op::ConfigureBucket(configure), UpgradeWait::since(Instant::now()));
         loop {
             // A node of an earlier version would end the lane when it receives the op.
             let answer = match self.is_known(NewFeature::BucketSettings).await? {
                 true => self.submit(&op).await,
                 false => Err(Error::UpgradePending),
             };
-            if answer != Err(Error::UpgradePending) || since.elapsed() >= ENABLE_TIME {
+            if answer != Err(Error::UpgradePending) {
                 return answer;
             }
-            backoff.wait().await;
+            wait.pause().await?;
         }
     }
 
@@ -281,12 +277,9 @@ impl Cluster {
     /// # Errors
     /// [`Error::UpgradePending`], or the error of the meta group.
     pub(crate) async fn await_max_snapshots(&self) -> Result<(), Error> {
-        let (since, mut backoff) = (Instant::now(), ENABLE_BACKOFF);
+        let mut wait = UpgradeWait::since(Instant::now());
         while !self.is_known(NewFeature::MaxSnapshots).await? {
-            if since.elapsed() >= ENABLE_TIME {
-                return Err(Error::UpgradePending);
-            }
-            backoff.wait().await;
+            wait.pause().await?;
         }
         Ok(())
     }

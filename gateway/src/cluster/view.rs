@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 use ursula_common::placement::SlotTable;
-use ursula_common::{ClusterId, Error, GroupId, NodeId, StreamKey};
+use ursula_common::{ClusterId, Error, FeatureLevel, GroupId, NodeId, StreamKey};
 use ursula_proto::{ChannelError, NodeChannel, v1};
 
 use crate::cluster::link::NodeLink;
@@ -15,6 +15,7 @@ use crate::cluster::link::NodeLink;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct View {
     version: u64,
+    pub(crate) feature_level: FeatureLevel,
     /// `None` before the first topology.
     cluster: Option<ClusterId>,
     slots: Option<Arc<SlotTable>>,
@@ -171,6 +172,7 @@ impl View {
         let links = LinkSource { known: self, cluster, sender, connect };
         let received = View {
             version: message.version,
+            feature_level: FeatureLevel(message.feature_level),
             cluster,
             nodes: message.nodes.iter().map(|node| links.to(node)).collect::<Result<_, _>>()?,
             groups: BTreeMap::new(),

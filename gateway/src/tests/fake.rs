@@ -253,6 +253,7 @@ pub(crate) fn topology_of(version: u64, nodes: &[u64], leader: Option<u64>, term
     v1::Topology {
         cluster: Default::default(),
         version,
+        feature_level: ursula_common::FeatureLevel::LATEST.0,
         slots: vec![1; usize::from(SLOTS)],
         groups: [0, 1].map(|id| v1::Group { id, replicas: nodes.to_vec(), leader, term }).to_vec(),
         nodes: nodes.iter().map(|id| v1::NodeAddress { id: *id, address: address(*id) }).collect(),

@@ -47,6 +47,7 @@ fn changed(cluster: &Cluster, op: ClusterOp) -> Result<Option<Cluster>, Refusal>
         ClusterChange::SetNodeAddress { node, address } => rules::set_address(&mut new, node, address)?,
         ClusterChange::Place(placement) => rules::place(&mut new, placement)?,
         ClusterChange::Begin(groups) => rules::begin(&mut new, &groups)?,
+        ClusterChange::RaiseFeatureLevel(level) => new.feature_level = level,
     }
     new.version += 1;
     Ok(Some(new))
@@ -82,6 +83,7 @@ fn is_applied(cluster: &Cluster, change: &ClusterChange) -> Result<bool, Refusal
         ClusterChange::SetNodeAddress { node, address } => rules::node(cluster, *node)?.address == *address,
         ClusterChange::Place(placement) => is_placed(cluster, placement),
         ClusterChange::Begin(groups) => groups.iter().all(|group| has_begun(cluster, *group)),
+        ClusterChange::RaiseFeatureLevel(level) => cluster.feature_level >= *level,
     })
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use tokio::sync::watch;
 use ursula_common::cluster::{Cluster, ClusterOp};
 use ursula_common::verb::{Op, OpResult};
-use ursula_common::{ClusterId, Error, GroupId, NodeId};
+use ursula_common::{ClusterId, Error, FeatureLevel, GroupId, NodeId};
 use ursula_proto::NodeChannel;
 
 use crate::data_dir::{Peer, Standing, Tombstone};
@@ -25,6 +25,8 @@ pub(crate) struct Identity {
     pub(crate) groups: u32,
     /// The cluster of this node, if it has joined one.
     pub(crate) cluster: Option<ClusterId>,
+    /// The highest level that this build supports and its settings permit.
+    pub(crate) feature_level: FeatureLevel,
 }
 
 /// The engine of a node, as the cluster controller uses it.

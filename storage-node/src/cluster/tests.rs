@@ -1,5 +1,6 @@
 //! Clusters of controllers over a simulated engine: each change is carried out without further help.
 
+mod topology_only;
 mod world;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::StreamExt;
 use ursula_common::cluster::{Form, NewNode, NodeState, Placement};
 use ursula_common::placement::{SlotTable, plan::plan};
-use ursula_common::{ClusterId, GroupId, NodeId};
+use ursula_common::{ClusterId, FeatureLevel, GroupId, NodeId};
 use ursula_proto::{admin::v1, cluster_id_bytes, from_status};
 
 use super::*;
@@ -34,6 +35,10 @@ async fn formed(ids: &[u64]) -> World {
     for id in ids {
         world.start(*id);
     }
+    form(world, ids).await
+}
+
+async fn form(world: World, ids: &[u64]) -> World {
     for id in ids {
         world.admin(*id).join(join_request(*id, ids, *id == ids[0])).await.expect("it joins");
     }
@@ -401,4 +406,22 @@ async fn a_node_without_a_cluster_has_no_topology() {
     assert!(topology::watch(&world.controller(1)).is_err());
     let status = world.admin(1).describe(v1::DescribeRequest {}).await.expect("an answer").into_inner();
     assert_eq!((status.cluster_id(), status.known_cluster(), status.groups), (Ok(None), Ok(None), GROUPS));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_feature_level_rises_when_every_node_answers_that_it_supports_it() {
+    let (world, ids) = (World::default(), [1, 2, 3, 4]);
+    ids.iter().for_each(|id| world.start(*id));
+    world.set_feature_level(4, FeatureLevel::NONE);
+    let world = form(world, &ids).await;
+    assert_eq!(world.cluster().feature_level, FeatureLevel::NONE);
+
+    world.kill(3);
+    world.set_feature_level(4, FeatureLevel::LATEST);
+    world.pass(20).await;
+    assert_eq!(world.cluster().feature_level, FeatureLevel::NONE);
+
+    world.restart(3);
+    world.pass(20).await;
+    assert_eq!(world.cluster().feature_level, FeatureLevel::LATEST);
 }

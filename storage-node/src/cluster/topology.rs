@@ -92,6 +92,7 @@ fn topology(cluster: &Cluster, leads: &BTreeMap<GroupId, Lead>) -> v1::Topology 
     let member = |(_, record): &(&NodeId, &NodeRecord)| record.state != NodeState::Removed;
     v1::Topology {
         version: cluster.version,
+        feature_level: cluster.feature_level.0,
         cluster: cluster_id_bytes(cluster.id),
         slots: cluster.slots.groups().iter().map(|group| group.0).collect(),
         groups: cluster.groups.iter().map(group).collect(),

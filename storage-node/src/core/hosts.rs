@@ -194,7 +194,8 @@ impl Core {
         let dir = self.log.as_ref().map(|log| log.dir.clone());
         let object_store = self.object_store.clone().filter(|_| dir.is_some());
         let (clock, metrics) = (self.clock.clone(), self.metrics.clone());
-        let group = Rc::new(Group::new(id, state, replica, dir, object_store.clone(), clock, metrics));
+        let group = Group::new(id, state, replica, dir, object_store.clone(), clock, metrics);
+        let group = Rc::new(group.with_cluster(self.signals.cluster.subscribe()));
         let outbox = OutboxDispatcher::new(group.clone(), self.directory.clone());
         let proposes = {
             let (group, outbox) = (group.clone(), outbox.clone());

@@ -1,5 +1,8 @@
 //! Starts new rules of the state machine when all replicas know them. A replica of an earlier version would decide
 //! commands in another way, or could not read them, and its state would diverge.
+//!
+//! A new op names its feature level, and needs nothing here. The rules from before there were levels each have an op that starts
+//! them, because a cluster without a level may have nodes that know only some.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -10,7 +13,7 @@ use tokio::task::spawn_local;
 use tokio::time::sleep;
 use ursula_cold::pack::Version;
 use ursula_common::verb::Op;
-use ursula_common::{Error, NodeId};
+use ursula_common::{Error, FeatureLevel, NodeId};
 
 use super::Group;
 use crate::peers::Peers;
@@ -19,6 +22,11 @@ use crate::peers::Peers;
 const EXEMPTION_PAUSE: Duration = Duration::from_millis(500);
 
 impl Group {
+    /// The level of the cluster, as far as this node knows. It may be higher already.
+    pub(crate) fn feature_level(&self) -> FeatureLevel {
+        self.cluster.borrow().as_ref().map_or(FeatureLevel::NONE, |cluster| cluster.feature_level)
+    }
+
     /// Whether the meta group accepts settings of buckets. If not, the leader finds out soon whether all nodes know them.
     pub(crate) fn request_bucket_settings(&self) -> bool {
         let is_enabled = self.state.borrow().streams().bucket_settings_enabled();
@@ -55,8 +63,10 @@ impl Group {
     /// Refuses an op that some replica may be unable to read. Only the leader can find out; another replica cannot propose
     /// the op anyway, and says so.
     pub(super) fn rule_refusal(&self, op: &Op) -> Option<Error> {
-        let is_new = matches!(op, Op::ConfigureBucket(_)) && self.replica.leads();
-        (is_new && !self.request_bucket_settings()).then_some(Error::UpgradePending)
+        let needed = op.feature_level();
+        let is_early = needed > FeatureLevel::NONE && needed > self.feature_level() && self.replica.leads();
+        let configures = matches!(op, Op::ConfigureBucket(_)) && self.replica.leads();
+        (is_early || configures && !self.request_bucket_settings()).then_some(Error::UpgradePending)
     }
 
     /// Proposes the ops that start wanted rules, each after all other replicas have confirmed that they know it.
@@ -100,7 +110,9 @@ impl Group {
 
     /// If a node does not answer, the next request for the rule triggers another attempt.
     async fn start_rule(&self, peers: &Peers, start: Op, nodes: BTreeSet<NodeId>) {
-        let others = nodes.into_iter().filter(|node| *node != peers.node());
+        // With a level, every node knows these rules, also one that is down.
+        let has_level = self.feature_level() >= FeatureLevel::FIRST;
+        let others = nodes.into_iter().filter(|node| !has_level && *node != peers.node());
         let answers = join_all(others.map(|node| peers.knows(self.id, node, &start))).await;
         if answers.into_iter().all(|knows| knows == Some(true)) {
             self.propose_own(start).await;

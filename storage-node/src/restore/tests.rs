@@ -187,7 +187,14 @@ async fn old() -> Old {
 fn target() -> Cluster {
     let record = || GroupRecord { replicas: vec![NodeId(1)], begun: true };
     let groups = [0, 1].map(|group| (GroupId(group), record())).into();
-    Cluster { id: NEW, version: 1, nodes: BTreeMap::new(), slots: SlotTable::spread(1), groups }
+    Cluster {
+        id: NEW,
+        version: 1,
+        nodes: BTreeMap::new(),
+        slots: SlotTable::spread(1),
+        groups,
+        feature_level: ursula_common::FeatureLevel::LATEST,
+    }
 }
 
 /// The records of all streams in a backup, by name.

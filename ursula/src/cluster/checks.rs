@@ -46,6 +46,19 @@ pub(super) fn are_compatible(nodes: &[NodeStatus]) -> Result<(), Failure> {
     }
 }
 
+/// Whether a new node supports everything that the cluster may use.
+pub(super) fn has_feature_level(view: &View, new: &NodeStatus) -> Result<(), Failure> {
+    let level = view.cluster.feature_level;
+    if new.feature_level >= level.0 {
+        return Ok(());
+    }
+    Err(Failure::refused(format!(
+        "the cluster has feature level {level}, and node {} only {}: start it with the version of the others, and without a \
+         lower `feature_level_max`",
+        new.node, new.feature_level
+    )))
+}
+
 /// The state of a node, unless it was removed or never existed.
 pub(super) fn member(view: &View, node: NodeId) -> Result<NodeState, Failure> {
     let known = view.cluster.nodes.get(&node).filter(|known| known.state != NodeState::Removed);

@@ -196,6 +196,7 @@ async fn new_node_status(view: &View, new: &NodeAt) -> Result<NodeStatus, Failur
     let mut all: Vec<NodeStatus> = view.nodes.values().flatten().cloned().collect();
     all.push(status.clone());
     checks::are_compatible(&all)?;
+    checks::has_feature_level(view, &status)?;
     if is_removed(view, *id) {
         return Err(Failure::refused(format!(
             "node {id} was removed, and ids are never reused: start it with an empty data directory and another id"

@@ -191,6 +191,7 @@ pub(crate) fn value(view: &View) -> Value {
             "state": node.state.name(),
             "incarnation": format!("{:016x}", node.incarnation),
             "version": answer.and_then(|answer| answer.as_ref().ok()).map(|status| status.version.clone()),
+            "feature_level": answer.and_then(|answer| answer.as_ref().ok()).map(|status| status.feature_level),
             "unreachable": answer.and_then(|answer| answer.as_ref().err()),
             "replicas": view.cluster.groups_of(*id).count(),
             "leads": view.led_by(*id).len(),
@@ -220,6 +221,7 @@ pub(crate) fn value(view: &View) -> Value {
     json!({
         "cluster": view.cluster.id.to_string(),
         "version": view.cluster.version,
+        "feature_level": view.cluster.feature_level.0,
         "nodes": members(view).map(node).collect::<Vec<_>>(),
         "groups": view.cluster.groups.iter().map(group).collect::<Vec<_>>(),
         "folds": folds::values(view),

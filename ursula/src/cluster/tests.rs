@@ -31,6 +31,7 @@ fn view(nodes: u64, groups: u32) -> View {
     let cluster = Cluster {
         id: ClusterId(0xab),
         version: 7,
+        feature_level: ursula_common::FeatureLevel::NONE,
         nodes: ids.clone().map(|id| (id, record(id))).collect(),
         slots: SlotTable::spread(groups),
         groups: placement.into_iter().map(|(id, replicas)| (id, GroupRecord { replicas, begun: true })).collect(),

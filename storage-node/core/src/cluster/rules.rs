@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ursula_common::cluster::{Cluster, Form, GroupRecord, NewNode, NodeRecord, NodeState, Placement};
 use ursula_common::limits::{ADDRESS_BYTES_MAX, NODES_MAX, REPLICAS_MAX};
-use ursula_common::{GroupId, NodeId};
+use ursula_common::{FeatureLevel, GroupId, NodeId};
 
 use super::refusal::Refusal;
 use crate::state::DATA_GROUPS_MAX;
@@ -17,7 +17,14 @@ const REPLICAS_KEPT: usize = 3;
 pub(super) fn form(form: Form, in_use: Option<u32>) -> Result<Cluster, Refusal> {
     let Form { cluster: id, nodes, slots, placement } = form;
     let alone = nodes.len() == 1;
-    let mut cluster = Cluster { id, version: 1, nodes: BTreeMap::new(), slots, groups: BTreeMap::new() };
+    let mut cluster = Cluster {
+        id,
+        version: 1,
+        nodes: BTreeMap::new(),
+        slots,
+        groups: BTreeMap::new(),
+        feature_level: FeatureLevel::NONE,
+    };
     for node in nodes {
         if cluster.nodes.contains_key(&node.id) {
             return Err(Refusal::NodeExists(node.id));

@@ -8,7 +8,9 @@ use ursula_common::packs::PackRef;
 use ursula_common::verb::{
     Ack, BucketLimits, BucketSettings, ClusterQuota, ForkLink, ImportRun, Lifetime, Producer, Retention, SnapshotInfo,
 };
-use ursula_common::{BucketName, ContentType, GroupId, Millis, Offset, SagaId, SessionId, StreamId, StreamKey};
+use ursula_common::{
+    BucketName, ContentType, FeatureLevel, GroupId, Millis, Offset, SagaId, SessionId, StreamId, StreamKey,
+};
 use ursula_common::{StreamName, wire};
 
 use super::quota;
@@ -63,7 +65,7 @@ impl Decoder {
             }
             Kind::Released(fork) => state.released_forks.push_back(fork_in(fork)?.0),
             Kind::Dropped(step) => drop(state.dropped_buckets.insert(step.order, bucket_name(&step.bucket)?)),
-            Kind::Cluster(cluster) => self.add_cluster(cluster)?,
+            Kind::Cluster(cluster) | Kind::ClusterWithLevel(cluster) => self.add_cluster(cluster)?,
             Kind::Packs(packs) => self.add_packs(&packs)?,
             Kind::Pack(pack) => {
                 let pack = PackRef::try_from(pack)?;
@@ -110,6 +112,9 @@ impl Decoder {
 
     fn add_cluster(&mut self, record: wire::cluster::Cluster) -> Result<(), CodecError> {
         let cluster = Cluster::try_from(record)?;
+        if cluster.feature_level > FeatureLevel::LATEST {
+            return Err(CodecError::UnknownLevel(cluster.feature_level));
+        }
         check(self.state.group == GroupId::META && self.state.cluster.is_none())?;
         check(cluster::is_sound(&cluster) && cluster.data_groups() == self.state.data_groups)?;
         self.state.cluster = Some(Arc::new(cluster));

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ursula_common::verb::{BucketLimits, BucketSettings, Lifetime, Producer, Retention, SnapshotInfo};
-use ursula_common::{BucketName, GroupId, StreamId, StreamKey, StreamName, wire};
+use ursula_common::{BucketName, FeatureLevel, GroupId, StreamId, StreamKey, StreamName, wire};
 
 use super::quota;
 use super::record::{self, Kind};
@@ -140,7 +140,10 @@ fn others(state: &State) -> impl Iterator<Item = Kind> {
         .dropped_buckets
         .iter()
         .map(|(order, bucket)| Kind::Dropped(wire::BucketStep { bucket: bucket.to_string(), order: *order, ack: 0 }));
-    let cluster = state.cluster.iter().map(|cluster| Kind::Cluster((&**cluster).into()));
+    let cluster = state.cluster.iter().map(|cluster| match cluster.feature_level {
+        FeatureLevel::NONE => Kind::Cluster((&**cluster).into()),
+        _ => Kind::ClusterWithLevel((&**cluster).into()),
+    });
     sessions.chain(sagas).chain(released).chain(dropped).chain(cluster)
 }
 

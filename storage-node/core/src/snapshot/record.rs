@@ -6,7 +6,7 @@ use ursula_common::wire;
 /// One record.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Record {
-    #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 14, 15")]
+    #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 14, 15, 16")]
     pub(super) kind: Option<Kind>,
 }
 
@@ -41,6 +41,9 @@ pub(super) enum Kind {
     Import(Import),
     #[prost(message, tag = "15")]
     End(End),
+    /// Like `Cluster`, with a feature level, which releases without levels would ignore.
+    #[prost(message, tag = "16")]
+    ClusterWithLevel(wire::cluster::Cluster),
 }
 
 /// The first record.

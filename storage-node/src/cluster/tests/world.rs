@@ -6,19 +6,17 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures_util::StreamExt;
 use tokio::sync::watch;
-use tonic::{Request, Response, Status, Streaming};
 use ursula_common::clock::ManualClock;
 use ursula_common::cluster::{Cluster, ClusterOp};
 use ursula_common::verb::{Op, OpResult};
-use ursula_common::{ClusterId, Error, GroupId, Millis, NodeId};
-use ursula_proto::in_process::Messages;
-use ursula_proto::{AdminClient, NodeChannel, admin_client, admin_server, node_server, v1};
+use ursula_common::{ClusterId, Error, FeatureLevel, GroupId, Millis, NodeId};
+use ursula_proto::{AdminClient, NodeChannel, admin_client, admin_server, node_server};
 use ursula_stream_core::{Answer, Command, State};
 
+use super::topology_only::TopologyOnly;
 use crate::admin::AdminService;
-use crate::cluster::{ClusterController, Hosting, Identity, topology};
+use crate::cluster::{ClusterController, Hosting, Identity};
 use crate::data_dir::{Peer, Standing, Tombstone};
 use crate::fitness::{Fitness, Reason};
 use crate::replicas::{Lead, Leads, Progress, Refusals, ReplicaCommand, ReplicaStatus, Role};
@@ -75,7 +73,13 @@ impl World {
     /// Starts a node with an empty directory.
     pub(super) fn start(&self, id: u64) {
         let node = NodeId(id);
-        let identity = Identity { node, incarnation: 1000 + id, groups: GROUPS, cluster: None };
+        let identity = Identity {
+            node,
+            incarnation: 1000 + id,
+            groups: GROUPS,
+            cluster: None,
+            feature_level: FeatureLevel::LATEST,
+        };
         let member = Member {
             identity,
             peers: Vec::new(),
@@ -109,6 +113,13 @@ impl World {
         let fitness = Fitness::new(self.lock().nodes[&node].clock.clone(), &registry);
         let controller = ClusterController::start(Arc::new(Engine { world: self.clone(), node, fitness }));
         self.lock().nodes.get_mut(&node).expect("a node").controller = Some(controller);
+    }
+
+    /// Restarts a node with another release.
+    pub(super) fn set_feature_level(&self, id: u64, level: FeatureLevel) {
+        self.kill(id);
+        self.lock().nodes.get_mut(&NodeId(id)).expect("a node").identity.feature_level = level;
+        self.restart(id);
     }
 
     pub(super) fn kill(&self, id: u64) {
@@ -420,72 +431,5 @@ impl Hosting for Engine {
         let Answer::Done(outcome) = meta.apply(command, &mut Vec::new()) else { panic!("decided at once") };
         inner.tick();
         outcome
-    }
-}
-
-/// A node service with nothing but the topology.
-#[derive(Clone)]
-struct TopologyOnly(ClusterController);
-
-fn no<T>() -> Result<Response<T>, Status> {
-    Err(Status::unimplemented("only the topology"))
-}
-
-#[tonic::async_trait]
-impl v1::node_server::Node for TopologyOnly {
-    type LaneStream = Messages<v1::ReplyBatch>;
-    type ReadStream = Messages<v1::ReadChunk>;
-    type TailStream = Messages<v1::TailEvent>;
-    type FollowStream = Messages<v1::FollowEvent>;
-    type WatchTopologyStream = Messages<v1::Topology>;
-
-    async fn lane(&self, _: Request<Streaming<v1::OpBatch>>) -> Result<Response<Self::LaneStream>, Status> {
-        no()
-    }
-    async fn describe(&self, _: Request<v1::DescribeRequest>) -> Result<Response<v1::StreamInfo>, Status> {
-        no()
-    }
-    async fn read(&self, _: Request<v1::ReadRequest>) -> Result<Response<Self::ReadStream>, Status> {
-        no()
-    }
-    async fn tail(&self, _: Request<v1::TailRequest>) -> Result<Response<Self::TailStream>, Status> {
-        no()
-    }
-    async fn follow(&self, _: Request<v1::FollowRequest>) -> Result<Response<Self::FollowStream>, Status> {
-        no()
-    }
-    async fn list_changed(&self, _: Request<v1::ListChangedRequest>) -> Result<Response<v1::ListChangedReply>, Status> {
-        no()
-    }
-    async fn list_recent(&self, _: Request<v1::ListRecentRequest>) -> Result<Response<v1::ListRecentReply>, Status> {
-        no()
-    }
-    async fn keep_changes(&self, _: Request<v1::KeepChangesRequest>) -> Result<Response<v1::KeepChangesReply>, Status> {
-        no()
-    }
-    async fn list(&self, _: Request<v1::ListRequest>) -> Result<Response<v1::ListReply>, Status> {
-        no()
-    }
-    async fn list_snapshots(
-        &self,
-        _: Request<v1::ListSnapshotsRequest>,
-    ) -> Result<Response<v1::ListSnapshotsReply>, Status> {
-        no()
-    }
-    async fn list_forks(&self, _: Request<v1::Target>) -> Result<Response<v1::ListForksReply>, Status> {
-        no()
-    }
-    async fn describe_bucket(
-        &self,
-        _: Request<v1::DescribeBucketRequest>,
-    ) -> Result<Response<v1::DescribeBucketReply>, Status> {
-        no()
-    }
-    async fn watch_topology(
-        &self,
-        _: Request<v1::WatchTopologyRequest>,
-    ) -> Result<Response<Self::WatchTopologyStream>, Status> {
-        let topologies = topology::watch(&self.0).map_err(ursula_proto::to_status)?;
-        Ok(Response::new(topologies.map(Ok).boxed()))
     }
 }

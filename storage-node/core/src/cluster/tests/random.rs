@@ -96,7 +96,9 @@ impl Model {
                 placement.iter().all(|(group, replicas)| self.groups.get(group) == Some(replicas))
                     || placement.iter().all(|(group, replicas)| self.place(*group, replicas))
             }
-            ClusterChange::Form(_) | ClusterChange::Begin(_) => panic!("not part of the walk"),
+            ClusterChange::Form(_) | ClusterChange::Begin(_) | ClusterChange::RaiseFeatureLevel(_) => {
+                panic!("not part of the walk")
+            }
         }
     }
 

@@ -1,0 +1,23 @@
+//! One number that says which ops and formats every node of a cluster supports.
+
+use std::fmt;
+
+/// The meta group raises the level of its cluster when all nodes support a higher one. It never falls. An op or a format of a
+/// level is used only from then on, because a node without it could not read the op, or would decide it in another way.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct FeatureLevel(pub u32);
+
+impl FeatureLevel {
+    /// Releases without levels. They support some of the rules that have a handshake of their own.
+    pub const NONE: FeatureLevel = FeatureLevel(0);
+    /// The first level: `docs/cluster.md` lists what it has.
+    pub const FIRST: FeatureLevel = FeatureLevel(1);
+    /// The level of this build.
+    pub const LATEST: FeatureLevel = FeatureLevel::FIRST;
+}
+
+impl fmt::Display for FeatureLevel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}

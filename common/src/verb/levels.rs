@@ -1,0 +1,46 @@
+//! The feature level that each op needs.
+
+use super::Op;
+use crate::FeatureLevel;
+
+impl Op {
+    /// The level that the cluster needs before a gateway sends this op, and before a leader proposes it.
+    pub fn feature_level(&self) -> FeatureLevel {
+        match self {
+            Op::Cluster(op) => op.change.feature_level(),
+            Op::CreateBucket(..)
+            | Op::ConfigureBucket(_)
+            | Op::DeleteBucket(_)
+            | Op::Create(_)
+            | Op::Append(_)
+            | Op::Delete(_)
+            | Op::Trim(_)
+            | Op::PublishSnapshot(_)
+            | Op::RemoveSnapshot(_)
+            | Op::Touch(_)
+            | Op::Expire
+            | Op::InstallBucket(_)
+            | Op::InstallLimitedBucket(_)
+            | Op::DropBucket(_)
+            | Op::AcquireFork(_)
+            | Op::ReleaseFork(_)
+            | Op::AskAllotment(_)
+            | Op::CollectAllotment(_)
+            | Op::SetAllotment(_)
+            | Op::RefuseForQuota(_)
+            | Op::SagaStep(_)
+            | Op::EnableOffload
+            | Op::CommitPack(_)
+            | Op::MergePacks(_)
+            | Op::ConfirmDeleted(_)
+            | Op::EvictProducers
+            | Op::EnableBucketSettings
+            | Op::EnablePackTimes
+            | Op::EnableMaxSnapshots
+            | Op::ExemptInternalStreams
+            | Op::BeginImport(_)
+            | Op::Import(_)
+            | Op::EndImport(_) => FeatureLevel::NONE,
+        }
+    }
+}

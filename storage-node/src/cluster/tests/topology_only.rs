@@ -1,0 +1,75 @@
+//! The service for gateways of a simulated node. It only reports the topology, which other nodes follow.
+
+use futures_util::StreamExt;
+use tonic::{Request, Response, Status, Streaming};
+use ursula_proto::in_process::Messages;
+use ursula_proto::v1;
+
+use crate::cluster::{ClusterController, topology};
+
+/// A node service with nothing but the topology.
+#[derive(Clone)]
+pub(super) struct TopologyOnly(pub(super) ClusterController);
+
+fn no<T>() -> Result<Response<T>, Status> {
+    Err(Status::unimplemented("only the topology"))
+}
+
+#[tonic::async_trait]
+impl v1::node_server::Node for TopologyOnly {
+    type LaneStream = Messages<v1::ReplyBatch>;
+    type ReadStream = Messages<v1::ReadChunk>;
+    type TailStream = Messages<v1::TailEvent>;
+    type FollowStream = Messages<v1::FollowEvent>;
+    type WatchTopologyStream = Messages<v1::Topology>;
+
+    async fn lane(&self, _: Request<Streaming<v1::OpBatch>>) -> Result<Response<Self::LaneStream>, Status> {
+        no()
+    }
+    async fn describe(&self, _: Request<v1::DescribeRequest>) -> Result<Response<v1::StreamInfo>, Status> {
+        no()
+    }
+    async fn read(&self, _: Request<v1::ReadRequest>) -> Result<Response<Self::ReadStream>, Status> {
+        no()
+    }
+    async fn tail(&self, _: Request<v1::TailRequest>) -> Result<Response<Self::TailStream>, Status> {
+        no()
+    }
+    async fn follow(&self, _: Request<v1::FollowRequest>) -> Result<Response<Self::FollowStream>, Status> {
+        no()
+    }
+    async fn list_changed(&self, _: Request<v1::ListChangedRequest>) -> Result<Response<v1::ListChangedReply>, Status> {
+        no()
+    }
+    async fn list_recent(&self, _: Request<v1::ListRecentRequest>) -> Result<Response<v1::ListRecentReply>, Status> {
+        no()
+    }
+    async fn keep_changes(&self, _: Request<v1::KeepChangesRequest>) -> Result<Response<v1::KeepChangesReply>, Status> {
+        no()
+    }
+    async fn list(&self, _: Request<v1::ListRequest>) -> Result<Response<v1::ListReply>, Status> {
+        no()
+    }
+    async fn list_snapshots(
+        &self,
+        _: Request<v1::ListSnapshotsRequest>,
+    ) -> Result<Response<v1::ListSnapshotsReply>, Status> {
+        no()
+    }
+    async fn list_forks(&self, _: Request<v1::Target>) -> Result<Response<v1::ListForksReply>, Status> {
+        no()
+    }
+    async fn describe_bucket(
+        &self,
+        _: Request<v1::DescribeBucketRequest>,
+    ) -> Result<Response<v1::DescribeBucketReply>, Status> {
+        no()
+    }
+    async fn watch_topology(
+        &self,
+        _: Request<v1::WatchTopologyRequest>,
+    ) -> Result<Response<Self::WatchTopologyStream>, Status> {
+        let topologies = topology::watch(&self.0).map_err(ursula_proto::to_status)?;
+        Ok(Response::new(topologies.map(Ok).boxed()))
+    }
+}
