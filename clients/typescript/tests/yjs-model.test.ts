@@ -55,23 +55,25 @@ suite("the model of documents", () => {
 
   async function run(library: Library, seeds: number[]) {
     const left = [...seeds]
-    const failures: Error[] = []
+    const [failures, trials]: [Error[], Trial[]] = [[], []]
     const seen = { saved: 0, rejectedCloses: 0, snapshots: 0, trims: 0 }
     const runAll = async () => {
       for (let seed = left.shift(); seed !== undefined; seed = left.shift()) {
         const trial = new Trial(library, server, network, seed)
+        trials.push(trial)
         await trial.run().catch((error) => failures.push(error))
         for (const key of Object.keys(seen) as (keyof typeof seen)[]) seen[key] += trial.seen[key]
       }
     }
     await Promise.all(Array.from({ length: TOGETHER }, runAll))
-    return { failures, seen }
+    return { failures, seen, late: trials.flatMap(({ late }) => late) }
   }
 
   test("a new editor sees every edit that was reported as saved", async (t) => {
-    const { failures, seen } = await run({ ursula, YjsProvider }, SEEDS)
+    const { failures, seen, late } = await run({ ursula, YjsProvider }, SEEDS)
     t.diagnostic(`${SEEDS.length} seeds, ${failures.length} failed: ${JSON.stringify(seen)}`)
     if (failures[0]) throw failures[0]
+    assert.deepEqual(late, [], "requests after `destroy`")
     if (SEEDS.length > 1) assert.ok(Object.values(seen).every(Boolean), `a case never occurred: ${JSON.stringify(seen)}`)
   })
 

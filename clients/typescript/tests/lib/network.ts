@@ -32,7 +32,10 @@ export class Link {
   /** Called with each request that reaches the server, and with its response. */
   observe: (request: string, body: Buffer, response: Promise<IncomingMessage>) => void = () => {}
   readonly open = new Set<ServerResponse>()
+  /** The requests after `close`. */
+  readonly late: string[] = []
   #isOnline = true
+  #isClosed = false
 
   constructor(
     readonly id: number,
@@ -40,10 +43,20 @@ export class Link {
   ) {}
 
   /** For the option `fetch` of a client. */
-  readonly fetch: typeof fetch = (url, init) => {
+  readonly fetch: typeof fetch = async (url, init) => {
+    if (this.#isClosed) {
+      this.late.push(`${init?.method} ${url}`)
+      return Response.json({ error: { code: "closed", message: "the link is closed", retry: "no" } }, { status: 400 })
+    }
     const headers = new Headers(init?.headers)
     headers.set("x-link", String(this.id))
     return fetch(url, { ...init, headers })
+  }
+
+  /** Refuses all later requests for good, so that no client retries beyond its test. */
+  close(): void {
+    this.#isClosed = true
+    this.isOnline = false
   }
 
   get isOnline(): boolean {

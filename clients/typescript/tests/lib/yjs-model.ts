@@ -85,9 +85,14 @@ export class Trial {
     } finally {
       while (this.#editors[0]) this.#close(this.#editors[0])
       await Promise.all(this.#pending)
-      for (const link of this.#links) link.isOnline = true
+      for (const link of this.#links) link.close()
     }
     assert.deepEqual(this.#violations, [], `seed ${this.seed}: ${this.#violations[0]}\n${this.#log.join(", ")}`)
+  }
+
+  /** The requests of providers that were destroyed. */
+  get late(): string[] {
+    return this.#links.flatMap(({ late }) => late)
   }
 
   async #step(): Promise<void> {
@@ -231,6 +236,7 @@ export class Trial {
     await Promise.all(this.#pending)
     await Promise.allSettled(this.#editors.map(({ provider, edits }) => provider.flush().then(() => this.#noteSaved(edits))))
     const link = this.network.link()
+    this.#links.push(link)
     const last = this.#open(link, new Y.Doc(), [])
     this.#editors.push(last)
     await last.provider.loaded
