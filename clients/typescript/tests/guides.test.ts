@@ -96,11 +96,26 @@ suite("guides", () => {
     await page.press("Enter", 13)
   }
 
+  /** Changes of the guide after which the model ends its answer number `n` only at `finish(n)`. */
+  function gatedModel() {
+    const gate = freshName("gate")
+    const hold = `new TransformStream({ async transform(chunk, out) {
+      const url = "${server.url}/v1/stream/${gate}/" + (globalThis.answers ??= 0) + "?live=sse&offset=-1&missing=wait"
+      if (chunk.type === "text-end") await (await fetch(url)).text().then(() => globalThis.answers++)
+      out.enqueue(chunk)
+    } })`
+    return {
+      changes: { "stream: simulateReadableStream(": `stream: ((all) => simulateReadableStream(all).pipeThrough(${hold}))(` },
+      finish: (n: number) => clientOf(server).stream(`${gate}/${n}`).create({ closed: true }),
+    }
+  }
+
   test("ai-sdk: an answer that ends while a page loads appears", options, async (t) => {
     // The backend holds back the request for an unfinished answer until the answer has ended.
     const held = "console.log('held'); for await (const _ of answer.follow());"
+    const { changes, finish } = gatedModel()
     const { backend, open } = await startChat(t, {
-      "chunkDelayInMs: 20": "chunkDelayInMs: 100",
+      ...changes,
       "  return answer && !": `${held}\n  return answer && !`,
     })
     const page = await open()
@@ -108,18 +123,22 @@ suite("guides", () => {
     await page.until(`document.querySelector("main").innerText.includes("Everything")`)
     await page.reload()
     await eventually(() => backend.output() === "held\n", "the request of the new page")
+    await finish(0)
     await page.until(`document.querySelector("main").innerText.split("in order.").length === 4`)
   })
 
   test("ai-sdk: a second page shows questions, and answers as they arrive", options, async (t) => {
-    const { backend, chat, open } = await startChat(t, { "chunkDelayInMs: 20": "chunkDelayInMs: 60" })
+    const { changes, finish } = gatedModel()
+    const { backend, chat, open } = await startChat(t, changes)
     const [a, b] = [await open(), await open()]
     const text = `document.querySelector("main").innerText`
     await b.until(`document.querySelector("input")`)
     for (const [n, [asking, other]] of [[a, b] as const, [b, a] as const].entries()) {
       await ask(asking, `Why ${n}?`)
       const answer = `${text}.split("Why ${n}?")[1]`
-      await other.until(`${answer}.includes("Everything") && ${answer}.split("in order.").length < 4`)
+      await other.until(`${answer}.includes("Everything")`)
+      assert.equal((await chat.read()).length, 2 * n + 1)
+      await finish(n)
       await eventually(async () => (await chat.read()).length === 2 * n + 2, "a stored answer")
       for (const page of [a, b]) await page.until(`${answer}.split("in order.").length === 4`)
     }
