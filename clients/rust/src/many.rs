@@ -209,7 +209,8 @@ impl Reader {
                 LiveEvent::Data(data) => {
                     let event = record(&data.into(), &"".into());
                     let event = event.ok_or_else(|| Error::malformed("the server sent an invalid record"))?;
-                    (self.streams.streams.contains(&event) && self.received.add(&event)).then_some(event)
+                    (self.streams.streams.contains(&event) && self.received.add(&event))
+                        .then(|| self.received.marked(event))
                 }
                 LiveEvent::Other(kind, data) => {
                     let change = change(&kind, &data)?;

@@ -94,13 +94,16 @@ export async function* followMany<T>(http: Http, options: FollowManyOptions): As
             const stream = record.stream ?? ""
             if (wanted?.has(stream) === false || !received.add(stream, record)) continue
             if (!isLast) passed.push([stream, record.next])
-            yield resumable({ ...message<T>(record), stream }, last, passed)
+            const found = { ...message<T>(record), stream }
+            if (received.endsGap(stream, record.offset)) found.afterTrim = true
+            yield resumable(found, last, passed)
           } else if (event === "control") {
             if (parseObject(data).upToDate) options.onUpToDate?.()
           } else if (isChange(event)) {
             if (event === "skipped") checkSkipped(data)
             const change = event === "skipped" ? { stream: "", offset: "" } : parseObject(data)
             if (event === "deleted") received.delete(change.stream)
+            if (event === "trimmed") received.trim(change.stream, change.offset)
             if (event === "skipped") received.skip()
             const isWanted = event === "skipped" || wanted?.has(change.stream) !== false
             if (options.changes && isWanted) yield resumable({ kind: event, ...change }, last, passed)
@@ -172,6 +175,8 @@ function begin(from: string | Date): string {
 class Received {
   /** Those from a `resume` have no time. */
   readonly #last = new Map<string, { next: string; time?: string }>()
+  /** Where streams begin that were trimmed beyond their last message. */
+  readonly #gaps = new Map<string, string>()
 
   constructor(ends: Ends) {
     for (const [stream, next] of ends) this.#last.set(stream, { next })
@@ -181,22 +186,38 @@ class Received {
   add(stream: string, { next, time = "" }: RecordJson): boolean {
     const last = this.#last.get(stream)
     if (last && next <= last.next && time <= (last.time ?? time)) return false
-    this.#last.delete(stream)
-    this.#last.set(stream, { next, time })
-    for (const [oldest] of this.#last) {
-      if (this.#last.size <= SEEN_MAX) break
-      this.#last.delete(oldest)
-    }
+    remember(this.#last, stream, { next, time })
     return true
+  }
+
+  trim(stream: string, offset: string): void {
+    if (offset > (this.#last.get(stream)?.next ?? "")) remember(this.#gaps, stream, offset)
+  }
+
+  /** Whether this message is the first one after messages that were trimmed before they arrived. */
+  endsGap(stream: string, offset: string): boolean {
+    const gap = this.#gaps.get(stream)
+    return this.#gaps.delete(stream) && gap === offset
   }
 
   delete(stream: string): void {
     this.#last.delete(stream)
+    this.#gaps.delete(stream)
   }
 
   /** Deletions are unknown, so an offset without a time proves nothing. */
   skip(): void {
     for (const [stream, { time }] of this.#last) if (time === undefined) this.#last.delete(stream)
+  }
+}
+
+/** Stores a value as the newest, and forgets the oldest beyond the limit. */
+function remember<V>(streams: Map<string, V>, stream: string, value: V): void {
+  streams.delete(stream)
+  streams.set(stream, value)
+  for (const [oldest] of streams) {
+    if (streams.size <= SEEN_MAX) break
+    streams.delete(oldest)
   }
 }
 

@@ -33,6 +33,17 @@ suite("many streams", () => {
     proxy = await Proxy.start(owner, server.url)
   })
 
+  test("marks the first message after trimmed ones", async () => {
+    const stream = clientOf(server).stream<number>(freshName())
+    await stream.trim(await stream.append(1))
+    await stream.appendMany([2, 3])
+    const seen = []
+    for await (const { data, afterTrim } of clientOf(server).follow({ streams: [stream.name], from: "start" })) {
+      if (seen.push([data, afterTrim]) === 2) break
+    }
+    assert.deepEqual(seen, [[2, true], [3, undefined]])
+  })
+
   for (const version of ["this server", "a server that follows single streams only"]) {
     test(`returns the messages of all streams with a prefix, and continues after the last: ${version}`, async () => {
       const u = version === "this server" ? clientOf(proxy) : clientOfOldServer(proxy)

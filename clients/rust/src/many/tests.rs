@@ -35,6 +35,18 @@ async fn follows_many_streams_on_one_connection() {
 }
 
 #[tokio::test]
+async fn marks_the_first_message_after_trimmed_ones() {
+    let trimmed = |offset: u32| ("trimmed", format!(r#"{{"stream":"a","offset":"{offset}"}}"#));
+    let data = |offset| ("data", of("a", &record(offset, "1")));
+    let server =
+        Scripted::start([events(70, &[trimmed(1), data(1), trimmed(2), data(2), trimmed(5), data(5), data(6)])]).await;
+    let mut events = server.client.follow(Follow::prefix("a").from(Position::Start));
+    for expected in [true, false, true, false] {
+        assert_eq!(events.next().await.expect("an event").expect("no error").after_trim, expected);
+    }
+}
+
+#[tokio::test]
 async fn an_empty_list_selects_no_stream() {
     let server = Scripted::start([events(70, &[("data", of("a", &record(1, "1")))]), error(403, "forbidden")]).await;
     let mut events = server.client.follow(Follow::streams([""; 0]));
