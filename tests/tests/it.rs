@@ -14,6 +14,7 @@ mod client_rust;
 mod client_typescript;
 mod cluster;
 mod cluster_tls;
+mod compose_secrets;
 mod deploy;
 mod documents;
 mod fold_modules;
