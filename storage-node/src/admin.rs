@@ -275,5 +275,6 @@ fn group_status(status: ReplicaStatus, task: Option<Task>) -> v1::GroupStatus {
         stuck,
         unpacked_bytes: status.unpacked_bytes,
         lost: !status.is_led,
+        catching_up: status.catching_up,
     }
 }

@@ -1,6 +1,6 @@
 //! A storage node: starts its cores and services, and tells whether it is ready.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -197,7 +197,8 @@ impl Node {
         let ready = async {
             let (mut cluster, mut leads) = (self.0.signals.cluster.subscribe(), self.0.signals.leads.subscribe());
             let known = cluster.wait_for(Option::is_some).await.ok()?.clone()?;
-            leads.wait_for(|leads| known.groups.keys().all(|group| is_led(leads, *group))).await.ok().map(drop)
+            leads.wait_for(|leads| known.groups.keys().all(|group| is_led(leads, *group))).await.ok()?;
+            self.0.signals.catching_up.subscribe().wait_for(BTreeSet::is_empty).await.ok().map(drop)
         };
         // There is no other replica that could repair the group.
         let refused = async {
@@ -222,12 +223,12 @@ impl Node {
                 "this node was removed from its cluster: stop it, and delete its data directory\n".to_owned()
             }
             Some(_) if !refused.is_empty() => refused.concat(),
-            Some(_) => match &self.0.signals.lost()[..] {
-                [] => "waiting for the leaders of its groups\n".to_owned(),
-                lost => {
-                    let lost: Vec<String> = lost.iter().map(GroupId::to_string).collect();
-                    format!("no leader with a majority in group {}: start the nodes that are down\n", lost.join(", "))
+            Some(_) => match (list(self.0.signals.lost().iter()), list(self.0.signals.catching_up.borrow().iter())) {
+                (Some(lost), _) => {
+                    format!("no leader with a majority in group {lost}: start the nodes that are down\n")
                 }
+                (None, Some(behind)) => format!("catching up with the leader of group {behind}\n"),
+                (None, None) => "waiting for the leaders of its groups\n".to_owned(),
             },
         }
     }
@@ -239,7 +240,8 @@ impl Node {
         cluster.as_ref().and_then(|cluster| cluster.nodes.get(&me)).is_some_and(|node| node.state == NodeState::Removed)
     }
 
-    /// Whether the node is ready: it belongs to a cluster, hosts all its groups, and knows their leaders.
+    /// Whether the node is ready: it belongs to a cluster, hosts all its groups, knows their leaders, and has caught up
+    /// with them since its start.
     pub(crate) fn is_ready(&self) -> bool {
         let leads = self.0.signals.leads.borrow();
         let hosted = self.0.signals.hosted();
@@ -251,6 +253,7 @@ impl Node {
             && !hosted.is_empty()
             && belong_here.all(|group| hosted.contains(group))
             && hosted.iter().all(|group| is_led(&leads, *group))
+            && self.0.signals.catching_up.borrow().is_empty()
             // An unfit node may know no leader because it is unfit. A restart would not help.
             && (self.0.signals.lost().is_empty() || !self.0.signals.fitness.is_fit())
     }
@@ -352,6 +355,12 @@ impl Node {
             .add_service(ursula_proto::peer_server(PeerService::new(peers.clone(), directory.clone())))
             .add_service(ursula_proto::admin_server(admin))
     }
+}
+
+/// The groups as text, if there are any.
+fn list<'a>(groups: impl Iterator<Item = &'a GroupId>) -> Option<String> {
+    let groups: Vec<String> = groups.map(GroupId::to_string).collect();
+    (!groups.is_empty()).then(|| groups.join(", "))
 }
 
 fn is_led(leads: &Leads, group: GroupId) -> bool {

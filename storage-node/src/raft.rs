@@ -4,6 +4,7 @@
 //! proposer.
 
 mod answer;
+mod catch_up;
 mod channels;
 #[allow(dead_code, reason = "what only the log on disk reads and writes")]
 pub(crate) mod codec;
@@ -45,6 +46,7 @@ use crate::data_dir::{DataDir, Tombstone};
 use crate::journal::Journal;
 use crate::peers::Peers;
 use crate::record_index::{GroupIndex, LoggedEntry, RecordIndex};
+use catch_up::CatchUp;
 use config::{CONFIRM_TIMEOUT, READ_LEASE, RESTART_SILENCE, config};
 use disk::DiskLog;
 use lease::Acks;
@@ -90,6 +92,7 @@ pub(crate) struct Replica<M: StateMachine> {
     muted: Rc<Cell<bool>>,
     /// When the leader last sent a request.
     leader_heard_at: Cell<Option<Instant>>,
+    catch_up: Cell<CatchUp>,
     /// No votes before this time: a promise to the leader may have been lost in a restart.
     no_vote_until: Option<Instant>,
     /// The entry that the log must reach before the replica votes: it lacks entries that were acknowledged here.
@@ -167,6 +170,8 @@ impl<M: StateMachine> Replica<M> {
             acks,
             muted,
             leader_heard_at,
+            // A new replica is a learner until its leader knows that it has caught up, or its group is new.
+            catch_up: Cell::new(if was_here { CatchUp::Waiting } else { CatchUp::Done }),
             no_vote_until,
             forgotten,
             fenced,

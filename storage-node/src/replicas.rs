@@ -33,6 +33,8 @@ pub(crate) struct ReplicaStatus {
     pub(crate) pristine: bool,
     /// Whether the replica knows a leader with a quorum.
     pub(crate) is_led: bool,
+    /// Whether the replica was restarted and has not caught up with a leader since.
+    pub(crate) catching_up: bool,
     /// Bytes that are not offloaded yet; `None` without an offload.
     pub(crate) unpacked_bytes: Option<u64>,
 }

@@ -20,6 +20,7 @@ mod documents;
 mod fold_modules;
 mod folds;
 mod follow;
+mod health;
 mod history;
 mod https;
 mod install;

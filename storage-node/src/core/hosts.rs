@@ -44,6 +44,8 @@ pub(crate) struct NodeSignals {
     pub(crate) leads: watch::Sender<Leads>,
     /// Groups whose replica cannot start here or has lost data.
     pub(crate) refused: watch::Sender<Refusals>,
+    /// Groups whose replica was restarted and has not caught up with a leader since.
+    pub(crate) catching_up: watch::Sender<BTreeSet<GroupId>>,
     /// Whether this node should lead.
     pub(crate) fitness: Fitness,
     /// Set when the disk has hung for too long and the process must end.
@@ -60,6 +62,7 @@ impl NodeSignals {
             cluster: watch::channel(None).0,
             leads: watch::channel(Leads::new()).0,
             refused: watch::channel(Refusals::new()).0,
+            catching_up: watch::channel(BTreeSet::new()).0,
             fitness,
             must_exit: watch::channel(false).0,
             hosted: Arc::default(),
@@ -86,6 +89,12 @@ impl NodeSignals {
     pub(crate) fn lost(&self) -> Vec<GroupId> {
         let lost = self.lost.lock().unwrap_or_else(PoisonError::into_inner);
         lost.iter().filter(|(_, since)| since.elapsed() >= LEADERLESS_AFTER).map(|(group, _)| *group).collect()
+    }
+
+    /// Records whether the replica of a group has caught up since its start.
+    pub(super) fn set_caught_up(&self, group: GroupId, has_caught_up: bool) {
+        self.catching_up
+            .send_if_modified(|groups| if has_caught_up { groups.remove(&group) } else { groups.insert(group) });
     }
 
     fn set(&self) -> MutexGuard<'_, BTreeSet<GroupId>> {
@@ -126,6 +135,7 @@ impl NodeSignals {
     fn remove(&self, group: GroupId) {
         self.set().remove(&group);
         self.is_led(group, true);
+        self.set_caught_up(group, true);
         self.leads.send_if_modified(|leads| leads.remove(&group).is_some());
     }
 }
@@ -225,6 +235,7 @@ impl Core {
         let tasks = [Some(proposes), Some(publishes), Some(allots), Some(exempts), Some(reaches), packs, compacts];
         let tasks = Rc::new(tasks.into_iter().flatten().collect());
         let gauges = Rc::new(self.metrics.replica(id));
+        self.signals.set_caught_up(id, group.replica.has_caught_up());
         self.groups.borrow_mut().insert(id, Hosted { group, outbox, tasks, gauges });
         self.found.borrow_mut().remove(&id);
         self.signals.add(id);

@@ -116,6 +116,7 @@ impl Core {
         for Hosted { group, gauges, .. } in hosted {
             let standing = group.replica.standing();
             self.signals.is_led(group.id, standing.knows_leader);
+            self.signals.set_caught_up(group.id, group.replica.has_caught_up());
             gauges.set(standing);
         }
         if let Some(log) = &self.log {

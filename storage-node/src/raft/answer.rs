@@ -13,6 +13,7 @@ use ursula_proto::peer::v1::refused::Reason;
 use ursula_proto::peer::v1::{Append, Ballot, Transfer, Transferred};
 use ursula_proto::raft::v1::Vote;
 
+use super::catch_up::Commit;
 use super::codec::{snapshot_meta_from_wire, vote_from_wire, vote_to_wire};
 use super::members::alone_in_memory;
 use super::messages::{append_from_wire, appended_to_wire, ballot_from_wire, transfer_from_wire, voted_to_wire};
@@ -78,7 +79,12 @@ impl<M: StateMachine> Replica<M> {
             return reply.refuse(Reason::Unavailable, DEPOSED);
         }
         if request.vote.leader_id.term >= self.lead().term {
-            self.leader_heard_at.set(Some(Instant::now()));
+            let (heard_at, term) = (Instant::now(), request.vote.leader_id.term);
+            self.leader_heard_at.set(Some(heard_at));
+            // A new leader knows the commit index of its group only when it has committed an entry itself.
+            if let Some(commit) = request.leader_commit.filter(|id| id.committed_leader_id().term == term) {
+                self.catch_up.set(self.catch_up.get().heard(Commit { index: commit.index, heard_at }));
+            }
         }
         let raft = self.raft.clone();
         self.spawn_in_order(async move {

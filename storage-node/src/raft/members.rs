@@ -10,6 +10,7 @@ use openraft::{Instant, ServerState};
 use tokio::time::timeout;
 use ursula_common::{GroupId, NodeId};
 
+use super::catch_up::CatchUp;
 use super::config::{MAJORITY_LOST, TRANSFER_TIMEOUT};
 use super::types::TypeConfig;
 use super::{Replica, StateMachine};
@@ -170,6 +171,18 @@ impl<M: StateMachine> Replica<M> {
         }
     }
 
+    /// Whether this replica has, at some time since its start, led its group or applied what its leader had just
+    /// committed. Must be called regularly until it has.
+    pub(crate) fn has_caught_up(&self) -> bool {
+        let applied = self.raft.data_metrics().borrow_watched().last_applied.map_or(0, |id| id.index);
+        let progress = match self.led_term() {
+            Some(_) => CatchUp::Done,
+            None => self.catch_up.get().applied(applied, tokio::time::Instant::now()),
+        };
+        self.catch_up.set(progress);
+        progress == CatchUp::Done
+    }
+
     /// The values of the gauges of this replica.
     pub(crate) fn standing(&self) -> Standing {
         let metrics = self.raft.metrics();
@@ -212,6 +225,7 @@ impl<M: StateMachine> Replica<M> {
             progress: metrics.replication.iter().flatten().map(progress).collect(),
             pristine: false,
             is_led: self.is_led(),
+            catching_up: self.catch_up.get() != CatchUp::Done,
             unpacked_bytes: None,
         }
     }

@@ -1,5 +1,6 @@
 //! `ursula cluster status`: prints the state of a cluster once, or repeatedly.
 
+mod catching_up;
 mod folds;
 
 use std::num::NonZeroU32;
@@ -169,6 +170,7 @@ fn reports(view: &View) -> Vec<String> {
         }
         let damaged = |refused: &RefusedGroup| format!("node {node} is damaged: {}", refused.reason);
         reports.extend(status.refused.iter().map(damaged));
+        reports.extend(catching_up::report(view, *node));
     }
     reports
 }

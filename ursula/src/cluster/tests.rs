@@ -168,6 +168,22 @@ fn reports_changes_in_progress() {
 }
 
 #[test]
+fn reports_a_restarted_node_until_it_has_caught_up() {
+    let mut view = view(3, 2);
+    assert_eq!(status::problems(&view), [""; 0]);
+    let follower = *view.cluster.groups[&GroupId(1)].replicas.last().expect("a replica");
+    let expected = [format!("node {follower} is catching up in group 1: wait before you stop another node")];
+    let mut restarted = status(&view.cluster, follower);
+    restarted.hosted.iter_mut().for_each(|replica| replica.catching_up = replica.group == 1);
+    view.nodes.insert(follower, Ok(restarted.clone()));
+    assert_eq!(status::problems(&view), expected);
+    // A replica is not listed while it replays its log.
+    restarted.hosted.retain(|replica| replica.group != 1);
+    view.nodes.insert(follower, Ok(restarted));
+    assert_eq!(status::problems(&view), expected);
+}
+
+#[test]
 fn moves_groups_to_a_new_node() {
     let view = view(3, 4);
     let moved = change::moves(&view, &(1..=4).map(NodeId).collect());

@@ -31,6 +31,7 @@ fn status(voters: &[u64], learners: &[u64]) -> ReplicaStatus {
         progress: members.collect(),
         pristine: false,
         is_led: true,
+        catching_up: false,
         unpacked_bytes: None,
     }
 }

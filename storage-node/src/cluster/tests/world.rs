@@ -386,6 +386,7 @@ impl Hosting for Engine {
             progress: others.map(progress).collect(),
             pristine: !group.has.contains_key(&self.node),
             is_led: group.lead.leader.is_some(),
+            catching_up: false,
             unpacked_bytes: None,
         })
     }

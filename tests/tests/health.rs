@@ -1,0 +1,62 @@
+//! What `/ready`, `ursula cluster status --check` and the metrics say about a storage node that is not healthy.
+
+use ursula_tests::{Cluster, Http, Member, Options, eventually};
+
+const THIRD: Member = Member::Node(3);
+const STREAM: &str = "/v1/stream/health";
+const TEXT: (&str, &str) = ("Content-Type", "text/plain");
+
+/// Three nodes, and a stream in the only group.
+fn cluster(flags: &[&str]) -> Cluster {
+    let small = ["--groups", "1", "--cores", "1", "--segment-bytes", "25165824", "--disk-reserve-bytes", "0"];
+    let node_flags = small.iter().chain(flags).map(|flag| (*flag).to_owned()).collect();
+    let cluster = Cluster::start(Options { gateways: 1, node_flags, ..Options::default() });
+    assert_eq!(client(&cluster).request("PUT", STREAM, &[TEXT], "x".repeat(200_000)).status, 201);
+    wait_until_healthy(&cluster);
+    cluster
+}
+
+fn client(cluster: &Cluster) -> Http {
+    Http::connect(&format!("http://{}", cluster.gateways()[0].as_ref().expect("a gateway")))
+}
+
+/// The status and the text of `/ready` at the third node.
+fn ready(cluster: &Cluster) -> (u16, String) {
+    let response = Http::connect(cluster.metrics_url(THIRD).expect("it runs")).request("GET", "/ready", &[], "");
+    (response.status, response.text())
+}
+
+fn wait_until_healthy(cluster: &Cluster) {
+    eventually("the third node to be ready", || (ready(cluster).0 == 200).then_some(()));
+    eventually("a healthy cluster", || cluster.command(&["status", "--check"], 1).ok());
+}
+
+/// Refuses all connections between the third node and the other processes.
+fn cut_off(cluster: &Cluster) {
+    for other in [1, 2] {
+        cluster.link(THIRD, other).refuse(true);
+        cluster.link(Member::Node(other), 3).refuse(true);
+    }
+    cluster.link(Member::Gateway(1), 3).refuse(true);
+}
+
+/// Waits until `status --check` fails with these words.
+fn wait_for_problem(cluster: &Cluster, words: &str) {
+    eventually(words, || cluster.command(&["status", "--check"], 1).err().filter(|said| said.contains(words)));
+}
+
+#[test]
+fn a_restarted_node_is_not_ready_before_it_has_heard_its_leaders() {
+    let mut cluster = cluster(&[]);
+    cluster.kill(THIRD);
+    cut_off(&cluster);
+    cluster.start_member(THIRD);
+    eventually("the node to miss its leaders", || {
+        let (status, text) = ready(&cluster);
+        assert_eq!(status, 503, "{text}");
+        text.contains("no leader with a majority in group 0, 1").then_some(())
+    });
+    wait_for_problem(&cluster, "node 3 is catching up in group 0, 1");
+    cluster.heal();
+    wait_until_healthy(&cluster);
+}
