@@ -198,7 +198,7 @@ pub enum Error {
     #[error("the server's memory for stream data is full: delete streams, or raise hot_bytes")]
     MemoryFull,
     /// The disk of the log is nearly full. Reads continue.
-    #[error("the disk of a storage node is nearly full: delete streams, or enlarge the disk")]
+    #[error("the disk of a storage node has less than `disk_reserve_bytes` free: enlarge it, or delete streams")]
     DiskFull,
     /// Ops in the bucket wait for the object store, which is failing.
     #[error(

@@ -101,7 +101,7 @@ cluster_settings! {
         store_encryption: String, flag "STORE_ENCRYPTION";
         /// Log bytes that stay on disk after they were offloaded, so that they can be read without the store.
         ///
-        /// At least four times `segment_bytes`.
+        /// At least four times `segment_bytes`. A disk without room for that beside `disk_reserve_bytes` retains less.
         log_retain_bytes | log_bytes: u64, default "4294967296; with the store `local` four times `segment_bytes`", flag "BYTES";
         /// A group offloads when this many bytes wait, 64 KiB to 64 MiB.
         offload_bytes | pack_bytes: u64 = 8 << 20, flag "BYTES";

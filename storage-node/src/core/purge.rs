@@ -1,4 +1,5 @@
-//! Removes old log segments whose bytes are offloaded, beyond the part of the log that is retained.
+//! Removes old log segments whose bytes are offloaded, beyond the part of the log that is retained. A disk that is
+//! too small for that part retains less.
 //!
 //! This takes two steps. First, all bytes of a group in a segment must be offloaded, as of an applied entry. Then a
 //! checkpoint must include that entry: a replica that installs it as a snapshot, or a node that starts with it, must
@@ -7,6 +8,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 
+use tracing::info;
 use ursula_common::{GroupId, Offset, StreamId};
 use ursula_wal::SegmentId;
 
@@ -15,11 +17,16 @@ use crate::object_store::ObjectStore;
 
 /// Above this percentage of the retained size the core requests checkpoints. Below it, regular checkpoints suffice.
 const URGENT_PERCENT: u64 = 125;
+/// Segments that retained ones leave free on a small disk, for appends until the next offload and checkpoint. At most
+/// half of the space of the log.
+const HEADROOM_SEGMENTS: u64 = 16;
 
 /// Segments that can be removed soon, for one core.
 #[derive(Debug, Default)]
 pub(super) struct LogPurger {
     ready: BTreeMap<GroupId, Ready>,
+    /// Whether it was logged that the disk is too small for the retained size.
+    logged_small_disk: bool,
 }
 
 /// A group that needs nothing up to a segment, because its bytes there are offloaded.
@@ -60,9 +67,23 @@ impl LogPurger {
     /// If the index of a segment cannot be read.
     async fn trim(&mut self, log: &Log, hosted: &[Hosted], object_store: &ObjectStore) -> io::Result<()> {
         let segments = log.dir.log().segments();
-        let kept = (object_store.log_bytes() / log.dir.log().segment_bytes()) as usize;
-        let Some(upto) = segments.len().checked_sub(kept + 1).map(|last| segments[last].0) else { return Ok(()) };
-        let is_urgent = segments.len() as u64 * 100 > kept as u64 * URGENT_PERCENT;
+        let (wanted, fitting) = (object_store.log_bytes() / log.dir.log().segment_bytes(), fitting_segments(log));
+        let kept = wanted.min(fitting) as usize;
+        let old = &segments[..segments.len().saturating_sub(kept)];
+        // New entries go to the current segment.
+        let current = log.journal.current_segment();
+        let Some(upto) = old.iter().map(|(segment, _)| *segment).rfind(|segment| *segment < current) else {
+            return Ok(());
+        };
+        if fitting < wanted && !std::mem::replace(&mut self.logged_small_disk, true) {
+            let retained_bytes = fitting * log.dir.log().segment_bytes();
+            info!(
+                retained_bytes,
+                "the disk has no room for `log_retain_bytes`: offloaded segments are removed earlier"
+            );
+        }
+        let count = segments.len() as u64;
+        let is_urgent = count > fitting || count * 100 > kept as u64 * URGENT_PERCENT;
         for Hosted { group, .. } in hosted {
             let Some(Ready { upto, as_of }) = self.ready.get(&group.id).copied() else { continue };
             if as_of.restored != log.record_index.restored(group.id) {
@@ -92,10 +113,8 @@ impl LogPurger {
                 open.insert(group.id, Candidate { as_of, unpacked, unapplied });
             }
         }
-        // New entries go to the current segment.
-        let current = log.journal.current_segment();
         let segments = log.dir.log().segments().into_iter().map(|(segment, _)| segment);
-        for segment in segments.filter(|segment| *segment <= upto && *segment < current) {
+        for segment in segments.filter(|segment| *segment <= upto) {
             if open.is_empty() {
                 break;
             }
@@ -114,6 +133,14 @@ impl LogPurger {
         }
         Ok(())
     }
+}
+
+/// How many segments the disk can retain without refusing appends; any number before its space is known.
+fn fitting_segments(log: &Log) -> u64 {
+    let Some(space) = log.dir.space() else { return u64::MAX };
+    let bytes = space.used.saturating_add(space.free).saturating_sub(log.dir.log().reserved_bytes());
+    let segments = bytes / log.dir.log().segment_bytes();
+    segments - segments.div_ceil(2).min(HEADROOM_SEGMENTS)
 }
 
 impl Core {

@@ -6,12 +6,14 @@ use std::path::Path;
 use std::sync::Arc;
 
 use tempfile::TempDir;
+use ursula_cold::store::DirectoryStore;
 use ursula_common::clock::SystemClock;
 use ursula_common::{Error, Offset, StreamKey};
-use ursula_storage_node::NodeConfig;
+use ursula_storage_node::{Formation, Node, NodeConfig, Platform};
+use ursula_wal::FaultIo;
 
 use crate::gate::{Gate, Mood};
-use crate::world::{BINARY, GROUPS, Range, World, eventually, key, within};
+use crate::world::{BINARY, GROUPS, Range, World, append, eventually, key, within};
 
 const SEGMENT_BYTES: u64 = 24 << 20;
 /// Log bytes that the node retains.
@@ -70,6 +72,33 @@ fn files(dir: &Path, folder: &str, ending: &str) -> usize {
 
 async fn packed(world: &World) {
     eventually("packs with everything", async || world.metric("ursula_node_unpacked_streams") == 0.0).await;
+}
+
+#[tokio::test]
+async fn a_small_disk_retains_less_of_the_log_and_accepts_more_than_its_size() {
+    let dir = TempDir::new().expect("a directory");
+    // Two segments are reserved, and three and a half remain.
+    let disk_bytes = 11 * SEGMENT_BYTES / 2;
+    let config = NodeConfig { log_retain_bytes: Some(4 << 30), data_dir: Some("/data".into()), ..config(dir.path()) };
+    let store = Arc::new(DirectoryStore::open(dir.path().join("objects")).expect("a store"));
+    let io = Arc::new(FaultIo::new(disk_bytes));
+    let platform = Platform { io, store: Some(store), ..Platform::system(Arc::new(SystemClock)) };
+    let mut world = World::around(Node::start_on(&config, Formation::Alone, platform).await.expect("a node")).await;
+    let (stream, mut content) = (key("long"), Vec::new());
+    world.create(&stream, BINARY).await;
+    while content.len() as u64 <= disk_bytes {
+        let record = record(0, content.len() >> 20, 2 << 20);
+        eventually("room on the disk", async || {
+            let answer = world.submit(append(&stream, BINARY, record.clone())).await;
+            assert!(matches!(answer, Ok(_) | Err(Error::DiskFull)), "{answer:?}");
+            answer.is_ok()
+        })
+        .await;
+        content.extend(record);
+        packed(&world).await;
+    }
+    check(&world, &[stream], &[content]).await;
+    within(world.node.stop()).await.expect("a stop");
 }
 
 #[tokio::test]

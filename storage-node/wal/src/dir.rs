@@ -161,15 +161,19 @@ impl LogDir {
         self.shared.options.segment_bytes.into()
     }
 
+    /// Free space and spare files below which the disk is at its [high water](DiskSpace::high_water) mark.
+    pub fn reserved_bytes(&self) -> u64 {
+        let Options { reserve, free_bytes_min, .. } = self.shared.options;
+        (u64::from(reserve) * self.segment_bytes()).saturating_add(free_bytes_min)
+    }
+
     /// The current disk space.
     pub fn space(&self) -> io::Result<DiskSpace> {
-        let Options { segment_bytes, reserve, free_bytes_min, .. } = self.shared.options;
         let free = self.shared.io.free(&self.shared.path)?;
         let spares = self.shared.pool().ready.len() as u32;
-        let spare_bytes = u64::from(spares) * u64::from(segment_bytes);
+        let spare_bytes = u64::from(spares) * self.segment_bytes();
         let segments: u64 = self.shared.table().segments.values().map(|segment| segment.len).sum();
-        let keep = (u64::from(reserve) * u64::from(segment_bytes)).saturating_add(free_bytes_min);
-        let high_water = free.saturating_add(spare_bytes) < keep;
+        let high_water = free.saturating_add(spare_bytes) < self.reserved_bytes();
         Ok(DiskSpace { used: segments + spare_bytes, free, spares, high_water })
     }
 }
