@@ -16,6 +16,14 @@ groups:
         annotations:
           summary: "{{ $labels.server }} is not ready: /ready fails or does not answer"
           runbook_url: docs/runbook.md#notready
+      # A node may need some minutes to catch up after a restart.
+      - alert: NodeNotReady
+        expr: ursula_node_ready == 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has not been ready for 5 minutes"
+          runbook_url: docs/runbook.md#nodenotready
       - alert: NoLeader
         expr: >
           ursula_gateway_groups_leaderless > 0 or rate(ursula_gateway_leader_probes_total[30s]) > 1
@@ -91,6 +99,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has only {{ $value }} links to other nodes; two per node are expected"
           runbook_url: docs/runbook.md#replicacutoff
+      - alert: ReplicaDamaged
+        expr: ursula_node_refused_replicas > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "damaged or refused replicas on {{ $labels.instance }}: {{ $value }}"
+          runbook_url: docs/runbook.md#replicadamaged
       - alert: ReplicaLags
         expr: max by (job, instance) (ursula_node_raft_replication_lag_entries) > 1000
         for: 1m

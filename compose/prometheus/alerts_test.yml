@@ -33,6 +33,32 @@ tests:
               summary: "storage-node-1 is not ready: /ready fails or does not answer"
               runbook_url: docs/runbook.md#notready
 
+  - name: NodeNotReady ignores a restart
+    interval: 5s
+    input_series:
+      - { series: 'ursula_node_ready{job="storage-nodes", instance="a"}', values: "0x80" }
+      - { series: 'ursula_node_ready{job="storage-nodes", instance="b"}', values: "0x40 1x40" }
+    alert_rule_test:
+      - { alertname: NodeNotReady, eval_time: 4m }
+      - alertname: NodeNotReady
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: storage-nodes, instance: a }
+            exp_annotations: { summary: a has not been ready for 5 minutes, runbook_url: "docs/runbook.md#nodenotready" }
+
+  - name: ReplicaDamaged ignores a short recovery
+    interval: 5s
+    input_series:
+      - { series: 'ursula_node_refused_replicas{job="storage-nodes", instance="a"}', values: "2x30" }
+      - { series: 'ursula_node_refused_replicas{job="storage-nodes", instance="b"}', values: "9x4 0x26" }
+    alert_rule_test:
+      - { alertname: ReplicaDamaged, eval_time: 50s }
+      - alertname: ReplicaDamaged
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: storage-nodes, instance: a }
+            exp_annotations: { summary: "damaged or refused replicas on a: 2", runbook_url: "docs/runbook.md#replicadamaged" }
+
   - name: NoLeader ignores the probes of a leader change
     interval: 5s
     input_series:

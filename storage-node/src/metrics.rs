@@ -44,6 +44,8 @@ pub(crate) struct Metrics {
     pub(crate) log_sync_seconds: Histogram,
     pub(crate) log_bytes: Gauge,
     pub(crate) disk_free_bytes: Gauge,
+    pub(crate) ready: Gauge,
+    pub(crate) refused_replicas: Gauge,
     pub(crate) object_store: ObjectStoreMetrics,
     pub(crate) connections: Connections,
     pub(crate) certificate_expires: Gauge,
@@ -159,6 +161,11 @@ impl Metrics {
             log_sync_seconds: histogram("ursula_node_log_sync_seconds", "Time to write and sync a batch of the log"),
             log_bytes: registry.gauge("ursula_node_log_bytes", "Size of the log on disk"),
             disk_free_bytes: registry.gauge("ursula_node_disk_free_bytes", "Free space on the disk with the log"),
+            ready: registry.gauge("ursula_node_ready", "1 while /ready returns 200"),
+            refused_replicas: registry.gauge(
+                "ursula_node_refused_replicas",
+                "Replicas on this node that are damaged, cannot start, or recover from an outdated directory",
+            ),
             object_store: ObjectStoreMetrics::new(&registry),
             connections: Connections::new(&registry),
             certificate_expires: registry.gauge(

@@ -291,6 +291,8 @@ impl Node {
 
     /// Metrics in the text format of Prometheus.
     pub fn render_metrics(&self) -> String {
+        self.0.metrics.ready.set(if self.is_ready() { 1.0 } else { 0.0 });
+        self.0.metrics.refused_replicas.set(self.0.signals.refused.borrow().len() as f64);
         self.0.metrics.registry.render()
     }
 

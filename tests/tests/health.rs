@@ -1,6 +1,6 @@
 //! What `/ready`, `ursula cluster status --check` and the metrics say about a storage node that is not healthy.
 
-use ursula_tests::{Cluster, Http, Member, Options, eventually};
+use ursula_tests::{Cluster, Http, Member, Metrics, Options, eventually, tree};
 
 const THIRD: Member = Member::Node(3);
 const STREAM: &str = "/v1/stream/health";
@@ -24,6 +24,15 @@ fn client(cluster: &Cluster) -> Http {
 fn ready(cluster: &Cluster) -> (u16, String) {
     let response = Http::connect(cluster.metrics_url(THIRD).expect("it runs")).request("GET", "/ready", &[], "");
     (response.status, response.text())
+}
+
+fn metric(cluster: &Cluster, name: &str) -> f64 {
+    Metrics::fetch(cluster.metrics_url(THIRD).expect("it runs")).value(name)
+}
+
+/// Whether the third node is ready, and how many replicas it refuses.
+fn gauges(cluster: &Cluster) -> [f64; 2] {
+    ["ursula_node_ready", "ursula_node_refused_replicas"].map(|name| metric(cluster, name))
 }
 
 fn wait_until_healthy(cluster: &Cluster) {
@@ -59,4 +68,20 @@ fn a_restarted_node_is_not_ready_before_it_has_heard_its_leaders() {
     wait_for_problem(&cluster, "node 3 is catching up in group 0, 1");
     cluster.heal();
     wait_until_healthy(&cluster);
+}
+
+#[test]
+fn metrics_show_a_damaged_checkpoint_until_it_is_repaired() {
+    let mut cluster = cluster(&["--checkpoint-bytes", "65536"]);
+    assert_eq!(gauges(&cluster), [1.0, 0.0]);
+    let checkpoint = cluster.data_folder(3).join("checkpoints/00000001");
+    eventually("a checkpoint", || checkpoint.exists().then_some(()));
+    cluster.stop(THIRD);
+    tree::flip(&checkpoint, checkpoint.metadata().expect("a file").len() / 2, 0);
+    cluster.start_member(THIRD);
+    wait_for_problem(&cluster, "node 3 is damaged: group 1");
+    assert_eq!(gauges(&cluster), [0.0, 1.0]);
+    cluster.command(&["repair", "3"], 1).expect("a repair");
+    wait_until_healthy(&cluster);
+    assert_eq!(gauges(&cluster), [1.0, 0.0]);
 }
