@@ -95,7 +95,7 @@ impl CertificateCommand {
                 let (certificate, purpose) = ("cluster".to_owned(), Purpose::Cluster);
                 (Order { authority: "ca", certificate, purpose, names, hint: hint.to_owned() }, options)
             }
-            // Storage nodes accept all clients that the authority of the cluster has signed, so these have another one.
+            // Gateways accept all clients that their authority has signed, so it is not that of the cluster.
             CertificateCommand::Client { name, options } => {
                 let hint = format!(
                     "start gateways with --tls-client-ca client-ca.pem; the client needs {name}.pem and {name}.key"

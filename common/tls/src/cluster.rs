@@ -1,11 +1,13 @@
-//! TLS between the processes of a cluster. Both ends have a certificate that an authority of the cluster has signed.
+//! TLS between the processes of a cluster. Both ends have a certificate for [`CLUSTER_NAME`] that an authority of the cluster
+//! has signed.
+
+mod callers;
 
 use std::io;
 use std::sync::Arc;
 
 use rustls::client::Resumption;
 use rustls::pki_types::ServerName;
-use rustls::server::WebPkiClientVerifier;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite};
@@ -15,6 +17,7 @@ use ursula_common::watched::Watched;
 
 use crate::certificate::{Identity, authorities};
 use crate::{CertificateFiles, Validity, provider};
+use callers::Callers;
 
 /// The DNS name in the certificates of all processes, whatever addresses they have.
 pub const CLUSTER_NAME: &str = "ursula-cluster";
@@ -38,10 +41,9 @@ struct Sides {
 impl Sides {
     fn new(identity: &Identity, known: RootCertStore) -> Result<Sides, rustls::Error> {
         let (chain, key) = (identity.chain.clone(), identity.key.clone_key());
-        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(known.clone()), provider()).build();
         let mut server = ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&TLS13])?
-            .with_client_cert_verifier(verifier.map_err(|error| rustls::Error::General(error.to_string()))?)
+            .with_client_cert_verifier(Arc::new(Callers::signed_by(known.clone())?))
             .with_single_cert(chain.clone(), key.clone_key())?;
         let mut client = ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&TLS13])?
@@ -100,11 +102,14 @@ impl ClusterTls {
     /// Those of [`ClusterTls::accept`].
     pub async fn connect<S: AsyncRead + AsyncWrite + Unpin>(&self, socket: S) -> io::Result<TlsStream<S>> {
         let config = self.sides.get().client.clone();
-        let name = ServerName::try_from(CLUSTER_NAME).expect("invariant: it is a DNS name");
-        let mut stream = TlsConnector::from(config).connect(name, socket).await?;
+        let mut stream = TlsConnector::from(config).connect(cluster_name(), socket).await?;
         match stream.fill_buf().await? {
             [] => Err(io::ErrorKind::UnexpectedEof.into()),
             _ => Ok(stream.into()),
         }
     }
+}
+
+fn cluster_name() -> ServerName<'static> {
+    ServerName::try_from(CLUSTER_NAME).expect("invariant: it is a DNS name")
 }

@@ -47,7 +47,9 @@ async fn both_ends_need_a_certificate_of_the_cluster() {
     let named = load(&ours.sign("node-1.example", 2100), &ours);
     let [_, client] = shake_hands(&named, &member).await;
     assert!(client.is_some_and(|why| why.starts_with("its certificate is not valid here")));
-    assert_eq!(shake_hands(&member, &named).await, [None, None], "servers do not check the names of clients");
+    let [server, client] = shake_hands(&member, &named).await;
+    assert!(server.is_some_and(|why| why.contains(CLUSTER_NAME) && why.contains("node-1.example")));
+    assert_eq!(client.as_deref(), Some("it refuses the certificate of this process: it is not valid there"));
 }
 
 #[test]
