@@ -13,6 +13,7 @@ use ursula_common::{ClusterId, Error, GroupId, NodeId, wire};
 use ursula_proto::admin::v1;
 use ursula_proto::{PROTOCOL, PROTOCOL_MIN, cluster_id, cluster_id_bytes, to_status};
 use ursula_stream_core::change_cluster;
+use ursula_tls::ClusterTls;
 
 use crate::cluster::{ClusterController, Identity, Task};
 use crate::data_dir::{DataDir, Peer};
@@ -31,6 +32,7 @@ pub(crate) struct AdminService {
     object_store: Option<ObjectStore>,
     connect: Arc<Connect>,
     fold_reports: FoldReports,
+    tls: Option<ClusterTls>,
 }
 
 impl AdminService {
@@ -40,8 +42,9 @@ impl AdminService {
         object_store: Option<ObjectStore>,
         connect: Arc<Connect>,
         fold_reports: FoldReports,
+        tls: Option<ClusterTls>,
     ) -> AdminService {
-        AdminService { controller, dir, object_store, connect, fold_reports }
+        AdminService { controller, dir, object_store, connect, fold_reports, tls }
     }
 
     /// The usage of the disk, if it is known. A disk that hangs is not asked again.
@@ -79,6 +82,7 @@ impl v1::admin_server::Admin for AdminService {
             disk: self.disk().await,
             store_failing: self.object_store.as_ref().map(ObjectStore::is_failing),
             unfit: hosting.fitness().reasons(),
+            certificate_warning: self.tls.as_ref().and_then(|tls| tls.validity().warning(hosting.fitness().now())),
             clock_ahead_ms: hosting.fitness().clock_ahead_ms(),
             fold_reports: self.fold_reports.all(),
             feature_level: identity.feature_level.0,

@@ -350,7 +350,8 @@ impl Node {
     pub(crate) fn routes(&self) -> Routes {
         let Inner { directory, metrics, peers, cluster, dir, object_store, connect, traces, .. } = &*self.0;
         let reports = self.0.fold_reports.clone();
-        let admin = AdminService::new(cluster.clone(), dir.clone(), object_store.clone(), connect.clone(), reports);
+        let admin =
+            AdminService::new(cluster.clone(), dir.clone(), object_store.clone(), connect.clone(), reports, self.tls());
         let node = NodeService::new(directory.clone(), cluster.clone(), metrics.clone(), traces.clone());
         let for_us = for_this_node(cluster.clone());
         Routes::new(InterceptedService::new(ursula_proto::node_server(node), for_us))

@@ -115,6 +115,20 @@ fn a_certificate_is_replaced_without_a_restart() {
 }
 
 #[test]
+fn the_status_and_the_logs_warn_before_a_certificate_expires() {
+    let authority = Authority::new();
+    authority.sign("ursula-cluster", "ursula-cluster", -350..13);
+    let server = server(&authority, "required");
+    for process in [server.node(), server.gateway()] {
+        process.line_with("the certificate for other processes expires on ");
+    }
+    let check = [authority.cluster_flags("required"), vec!["--check".to_owned()]].concat();
+    assert_refused(&server, &status(&server, &check, &[]), "the `cluster_certificate` of node 1 expires on ", "");
+    authority.sign("ursula-cluster", "ursula-cluster", -1..365);
+    eventually("the warning to end", || status(&server, &check, &[]).status.success().then_some(()));
+}
+
+#[test]
 fn processes_with_different_settings_say_so() {
     let authority = Authority::new();
     let mut server = Server::tiers();

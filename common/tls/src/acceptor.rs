@@ -12,7 +12,7 @@ use tokio_rustls::TlsAcceptor;
 use ursula_common::watched::Watched;
 
 use crate::certificate::authorities;
-use crate::{CertificateFiles, ServerStream, Validity, provider};
+use crate::{CertificateFiles, ServerStream, Validity, expiry, provider};
 
 /// The server's side of TLS. Cheap to clone; clones share the certificate.
 #[derive(Clone)]
@@ -60,10 +60,11 @@ impl Acceptor {
         Ok(Acceptor(Arc::new(served)))
     }
 
-    /// Uses new files soon after they change, and passes the validity of each new certificate to `replaced`. Needs a tokio
-    /// runtime.
+    /// Uses new files soon after they change, and passes the validity of each new certificate to `replaced`. Warns in the log
+    /// before it expires. Needs a tokio runtime.
     pub fn keep_fresh(&self, replaced: impl Fn(Validity) + Send + Sync + 'static) {
         self.0.keep_fresh("the certificate", move |served| replaced(served.validity));
+        expiry::log_warnings(&self.0, "the certificate", |served| served.validity);
     }
 
     /// Reads the files again. Returns whether they have changed.

@@ -16,7 +16,7 @@ use ursula_common::config::{ClusterTlsSettings, TlsMode};
 use ursula_common::watched::Watched;
 
 use crate::certificate::{Identity, authorities};
-use crate::{CertificateFiles, Validity, provider};
+use crate::{CertificateFiles, Validity, expiry, provider};
 use callers::Callers;
 
 /// The DNS name in the certificates of all processes, whatever addresses they have.
@@ -80,10 +80,17 @@ impl ClusterTls {
     }
 
     /// Uses new files soon after they change. Passes the validity of the current certificate to `used`, and that of each later
-    /// one. Needs a tokio runtime.
+    /// one. Warns in the log before it expires. Needs a tokio runtime.
     pub fn keep_fresh(&self, used: impl Fn(Validity) + Send + Sync + 'static) {
         used(self.sides.get().validity);
-        self.sides.keep_fresh("the certificate for other processes", move |sides| used(sides.validity));
+        let name = "the certificate for other processes";
+        self.sides.keep_fresh(name, move |sides| used(sides.validity));
+        expiry::log_warnings(&self.sides, name, |sides| sides.validity);
+    }
+
+    /// When the current certificate is valid.
+    pub fn validity(&self) -> Validity {
+        self.sides.get().validity
     }
 
     /// Performs the handshake on a connection that another process has opened. The caller limits its time.

@@ -6,6 +6,7 @@ mod acceptor;
 mod certificate;
 mod cluster;
 mod connector;
+mod expiry;
 mod explain;
 mod failure;
 mod stream;

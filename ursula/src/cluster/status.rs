@@ -168,6 +168,8 @@ fn reports(view: &View) -> Vec<String> {
         if status.store_failing == Some(true) {
             reports.push(format!("node {node} cannot use the object store: its log has the reason"));
         }
+        let certificate = |warning| format!("the `cluster_certificate` of node {node} {warning}");
+        reports.extend(status.certificate_warning.as_ref().map(certificate));
         let damaged = |refused: &RefusedGroup| format!("node {node} is damaged: {}", refused.reason);
         reports.extend(status.refused.iter().map(damaged));
         reports.extend(catching_up::report(view, *node));
