@@ -98,7 +98,7 @@ pub fn load<S: Settings>(file: Option<&Path>, flags: &impl Serialize) -> Result<
 /// [`ConfigError`] for an unreadable file, an unknown key or a value of the wrong type.
 pub fn read<S: Settings>(file: Option<&Path>, flags: &impl Serialize) -> Result<Unchecked<S>, ConfigError> {
     let file = file.map(File::read).transpose()?;
-    let environment = Env::prefixed(S::ENV_PREFIX).filter(|key| !is_service_link(key.as_str()));
+    let environment = Env::prefixed(S::ENV_PREFIX).filter(|key| !is_service_link(S::ENV_PREFIX, key.as_str()));
     let mut sources = Vec::new();
     sources.extend(file.as_ref().map(|file| Source::of(Toml::string(&file.text))));
     sources.push(Source::of(environment));
@@ -261,10 +261,20 @@ fn place(key: &str, source: &str, file: Option<&File>, env_prefix: &str) -> Stri
 }
 
 /// Whether a variable comes from Kubernetes, which sets `<NAME>_SERVICE_HOST`, `<NAME>_PORT` and the like for each service.
-/// The name of a service may begin like our prefix.
-fn is_service_link(key: &str) -> bool {
+/// The name of a service may begin like our prefix, and go on with other words. A mistaken `<PREFIX>METRICS_PORT=9000` is no such
+/// variable, because Kubernetes gives ports as URLs.
+fn is_service_link(prefix: &str, key: &str) -> bool {
+    let is_url = || std::env::var(format!("{prefix}{key}")).is_ok_and(|value| value.contains("://"));
     let key = key.to_ascii_lowercase();
-    key == "port" || key.starts_with("port_") || key.starts_with("service_")
+    let words: Vec<&str> = key.split('_').collect();
+    match words[..] {
+        ["port", ..] | ["service", _, ..] => true,
+        [.., "port"] if is_url() => true,
+        _ => {
+            words.windows(2).any(|words| matches!(words, ["service", "host" | "port"]))
+                || words.windows(3).any(|words| matches!(words, ["port", _, "tcp" | "udp" | "sctp"]))
+        }
+    }
 }
 
 /// The settings as a TOML file that [`load`] reads.

@@ -1,7 +1,7 @@
 //! A client of the first release: its requests, and everything that it checks in responses. Never change a line here;
 //! add lines for new features.
 
-use ursula_tests::{Events, Http, Response, Server};
+use ursula_tests::{Events, Http, Response, Server, run};
 
 type Headers<'a> = &'a [(&'a str, &'a str)];
 
@@ -164,4 +164,26 @@ fn keeps_buckets_forks_and_snapshots() {
         204,
         &[("access-control-allow-origin", "*")],
     );
+}
+
+#[test]
+fn ignores_the_variables_of_kubernetes_services() {
+    let links = [
+        ("SERVICE_HOST", "127.0.0.9"),
+        ("SERVICE_PORT", "4437"),
+        ("SERVICE_PORT_HTTP", "4437"),
+        ("PORT", "tcp://127.0.0.9:4437"),
+        ("PORT_4437_TCP", "tcp://127.0.0.9:4437"),
+        ("PORT_4437_TCP_PORT", "4437"),
+    ];
+    for (command, service) in
+        [("gateway", "URSULA_GATEWAY"), ("gateway", "URSULA_GATEWAY_METRICS"), ("storage-node", "URSULA_NODE_0")]
+    {
+        let links = links.map(|(name, value)| (format!("{service}_{name}"), value));
+        let env: Vec<(&str, &str)> = links.iter().map(|(name, value)| (name.as_str(), *value)).collect();
+        let output = run("ursula", &[command, "--check"], &env);
+        assert!(output.status.success(), "{service}: {}", String::from_utf8_lossy(&output.stderr));
+    }
+    let mistake = run("ursula", &["gateway", "--check"], &[("URSULA_GATEWAY_METRICS_PORT", "9000")]);
+    assert!(String::from_utf8_lossy(&mistake.stderr).contains("there is no such key"));
 }
