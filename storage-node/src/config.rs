@@ -66,6 +66,10 @@ cluster_settings! {
         ///
         /// A replica that lags further behind gets a snapshot. Each entry costs 16 bytes of memory.
         log_retain_entries | entries_kept: u64 = Sizes::default().entries_kept, flag "LOG_RETAIN_ENTRIES";
+        /// Average rate at which complete log files are read in the background to find damage; 0 turns that off.
+        ///
+        /// A whole file is read at a time. At the default, a pass over 4 GiB takes about 70 minutes.
+        log_scrub_bytes_per_second: u64 = 1 << 20, flag "BYTES";
     }
 
     "Cores and memory" {

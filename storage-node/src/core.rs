@@ -7,6 +7,7 @@ mod hosts;
 mod maintenance;
 mod outbox;
 mod purge;
+mod scrub;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,6 +62,8 @@ pub(crate) struct CoreDisk {
     pub(crate) found: BTreeMap<GroupId, RecoveredGroup>,
     /// Set when the log cannot be written any more.
     pub(crate) failed: watch::Sender<bool>,
+    /// The rate at which the first core checks the log; 0 for never.
+    pub(crate) scrub_bytes_per_second: u64,
 }
 
 /// A running core.
@@ -108,9 +111,10 @@ impl Core {
     /// If the log writer thread cannot be started.
     pub(crate) fn start(config: CoreConfig, directory: Directory) -> std::io::Result<Rc<Core>> {
         let CoreConfig { index, data_groups, hot_bytes, disk, clock, metrics, peers, signals, object_store } = config;
+        let scrub = disk.as_ref().map(|disk| (disk.dir.clone(), disk.scrub_bytes_per_second));
         let (hot, log, found) = match disk {
             None => (HotBuffer::new(hot_bytes), None, BTreeMap::new()),
-            Some(CoreDisk { dir, found, failed }) => {
+            Some(CoreDisk { dir, found, failed, .. }) => {
                 let (runtime, log, heard) = (dir.runtime().clone(), dir.log().clone(), signals.clone());
                 let on_damage = Box::new(move |group, what: &std::io::Error| heard.report_damage(group, what));
                 let journal =
@@ -137,6 +141,9 @@ impl Core {
             object_store,
         });
         spawn_local(core.clone().maintain_log());
+        if let Some((dir, bytes_per_second @ 1..)) = scrub.filter(|_| index == 0) {
+            spawn_local(core.clone().scrub_log(dir, bytes_per_second));
+        }
         Ok(core)
     }
 

@@ -43,6 +43,8 @@ pub(crate) struct Metrics {
     pub(crate) held_seconds: Histogram,
     pub(crate) log_sync_seconds: Histogram,
     pub(crate) log_bytes: Gauge,
+    pub(crate) log_scrubbed_segments: Counter,
+    pub(crate) log_scrub_passes: Counter,
     pub(crate) disk_free_bytes: Gauge,
     pub(crate) ready: Gauge,
     pub(crate) refused_replicas: Gauge,
@@ -160,6 +162,14 @@ impl Metrics {
             ),
             log_sync_seconds: histogram("ursula_node_log_sync_seconds", "Time to write and sync a batch of the log"),
             log_bytes: registry.gauge("ursula_node_log_bytes", "Size of the log on disk"),
+            log_scrubbed_segments: counter(
+                "ursula_node_log_scrubbed_segments_total",
+                "Log files that were read in the background to find damage",
+            ),
+            log_scrub_passes: counter(
+                "ursula_node_log_scrub_passes_total",
+                "Background checks of all complete log files",
+            ),
             disk_free_bytes: registry.gauge("ursula_node_disk_free_bytes", "Free space on the disk with the log"),
             ready: registry.gauge("ursula_node_ready", "1 while /ready returns 200"),
             refused_replicas: registry.gauge(

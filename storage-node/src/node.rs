@@ -136,6 +136,7 @@ impl Node {
                     dir,
                     found: take_owned(found.get_or_insert_default(), owned),
                     failed: log_failed.clone(),
+                    scrub_bytes_per_second: config.log_scrub_bytes_per_second,
                 }),
                 clock: platform.clock.clone(),
                 metrics: metrics.clone(),
@@ -187,6 +188,7 @@ impl Node {
         if formation == Formation::Alone {
             node.form_single_node_cluster().await?;
         }
+        node.0.signals.started.send_replace(true);
         Ok(node)
     }
 

@@ -382,6 +382,12 @@ impl<M: StateMachine> Replica<M> {
         log.oldest()
     }
 
+    /// Whether entries of this group or bytes of its streams may be in a segment.
+    pub(crate) fn needs_segment(&self, segment: SegmentId) -> bool {
+        let Some(Disk { group, log, record_index, .. }) = &self.disk else { return false };
+        [log.oldest(), record_index.oldest().get(group).copied()].into_iter().flatten().any(|oldest| oldest <= segment)
+    }
+
     /// Whether all entries of this group up to the end of a segment are applied.
     pub(crate) fn is_settled(&self, segment: SegmentId) -> bool {
         self.oldest_unapplied().is_none_or(|unapplied| unapplied > segment)

@@ -85,3 +85,35 @@ fn metrics_show_a_damaged_checkpoint_until_it_is_repaired() {
     wait_until_healthy(&cluster);
     assert_eq!(gauges(&cluster), [1.0, 0.0]);
 }
+
+/// Damages the largest entry in the log of the third node, in a segment that is complete.
+fn damage_log(cluster: &mut Cluster) {
+    let entry = eventually("the stream in the log", || {
+        let largest = tree::records(&cluster.data_folder(3)).into_iter().max_by_key(|record| record.bytes);
+        largest.filter(|record| record.bytes >= 200_000)
+    });
+    // A restart seals the segment.
+    cluster.stop(THIRD);
+    cluster.start_member(THIRD);
+    wait_until_healthy(cluster);
+    tree::flip(&entry.segment, entry.at + entry.bytes / 2, 0);
+}
+
+#[test]
+fn damage_in_the_log_is_found_without_a_read_and_not_again_after_the_repair() {
+    let mut cluster = cluster(&["--log-scrub-bytes-per-second", "1000000000"]);
+    damage_log(&mut cluster);
+    wait_for_problem(
+        &cluster,
+        "node 3 is damaged: group 1 has lost something on this node: its log is damaged in file",
+    );
+    assert_eq!(gauges(&cluster), [0.0, 1.0]);
+    cluster.command(&["repair", "3"], 1).expect("a repair");
+    wait_until_healthy(&cluster);
+    let counters =
+        || ["scrub_passes", "scrubbed_segments"].map(|name| metric(&cluster, &format!("ursula_node_log_{name}_total")));
+    let before = counters();
+    eventually("a whole pass", || (counters()[0] >= before[0] + 2.0).then_some(()));
+    assert!(counters()[1] > before[1], "the meta group keeps the damaged segment");
+    assert_eq!(gauges(&cluster), [1.0, 0.0]);
+}

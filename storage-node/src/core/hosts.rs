@@ -50,6 +50,8 @@ pub(crate) struct NodeSignals {
     pub(crate) fitness: Fitness,
     /// Set when the disk has hung for too long and the process must end.
     pub(crate) must_exit: watch::Sender<bool>,
+    /// Set when the node has started and begins to serve.
+    pub(crate) started: watch::Sender<bool>,
     hosted: Arc<Mutex<BTreeSet<GroupId>>>,
     /// Groups without a leader, and since when.
     lost: Arc<Mutex<BTreeMap<GroupId, Instant>>>,
@@ -65,6 +67,7 @@ impl NodeSignals {
             catching_up: watch::channel(BTreeSet::new()).0,
             fitness,
             must_exit: watch::channel(false).0,
+            started: watch::channel(false).0,
             hosted: Arc::default(),
             lost: Arc::default(),
         }

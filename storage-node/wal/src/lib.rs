@@ -27,6 +27,7 @@ mod record;
 mod recover;
 mod remove;
 mod scan;
+mod scrub;
 mod segment;
 mod spare;
 mod state;
@@ -46,6 +47,7 @@ pub use options::{Options, OptionsError};
 pub use read::ReadError;
 pub use record::Location;
 pub use recover::{Damage, Recovered, RecoveredGroup, Slice};
+pub use scrub::DamagedGroups;
 pub use segment::SegmentId;
 pub use writer::{Poisoned, Writer};
 

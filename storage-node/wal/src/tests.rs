@@ -17,6 +17,7 @@ mod flips;
 mod life;
 mod reads;
 mod refuse;
+mod scrub;
 mod world;
 
 /// The log directory of the tests.

@@ -74,6 +74,8 @@ impl Machine {
             data_dir: Some(PathBuf::from("/data")),
             segment_bytes: plan.segment_bytes,
             disk_reserve_bytes: 0,
+            // Damage must be found by the reads and restarts under test.
+            log_scrub_bytes_per_second: 0,
             cores: plan.cores,
             groups: Some(plan.groups),
             hot_bytes: Some(plan.ring_bytes * plan.cores),
