@@ -1,6 +1,6 @@
 //! What `/ready`, `ursula cluster status --check` and the metrics say about a storage node that is not healthy.
 
-use ursula_tests::{Cluster, Http, Member, Metrics, Options, eventually, tree};
+use ursula_tests::{Cluster, Http, Member, Metrics, Options, eventually, run, tree};
 
 const THIRD: Member = Member::Node(3);
 const STREAM: &str = "/v1/stream/health";
@@ -116,4 +116,21 @@ fn damage_in_the_log_is_found_without_a_read_and_not_again_after_the_repair() {
     eventually("a whole pass", || (counters()[0] >= before[0] + 2.0).then_some(()));
     assert!(counters()[1] > before[1], "the meta group keeps the damaged segment");
     assert_eq!(gauges(&cluster), [1.0, 0.0]);
+}
+
+#[test]
+fn the_dump_of_a_repaired_log_advises_no_further_repair() {
+    let mut cluster = cluster(&["--log-scrub-bytes-per-second", "1000000000"]);
+    damage_log(&mut cluster);
+    let dir = cluster.data_folder(3);
+    let dump = || run("ursula", &["log", "dump", dir.to_str().expect("a path of text"), "--summary"], &[]);
+    assert_eq!(dump().status.code(), Some(3));
+    wait_for_problem(&cluster, "node 3 is damaged");
+    cluster.command(&["repair", "3"], 1).expect("a repair");
+    let output = dump();
+    let said = String::from_utf8_lossy(&output.stdout);
+    assert!(
+        output.status.success() && said.contains(": no damage\n") && said.ends_with("nothing needs: 1.\n"),
+        "{said}"
+    );
 }

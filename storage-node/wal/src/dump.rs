@@ -4,6 +4,8 @@
 //! A process may write to the log meanwhile. So damage is read a second time, and a file that was reused is not
 //! damage.
 
+mod recreated;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
@@ -17,6 +19,7 @@ use crate::open::is_complete;
 use crate::record::{Header, Kind};
 use crate::scan::{self, Item, Scan};
 use crate::segment::{self, HeaderBlock, Name, SegmentId};
+pub use recreated::Recreated;
 
 /// One line of a dump.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,14 +1,14 @@
-//! `ursula log dump`: prints a log line by line, and a summary of its damage. Memory use does not depend on the size of the
-//! log.
+//! `ursula log dump`: prints a log line by line, and a summary of its damage. Keeps no records in memory.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::io::{self, BufWriter, Stdout, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use serde_json::{Value, json};
-use ursula_wal::ReadOnlyIo;
-use ursula_wal::dump::{Line, RecordInfo, dump};
+use ursula_wal::dump::{Line, RecordInfo, Recreated, dump};
+use ursula_wal::{ReadOnlyIo, SegmentId};
 
 /// Problems that the summary lists; more are only counted.
 const SENTENCES_MAX: usize = 20;
@@ -22,7 +22,16 @@ pub(super) fn run(dir: &Path, as_json: bool, only_summary: bool) -> ExitCode {
         Err(sentence) => return fail(&sentence),
     };
     let mut printer = Printer::new(as_json, only_summary);
-    let read = dump(&ReadOnlyIo, &log, &mut |line| printer.line(line));
+    // This reads the log a second time, so only damage asks for it.
+    let recreated = LazyCell::new(|| Recreated::find(&ReadOnlyIo, &log));
+    let mut segment = SegmentId::default();
+    let read = dump(&ReadOnlyIo, &log, &mut |line| {
+        if let Line::Segment { id, .. } = line {
+            segment = *id;
+        }
+        let is_void = matches!(line, Line::Damaged { at, said } if recreated.is_void(said.and_then(|said| said.group), segment, *at));
+        printer.line(line, is_void);
+    });
     if let Err(error) = read {
         return fail(&format!("{}: {error}", log.display()));
     }
@@ -65,6 +74,8 @@ struct Printer {
     /// Descriptions of the first problems, and the number of all problems.
     sentences: Vec<String>,
     wrong: u64,
+    /// Damaged records of replicas that were repaired or removed since.
+    void: u64,
 }
 
 impl Printer {
@@ -79,10 +90,11 @@ impl Printer {
             records: 0,
             sentences: Vec::new(),
             wrong: 0,
+            void: 0,
         }
     }
 
-    fn line(&mut self, line: &Line) {
+    fn line(&mut self, line: &Line, is_void: bool) {
         match line {
             Line::Segment { id, identity, .. } => {
                 self.segments += 1;
@@ -95,7 +107,9 @@ impl Printer {
             Line::Record { .. } => self.records += 1,
             _ => {}
         }
-        if let Some(sentence) = self.sentence(line) {
+        if is_void {
+            self.void += 1;
+        } else if let Some(sentence) = self.sentence(line) {
             self.say(sentence);
         }
         if !self.only_summary {
@@ -139,7 +153,7 @@ impl Printer {
     }
 
     fn end(mut self, log: &Path) -> ExitCode {
-        let Printer { segments, records, wrong, .. } = self;
+        let Printer { segments, records, wrong, void, .. } = self;
         let sentences = std::mem::take(&mut self.sentences);
         if self.as_json {
             let summary = json!({
@@ -147,6 +161,7 @@ impl Printer {
                 "segments": segments,
                 "records": records,
                 "wrong": wrong,
+                "void": void,
                 "sentences": sentences,
             });
             self.print(&json!({ "summary": summary }).to_string());
@@ -157,6 +172,11 @@ impl Printer {
             sentences.iter().for_each(|sentence| self.print(&format!("- {sentence}.")));
             if more > 0 {
                 self.print(&format!("- {more} more problems."));
+            }
+            if void > 0 {
+                self.print(&format!(
+                    "- Damaged records of replicas that were repaired or removed since, which nothing needs: {void}."
+                ));
             }
             if wrong > 0 {
                 self.print(
