@@ -343,6 +343,9 @@ impl Node {
         }
         self.0.traces.clone().stop().await;
         match *self.0.log_failed.borrow() {
+            true if self.0.peers.ran_on_outdated_copy() => Err(io::Error::other(
+                "the data directory is an outdated copy: start the node again, and it recovers from the other nodes",
+            )),
             true => Err(io::Error::other("the log cannot be written any more")),
             false => Ok(()),
         }

@@ -134,3 +134,23 @@ fn the_dump_of_a_repaired_log_advises_no_further_repair() {
         "{said}"
     );
 }
+
+#[test]
+fn a_node_that_learns_late_of_its_rollback_says_to_start_it_again() {
+    let mut cluster = cluster(&[]);
+    cluster.stop(THIRD);
+    cluster.copy_data(3);
+    cluster.start_member(THIRD);
+    wait_until_healthy(&cluster);
+    cluster.stop(THIRD);
+    cluster.put_copy_back(3);
+    cut_off(&cluster);
+    cluster.start_member(THIRD);
+    eventually("the replicas to start", || ready(&cluster).1.contains("no leader with a majority").then_some(()));
+    cluster.heal();
+    let process = cluster.process(THIRD).expect("it was started");
+    assert_eq!(process.wait().code(), Some(1));
+    process.line_with("error: the data directory is an outdated copy: start the node again");
+    cluster.restart(THIRD);
+    wait_until_healthy(&cluster);
+}

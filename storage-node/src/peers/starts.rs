@@ -45,6 +45,8 @@ pub(super) struct CopyDetector {
     /// Ends the process when set.
     end: watch::Sender<bool>,
     acceptance: watch::Sender<Acceptance>,
+    /// Whether this detection has ended the process.
+    has_ended: AtomicBool,
     /// Until then replicas wait for another node to accept this one.
     accept_deadline: Instant,
     /// Whether any replica was started.
@@ -82,11 +84,17 @@ impl Peers {
             dir,
             end,
             acceptance,
+            has_ended: AtomicBool::new(false),
             accept_deadline,
             has_replicas,
             recoveries,
             statuses,
         });
+    }
+
+    /// Whether the process ends because its replicas ran on an outdated copy of the directory.
+    pub(crate) fn ran_on_outdated_copy(&self) -> bool {
+        self.0.starts.get().is_some_and(|detector| detector.has_ended.load(Ordering::SeqCst))
     }
 
     /// The start of this process, as counted in its data directory.
@@ -266,6 +274,7 @@ impl CopyDetector {
         self.acceptance.send_replace(Acceptance::default());
         if self.has_replicas.load(Ordering::SeqCst) {
             error!("replicas run on the outdated copy already: the process ends. Start it again");
+            self.has_ended.store(true, Ordering::SeqCst);
             self.end.send_replace(true);
         }
     }
