@@ -84,6 +84,16 @@ fn only_processes_with_a_certificate_of_the_cluster_are_served() {
 }
 
 #[test]
+fn init_without_a_certificate_does_not_advise_to_start_the_node() {
+    let authority = Authority::new();
+    let server = server(&authority, "required");
+    let node = format!("1={}", server.node_address.as_deref().expect("a node"));
+    let output = run("ursula", &["cluster", "init", "--node", &node], &[]);
+    assert_refused(&server, &output, "add --cluster-certificate, --cluster-key and --cluster-ca\n", "");
+    assert!(!String::from_utf8_lossy(&output.stderr).contains("start it"));
+}
+
+#[test]
 fn an_unfinished_handshake_delays_no_other_connection() {
     let authority = Authority::new();
     let server = server(&authority, "required");

@@ -12,7 +12,7 @@ use ursula_proto::admin::v1::{NodeStatus, Peer};
 
 use super::change::{Worker, all_in_place};
 use super::failure::Failure;
-use super::view::{View, client, describe};
+use super::view::{View, client, describe_new};
 use super::{NodeAt, checks};
 
 /// The address and status of each node.
@@ -56,12 +56,7 @@ async fn ask(dialer: &Dialer, nodes: &[NodeAt]) -> Result<Asked, Failure> {
     let mut asked = Asked::new();
     for at in nodes {
         let NodeAt { id, address } = at;
-        let status = describe(dialer, address).await.map_err(|reason| {
-            Failure::refused(format!(
-                "cannot reach node {id} at {address} ({reason}): start it with `ursula-storage-node --node-id {id} \
-                 --listen {address} --data-dir DIRECTORY`"
-            ))
-        })?;
+        let status = describe_new(dialer, at).await?;
         checks::is_named_node(at, &status)?;
         let twice = || Failure::refused(format!("node {id} or its address {address} is given twice"));
         if asked.values().any(|(known, other)| known == address || other.incarnation == status.incarnation)

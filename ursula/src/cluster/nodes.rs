@@ -11,7 +11,7 @@ use ursula_proto::admin::v1::{NodeStatus, Peer, ReachRequest};
 
 use super::change::{Worker, all_in_place, moves};
 use super::failure::Failure;
-use super::view::{View, client, describe};
+use super::view::{View, client, describe_new};
 use super::{NodeAt, checks};
 
 pub(super) async fn add(worker: &Worker<'_>, address: &str, new: &NodeAt) -> Result<(), Failure> {
@@ -184,13 +184,8 @@ fn unused_address(node: NodeId) -> Arc<str> {
 
 /// The status of a node that is to join, or the reason why it cannot.
 async fn new_node_status(view: &View, new: &NodeAt) -> Result<NodeStatus, Failure> {
-    let NodeAt { id, address } = new;
-    let status = describe(&view.dialer, address).await.map_err(|reason| {
-        Failure::refused(format!(
-            "cannot reach node {id} at {address} ({reason}): start it with `ursula-storage-node --node-id {id} --listen \
-             {address} --data-dir DIRECTORY`"
-        ))
-    })?;
+    let NodeAt { id, .. } = new;
+    let status = describe_new(&view.dialer, new).await?;
     checks::is_named_node(new, &status)?;
     check_data_dirs(view, &status)?;
     let mut all: Vec<NodeStatus> = view.nodes.values().flatten().cloned().collect();

@@ -12,6 +12,7 @@ use ursula_proto::admin::v1::{DescribeRequest, GroupStatus, NodeStatus, Role};
 use ursula_proto::{AdminClient, Dialer, admin_client, explain, needs_tls};
 use ursula_tls::WITHOUT_TLS;
 
+use super::NodeAt;
 use super::failure::Failure;
 
 /// A node that does not answer in this time counts as down.
@@ -45,6 +46,20 @@ pub(crate) async fn describe(dialer: &Dialer, address: &str) -> Result<NodeStatu
         Ok(Err(status)) => Err(explain(&status)),
         Err(_) => Err(format!("no answer within {} s", ANSWER_TIMEOUT.as_secs())),
     }
+}
+
+/// Fetches the status of a node that is to join a cluster.
+pub(super) async fn describe_new(dialer: &Dialer, NodeAt { id, address }: &NodeAt) -> Result<NodeStatus, Failure> {
+    describe(dialer, address).await.map_err(|reason| {
+        // A node that disagrees about TLS runs already.
+        Failure::refused(match reason.contains("TLS") || reason.contains("certificate") {
+            true => format!("cannot use node {id} at {address}: {reason}"),
+            false => format!(
+                "cannot reach node {id} at {address} ({reason}): start it with `ursula-storage-node --node-id {id} --listen \
+                 {address} --data-dir DIRECTORY`"
+            ),
+        })
+    })
 }
 
 /// Whether an address speaks HTTP, like a gateway or an operations listener, instead of gRPC.
