@@ -35,7 +35,7 @@ RUN test -s /etc/ssl/certs/ca-certificates.crt || { \
         apt-get install --yes --no-install-recommends ca-certificates && \
         rm -rf /var/lib/apt/lists/*; \
     }
-# New volumes get the owner of these folders.
+# New volumes get the owner of these folders. USER has the numbers, because `runAsNonRoot` of Kubernetes refuses a name.
 RUN groupadd --gid 4437 ursula && \
     useradd --uid 4437 --gid 4437 --no-create-home --home-dir /var/lib/ursula --shell /usr/sbin/nologin ursula && \
     install --directory --owner ursula --group ursula /var/lib/ursula /etc/ursula
@@ -48,7 +48,7 @@ FROM base AS gateway
 COPY --from=binaries /binaries/ursula-gateway /usr/local/bin/
 ENV URSULA_GATEWAY_LISTEN=0.0.0.0:4437 URSULA_GATEWAY_OPERATIONS_LISTEN=0.0.0.0:4436
 EXPOSE 4437 4436
-USER ursula
+USER 4437:4437
 HEALTHCHECK --interval=5s --timeout=3s --start-period=2m --retries=3 CMD ["ready", "4436"]
 ENTRYPOINT ["ursula-gateway"]
 
@@ -57,7 +57,7 @@ COPY --from=binaries /binaries/ursula-storage-node /usr/local/bin/
 ENV URSULA_NODE_LISTEN=0.0.0.0:4438 URSULA_NODE_OPERATIONS_LISTEN=0.0.0.0:4439 URSULA_NODE_DATA_DIR=/var/lib/ursula
 EXPOSE 4438 4439
 VOLUME /var/lib/ursula
-USER ursula
+USER 4437:4437
 HEALTHCHECK --interval=5s --timeout=3s --start-period=10m --retries=3 CMD ["ready", "4439"]
 ENTRYPOINT ["ursula-storage-node"]
 
@@ -67,7 +67,7 @@ COPY --from=binaries /binaries/ursula /usr/local/bin/
 ENV URSULA_DEV_GATEWAY='{listen="0.0.0.0:4437",operations_listen="0.0.0.0:4436"}' \
     URSULA_DEV_NODE='{operations_listen="0.0.0.0:4439"}'
 EXPOSE 4437
-USER ursula
+USER 4437:4437
 HEALTHCHECK --interval=5s --timeout=3s --start-period=2m --retries=3 CMD ["ready", "4436"]
 ENTRYPOINT ["ursula"]
 CMD ["dev"]

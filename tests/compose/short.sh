@@ -10,7 +10,7 @@ modest() {
   local image base size
   base=$(docker inspect --format '{{.Size}}' debian:bookworm-slim)
   for image in ursula-gateway ursula-storage-node ursula; do
-    [ "$(docker inspect --format '{{.Config.User}} {{.Config.StopSignal}}' "$image:local")" = "ursula SIGTERM" ] || return 1
+    [ "$(docker inspect --format '{{.Config.User}} {{.Config.StopSignal}}' "$image:local")" = "4437:4437 SIGTERM" ] || return 1
     size=$(($(docker inspect --format '{{.Size}}' "$image:local") - base))
     echo "$image: $size bytes larger than its base"
     ((size < $(stat --printf '%s' "prebuilt/${image}") + 100000)) || return 1
