@@ -110,6 +110,8 @@ services:
     environment:
       <<: *gateway-settings
       URSULA_GATEWAY_NODES: '["storage-node-1:4438", "storage-node-2:4438", "storage-node-3:4438"]'
+      # The networks of Docker. These gateways publish no port, so only containers and this machine reach them.
+      URSULA_GATEWAY_TRUSTED_PROXIES: '["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16"]'
       # Longer than two health checks of the load balancer.
       URSULA_GATEWAY_DRAIN_DELAY_MS: "12000"
     depends_on: { cluster-init: { condition: service_completed_successfully } }
