@@ -7,7 +7,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use crate::placement::SlotTable;
-use crate::{FeatureLevel, GroupId, NodeId};
+use crate::{FeatureLevel, GroupId, NodeId, Zone, Zones};
 
 /// The identity of a cluster, drawn at random when the cluster is formed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -60,6 +60,8 @@ pub struct NodeRecord {
     pub incarnation: u64,
     /// Its role.
     pub state: NodeState,
+    /// The zone that the node reported last.
+    pub zone: Option<Zone>,
 }
 
 /// A node to add.
@@ -117,6 +119,11 @@ impl Cluster {
     /// The nodes that may lead groups and get new replicas.
     pub fn active(&self) -> impl Iterator<Item = NodeId> {
         self.nodes.iter().filter(|(_, node)| node.state == NodeState::Active).map(|(id, _)| *id)
+    }
+
+    /// The zones of the nodes that were not removed.
+    pub fn zones(&self) -> Zones {
+        self.members().filter_map(|id| Some((id, self.nodes.get(&id)?.zone.clone()?))).collect()
     }
 
     /// The nodes with a learner of a group. The meta group has a learner on every node without a vote, so that each
@@ -180,6 +187,13 @@ pub enum ClusterChange {
         /// See [`NodeRecord::address`].
         address: Arc<str>,
     },
+    /// Records the zone of a node, which proposes this itself. Moves no replica.
+    SetNodeZone {
+        /// The node.
+        node: NodeId,
+        /// Its setting.
+        zone: Option<Zone>,
+    },
     /// Changes the desired replicas of the groups that are named.
     Place(Placement),
     /// Records that groups have elected their first leader. Proposed by the nodes that lead them.
@@ -192,6 +206,7 @@ impl ClusterChange {
     /// The level that the cluster needs before this change is proposed.
     pub fn feature_level(&self) -> FeatureLevel {
         match self {
+            ClusterChange::SetNodeZone { .. } => FeatureLevel::FIRST,
             ClusterChange::Form(_)
             | ClusterChange::AddNode(_)
             | ClusterChange::SetNodeState { .. }

@@ -44,6 +44,7 @@ pub mod watched;
 pub mod wire;
 #[cfg(feature = "cli")]
 pub mod workers;
+mod zone;
 
 pub use clock::{Clock, Millis};
 pub use cluster::ClusterId;
@@ -56,3 +57,4 @@ pub use name::{BucketName, InternalKind, StreamKey, StreamName};
 pub use offset::Offset;
 pub use record::{Record, RecordEnd};
 pub use selection::Selection;
+pub use zone::{Zone, Zones};

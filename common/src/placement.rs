@@ -4,6 +4,8 @@
 
 mod flow;
 pub mod plan;
+pub mod review;
+mod spread;
 
 use std::hash::{Hash, Hasher};
 

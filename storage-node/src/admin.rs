@@ -86,6 +86,7 @@ impl v1::admin_server::Admin for AdminService {
             clock_ahead_ms: hosting.fitness().clock_ahead_ms(),
             fold_reports: self.fold_reports.all(),
             feature_level: identity.feature_level.0,
+            zone: identity.zone.map(|zone| zone.to_string()),
         }))
     }
 

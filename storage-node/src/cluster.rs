@@ -14,6 +14,7 @@ mod reconciler;
 mod retire;
 mod step;
 mod topology;
+mod zone;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -22,7 +23,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
-use ursula_common::cluster::{Cluster, ClusterChange, ClusterOp};
+use ursula_common::cluster::{Cluster, ClusterOp};
 use ursula_common::verb::OpResult;
 use ursula_common::{Error, GroupId, NodeId};
 use ursula_proto::admin_client;
@@ -181,8 +182,7 @@ impl ClusterController {
     }
 
     /// Proposes a change of the cluster to the leader of the meta group.
-    async fn propose(&self, change: ClusterChange) -> OpResult {
-        let op = ClusterOp { version: None, change };
+    async fn propose(&self, op: ClusterOp) -> OpResult {
         let leader = self.leader(GroupId::META).ok_or(Error::NOT_HERE)?;
         if leader == self.me() {
             return self.hosting().propose(op).await;

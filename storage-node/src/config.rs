@@ -1,6 +1,7 @@
 //! The settings of a storage node.
 
 mod store_location;
+mod zone_name;
 
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
@@ -8,10 +9,11 @@ use std::path::PathBuf;
 
 use ursula_common::config::{Setting, Settings};
 use ursula_common::logs::LogFormat;
-use ursula_common::{cluster_settings, workers};
+use ursula_common::{Zone, cluster_settings, workers};
 
 use crate::platform::Sizes;
 pub(crate) use store_location::StoreLocation;
+pub use zone_name::ZoneName;
 
 cluster_settings! {
     /// The settings of a storage node.
@@ -20,6 +22,10 @@ cluster_settings! {
     "Identity, addresses and logs" {
         /// Id of this node in its cluster, at least 1.
         node_id: u64 = 1, flag "NODE_ID";
+        /// Zone of this node, such as its rack or availability zone. The replicas of a group are placed in different zones.
+        ///
+        /// 1 to 63 letters, digits, `-`, `_` or `.`. See [zones](cluster.md#zones).
+        zone: ZoneName, flag "ZONE";
         /// Address for gateways, other nodes and operators (gRPC).
         ///
         /// Use a private network, unless `cluster_tls` is `required`.
@@ -201,6 +207,11 @@ impl NodeConfig {
         self.groups.unwrap_or(default)
     }
 
+    /// The zone of the node, or why its name is invalid.
+    pub(crate) fn zone(&self) -> Result<Option<Zone>, String> {
+        self.zone.as_ref().map(ZoneName::parse).transpose()
+    }
+
     fn has_local_store(&self) -> bool {
         self.store.as_deref() == Some(Self::STORE_LOCAL)
     }
@@ -270,6 +281,7 @@ impl Settings for NodeConfig {
             (self.gc_interval_ms >= 1, "gc_interval_ms must be at least 1".to_owned()),
         ];
         rules.into_iter().find(|(holds, _)| !holds).map_or(Ok(()), |(_, rule)| Err(rule))?;
+        self.zone()?;
         self.cluster_tls().check()?;
         StoreLocation::of(self).map(drop)
     }

@@ -39,7 +39,7 @@ mod tails;
 mod transfer;
 mod versioned;
 
-pub use config::{Formation, NodeConfig, NodeFlags};
+pub use config::{Formation, NodeConfig, NodeFlags, ZoneName};
 pub use node::Node;
 pub use ops::serve as serve_operations;
 pub use platform::{Connect, Platform, Sizes};

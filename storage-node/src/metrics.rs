@@ -1,6 +1,7 @@
 //! The metrics of a storage node.
 
 mod connections;
+mod placement;
 mod replicas;
 
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use ursula_common::metrics::{OldName, Registry};
 
 use crate::object_store::ObjectStoreMetrics;
 pub(crate) use connections::{Connections, Refusal};
+use placement::PlacementGauges;
 pub(crate) use replicas::{ReplicaGauges, Standing};
 
 const OLD_NAMES: [OldName; 14] = [
@@ -52,6 +54,7 @@ pub(crate) struct Metrics {
     pub(crate) connections: Connections,
     pub(crate) certificate_expires: Gauge,
     pub(crate) lanes: Gauge,
+    pub(crate) placement: PlacementGauges,
     pub(crate) tails: Gauge,
     pub(crate) change_feeds: Gauge,
     pub(crate) peer_links: Gauge,
@@ -183,6 +186,7 @@ impl Metrics {
                 "When the certificate for other processes expires, in seconds since 1970; 0 without TLS",
             ),
             lanes: registry.gauge("ursula_node_lanes", "Open lanes from gateways"),
+            placement: PlacementGauges::new(&registry),
             tails: registry.gauge("ursula_node_tails", "Open tails of gateways"),
             change_feeds: registry
                 .gauge("ursula_node_change_feeds", "Open feeds of gateways with changes of many streams"),

@@ -295,6 +295,9 @@ impl Node {
     pub fn render_metrics(&self) -> String {
         self.0.metrics.ready.set(if self.is_ready() { 1.0 } else { 0.0 });
         self.0.metrics.refused_replicas.set(self.0.signals.refused.borrow().len() as f64);
+        if let Some(cluster) = self.0.cluster.cluster() {
+            self.0.metrics.placement.set(&cluster);
+        }
         self.0.metrics.registry.render()
     }
 
@@ -378,14 +381,16 @@ fn is_led(leads: &Leads, group: GroupId) -> bool {
 /// The identity from the data directory, or a new one for this process.
 fn identity(config: &NodeConfig, formation: Formation, dir: Option<&DataDir>) -> io::Result<Identity> {
     let feature_level = config.feature_level_max.map_or(FeatureLevel::LATEST, FeatureLevel).min(FeatureLevel::LATEST);
+    let zone = config.zone().map_err(io::Error::other)?;
     let Some(dir) = dir else {
         let (node, incarnation) = (NodeId(config.node_id), runtime::random());
-        return Ok(Identity { node, incarnation, groups: config.new_groups(formation), cluster: None, feature_level });
+        let groups = config.new_groups(formation);
+        return Ok(Identity { node, incarnation, groups, cluster: None, feature_level, zone });
     };
     let stored = dir.identity();
     let cluster = stored.cluster.as_deref().map(str::parse).transpose().map_err(io::Error::other)?;
     let (node, incarnation) = (NodeId(stored.node_id), stored.incarnation);
-    Ok(Identity { node, incarnation, groups: stored.groups, cluster, feature_level })
+    Ok(Identity { node, incarnation, groups: stored.groups, cluster, feature_level, zone })
 }
 
 /// An open data directory, and the state that its log holds.

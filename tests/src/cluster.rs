@@ -57,6 +57,8 @@ pub struct Options {
     pub disk_bytes: Option<u64>,
     /// Gives each node such a disk.
     pub disk_for_each: bool,
+    /// The zone of each node that has one.
+    pub zones: BTreeMap<u32, String>,
     /// Additional flags of each node.
     pub node_flags: Vec<String>,
     /// Additional environment variables of each node.
@@ -76,6 +78,7 @@ impl Default for Options {
             durable: true,
             disk_bytes: None,
             disk_for_each: false,
+            zones: BTreeMap::new(),
             node_flags: Vec::new(),
             node_env: Vec::new(),
             gateway_flags: Vec::new(),
@@ -264,6 +267,9 @@ impl Cluster {
                 add("--node-id", id.to_string());
                 if self.options.durable {
                     add("--data-dir", self.data_folder(id).display().to_string());
+                }
+                if let Some(zone) = self.options.zones.get(&id) {
+                    add("--zone", zone.clone());
                 }
                 args.extend(self.options.node_flags.clone());
             }

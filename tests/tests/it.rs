@@ -51,3 +51,4 @@ mod traces;
 mod upgrade;
 mod webhooks;
 mod writers;
+mod zones;

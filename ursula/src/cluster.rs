@@ -14,6 +14,7 @@ pub(crate) mod paint;
 mod repair;
 pub(crate) mod status;
 pub(crate) mod view;
+mod zones;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -105,7 +106,7 @@ enum Operation {
         #[command(flatten)]
         change: ChangeFlags,
     },
-    /// Distribute the groups evenly over the nodes, with as few moves as possible.
+    /// Spread the groups over the zones and evenly over the nodes, with as few moves as possible.
     Rebalance {
         #[command(flatten)]
         at: At,

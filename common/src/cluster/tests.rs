@@ -14,7 +14,7 @@ fn formats_and_parses_ids() {
 
 #[test]
 fn every_member_hosts_the_meta_group() {
-    let node = |state| NodeRecord { address: "h:1".into(), incarnation: 1, state };
+    let node = |state| NodeRecord { address: "h:1".into(), incarnation: 1, state, zone: None };
     let group =
         |replicas: &[u64]| GroupRecord { replicas: replicas.iter().map(|id| NodeId(*id)).collect(), begun: true };
     let cluster = Cluster {

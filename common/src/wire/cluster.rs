@@ -8,7 +8,7 @@ use super::field::{Field, fields, message};
 use crate::cluster::{self, ClusterChange, ClusterId, GroupRecord, NewNode, NodeRecord, NodeState};
 use crate::limits::ADDRESS_BYTES_MAX;
 use crate::placement::SlotTable;
-use crate::{Error, FeatureLevel, GroupId, NodeId};
+use crate::{Error, FeatureLevel, GroupId, NodeId, Zone};
 
 /// Encodes a cluster.
 pub fn encode(cluster: &cluster::Cluster) -> Vec<u8> {
@@ -58,6 +58,9 @@ pub struct Node {
     /// 0 active, 1 draining, 2 removed.
     #[prost(uint32, tag = 4)]
     pub state: u32,
+    /// The name of its zone.
+    #[prost(string, optional, tag = 5)]
+    pub zone: Option<String>,
 }
 
 /// Several groups.
@@ -89,7 +92,7 @@ pub struct ClusterOp {
     #[prost(uint64, optional, tag = 1)]
     pub version: Option<u64>,
     /// Present in every valid op.
-    #[prost(oneof = "Change", tags = "2, 3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "Change", tags = "2, 3, 4, 5, 6, 7, 8, 9")]
     pub change: Option<Change>,
 }
 
@@ -110,6 +113,8 @@ pub enum Change {
     Begin(Groups),
     #[prost(uint32, tag = 8)]
     RaiseFeatureLevel(u32),
+    #[prost(message, tag = 9)]
+    SetNodeZone(Node),
 }
 
 impl From<&cluster::Cluster> for Cluster {
@@ -129,6 +134,9 @@ impl From<cluster::ClusterOp> for ClusterOp {
             }
             ClusterChange::SetNodeAddress { node, address } => {
                 Change::SetNodeAddress(Node { address: address.into_wire(), ..just(node) })
+            }
+            ClusterChange::SetNodeZone { node, zone } => {
+                Change::SetNodeZone(Node { zone: zone.into_wire(), ..just(node) })
             }
             ClusterChange::Place(placement) => Change::Place(Groups { groups: placement.into_wire() }),
             ClusterChange::Begin(groups) => {
@@ -154,6 +162,9 @@ impl TryFrom<ClusterOp> for cluster::ClusterOp {
             Change::SetNodeAddress(Node { id, address, .. }) => {
                 ClusterChange::SetNodeAddress { node: NodeId(id), address: address_from_wire(address)? }
             }
+            Change::SetNodeZone(Node { id, zone, .. }) => {
+                ClusterChange::SetNodeZone { node: NodeId(id), zone: Field::from_wire(zone)? }
+            }
             Change::Place(Groups { groups }) => ClusterChange::Place(Field::from_wire(groups)?),
             Change::Begin(Groups { groups }) => {
                 ClusterChange::Begin(groups.into_iter().map(|group| GroupId(group.id)).collect())
@@ -166,6 +177,7 @@ impl TryFrom<ClusterOp> for cluster::ClusterOp {
 
 fields! {
     FeatureLevel as u32: |level| level.0, |level| Some(FeatureLevel(level));
+    Zone as String: |zone| zone.as_str().to_owned(), |name| name.parse().ok();
     ClusterId as Vec<u8>: |id| id.0.to_be_bytes().to_vec(),
         |bytes| bytes.try_into().ok().map(|bytes| ClusterId(u128::from_be_bytes(bytes)));
     NodeState as u32: |state| match state {
@@ -180,6 +192,7 @@ fields! {
         address: node.address.into_wire(),
         incarnation: node.incarnation,
         state: 0,
+        zone: None,
     }, |node| Some(NewNode {
         id: NodeId(node.id),
         address: address_from_wire(node.address).ok()?,
@@ -190,9 +203,11 @@ fields! {
         address: node.address.into_wire(),
         incarnation: node.incarnation,
         state: node.state.into_wire(),
+        zone: node.zone.into_wire(),
     }, |node| {
         let (address, state) = (address_from_wire(node.address).ok()?, Field::from_wire(node.state).ok()?);
-        Some((NodeId(node.id), NodeRecord { address, incarnation: node.incarnation, state }))
+        let zone = Field::from_wire(node.zone).ok()?;
+        Some((NodeId(node.id), NodeRecord { address, incarnation: node.incarnation, state, zone }))
     };
     (GroupId, GroupRecord) as Group:
         |(id, group)| Group { id: id.0, replicas: group.replicas.into_wire(), begun: group.begun },

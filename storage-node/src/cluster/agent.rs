@@ -10,7 +10,7 @@ use tracing::{error, info, warn};
 use ursula_common::cluster::{Cluster, GroupRecord, NodeState};
 use ursula_common::{ClusterId, GroupId, NodeId};
 
-use super::{ClusterController, feature_level, neighbours, reconciler, retire};
+use super::{ClusterController, feature_level, neighbours, reconciler, retire, zone};
 use crate::data_dir::{Peer, Standing};
 use crate::replicas::ReplicaCommand;
 
@@ -36,6 +36,7 @@ pub(super) async fn run(controller: ClusterController) {
         asked: Instant::now(),
     };
     agent.tasks.spawn(feature_level::run(agent.controller.clone()));
+    agent.tasks.spawn(zone::run(agent.controller.clone()));
     agent.resume().await;
     loop {
         let known = cluster.borrow_and_update().clone();
@@ -58,7 +59,7 @@ pub(super) async fn run(controller: ClusterController) {
 
 struct Agent {
     controller: ClusterController,
-    /// The tasks of `groups` and `nodes`, and that of the feature level; they end with the agent.
+    /// The tasks of `groups` and `nodes`, and those of the feature level and the zone; they end with the agent.
     tasks: JoinSet<()>,
     /// The reconcilers of the groups that are hosted here.
     groups: BTreeMap<GroupId, AbortHandle>,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use tokio::sync::watch;
 use ursula_common::cluster::{Cluster, ClusterOp};
 use ursula_common::verb::{Op, OpResult};
-use ursula_common::{ClusterId, Error, FeatureLevel, GroupId, NodeId};
+use ursula_common::{ClusterId, Error, FeatureLevel, GroupId, NodeId, Zone};
 use ursula_proto::NodeChannel;
 
 use crate::data_dir::{Peer, Standing, Tombstone};
@@ -27,6 +27,7 @@ pub(crate) struct Identity {
     pub(crate) cluster: Option<ClusterId>,
     /// The highest level that this build supports and its settings permit.
     pub(crate) feature_level: FeatureLevel,
+    pub(crate) zone: Option<Zone>,
 }
 
 /// The engine of a node, as the cluster controller uses it.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
-use ursula_common::cluster::ClusterChange;
+use ursula_common::cluster::{ClusterChange, ClusterOp};
 use ursula_common::{GroupId, NodeId};
 
 use super::step::{Goal, Step, next, transfer_candidates};
@@ -79,7 +79,8 @@ impl Reconciler {
             return Step::Settled;
         };
         if cluster.groups.get(&self.group).is_some_and(|record| !record.begun) {
-            return match self.controller.propose(ClusterChange::Begin([self.group].into())).await {
+            let op = ClusterOp { version: None, change: ClusterChange::Begin([self.group].into()) };
+            return match self.controller.propose(op).await {
                 Ok(_) => Step::Wait("the group is recorded as created".to_owned()),
                 Err(error) => Step::Wait(format!("the meta group must record that the group exists: {error}")),
             };

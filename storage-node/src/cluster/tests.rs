@@ -6,9 +6,9 @@ mod world;
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::StreamExt;
-use ursula_common::cluster::{Form, NewNode, NodeState, Placement};
+use ursula_common::cluster::{ClusterChange, Form, NewNode, NodeState, Placement};
 use ursula_common::placement::{SlotTable, plan::plan};
-use ursula_common::{ClusterId, FeatureLevel, GroupId, NodeId};
+use ursula_common::{ClusterId, FeatureLevel, GroupId, NodeId, Zones};
 use ursula_proto::{admin::v1, cluster_id_bytes, from_status};
 
 use super::*;
@@ -48,7 +48,7 @@ async fn form(world: World, ids: &[u64]) -> World {
         cluster: ID,
         nodes: ids.iter().map(|id| new_node(*id)).collect(),
         slots: SlotTable::spread(GROUPS),
-        placement: plan(&set(ids), &new),
+        placement: plan(&set(ids), &Zones::new(), &new),
     };
     world.propose(ClusterChange::Form(form)).await.expect("it forms");
     world.pass(20).await;
@@ -62,7 +62,7 @@ async fn add_node(world: &World, id: u64, meta: &[u64]) {
 }
 
 async fn place(world: &World, ids: &[u64]) {
-    let placement = plan(&set(ids), &world.cluster().placement());
+    let placement = plan(&set(ids), &Zones::new(), &world.cluster().placement());
     world.propose(ClusterChange::Place(placement)).await.expect("a plan is accepted");
 }
 
@@ -424,4 +424,27 @@ async fn the_feature_level_rises_when_every_node_answers_that_it_supports_it() {
     world.restart(3);
     world.pass(20).await;
     assert_eq!(world.cluster().feature_level, FeatureLevel::LATEST);
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_record_their_zones_once_the_feature_level_allows_it() {
+    let (world, ids) = (World::default(), [1, 2, 3, 4]);
+    ids.iter().for_each(|id| world.start(*id));
+    world.set_feature_level(3, FeatureLevel::NONE);
+    world.set_zone(1, "a");
+    world.set_zone(4, "b");
+    let world = form(world, &ids).await;
+    let zones = || world.cluster().zones().iter().map(|(node, zone)| format!("{node}{zone}")).collect::<Vec<_>>();
+    assert_eq!(zones(), [""; 0]);
+
+    world.set_feature_level(3, FeatureLevel::LATEST);
+    world.pass(20).await;
+    assert_eq!(zones(), ["1a", "4b"]);
+
+    let placement = world.cluster().placement();
+    world.set_zone(1, "");
+    world.set_zone(4, "c");
+    world.pass(20).await;
+    assert_eq!(zones(), ["4c"]);
+    assert_eq!(world.cluster().placement(), placement, "only an operator moves replicas");
 }

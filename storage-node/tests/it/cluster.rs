@@ -11,7 +11,7 @@ use ursula_common::clock::SystemClock;
 use ursula_common::cluster::{ClusterChange, ClusterOp, Form, NewNode, NodeState, Placement};
 use ursula_common::placement::{SlotTable, plan::plan};
 use ursula_common::verb::{Ack, Create, Op, Reply};
-use ursula_common::{BucketName, ClusterId, Error, GroupId, NodeId, Offset, StreamKey};
+use ursula_common::{BucketName, ClusterId, Error, GroupId, NodeId, Offset, StreamKey, Zones};
 use ursula_proto::admin::v1::{DescribeRequest, JoinRequest, NodeStatus, Peer};
 use ursula_proto::{AdminClient, NodeClient, admin_client, cluster_id_bytes, node_client, v1};
 use ursula_storage_node::{Formation, Node, NodeConfig, Platform, serve};
@@ -90,7 +90,7 @@ impl Cluster {
             within(members[&voter.node].admin().join(request)).await.expect("it joins");
         }
         let new: Placement = (0..=GROUPS).map(|group| (GroupId(group), Vec::new())).collect();
-        let placement = plan(&nodes.iter().map(|node| node.id).collect(), &new);
+        let placement = plan(&nodes.iter().map(|node| node.id).collect(), &Zones::new(), &new);
         let form = Form { cluster: ID, nodes, slots: SlotTable::spread(GROUPS), placement };
         let cluster = Cluster { members, slots: SlotTable::spread(GROUPS), calls: 0 };
         cluster.change(ClusterChange::Form(form)).await;

@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use ursula_common::cluster::{Cluster, ClusterChange, ClusterOp, Form, NewNode, NodeState, Placement};
 use ursula_common::placement::{SlotTable, plan::plan};
-use ursula_common::{ClusterId, GroupId, NodeId};
+use ursula_common::{ClusterId, GroupId, NodeId, Zones};
 use ursula_proto::admin::v1::{
     DescribeRequest, ForgetRequest, GroupStatus, JoinRequest, NodeStatus, Peer, Role, SetAsideRequest,
 };
@@ -223,7 +223,7 @@ impl Operator {
             self.join(status, &voters, status.node == 1).await;
         }
         let none: Placement = (0..=groups).map(|group| (GroupId(group), Vec::new())).collect();
-        let placement = plan(&new.iter().map(|node| node.id).collect(), &none);
+        let placement = plan(&new.iter().map(|node| node.id).collect(), &Zones::new(), &none);
         let form = Form { cluster: self.cluster, nodes: new, slots: SlotTable::spread(groups), placement };
         self.change(ClusterChange::Form(form), |_| true).await;
         self.in_place().await;
@@ -273,8 +273,10 @@ impl Operator {
                 continue;
             };
             let (now, nodes) = (cluster.placement(), cluster.members().filter(|node| wanted(*node)).collect());
-            let moves: Placement =
-                plan(&nodes, &now).into_iter().filter(|(group, replicas)| now.get(group) != Some(replicas)).collect();
+            let moves: Placement = plan(&nodes, &Zones::new(), &now)
+                .into_iter()
+                .filter(|(group, replicas)| now.get(group) != Some(replicas))
+                .collect();
             if moves.is_empty() {
                 return self.in_place().await;
             }

@@ -41,6 +41,12 @@ impl Cluster {
         self.start_member(member);
     }
 
+    /// Restarts a node with another setting `zone`.
+    pub fn restart_in_zone(&mut self, node: u32, zone: &str) {
+        self.options.zones.insert(node, zone.to_owned());
+        self.restart(Member::Node(node));
+    }
+
     /// Whether a member runs. Records an unexpected exit.
     pub fn runs(&mut self, member: Member) -> bool {
         let ended = self.process(member).is_some_and(|process| process.try_wait().is_some());

@@ -6,13 +6,14 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use ursula_common::cluster::{ClusterChange, ClusterOp, NodeState, Placement};
 use ursula_common::placement::plan::plan;
-use ursula_common::{ClusterId, Error, GroupId, NodeId};
+use ursula_common::{ClusterId, Error, GroupId, NodeId, Zones};
 use ursula_proto::admin::v1::{JoinRequest, NodeStatus, Peer};
 use ursula_proto::{Dialer, cluster_id_bytes, from_status};
 
 use super::failure::{End, Failure};
 use super::output::Output;
 use super::view::{View, client};
+use super::zones::{self, Findings};
 
 /// Interval in which the nodes are polled.
 const PAUSE: Duration = Duration::from_millis(300);
@@ -104,7 +105,7 @@ impl<'a> Worker<'a> {
                 continue;
             }
             let nodes = view.cluster.active().filter(|node| Some(*node) != leaving).collect();
-            let placement = moves(&view, &nodes);
+            let placement = moves(&view, &nodes, &zones::of(&view, None));
             if placement.is_empty() {
                 return Ok(view);
             }
@@ -120,6 +121,13 @@ impl<'a> Worker<'a> {
                 }
                 outcome => return outcome,
             }
+        }
+    }
+
+    /// Prints the weaknesses that the best placement of these groups on `nodes` has.
+    pub(super) fn warn(&self, nodes: &BTreeSet<NodeId>, zones: &Zones, now: &Placement) {
+        for problem in Findings::new(nodes, zones, &plan(nodes, zones, now)).problems() {
+            self.output.progress(&format!("warning: {problem}"));
         }
     }
 
@@ -169,9 +177,9 @@ fn is_active(view: &View, node: NodeId) -> bool {
 }
 
 /// The groups whose replicas have to change for a placement on `nodes`.
-pub(crate) fn moves(view: &View, nodes: &BTreeSet<NodeId>) -> Placement {
+pub(crate) fn moves(view: &View, nodes: &BTreeSet<NodeId>, zones: &Zones) -> Placement {
     let now = view.cluster.placement();
-    plan(nodes, &now).into_iter().filter(|(group, replicas)| now.get(group) != Some(replicas)).collect()
+    plan(nodes, zones, &now).into_iter().filter(|(group, replicas)| now.get(group) != Some(replicas)).collect()
 }
 
 /// `Ok` if every group has its desired members.

@@ -13,7 +13,7 @@ use ursula_proto::admin::v1::{NodeStatus, Peer};
 use super::change::{Worker, all_in_place};
 use super::failure::Failure;
 use super::view::{View, client, describe_new};
-use super::{NodeAt, checks};
+use super::{NodeAt, checks, zones};
 
 /// The address and status of each node.
 type Asked = BTreeMap<NodeId, (String, NodeStatus)>;
@@ -24,7 +24,9 @@ pub(super) async fn init(worker: &Worker<'_>, nodes: &[NodeAt], groups: Option<u
     let cluster = cluster_of(&asked)?;
     let ids: BTreeSet<NodeId> = asked.keys().copied().collect();
     let new: Placement = (0..=groups).map(|group| (GroupId(group), Vec::new())).collect();
-    let placement = plan(&ids, &new);
+    let zones = zones::reported(asked.values().map(|(_, status)| status));
+    let placement = plan(&ids, &zones, &new);
+    worker.warn(&ids, &zones, &placement);
     let copies = placement.get(&GroupId(1)).map_or(0, Vec::len);
     let text = format!(
         "{} nodes, {groups} groups, {copies} {} of everything",
@@ -43,7 +45,8 @@ pub(super) async fn init(worker: &Worker<'_>, nodes: &[NodeAt], groups: Option<u
     form(worker, &asked, cluster, groups, placement).await?;
     let (address, _) = asked.values().next().ok_or_else(|| Failure::refused("no nodes"))?;
     let view = View::take(&worker.dialer, address).await?;
-    worker.until(view, all_in_place).await?;
+    let view = worker.until(view, all_in_place).await?;
+    worker.until(view, |view| zones::are_recorded(view, &ids)).await?;
     let seeds: Vec<&str> = asked.values().map(|(address, _)| address.as_str()).collect();
     let flags: Vec<String> = seeds.iter().map(|address| format!("--node {address}")).collect();
     let value = json!({ "cluster": cluster.to_string(), "nodes": seeds, "groups": groups, "copies": copies });

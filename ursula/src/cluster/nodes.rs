@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use serde_json::json;
 use ursula_common::cluster::{ClusterChange, NewNode, NodeState};
-use ursula_common::{GroupId, NodeId};
+use ursula_common::{GroupId, NodeId, Zones};
 use ursula_proto::admin::v1::{NodeStatus, Peer, ReachRequest};
 
 use super::change::{Worker, all_in_place, moves};
 use super::failure::Failure;
 use super::view::{View, client, describe_new};
-use super::{NodeAt, checks};
+use super::{NodeAt, checks, zones};
 
 pub(super) async fn add(worker: &Worker<'_>, address: &str, new: &NodeAt) -> Result<(), Failure> {
     let view = worker.look(address).await?;
@@ -27,7 +27,9 @@ pub(super) async fn add(worker: &Worker<'_>, address: &str, new: &NodeAt) -> Res
         )));
     }
     let nodes: BTreeSet<NodeId> = view.cluster.members().chain([new.id]).collect();
-    let what = format!("adding node {}; {}", new.id, text_of_moves(&view, &nodes));
+    let zones = zones::of(&view, Some(&status));
+    worker.warn(&nodes, &zones, &view.cluster.placement());
+    let what = format!("adding node {}; {}", new.id, text_of_moves(&view, &nodes, &zones));
     if worker.dry_run {
         return done(worker, &format!("dry run: {what}"), new.id);
     }
@@ -48,8 +50,10 @@ pub(super) async fn remove(worker: &Worker<'_>, address: &str, old: NodeId) -> R
     let nodes: BTreeSet<NodeId> = view.cluster.members().filter(|node| *node != old).collect();
     checks::enough_nodes(&view, &nodes)?;
     checks::groups_can_change(&view)?;
+    let zones = zones::of(&view, None);
+    worker.warn(&nodes, &zones, &view.cluster.placement());
     if worker.dry_run {
-        let what = format!("dry run: removing node {old} for good; {}", text_of_moves(&view, &nodes));
+        let what = format!("dry run: removing node {old} for good; {}", text_of_moves(&view, &nodes, &zones));
         return done(worker, &what, old);
     }
     remove_node(worker, view, old).await?;
@@ -76,7 +80,9 @@ pub(super) async fn replace(worker: &Worker<'_>, address: &str, old: NodeId, new
         )));
     }
     let nodes: BTreeSet<NodeId> = view.cluster.members().chain([new.id]).filter(|node| *node != old).collect();
-    let what = format!("replacing node {old} by node {}; {}", new.id, text_of_moves(&view, &nodes));
+    let zones = zones::of(&view, Some(&status));
+    worker.warn(&nodes, &zones, &view.cluster.placement());
+    let what = format!("replacing node {old} by node {}; {}", new.id, text_of_moves(&view, &nodes, &zones));
     if worker.dry_run {
         return done(worker, &format!("dry run: {what}"), new.id);
     }
@@ -93,14 +99,16 @@ pub(super) async fn replace(worker: &Worker<'_>, address: &str, old: NodeId, new
     done(worker, &format!("node {} has replaced node {old}, whose data can be deleted", new.id), new.id)
 }
 
-/// Distributes the groups evenly over all nodes.
+/// Spreads the groups over the zones, and evenly over all nodes.
 pub(super) async fn rebalance(worker: &Worker<'_>, address: &str) -> Result<(), Failure> {
     let view = worker.look(address).await?;
     checks::groups_can_change(&view)?;
     checks::no_node_is_drained(&view, None)?;
     let nodes: BTreeSet<NodeId> = view.cluster.members().collect();
-    let is_even = moves(&view, &nodes).is_empty();
-    let what = text_of_moves(&view, &nodes);
+    let zones = zones::of(&view, None);
+    worker.warn(&nodes, &zones, &view.cluster.placement());
+    let is_even = moves(&view, &nodes, &zones).is_empty();
+    let what = text_of_moves(&view, &nodes, &zones);
     let text = match (is_even, worker.dry_run) {
         (true, _) => "the groups are distributed evenly: nothing has to move".to_owned(),
         (false, true) => format!("dry run: {what}"),
@@ -160,8 +168,8 @@ fn is_removed(view: &View, node: NodeId) -> bool {
     view.cluster.nodes.get(&node).is_some_and(|known| known.state == NodeState::Removed)
 }
 
-fn text_of_moves(view: &View, nodes: &BTreeSet<NodeId>) -> String {
-    let placement = moves(view, nodes);
+fn text_of_moves(view: &View, nodes: &BTreeSet<NodeId>, zones: &Zones) -> String {
+    let placement = moves(view, nodes, zones);
     let new = |(group, replicas): (&GroupId, &Vec<NodeId>)| {
         let now = view.cluster.groups.get(group).map_or(&[][..], |record| &record.replicas);
         replicas.iter().filter(|node| !now.contains(node)).count()
@@ -266,13 +274,15 @@ async fn join_node(worker: &Worker<'_>, view: View, new: &NodeAt, status: &NodeS
         let follows = view.replica(id, GroupId::META).is_some_and(|meta| !meta.voters.is_empty());
         if follows { Ok(()) } else { Err(format!("node {id} is fetching the state of the cluster")) }
     };
-    worker.until(view, follows).await
+    let view = worker.until(view, follows).await?;
+    worker.until(view, |view| zones::are_recorded(view, &[id].into())).await
 }
 
 /// Moves all groups away from a node, and removes it.
 async fn remove_node(worker: &Worker<'_>, view: View, old: NodeId) -> Result<(), Failure> {
     let nodes = view.cluster.members().filter(|node| *node != old).collect();
-    worker.output.progress(&format!("removing node {old}; {}", text_of_moves(&view, &nodes)));
+    let what = text_of_moves(&view, &nodes, &zones::of(&view, None));
+    worker.output.progress(&format!("removing node {old}; {what}"));
     let set = |state| ClusterChange::SetNodeState { node: old, state };
     let view = worker.propose(view, set(NodeState::Draining)).await?;
     let view = worker.place(view, Some(old)).await?;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::{Value, json};
 use ursula_common::cluster::{GroupRecord, NodeRecord, NodeState};
-use ursula_common::{GroupId, NodeId};
+use ursula_common::{GroupId, NodeId, Zone};
 use ursula_proto::Dialer;
 use ursula_proto::admin::v1::{NodeStatus, Progress, RefusedGroup};
 
@@ -18,6 +18,7 @@ use super::failure::Failure;
 use super::output::Output;
 use super::paint::{Color, Paint, size};
 use super::view::View;
+use super::zones::{self, Findings};
 
 /// Flags of `ursula cluster status`.
 #[derive(Debug, Args)]
@@ -25,7 +26,8 @@ pub(super) struct StatusFlags {
     /// Refresh the status after each pause, until Ctrl-C.
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "2")]
     watch: Option<NonZeroU32>,
-    /// Exit with 1 unless all is well: each node answers, and each group has a leader and its desired replicas.
+    /// Exit with 1 unless all is well: each node answers, each group has a leader and its desired replicas, and the
+    /// placement has no weakness that can be mended.
     #[arg(long, conflicts_with = "watch")]
     check: bool,
     /// Whether to use colours. `always` overrides NO_COLOR in the environment.
@@ -62,9 +64,20 @@ pub(crate) fn text(view: &View, paint: Paint) -> String {
     let cluster = &view.cluster;
     let mut out = format!("cluster {}, version {}\n\n", cluster.id, cluster.version);
     let mut line = |line: String| out.extend([line.trim_end(), "\n"]);
+    let (zones, findings) = (zones::of(view, None), Findings::of(view));
+    // A cluster without zones has no such column.
+    let width = zones.values().map(|zone| zone.as_str().len().max("zone".len()) + 2).max();
+    let zone_cell = |name: &str| width.map_or_else(String::new, |width| format!("{name:<width$}"));
     line(paint.title(format!(
-        "{:<6}{:<28}{:<10}{:>8}{:>7}{:>10}{:>10}  version",
-        "node", "address", "state", "replicas", "leads", "log", "free"
+        "{:<6}{:<28}{}{:<10}{:>8}{:>7}{:>10}{:>10}  version",
+        "node",
+        "address",
+        zone_cell("zone"),
+        "state",
+        "replicas",
+        "leads",
+        "log",
+        "free"
     )));
     for (id, node) in members(view) {
         let version = match &view.nodes.get(id) {
@@ -77,8 +90,9 @@ pub(crate) fn text(view: &View, paint: Paint) -> String {
         let state = if node.state == NodeState::Active { state } else { paint.busy(state) };
         let disk = answer(view, *id).and_then(|status| status.disk);
         let [log, free] = [disk.map(|disk| disk.log_bytes), disk.map(|disk| disk.free_bytes)].map(bytes);
+        let zone = zone_cell(zones.get(id).map_or("-", Zone::as_str));
         line(format!(
-            "{:<6}{:<28}{state}{replicas:>8}{leads:>7}{log:>10}{free:>10}  {version}",
+            "{:<6}{:<28}{zone}{state}{replicas:>8}{leads:>7}{log:>10}{free:>10}  {version}",
             id.to_string(),
             node.address
         ));
@@ -102,7 +116,11 @@ pub(crate) fn text(view: &View, paint: Paint) -> String {
         line(format!("{name:<7}{leader}{term:<6}{replicas:<14}{lag:>7}{offload_lag:>15}  {change}"));
     }
     folds::lines(view, paint).into_iter().for_each(&mut line);
-    for report in reports(view) {
+    for risk in findings.risks() {
+        line(String::new());
+        line(paint.busy(risk));
+    }
+    for report in findings.problems().into_iter().chain(reports(view)) {
         line(String::new());
         line(paint.bad(report));
     }
@@ -147,7 +165,7 @@ pub(crate) fn problems(view: &View) -> Vec<String> {
     };
     let group = |group: &GroupId| view.in_place(*group).err().map(|what| format!("group {group}: {what}"));
     let (down, groups) = (view.nodes.iter().filter_map(down), view.cluster.groups.keys().filter_map(group));
-    down.chain(groups).chain(reports(view)).collect()
+    down.chain(groups).chain(Findings::of(view).problems()).chain(reports(view)).collect()
 }
 
 /// Problems that nodes report about themselves, in sentences.
@@ -186,12 +204,14 @@ fn refused(status: &NodeStatus) -> Vec<Value> {
 }
 
 pub(crate) fn value(view: &View) -> Value {
+    let (zones, findings) = (zones::of(view, None), Findings::of(view));
     let node = |(id, node): (&NodeId, &NodeRecord)| {
         let answer = view.nodes.get(id);
         let disk = self::answer(view, *id).and_then(|status| status.disk);
         json!({
             "id": id.0,
             "address": &*node.address,
+            "zone": zones.get(id).map(Zone::as_str),
             "state": node.state.name(),
             "incarnation": format!("{:016x}", node.incarnation),
             "version": answer.and_then(|answer| answer.as_ref().ok()).map(|status| status.version.clone()),
@@ -215,6 +235,7 @@ pub(crate) fn value(view: &View) -> Value {
             "leader": leader.map(|(node, _)| node.0),
             "term": leader.map(|(_, status)| status.term),
             "replicas": record.replicas.iter().map(|node| node.0).collect::<Vec<_>>(),
+            "stopped_by_zone": findings.review.stopped_by.get(id).map(Zone::as_str),
             "behind": replication_lag(view, *id),
             "unpacked_bytes": offload_lag(view, *id),
             "in_place": view.in_place(*id).is_ok(),

@@ -1,11 +1,13 @@
 //! Checks before changes, and the output of `ursula cluster status`.
 
+mod zones;
+
 use std::collections::BTreeMap;
 
 use clap::Parser;
 use ursula_common::cluster::{Cluster, GroupRecord, NodeRecord, NodeState};
 use ursula_common::placement::{SlotTable, plan::plan};
-use ursula_common::{ClusterId, GroupId};
+use ursula_common::{ClusterId, GroupId, Zones};
 use ursula_proto::admin::v1::{Disk, FoldReport, FoldStatus, GroupStatus, NodeStatus, Progress, Role, Voters};
 use ursula_proto::{Dialer, PROTOCOL, PROTOCOL_MIN};
 
@@ -22,11 +24,13 @@ struct Line {
 /// A healthy cluster.
 fn view(nodes: u64, groups: u32) -> View {
     let ids = (1..=nodes).map(NodeId);
-    let placement = plan(&ids.clone().collect(), &(0..=groups).map(|group| (GroupId(group), Vec::new())).collect());
+    let new = (0..=groups).map(|group| (GroupId(group), Vec::new())).collect();
+    let placement = plan(&ids.clone().collect(), &Zones::new(), &new);
     let record = |id: NodeId| NodeRecord {
         address: format!("node-{id}:4438").into(),
         incarnation: id.0,
         state: NodeState::Active,
+        zone: None,
     };
     let cluster = Cluster {
         id: ClusterId(0xab),
@@ -186,10 +190,10 @@ fn reports_a_restarted_node_until_it_has_caught_up() {
 #[test]
 fn moves_groups_to_a_new_node() {
     let view = view(3, 4);
-    let moved = change::moves(&view, &(1..=4).map(NodeId).collect());
+    let moved = change::moves(&view, &(1..=4).map(NodeId).collect(), &Zones::new());
     let new: usize = moved.values().flatten().filter(|node| **node == NodeId(4)).count();
     assert_eq!(new, 3);
-    assert!(change::moves(&view, &(1..=3).map(NodeId).collect()).is_empty());
+    assert!(change::moves(&view, &(1..=3).map(NodeId).collect(), &Zones::new()).is_empty());
 }
 
 #[test]

@@ -1,8 +1,15 @@
 //! Properties of plans for random clusters, and that no plan moves more than needed.
 
+mod zones;
+
 use std::collections::BTreeMap;
 
 use super::*;
+
+/// The plan for nodes without zones.
+fn plan(nodes: &BTreeSet<NodeId>, now: &Placement) -> Placement {
+    super::plan(nodes, &Zones::new(), now)
+}
 
 /// SplitMix64.
 struct Dice(u64);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ursula_common::cluster::{Cluster, Form, GroupRecord, NewNode, NodeRecord, NodeState, Placement};
 use ursula_common::limits::{ADDRESS_BYTES_MAX, NODES_MAX, REPLICAS_MAX};
-use ursula_common::{FeatureLevel, GroupId, NodeId};
+use ursula_common::{FeatureLevel, GroupId, NodeId, Zone};
 
 use super::refusal::Refusal;
 use crate::state::DATA_GROUPS_MAX;
@@ -88,6 +88,14 @@ pub(super) fn set_address(cluster: &mut Cluster, id: NodeId, address: Arc<str>) 
     Ok(())
 }
 
+pub(super) fn set_zone(cluster: &mut Cluster, id: NodeId, zone: Option<Zone>) -> Result<(), Refusal> {
+    member(cluster, id)?;
+    if let Some(node) = cluster.nodes.get_mut(&id) {
+        node.zone = zone;
+    }
+    Ok(())
+}
+
 pub(super) fn place(cluster: &mut Cluster, placement: Placement) -> Result<(), Refusal> {
     for (group, replicas) in placement {
         let record = cluster.groups.get(&group).ok_or(Refusal::NoGroup(group))?;
@@ -121,7 +129,7 @@ fn member(cluster: &Cluster, id: NodeId) -> Result<(), Refusal> {
 
 fn insert(cluster: &mut Cluster, node: NewNode) {
     let NewNode { id, address, incarnation } = node;
-    cluster.nodes.insert(id, NodeRecord { address, incarnation, state: NodeState::Active });
+    cluster.nodes.insert(id, NodeRecord { address, incarnation, state: NodeState::Active, zone: None });
 }
 
 /// The only node of a cluster may run in the process of its clients, and then needs no address.

@@ -79,6 +79,7 @@ impl World {
             groups: GROUPS,
             cluster: None,
             feature_level: FeatureLevel::LATEST,
+            zone: None,
         };
         let member = Member {
             identity,
@@ -119,6 +120,13 @@ impl World {
     pub(super) fn set_feature_level(&self, id: u64, level: FeatureLevel) {
         self.kill(id);
         self.lock().nodes.get_mut(&NodeId(id)).expect("a node").identity.feature_level = level;
+        self.restart(id);
+    }
+
+    /// Restarts a node in another zone; the empty name is none.
+    pub(super) fn set_zone(&self, id: u64, zone: &str) {
+        self.kill(id);
+        self.lock().nodes.get_mut(&NodeId(id)).expect("a node").identity.zone = zone.parse().ok();
         self.restart(id);
     }
 

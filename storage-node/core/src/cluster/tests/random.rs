@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use ursula_common::Zones;
+
 use super::*;
 
 /// SplitMix64.
@@ -23,13 +25,17 @@ impl Dice {
 
     fn change(&mut self) -> ClusterChange {
         let id = 1 + self.below(6);
-        match self.below(10) {
+        match self.below(11) {
             0..3 => ClusterChange::AddNode(node(id)),
             3..6 => {
                 let states = [NodeState::Active, NodeState::Draining, NodeState::Removed];
                 set(id, states[self.below(3) as usize])
             }
             6 => ClusterChange::SetNodeAddress { node: NodeId(id), address: format!("new-{}:1", self.below(4)).into() },
+            7 => ClusterChange::SetNodeZone {
+                node: NodeId(id),
+                zone: ["a", "b", ""][self.below(3) as usize].parse().ok(),
+            },
             _ => ClusterChange::Place(
                 (0..1 + self.below(2)).map(|_| (GroupId(self.below(4) as u32), self.ids())).collect(),
             ),
@@ -41,13 +47,20 @@ impl Dice {
 struct Model {
     version: u64,
     nodes: BTreeMap<NodeId, (String, NodeState)>,
+    zones: Zones,
     groups: BTreeMap<GroupId, Vec<NodeId>>,
 }
 
 impl Model {
     fn of(cluster: &Cluster) -> Model {
         let node = |(id, node): (&NodeId, &NodeRecord)| (*id, (node.address.to_string(), node.state));
-        Model { version: cluster.version, nodes: cluster.nodes.iter().map(node).collect(), groups: cluster.placement() }
+        let zones = cluster.nodes.iter().filter_map(|(id, node)| Some((*id, node.zone.clone()?))).collect();
+        Model {
+            version: cluster.version,
+            nodes: cluster.nodes.iter().map(node).collect(),
+            zones,
+            groups: cluster.placement(),
+        }
     }
 
     /// Returns whether the change succeeds.
@@ -91,6 +104,14 @@ impl Model {
                 let same = *known == **address;
                 *known = address.to_string();
                 same || *state != NodeState::Removed && !taken
+            }
+            ClusterChange::SetNodeZone { node, zone } => {
+                let Some((_, state)) = self.nodes.get(node) else { return false };
+                let known = match zone {
+                    Some(zone) => self.zones.insert(*node, zone.clone()),
+                    None => self.zones.remove(node),
+                };
+                known == *zone || *state != NodeState::Removed
             }
             ClusterChange::Place(placement) => {
                 placement.iter().all(|(group, replicas)| self.groups.get(group) == Some(replicas))
