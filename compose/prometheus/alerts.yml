@@ -33,6 +33,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reports a group without a leader"
           runbook_url: docs/runbook.md#noleader
+      # All nodes report the same values. A cluster passes through such placements while nodes are added or get their zones.
+      - alert: WeakPlacement
+        expr: max by (job, cause) (ursula_node_placement_problems) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "the placement of the groups has a weakness: {{ $labels.cause }}"
+          runbook_url: docs/runbook.md#weakplacement
       - alert: RestartsOften
         expr: changes(process_start_time_seconds{job=~"gateways|storage-nodes"}[15m]) >= 3
         labels: { severity: warning }

@@ -87,6 +87,22 @@ tests:
               summary: n reports a group without a leader
               runbook_url: docs/runbook.md#noleader
 
+  - name: WeakPlacement fires once for all nodes, and ignores a change of the members
+    interval: 1m
+    input_series:
+      - { series: 'ursula_node_placement_problems{job="storage-nodes", instance="a", cause="replicas_share_zone"}', values: "2x20" }
+      - { series: 'ursula_node_placement_problems{job="storage-nodes", instance="b", cause="replicas_share_zone"}', values: "2x20" }
+      - { series: 'ursula_node_placement_problems{job="storage-nodes", instance="a", cause="too_few_groups"}', values: "1x5 0x15" }
+    alert_rule_test:
+      - { alertname: WeakPlacement, eval_time: 14m }
+      - alertname: WeakPlacement
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: storage-nodes, cause: replicas_share_zone }
+            exp_annotations:
+              summary: "the placement of the groups has a weakness: replicas_share_zone"
+              runbook_url: docs/runbook.md#weakplacement
+
   - name: WorkWaits
     interval: 5s
     input_series:
