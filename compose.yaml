@@ -76,7 +76,7 @@ services:
   storage-node-1:
     <<: *storage-node
     profiles: [full]
-    environment: { <<: *store, URSULA_NODE_NODE_ID: "1" }
+    environment: { <<: *store, URSULA_NODE_NODE_ID: "1", URSULA_NODE_ZONE: a }
     volumes: ["storage-node-1:/var/lib/ursula", "secrets:/etc/ursula:ro"]
     depends_on: &needs-garage
       garage: { condition: service_started }
@@ -84,13 +84,13 @@ services:
   storage-node-2:
     <<: *storage-node
     profiles: [full]
-    environment: { <<: *store, URSULA_NODE_NODE_ID: "2" }
+    environment: { <<: *store, URSULA_NODE_NODE_ID: "2", URSULA_NODE_ZONE: b }
     volumes: ["storage-node-2:/var/lib/ursula", "secrets:/etc/ursula:ro"]
     depends_on: *needs-garage
   storage-node-3:
     <<: *storage-node
     profiles: [full]
-    environment: { <<: *store, URSULA_NODE_NODE_ID: "3" }
+    environment: { <<: *store, URSULA_NODE_NODE_ID: "3", URSULA_NODE_ZONE: c }
     volumes: ["storage-node-3:/var/lib/ursula", "secrets:/etc/ursula:ro"]
     depends_on: *needs-garage
 
