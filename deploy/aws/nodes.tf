@@ -2,7 +2,7 @@ data "aws_ssm_parameter" "ami" {
   name = "/aws/service/ami-amazon-linux-latest/al2023-ami-kernel-default-${var.architecture}"
 }
 
-# One storage node per zone. An acknowledged append is on the local disks of at least two of them.
+# An acknowledged append is on the local disks of storage nodes in at least two zones.
 resource "aws_instance" "node" {
   for_each               = local.nodes
   ami                    = data.aws_ssm_parameter.ami.value

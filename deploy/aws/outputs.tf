@@ -5,7 +5,12 @@ output "url" {
 
 output "nodes" {
   description = "Addresses of the storage nodes, for `ursula cluster status --address`."
-  value       = [for address in local.node_addresses : "${address}:4438"]
+  value       = [for position, id in var.nodes : "${local.node_addresses[position]}:4438" if id != null]
+}
+
+output "zones" {
+  description = "Zones of the storage nodes, by node id."
+  value       = local.node_zones
 }
 
 output "instances" {

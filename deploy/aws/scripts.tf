@@ -1,10 +1,16 @@
 # The zone, address and boot script of each node. Nothing here depends on other nodes, so a change of one node changes only that node.
 
 locals {
-  # One node per zone. A replacement gets the address of the old node, so gateways need no change.
+  # The position in the list gives the zone, in turn, and the address. A replacement gets both from the old node.
   private_subnets = [for place in range(3) : cidrsubnet(var.cidr, 4, 8 + place)]
-  node_addresses  = [for subnet in local.private_subnets : cidrhost(subnet, 10)]
-  nodes           = { for place, id in var.nodes : tostring(id) => { place = place, address = local.node_addresses[place] } }
+  node_addresses  = [for position, id in var.nodes : cidrhost(local.private_subnets[position % 3], 10 + floor(position / 3))]
+  nodes = {
+    for position, id in var.nodes : tostring(id) => { place = position % 3, address = local.node_addresses[position] } if id != null
+  }
+  # Of the subnet, which keeps its zone when the variable changes.
+  node_zones = { for id, node in local.nodes : id => aws_subnet.private[node.place].availability_zone }
+  # Gateways learn the other nodes from these, so they need no change when the cluster grows.
+  seeds = [for position in range(3) : "${local.node_addresses[position]}:4438"]
 
   # Logins to ECR expire; the credential helper renews them for each pull.
   images = { node = [var.image.storage_node, var.image.ursula], gateway = [var.image.gateway] }
@@ -20,6 +26,7 @@ locals {
     for id, node in local.nodes : id => templatefile("${path.module}/templates/node.sh", {
       docker = local.docker.node
       id     = id
+      zone   = local.node_zones[id]
       image  = var.image.storage_node
       ursula = var.image.ursula
       groups = var.groups
@@ -43,7 +50,7 @@ locals {
   gateway_script = templatefile("${path.module}/templates/gateway.sh", {
     docker     = local.docker.gateway
     image      = var.image.gateway
-    nodes      = jsonencode([for address in local.node_addresses : "${address}:4438"])
+    nodes      = jsonencode(local.seeds)
     proxies    = jsonencode([var.cidr])
     public_url = var.public_url == null ? "" : var.public_url
     region     = data.aws_region.here.region

@@ -21,12 +21,16 @@ variable "zones" {
 }
 
 variable "nodes" {
-  description = "Ids of the storage nodes, one per zone. To replace a node, replace its id by a new one; ids are never reused."
+  description = "Ids of the storage nodes, which take the three zones in turn. Append ids to grow. Put a new id in the place of a replaced node, and null in that of a removed one; ids are never reused."
   type        = list(number)
   default     = [1, 2, 3]
   validation {
-    condition     = length(var.nodes) == 3 && length(distinct(var.nodes)) == 3
-    error_message = "Give three different ids, one per zone."
+    condition     = length([for position, id in var.nodes : id if position < 3 && id != null]) == 3
+    error_message = "The first three places need an id each, one per zone."
+  }
+  validation {
+    condition     = length(distinct([for id in var.nodes : id if id != null])) == length([for id in var.nodes : id if id != null])
+    error_message = "Each node needs an id of its own."
   }
 }
 

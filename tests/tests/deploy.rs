@@ -3,6 +3,7 @@
 
 mod instance;
 mod module;
+mod operations;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -84,6 +85,19 @@ fn replacing_a_node_touches_no_other_instance() {
     for id in ["1", "3"] {
         assert_eq!(before.local("node_scripts")[id], after.local("node_scripts")[id], "the script of node {id}");
     }
+}
+
+#[test]
+fn new_nodes_take_the_zones_in_turn_and_touch_no_other_instance() {
+    let (three, six) = (module_with(&json!({})), module_with(&json!({ "nodes": [1, 2, 3, 4, 5, 6] })));
+    assert_eq!(plan(&three, &six), ["create node 4", "create node 5", "create node 6"]);
+    for (id, zone, address) in [("1", 'a', "10.20.128.10"), ("4", 'a', "10.20.128.11"), ("6", 'c', "10.20.160.11")] {
+        assert_eq!(six.output("zones")[id], format!("eu-west-1{zone}"));
+        assert_eq!(six.local("nodes")[id]["address"], address);
+    }
+    let five = module_with(&json!({ "nodes": [1, 2, 3, null, 5, 6] }));
+    assert_eq!(plan(&six, &five), ["refuse to destroy node 4"], "the operator ends node 4");
+    assert_eq!(five.local("nodes")["5"], six.local("nodes")["5"]);
 }
 
 #[test]

@@ -183,8 +183,9 @@ fn ignored_changes(block: &Block) -> Vec<String> {
 
 /// Values of AWS, and ids of resources.
 fn stand_ins(ami: &Value) -> Map {
-    let id = |name: &str| value!({ "id" = name });
-    let subnets: Vec<Value> = (0..3).map(|place| id(&format!("private-{place}"))).collect();
+    let subnet =
+        |zone| value!({ "id" = (format!("private-{zone}")), "availability_zone" = (format!("eu-west-1{zone}")) });
+    let subnets = Vec::from(['a', 'b', 'c'].map(subnet));
     let known = value!({
         "path" = { "module" = (folder().to_str().expect("a path")) }
         "data" = {
@@ -227,6 +228,7 @@ fn context() -> Context<'static> {
         }
         Ok(found.into())
     });
+    declare("floor", 1, |args| Ok((args[0].as_f64().ok_or("not a number")?.floor() as u64).into()));
     declare("join", 2, |args| {
         let parts: Result<Vec<_>, _> = array(&args[1])?.iter().map(text).collect();
         Ok(parts?.join(text(&args[0])?).into())

@@ -1,0 +1,59 @@
+//! The documented operations on a cluster that the boot scripts have started.
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use ursula_tests::eventually;
+
+use super::{Instance, Module, documented, module_with};
+
+/// Three storage nodes that form a cluster, of a module that has four.
+struct World {
+    nodes: Vec<Instance>,
+    module: Module,
+    /// The first two numbers of all addresses.
+    network: String,
+    secrets: TempDir,
+}
+
+fn text(value: &Value) -> String {
+    value.as_str().expect("text").to_owned()
+}
+
+impl World {
+    /// Each test has its own `range` of loopback addresses.
+    fn start(range: u32) -> World {
+        let network = format!("127.{}.", 100 + 50 * range + std::process::id() % 50);
+        let module = module_with(&json!({ "cidr": format!("{network}0.0/16"), "nodes": [1, 2, 3, 4] }));
+        let mut world = World { nodes: Vec::new(), module, network, secrets: tempfile::tempdir().expect("a folder") };
+        ["1", "2", "3"].into_iter().for_each(|id| world.boot(id));
+        world.follow(0, &text(&module_with(&json!({})).output("init")));
+        world
+    }
+
+    fn boot(&mut self, id: &str) {
+        let (script, address) = (&self.module.local("node_scripts")[id], &self.module.local("nodes")[id]["address"]);
+        let mut node = Instance::boot(&text(script), &text(address), self.secrets.path());
+        node.is_set_up();
+        self.nodes.push(node);
+    }
+
+    /// Runs the documented block that begins with a line.
+    fn follow(&mut self, node: usize, first: &str) {
+        for line in documented(first) {
+            let line = line.replace("10.20.", &self.network);
+            eventually(&line, || self.nodes[node].run(&line).then_some(()));
+        }
+    }
+}
+
+#[test]
+fn a_further_node_shares_the_groups_of_its_zone() {
+    let mut world = World::start(0);
+    world.boot("4");
+    world.follow(0, "sudo ursula cluster add-node --node 4=10.20.128.11:4438");
+    let status = world.nodes[0].output("sudo ursula cluster status --output json");
+    let status: Value = serde_json::from_str(&status).expect("JSON");
+    let zones = [0, 1, 2, 3].map(|node| text(&status["nodes"][node]["zone"]));
+    assert_eq!(zones, ["eu-west-1a", "eu-west-1b", "eu-west-1c", "eu-west-1a"]);
+    assert_eq!([1, 2, 3].map(|node| status["nodes"][node]["replicas"].as_u64()), [Some(9), Some(9), Some(4)]);
+}
