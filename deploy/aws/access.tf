@@ -1,4 +1,5 @@
 # Network access: clients reach the load balancer, it reaches gateways, and gateways and storage nodes reach storage nodes.
+# Storage nodes also reach the operations listeners.
 
 resource "aws_security_group" "balancer" {
   name        = "${var.name}-balancer"
@@ -25,6 +26,9 @@ locals {
     health   = { port = 4436, from = aws_security_group.balancer.id, to = aws_security_group.gateway.id }
     gateways = { port = 4438, from = aws_security_group.gateway.id, to = aws_security_group.node.id }
     nodes    = { port = 4438, from = aws_security_group.node.id, to = aws_security_group.node.id }
+    # For `ursula debug bundle` on a storage node.
+    node_operations    = { port = 4439, from = aws_security_group.node.id, to = aws_security_group.node.id }
+    gateway_operations = { port = 4436, from = aws_security_group.node.id, to = aws_security_group.gateway.id }
   }
   client_port = var.certificate_arn == null ? 80 : 443
   from_networks = merge(

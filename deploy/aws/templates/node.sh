@@ -22,15 +22,19 @@ IMAGES
 # In a folder that sudo searches.
 cat > /usr/bin/ursula <<'TOOL'
 #!/bin/bash
-# The command line of Ursula, from its image.
+# The command line of Ursula, from its image. It sees the current directory, the data of the node and the secrets. It runs as root, like
+# its caller, so that it can write to the current directory.
 . /etc/ursula/images
-exec docker run --rm --network host --env AWS_REGION=${region} \
+exec docker run --rm --interactive --user 0:0 --network host --env AWS_REGION=${region} \
+  --volume "$PWD:/work" --workdir /work \
+  --volume /var/lib/ursula/data:/var/lib/ursula/data:ro \
 %{ if tls != "off" ~}
   --volume /etc/ursula/secrets:/etc/ursula/secrets \
   --env URSULA_CLUSTER_TLS=${tls} \
   --env URSULA_CLUSTER_CERTIFICATE=/etc/ursula/secrets/cluster.pem \
   --env URSULA_CLUSTER_KEY=/etc/ursula/secrets/cluster.key \
   --env URSULA_CLUSTER_CA=/etc/ursula/secrets/ca.pem \
+  --env URSULA_OPERATIONS_TOKEN_FILE=/etc/ursula/secrets/operations-token \
 %{ endif ~}
   "$URSULA" "$@"
 TOOL

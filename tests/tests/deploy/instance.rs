@@ -133,7 +133,7 @@ impl Machine {
         let path = std::env::var("PATH").expect("a PATH");
         let programs = program("ursula").parent().expect("a folder").to_owned();
         let mut command = Command::new("setpriv");
-        command.args(["--pdeathsig", "KILL", "--", "bash", "-c", &text]).stdin(Stdio::null());
+        command.args(["--pdeathsig", "KILL", "--", "bash", "-c", &text]).stdin(Stdio::null()).current_dir(root);
         command.env("PATH", format!("{0}/bin:{0}/usr/bin:{path}", root.display())).env("ROOT", root);
         command.env("ADDRESS", &self.address).env("PROGRAMS", programs).env("SECRETS", &self.secrets);
         command.env("READY", module::folder().join("../../compose/image/ready")).env("RUST_LOG", "warn");

@@ -196,7 +196,7 @@ fn stand_ins(ami: &Value) -> Map {
         "aws_secretsmanager_secret" = { "this" = { "node" = { "id" = "node" }, "gateway" = { "id" = "gateway" } } }
         "aws_vpc" = { "this" = { "id" = "network" } }
         "aws_subnet" = { "private" = subnets }
-        "aws_security_group" = { "node" = { "id" = "node" }, "gateway" = { "id" = "gateway" } }
+        "aws_security_group" = { "balancer" = { "id" = "balancer" }, "node" = { "id" = "node" }, "gateway" = { "id" = "gateway" } }
         "aws_iam_instance_profile" = { "this" = { "node" = { "name" = "node" }, "gateway" = { "name" = "gateway" } } }
     });
     known.as_object().expect("an object").clone()

@@ -57,3 +57,21 @@ fn a_further_node_shares_the_groups_of_its_zone() {
     assert_eq!(zones, ["eu-west-1a", "eu-west-1b", "eu-west-1c", "eu-west-1a"]);
     assert_eq!([1, 2, 3].map(|node| status["nodes"][node]["replicas"].as_u64()), [Some(9), Some(9), Some(4)]);
 }
+
+#[test]
+fn commands_on_a_node_see_its_files_and_the_other_machines() {
+    let mut world = World::start(1);
+    world.follow(0, "sudo ursula debug bundle --out report.tar.gz");
+    let files = world.nodes[0].output("tar -tzf report.tar.gz");
+    assert!(files.contains(&format!("{}160.10-4439/metrics.txt", world.network)), "{files}");
+    let token = text(&world.module.output("token"));
+    world.nodes[0].output(&format!("{token} | sudo ursula token inspect --keys /etc/ursula/secrets/tokens.json"));
+
+    let rules = world.module.instances("aws_vpc_security_group_ingress_rule", "group");
+    for (port, to) in [(4439, "node"), (4436, "gateway")] {
+        let is_open = rules.values().any(|rule| {
+            rule["referenced_security_group_id"] == "node" && rule["security_group_id"] == to && rule["to_port"] == port
+        });
+        assert!(is_open, "port {port}");
+    }
+}
