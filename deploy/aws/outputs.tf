@@ -32,3 +32,21 @@ output "store" {
   description = "Object store of the cluster, for `ursula backup verify` and `ursula restore`."
   value       = local.store
 }
+
+output "store_secrets" {
+  description = "Command that stores the files in /etc/ursula/secrets for all other instances: run it on the storage node that has the new ones."
+  value = "sudo bash -o pipefail -c '${join(" && ", [
+    for tier, files in { node = ".", gateway = local.gateway_files } :
+    "tar -czC /etc/ursula/secrets ${files} | aws secretsmanager put-secret-value ${local.secret_flags[tier]} --secret-binary fileb:///dev/stdin"
+  ])}'"
+}
+
+output "fetch_secrets" {
+  description = "Command that fetches the stored secrets: run it on each other storage node."
+  value       = "sudo bash -o pipefail -c 'aws secretsmanager get-secret-value ${local.secret_flags["node"]} --query SecretBinary --output text | base64 --decode | tar -xzC /etc/ursula/secrets --numeric-owner'"
+}
+
+output "replace_gateways" {
+  description = "Command that replaces the gateways one by one, so that they have the stored secrets: run it where you run Terraform."
+  value       = "aws autoscaling start-instance-refresh --region ${data.aws_region.here.region} --auto-scaling-group-name ${aws_autoscaling_group.gateway.name} --preferences MinHealthyPercentage=100,MaxHealthyPercentage=150,InstanceWarmup=30"
+}

@@ -37,6 +37,7 @@ locals {
       secrets        = local.secrets
       node_secret    = aws_secretsmanager_secret.this["node"].id
       gateway_secret = aws_secretsmanager_secret.this["gateway"].id
+      gateway_files  = local.gateway_files
     })
   }
 

@@ -11,6 +11,13 @@ resource "aws_secretsmanager_secret" "this" {
   }
 }
 
+locals {
+  gateway_files = "ca.pem cluster.pem cluster.key server.pem server.key tokens.json operations-token"
+  secret_flags = {
+    for tier in ["gateway", "node"] : tier => "--region ${data.aws_region.here.region} --secret-id ${aws_secretsmanager_secret.this[tier].id}"
+  }
+}
+
 data "aws_iam_policy_document" "node_secrets" {
   statement {
     actions   = ["secretsmanager:GetSecretValue", "secretsmanager:PutSecretValue"]

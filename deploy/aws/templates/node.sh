@@ -55,8 +55,7 @@ until get_secret ${node_secret}; do
   head -c 32 /dev/urandom | base64 > /etc/ursula/secrets/operations-token
   put_secret ${node_secret} . || sleep 5
 done
-for_gateways="ca.pem cluster.pem cluster.key server.pem server.key tokens.json operations-token"
-until put_secret ${gateway_secret} $for_gateways || get_secret ${gateway_secret}; do sleep 5; done
+until put_secret ${gateway_secret} ${gateway_files} || get_secret ${gateway_secret}; do sleep 5; done
 
 %{ endif ~}
 cat > /etc/systemd/system/ursula-storage-node.service <<'UNIT'

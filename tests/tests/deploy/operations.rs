@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use ursula_tests::eventually;
 
-use super::{Instance, Module, documented, module_with};
+use super::{Client, Instance, Module, documented, module_with};
 
 /// Three storage nodes that form a cluster, of a module that has four.
 struct World {
@@ -74,4 +74,38 @@ fn commands_on_a_node_see_its_files_and_the_other_machines() {
         });
         assert!(is_open, "port {port}");
     }
+}
+
+#[test]
+fn leaked_secrets_are_replaced_on_all_machines() {
+    let mut world = World::start(2);
+    let files = ["operations-token", "tokens.json", "ca.pem", "cluster.key", "server.key"];
+    let secrets = |instance: &Instance| files.map(|file| instance.file(&format!("etc/ursula/secrets/{file}")));
+    let leaked = secrets(&world.nodes[0]);
+
+    world.follow(0, "sudo rm -rf /etc/ursula/secrets/next");
+    for first in [
+        "sudo cp -p /etc/ursula/secrets/next/operations-token /etc/ursula/secrets",
+        "sudo cp -p /etc/ursula/secrets/next/tokens.pem /etc/ursula/secrets/next/tokens.json /etc/ursula/secrets",
+        "sudo sh -c 'cd /etc/ursula/secrets && cat next/ca.pem >> ca.pem'",
+    ] {
+        world.follow(0, first);
+    }
+    world.nodes[0].output(&text(&world.module.output("store_secrets")));
+    for node in &mut world.nodes {
+        node.output(&text(&world.module.output("fetch_secrets")));
+        assert!(node.run("sudo systemctl restart ursula-storage-node"));
+    }
+    let address = format!("{}0.1", world.network);
+    let mut gateway = Instance::boot(&text(&world.module.local("gateway_script")), &address, world.secrets.path());
+    gateway.is_set_up();
+
+    for instance in world.nodes.iter().chain([&gateway]) {
+        assert!(secrets(instance).iter().zip(&leaked).all(|(new, old)| !new.contains(old)));
+    }
+    assert!(!gateway.has("etc/ursula/secrets/next") && !gateway.has("etc/ursula/secrets/tokens.pem"));
+    let token = world.nodes[2].output(&text(&world.module.output("token")));
+    let client = Client { url: format!("https://{address}:4437/v1/stream/after"), token };
+    client.ask("PUT", "new secrets");
+    assert_eq!(client.ask("GET", ""), "new secrets");
 }
