@@ -71,6 +71,7 @@ impl Machine {
     pub(crate) fn new(plan: &Plan, host: String, id: u64, objects: Arc<Objects>) -> Arc<Machine> {
         let mut config = NodeConfig {
             node_id: id,
+            zone: plan.zone(id).map(Into::into),
             data_dir: Some(PathBuf::from("/data")),
             segment_bytes: plan.segment_bytes,
             disk_reserve_bytes: 0,

@@ -6,6 +6,7 @@ mod election;
 mod island;
 mod kind;
 mod laggard;
+mod zone;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -138,7 +139,7 @@ impl Nemesis {
         let mut random = StdRng::seed_from_u64(plan.seed ^ 0xfa17);
         Nemesis {
             plan: plan.clone(),
-            kinds: Kind::some(&mut random),
+            kinds: Kind::some(&mut random, plan.has_zones),
             pace: *PACES.choose(&mut random).expect("some paces"),
             random,
             desk,
@@ -292,6 +293,7 @@ impl Nemesis {
                     self.later(world, DOWN_MS, Action::Start(index));
                 }
             }
+            Kind::LoseZone => self.lose_zone(world),
             Kind::CrashAtCall | Kind::FailCall => self.arm_disk_fault(world, kind == Kind::CrashAtCall),
             Kind::PartitionNodes => {
                 let (one, other) = self.split(self.hosts(world));

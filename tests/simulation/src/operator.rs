@@ -223,7 +223,7 @@ impl Operator {
             self.join(status, &voters, status.node == 1).await;
         }
         let none: Placement = (0..=groups).map(|group| (GroupId(group), Vec::new())).collect();
-        let placement = plan(&new.iter().map(|node| node.id).collect(), &Zones::new(), &none);
+        let placement = plan(&new.iter().map(|node| node.id).collect(), &reported_zones(&found), &none);
         let form = Form { cluster: self.cluster, nodes: new, slots: SlotTable::spread(groups), placement };
         self.change(ClusterChange::Form(form), |_| true).await;
         self.in_place().await;
@@ -268,16 +268,24 @@ impl Operator {
     /// Places all groups on the wanted members, and waits until they are there.
     async fn place(&self, wanted: impl Fn(NodeId) -> bool) {
         loop {
-            let Some(cluster) = Self::newest(&self.describe_all().await) else {
+            let all = self.describe_all().await;
+            let known = Self::newest(&all).map(|cluster| {
+                let zones: Zones = cluster.zones().into_iter().chain(reported_zones(&all)).collect();
+                (cluster, zones)
+            });
+            // A node may have gone down before it recorded its zone.
+            let is_complete = |(cluster, zones): &(Cluster, Zones)| {
+                zones.is_empty() || cluster.members().all(|node| zones.contains_key(&node))
+            };
+            let Some((cluster, zones)) = known.filter(is_complete) else {
                 sleep(PAUSE).await;
                 continue;
             };
             let (now, nodes) = (cluster.placement(), cluster.members().filter(|node| wanted(*node)).collect());
-            let moves: Placement = plan(&nodes, &Zones::new(), &now)
-                .into_iter()
-                .filter(|(group, replicas)| now.get(group) != Some(replicas))
-                .collect();
+            let is_moved = |(group, replicas): &(GroupId, Vec<NodeId>)| now.get(group) != Some(replicas);
+            let moves: Placement = plan(&nodes, &zones, &now).into_iter().filter(is_moved).collect();
             if moves.is_empty() {
+                assert_spread(&nodes, &zones, &now);
                 return self.in_place().await;
             }
             let version = cluster.version;
@@ -402,4 +410,20 @@ fn is_in_place(cluster: &Cluster, all: &[NodeStatus]) -> bool {
             _ => false,
         })
     })
+}
+
+fn reported_zones(all: &[NodeStatus]) -> Zones {
+    let zone = |status: &NodeStatus| Some((NodeId(status.node), status.zone.as_ref()?.parse().expect("a zone")));
+    all.iter().filter_map(zone).collect()
+}
+
+/// With three zones, none has half of the replicas of a group.
+fn assert_spread(nodes: &BTreeSet<NodeId>, zones: &Zones, placement: &Placement) {
+    let names: BTreeSet<_> = nodes.iter().filter_map(|node| zones.get(node)).collect();
+    for (group, replicas) in placement.iter().filter(|_| names.len() >= 3) {
+        for zone in &names {
+            let inside = replicas.iter().filter(|node| zones.get(node) == Some(zone)).count();
+            assert!(2 * inside < replicas.len(), "the loss of zone {zone} stops group {group} on {replicas:?}");
+        }
+    }
 }

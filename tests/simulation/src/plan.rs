@@ -20,6 +20,11 @@ const TIME_AFTER_ACCIDENT: Duration = Duration::from_secs(2);
 /// Seeds with these last digits have the load of many-stream reads, states, subscriptions and quotas, unless they end with a restore.
 const FEATURE_DIGITS: [u64; 3] = [4, 7, 9];
 
+/// Seeds with this last digit have five nodes and a spare one in zones.
+const ZONE_DIGIT: u64 = 5;
+/// The zones that nodes take in turn.
+pub(crate) const ZONES: [&str; 3] = ["a", "b", "c"];
+
 /// The plan of a simulation.
 #[derive(Debug, Clone)]
 pub struct Plan {
@@ -29,6 +34,8 @@ pub struct Plan {
     pub nodes: u64,
     /// Nodes that may join later.
     pub spares: u64,
+    /// Whether nodes have zones.
+    pub has_zones: bool,
     /// Gateways.
     pub gateways: usize,
     /// Groups with streams.
@@ -137,6 +144,7 @@ impl Plan {
         let mut random = StdRng::seed_from_u64(seed);
         let mut choose = |from: &[u64]| *from.choose(&mut random).expect("there is something to choose from");
         let nodes = choose(&[3, 3, 3, 5]);
+        let has_zones = seed % 10 == ZONE_DIGIT;
         let latency_min = Duration::from_millis(choose(&[1, 1, 2, 4]));
         let load = LoadOptions {
             seed,
@@ -159,8 +167,9 @@ impl Plan {
         };
         let mut plan = Plan {
             seed,
-            nodes,
+            nodes: if has_zones { 5 } else { nodes },
             spares: 1,
+            has_zones,
             gateways: choose(&[1, 2, 2]) as usize,
             groups: choose(&[1, 2, 3]) as u32,
             cores: choose(&[1, 1, 2]) as usize,
@@ -245,6 +254,11 @@ impl Plan {
     pub(crate) fn after(&self, loss: Loss) -> Plan {
         let seed = self.seed | 1 << 63;
         Plan { seed, nodes: loss.nodes, groups: loss.groups, loss: None, accident: None, ..self.clone() }
+    }
+
+    /// The zone of a node, if nodes have zones.
+    pub(crate) fn zone(&self, node: u64) -> Option<&'static str> {
+        self.has_zones.then(|| ZONES[(node - 1) as usize % ZONES.len()])
     }
 
     /// Number of all nodes, including those that may join.

@@ -79,6 +79,14 @@ fn reports_what_the_models_have_checked() {
     }
 }
 
+#[test]
+fn passes_when_zones_lose_their_power_and_their_network() {
+    let output = Command::new(program()).args(["--verbose", "--seed", "5"]).output().expect("it runs");
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    let has = |fault: &str| ["a", "b", "c"].iter().any(|zone| text.contains(&format!("zone {zone} loses {fault}")));
+    assert!(output.status.success() && has("power") && has("its network"), "{text}");
+}
+
 /// The fingerprint of all messages of a seed, and the number of events.
 fn trace(seed: u64) -> String {
     let output = Command::new(program()).args(["--trace", "--seed", &seed.to_string()]).output().expect("it runs");

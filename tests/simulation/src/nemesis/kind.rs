@@ -32,6 +32,8 @@ pub(super) enum Kind {
     Drain,
     Members,
     Damage,
+    /// Only where nodes have zones, and there always.
+    LoseZone,
 }
 
 impl Kind {
@@ -78,13 +80,17 @@ impl Kind {
 
     /// The kinds of a simulation: all of them in a quarter of simulations, about half in another quarter, else a few.
     /// Fewer kinds meet each other more often (Groce et al.: Swarm Testing).
-    pub(super) fn some(random: &mut StdRng) -> Vec<Kind> {
+    pub(super) fn some(random: &mut StdRng, has_zones: bool) -> Vec<Kind> {
         let kinds: Vec<&[Kind]> = Kind::ALL.chunk_by(PartialEq::eq).collect();
         let count = match random.random_range(0..4) {
             0 => kinds.len(),
             1 => kinds.len() / 2,
             _ => random.random_range(1..=FEW),
         };
-        kinds.choose_multiple(random, count).copied().flatten().copied().collect()
+        let mut some: Vec<Kind> = kinds.choose_multiple(random, count).copied().flatten().copied().collect();
+        if has_zones {
+            some.extend(vec![Kind::LoseZone; some.len().div_ceil(3)]);
+        }
+        some
     }
 }
