@@ -321,3 +321,38 @@ fn machines_can_be_replaced_added_and_removed() {
         (ready.status == 503 && ready.text().contains("this node was removed from its cluster")).then_some(())
     });
 }
+
+#[test]
+fn a_node_keeps_its_data_at_another_address() {
+    let mut world = World::new(Options::default(), &["--groups", "2"]);
+    world.append("before", 0);
+    world.cluster.restart_at_another_address(1);
+    world.append("moved", 0);
+    let [moved, other] = [1, 3].map(|node| format!("1={}", world.cluster.node_address(node)));
+    let refusal = |args: &[&str]| world.cluster.command(args, 2).expect_err("a refusal");
+    assert!(refusal(&["set-address", "--node", &other]).contains("is node 3, not 1"));
+    assert!(refusal(&["set-address", "--node", "9=127.0.0.1:1"]).contains("there is no node 9"));
+    assert!(refusal(&["add-node", "--node", &moved]).contains("cluster set-address"));
+    world.cluster.command(&["set-address", "--node", &moved, "--dry-run"], 2).expect("a dry run");
+    assert!(refusal(&["status", "--check"]).contains("node 1 does not answer"));
+
+    for _ in 0..2 {
+        world.cluster.command(&["set-address", "--node", &moved], 2).expect("a new address");
+    }
+    eventually("a healthy cluster", || world.cluster.command(&["status", "--check"], 2).ok());
+    // From now on every quorum needs the moved node.
+    world.cluster.kill(Member::Node(2));
+    world.append("after", 0);
+    world.assert_all_there();
+}
+
+#[test]
+fn an_emptied_node_gets_no_other_address() {
+    let mut world = World::new(Options::default(), &["--groups", "1"]);
+    world.cluster.kill(Member::Node(3));
+    world.cluster.wipe(3);
+    world.cluster.restart_at_another_address(3);
+    let moved = format!("3={}", world.cluster.node_address(3));
+    let error = world.cluster.command(&["set-address", "--node", &moved], 1).expect_err("a refusal");
+    assert!(error.contains("has another data directory"), "{error}");
+}

@@ -1,6 +1,7 @@
 //! `ursula cluster`: the commands that create, inspect and change a cluster. They call the admin service of storage nodes,
 //! report progress, and wait until a change is complete.
 
+mod address;
 pub(crate) mod change;
 mod checks;
 pub(crate) mod failure;
@@ -99,6 +100,16 @@ enum Operation {
         /// Id of the old node.
         old: u64,
         /// Id and address of the new node.
+        #[arg(long, value_name = "ID=HOST:PORT")]
+        node: NodeAt,
+        #[command(flatten)]
+        at: At,
+        #[command(flatten)]
+        change: ChangeFlags,
+    },
+    /// Record another address of a node that has kept its data directory. Start the node at the new address first.
+    SetAddress {
+        /// Id of the node, and its new address for other nodes and gateways.
         #[arg(long, value_name = "ID=HOST:PORT")]
         node: NodeAt,
         #[command(flatten)]
@@ -231,6 +242,7 @@ async fn dispatch(command: &Operation, output: &Output) -> Result<ExitCode, Fail
         Operation::ReplaceNode { old, node, at, change } => {
             nodes::replace(&worker(change), &at.address, NodeId(*old), node).await
         }
+        Operation::SetAddress { node, at, change } => address::set(&worker(change), &at.address, node).await,
         Operation::Rebalance { at, change } => nodes::rebalance(&worker(change), &at.address).await,
         Operation::Repair { node, at, change } => repair::repair(&worker(change), &at.address, NodeId(*node)).await,
         Operation::Drain { node, at, change } => nodes::drain(&worker(change), &at.address, NodeId(*node)).await,
@@ -247,6 +259,7 @@ impl Operation {
             | Operation::AddNode { change, .. }
             | Operation::RemoveNode { change, .. }
             | Operation::ReplaceNode { change, .. }
+            | Operation::SetAddress { change, .. }
             | Operation::Rebalance { change, .. }
             | Operation::Repair { change, .. }
             | Operation::Drain { change, .. }

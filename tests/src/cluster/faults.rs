@@ -7,7 +7,7 @@ use std::process::Command;
 use std::sync::Arc;
 
 use crate::cluster::{Cluster, Member};
-use crate::{Disk, Flow, Link};
+use crate::{Disk, Flow, Link, Proxy};
 
 impl Cluster {
     /// Sends SIGKILL if the member runs.
@@ -45,6 +45,16 @@ impl Cluster {
     pub fn restart_in_zone(&mut self, node: u32, zone: &str) {
         self.options.zones.insert(node, zone.to_owned());
         self.restart(Member::Node(node));
+    }
+
+    /// Restarts a node at another address. Nothing listens at the old one, and all links are repaired.
+    pub fn restart_at_another_address(&mut self, node: u32) {
+        self.kill(Member::Node(node));
+        let fabric = self.fabric.clone();
+        self.proxies.insert(node, Proxy::start(move |stream| Some(fabric.identify(stream, node))));
+        self.heal();
+        self.fabric.others.heal();
+        self.start_member(Member::Node(node));
     }
 
     /// Whether a member runs. Records an unexpected exit.

@@ -48,7 +48,11 @@ impl<'a> Worker<'a> {
 
     /// Fetches the state of the cluster that the node at `address` belongs to, after elections in progress.
     pub(crate) async fn look(&self, address: &str) -> Result<View, Failure> {
-        let mut view = View::take(&self.dialer, address).await?;
+        self.after_elections(View::take(&self.dialer, address).await?).await
+    }
+
+    /// Waits some time for elections in progress.
+    pub(super) async fn after_elections(&self, mut view: View) -> Result<View, Failure> {
         let late = self.deadline.min(Instant::now() + ELECTION_TIMEOUT);
         while let Some(group) = view.electing().filter(|_| Instant::now() < late) {
             self.output.progress(&format!("group {group} is electing a leader"));

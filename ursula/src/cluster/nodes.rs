@@ -179,7 +179,7 @@ fn text_of_moves(view: &View, nodes: &BTreeSet<NodeId>, zones: &Zones) -> String
 }
 
 /// The member that has the address of a new node.
-fn holder(view: &View, new: &NodeAt) -> Option<NodeId> {
+pub(super) fn holder(view: &View, new: &NodeAt) -> Option<NodeId> {
     let has = |node: &NodeId| view.cluster.nodes.get(node).is_some_and(|known| *known.address == *new.address);
     view.cluster.members().find(|node| *node != new.id && has(node))
 }
@@ -212,6 +212,12 @@ async fn new_node_status(view: &View, new: &NodeAt) -> Result<NodeStatus, Failur
              and replace the old node with `ursula cluster replace-node {id}`"
         )));
     }
+    if let Some(known) = view.cluster.nodes.get(id).filter(|known| *known.address != **address) {
+        return Err(Failure::refused(format!(
+            "node {id} is in the cluster already, at {}: if it has moved, run `ursula cluster set-address --node {id}={address}`",
+            known.address
+        )));
+    }
     let groups = view.cluster.data_groups();
     if status.groups != groups {
         return Err(Failure::refused(format!(
@@ -242,7 +248,7 @@ fn check_data_dirs(view: &View, new: &NodeStatus) -> Result<(), Failure> {
 }
 
 /// Checks that the nodes of the cluster reach a new node at its address. Old releases cannot check and count as yes.
-async fn check_reachable(view: &View, new: &NodeAt, status: &NodeStatus) -> Result<(), Failure> {
+pub(super) async fn check_reachable(view: &View, new: &NodeAt, status: &NodeStatus) -> Result<(), Failure> {
     for node in view.nodes.iter().filter(|(node, answer)| **node != new.id && answer.is_ok()).map(|(node, _)| node) {
         let address = view.cluster.nodes.get(node).map_or("", |known| &known.address);
         let request = ReachRequest { address: new.address.clone(), incarnation: status.incarnation };

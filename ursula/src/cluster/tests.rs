@@ -99,6 +99,7 @@ fn parses_commands() {
         "x add-node --node 4=d:1 --timeout 5",
         "x remove-node 4 --dry-run",
         "x replace-node 4 --node 5=e:1",
+        "x set-address --node 2=e:1 --dry-run",
         "x rebalance --dry-run",
         "x drain 2 --address h:1",
         "x undrain 2",
