@@ -54,7 +54,7 @@ pub use error::{Error, Outcome};
 pub use feature_level::FeatureLevel;
 pub use ids::{GroupId, NodeId, SagaId, SessionId, Slot, StreamId};
 pub use name::{BucketName, InternalKind, StreamKey, StreamName};
-pub use offset::Offset;
+pub use offset::{Former, Offset};
 pub use record::{Record, RecordEnd};
 pub use selection::Selection;
 pub use zone::{Zone, Zones};

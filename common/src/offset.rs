@@ -1,7 +1,11 @@
 //! Offsets: positions in a stream. Clients treat them as opaque text and can compare them as strings.
 
+mod former;
+
 use std::fmt;
 use std::str::FromStr;
+
+pub use former::Former;
 
 /// A position in a stream: the number of the stream's incarnation, and the count of stored bytes before the position.
 ///

@@ -15,7 +15,7 @@ use bytes::Bytes;
 
 use crate::cluster::ClusterOp;
 use crate::packs::{OffloadWatermark, PackRef};
-use crate::{BucketName, ContentType, Error, Millis, Offset, SagaId, StreamId, StreamKey};
+use crate::{BucketName, ContentType, Error, Former, Millis, Offset, SagaId, StreamId, StreamKey};
 
 pub use bucket::{BucketChange, BucketLimits, BucketSettings, ConfigureBucket};
 pub use fork::{AcquireFork, ForkCut, ForkFrom, ForkLink, ForkPoint, ForkRef};
@@ -449,9 +449,16 @@ pub struct StreamInfo {
     pub fork: Option<ForkLink>,
     /// How far its own bytes are offloaded. Known only to the nodes of its group.
     pub offloaded: Option<OffloadWatermark>,
+    /// Its offsets before restores, oldest first.
+    pub former: Vec<Former>,
 }
 
 impl StreamInfo {
+    /// What an offset of a client means in this stream: see [`Offset::resolve`].
+    pub fn resolve(&self, offset: Offset) -> Offset {
+        offset.resolve(self.tail, &self.former)
+    }
+
     /// Resolves where a read begins. The result may be after the tail. For a time it is where the search for the record
     /// begins.
     ///
@@ -461,7 +468,7 @@ impl StreamInfo {
         let start = match from {
             ReadFrom::Start | ReadFrom::Time(_) => self.earliest,
             ReadFrom::Now => self.tail,
-            ReadFrom::At(offset) => offset.within(self.tail),
+            ReadFrom::At(offset) => self.resolve(offset),
         };
         let is_there = start >= self.earliest && start.first() == self.tail.first();
         if is_there { Ok(start) } else { Err(self.offset_gone()) }

@@ -4,7 +4,7 @@ use ursula_common::placement::SlotTable;
 use ursula_common::selection::Part;
 use ursula_common::verb::{ForkLink, Lifetime, ReadFrom, Retention, SnapshotInfo, StreamInfo};
 use ursula_common::{
-    BucketName, CommitPosition, ContentType, Error, GroupId, Millis, Offset, Selection, StreamId, StreamKey,
+    BucketName, CommitPosition, ContentType, Error, Former, GroupId, Millis, Offset, Selection, StreamId, StreamKey,
 };
 
 use crate::v1;
@@ -75,6 +75,7 @@ impl From<StreamInfo> for v1::StreamInfo {
             retention_snapshot: info.retention.snapshot,
             retention_max_snapshots: info.retention.max_snapshots.map(u32::from),
             snapshot: info.snapshot.map(|snapshot| v1::Snapshot::from(*snapshot)),
+            former: info.former.iter().map(|former| v1::Former { id: former.id.0, tail: former.tail.0 }).collect(),
         }
     }
 }
@@ -105,6 +106,7 @@ impl TryFrom<v1::StreamInfo> for StreamInfo {
             snapshot: info.snapshot.map(SnapshotInfo::try_from).transpose()?.map(Box::new),
             fork: info.fork.map(fork_link).transpose()?,
             offloaded: None,
+            former: info.former.iter().map(|one| Former { id: StreamId(one.id), tail: Offset(one.tail) }).collect(),
         })
     }
 }

@@ -154,8 +154,10 @@ fn a_restore_keeps_all_snapshots_and_their_times() {
     let restored = run("ursula", &[&args[..], &s3.flags("new")].concat(), &env);
     assert!(restored.status.success(), "{}", String::from_utf8_lossy(&restored.stderr));
     let mut http = connect(&new);
-    check(&mut http, &[(&at[2], 3), (&at[3], 4)]);
-    assert_eq!(listed(&mut http), times);
+    let restored = |at: &String| get(&mut http, &format!("/{at}")).header("stream-snapshot-offset").map(str::to_owned);
+    let at: Vec<String> = at[2..].iter().map(restored).collect::<Option<_>>().expect("the old offsets find them");
+    check(&mut http, &[(&at[0], 3), (&at[1], 4)]);
+    assert_eq!(listed(&mut http), at.into_iter().zip(times.into_iter().map(|(_, time)| time)).collect::<Vec<_>>());
     assert_eq!(http.request("GET", STREAM, &[], "").text(), "[4]");
     assert_eq!(http.request("HEAD", STREAM, &[], "").header("stream-retention-max-snapshots"), Some("2"));
 }

@@ -371,5 +371,8 @@ fn a_restore_needs_only_the_snapshot() {
     assert!(restored.status.success(), "{}", String::from_utf8_lossy(&restored.stderr));
     let parts = bootstrap(&mut connect(&new, 0));
     assert!(parts[0].body == large(5 * MIB), "{}", parts[0].head);
-    assert_eq!((&*parts[1].body, parts[1].header("stream-next-offset")), (&b"[3]"[..], Some(&*at)));
+    let rest = connect(&new, 0).request("GET", &format!("{STREAM}?offset={at}"), &[], "");
+    assert_eq!(rest.text(), "[]", "the old tail is the restored one");
+    let tail = rest.header("stream-next-offset");
+    assert_eq!((&*parts[1].body, parts[1].header("stream-next-offset")), (&b"[3]"[..], tail));
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::{Value, json};
 use tokio::time::Instant;
+use ursula_common::FeatureLevel;
 use ursula_common::clock::SystemClock;
 use ursula_storage_node::restore::{Damage, Guide, Plan, Restore, SkippedStream};
 
@@ -18,10 +19,10 @@ use crate::cluster::change::Worker;
 use crate::cluster::failure::Failure;
 use crate::cluster::nodes_tls::NodesTls;
 use crate::cluster::output::Output;
-use crate::cluster::view::client;
+use crate::cluster::view::{View, client};
 use crate::format::Format;
 
-/// Timeout until the nodes of the new cluster use their store.
+/// Timeout until the nodes of the new cluster use their store, or have a feature level.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Flags of `ursula restore`.
@@ -73,11 +74,12 @@ async fn restore(flags: &RestoreFlags, output: &Output) -> Result<ExitCode, Fail
         )));
     }
     let worker = Worker::new(output, flags.tls.dialer()?, flags.dry_run, Duration::from_secs(flags.timeout));
-    let view = worker.look(&flags.address).await?;
+    let view = look_with_level(&worker, &flags.address).await?;
     if view.cluster.id == found.backup.cluster {
         return Err(Failure::refused("the store belongs to this cluster: restore into a new cluster".to_owned()));
     }
-    let plan = Plan::new(&found.backup, &damaged, &view.cluster);
+    let mut plan = Plan::new(&found.backup, &damaged, &view.cluster);
+    plan.renumber();
     let mut text = groups_text(&found.backup) + &damages_text(&damages, &[]) + &skipped_text(&plan.skipped);
     let (streams, groups) = (plan.streams(), plan.groups.len());
     let target = flags.from.options.open(&flags.store).await?;
@@ -96,6 +98,24 @@ async fn restore(flags: &RestoreFlags, output: &Output) -> Result<ExitCode, Fail
     let verb = if done { "restored" } else { "already restored before:" };
     output.result(&format!("{verb} {streams} streams in {groups} groups, {seconds:.1} s in all"), &value);
     Ok(ExitCode::SUCCESS)
+}
+
+/// Looks at the new cluster once it has a feature level, which it gets soon after it is formed.
+async fn look_with_level(worker: &Worker<'_>, address: &str) -> Result<View, Failure> {
+    let late = Instant::now() + CLAIM_TIMEOUT;
+    let mut view = worker.look(address).await?;
+    while view.cluster.feature_level < FeatureLevel::FIRST {
+        if Instant::now() >= late {
+            return Err(Failure::refused(format!(
+                "cluster {} has no feature level, and nothing was restored: all its nodes must run, with the version of this \
+                 command and without `feature_level_max`",
+                view.cluster.id
+            )));
+        }
+        worker.pause("the cluster has no feature level yet").await?;
+        view = view.again().await?;
+    }
+    Ok(view)
 }
 
 /// The result as JSON.

@@ -62,3 +62,23 @@ fn zero_is_the_start_of_any_stream() {
     assert_eq!((tail.first(), tail.bytes()), (Offset::first_of(7), 5));
     assert_eq!(Offset::first_of(Offset::NUMBERS), Offset::ZERO);
 }
+
+#[test]
+fn only_offsets_of_restored_bytes_get_the_present_number() {
+    let at = |number, bytes| Offset(Offset::first_of(number).0 + bytes);
+    let former = [at(0, 5), at(7, 8)].map(|tail| Former { id: crate::StreamId(1), tail });
+    let resolve = |offset: Offset| offset.resolve(at(9, 20), &former);
+    for (old, bytes) in [(at(0, 0), 0), (at(0, 5), 5), (at(7, 0), 0), (at(7, 8), 8), (at(9, 21), 21)] {
+        assert_eq!(resolve(old), at(9, bytes));
+    }
+    for lost in [at(0, 6), at(7, 9), at(8, 1)] {
+        assert_eq!(resolve(lost), lost);
+    }
+}
+
+#[test]
+fn a_former_stream_has_stable_bytes() {
+    use prost::Message;
+    let former = Former { id: crate::StreamId(3), tail: Offset(300) };
+    assert_eq!(crate::wire::reply::Former::from(former).encode_to_vec(), [0x08, 3, 0x10, 0xac, 0x02]);
+}

@@ -1,7 +1,7 @@
 //! Forks of streams: the messages between the group of a fork and the group of its source.
 
 use super::{Lifetime, Retention};
-use crate::{ContentType, Offset, StreamId, StreamKey};
+use crate::{ContentType, Former, Offset, StreamId, StreamKey};
 
 /// Where a fork begins, as the client requests it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,8 +43,8 @@ pub struct AcquireFork {
 
 impl AcquireFork {
     /// The anchor in a source with this tail; `None` if the offset is not one of the source.
-    pub fn anchor(&self, tail: Offset) -> Option<Offset> {
-        let anchor = self.offset.map_or(tail, |offset| offset.within(tail));
+    pub fn anchor(&self, tail: Offset, former: &[Former]) -> Option<Offset> {
+        let anchor = self.offset.map_or(tail, |offset| offset.resolve(tail, former));
         (tail.first()..=tail).contains(&anchor).then_some(anchor)
     }
 }
@@ -77,6 +77,8 @@ pub struct ForkPoint {
     pub earliest: Offset,
     /// The length of the chain of forks: 1 for a fork of a stream, 2 for a fork of a fork.
     pub depth: u32,
+    /// The offsets of the inherited bytes before restores.
+    pub former: Vec<Former>,
 }
 
 /// Where the inherited bytes of a fork are stored.

@@ -96,6 +96,15 @@ message! {
         depth: u32 = 6 (uint32),
         retention: Option<Retention> = 7 (message, optional),
         earliest: u64 = 8 (uint64),
+        former: Vec<Former> = 9 (message, repeated),
+    } if |point| point.former.len() <= crate::Former::MAX
+}
+
+message! {
+    #[derive(Copy)]
+    Former = crate::Former {
+        id: u64 = 1 (uint64),
+        tail: u64 = 2 (uint64),
     }
 }
 

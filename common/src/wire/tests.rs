@@ -206,6 +206,7 @@ fn replies() -> Vec<Result<Reply, Error>> {
         retention: Retention::default(),
         earliest: Offset::ZERO,
         depth: 2,
+        former: Vec::new(),
     };
     let appended = Appended { tail: Offset(11), closed: true, duplicate: true, producer: Some((1, 2)) };
     vec![

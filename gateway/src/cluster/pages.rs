@@ -222,7 +222,7 @@ async fn assemble(
 ) -> Result<Page, Error> {
     let mut page = assemble_records(cluster, key, from, touch, extent, reserved).await?;
     if let ReadFrom::At(at) = from {
-        page.skip_messages(at);
+        page.skip_messages(page.info.resolve(at));
     }
     Ok(page)
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use ursula_common::Offset;
+use ursula_common::{Former, Offset};
 
 use crate::tails::Tail;
 
@@ -42,6 +42,22 @@ impl Cursor {
         self.offset().number() == tail.tail.number()
             && self.fork == tail.is_fork.then_some(tail.id.0)
             && self.id.is_none_or(|id| id == tail.id.0)
+    }
+
+    /// The cursor in this stream; `None` if it belongs to another incarnation. A cursor from before a restore moves back to
+    /// the restored tail, however much was appended since.
+    pub(crate) fn in_stream(&self, tail: &Tail) -> Option<Cursor> {
+        let at = self.offset();
+        let is_meant = |former: &&Former| {
+            at.number() == former.tail.number()
+                && self.fork == tail.is_fork.then_some(former.id.0)
+                && self.id.is_none_or(|id| id == former.id.0)
+        };
+        if self.is_of(tail) {
+            return Some(*self);
+        }
+        let former = tail.former.iter().rfind(is_meant)?;
+        Some(tail.cursor(at.min(former.tail).renumbered(tail.tail)))
     }
 
     /// The cursor at another offset of the same stream.

@@ -92,8 +92,9 @@ pub struct Wake {
 impl Wake {
     /// Whether the wake handed out an earlier stream of this name with the same offsets, as forks of one source have.
     pub(crate) fn has_earlier(&self, name: &str, tail: &Tail) -> bool {
-        let similar = self.snapshot.get(name).filter(|handed_out| handed_out.offset().number() == tail.tail.number());
-        similar.is_some_and(|handed_out| !handed_out.is_of(tail))
+        let mut tails = tail.former.iter().map(|former| former.tail).chain([tail.tail]);
+        let similar = self.snapshot.get(name).filter(|end| tails.any(|tail| tail.number() == end.offset().number()));
+        similar.is_some_and(|handed_out| handed_out.in_stream(tail).is_none())
     }
 }
 
@@ -218,8 +219,8 @@ impl State {
     }
 
     /// The cursor of this incarnation.
-    pub(crate) fn cursor(&self, name: &str, tail: &Tail) -> Option<&Cursor> {
-        self.cursors.get(name).filter(|cursor| cursor.is_of(tail))
+    pub(crate) fn cursor(&self, name: &str, tail: &Tail) -> Option<Cursor> {
+        self.cursors.get(name)?.in_stream(tail)
     }
 
     /// Where processing goes on.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ursula_common::verb::StreamInfo;
-use ursula_common::{Millis, Offset, StreamId};
+use ursula_common::{Former, Millis, Offset, StreamId};
 
 use crate::cursors::Cursor;
 use crate::error::SubscriptionError;
@@ -18,7 +18,7 @@ pub const NAME_BYTES_MAX: usize = 4 << 20;
 pub const UNFINISHED_MAX: usize = 262_144;
 
 /// The end of a stream.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Tail {
     /// The incarnation.
     pub id: StreamId,
@@ -35,6 +35,8 @@ pub struct Tail {
     /// The commit time of the last record of a closed stream. That costs a read, so it is known only where it is needed: see
     /// [`State::needs_date`].
     pub written: Option<Millis>,
+    /// Its offsets before restores.
+    pub former: Box<[Former]>,
 }
 
 impl Tail {
@@ -68,6 +70,7 @@ impl From<&StreamInfo> for Tail {
             tail: info.tail,
             is_closed: info.closed,
             written: None,
+            former: info.former.as_slice().into(),
         }
     }
 }
@@ -125,7 +128,7 @@ impl Tails {
 
     /// An estimate of the memory in use.
     pub fn memory_bytes(&self) -> usize {
-        self.name_bytes + 160 * self.all.len()
+        self.name_bytes + 176 * self.all.len()
     }
 
     /// Enters a stream that is new or has changed.
@@ -180,7 +183,7 @@ impl Tails {
     pub fn undated(&self, state: &State, will_retire: bool) -> Vec<(Arc<str>, Tail)> {
         let streams = self.active().chain(self.finished().filter(|_| will_retire));
         let needed = streams.filter(|(name, tail)| tail.lacks_date() && (will_retire || state.needs_date(name, tail)));
-        needed.map(|(name, tail)| (name.clone(), *tail)).collect()
+        needed.map(|(name, tail)| (name.clone(), tail.clone())).collect()
     }
 
     pub(crate) fn get_key_value(&self, name: &str) -> Option<(&Arc<str>, &Tail)> {

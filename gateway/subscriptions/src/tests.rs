@@ -7,6 +7,7 @@ mod finished;
 mod links;
 mod progress;
 mod random;
+mod restored;
 mod stored;
 mod webhooks;
 
@@ -46,7 +47,16 @@ fn config(body: &str) -> Config {
 
 fn tail(at: u64) -> Tail {
     let (start, earliest) = (Offset(0), Offset(0));
-    Tail { id: StreamId(1), is_fork: false, start, earliest, tail: Offset(at), is_closed: false, written: None }
+    Tail {
+        id: StreamId(1),
+        is_fork: false,
+        start,
+        earliest,
+        tail: Offset(at),
+        is_closed: false,
+        written: None,
+        former: Box::default(),
+    }
 }
 
 fn text(at: u64) -> String {
@@ -71,7 +81,7 @@ impl World {
 
     /// Moves the end of a stream, which may be new.
     fn put(&mut self, name: &str, at: u64) {
-        let before = self.tails.get(name).copied().unwrap_or(tail(0));
+        let before = self.tails.get(name).cloned().unwrap_or(tail(0));
         self.tails.insert(name.into(), Tail { tail: Offset(at), ..before });
     }
 

@@ -431,9 +431,15 @@ impl<'a> Transition<'a> {
         // The worker found this fork by itself, and may have read an earlier one. The next wake hands it out.
         let is_handed_out = wake.is_some_and(|wake| wake.snapshot.is_empty() || wake.snapshot.contains_key(name));
         let is_uncertain = tail.is_fork && !is_handed_out && position == tail.start;
-        match ack.offset.parse::<Offset>() {
+        let resolve = |at: Offset| if at == Offset::ZERO { at } else { at.resolve(tail.tail, &tail.former) };
+        match ack.offset.parse().map(resolve) {
             Err(_) => refuse("use the Stream-Next-Offset after the last message that was processed"),
             Ok(Offset::ZERO) if position == tail.start => Ok(None),
+            Ok(at)
+                if at.first() != tail.tail.first() && tail.former.iter().any(|old| old.tail.first() == at.first()) =>
+            {
+                refuse("it belongs to messages that a restore lost")
+            }
             Ok(at) if is_replaced || at.number() != tail.tail.number() => {
                 refuse("it belongs to an earlier stream of this name")
             }

@@ -92,7 +92,7 @@ impl State {
         let Some(wake) = &self.wake else { return Vec::new() };
         let is_claim = matches!(self.config.kind, Kind::PullWake(_));
         let link = |(name, tail): Stream<'_>| {
-            let end = match wake.snapshot.get(name).filter(|cursor| cursor.is_of(tail)) {
+            let end = match wake.snapshot.get(name).and_then(|cursor| cursor.in_stream(tail)) {
                 Some(cursor) => cursor.offset(),
                 // The worker may do more, if that neither needs the snapshot nor lets the cursors grow without a limit.
                 None if is_claim && !tail.is_fork && !tail.is_closed && self.stalls.attempts(name).is_none() => {

@@ -89,7 +89,7 @@ fn check(stream: &Stream, append: &Append, now: Millis, evicts: bool) -> Result<
         None => None,
     };
     check_stream_seq(stream, append)?;
-    if append.expected_offset.is_some_and(|expected| expected.within(stream.tail) != stream.tail) {
+    if append.expected_offset.is_some_and(|expected| stream.resolve(expected) != stream.tail) {
         return Err(Error::OffsetMismatch { tail: stream.tail });
     }
     let tail = stream.tail.checked_add(append.body.len() as u64).ok_or(Error::StreamFull)?;

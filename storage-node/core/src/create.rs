@@ -77,7 +77,7 @@ fn same_configuration(stream: &Stream, create: &Create) -> bool {
         (None, None) => true,
         (Some(link), Some(wanted)) => {
             link.source == wanted.source
-                && wanted.offset.is_none_or(|offset| offset.within(link.anchor) == link.anchor)
+                && wanted.offset.is_none_or(|offset| stream.resolve(offset) == link.anchor)
                 && wanted.sub_offset == link.sub_offset
         }
         _ => false,
@@ -110,6 +110,7 @@ pub(crate) fn forked_stream(id: StreamId, create: &Create, link: ForkLink, point
     stream.tail = link.at;
     stream.keep(point.earliest, if has_own { create.retention } else { point.retention });
     stream.rare_mut().fork = Some(Box::new(link));
+    stream.rare_mut().former = point.former.into();
     stream
 }
 

@@ -7,7 +7,7 @@
 
 use ursula_common::limits::{FORK_DEPTH_MAX, FORKS_MAX};
 use ursula_common::verb::{AcquireFork, Created, ForkLink, ForkPoint, ForkRef, Reply};
-use ursula_common::{Error, Offset, SagaId};
+use ursula_common::{Error, Former, Offset, SagaId, StreamId};
 
 use crate::saga::{ForkSaga, Saga};
 use crate::stream::{ForkId, ForkStart, Presence, Stream};
@@ -46,7 +46,7 @@ pub(crate) fn acquire(state: &mut State, acquire: AcquireFork, effects: &mut Vec
 
 /// Where the fork begins.
 fn start(stream: &Stream, acquire: &AcquireFork, from: Offset) -> Result<ForkStart, Error> {
-    let anchor = acquire.anchor(stream.tail).ok_or(Error::ForkOffsetInvalid { tail: stream.tail })?;
+    let anchor = acquire.anchor(stream.tail, stream.former()).ok_or(Error::ForkOffsetInvalid { tail: stream.tail })?;
     if anchor < from {
         return Err(Error::OffsetGone { earliest: from, snapshot: None });
     }
@@ -76,6 +76,7 @@ fn point(stream: &Stream, start: ForkStart) -> ForkPoint {
         retention: stream.retention(),
         earliest: start.from,
         depth: depth(stream) + 1,
+        former: stream.former().iter().map(|former| Former { id: StreamId(0), ..former.until(start.at) }).collect(),
     }
 }
 

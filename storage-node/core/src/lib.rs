@@ -21,6 +21,7 @@ mod producers;
 mod publish;
 mod query;
 mod quota;
+mod renumber;
 mod retained;
 mod saga;
 mod session;

@@ -49,7 +49,7 @@ pub(crate) fn remove(state: &mut State, remove: RemoveSnapshot, effects: &mut Ve
     let RemoveSnapshot { key, at, condition } = remove;
     let now = state.now;
     let stream = state.live_stream(&key, effects)?;
-    let at = at.within(stream.tail);
+    let at = stream.resolve(at);
     let known = stream.snapshots().and_then(|all| all.visible().find(|known| known.info.at == at));
     let known = known.ok_or(Error::SnapshotNotFound)?;
     check(condition, Some(&known.info))?;
@@ -70,7 +70,7 @@ pub(crate) fn remove(state: &mut State, remove: RemoveSnapshot, effects: &mut Ve
 /// The offset of a snapshot: the end of a record, or the beginning of the stream.
 fn snapshot_offset(stream: &Stream, publish: &PublishSnapshot, now: Millis) -> Result<Offset, Error> {
     let earliest = stream.earliest(now);
-    let at = publish.at.within(stream.tail);
+    let at = stream.resolve(publish.at);
     if at.first() != stream.tail.first() || at < earliest {
         return Err(Error::OffsetGone { earliest, snapshot: None });
     }

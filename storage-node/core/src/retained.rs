@@ -122,6 +122,15 @@ impl Retained {
         self.retention.max_age.map(|seconds| Millis(mark.time.0.saturating_add(seconds * 1000)))
     }
 
+    /// Gives all offsets the number of `like`.
+    pub(crate) fn renumber(&mut self, like: Offset) {
+        let marks = self.marks.iter_mut().map(|mark| &mut mark.at);
+        for offset in marks.chain([&mut self.earliest, &mut self.run.at, &mut self.packed_floor]) {
+            *offset = offset.renumbered(like);
+        }
+        self.needed = self.needed.iter().map(|(from, forks)| (from.renumbered(like), *forks)).collect();
+    }
+
     /// Moves the first readable offset to `to`, unless it is already later.
     pub(crate) fn trim(&mut self, to: Offset) {
         self.earliest = self.earliest.max(to);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ursula_common::verb::{ForkLink, Lifetime, Producer, Retention, SnapshotInfo, StreamInfo};
-use ursula_common::{ContentType, Millis, Offset, StreamId, StreamKey, limits};
+use ursula_common::{ContentType, Former, Millis, Offset, StreamId, StreamKey, limits};
 
 use crate::offload::StreamOffload;
 use crate::retained::Retained;
@@ -81,6 +81,8 @@ pub(crate) struct RareState {
     pub(crate) retained: Option<Box<Retained>>,
     /// For streams with a published snapshot.
     pub(crate) snapshots: Option<Box<StreamSnapshots>>,
+    /// For restored streams and their forks: the offsets before restores, oldest first.
+    pub(crate) former: Box<[Former]>,
 }
 
 /// The state of an idempotent producer.
@@ -147,6 +149,16 @@ impl Stream {
     /// The link to the source, if the stream is a fork.
     pub(crate) fn fork(&self) -> Option<&ForkLink> {
         self.rare.as_ref()?.fork.as_deref()
+    }
+
+    /// The offsets of the stream before restores.
+    pub(crate) fn former(&self) -> &[Former] {
+        self.rare.as_ref().map_or(&[], |rare| &rare.former)
+    }
+
+    /// What an offset of a client means in this stream.
+    pub(crate) fn resolve(&self, offset: Offset) -> Offset {
+        offset.resolve(self.tail, self.former())
     }
 
     /// The first offset of the stream's own bytes. The bytes before it belong to the source of the fork.
@@ -322,6 +334,7 @@ impl Stream {
             snapshot: self.snapshot().cloned().map(Box::new),
             fork: self.fork().cloned(),
             offloaded: self.offload.as_ref().and_then(|offload| offload.end()),
+            former: self.former().to_vec(),
         }
     }
 

@@ -89,4 +89,9 @@ impl StreamSnapshots {
     pub(crate) fn forget(&mut self, uploads: &[u64]) {
         self.0.retain(|known| !uploads.contains(&known.info.upload));
     }
+
+    /// The offsets of all snapshots. Their order must stay.
+    pub(crate) fn offsets_mut(&mut self) -> impl Iterator<Item = &mut Offset> {
+        self.0.iter_mut().map(|known| &mut known.info.at)
+    }
 }

@@ -15,7 +15,7 @@ pub(crate) fn trim(state: &mut State, trim: Trim, effects: &mut Vec<Effect>) -> 
     let now = state.now;
     let stream = state.live_stream(&trim.key, effects)?;
     let earliest = stream.earliest(now);
-    let to = trim.to.within(stream.tail);
+    let to = stream.resolve(trim.to);
     if to.first() != stream.tail.first() {
         return Err(Error::OffsetGone { earliest, snapshot: None });
     }

@@ -34,7 +34,9 @@ pub(super) async fn find_places(group: &Group, op: &mut Op, directory: &Director
 async fn find_cut(group: &Group, acquire: &mut AcquireFork, directory: &Directory) -> Result<(), Error> {
     let info = group.state.borrow().info(&acquire.fork_ref.source, None, group.now());
     let Ok(info) = info else { return Ok(()) };
-    let Some(anchor) = acquire.anchor(info.tail).filter(|anchor| *anchor >= info.earliest) else { return Ok(()) };
+    let Some(anchor) = acquire.anchor(info.tail, &info.former).filter(|anchor| *anchor >= info.earliest) else {
+        return Ok(());
+    };
     let record = match anchor < info.tail {
         true => directory.record_of(group, &acquire.fork_ref.source.bucket, &info, anchor, None).await?,
         false => None,
@@ -56,6 +58,7 @@ async fn find_record(
 ) -> Result<Option<ForkCut>, Error> {
     let info = group.state.borrow().info(key, None, group.now());
     let Ok(info) = info else { return Ok(None) };
+    let at = info.resolve(at);
     if at <= info.earliest || at >= info.tail {
         return Ok(None);
     }

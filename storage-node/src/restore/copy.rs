@@ -102,7 +102,9 @@ impl Copier {
     pub fn take(&mut self, group: GroupId, piece: Piece) {
         let Some((group, id)) = self.places.get(&(group, piece.stream)).copied() else { return };
         let Some(packs) = self.groups.get_mut(&group) else { return };
-        packs.parts.entry(id).or_insert((piece.start, Vec::new())).1.extend(piece.records);
+        let Ok(place) = packs.images.binary_search_by_key(&id, StreamMetadata::id) else { return };
+        let start = piece.start.renumbered(packs.images[place].tail());
+        packs.parts.entry(id).or_insert((start, Vec::new())).1.extend(piece.records);
     }
 
     /// Called after all records of an object were added.

@@ -6,7 +6,7 @@ use ursula_cold::pack::hash;
 use ursula_common::cluster::Cluster;
 use ursula_common::placement::SlotTable;
 use ursula_common::verb::ForkLink;
-use ursula_common::{ClusterId, GroupId, Offset, StreamId, StreamKey};
+use ursula_common::{ClusterId, FeatureLevel, GroupId, Offset, StreamId, StreamKey};
 use ursula_stream_core::StreamMetadata;
 
 use super::Backup;
@@ -35,6 +35,10 @@ pub struct Plan {
     pub skipped: Vec<SkippedStream>,
     /// The new group and id of each restored stream.
     pub(super) places: BTreeMap<Place, Place>,
+    /// The feature level of the new cluster.
+    level: FeatureLevel,
+    /// See [`Plan::renumber`].
+    is_renumbered: bool,
 }
 
 /// A stream that cannot be restored.
@@ -49,7 +53,7 @@ pub struct SkippedStream {
 }
 
 impl Plan {
-    /// Plans a restore without damaged streams.
+    /// Plans a restore without damaged streams. Offsets stay as they are: see [`Plan::renumber`].
     pub fn new(backup: &Backup, damaged: &BTreeSet<(GroupId, StreamId)>, target: &Cluster) -> Plan {
         let mut plan = Plan {
             cluster: target.id,
@@ -58,12 +62,27 @@ impl Plan {
             next_stream: StreamId(backup.next_stream.0 + LOST_IDS),
             skipped: Vec::new(),
             places: BTreeMap::new(),
+            level: target.feature_level,
+            is_renumbered: false,
         };
         let mut kept = plan.choose(backup, damaged);
         let snapshots = choose_snapshots(&mut kept);
         plan.give_places(&kept, &target.slots);
         plan.connect(&kept, &snapshots);
         plan
+    }
+
+    /// Gives the offsets of all streams other incarnation numbers, so that those of lost records are refused. The same
+    /// cluster gets the same numbers.
+    ///
+    /// # Panics
+    /// If the new cluster has no feature level: its nodes would refuse the offsets of restored records, too.
+    pub fn renumber(&mut self) {
+        assert!(self.level >= FeatureLevel::FIRST, "invariant: all nodes know former offsets");
+        self.is_renumbered = true;
+        let random = short_hash(&self.cluster.to_string());
+        let images = self.groups.values_mut().flatten();
+        images.filter(|image| !image.key().name.is_companion()).for_each(|image| image.renumber(random));
     }
 
     /// An id of the plan: the same for the same plan, so that an interrupted run can continue.
@@ -76,8 +95,10 @@ impl Plan {
         for (from, to) in &self.places {
             text += &format!(" {from:?} {to:?}");
         }
-        let hash = hash(text.as_bytes());
-        hash.first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes))
+        if self.is_renumbered {
+            text += " renumbered";
+        }
+        short_hash(&text)
     }
 
     /// The number of restored streams, including deleted ones with forks.
@@ -182,6 +203,8 @@ impl Plan {
             new.set_snapshots(snapshots.get(place).map_or(&[], Vec::as_slice));
             if new.key().name.is_companion() {
                 new.make_permanent();
+            } else if self.level >= FeatureLevel::FIRST {
+                new.record_former();
             }
             new.relocate(*id, 0);
             self.groups.entry(*group).or_default().push(new);
@@ -189,6 +212,10 @@ impl Plan {
         // Sorted by id, as packs require.
         self.groups.values_mut().for_each(|images| images.sort_by_key(StreamMetadata::id));
     }
+}
+
+fn short_hash(text: &str) -> u64 {
+    hash(text.as_bytes()).first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes))
 }
 
 /// Chooses the complete snapshots of each stream: stream and snapshots were offloaded at different moments. Drops uploads

@@ -1,5 +1,7 @@
 //! Restores a store with packs of two groups into a cluster with one group, also with damage.
 
+mod random;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -24,6 +26,7 @@ const NOW: Millis = Millis(1_700_000_000_000);
 
 /// Two groups of streams, their bytes, and the store with their packs.
 struct Old {
+    cluster: ClusterId,
     store: Arc<dyn Store>,
     groups: BTreeMap<GroupId, State>,
     records: BTreeMap<(GroupId, StreamId), Vec<(Offset, Record)>>,
@@ -43,7 +46,7 @@ impl Old {
     fn new() -> Old {
         let groups = [1, 2].map(|group| (GroupId(group), State::new(GroupId(group), 2))).into();
         let (store, slots) = (Arc::new(MemoryStore::default()), SlotTable::spread(2));
-        Old { store, groups, records: BTreeMap::new(), slots, now: NOW }
+        Old { cluster: OLD, store, groups, records: BTreeMap::new(), slots, now: NOW }
     }
 
     fn apply(&mut self, group: GroupId, op: Op) -> Answer {
@@ -146,7 +149,8 @@ impl Old {
         let id = PackId { group, first: plan.pack, last: plan.pack, nonce: plan.pack * 7 };
         let prev = plan.prev.map(|prev| Link { id: PackId::of(group, &prev), hash: prev.hash });
         let made = Millis(1000 * plan.pack);
-        let mut builder = Builder::new(Version::V2, Head { cluster: OLD, id, made, as_of: 0, prev, merged: None });
+        let mut builder =
+            Builder::new(Version::V2, Head { cluster: self.cluster, id, made, as_of: 0, prev, merged: None });
         let mut planned: Vec<_> = plan.streams.iter().filter(|planned| planned.start < planned.end).collect();
         planned.sort_by_key(|planned| planned.id);
         for planned in planned {
@@ -223,7 +227,10 @@ async fn texts(store: &Arc<dyn Store>, backup: &Backup) -> BTreeMap<StreamKey, B
 
 /// Restores a backup into a new cluster with one group.
 async fn restored(old: &Old, backup: &Backup) -> (Arc<dyn Store>, State, Plan) {
-    let plan = Plan::new(backup, &BTreeSet::new(), &target());
+    restored_by(old, backup, Plan::new(backup, &BTreeSet::new(), &target())).await
+}
+
+async fn restored_by(old: &Old, backup: &Backup, plan: Plan) -> (Arc<dyn Store>, State, Plan) {
     let mut group = State::new(GroupId(1), 1);
     let mut apply = |op| group.apply(Command { at: NOW, origin: None, op }, &mut Vec::new());
     let run = ImportRun { import: plan.import(backup), attempt: 1 };

@@ -34,6 +34,7 @@ fn found() -> StreamInfo {
         snapshot: None,
         fork: None,
         offloaded: None,
+        former: Vec::new(),
     }
 }
 

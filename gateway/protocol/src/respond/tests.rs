@@ -99,6 +99,7 @@ fn info(lifetime: Lifetime, closed: bool) -> StreamInfo {
         snapshot: None,
         fork: None,
         offloaded: None,
+        former: Vec::new(),
     }
 }
 

@@ -44,7 +44,7 @@ pub(super) async fn publish(gateway: &Arc<App>, parts: PublishParts, head: &Part
 async fn check_early(gateway: &App, parts: &PublishParts) -> Result<(), HandlerError> {
     parts.check_length(gateway.config.snapshot_bytes_max)?;
     let info = gateway.cluster.describe(&parts.key).await?;
-    let at = parts.at.within(info.tail);
+    let at = info.resolve(parts.at);
     match info.snapshot {
         Some(newest) if at < newest.at => Err(Error::SnapshotStale { newest: newest.at }.into()),
         // The time of a snapshot is that of its upload, so it must not cover what is appended meanwhile.

@@ -56,7 +56,7 @@ impl Folds {
         }
         let info = self.0.cluster.describe(key).await?;
         let Some(fold) = fold_of(&table, key, &info) else { return Ok(()) };
-        let to = to.within(info.tail);
+        let to = info.resolve(to);
         let later = Published::newest(&info).filter(|newest| newest.info.at >= to);
         let is_safe = later.as_ref().is_some_and(|later| later.mark.digest == mark::digest(&fold.version));
         if is_safe || to <= info.earliest || to > info.tail || has_client_snapshot(&info) {
@@ -112,7 +112,7 @@ impl Folds {
         let mut copy = ForkCopy { fork, source, fold, is_same_fold, before: None, permit: None };
         if is_trimmed(&info) {
             copy.permit = Some(self.fork_permit(&copy.fork).await?);
-            let until = from.offset.map_or(info.tail, |offset| offset.within(info.tail));
+            let until = from.offset.map_or(info.tail, |offset| info.resolve(offset));
             copy.before = self.source_state(&copy, &info, until).await?.map(|state| (info.id, state));
         }
         Ok(Some(copy))

@@ -231,7 +231,9 @@ impl Lister<'_> {
     async fn dated(&self, streams: &[(Arc<str>, Tail)]) -> Result<Streams, Error> {
         let mut reads = Vec::new();
         for (name, tail) in streams {
-            reads.push(async move { Ok((name.clone(), Tail { written: self.written(name, tail).await?, ..*tail })) });
+            reads.push(
+                async move { Ok((name.clone(), Tail { written: self.written(name, tail).await?, ..tail.clone() })) },
+            );
         }
         try_join_all(reads).await
     }

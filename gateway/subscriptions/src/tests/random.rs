@@ -65,7 +65,7 @@ impl Model {
     fn create(&mut self, name: &str, is_fork: bool) {
         self.ids += 1;
         let tail = Tail { id: StreamId(self.ids), is_fork, ..tail(0) };
-        self.streams.insert(name.to_owned(), Stream { tail, written: 0, processed: 0 });
+        self.streams.insert(name.to_owned(), Stream { tail: tail.clone(), written: 0, processed: 0 });
         self.world.tails.insert(name.into(), tail);
     }
 
@@ -75,7 +75,7 @@ impl Model {
         }
         if let Some(stream) = self.streams.get_mut(name).filter(|stream| !stream.tail.is_closed) {
             change(stream);
-            self.world.tails.insert(name.into(), stream.tail);
+            self.world.tails.insert(name.into(), stream.tail.clone());
         }
     }
 
@@ -172,7 +172,7 @@ impl Model {
                 self.world.tails = Tails::of(&self.world.state);
                 self.streams
                     .iter()
-                    .for_each(|(name, stream)| self.world.tails.insert(name.as_str().into(), stream.tail));
+                    .for_each(|(name, stream)| self.world.tails.insert(name.as_str().into(), stream.tail.clone()));
             }
             Step::DeadLetter => self.move_dead_letter(),
             Step::Claim(worker, is_short) => self.claim(worker, is_short),

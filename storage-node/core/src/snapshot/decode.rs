@@ -9,7 +9,7 @@ use ursula_common::verb::{
     Ack, BucketLimits, BucketSettings, ClusterQuota, ForkLink, ImportRun, Lifetime, Producer, Retention, SnapshotInfo,
 };
 use ursula_common::{
-    BucketName, ContentType, FeatureLevel, GroupId, Millis, Offset, SagaId, SessionId, StreamId, StreamKey,
+    BucketName, ContentType, FeatureLevel, Former, GroupId, Millis, Offset, SagaId, SessionId, StreamId, StreamKey,
 };
 use ursula_common::{StreamName, wire};
 
@@ -197,6 +197,11 @@ fn stream_in(record: record::Stream) -> Result<Stream, CodecError> {
             at: offset(link.at)?,
             depth: link.depth,
         }));
+    }
+    if !record.former.is_empty() {
+        let former: Box<[Former]> = record.former.into_iter().map(Former::try_from).collect::<Result<_, _>>()?;
+        check(former.len() <= Former::MAX && former.iter().all(|former| former.tail.bytes() <= stream.tail.bytes()))?;
+        stream.rare_mut().former = former;
     }
     for fork in record.forks {
         let (id, start) = fork_in(fork)?;

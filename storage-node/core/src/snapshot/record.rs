@@ -175,6 +175,9 @@ pub(super) struct Stream {
     /// In the order of their offsets.
     #[prost(message, repeated, tag = "17")]
     pub(super) snapshots: Vec<Snapshot>,
+    /// Oldest first.
+    #[prost(message, repeated, tag = "18")]
+    pub(super) former: Vec<wire::reply::Former>,
 }
 
 /// A snapshot of a stream; the bytes are in the stream `<name>//<upload>`.

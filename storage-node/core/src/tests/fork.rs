@@ -102,6 +102,7 @@ fn a_sub_offset_needs_a_cut_by_the_leader() {
         retention: Retention::default(),
         earliest: Offset::ZERO,
         depth: 1,
+        former: Vec::new(),
     };
     let granted = Answer::Done(Ok(Reply::ForkAcquired(point)));
     assert_eq!(ask(Some(4), 1, Some((source_id, 6))), granted);

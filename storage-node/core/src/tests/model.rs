@@ -382,6 +382,7 @@ impl Model {
             retention: stream.retention,
             earliest,
             depth: stream.fork.as_ref().map_or(1, |fork| fork.4 + 1),
+            former: Vec::new(),
         }))
     }
 

@@ -19,6 +19,7 @@ fn info(closed: bool) -> StreamInfo {
         snapshot: None,
         fork: None,
         offloaded: None,
+        former: Vec::new(),
     }
 }
 

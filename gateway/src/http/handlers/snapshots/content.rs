@@ -28,16 +28,21 @@ pub(super) async fn find(
 ) -> Result<(StreamId, Option<Box<SnapshotInfo>>), Error> {
     let info = gateway.cluster.describe_with_touch(key, touch).await?;
     let (tail, earliest) = (info.tail, info.earliest);
+    let wanted = match wanted {
+        WantedSnapshot::At(offset) => WantedSnapshot::At(info.resolve(offset)),
+        WantedSnapshot::Before(offset) => WantedSnapshot::Before(info.resolve(offset)),
+        WantedSnapshot::Newest | WantedSnapshot::AsOf(_) => wanted,
+    };
     if let WantedSnapshot::Before(offset) = wanted
-        && offset.within(tail).first() != tail.first()
+        && offset.first() != tail.first()
     {
         return Err(info.offset_gone());
     }
     let fits = |snapshot: &SnapshotInfo| {
         let is_wanted = match wanted {
             WantedSnapshot::Newest | WantedSnapshot::AsOf(_) => true,
-            WantedSnapshot::At(offset) => snapshot.at == offset.within(tail),
-            WantedSnapshot::Before(offset) => snapshot.at <= offset.within(tail),
+            WantedSnapshot::At(offset) => snapshot.at == offset,
+            WantedSnapshot::Before(offset) => snapshot.at <= offset,
         };
         is_wanted && snapshot.at >= earliest && !missing.contains(&snapshot.upload)
     };

@@ -18,6 +18,7 @@ fn stream(earliest: u64, tail: u64, retention: Retention) -> StreamInfo {
         snapshot: None,
         fork: None,
         offloaded: None,
+        former: Vec::new(),
     }
 }
 
