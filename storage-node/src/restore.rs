@@ -4,6 +4,7 @@
 mod copy;
 mod drive;
 mod plan;
+mod point;
 mod scan;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -115,6 +116,8 @@ pub struct Backup {
     pub next_stream: StreamId,
     /// Missing packs and unreadable records. What only they contained is lost.
     pub damages: Vec<Damage>,
+    /// If compaction has removed the state of the wanted time: the next time that may have it.
+    next_point: Option<Millis>,
 }
 
 impl Backup {
@@ -130,6 +133,7 @@ impl Backup {
             offloaded: BTreeSet::new(),
             next_stream: StreamId(1),
             damages: Vec::new(),
+            next_point: None,
         };
         for (group, history) in history::read(store, cluster, at).await? {
             let missing = history.missing.iter();
@@ -149,7 +153,12 @@ impl Backup {
                     Err(error) => backup.damages.push(damage(id, error.to_string())),
                 }
             }
-            backup.groups.insert(group, GroupCut { history, streams: gathered.streams });
+            if let Some(at) = at {
+                backup.next_point = backup.next_point.max(point::next(&**store, &history, &gathered, at).await?);
+            }
+            if at.is_none() || !history.objects.is_empty() || !history.missing.is_empty() {
+                backup.groups.insert(group, GroupCut { history, streams: gathered.streams });
+            }
         }
         Ok(backup)
     }
@@ -200,11 +209,14 @@ struct Gathered {
     names: BTreeMap<StreamKey, StreamId>,
     /// Streams with a newer record or deletion.
     known: BTreeSet<StreamId>,
+    /// The streams with lower ids existed when the newest pack was made, or before.
+    next_stream: u64,
 }
 
 impl Gathered {
     fn add(&mut self, images: PackMetadata) {
         self.begun = true;
+        self.next_stream = self.next_stream.max(images.next_stream.0);
         // A stream and its deletion are never in the same pack.
         self.known.extend(images.removed);
         for image in images.streams {

@@ -100,6 +100,15 @@ impl Source {
         let cluster = owner.ok_or_else(|| Failure::refused(nothing()))?;
         output.progress(&format!("reading the packs of cluster {cluster} in {}", self.from));
         let backup = Backup::read(&store, cluster, self.at).await.map_err(failed)?;
+        if let (Some(at), Some(earliest)) = (self.at, backup.earliest_point(&store).await.map_err(failed)?) {
+            return Err(Failure::refused(format!(
+                "{} no longer has the state of {}, which is further back than `gc_grace_ms`: the earliest time after it that \
+                 all groups can give is {}",
+                self.from,
+                text_of(at),
+                text_of(earliest)
+            )));
+        }
         if !backup.groups.is_empty() {
             return Ok(Found { store, backup });
         }

@@ -51,6 +51,8 @@ pub struct History {
     pub objects: Vec<Object>,
     /// Gaps in ascending order.
     pub missing: Vec<Missing>,
+    /// The rest of the chain, if it was cut at a time.
+    pub later: Vec<Object>,
 }
 
 impl History {
@@ -94,21 +96,38 @@ pub async fn read(
     let mut found: BTreeMap<GroupId, Vec<Listed>> = BTreeMap::new();
     let mut opened = stream::iter(listed).map(open).buffered(READS_MAX);
     while let Some(object) = opened.next().await {
-        if let Some(object) = object?.filter(|object| is_relevant(object, cluster, at)) {
+        if let Some(object) = object?.filter(|object| is_relevant(object, cluster)) {
             found.entry(object.id.group).or_default().push(object);
         }
     }
-    Ok(found.into_iter().map(|(group, found)| (group, History::of(&found))).collect())
+    let history = |found: &[Listed]| at.map_or_else(|| History::of(found), |at| History::until(found, at));
+    Ok(found.into_iter().map(|(group, found)| (group, history(&found))).collect())
 }
 
-/// Whether the object belongs to the cluster and the time. An unreadable object may.
-fn is_relevant(object: &Listed, cluster: ClusterId, at: Option<Millis>) -> bool {
-    object.head.as_ref().map_or(true, |head| head.cluster == cluster && at.is_none_or(|at| head.made <= at))
+/// Whether the object belongs to the cluster. An unreadable object may.
+fn is_relevant(object: &Listed, cluster: ClusterId) -> bool {
+    object.head.as_ref().map_or(true, |head| head.cluster == cluster)
 }
 
 impl History {
     /// The chain in these objects of one group.
     pub(crate) fn of(found: &[Listed]) -> History {
+        History::chain(found, true)
+    }
+
+    /// The chain up to a time. Replaced objects are preferred: a merged one lacks what was deleted until its merge.
+    pub(crate) fn until(found: &[Listed], at: Millis) -> History {
+        let mut history = History::chain(found, false);
+        let count = history.objects.iter().take_while(|object| object.head.made <= at).count();
+        history.later = history.objects.split_off(count);
+        // A gap before the first later object may be of that time.
+        if let Some(next) = history.later.first() {
+            history.missing.retain(|missing| missing.first < next.head.id.first);
+        }
+        history
+    }
+
+    fn chain(found: &[Listed], prefers_merged: bool) -> History {
         let mut by_last: BTreeMap<u64, Vec<&Listed>> = BTreeMap::new();
         for object in found.iter().filter(|object| object.id.first > 0 && object.id.first <= object.id.last) {
             by_last.entry(object.id.last).or_default().push(object);
@@ -121,7 +140,7 @@ impl History {
         let mut chains: BTreeMap<PackId, Chain> = BTreeMap::new();
         for object in by_last.range(..=newest).flat_map(|(_, objects)| objects) {
             if let Ok(head) = &object.head {
-                let chain = Chain::back(object, head, &by_last, &chains, is_certain);
+                let chain = Chain::back(object, head, &by_last, &chains, prefers_merged && is_certain);
                 chains.insert(object.id, chain);
             }
         }
@@ -140,7 +159,7 @@ impl History {
 
     fn unreadable(by_last: &BTreeMap<u64, Vec<&Listed>>) -> History {
         let missing = by_last.values().filter_map(|objects| unreadable(objects)).collect();
-        History { objects: Vec::new(), missing }
+        History { missing, ..History::default() }
     }
 }
 

@@ -173,3 +173,19 @@ fn reports_damaged_packs_as_missing() {
     found.iter_mut().for_each(damage);
     assert_eq!(history(&found), (vec![], vec![(1, 1), (2, 2), (3, 3), (4, 4)]));
 }
+
+#[test]
+fn a_chain_up_to_a_time_prefers_replaced_objects() {
+    let mut found = chain(4);
+    found.push(merged(&found, 1, 3, 9));
+    let nonces = |objects: &[super::Object]| objects.iter().map(|object| object.head.id.nonce).collect::<Vec<_>>();
+    let until = |found: &[Listed], at| {
+        let history = History::until(found, Millis(at));
+        assert_eq!(history.missing, []);
+        (nonces(&history.objects), nonces(&history.later))
+    };
+    assert_eq!(until(&found, 25), (vec![1, 2], vec![3, 4]));
+    assert_eq!(until(&found, 30), (vec![1, 2, 3], vec![4]));
+    found.remove(0);
+    assert_eq!(until(&found, 25), (vec![], vec![9, 4]), "the replaced ones are incomplete");
+}
