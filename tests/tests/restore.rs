@@ -218,6 +218,7 @@ fn command(s3: &S3, args: &[&str], more: &[String]) -> (bool, Value) {
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     let value = serde_json::from_str(&text);
     let errors = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(!errors.contains("earlier version"), "all nodes have one version: {errors}");
     (output.status.success(), value.unwrap_or_else(|_| panic!("{} says {text:?} {errors}", all.join(" "))))
 }
 

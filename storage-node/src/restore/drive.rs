@@ -14,6 +14,8 @@ use crate::runtime;
 
 /// How often groups are asked whether all their replicas can read packs with commit times.
 const VERSION_TRIES: usize = 20;
+/// How often a step waits for a rule to start before it reports nodes of an earlier version.
+const QUIET_TRIES: usize = 20;
 
 /// The interface to the program that restores.
 pub trait Guide {
@@ -190,9 +192,15 @@ impl<G: Guide> Restore<'_, G> {
 
     /// Takes a step, with retries while nodes do not answer or elect leaders.
     async fn step(&self, group: GroupId, op: Op) -> Result<Reply, G::Failure> {
+        let mut quiet = QUIET_TRIES;
         loop {
             match ursula_proto::import(&mut self.node.clone(), group, &op).await {
                 Ok(reply) => return Ok(reply),
+                // The first op that needs a rule starts it, and is refused until then.
+                Err(Error::UpgradePending) if quiet > 0 => {
+                    quiet -= 1;
+                    self.guide.pause(&format!("group {group} does not know the versions of its nodes")).await?;
+                }
                 Err(
                     error @ (Error::NotLeader { .. }
                     | Error::Unavailable
