@@ -382,17 +382,6 @@ fn restores_everything(streams: usize) {
     assert!((1..100).contains(&count("lost")), "only the streams in that block: {found}");
 }
 
-/// Sets a quota of the bucket `safe`, and waits until a pack has it: only appends are acknowledged after the offload.
-fn limit_readers(s3: &S3, http: &mut Http) {
-    let newest = || command(s3, &["backup", "verify"], &[]).1["groups"][0]["made_ms"].as_u64();
-    // The pack after the first change may have been planned before it.
-    for _ in 0..2 {
-        let before = newest();
-        assert_eq!(http.request("PATCH", "/safe", &[("Bucket-Max-Readers", "7")], "").status, 200);
-        eventually("a pack of the meta group", || (newest() > before).then_some(()));
-    }
-}
-
 /// Every acknowledged append to a bucket with `ack=offloaded` is restored.
 #[test]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
@@ -405,7 +394,7 @@ fn acknowledged_offloads_survive_the_loss_of_all_nodes() {
     eventually("a bucket", || (http.request("PUT", "/safe", &offloaded, "").status == 201).then_some(()));
     assert_eq!(http.request("PUT", "/safe", &offloaded, "").status, 200);
     assert_eq!(http.request("PUT", "/safe", &[], "").status, 409);
-    limit_readers(&s3, &mut http);
+    assert_eq!(http.request("PATCH", "/safe", &[("Bucket-Max-Readers", "7")], "").status, 200);
     (0..SAFE).for_each(|number| assert_eq!(http.request("PUT", &safe(number), &[TEXT], "").status, 201));
     for (name, method, headers, status) in [
         ("gone", "PUT", vec![TEXT], 201),

@@ -1,5 +1,6 @@
 //! Replies that wait for an offload, for buckets with `ack=offloaded`. This includes replies to retried and to
-//! refused ops: whatever a client learns about such a stream survives the loss of all nodes.
+//! refused ops: whatever a client learns about such a stream survives the loss of all nodes. The same holds for the
+//! settings of such a bucket, and for the end of public access to any bucket.
 //!
 //! A held reply needs neither a timer nor a task; the offloader releases it. A deposed leader drops held replies.
 //! Gateways retry at the new leader, which again waits for an offload.
@@ -23,12 +24,16 @@ pub(super) struct HeldReply {
     result: OpResult,
 }
 
-/// The stream that a reply is about, if the reply may have to wait.
-pub(super) struct Subject {
-    stream: StreamKey,
-    bucket: BucketName,
-    /// Whether the bucket existed before the op. The same entry may create it.
-    is_known: bool,
+/// What a reply is about, if the reply may have to wait.
+pub(super) enum Subject {
+    Stream {
+        stream: StreamKey,
+        bucket: BucketName,
+        /// Whether the bucket existed before the op. The same entry may create it.
+        is_known: bool,
+    },
+    /// The settings of a bucket. Only a success waits.
+    Settings,
 }
 
 impl Group {
@@ -41,6 +46,13 @@ impl Group {
         {
             return self.object_store.is_none().then_some(Error::StoreMissing);
         }
+        let ack = match op {
+            // Public access ends at once, also while the store is away.
+            Op::ConfigureBucket(configure) if configure.change.is_public != Some(false) => {
+                self.state.borrow().streams().bucket_rules(&configure.bucket).0
+            }
+            _ => ack,
+        };
         if ack != Ack::Offloaded {
             return None;
         }
@@ -55,7 +67,7 @@ impl Group {
         is_unavailable.then_some(Error::StoreUnavailable)
     }
 
-    /// The stream that the reply to an op will be about. Called before the op is applied.
+    /// What the reply to an op will be about. Called before the op is applied.
     pub(super) fn subject(&self, op: &Op) -> Option<Subject> {
         let state = self.state.borrow();
         let streams = state.streams();
@@ -65,6 +77,16 @@ impl Group {
             None => Some((bucket.clone(), false)),
         };
         let (stream, waits) = match op {
+            Op::CreateBucket(_, ack) => return (*ack == Ack::Offloaded).then_some(Subject::Settings),
+            Op::ConfigureBucket(ConfigureBucket { bucket, create, change }) => {
+                let is_offloaded = create.or(streams.ack(bucket)) == Some(Ack::Offloaded);
+                let ends_access = create.is_none() && change.is_public == Some(false);
+                return (is_offloaded || ends_access).then_some(Subject::Settings);
+            }
+            // A restore would give a later bucket of this name the public access. A retry no longer finds the settings.
+            Op::DeleteBucket(bucket) => {
+                return streams.bucket(bucket).map_or(true, |known| known.is_public).then_some(Subject::Settings);
+            }
             // A restore needs a fork together with its source. The group of the fork checks whether its bucket
             // exists.
             Op::AcquireFork(acquire) => {
@@ -73,14 +95,14 @@ impl Group {
             }
             op => op.stream_key().map(|key| (key, waits(&key.bucket)))?,
         };
-        waits.map(|(bucket, is_known)| Subject { stream: stream.clone(), bucket, is_known })
+        waits.map(|(bucket, is_known)| Subject::Stream { stream: stream.clone(), bucket, is_known })
     }
 
-    /// Sends a reply now, or after the offload of the stream that it is about.
+    /// Sends a reply now, or after the offload of what it is about.
     pub(super) fn reply_or_hold(&self, reply: ReplyTo, result: OpResult, subject: Option<Subject>) {
         let is_final = match &result {
             Ok(_) => true,
-            Err(error) => error.retry() == Retry::Never,
+            Err(error) => error.retry() == Retry::Never && matches!(subject, Some(Subject::Stream { .. })),
         };
         let Some(wanted) = subject.filter(|_| is_final).and_then(|subject| self.wanted(&subject)) else {
             return reply.send(result);
@@ -93,8 +115,13 @@ impl Group {
     fn wanted(&self, subject: &Subject) -> Option<OffloadTarget> {
         let state = self.state.borrow();
         let streams = state.streams();
-        let waits = subject.is_known || streams.ack(&subject.bucket) == Some(Ack::Offloaded);
-        waits.then(|| streams.offload_target(&subject.stream)).flatten()
+        match subject {
+            Subject::Stream { stream, bucket, is_known } => {
+                let waits = *is_known || streams.ack(bucket) == Some(Ack::Offloaded);
+                waits.then(|| streams.offload_target(stream)).flatten()
+            }
+            Subject::Settings => streams.buckets_offload_target(),
+        }
     }
 
     /// Number of held replies.

@@ -16,6 +16,8 @@ pub enum OffloadTarget {
     Stream(StreamId, u64),
     /// Everything that waits under turns up to this one. The removal of a stream of the name may be among it.
     QueueUpTo(u64),
+    /// The buckets as of this change or a later one. Every pack has them.
+    Buckets(u64),
 }
 
 /// What the newest pack has, right after its commit.
@@ -46,6 +48,12 @@ impl State {
         }
     }
 
+    /// What packs still lack of the buckets and their settings; `None` if they lack nothing.
+    pub fn buckets_offload_target(&self) -> Option<OffloadTarget> {
+        let changed = self.packs.as_ref()?.group_changed;
+        (changed > 0).then_some(OffloadTarget::Buckets(changed))
+    }
+
     /// The progress after the commit of the newest pack, which was made by this plan, with each stream up to
     /// the offset in `ends`.
     pub fn offload_progress(&self, plan: &PackPlan, ends: &[Offset]) -> OffloadProgress {
@@ -64,6 +72,7 @@ impl OffloadProgress {
         match *wanted {
             OffloadTarget::Stream(id, changed) => changed <= self.as_of && self.streams.contains(&id),
             OffloadTarget::QueueUpTo(turn) => self.first.is_none_or(|first| first > turn),
+            OffloadTarget::Buckets(changed) => changed <= self.as_of,
         }
     }
 }
