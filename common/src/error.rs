@@ -220,6 +220,9 @@ pub enum Error {
     /// The streams of the group are being restored.
     #[error("the streams are being restored from a backup: try again when `ursula restore` has finished")]
     Restoring,
+    /// An operator has stopped writes. Reads continue.
+    #[error("an operator has stopped writes to this cluster: nothing was applied, try again later")]
+    WritesStopped,
     /// Stored bytes of the stream are damaged in the object store, and no other copy exists.
     #[error(
         "stored data of this stream is damaged from {from} on: continue at {until}; other streams are not affected, and \
@@ -305,6 +308,7 @@ impl Error {
             Error::UpgradePending => "upgrade_pending",
             Error::QuotaPending => "quota_pending",
             Error::Restoring => "restoring",
+            Error::WritesStopped => "writes_stopped",
             Error::HistoryDamaged { .. } => "history_damaged",
             Error::Overloaded => "overloaded",
             Error::Unavailable => "unavailable",
@@ -333,6 +337,7 @@ impl Error {
             | Error::UpgradePending
             | Error::QuotaPending
             | Error::Restoring
+            | Error::WritesStopped
             | Error::Overloaded
             | Error::Unavailable
             | Error::NotLeader { .. }

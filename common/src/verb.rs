@@ -97,6 +97,13 @@ pub enum Op {
     Import(Box<Import>),
     /// Ends the import: the group serves clients from now on. Sent by `ursula restore`.
     EndImport(EndImport),
+    /// Makes the group refuse the changes of clients. Sent by `ursula cluster stop-writes`.
+    StopWrites,
+    /// Undoes [`Op::StopWrites`]. Sent by `ursula cluster resume-writes`.
+    ResumeWrites,
+    /// Is answered when packs have everything before it, and refused unless writes are stopped. Sent by
+    /// `ursula cluster stop-writes`.
+    OffloadAll,
 }
 
 /// One attempt of an import.

@@ -10,7 +10,9 @@ pub fn to_status(error: Error) -> Status {
     let code = match &error {
         Error::Malformed => Code::InvalidArgument,
         Error::Unavailable | Error::Restoring | Error::NotLeader { .. } | Error::BucketBusy => Code::Unavailable,
-        Error::StoreUnavailable | Error::UpgradePending | Error::QuotaPending => Code::Unavailable,
+        Error::StoreUnavailable | Error::UpgradePending | Error::QuotaPending | Error::WritesStopped => {
+            Code::Unavailable
+        }
         Error::StreamQuotaExceeded | Error::ByteQuotaExceeded => Code::ResourceExhausted,
         Error::Overloaded | Error::MemoryFull | Error::DiskFull | Error::TooManyProducers | Error::TooManyForks => {
             Code::ResourceExhausted

@@ -121,6 +121,9 @@ impl v1::admin_server::Admin for AdminService {
             op @ (Op::BeginImport(_)
             | Op::Import(_)
             | Op::EndImport(_)
+            | Op::StopWrites
+            | Op::ResumeWrites
+            | Op::OffloadAll
             | Op::CreateBucket(..)
             | Op::ConfigureBucket(_)) => op,
             _ => return Err(to_status(Error::Malformed)),
@@ -281,5 +284,6 @@ fn group_status(status: ReplicaStatus, task: Option<Task>) -> v1::GroupStatus {
         unpacked_bytes: status.unpacked_bytes,
         lost: !status.is_led,
         catching_up: status.catching_up,
+        writes_stopped: status.writes_stopped,
     }
 }

@@ -187,7 +187,8 @@ impl Hosting for Engine {
     async fn status(&self, group: GroupId) -> Option<ReplicaStatus> {
         let status = async |group: Rc<Group>| {
             let unpacked_bytes = group.state.borrow().streams().offload_lag().map(|packing| packing.bytes);
-            ReplicaStatus { unpacked_bytes, ..group.replica.report(group.id).await }
+            let writes_stopped = group.state.borrow().streams().are_writes_stopped();
+            ReplicaStatus { unpacked_bytes, writes_stopped, ..group.replica.report(group.id).await }
         };
         self.directory.on(group, status).await.ok()?
     }

@@ -37,6 +37,8 @@ pub(crate) struct ReplicaStatus {
     pub(crate) catching_up: bool,
     /// Bytes that are not offloaded yet; `None` without an offload.
     pub(crate) unpacked_bytes: Option<u64>,
+    /// Whether the group refuses the changes of clients.
+    pub(crate) writes_stopped: bool,
 }
 
 /// Replication progress of another member.

@@ -99,6 +99,8 @@ pub struct GroupCut {
     pub history: History,
     /// Its streams, each with its newest record.
     pub streams: BTreeMap<StreamId, StreamMetadata>,
+    /// Whether its writes were stopped when its newest pack was made.
+    pub writes_stopped: bool,
 }
 
 /// The packs of a cluster.
@@ -157,7 +159,10 @@ impl Backup {
                 backup.next_point = backup.next_point.max(point::next(&**store, &history, &gathered, at).await?);
             }
             if at.is_none() || !history.objects.is_empty() || !history.missing.is_empty() {
-                backup.groups.insert(group, GroupCut { history, streams: gathered.streams });
+                backup.groups.insert(
+                    group,
+                    GroupCut { history, streams: gathered.streams, writes_stopped: gathered.writes_stopped },
+                );
             }
         }
         Ok(backup)
@@ -205,6 +210,7 @@ async fn records(store: &dyn Store, object: &Object) -> Result<PackMetadata, Sto
 #[derive(Debug, Default)]
 struct Gathered {
     begun: bool,
+    writes_stopped: bool,
     streams: BTreeMap<StreamId, StreamMetadata>,
     names: BTreeMap<StreamKey, StreamId>,
     /// Streams with a newer record or deletion.
@@ -215,6 +221,7 @@ struct Gathered {
 
 impl Gathered {
     fn add(&mut self, images: PackMetadata) {
+        self.writes_stopped |= !self.begun && images.writes_stopped;
         self.begun = true;
         self.next_stream = self.next_stream.max(images.next_stream.0);
         // A stream and its deletion are never in the same pack.

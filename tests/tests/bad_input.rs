@@ -35,7 +35,7 @@ const TIMEOUTS: &str = "header_timeout_ms = 2000\nbody_timeout_ms = 2000\n";
 /// Codes that no row can cause: they need 10 PB in a stream, 100 folds, retention, an object store, a fault between the tiers, a
 /// concurrent request, a node of an older version, the token of a claim, a setting, or an operator. The codes of tokens have their own
 /// table in `gateway/src/http/access/tests.rs`.
-const OUT_OF_REACH: [&str; 27] = [
+const OUT_OF_REACH: [&str; 28] = [
     "FENCED",
     "INVALID_OFFSET",
     "bucket_busy",
@@ -63,6 +63,7 @@ const OUT_OF_REACH: [&str; 27] = [
     "too_many_producers",
     "unavailable",
     "upgrade_pending",
+    "writes_stopped",
 ];
 
 fn table() -> Vec<Row> {

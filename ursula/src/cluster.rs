@@ -15,6 +15,7 @@ pub(crate) mod paint;
 mod repair;
 pub(crate) mod status;
 pub(crate) mod view;
+mod writes;
 mod zones;
 
 use std::process::ExitCode;
@@ -151,6 +152,20 @@ enum Operation {
         #[command(flatten)]
         change: ChangeFlags,
     },
+    /// Refuse all writes, and wait until the object store has everything that was acknowledged. Reads continue.
+    StopWrites {
+        #[command(flatten)]
+        at: At,
+        #[command(flatten)]
+        change: ChangeFlags,
+    },
+    /// Accept writes again after `stop-writes`.
+    ResumeWrites {
+        #[command(flatten)]
+        at: At,
+        #[command(flatten)]
+        change: ChangeFlags,
+    },
 }
 
 /// The flag that names a node of the cluster.
@@ -247,6 +262,8 @@ async fn dispatch(command: &Operation, output: &Output) -> Result<ExitCode, Fail
         Operation::Repair { node, at, change } => repair::repair(&worker(change), &at.address, NodeId(*node)).await,
         Operation::Drain { node, at, change } => nodes::drain(&worker(change), &at.address, NodeId(*node)).await,
         Operation::Undrain { node, at, change } => nodes::undrain(&worker(change), &at.address, NodeId(*node)).await,
+        Operation::StopWrites { at, change } => writes::stop(&worker(change), &at.address).await,
+        Operation::ResumeWrites { at, change } => writes::resume(&worker(change), &at.address).await,
     }
     .map(|()| ExitCode::SUCCESS)
 }
@@ -262,6 +279,8 @@ impl Operation {
             | Operation::SetAddress { change, .. }
             | Operation::Rebalance { change, .. }
             | Operation::Repair { change, .. }
+            | Operation::StopWrites { change, .. }
+            | Operation::ResumeWrites { change, .. }
             | Operation::Drain { change, .. }
             | Operation::Undrain { change, .. } => &change.common,
         }

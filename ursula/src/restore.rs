@@ -44,6 +44,9 @@ pub(crate) struct RestoreFlags {
     /// If something is damaged, restore the streams that are not affected.
     #[arg(long)]
     without_damaged: bool,
+    /// After `ursula cluster stop-writes`: keep the offsets of all streams. Only if no cluster has accepted writes since.
+    #[arg(long, conflicts_with_all = ["at", "without_damaged"])]
+    keep_offsets: bool,
     /// Give up if nodes do not answer for this time.
     #[arg(long, value_name = "SECONDS", default_value_t = 600)]
     timeout: u64,
@@ -60,6 +63,12 @@ pub(crate) fn run(flags: &RestoreFlags) -> ExitCode {
 async fn restore(flags: &RestoreFlags, output: &Output) -> Result<ExitCode, Failure> {
     let begun = Instant::now();
     let found = flags.from.read(output).await?;
+    if let Some((group, _)) = found.backup.groups.iter().find(|(_, cut)| flags.keep_offsets && !cut.writes_stopped) {
+        return Err(Failure::refused(format!(
+            "group {group} accepted writes when its newest pack was made, so later records may be lost: run `ursula cluster \
+             stop-writes` in the old cluster, or omit --keep-offsets"
+        )));
+    }
     let mut damages = found.backup.damages.clone();
     let mut damaged = BTreeSet::new();
     if flags.without_damaged {
@@ -79,7 +88,9 @@ async fn restore(flags: &RestoreFlags, output: &Output) -> Result<ExitCode, Fail
         return Err(Failure::refused("the store belongs to this cluster: restore into a new cluster".to_owned()));
     }
     let mut plan = Plan::new(&found.backup, &damaged, &view.cluster);
-    plan.renumber();
+    if !flags.keep_offsets {
+        plan.renumber();
+    }
     let mut text = groups_text(&found.backup) + &damages_text(&damages, &[]) + &skipped_text(&plan.skipped);
     let (streams, groups) = (plan.streams(), plan.groups.len());
     let target = flags.from.options.open(&flags.store).await?;

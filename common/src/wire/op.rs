@@ -19,7 +19,7 @@ pub struct Op {
     #[prost(
         oneof = "Kind",
         tags = "1, 2, 3, 4, 5, 6, 7, 13, 14, 15, 16, 17, 32, 33, 34, 35, 36, 37, 38, 64, 65, 66, 67, 68, 71, 72, 75, 76, \
-                77, 80, 81, 82, 83, 85, 86, 87"
+                77, 80, 81, 82, 83, 85, 86, 87, 92, 93, 94"
     )]
     pub kind: Option<Kind>,
 }
@@ -101,6 +101,12 @@ pub enum Kind {
     RefuseForQuota(u32),
     #[prost(message, tag = 87)]
     ExemptInternalStreams(Empty),
+    #[prost(message, tag = 92)]
+    StopWrites(Empty),
+    #[prost(message, tag = 93)]
+    ResumeWrites(Empty),
+    #[prost(message, tag = 94)]
+    OffloadAll(Empty),
 }
 
 impl From<verb::Op> for Op {
@@ -146,6 +152,9 @@ impl From<verb::Op> for Op {
             verb::Op::BeginImport(run) => Kind::BeginImport(run.into_wire()),
             verb::Op::Import(import) => Kind::Import((*import).into_wire()),
             verb::Op::EndImport(end) => Kind::EndImport(end.into_wire()),
+            verb::Op::StopWrites => Kind::StopWrites(Empty {}),
+            verb::Op::ResumeWrites => Kind::ResumeWrites(Empty {}),
+            verb::Op::OffloadAll => Kind::OffloadAll(Empty {}),
         };
         Op { kind: Some(kind) }
     }
@@ -194,6 +203,9 @@ impl TryFrom<Op> for verb::Op {
             Kind::BeginImport(run) => verb::Op::BeginImport(Field::from_wire(run)?),
             Kind::Import(import) => verb::Op::Import(Box::new(Field::from_wire(import)?)),
             Kind::EndImport(end) => verb::Op::EndImport(Field::from_wire(end)?),
+            Kind::StopWrites(Empty {}) => verb::Op::StopWrites,
+            Kind::ResumeWrites(Empty {}) => verb::Op::ResumeWrites,
+            Kind::OffloadAll(Empty {}) => verb::Op::OffloadAll,
         })
     }
 }

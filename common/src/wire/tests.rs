@@ -287,6 +287,7 @@ fn errors() -> Vec<Error> {
         Error::StreamQuotaExceeded,
         Error::ByteQuotaExceeded,
         Error::OffsetGone { earliest: tail, snapshot: Some(Offset(300)) },
+        Error::WritesStopped,
     ]
 }
 

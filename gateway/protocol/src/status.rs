@@ -86,6 +86,7 @@ pub(crate) fn error(error: &Error, context: Context) -> StatusCode {
         | Error::UpgradePending
         | Error::QuotaPending
         | Error::Restoring
+        | Error::WritesStopped
         | Error::SnapshotIncomplete
         | Error::Overloaded
         | Error::Unavailable

@@ -127,6 +127,9 @@ pub(crate) fn on_source_reply(state: &mut State, id: SagaId, outcome: Result<Rep
 /// Creates the fork, unless its name was taken while the source was asked.
 fn complete(state: &mut State, saga: ForkSaga, point: ForkPoint, effects: &mut Vec<Effect>) -> Result<Reply, Error> {
     let ForkSaga { create, id, caller: _ } = saga;
+    if state.writes_stopped {
+        return Err(Error::WritesStopped);
+    }
     if let Some(done) = create::existing_reply(state, &create, effects) {
         return done;
     }

@@ -36,6 +36,7 @@ pub(crate) fn is_allowed_during_import(op: &Op) -> bool {
             | Op::CollectAllotment(_)
             | Op::ExemptInternalStreams
             | Op::EnablePackTimes
+            | Op::ResumeWrites
     )
 }
 

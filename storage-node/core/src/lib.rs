@@ -30,6 +30,7 @@ mod state;
 mod stream;
 mod stream_snapshots;
 mod trim;
+mod writes;
 
 pub use batch::{Proposed, decode_batch, encode_batch, encode_proposed};
 pub use cluster::change_cluster;

@@ -32,6 +32,8 @@ pub struct PackMetadata {
     pub streams: Vec<StreamMetadata>,
     /// The cluster, if this is the meta group and the cluster was formed.
     pub cluster: Option<Arc<Cluster>>,
+    /// Whether the group refused the changes of clients.
+    pub writes_stopped: bool,
 }
 
 /// The metadata of one stream in a pack.
@@ -63,8 +65,17 @@ pub(crate) fn decode(records: Bytes) -> Result<PackMetadata, CodecError> {
         })
     });
     let streams = streams.collect();
-    let State { group, now, next_stream, cluster, .. } = state;
-    Ok(PackMetadata { group, now, next_stream: StreamId(next_stream), buckets, removed, streams, cluster })
+    let State { group, now, next_stream, cluster, writes_stopped, .. } = state;
+    Ok(PackMetadata {
+        group,
+        now,
+        next_stream: StreamId(next_stream),
+        buckets,
+        removed,
+        streams,
+        cluster,
+        writes_stopped,
+    })
 }
 
 impl StreamMetadata {

@@ -61,6 +61,7 @@ impl State {
             counting: self.counting,
             bucket_settings_enabled: self.bucket_settings_enabled,
             max_snapshots_enabled: self.max_snapshots_enabled,
+            writes_stopped: self.writes_stopped,
             // Decoders derive these from the streams.
             deadlines: BTreeMap::new(),
             content_types: ContentTypes::default(),

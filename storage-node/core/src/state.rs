@@ -18,7 +18,7 @@ use crate::session::Sessions;
 use crate::stream::{ContentTypes, ForkId, Presence, Stream};
 use crate::{
     Answer, Command, Effect, StreamEvent, append, bucket, cluster, create, expire, fork, import, offload, producers,
-    publish, saga, trim,
+    publish, saga, trim, writes,
 };
 
 /// Largest number of data groups in a cluster.
@@ -63,6 +63,8 @@ pub struct State {
     pub(crate) bucket_settings_enabled: bool,
     /// Whether every node knows streams with several snapshots; only in the meta group.
     pub(crate) max_snapshots_enabled: bool,
+    /// See [`Op::StopWrites`].
+    pub(crate) writes_stopped: bool,
 }
 
 /// A bucket. In the meta group it has no streams.
@@ -114,6 +116,7 @@ impl State {
             counting: Counting::default(),
             bucket_settings_enabled: false,
             max_snapshots_enabled: false,
+            writes_stopped: false,
         }
     }
 
@@ -142,6 +145,7 @@ impl State {
     fn decide(&mut self, op: Op, caller: Caller, effects: &mut Vec<Effect>) -> Answer {
         let meta = self.group == GroupId::META;
         let outcome = match op {
+            _ if self.writes_stopped && writes::is_write(&op) => Err(Error::WritesStopped),
             Op::CreateBucket(name, ack) if meta => {
                 return bucket::create(self, name, ack, BucketChange::default(), caller, effects);
             }
@@ -152,6 +156,9 @@ impl State {
             Op::DeleteBucket(name) if meta => return bucket::delete(self, name, caller, effects),
             Op::Cluster(op) if meta => cluster::apply(self, *op),
             _ if self.is_importing() && !import::is_allowed_during_import(&op) => Err(Error::Restoring),
+            Op::StopWrites => Ok(writes::set_stopped(self, true)),
+            Op::ResumeWrites => Ok(writes::set_stopped(self, false)),
+            Op::OffloadAll => writes::offload_all(self),
             Op::SagaStep(step) => saga::step(self, step, effects),
             Op::Expire => expire::expire(self, effects),
             Op::EnableOffload => offload::enable(self),

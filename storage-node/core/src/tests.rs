@@ -19,3 +19,4 @@ mod random;
 mod session;
 mod trim;
 mod world;
+mod writes;

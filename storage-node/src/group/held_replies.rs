@@ -34,6 +34,8 @@ pub(super) enum Subject {
     },
     /// The settings of a bucket. Only a success waits.
     Settings,
+    /// The whole group. Only a success waits.
+    All,
 }
 
 impl Group {
@@ -77,6 +79,7 @@ impl Group {
             None => Some((bucket.clone(), false)),
         };
         let (stream, waits) = match op {
+            Op::OffloadAll => return Some(Subject::All),
             Op::CreateBucket(_, ack) => return (*ack == Ack::Offloaded).then_some(Subject::Settings),
             Op::ConfigureBucket(ConfigureBucket { bucket, create, change }) => {
                 let is_offloaded = create.or(streams.ack(bucket)) == Some(Ack::Offloaded);
@@ -121,6 +124,7 @@ impl Group {
                 waits.then(|| streams.offload_target(stream)).flatten()
             }
             Subject::Settings => streams.buckets_offload_target(),
+            Subject::All => streams.complete_offload_target(),
         }
     }
 

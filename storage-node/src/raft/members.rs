@@ -227,6 +227,7 @@ impl<M: StateMachine> Replica<M> {
             is_led: self.is_led(),
             catching_up: self.catch_up.get() != CatchUp::Done,
             unpacked_bytes: None,
+            writes_stopped: false,
         }
     }
 }

@@ -114,6 +114,7 @@ fn decode_group_op(op: Bytes) -> Result<Op, Error> {
         @ (Op::BeginImport(_) | Op::Import(_) | Op::EndImport(_) | Op::CreateBucket(..) | Op::ConfigureBucket(_)) => {
             Ok(op)
         }
+        op @ (Op::StopWrites | Op::ResumeWrites | Op::OffloadAll) => Ok(op),
         Op::Create(_)
         | Op::Append(_)
         | Op::Delete(_)

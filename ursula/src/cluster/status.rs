@@ -170,7 +170,7 @@ pub(crate) fn problems(view: &View) -> Vec<String> {
 
 /// Problems that nodes report about themselves, in sentences.
 fn reports(view: &View) -> Vec<String> {
-    let mut reports = Vec::new();
+    let mut reports = Vec::from_iter(super::writes::report(view));
     for (node, status) in view.nodes.iter().filter_map(|(node, answer)| Some((node, answer.as_ref().ok()?))) {
         // Nodes of earlier versions do not give reasons in `unfit`.
         if status.disk.is_some_and(|disk| disk.full) && status.unfit.is_empty() {

@@ -73,3 +73,12 @@ fn settings_survive_a_round_trip() {
         assert_eq!(BucketSettings::new(settings.ack).changed(settings.into()), settings);
     }
 }
+
+#[test]
+fn ops_that_stop_writes_have_stable_bytes_and_need_a_level() {
+    for (op, tag) in [(Op::StopWrites, 0xe2), (Op::ResumeWrites, 0xea), (Op::OffloadAll, 0xf2)] {
+        assert_eq!(crate::wire::encode_op(&op), [tag, 0x05, 0]);
+        assert_eq!(op.feature_level(), crate::FeatureLevel::FIRST);
+        assert_eq!(decode_op(vec![tag, 0x05, 0].into()), Ok(op));
+    }
+}

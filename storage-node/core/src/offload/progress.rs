@@ -18,6 +18,8 @@ pub enum OffloadTarget {
     QueueUpTo(u64),
     /// The buckets as of this change or a later one. Every pack has them.
     Buckets(u64),
+    /// Everything as of this change or a later one.
+    All(u64),
 }
 
 /// What the newest pack has, right after its commit.
@@ -28,6 +30,8 @@ pub struct OffloadProgress {
     streams: BTreeSet<StreamId>,
     /// The first turn that still waits for a pack.
     first: Option<u64>,
+    /// Whether packs have everything up to `as_of`.
+    is_complete: bool,
 }
 
 impl State {
@@ -54,15 +58,22 @@ impl State {
         (changed > 0).then_some(OffloadTarget::Buckets(changed))
     }
 
+    /// Everything that has changed until now; `None` until offload is enabled.
+    pub fn complete_offload_target(&self) -> Option<OffloadTarget> {
+        self.packs.as_ref().map(|packs| OffloadTarget::All(packs.changes))
+    }
+
     /// The progress after the commit of the newest pack, which was made by this plan, with each stream up to
     /// the offset in `ends`.
     pub fn offload_progress(&self, plan: &PackPlan, ends: &[Offset]) -> OffloadProgress {
         // Fewer bytes were read of a stream that ended meanwhile. A later pack records its removal.
         let there = plan.streams.iter().zip(ends).filter(|(planned, end)| planned.whole && planned.end == **end);
+        let is_whole = there.clone().count() == plan.streams.len();
         let streams = there.map(|(planned, _)| planned.id).chain(plan.removed.iter().map(|gone| gone.stream)).collect();
         let waiting = self.packs.as_ref().map(|packs| &packs.queue);
         let first = waiting.and_then(|waiting| waiting.first_key_value()).map(|(turn, _)| *turn);
-        OffloadProgress { as_of: plan.as_of, streams, first }
+        let is_complete = is_whole && first.is_none_or(|first| first > plan.as_of);
+        OffloadProgress { as_of: plan.as_of, streams, first, is_complete }
     }
 }
 
@@ -73,6 +84,7 @@ impl OffloadProgress {
             OffloadTarget::Stream(id, changed) => changed <= self.as_of && self.streams.contains(&id),
             OffloadTarget::QueueUpTo(turn) => self.first.is_none_or(|first| first > turn),
             OffloadTarget::Buckets(changed) => changed <= self.as_of,
+            OffloadTarget::All(changed) => changed <= self.as_of && self.is_complete,
         }
     }
 }

@@ -46,6 +46,7 @@ impl Decoder {
         state.bucket_settings_enabled = head.bucket_settings_enabled;
         state.max_snapshots_enabled = head.max_snapshots_enabled;
         state.counting.exempts_internal = head.exempts_internal_streams;
+        state.writes_stopped = head.writes_stopped;
         Ok(Decoder { state, bucket: None })
     }
 

@@ -92,6 +92,7 @@ fn head(state: &State) -> Kind {
         bucket_settings_enabled: state.bucket_settings_enabled,
         max_snapshots_enabled: state.max_snapshots_enabled,
         exempts_internal_streams: state.counting.exempts_internal,
+        writes_stopped: state.writes_stopped,
     })
 }
 

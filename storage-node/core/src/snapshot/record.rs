@@ -67,6 +67,8 @@ pub(super) struct Head {
     pub(super) max_snapshots_enabled: bool,
     #[prost(bool, tag = "10")]
     pub(super) exempts_internal_streams: bool,
+    #[prost(bool, tag = "11")]
+    pub(super) writes_stopped: bool,
 }
 
 /// A bucket; its streams follow.

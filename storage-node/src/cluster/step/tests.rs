@@ -33,6 +33,7 @@ fn status(voters: &[u64], learners: &[u64]) -> ReplicaStatus {
         is_led: true,
         catching_up: false,
         unpacked_bytes: None,
+        writes_stopped: false,
     }
 }
 

@@ -396,6 +396,7 @@ impl Hosting for Engine {
             is_led: group.lead.leader.is_some(),
             catching_up: false,
             unpacked_bytes: None,
+            writes_stopped: false,
         })
     }
 

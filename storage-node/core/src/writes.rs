@@ -1,0 +1,48 @@
+//! Stops and resumes the writes of clients, so that packs can have everything that was acknowledged. Expiry, offload and
+//! the messages between groups continue.
+
+use ursula_common::Error;
+use ursula_common::verb::{BucketChange, ConfigureBucket, Op, Reply};
+
+use crate::State;
+
+impl State {
+    /// Whether the group refuses the changes of clients.
+    pub fn are_writes_stopped(&self) -> bool {
+        self.writes_stopped
+    }
+}
+
+/// Whether an op is refused while writes are stopped. The end of public access is not: it must never wait.
+pub(crate) fn is_write(op: &Op) -> bool {
+    let private = BucketChange { is_public: Some(false), ..BucketChange::default() };
+    match op {
+        Op::ConfigureBucket(ConfigureBucket { create, change, .. }) => create.is_some() || *change != private,
+        Op::CreateBucket(..) | Op::DeleteBucket(_) => true,
+        op => op.stream_key().is_some(),
+    }
+}
+
+/// Stops or resumes writes. Packs record it.
+pub(crate) fn set_stopped(state: &mut State, is_stopped: bool) -> Reply {
+    state.writes_stopped = is_stopped;
+    state.mark_group_changed();
+    Reply::Done
+}
+
+/// Makes a pack due. The leader holds the reply until packs have everything.
+pub(crate) fn offload_all(state: &mut State) -> Result<Reply, Error> {
+    if !state.writes_stopped {
+        let reason = format!("writes to group {} were resumed meanwhile: stop them again", state.group);
+        return Err(Error::ClusterRefused { reason: reason.into() });
+    }
+    // The saga of a bucket would be acknowledged after the pack.
+    if state.buckets.values().any(|bucket| bucket.busy) {
+        return Err(Error::BucketBusy);
+    }
+    if state.packs.is_none() {
+        return Err(Error::StoreUnavailable);
+    }
+    state.mark_group_changed();
+    Ok(Reply::Done)
+}

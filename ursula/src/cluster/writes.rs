@@ -1,0 +1,85 @@
+//! `ursula cluster stop-writes` and `resume-writes`. Each group stores whether its writes are stopped, and every step can be
+//! repeated.
+
+use std::time::Duration;
+
+use serde_json::json;
+use tokio::time::timeout;
+use ursula_common::error::Retry;
+use ursula_common::verb::Op;
+use ursula_common::{Error, FeatureLevel, GroupId};
+
+use super::change::Worker;
+use super::checks;
+use super::failure::Failure;
+use super::view::{View, client};
+
+/// A step without a reply is sent again after this time, so that the command can report progress and give up.
+const STEP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Stops the writes of all groups, and then waits until the object store has everything.
+pub(super) async fn stop(worker: &Worker<'_>, address: &str) -> Result<(), Failure> {
+    let view = look(worker, address).await?;
+    let mut nodes = view.nodes.iter().filter_map(|(node, answer)| Some((node, answer.as_ref().ok()?)));
+    if let Some((node, _)) = nodes.find(|(_, status)| status.store_failing.is_none()) {
+        return Err(Failure::refused(format!(
+            "node {node} has no object store, and writes were not stopped: give all nodes the setting `store`"
+        )));
+    }
+    in_all_groups(worker, address, &view, &Op::StopWrites, "has not stopped its writes").await?;
+    in_all_groups(worker, address, &view, &Op::OffloadAll, "has stopped its writes, but is not offloaded").await?;
+    let text = match worker.dry_run {
+        true => "would stop writes, and offload everything",
+        false => "writes are stopped, and the object store has everything that was acknowledged",
+    };
+    worker.output.result(text, &json!({ "writes_stopped": true, "dry_run": worker.dry_run }));
+    Ok(())
+}
+
+/// Lets all groups accept writes again.
+pub(super) async fn resume(worker: &Worker<'_>, address: &str) -> Result<(), Failure> {
+    let view = look(worker, address).await?;
+    in_all_groups(worker, address, &view, &Op::ResumeWrites, "has not resumed its writes").await?;
+    let text = if worker.dry_run { "would resume writes" } else { "the cluster accepts writes" };
+    worker.output.result(text, &json!({ "writes_stopped": false, "dry_run": worker.dry_run }));
+    Ok(())
+}
+
+/// A sentence for the status, if writes are stopped.
+pub(super) fn report(view: &View) -> Option<String> {
+    let is_stopped = |group: &&GroupId| view.leader(**group).is_some_and(|(_, leader)| leader.writes_stopped);
+    let (stopped, all) = (view.cluster.groups.keys().filter(is_stopped).count(), view.cluster.groups.len());
+    (stopped > 0)
+        .then(|| format!("writes are stopped in {stopped} of {all} groups: `ursula cluster resume-writes` undoes that"))
+}
+
+/// The cluster, if all its groups can take the steps.
+async fn look(worker: &Worker<'_>, address: &str) -> Result<View, Failure> {
+    let view = worker.look(address).await?;
+    if view.cluster.feature_level < FeatureLevel::FIRST {
+        return Err(Failure::refused(
+            "a cluster without a feature level cannot stop writes: finish the upgrade of all nodes".to_owned(),
+        ));
+    }
+    checks::groups_can_change(&view)?;
+    Ok(view)
+}
+
+/// Sends an op to each group until it succeeds. `missing` describes a group where it has not.
+async fn in_all_groups(worker: &Worker<'_>, address: &str, view: &View, op: &Op, missing: &str) -> Result<(), Failure> {
+    for group in view.cluster.groups.keys().filter(|_| !worker.dry_run) {
+        loop {
+            let mut node = client(&worker.dialer, address).map_err(Failure::refused)?;
+            let reason = match timeout(STEP_TIMEOUT, ursula_proto::import(&mut node, *group, op)).await {
+                Ok(Ok(_)) => break,
+                Ok(Err(error)) if error.retry() == Retry::Never => return Err(error.into()),
+                Ok(Err(Error::OutcomeUnknown)) | Err(_) => "no reply yet",
+                Ok(Err(error)) => error.code(),
+            };
+            let waits_for = format!("group {group} {missing} ({reason})");
+            worker.output.progress(&waits_for);
+            worker.pause(&waits_for).await?;
+        }
+    }
+    Ok(())
+}
