@@ -1,5 +1,9 @@
 //! All nodes are lost. A new cluster with other nodes and groups restores everything that was offloaded.
 
+mod offsets;
+mod planned;
+mod settings;
+
 use std::fs;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -77,6 +81,15 @@ fn now_ms() -> u64 {
 }
 
 fn start(s3: &S3, prefix: &str, nodes: u32, groups: &str) -> Cluster {
+    start_with_interval(s3, prefix, nodes, groups, "1000")
+}
+
+/// A cluster that offloads only what a reply waits for.
+fn start_lazy(s3: &S3, nodes: u32, groups: &str) -> Cluster {
+    start_with_interval(s3, OLD, nodes, groups, "3600000")
+}
+
+fn start_with_interval(s3: &S3, prefix: &str, nodes: u32, groups: &str, interval_ms: &str) -> Cluster {
     let mut node_flags = s3.flags(prefix);
     for (flag, value) in [
         ("--cores", "1"),
@@ -86,7 +99,7 @@ fn start(s3: &S3, prefix: &str, nodes: u32, groups: &str) -> Cluster {
         ("--disk-reserve-bytes", "0"),
         ("--log-bytes", "100663296"),
         ("--pack-bytes", "262144"),
-        ("--pack-interval-ms", "1000"),
+        ("--pack-interval-ms", interval_ms),
     ] {
         node_flags.extend([flag, value].map(str::to_owned));
     }
