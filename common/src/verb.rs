@@ -76,6 +76,8 @@ pub enum Op {
     CommitPack(Box<CommitPack>),
     /// Replaces committed objects by one that has their records. Proposed by the leader to its own group.
     MergePacks(Box<MergePacks>),
+    /// Like [`Op::MergePacks`], with a higher limit of replaced objects, for a grace period of days.
+    MergePacksKeepingMore(Box<MergePacks>),
     /// Confirms that replaced objects were deleted from the object store. Proposed by the leader to its own group.
     ConfirmDeleted(Vec<PackRef>),
     /// Lets streams evict silent producers instead of refusing new ones. Proposed by the leader to its own group, once

@@ -139,7 +139,7 @@ impl Metrics {
                 store_bytes: gauge("ursula_node_store_bytes", "Size of the objects in use, of groups led here"),
                 store_replaced: gauge(
                     "ursula_node_store_replaced",
-                    "Replaced objects that wait for deletion, of groups led here; limit 16384 per group",
+                    "Replaced objects that wait for deletion, of groups led here; limit 262144 per group",
                 ),
             }
         };

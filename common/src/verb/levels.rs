@@ -8,7 +8,7 @@ impl Op {
     pub fn feature_level(&self) -> FeatureLevel {
         match self {
             Op::Cluster(op) => op.change.feature_level(),
-            Op::StopWrites | Op::ResumeWrites | Op::OffloadAll => FeatureLevel::FIRST,
+            Op::StopWrites | Op::ResumeWrites | Op::OffloadAll | Op::MergePacksKeepingMore(_) => FeatureLevel::FIRST,
             Op::CreateBucket(..)
             | Op::ConfigureBucket(_)
             | Op::DeleteBucket(_)

@@ -19,7 +19,7 @@ pub struct Op {
     #[prost(
         oneof = "Kind",
         tags = "1, 2, 3, 4, 5, 6, 7, 13, 14, 15, 16, 17, 32, 33, 34, 35, 36, 37, 38, 64, 65, 66, 67, 68, 71, 72, 75, 76, \
-                77, 80, 81, 82, 83, 85, 86, 87, 92, 93, 94"
+                77, 80, 81, 82, 83, 85, 86, 87, 92, 93, 94, 95"
     )]
     pub kind: Option<Kind>,
 }
@@ -107,6 +107,8 @@ pub enum Kind {
     ResumeWrites(Empty),
     #[prost(message, tag = 94)]
     OffloadAll(Empty),
+    #[prost(message, tag = 95)]
+    MergePacksKeepingMore(packs::MergePacks),
 }
 
 impl From<verb::Op> for Op {
@@ -148,6 +150,7 @@ impl From<verb::Op> for Op {
             verb::Op::EnableMaxSnapshots => Kind::EnableMaxSnapshots(Empty {}),
             verb::Op::CommitPack(commit) => Kind::CommitPack((*commit).into()),
             verb::Op::MergePacks(merge) => Kind::MergePacks((*merge).into_wire()),
+            verb::Op::MergePacksKeepingMore(merge) => Kind::MergePacksKeepingMore((*merge).into_wire()),
             verb::Op::ConfirmDeleted(packs) => Kind::ConfirmDeleted(packs::ConfirmDeleted { packs: packs.into_wire() }),
             verb::Op::BeginImport(run) => Kind::BeginImport(run.into_wire()),
             verb::Op::Import(import) => Kind::Import((*import).into_wire()),
@@ -199,6 +202,7 @@ impl TryFrom<Op> for verb::Op {
             Kind::EnableMaxSnapshots(Empty {}) => verb::Op::EnableMaxSnapshots,
             Kind::CommitPack(commit) => verb::Op::CommitPack(Box::new(commit.try_into()?)),
             Kind::MergePacks(merge) => verb::Op::MergePacks(Box::new(Field::from_wire(merge)?)),
+            Kind::MergePacksKeepingMore(merge) => verb::Op::MergePacksKeepingMore(Box::new(Field::from_wire(merge)?)),
             Kind::ConfirmDeleted(deleted) => verb::Op::ConfirmDeleted(deleted.try_into()?),
             Kind::BeginImport(run) => verb::Op::BeginImport(Field::from_wire(run)?),
             Kind::Import(import) => verb::Op::Import(Box::new(Field::from_wire(import)?)),

@@ -16,8 +16,8 @@ use ursula_common::{Error, Offset, StreamId, StreamKey};
 use crate::stream::Stream;
 use crate::{Effect, State, publish};
 
+pub(crate) use compaction::{REPLACED_MAX, REPLACED_MORE_MAX, confirm_deleted, merge};
 pub use compaction::{Replaced, merge_metadata};
-pub(crate) use compaction::{confirm_deleted, merge};
 pub use plan::{PackPlan, PlannedStream};
 pub use progress::{OffloadProgress, OffloadTarget};
 

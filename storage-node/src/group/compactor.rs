@@ -135,7 +135,7 @@ impl Compactor {
             let due = state
                 .streams()
                 .replaced_objects()
-                .filter(|known| known.newest < newest && now.since(known.at) >= grace);
+                .take_while(|known| known.newest < newest && now.since(known.at) >= grace);
             due.map(|known| known.object).take(OBJECTS_AT_ONCE).collect()
         };
         let (mut gone, mut count) = (Vec::with_capacity(due.len()), 0);
@@ -194,6 +194,9 @@ impl Compactor {
     /// Merges these objects into one.
     async fn merge(&mut self, cluster: ClusterId, run: Vec<PackRef>) -> Result<(), Failed> {
         let (Some(first), Some(last)) = (run.first(), run.last()) else { return Ok(()) };
+        // At the limit of replaced objects the merge would be refused, and leave an orphan.
+        let op = self.group.state.borrow().streams().merge_op(run.len(), self.group.feature_level());
+        let Some(op) = op else { return Ok(()) };
         let id = PackId { group: self.group.id, first: first.first, last: last.last, nonce: runtime::random() };
         let kept = self.kept().await;
         let version = self.group.pack_version();
@@ -234,7 +237,7 @@ impl Compactor {
         let object = PackRef { first, last, nonce, bytes, hash };
         let count = run.len() as u64;
         let merge = MergePacks { replaced: run, object };
-        if !self.group.propose_own(Op::MergePacks(Box::new(merge))).await {
+        if !self.group.propose_own(op(Box::new(merge))).await {
             // No state refers to the new object: it is an orphan.
             return Err(Failed);
         }

@@ -131,6 +131,7 @@ fn decode_group_op(op: Bytes) -> Result<Op, Error> {
         | Op::EnableOffload
         | Op::CommitPack(_)
         | Op::MergePacks(_)
+        | Op::MergePacksKeepingMore(_)
         | Op::ConfirmDeleted(_) => Err(Error::Malformed),
     }
 }

@@ -82,3 +82,13 @@ fn ops_that_stop_writes_have_stable_bytes_and_need_a_level() {
         assert_eq!(decode_op(vec![tag, 0x05, 0].into()), Ok(op));
     }
 }
+
+#[test]
+fn a_merge_that_keeps_more_differs_only_in_its_tag() {
+    let op = Op::MergePacksKeepingMore(Box::new(super::merge()));
+    let (bytes, usual) =
+        (crate::wire::encode_op(&op), crate::wire::encode_op(&Op::MergePacks(Box::new(super::merge()))));
+    assert_eq!((&bytes[..2], &bytes[2..]), (&[0xfa, 0x05][..], &usual[2..]));
+    assert_eq!(op.feature_level(), crate::FeatureLevel::FIRST);
+    assert_eq!(decode_op(bytes.into()), Ok(op));
+}

@@ -10,15 +10,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ursula_common::packs::PackRef;
-use ursula_common::verb::{MergePacks, Reply};
-use ursula_common::{BucketName, Error, Millis, Offset, StreamId, StreamKey, StreamName};
+use ursula_common::verb::{MergePacks, Op, Reply};
+use ursula_common::{BucketName, Error, FeatureLevel, Millis, Offset, StreamId, StreamKey, StreamName};
 
 use super::Queued;
 use crate::stream::Stream;
 use crate::{CodecError, State};
 
 /// Largest number of replaced objects that may still be in the store. Beyond it, no more are replaced.
-const REPLACED_MAX: usize = 16 << 10;
+pub(crate) const REPLACED_MAX: usize = 16 << 10;
+/// The same for [`Op::MergePacksKeepingMore`]: 13 days of a pack every 5 seconds.
+pub(crate) const REPLACED_MORE_MAX: usize = 256 << 10;
 
 /// A replaced object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,11 +36,11 @@ pub struct Replaced {
 }
 
 /// Replaces several objects by one.
-pub(crate) fn merge(state: &mut State, merge: MergePacks) -> Result<Reply, Error> {
+pub(crate) fn merge(state: &mut State, merge: MergePacks, replaced_max: usize) -> Result<Reply, Error> {
     let MergePacks { replaced, object } = merge;
     let now = state.now;
     let Some(packs) = &mut state.packs else { return Err(Error::Malformed) };
-    let fits = packs.catalogue.can_replace(&replaced, &object) && packs.replaced.len() + replaced.len() <= REPLACED_MAX;
+    let fits = packs.catalogue.can_replace(&replaced, &object) && packs.replaced.len() + replaced.len() <= replaced_max;
     if !fits {
         return Err(Error::Malformed);
     }
@@ -59,6 +61,15 @@ pub(crate) fn confirm_deleted(state: &mut State, gone: &[PackRef]) -> Result<Rep
 }
 
 impl State {
+    /// The op that can replace `count` more objects in a cluster of this level; `None` until some are deleted.
+    pub fn merge_op(&self, count: usize, level: FeatureLevel) -> Option<fn(Box<MergePacks>) -> Op> {
+        match self.replaced_objects().len() + count {
+            all if all <= REPLACED_MAX => Some(Op::MergePacks),
+            all if all <= REPLACED_MORE_MAX && level >= FeatureLevel::FIRST => Some(Op::MergePacksKeepingMore),
+            _ => None,
+        }
+    }
+
     /// Replaced objects that may still be in the store, oldest first.
     pub fn replaced_objects(&self) -> impl ExactSizeIterator<Item = &Replaced> {
         self.packs.as_ref().map(|packs| packs.replaced.iter()).unwrap_or_default()
