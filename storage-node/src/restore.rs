@@ -3,6 +3,7 @@
 
 mod copy;
 mod drive;
+mod extract;
 mod plan;
 mod point;
 mod scan;
@@ -26,6 +27,7 @@ use crate::runtime;
 
 pub use copy::{Copier, ImportTarget};
 pub use drive::{Guide, Progress, Restore, mebibytes};
+pub use extract::{ExtractError, Extraction};
 pub use plan::{Plan, SkippedStream};
 pub(crate) use scan::BufferedObject;
 pub use scan::{MissingBytes, Objects, Piece, Scan, Tracker};

@@ -3,6 +3,7 @@
 mod offsets;
 mod planned;
 mod settings;
+mod streams;
 
 use std::fs;
 use std::path::Path;

@@ -7,6 +7,7 @@ mod input;
 mod lines;
 mod messages;
 mod read;
+mod restore;
 mod sink;
 mod snapshot;
 mod state;
@@ -150,6 +151,13 @@ enum StreamCommand {
         #[command(flatten)]
         report: Report,
     },
+    /// Copy a stream, or all with a prefix, from an object store into the running cluster, under new names.
+    Restore {
+        #[command(flatten)]
+        flags: Box<restore::RestoreFlags>,
+        #[command(flatten)]
+        report: Report,
+    },
 }
 
 /// The flag of the output format.
@@ -283,6 +291,7 @@ async fn dispatch(arguments: &StreamArguments, output: &Output) -> Result<(), Fa
             let earliest = client.stream(name).trim(&Offset::from(&**before)).await?;
             (format!("the stream now begins at {earliest}"), json!({ "earliest_offset": earliest }))
         }
+        StreamCommand::Restore { flags, .. } => restore::restore(client, &arguments.server, flags, output).await?,
     };
     output.result(&text, &value);
     Ok(())
@@ -410,6 +419,7 @@ impl StreamCommand {
             | StreamCommand::Head { report, .. }
             | StreamCommand::Close { report, .. }
             | StreamCommand::Delete { report, .. }
+            | StreamCommand::Restore { report, .. }
             | StreamCommand::Trim { report, .. } => Some(report),
         }
     }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use ursula_common::cluster::Cluster;
 use ursula_common::packs::OffloadWatermark;
 use ursula_common::verb::{BucketSettings, ForkLink};
-use ursula_common::{BucketName, GroupId, Millis, Offset, StreamId, StreamKey};
+use ursula_common::{BucketName, ContentType, GroupId, Millis, Offset, StreamId, StreamKey};
 
 use crate::offload::StreamOffload;
 use crate::stream::{ForkStart, Presence, Stream};
@@ -102,6 +102,16 @@ impl StreamMetadata {
     /// The offset of its end.
     pub fn tail(&self) -> Offset {
         self.stream.tail
+    }
+
+    /// The type of its content.
+    pub fn content_type(&self) -> &ContentType {
+        &self.stream.content_type
+    }
+
+    /// Whether it refuses appends.
+    pub fn is_closed(&self) -> bool {
+        self.stream.closed
     }
 
     /// How far packs have its bytes.

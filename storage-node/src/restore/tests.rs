@@ -1,5 +1,6 @@
 //! Restores a store with packs of two groups into a cluster with one group, also with damage.
 
+mod extract;
 mod points;
 mod random;
 

@@ -50,6 +50,11 @@ impl ServerFlags {
         Ok(builder.build()?)
     }
 
+    /// The bucket that the flags name.
+    pub(super) fn bucket(&self) -> Option<&str> {
+        self.bucket.as_deref()
+    }
+
     /// The path below which the bucket has its subscriptions and folds.
     pub(crate) fn control_path(&self) -> String {
         match &self.bucket {

@@ -1,0 +1,130 @@
+//! Reads the records of some streams from a backup, in order, with those that forks inherit. Reads only the groups that have
+//! them, and keeps a few objects in memory.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ursula_cold::store::{Store, StoreError};
+use ursula_common::{Offset, StreamId, StreamKey};
+use ursula_stream_core::StreamMetadata;
+
+use super::plan::Place;
+use super::{Backup, Piece, Scan};
+
+/// Some streams of a backup.
+#[derive(Debug)]
+pub struct Extraction<'a> {
+    backup: &'a Backup,
+    streams: Vec<&'a StreamMetadata>,
+    /// For each stream, where its bytes are: its own ones first, those of its most distant source last.
+    parts: Vec<Vec<(Place, Range<Offset>)>>,
+}
+
+/// Why streams cannot be read from a backup.
+#[derive(Debug, thiserror::Error)]
+pub enum ExtractError {
+    /// The store fails.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The store lacks bytes of this stream.
+    #[error("bytes of stream {0} are damaged or missing in the object store: `ursula backup verify` lists the damage")]
+    Missing(StreamKey),
+    /// The store lacks what this fork inherits.
+    #[error("stream {0} is a fork, and the object store lacks what it inherits from {1}")]
+    Source(StreamKey, StreamKey),
+}
+
+impl<'a> Extraction<'a> {
+    /// Chooses among the streams that clients can see.
+    ///
+    /// # Errors
+    /// [`ExtractError::Source`].
+    pub fn new(backup: &'a Backup, is_wanted: impl Fn(&StreamKey) -> bool) -> Result<Extraction<'a>, ExtractError> {
+        let all = backup.groups.iter().flat_map(|(group, cut)| cut.streams.values().map(move |image| (*group, image)));
+        let all: BTreeMap<(&StreamKey, StreamId), _> = all.map(|it| ((it.1.key(), it.1.id()), it)).collect();
+        let (mut streams, mut parts) = (Vec::new(), Vec::new());
+        for &(mut group, stream) in all.values() {
+            let name = &stream.key().name;
+            let is_visible =
+                stream.is_live() && !name.is_companion() && !ursula_common::name::is_internal(name.as_str());
+            if !is_visible || !is_wanted(stream.key()) {
+                continue;
+            }
+            let (mut ranges, mut image, mut end) = (Vec::new(), stream, stream.tail());
+            while let Some(link) = image.fork().filter(|link| stream.earliest() < link.at.min(end)) {
+                ranges.push(((group, image.id()), link.at..end));
+                end = end.min(link.at);
+                let source = all.get(&(&link.source, link.source_id));
+                let source =
+                    source.filter(|(_, it)| it.tail() >= end && it.fork().is_none_or(|it| it.depth < link.depth));
+                (group, image) =
+                    *source.ok_or_else(|| ExtractError::Source(stream.key().clone(), link.source.clone()))?;
+            }
+            ranges.push(((group, image.id()), stream.earliest()..end));
+            ranges.retain(|(_, range)| !range.is_empty());
+            streams.push(stream);
+            parts.push(ranges);
+        }
+        Ok(Extraction { backup, streams, parts })
+    }
+
+    /// The chosen streams, in the order of their names.
+    pub fn streams(&self) -> &[&'a StreamMetadata] {
+        &self.streams
+    }
+
+    /// Passes each record to `take`, with the index of its stream. Needs a tokio runtime.
+    ///
+    /// # Errors
+    /// Those of `take`, and [`ExtractError`]. No record follows a gap.
+    pub async fn read<E: From<ExtractError>>(
+        mut self,
+        store: &Arc<dyn Store>,
+        mut take: impl AsyncFnMut(usize, Bytes) -> Result<(), E>,
+    ) -> Result<(), E> {
+        // Each round reads the next part of every stream.
+        loop {
+            let mut wanted: BTreeMap<Place, Vec<(usize, Range<Offset>)>> = BTreeMap::new();
+            for (index, parts) in self.parts.iter_mut().enumerate() {
+                if let Some((place, range)) = parts.pop() {
+                    wanted.entry(place).or_default().push((index, range));
+                }
+            }
+            if wanted.is_empty() {
+                return Ok(());
+            }
+            let mut needed = self.backup.clone();
+            needed.groups.retain(|group, _| wanted.keys().any(|(of, _)| of == group));
+            let mut objects = Scan::all(store, &needed);
+            while let Some(scan) = objects.next().await {
+                let scan = scan.map_err(ExtractError::from)?;
+                for piece in &scan.pieces {
+                    for (index, range) in wanted.get_mut(&(scan.group, piece.stream)).into_iter().flatten() {
+                        for record in next_records(piece, range) {
+                            take(*index, record).await?;
+                        }
+                    }
+                }
+            }
+            if let Some((index, _)) = wanted.values().flatten().find(|(_, range)| !range.is_empty()) {
+                return Err(ExtractError::Missing(self.streams[*index].key().clone()).into());
+            }
+        }
+    }
+}
+
+/// The records of a piece that continue a range, cut to it. The range then begins after them.
+fn next_records(piece: &Piece, range: &mut Range<Offset>) -> Vec<Bytes> {
+    let (mut records, mut start) = (Vec::new(), piece.start);
+    for record in &piece.records {
+        let end = Offset(start.0 + record.data.len() as u64).min(range.end.max(start));
+        if (start..end).contains(&range.start) {
+            records.push(record.data.slice((range.start.0 - start.0) as usize..(end.0 - start.0) as usize));
+            range.start = end;
+        }
+        start = end;
+    }
+    records
+}
