@@ -1,53 +1,88 @@
-//! Chooses the objects to merge. Small ones come first, in steps of eight times the size, so a byte is rewritten
-//! about once for each step.
+//! Chooses the objects to merge. A merge either makes an object several times as large as its largest part, or is
+//! the last one of its bytes. So a byte is rewritten at most once for each factor of [`GROWTH_MIN`], and once more.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use ursula_common::packs::{Catalogue, PackRef};
 
-/// The number of small neighbours that starts a merge.
+/// The fewest objects of a merge that is not the last one of their bytes.
 const RUN_MIN: usize = 8;
 /// The most objects of one merge.
 const RUN_MAX: usize = 256;
-/// The first step: objects up to this size. The last step has half the size of a large object.
-const STEP_BYTES_MIN: u64 = 64 << 10;
-const STEP: u64 = 8;
+/// Neighbours are of a similar size if together they are this many times as large as the largest.
+const GROWTH_MIN: u64 = 4;
 
 /// Returns neighbours to merge into an object of at most `object_bytes`. Never the newest object, and none with a
 /// nonce in `refused`.
 pub(crate) fn small_run(catalogue: &Catalogue, object_bytes: u64, refused: &BTreeSet<u64>) -> Option<Vec<PackRef>> {
-    let newest = catalogue.newest()?.last;
-    let last_step = object_bytes / 2;
-    let mut step = STEP_BYTES_MIN.min(last_step);
-    loop {
-        let is_small =
-            |object: &PackRef| object.bytes <= step && object.last < newest && !refused.contains(&object.nonce);
-        if let Some(run) = run_of(catalogue, object_bytes, is_small) {
-            return Some(run);
-        }
-        if step == last_step {
-            return None;
-        }
-        step = (step * STEP).min(last_step);
-    }
+    let objects: Vec<PackRef> = catalogue.iter().copied().collect();
+    let run = Planner { objects: &objects, object_bytes, refused }.run()?;
+    Some(objects[run].to_vec())
 }
 
-fn run_of(catalogue: &Catalogue, bytes_max: u64, is_small: impl Fn(&PackRef) -> bool) -> Option<Vec<PackRef>> {
-    let (mut run, mut bytes) = (Vec::new(), 0);
-    for object in catalogue.iter() {
-        let is_small = is_small(object);
-        let is_full = run.len() == RUN_MAX || (is_small && run.len() > 1 && bytes + object.bytes > bytes_max);
-        if is_full || (!is_small && run.len() >= RUN_MIN) {
-            return Some(run);
-        }
-        if is_small && bytes + object.bytes <= bytes_max {
-            bytes += object.bytes;
-            run.push(*object);
-        } else {
-            (run, bytes) = (Vec::new(), 0);
-        }
+struct Planner<'a> {
+    /// In the order of their packs.
+    objects: &'a [PackRef],
+    object_bytes: u64,
+    refused: &'a BTreeSet<u64>,
+}
+
+impl Planner<'_> {
+    fn run(&self) -> Option<Range<usize>> {
+        self.similar_run().or_else(|| self.closed_run())
     }
-    (run.len() >= RUN_MIN).then_some(run)
+
+    /// Neighbours of a similar size: the smallest ones, and as many as possible.
+    fn similar_run(&self) -> Option<Range<usize>> {
+        let mut best: Option<(u64, Reverse<usize>, usize)> = None;
+        for start in 0..self.objects.len().saturating_sub(RUN_MIN) {
+            let (mut bytes, mut largest) = (0, 0);
+            for (count, object) in (1..).zip(&self.objects[start..self.end_of_run(start)]) {
+                (bytes, largest) = (bytes + object.bytes, object.bytes.max(largest));
+                let rank = (largest, Reverse(count), start);
+                if count >= RUN_MIN && bytes >= GROWTH_MIN * largest && best.is_none_or(|best| rank < best) {
+                    best = Some(rank);
+                }
+            }
+        }
+        best.map(|(_, Reverse(count), start)| start..start + count)
+    }
+
+    /// Neighbours of any size that no further object can join. Their merge is large, or lies between large objects.
+    fn closed_run(&self) -> Option<Range<usize>> {
+        let mut start = 0;
+        while start < self.objects.len() {
+            let end = self.end_of_run(start);
+            let bytes: u64 = self.objects[start..=end].iter().map(|object| object.bytes).sum();
+            let is_closed = end - start == RUN_MAX || bytes > self.object_bytes || self.is_large(&self.objects[end]);
+            if is_closed && end - start > 1 {
+                return Some(start..end);
+            }
+            start = end.max(start + 1);
+        }
+        None
+    }
+
+    /// The end of the longest run from `start` on that one merge can take.
+    fn end_of_run(&self, start: usize) -> usize {
+        let limit = (self.objects.len() - 1).min(start + RUN_MAX);
+        let (mut end, mut bytes) = (start, 0);
+        while end < limit {
+            let object = &self.objects[end];
+            bytes += object.bytes;
+            if bytes > self.object_bytes || self.is_large(object) || self.refused.contains(&object.nonce) {
+                break;
+            }
+            end += 1;
+        }
+        end
+    }
+
+    fn is_large(&self, object: &PackRef) -> bool {
+        object.bytes > self.object_bytes / 2
+    }
 }
 
 #[cfg(test)]

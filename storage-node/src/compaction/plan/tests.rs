@@ -1,5 +1,7 @@
 //! Which objects are merged.
 
+mod year;
+
 use std::collections::BTreeSet;
 
 use ursula_common::packs::{Catalogue, PackRef};
@@ -52,4 +54,18 @@ fn limits_the_size_of_the_result() {
 fn an_unreadable_object_does_not_block_others() {
     assert_eq!(plan(&[KIB; 20], &[3]), Some((4, 19)));
     assert_eq!(plan(&[KIB; 12], &[6]), None);
+}
+
+#[test]
+fn does_not_rewrite_an_object_for_much_smaller_neighbours() {
+    for first in [60 * KIB, 12 * MIB, 32 * MIB] {
+        assert_eq!(plan(&[&[first][..], &[KIB; 8]].concat(), &[]), None);
+        assert_eq!(plan(&[&[first][..], &[KIB; 9]].concat(), &[]), Some((2, 9)));
+    }
+}
+
+#[test]
+fn merges_everything_between_large_objects() {
+    assert_eq!(plan(&[40 * MIB, 12 * MIB, KIB, KIB, 40 * MIB], &[]), Some((2, 4)));
+    assert_eq!(plan(&[40 * MIB, 12 * MIB, KIB, KIB, 12 * MIB], &[]), None, "more can follow");
 }
