@@ -200,9 +200,10 @@ pub enum Error {
     /// The disk of the log is nearly full. Reads continue.
     #[error("the disk of a storage node has less than `disk_reserve_bytes` free: enlarge it, or delete streams")]
     DiskFull,
-    /// Ops in the bucket wait for the object store, which is failing.
+    /// The object store is failing, and a read needs its packs, or ops in the bucket wait for it.
     #[error(
-        "the object store is unavailable, and this bucket acknowledges only offloaded data: nothing was applied, try again later"
+        "the object store is unavailable, and the request reads history or its bucket acknowledges only offloaded data: \
+         nothing was applied, try again later"
     )]
     StoreUnavailable,
     /// Not every storage node is known to support the request.

@@ -118,8 +118,8 @@ impl Node {
         let peers = Peers::new(identity.node, identity.incarnation, belongs_to, workers.clone(), metrics.clone());
         let signals = NodeSignals::new(cluster, Fitness::new(platform.clock.clone(), &metrics.registry));
         let network = platform.runtime.network();
-        let object_store =
-            platform.store.map(|store| ObjectStore::new(store, config, signals.belongs_to.subscribe(), network));
+        let store = platform.store.map(|store| metrics.object_store.latencies.measure(store));
+        let object_store = store.map(|store| ObjectStore::new(store, config, signals.belongs_to.subscribe(), network));
         let (stop, log_failed) = (watch::channel(false).0, watch::channel(false).0);
         if let Some(dir) = &dir {
             peers.track_starts(dir.clone(), log_failed.clone());

@@ -3,6 +3,7 @@
 mod metrics;
 mod outage_log;
 mod reach;
+mod timed;
 
 use std::io;
 use std::sync::{Arc, OnceLock};
@@ -217,6 +218,14 @@ impl ObjectStore {
         self.0.outage_log.record(outcome.err().as_ref())
     }
 
+    /// Logs the result of a client's read: one line for an outage.
+    pub(crate) fn log_read(&self, error: Option<&StoreError>) {
+        // The cache answers during an outage, too.
+        if error.is_some() || !self.is_unavailable() {
+            self.0.outage_log.log(error);
+        }
+    }
+
     /// Whether requests fail.
     pub(crate) fn is_failing(&self) -> bool {
         self.0.outage_log.is_failing() || self.is_unavailable()
@@ -263,7 +272,8 @@ async fn claim(store: Arc<RetryingStore>, cluster: ClusterId, has_packs: bool) -
     let found = String::from_utf8_lossy(&found).trim_end().to_owned();
     Err(StoreError::Foreign(format!(
         "the object {name} of the store says {found:?}, so what is there belongs to another cluster than {cluster}, or to \
-         another version: choose another prefix in the setting `store`"
+         another version: choose another prefix in the setting `store`. To get the streams of that cluster back, then run \
+         `ursula restore --from` with this prefix, before any client writes"
     )))
 }
 

@@ -76,12 +76,14 @@ impl<T> GroupRead<'_, T> {
     ///
     /// # Errors
     /// The error of the leader, [`Error::HistoryDamaged`] if no replica has the bytes that the store lost, or
-    /// [`Error::Unavailable`] at the deadline.
+    /// at the deadline [`Error::StoreUnavailable`] if a node reported that, else [`Error::Unavailable`].
     pub(super) async fn answer(&self) -> Result<T, Error> {
-        timeout_at(self.deadline, self.ask()).await.unwrap_or(Err(Error::Unavailable))
+        let mut cause = Error::Unavailable;
+        let answer = timeout_at(self.deadline, self.ask(&mut cause)).await;
+        answer.unwrap_or(Err(cause))
     }
 
-    async fn ask(&self) -> Result<T, Error> {
+    async fn ask(&self, cause: &mut Error) -> Result<T, Error> {
         let mut round = Round::default();
         let mut running = FuturesUnordered::new();
         let mut next_at = Instant::now();
@@ -100,6 +102,12 @@ impl<T> GroupRead<'_, T> {
                         }
                         Err(Error::Unavailable) => {
                             self.metrics.reads_unreachable.increment(1);
+                            round.refused(node);
+                            Instant::now()
+                        }
+                        // Another replica may have the bytes in its log, or the store may return in time.
+                        Err(Error::StoreUnavailable) => {
+                            *cause = Error::StoreUnavailable;
                             round.refused(node);
                             Instant::now()
                         }

@@ -11,7 +11,7 @@ impl Group {
     /// may be the first ones: then the result is the beginning of the fork, before its own records.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] if the log or the store cannot be read, [`Error::HistoryDamaged`].
+    /// [`Error::Unavailable`] if the log cannot be read, [`Error::StoreUnavailable`], [`Error::HistoryDamaged`].
     pub(crate) async fn find_time(
         &self,
         bucket: &BucketName,

@@ -26,7 +26,7 @@ impl Group {
     /// `until`. Empty at the tail. May end earlier, at a record boundary. `ends` chooses the records to list.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] if the log or the store cannot be read, [`Error::HistoryDamaged`].
+    /// [`Error::Unavailable`] if the log cannot be read, [`Error::StoreUnavailable`], [`Error::HistoryDamaged`].
     pub(crate) async fn bytes(
         &self,
         bucket: &BucketName,
@@ -48,7 +48,7 @@ impl Group {
     /// Like [`Group::bytes`], but starts with the record that contains `from`, and returns its start.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] if the log or the store cannot be read, [`Error::HistoryDamaged`].
+    /// [`Error::Unavailable`] if the log cannot be read, [`Error::StoreUnavailable`], [`Error::HistoryDamaged`].
     pub(crate) async fn records(
         &self,
         bucket: &BucketName,
@@ -71,7 +71,7 @@ impl Group {
     /// The start of the record that contains `at`, and its bytes up to `until`.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] if the log or the store cannot be read, [`Error::HistoryDamaged`].
+    /// [`Error::Unavailable`] if the log cannot be read, [`Error::StoreUnavailable`], [`Error::HistoryDamaged`].
     pub(crate) async fn record_at(
         &self,
         bucket: &BucketName,
@@ -104,7 +104,10 @@ impl Group {
             let page = range.map(|range| {
                 TailPage::new(waiter.from, range, &info, || self.state.borrow().leadership_is_confirmed())
             });
-            waiter.answer(page);
+            // Gateways reopen a tail that is unavailable, and end it after other errors.
+            waiter.answer(
+                page.map_err(|error| if error == Error::StoreUnavailable { Error::Unavailable } else { error }),
+            );
         });
     }
 
@@ -206,7 +209,10 @@ impl Group {
             let wanted = wanted(known.clone());
             let (stream, from, until) = (wanted.stream, wanted.from, wanted.until);
             let PackError { error, until: resumes } = match ask(store, wanted).await {
-                Ok(answer) => return Ok(answer),
+                Ok(answer) => {
+                    store.log_read(None);
+                    return Ok(answer);
+                }
                 Err(error) => error,
             };
             // Compaction may have replaced the object since the list of packs was read.
@@ -215,13 +221,12 @@ impl Group {
                 packs = now;
                 continue;
             }
+            if !matches!(error, StoreError::NotFound(_) | StoreError::Damaged { .. }) {
+                store.log_read(Some(&error));
+                return Err(Error::StoreUnavailable);
+            }
             error!(group = %self.id, stream = stream.0, offset = from.0, %error, "cannot read offloaded bytes");
-            return Err(match error {
-                StoreError::NotFound(_) | StoreError::Damaged { .. } => {
-                    Error::HistoryDamaged { from, until: resumes.map_or(until, |resumes| resumes.min(until)) }
-                }
-                _ => Error::Unavailable,
-            });
+            return Err(Error::HistoryDamaged { from, until: resumes.map_or(until, |resumes| resumes.min(until)) });
         }
     }
 }

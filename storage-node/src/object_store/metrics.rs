@@ -7,8 +7,11 @@ use ursula_cold::reader::Reader;
 use ursula_cold::retry::{Health, RetryingStore};
 use ursula_common::metrics::Registry;
 
+use super::timed::Latencies;
+
 /// The series about the store and its cache.
 pub(crate) struct ObjectStoreMetrics {
+    pub(crate) latencies: Latencies,
     pub(crate) packs: Counter,
     pub(crate) pack_bytes: Histogram,
     pub(crate) merged: Counter,
@@ -38,6 +41,7 @@ impl ObjectStoreMetrics {
             registry.counter_of("ursula_node_store_requests_total", help, &[("op", op)])
         };
         ObjectStoreMetrics {
+            latencies: Latencies::new(registry),
             packs: registry.counter("ursula_node_packs_total", "Packs committed"),
             pack_bytes: registry.histogram("ursula_node_pack_bytes", "Size of a pack"),
             merged: registry.counter("ursula_node_store_merged_total", "Objects replaced by compaction"),

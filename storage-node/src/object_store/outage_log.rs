@@ -29,11 +29,17 @@ struct Inner {
 impl OutageLog {
     /// Records the result of a request. Returns whether it succeeded.
     pub(super) fn record(&self, error: Option<&StoreError>) -> bool {
+        self.inner().is_failing = error.is_some();
+        self.log(error);
+        error.is_none()
+    }
+
+    /// Logs the result of a request that nothing repeats, so that it must not leave the store marked as failing.
+    pub(super) fn log(&self, error: Option<&StoreError>) {
         let mut inner = self.inner();
-        inner.is_failing = error.is_some();
         let Some(error) = error else {
             inner.working_since.get_or_insert_with(Instant::now);
-            return true;
+            return;
         };
         inner.working_since = None;
         let kind = discriminant(error);
@@ -41,7 +47,6 @@ impl OutageLog {
             inner.logged.push(kind);
             warn!("{error}; records stay on the disks of the nodes until it works");
         }
-        false
     }
 
     /// Whether the last call failed.

@@ -30,6 +30,7 @@ async fn a_place_belongs_to_its_first_cluster() {
     assert!(matches!(refused, StoreError::Foreign(_)), "{refused:?}");
     let says = refused.to_string();
     assert!(says.contains(&one.to_string()) && says.contains("choose another prefix"), "{says}");
+    assert!(says.contains("`ursula restore --from`"), "{says}");
     assert!(!node(&store).record_result::<()>(Err(refused)), "nothing is stored there");
 }
 

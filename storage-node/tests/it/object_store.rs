@@ -125,6 +125,8 @@ async fn reads_offloaded_bytes_after_they_leave_the_log() {
     eventually("a log without what is in packs", async || files(dir.path(), "log", "log") <= SEGMENTS_MAX).await;
     check(&world, &keys, &contents).await;
     assert!(world.metric("ursula_node_pack_gets_total") > 0.0, "read from packs");
+    assert!(world.metric("ursula_node_store_request_seconds_count") >= world.metric("ursula_node_packs_total"));
+    assert!(world.metric("ursula_node_store_request_seconds_sum") > 0.0);
 
     within(world.node.stop()).await.expect("a stop");
     let mut world = start(config(dir.path())).await;

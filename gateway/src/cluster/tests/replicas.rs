@@ -272,6 +272,16 @@ async fn asks_every_replica_once_for_bytes_that_the_store_lost() {
     assert!(started.elapsed() < Duration::from_millis(100), "{:?}", started.elapsed());
 }
 
+#[tokio::test(start_paused = true)]
+async fn names_the_store_if_no_replica_can_do_without_it() {
+    let nodes = Nodes::new().await;
+    nodes.store_lagging(b"0123456789", b"01234").damage(Error::StoreUnavailable);
+    assert_eq!(nodes.page(at(2)).await.expect("a replica has the bytes").pieces.concat(), b"234");
+    let started = Instant::now();
+    assert_eq!(nodes.page(at(6)).await.expect_err("no page"), Error::StoreUnavailable);
+    assert!(started.elapsed() >= Duration::from_secs(1), "the read waits for the store");
+}
+
 fn closed() -> Arc<Stored> {
     let stored = FakeNode::numbered(9).store("stream", TEXT);
     stored.append(b"end");

@@ -8,7 +8,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use aws_sdk_s3::Client;
 use aws_sdk_s3::config::http::HttpResponse;
-use aws_sdk_s3::error::DisplayErrorContext;
 use aws_sdk_s3::operation::list_objects_v2::ListObjectsV2Output;
 use aws_sdk_s3::operation::put_object::builders::PutObjectFluentBuilder;
 use aws_sdk_s3::primitives::ByteStream;
@@ -130,10 +129,7 @@ impl Store for S3Store {
                 let range = range.clone();
                 async move {
                     let piece = body.try_next().await.map_err(|error| {
-                        StoreError::Unavailable(format!(
-                            "the response was interrupted: {}",
-                            DisplayErrorContext(&error)
-                        ))
+                        StoreError::Unavailable(format!("the response was interrupted: {}", explain::causes(&error)))
                     })?;
                     match piece.map(|piece| (at + piece.len() as u64, piece)) {
                         Some((at, piece)) if at <= range.end => Ok(Some((piece, (body, at)))),

@@ -27,3 +27,12 @@ async fn logs_a_failure_once_although_some_requests_succeed() {
     advance(RECOVERY_TIME).await;
     assert!(!outage_log.log_recovery(), "it has worked all the time");
 }
+
+#[test]
+fn logs_failed_reads_once_without_marking_the_store() {
+    let log = OutageLog::default();
+    let away = StoreError::Unavailable("no answer".to_owned());
+    (0..100).for_each(|_| log.log(Some(&away)));
+    assert_eq!(log.inner().logged.len(), 1);
+    assert!(!log.is_failing());
+}

@@ -1,5 +1,6 @@
-//! The configuration of the SDK: timeouts, credentials and proxies.
+//! The configuration of the SDK: timeouts, credentials, proxies and certificate authorities.
 
+use std::path::Path;
 use std::time::Duration;
 
 use aws_config::retry::RetryConfig;
@@ -9,9 +10,12 @@ use aws_config::{BehaviorVersion, ConfigLoader, Region};
 use aws_sdk_s3::Client;
 use aws_sdk_s3::config::{RequestChecksumCalculation, ResponseChecksumValidation};
 use aws_smithy_http_client::proxy::ProxyConfig;
-use aws_smithy_http_client::tls::Provider;
 use aws_smithy_http_client::tls::rustls_provider::CryptoMode;
+use aws_smithy_http_client::tls::{Provider, TlsContext, TrustStore};
 use aws_smithy_http_client::{Builder as HttpClient, Connector};
+use rustls::RootCertStore;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
 
 use super::{S3Options, S3Store};
 
@@ -25,15 +29,17 @@ impl S3Store {
     /// A sentence about what is wrong with the environment.
     pub async fn new(options: S3Options) -> Result<S3Store, String> {
         let proxy = proxy(|name| std::env::var(name).ok())?;
-        Ok(S3Store::with(options, aws_config::defaults(BehaviorVersion::latest()), proxy).await)
+        let bundle = std::env::var_os("AWS_CA_BUNDLE").filter(|path| !path.is_empty());
+        let tls = bundle.map_or_else(|| Ok(TlsContext::default()), |path| trusting(Path::new(&path)))?;
+        Ok(S3Store::with(options, aws_config::defaults(BehaviorVersion::latest()), proxy, tls).await)
     }
 
-    pub(super) async fn with(options: S3Options, loader: ConfigLoader, proxy: ProxyConfig) -> S3Store {
+    pub(super) async fn with(options: S3Options, loader: ConfigLoader, proxy: ProxyConfig, tls: TlsContext) -> S3Store {
         let http = HttpClient::new().build_with_connector_fn(move |settings, components| {
             let mut connector = Connector::builder().proxy_config(proxy.clone());
             connector.set_connector_settings(settings.cloned());
             connector.set_sleep_impl(components.and_then(|components| components.sleep_impl()));
-            connector.tls_provider(Provider::Rustls(CryptoMode::Ring)).build()
+            connector.tls_provider(Provider::Rustls(CryptoMode::Ring)).tls_context(tls.clone()).build()
         });
         // `retry.rs` has the deadlines and retries, so the SDK has none.
         let mut loader = loader
@@ -73,4 +79,23 @@ pub(super) fn proxy(variable: impl Fn(&str) -> Option<String>) -> Result<ProxyCo
         Some((_, rules)) => proxy.no_proxy(rules),
         None => proxy,
     })
+}
+
+/// Trusts only the authorities in a PEM file, as the AWS tools do.
+///
+/// # Errors
+/// If the file cannot be read, or has no certificate or an invalid one.
+pub(super) fn trusting(bundle: &Path) -> Result<TlsContext, String> {
+    let invalid = |why: &dyn std::fmt::Display| format!("AWS_CA_BUNDLE is {}: {why}", bundle.display());
+    let pem = std::fs::read(bundle).map_err(|error| invalid(&error))?;
+    // The SDK panics at an invalid certificate.
+    let mut authorities = RootCertStore::empty();
+    for certificate in CertificateDer::pem_slice_iter(&pem) {
+        authorities.add(certificate.map_err(|error| invalid(&error))?).map_err(|error| invalid(&error))?;
+    }
+    if authorities.is_empty() {
+        return Err(invalid(&"the file has no certificate in PEM format"));
+    }
+    let trusted = TrustStore::empty().with_pem_certificate(pem);
+    TlsContext::builder().with_trust_store(trusted).build().map_err(|error| invalid(&error))
 }

@@ -1,6 +1,6 @@
 //! Maps errors of S3 to errors and messages of this crate.
 
-use aws_sdk_s3::error::{DisplayErrorContext, ProvideErrorMetadata, SdkError};
+use aws_sdk_s3::error::{ProvideErrorMetadata, SdkError};
 
 use super::{S3Store, status_of};
 use crate::store::{Name, StoreError};
@@ -103,7 +103,7 @@ impl S3Store {
         let status = response.map(status_of);
         let code = error.code().unwrap_or_default().to_owned();
         let text = match (&code[..], error.message(), status) {
-            ("", _, None) => DisplayErrorContext(error).to_string(),
+            ("", _, None) => causes(error),
             (code, message, status) => {
                 let status = status.map_or(String::new(), |status| format!("status {status}"));
                 [status.as_str(), code, message.unwrap_or_default()].join(" ").trim().to_owned()
@@ -113,5 +113,19 @@ impl S3Store {
         let asked = self.client.config().region().map(|region| region.as_ref());
         let region = region.filter(|region| Some(*region) != asked).map(str::to_owned);
         Said { status, code, text, region }
+    }
+}
+
+/// An error and its causes as one sentence.
+pub(super) fn causes(error: &(dyn std::error::Error + 'static)) -> String {
+    let mut causes: Vec<String> =
+        std::iter::successors(Some(error), |error| error.source()).map(ToString::to_string).collect();
+    causes.dedup();
+    let text = causes.join(": ");
+    match text.contains("UnknownIssuer") {
+        true => {
+            "its certificate is from an unknown authority: set AWS_CA_BUNDLE to a PEM file with that authority".into()
+        }
+        false => text,
     }
 }

@@ -1,4 +1,4 @@
-//! Proxies and credentials from the environment and the files of the AWS tools.
+//! Proxies, authorities and credentials from the environment and the files of the AWS tools.
 
 #![expect(deprecated, reason = "the new names of files in memory are in a crate that is needed for nothing else")]
 
@@ -6,12 +6,13 @@ use aws_config::BehaviorVersion;
 use aws_config::profile::ProfileFileCredentialsProvider;
 use aws_config::profile::profile_file::{ProfileFileKind, ProfileFiles};
 use aws_smithy_http_client::proxy::ProxyConfig;
+use aws_smithy_http_client::tls::TlsContext;
 use bytes::Bytes;
-use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 use ursula_test_s3::S3;
 
-use super::super::connect::proxy;
+use super::super::connect::{proxy, trusting};
 use super::{S3Store, options};
 use crate::store::tests::name;
 use crate::store::{Put, Store};
@@ -37,7 +38,9 @@ async fn only_https_uses_the_proxy() {
     let credentials = aws_sdk_s3::config::Credentials::new("key", "secret", None, None, "test");
     let ask = async |proxy: ProxyConfig| {
         let options = options(&format!("https://{free}"), "bucket", "eu-central-1");
-        let store = S3Store::with(options, loader().credentials_provider(credentials.clone()), proxy).await;
+        let store =
+            S3Store::with(options, loader().credentials_provider(credentials.clone()), proxy, TlsContext::default())
+                .await;
         let object = name("object");
         store.size(&object).await.expect_err("no server listens")
     };
@@ -63,7 +66,7 @@ async fn with_profile(endpoint: &str, profile: &str) -> S3Store {
     let files = ProfileFiles::builder().with_contents(ProfileFileKind::Config, profile).build();
     let profile = ProfileFileCredentialsProvider::builder().profile_files(files).profile_name("test").build();
     let options = options(endpoint, S3::BUCKET, "eu-central-1");
-    S3Store::with(options, loader().credentials_provider(profile), ProxyConfig::disabled()).await
+    S3Store::with(options, loader().credentials_provider(profile), ProxyConfig::disabled(), TlsContext::default()).await
 }
 
 #[tokio::test]
@@ -80,4 +83,52 @@ async fn credentials_come_from_a_program() {
         let refused = store.size(&name("object")).await.expect_err("it is not supported").to_string();
         assert!(refused.contains("aws configure export-credentials"), "{refused}");
     }
+}
+
+/// Serves an object of 7 bytes over TLS. Returns the endpoint, and the certificate as PEM.
+async fn private_server() -> (String, String) {
+    let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a certificate");
+    let key = rustls::pki_types::PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
+    let config = rustls::ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+    let config = config.with_safe_default_protocol_versions().expect("versions").with_no_client_auth();
+    let config = config.with_single_cert(vec![made.cert.der().clone()], key.into()).expect("a key");
+    let acceptor = tokio_rustls::TlsAcceptor::from(std::sync::Arc::new(config));
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let endpoint = format!("https://{}", listener.local_addr().expect("an address"));
+    tokio::spawn(async move {
+        while let Ok((socket, _)) = listener.accept().await {
+            let Ok(socket) = acceptor.accept(socket).await else { continue };
+            let mut lines = BufReader::new(socket).lines();
+            while lines.next_line().await.expect("a request").is_some_and(|line| !line.is_empty()) {}
+            let socket = lines.get_mut();
+            socket.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 7\r\n\r\n").await.expect("a response");
+            socket.shutdown().await.expect("an end");
+        }
+    });
+    (endpoint, made.cert.pem())
+}
+
+#[tokio::test]
+async fn trusts_the_authorities_of_a_bundle() {
+    let ((endpoint, own), (_, other)) = (private_server().await, private_server().await);
+    let dir = tempfile::TempDir::new().expect("a directory");
+    let path = dir.path().join("bundle.pem");
+    let bundle = |pem: &str| {
+        std::fs::write(&path, pem).expect("a file");
+        trusting(&path)
+    };
+    let size = async |tls: TlsContext| {
+        let credentials = aws_sdk_s3::config::Credentials::new("key", "secret", None, None, "test");
+        let (options, loader) =
+            (options(&endpoint, "bucket", "eu-central-1"), loader().credentials_provider(credentials));
+        S3Store::with(options, loader, ProxyConfig::disabled(), tls).await.size(&name("object")).await
+    };
+    assert_eq!(size(bundle(&format!("{other}{own}")).expect("a bundle")).await.expect("it is trusted"), 7);
+    let refused = size(TlsContext::default()).await.expect_err("it is not trusted").to_string();
+    assert!(refused.contains("set AWS_CA_BUNDLE") && !refused.contains('{'), "{refused}");
+
+    for invalid in ["", "text", "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"] {
+        assert!(bundle(invalid).expect_err("no bundle").starts_with("AWS_CA_BUNDLE is "));
+    }
+    assert!(trusting(&dir.path().join("missing")).expect_err("no file").contains("missing"));
 }
