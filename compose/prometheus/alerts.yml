@@ -174,6 +174,13 @@ groups:
         annotations:
           summary: "{{ $value | humanize1024 }}B at {{ $labels.instance }} are not offloaded yet, and the lag grows"
           runbook_url: docs/runbook.md#historylags
+      - alert: BackupDamaged
+        expr: sum by (job, instance) (ursula_node_store_damaged_objects) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} cannot repair {{ $value }} missing or damaged objects in the object store"
+          runbook_url: docs/runbook.md#backupdamaged
       - alert: HistoryDamaged
         expr: increase(ursula_node_pack_damaged_total[1h]) > 0
         labels: { severity: critical }

@@ -314,6 +314,21 @@ tests:
               summary: o needs 1m 10s to sync its log
               runbook_url: docs/runbook.md#logslow
 
+  - name: BackupDamaged only if no repair follows
+    interval: 5s
+    input_series:
+      - { series: 'ursula_node_store_damaged_objects{job="storage-nodes", instance="n", core="0"}', values: "2x60" }
+      - { series: 'ursula_node_store_damaged_objects{job="storage-nodes", instance="m", core="0"}', values: "1x6 0x54" }
+    alert_rule_test:
+      - { alertname: BackupDamaged, eval_time: 1m }
+      - alertname: BackupDamaged
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: storage-nodes, instance: n }
+            exp_annotations:
+              summary: n cannot repair 2 missing or damaged objects in the object store
+              runbook_url: docs/runbook.md#backupdamaged
+
   - name: StoreFailing, HistoryLags only while the lag grows, HistoryDamaged
     interval: 5s
     input_series:

@@ -282,6 +282,7 @@ fn group_status(status: ReplicaStatus, task: Option<Task>) -> v1::GroupStatus {
         task,
         stuck,
         unpacked_bytes: status.unpacked_bytes,
+        damaged_objects: status.damaged_objects,
         lost: !status.is_led,
         catching_up: status.catching_up,
         writes_stopped: status.writes_stopped,

@@ -3,6 +3,7 @@
 //! The objects and the result are in memory meanwhile: twice the size of an object, once for each node.
 
 mod plan;
+pub(crate) mod rebuild;
 
 use std::collections::BTreeMap;
 
@@ -105,7 +106,8 @@ impl Merge<'_> {
         let head = Head {
             cluster: self.cluster,
             id: self.id,
-            made: last.made,
+            // A rebuilt object is younger than its successors.
+            made: heads.iter().map(|head| head.made).fold(last.made, Ord::max),
             as_of: last.as_of,
             prev: first.prev,
             merged: Some(last.merged.unwrap_or(own)),

@@ -137,6 +137,8 @@ cluster_settings! {
         gc_grace_ms | store_grace_ms: u64, default "3600000; with the store `local` 60000", flag "MILLISECONDS";
         /// Interval of the garbage collection of orphaned and superseded objects.
         gc_interval_ms | store_clean_ms: u64 = 86_400_000, flag "MILLISECONDS";
+        /// The scrub reads and verifies every object once in this time, with at most 4 MiB/s for each node; 0 turns it off.
+        scrub_interval_ms: u64 = 2_592_000_000, flag "MILLISECONDS";
     }
 }
 

@@ -188,7 +188,8 @@ impl Hosting for Engine {
         let status = async |group: Rc<Group>| {
             let unpacked_bytes = group.state.borrow().streams().offload_lag().map(|packing| packing.bytes);
             let writes_stopped = group.state.borrow().streams().are_writes_stopped();
-            ReplicaStatus { unpacked_bytes, writes_stopped, ..group.replica.report(group.id).await }
+            let damaged_objects = group.pack_health.report();
+            ReplicaStatus { unpacked_bytes, writes_stopped, damaged_objects, ..group.replica.report(group.id).await }
         };
         self.directory.on(group, status).await.ok()?
     }

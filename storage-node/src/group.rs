@@ -9,6 +9,7 @@ pub(crate) mod follow;
 mod held_replies;
 mod new_rules;
 pub(crate) mod offloader;
+mod pack_health;
 mod quota;
 pub(crate) mod state;
 pub(crate) mod store_check;
@@ -31,6 +32,7 @@ use crate::object_store::ObjectStore;
 use crate::proposal::{Proposal, ReplyTo};
 use crate::raft::Replica;
 use held_replies::{HeldReply, Subject};
+use pack_health::PackHealth;
 use quota::AllotmentQueue;
 use state::GroupState;
 
@@ -51,6 +53,7 @@ pub(crate) struct Group {
     pub(crate) id: GroupId,
     pub(crate) state: Rc<RefCell<GroupState>>,
     pub(crate) replica: Replica<GroupState>,
+    pub(crate) pack_health: PackHealth,
     queue: RefCell<Queue>,
     queued: Notify,
     closed: Cell<bool>,
@@ -103,6 +106,7 @@ impl Group {
             id,
             state,
             replica,
+            pack_health: PackHealth::default(),
             queue: RefCell::default(),
             queued: Notify::new(),
             closed: Cell::new(false),

@@ -82,6 +82,7 @@ pub(crate) struct CoreGauges {
     pub(crate) unpacked_streams: Gauge,
     pub(crate) store_objects: Gauge,
     pub(crate) store_bytes: Gauge,
+    pub(crate) store_damaged: Gauge,
     pub(crate) store_replaced: Gauge,
 }
 
@@ -137,6 +138,10 @@ impl Metrics {
                 ),
                 store_objects: gauge("ursula_node_store_objects", "Objects in use in the store, of groups led here"),
                 store_bytes: gauge("ursula_node_store_bytes", "Size of the objects in use, of groups led here"),
+                store_damaged: gauge(
+                    "ursula_node_store_damaged_objects",
+                    "Missing or damaged objects that are not repaired, of groups led here",
+                ),
                 store_replaced: gauge(
                     "ursula_node_store_replaced",
                     "Replaced objects that wait for deletion, of groups led here; limit 262144 per group",

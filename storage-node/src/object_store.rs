@@ -6,11 +6,12 @@ mod reach;
 mod timed;
 
 use std::io;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore, SemaphorePermit, watch};
+use tokio::time::Instant;
 use ursula_cold::pack::PackId;
 use ursula_cold::reader::{Found, ReadError, Reader, ReaderOptions, Wanted};
 use ursula_cold::retry::{Health, RetryOptions, RetryingStore};
@@ -26,6 +27,8 @@ use outage_log::OutageLog;
 const AHEAD_BYTES: usize = 16 << 20;
 /// The unit of upload memory.
 const PERMIT_BYTES: usize = 1 << 10;
+/// The most that the scrubs of all groups of a node read.
+const SCRUB_BYTES_PER_SECOND: f64 = (4 << 20) as f64;
 /// The object that names the owner of the store.
 const OWNER: &str = "cluster";
 /// The size of that object in this version.
@@ -50,6 +53,8 @@ struct Inner {
     compaction: CompactionOptions,
     /// Held by the group that compacts: one at a time, because objects are large.
     compacting: Semaphore,
+    /// When the scrub may read the next object.
+    next_scrub: Mutex<Option<Instant>>,
     log_bytes: u64,
     /// Set once the store is known to belong to this cluster.
     claimed: OnceCell<()>,
@@ -72,6 +77,8 @@ pub(crate) struct CompactionOptions {
     pub(crate) object_bytes: u64,
     /// The grace period of replaced objects.
     pub(crate) grace: Duration,
+    /// The time in which the scrub reads every object; `None` without a scrub.
+    pub(crate) scrub: Option<Duration>,
     /// The interval of garbage collection.
     pub(crate) interval: Duration,
 }
@@ -98,10 +105,12 @@ impl ObjectStore {
             },
             compaction: CompactionOptions {
                 object_bytes: config.store_object_bytes,
+                scrub: (config.scrub_interval_ms > 0).then(|| Duration::from_millis(config.scrub_interval_ms)),
                 grace: Duration::from_millis(config.gc_grace_ms()),
                 interval: Duration::from_millis(config.gc_interval_ms),
             },
             compacting: Semaphore::new(1),
+            next_scrub: Mutex::new(None),
             log_bytes: config.log_retain_bytes(),
             claimed: OnceCell::new(),
             outage_log: OutageLog::default(),
@@ -124,6 +133,16 @@ impl ObjectStore {
     /// Waits until no other group of the node compacts.
     pub(crate) async fn compaction_permit(&self) -> SemaphorePermit<'_> {
         self.0.compacting.acquire().await.expect("invariant: the semaphore is never closed")
+    }
+
+    /// Whether the scrub may read an object of this size now. If so, it counts for the rate limit of the node.
+    pub(crate) fn admit_scrub(&self, bytes: u64) -> bool {
+        let (mut next, now) = (self.0.next_scrub.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
+        let is_due = next.is_none_or(|next| next <= now);
+        if is_due {
+            *next = Some(now + Duration::from_secs_f64(bytes as f64 / SCRUB_BYTES_PER_SECOND));
+        }
+        is_due
     }
 
     /// Runs requests to the store outside of the calling core.

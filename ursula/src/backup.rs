@@ -174,6 +174,7 @@ async fn verify(from: &Source, output: &Output) -> Result<ExitCode, Failure> {
     let value = json!({
         "cluster": found.backup.cluster.to_string(),
         "whole": damages.is_empty() && lost.is_empty(),
+        "lost_is_complete": found.backup.damages.is_empty(),
         "groups": groups_json(&found.backup),
         "damages": damages.iter().map(damage_json).collect::<Vec<_>>(),
         "lost": lost.iter().map(lost_json).collect::<Vec<_>>(),
@@ -181,15 +182,26 @@ async fn verify(from: &Source, output: &Output) -> Result<ExitCode, Failure> {
     let whole = damages.is_empty() && lost.is_empty();
     text += &match whole {
         true => "no damage".to_owned(),
-        false => format!(
-            "{} ranges are damaged or missing, which affects {} streams; `ursula restore --without-damaged` restores the \
-             others",
-            damages.len(),
-            lost.len()
-        ),
+        false => damage_summary(damages.len(), lost.len(), found.backup.damages.is_empty()),
     };
     output.result(&text, &value);
     Ok(if whole { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// The last line about a damaged backup. Without the metadata of an object, not all affected streams are known.
+fn damage_summary(ranges: usize, streams: usize, has_all_metadata: bool) -> String {
+    let known = match streams {
+        0 => String::new(),
+        _ => format!("at least {streams} streams have lost data, and "),
+    };
+    let effect = match has_all_metadata {
+        true => format!(", which affects {streams} streams"),
+        false => format!(
+            ": {known}streams that were created, changed or deleted only in these packs cannot be named; they are missing \
+             or in an earlier state"
+        ),
+    };
+    format!("{ranges} ranges are damaged or missing{effect}; `ursula restore --without-damaged` restores the others")
 }
 
 /// The streams that have lost data.
@@ -298,3 +310,6 @@ fn text_of(time: Millis) -> String {
         clock.millisecond()
     )
 }
+
+#[cfg(test)]
+mod tests;

@@ -200,7 +200,8 @@ impl Chain {
             let best = fitting.min_by_key(|(before, _)| {
                 let Object { head, bytes, .. } = before.object;
                 let (of_merged, of_replaced) = match merged {
-                    true => (Some((head.id.first, bytes)), None),
+                    // A rebuilt object is made later than the damaged one that it replaces.
+                    true => (Some((head.id.first, Reverse(head.made), bytes)), None),
                     false => (None, Some(Reverse((head.id.first, bytes)))),
                 };
                 (before.missing, of_merged, of_replaced, head.id)

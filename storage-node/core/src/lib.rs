@@ -37,6 +37,7 @@ pub use cluster::change_cluster;
 pub use codec::CodecError;
 pub use command::{Answer, Command, Destination, Effect, Message, Origin, StreamEvent};
 pub use offload::{OffloadLag, OffloadProgress, OffloadTarget, PackPlan, PlannedStream, Replaced, merge_metadata};
+pub use offload::{OffloadedStream, PackInventory};
 pub use pack_metadata::{PackMetadata, StreamMetadata, encode_stream_metadata};
 pub use query::{ChangedStreams, Stats, StreamRange};
 pub use quota::share::MissingAllotment;

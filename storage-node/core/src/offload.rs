@@ -5,6 +5,7 @@
 mod compaction;
 mod plan;
 mod progress;
+mod rebuild;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -20,6 +21,7 @@ pub(crate) use compaction::{REPLACED_MAX, REPLACED_MORE_MAX, confirm_deleted, me
 pub use compaction::{Replaced, merge_metadata};
 pub use plan::{PackPlan, PlannedStream};
 pub use progress::{OffloadProgress, OffloadTarget};
+pub use rebuild::{OffloadedStream, PackInventory};
 
 /// The packs of a group, and the queue of what they do not have.
 #[derive(Debug, Clone, Default)]

@@ -106,6 +106,7 @@ impl Core {
         let catalogues: Vec<_> =
             led.clone().filter_map(|hosted| hosted.group.state.borrow().streams().catalogue().cloned()).collect();
         gauges.store_objects.set(catalogues.iter().map(|packs| packs.iter().len()).sum::<usize>() as f64);
+        gauges.store_damaged.set(sum(|group| group.pack_health.damaged_len()));
         gauges.store_bytes.set(catalogues.iter().map(|packs| packs.bytes()).sum::<u64>() as f64);
         gauges
             .store_replaced

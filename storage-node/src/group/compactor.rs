@@ -6,6 +6,9 @@
 //! two listings with `gc_grace_ms` between them contain it, and if it covers packs before the newest: then no leader
 //! can commit it any more.
 
+mod check;
+mod repair;
+
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -18,7 +21,7 @@ use tracing::{error, warn};
 use ursula_cold::pack::{self, PackId, Packed};
 use ursula_cold::retry::RetryingStore;
 use ursula_cold::store::{Store, StoreError};
-use ursula_common::packs::PackRef;
+use ursula_common::packs::{Catalogue, PackRef};
 use ursula_common::verb::{MergePacks, Op};
 use ursula_common::{ClusterId, Offset};
 
@@ -26,6 +29,7 @@ use super::Group;
 use crate::compaction::{Kept, Merge, MergeError, small_run};
 use crate::object_store::ObjectStore;
 use crate::runtime;
+use check::Checks;
 
 /// Interval between checks for work.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
@@ -61,6 +65,7 @@ pub(crate) struct Compactor {
     is_kept_told: Cell<bool>,
     /// Whether a warning about archived objects was logged in this round.
     is_archived_told: bool,
+    checks: Checks,
 }
 
 /// Result of deleting an object.
@@ -87,6 +92,7 @@ impl Compactor {
             orphans: BTreeMap::new(),
             is_kept_told: Cell::new(false),
             is_archived_told: false,
+            checks: Checks::default(),
         }
     }
 
@@ -104,6 +110,7 @@ impl Compactor {
                     // Observations are valid only while leadership is uninterrupted.
                     self.orphans.clear();
                     self.left.clear();
+                    self.end_checks();
                     LOOK_INTERVAL
                 }
             };
@@ -116,10 +123,15 @@ impl Compactor {
         if !self.object_store.is_claimed(cluster, true).await {
             return Err(Failed);
         }
+        self.check(cluster).await?;
         self.remove_replaced(newest).await?;
         self.merge_small(cluster, newest).await?;
         self.look_around(newest).await?;
         self.renew(cluster).await
+    }
+
+    fn catalogue(&self) -> Arc<Catalogue> {
+        self.group.state.borrow().streams().catalogue().cloned().unwrap_or_default()
     }
 
     /// Number of the newest pack; `None` if there is none.
@@ -223,7 +235,8 @@ impl Compactor {
                 return Ok(());
             }
             Err(MergeError::Object { nonce, reason }) => {
-                error!(group = %self.group.id, "{reason}; the object stays unchanged: `ursula backup verify` lists what is lost");
+                error!(group = %self.group.id, "{reason}; the object is not merged");
+                run.iter().filter(|object| object.nonce == nonce).for_each(|object| self.suspect(object));
                 self.refused.insert(nonce);
                 return Ok(());
             }
@@ -236,12 +249,14 @@ impl Compactor {
         let PackId { first, last, nonce, .. } = id;
         let object = PackRef { first, last, nonce, bytes, hash };
         let count = run.len() as u64;
-        let merge = MergePacks { replaced: run, object };
+        let merge = MergePacks { replaced: run.clone(), object };
         if !self.group.propose_own(op(Box::new(merge))).await {
             // No state refers to the new object: it is an orphan.
             return Err(Failed);
         }
         self.group.metrics.object_store.merged.increment(count);
+        // An operator may have put a damaged object back.
+        self.forget_damage(&run).await;
         Ok(())
     }
 
@@ -270,7 +285,12 @@ impl Compactor {
         if now < due || !self.left.is_empty() {
             return Ok(());
         }
-        self.remove_orphans(newest).await?;
+        let group = self.group.id;
+        let listed =
+            self.object_store.ask(|store| async move { pack::list(&*store, &PackId::folder(group)).await }).await;
+        let listed = listed.map_err(|error| self.failed(error))?;
+        self.compare_listing(&listed).await?;
+        self.remove_orphans(listed, newest).await?;
         self.refused.clear();
         self.is_archived_told = false;
         if self.orphans.is_empty() {
@@ -288,11 +308,8 @@ impl Compactor {
         Ok(())
     }
 
-    async fn remove_orphans(&mut self, newest: u64) -> Result<(), Failed> {
+    async fn remove_orphans(&mut self, listed: Vec<(PackId, u64)>, newest: u64) -> Result<(), Failed> {
         let group = self.group.id;
-        let listed =
-            self.object_store.ask(|store| async move { pack::list(&*store, &PackId::folder(group)).await }).await;
-        let listed = listed.map_err(|error| self.failed(error))?;
         // A confirmed leader knows all objects that count. No merge is in flight, because this task would run it.
         if !self.group.state.borrow().leadership_is_confirmed() {
             return Err(Failed);
@@ -346,7 +363,8 @@ impl Compactor {
                         self.merge(cluster, vec![object]).await?;
                     }
                 }
-                Ok(_) | Err(StoreError::NotFound(_) | StoreError::Damaged { .. } | StoreError::Archived(_)) => {}
+                Ok(_) | Err(StoreError::Archived(_)) => {}
+                Err(StoreError::NotFound(_) | StoreError::Damaged { .. }) => self.suspect(&object),
                 Err(error) => return Err(self.failed(error)),
             }
         }
@@ -354,7 +372,6 @@ impl Compactor {
     }
 
     fn counts(&self, object: &PackRef) -> bool {
-        let packs = self.group.state.borrow().streams().catalogue().cloned();
-        packs.is_some_and(|packs| packs.find(object.last) == Some(object))
+        self.catalogue().find(object.last) == Some(object)
     }
 }

@@ -104,7 +104,7 @@ impl Offloader {
         let sizes = self.object_store.pack_sizes();
         match self.group.state.borrow().streams().offload_lag() {
             None => true,
-            Some(_) if self.group.held_len() > 0 => true,
+            Some(_) if self.group.held_len() > 0 || self.group.pack_health.wants_pack.get() => true,
             Some(packing) => packing.bytes >= sizes.bytes || packing.due && last.elapsed() >= sizes.interval,
         }
     }
@@ -135,7 +135,9 @@ impl Offloader {
         let Some(term) = self.group.replica.led_term() else { return false };
         self.group.offload_term.set(Some(term));
         self.group.refuse_held(Some(term));
+        let is_wanted = self.group.pack_health.wants_pack.take();
         let plan = self.group.state.borrow().streams().plan_pack(bytes, streams as usize);
+        let plan = plan.or_else(|| is_wanted.then(|| self.group.state.borrow().streams().plan_empty_pack())?);
         let Some(plan) = plan else {
             self.group.release_all_held();
             return true;

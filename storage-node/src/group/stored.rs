@@ -226,6 +226,7 @@ impl Group {
                 return Err(Error::StoreUnavailable);
             }
             error!(group = %self.id, stream = stream.0, offset = from.0, %error, "cannot read offloaded bytes");
+            self.pack_health.suspect(&error);
             return Err(Error::HistoryDamaged { from, until: resumes.map_or(until, |resumes| resumes.min(until)) });
         }
     }

@@ -17,6 +17,8 @@ pub(crate) struct ObjectStoreMetrics {
     pub(crate) merged: Counter,
     pub(crate) deleted: Counter,
     pub(crate) orphans: Counter,
+    pub(crate) repaired: Counter,
+    pub(crate) scrubbed_bytes: Counter,
     pack_memory_bytes: Gauge,
     gets: Counter,
     got_bytes: Counter,
@@ -47,6 +49,10 @@ impl ObjectStoreMetrics {
             merged: registry.counter("ursula_node_store_merged_total", "Objects replaced by compaction"),
             deleted: registry.counter("ursula_node_store_deleted_total", "Replaced objects deleted from the store"),
             orphans: registry.counter("ursula_node_store_orphans_total", "Orphaned objects deleted from the store"),
+            repaired: registry
+                .counter("ursula_node_store_repaired_total", "Missing or damaged objects that were stored again"),
+            scrubbed_bytes: registry
+                .counter("ursula_node_store_scrubbed_bytes_total", "Bytes of objects that the scrub verified"),
             pack_memory_bytes: registry.gauge(
                 "ursula_node_pack_memory_bytes",
                 "Memory reserved for packs on their way to the store; limit offload_memory_bytes",

@@ -56,3 +56,13 @@ async fn retries_a_claim_without_a_response() {
     assert!(store.is_calm());
     node.claim(ClusterId(1), false).await.expect("known");
 }
+
+#[tokio::test(start_paused = true)]
+async fn limits_the_rate_of_the_scrub() {
+    let node = node(&Arc::default());
+    assert!(node.admit_scrub(64 << 20));
+    tokio::time::advance(std::time::Duration::from_secs(15)).await;
+    assert!(!node.admit_scrub(1));
+    tokio::time::advance(std::time::Duration::from_secs(1)).await;
+    assert!(node.admit_scrub(1));
+}

@@ -20,6 +20,8 @@ pub(crate) enum Mood {
     Slow,
     /// Every request fails at once.
     Away,
+    /// Listings are stale: they show no object.
+    Stale,
 }
 
 /// A store in memory with a switchable [`Mood`].
@@ -78,6 +80,9 @@ impl Store for Gate {
     }
 
     fn list<'a>(&'a self, folder: &'a Name, after: Option<&'a Name>) -> Answer<'a, Vec<Listed>> {
+        if *self.mood.borrow() == Mood::Stale {
+            return Box::pin(async { Ok(Vec::new()) });
+        }
         self.ask(self.inner.list(folder, after))
     }
 }

@@ -13,6 +13,7 @@ mod object_store;
 mod offloaded;
 mod pages;
 mod refusals;
+mod repair;
 mod sessions;
 mod snapshots;
 mod tails;

@@ -9,6 +9,8 @@ use tempfile::TempDir;
 use ursula_cold::store::DirectoryStore;
 use ursula_common::clock::SystemClock;
 use ursula_common::{Error, Offset, StreamKey};
+use ursula_proto::admin::v1::DescribeRequest;
+use ursula_proto::admin_client;
 use ursula_storage_node::{Formation, Node, NodeConfig, Platform};
 use ursula_wal::FaultIo;
 
@@ -145,6 +147,22 @@ async fn reads_offloaded_bytes_after_they_leave_the_log() {
     let lost = world.read(&damaged, Range::from(from.0)).await.map(drop);
     assert_eq!(lost, Err(Error::HistoryDamaged { from, until }));
     assert!(world.content(&damaged, until.0).await == block, "what comes after it");
+    check(&world, &keys, &contents).await;
+
+    // The log cannot repair the object. The report outlasts the leader, and ends when nothing needs the lost bytes.
+    let is_reported = async |world: &World| {
+        let status = admin_client(world.node.channel()).describe(DescribeRequest {}).await.expect("a status");
+        let mut reports = status.into_inner().hosted.into_iter().flat_map(|group| group.damaged_objects);
+        reports.any(|report| report.contains(&format!("cannot be stored again: bytes of stream {damaged}")))
+    };
+    eventually("a report", async || is_reported(&world).await).await;
+    within(world.node.stop()).await.expect("a stop");
+    let mut world = start(config(dir.path())).await;
+    eventually("a report without a read", async || is_reported(&world).await).await;
+    eventually("a metric", async || world.metric("ursula_node_store_damaged_objects") == 1.0).await;
+    world.delete(&damaged).await;
+    eventually("a repair", async || world.metric("ursula_node_store_repaired_total") == 1.0).await;
+    assert!(!is_reported(&world).await);
     check(&world, &keys, &contents).await;
 }
 

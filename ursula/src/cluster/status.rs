@@ -188,6 +188,9 @@ fn reports(view: &View) -> Vec<String> {
         }
         let certificate = |warning| format!("the `cluster_certificate` of node {node} {warning}");
         reports.extend(status.certificate_warning.as_ref().map(certificate));
+        for hosted in &status.hosted {
+            reports.extend(hosted.damaged_objects.iter().map(|what| format!("group {}: {what}", hosted.group)));
+        }
         let damaged = |refused: &RefusedGroup| format!("node {node} is damaged: {}", refused.reason);
         reports.extend(status.refused.iter().map(damaged));
         reports.extend(catching_up::report(view, *node));
@@ -238,6 +241,7 @@ pub(crate) fn value(view: &View) -> Value {
             "stopped_by_zone": findings.review.stopped_by.get(id).map(Zone::as_str),
             "behind": replication_lag(view, *id),
             "unpacked_bytes": offload_lag(view, *id),
+            "damaged_objects": leader.map(|(_, status)| status.damaged_objects.clone()),
             "in_place": view.in_place(*id).is_ok(),
             "under_way": view.in_place(*id).err(),
             "stuck": leader.is_some_and(|(_, status)| status.stuck),

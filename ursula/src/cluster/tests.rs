@@ -236,6 +236,16 @@ node 1 cannot use the object store: its log has the reason
 }
 
 #[test]
+fn a_damaged_object_is_a_problem() {
+    let mut view = view(3, 2);
+    assert!(status::problems(&view).is_empty());
+    let Some(Ok(first)) = view.nodes.get_mut(&NodeId(1)) else { panic!("no status") };
+    first.hosted[1].damaged_objects = vec!["object x is not there".to_owned()];
+    assert_eq!(status::problems(&view), ["group 1: object x is not there"]);
+    assert_eq!(status::value(&view)["groups"][1]["damaged_objects"][0], "object x is not there");
+}
+
+#[test]
 fn exit_codes() {
     use failure::End;
     let ends = [End::Unread, End::Refused, End::Late, End::Unknown, End::Interrupted];

@@ -189,3 +189,13 @@ fn a_chain_up_to_a_time_prefers_replaced_objects() {
     found.remove(0);
     assert_eq!(until(&found, 25), (vec![], vec![9, 4]), "the replaced ones are incomplete");
 }
+
+#[test]
+fn prefers_a_rebuilt_object_to_the_one_that_it_replaces() {
+    let mut found = chain(3);
+    let mut rebuilt = merged(&found, 2, 2, 77);
+    rebuilt.bytes += 100;
+    rebuilt.head.as_mut().expect("a head").made.0 += 100;
+    found.push(rebuilt);
+    assert_eq!(history(&found), (vec![(1, 1, 1), (2, 2, 77), (3, 3, 3)], vec![]));
+}

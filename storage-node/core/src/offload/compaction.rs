@@ -111,7 +111,7 @@ impl State {
     }
 }
 
-fn packed_floor(stream: &Stream) -> Offset {
+pub(super) fn packed_floor(stream: &Stream) -> Offset {
     stream.retained().map_or(Offset::ZERO, |retained| retained.packed_floor)
 }
 

@@ -67,6 +67,20 @@ impl PackPlan {
     }
 }
 
+impl Packs {
+    /// The plan of the next pack, without any content yet.
+    pub(super) fn empty_plan(&self) -> PackPlan {
+        PackPlan {
+            pack: self.catalogue.next(),
+            prev: self.catalogue.newest().copied(),
+            as_of: self.changes,
+            streams: Vec::new(),
+            removed: Vec::new(),
+            metadata: Vec::new(),
+        }
+    }
+}
+
 impl State {
     /// Plans the next pack: about `bytes_max` bytes, exceeded by no more than the largest append, of at most
     /// `streams_max` streams. Metadata does not count: otherwise many streams would need more packs than few
@@ -82,14 +96,7 @@ impl State {
             return None;
         }
         let packs = self.packs.as_ref().filter(|packs| !packs.queue.is_empty() || packs.group_changed > 0)?;
-        let mut plan = PackPlan {
-            pack: packs.catalogue.next(),
-            prev: packs.catalogue.newest().copied(),
-            as_of: packs.changes,
-            streams: Vec::new(),
-            removed: Vec::new(),
-            metadata: Vec::new(),
-        };
+        let mut plan = packs.empty_plan();
         self.choose(packs, &mut plan, bytes_max, streams_max, append_bytes_max);
         plan.metadata = snapshot::encode_pack(self, &plan);
         Some(plan)

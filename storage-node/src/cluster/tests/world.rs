@@ -397,6 +397,7 @@ impl Hosting for Engine {
             catching_up: false,
             unpacked_bytes: None,
             writes_stopped: false,
+            damaged_objects: Vec::new(),
         })
     }
 

@@ -1,0 +1,101 @@
+//! What the state knows about the content of packs, so that a lost object can be rebuilt. Only reads.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ursula_common::packs::OffloadWatermark;
+use ursula_common::verb::PackedStream;
+use ursula_common::{Offset, StreamId, StreamKey};
+
+use super::compaction::packed_floor;
+use super::{PackPlan, PlannedStream, Queued};
+use crate::stream::Stream;
+use crate::{CodecError, State, snapshot};
+
+/// The streams that the metadata of an object mentions.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PackInventory {
+    /// Streams whose metadata it has.
+    pub streams: Vec<StreamId>,
+    /// Streams whose removal it records, each with its turn.
+    pub removed: Vec<(u64, StreamId)>,
+}
+
+/// An existing stream that packs know.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OffloadedStream {
+    /// Its name.
+    pub key: StreamKey,
+    /// Its incarnation.
+    pub id: StreamId,
+    /// Packs must have its bytes from here on.
+    pub floor: Offset,
+    /// How far packs have its bytes.
+    pub watermark: Option<OffloadWatermark>,
+    /// Whether its newest metadata in packs is its current state.
+    pub is_current: bool,
+}
+
+impl PackInventory {
+    /// Decodes the metadata of an object.
+    ///
+    /// # Errors
+    /// If the bytes are not the metadata of a pack.
+    pub fn decode(metadata: Bytes) -> Result<PackInventory, CodecError> {
+        let state = State::decode(metadata)?;
+        let removed = state.packs.iter().flat_map(|packs| &packs.queue).filter_map(|(turn, waiting)| match waiting {
+            Queued::Removed(stream) => Some((*turn, *stream)),
+            Queued::Stream(_) => None,
+        });
+        let streams = state.all_streams().map(|(_, stream)| stream.id).collect();
+        Ok(PackInventory { streams, removed: removed.collect() })
+    }
+}
+
+impl State {
+    /// The streams that packs know.
+    pub fn offloaded_streams(&self) -> impl Iterator<Item = OffloadedStream> {
+        self.all_streams().filter_map(|(key, stream)| {
+            let offload = stream.offload.as_ref().filter(|offload| offload.recorded)?;
+            let is_current = offload.turn == 0;
+            let floor = if is_current { stream.floor() } else { packed_floor(stream).max(stream.own_start()) };
+            Some(OffloadedStream { key, id: stream.id, floor, watermark: offload.end(), is_current })
+        })
+    }
+
+    /// Whether packs have taken every turn that waited in an earlier state of this group.
+    pub fn has_offloaded_queue_of(&self, earlier: &State) -> bool {
+        let first = self.packs.as_ref().and_then(|packs| packs.queue.first_key_value());
+        first.zip(earlier.packs.as_ref()).is_none_or(|((turn, _), earlier)| *turn > earlier.changes)
+    }
+
+    /// Plans a pack without streams, which gives the newest object a successor. `None` if no pack may be made.
+    pub fn plan_empty_pack(&self) -> Option<PackPlan> {
+        let mut plan = self.packs.as_ref().filter(|_| !self.is_importing())?.empty_plan();
+        plan.metadata = snapshot::encode_pack(self, &plan);
+        Some(plan)
+    }
+
+    /// The metadata of an object with this inventory. Its streams must be [current](OffloadedStream::is_current).
+    /// `None` until offload is enabled.
+    pub fn rebuilt_metadata(&self, inventory: &PackInventory) -> Option<Vec<u8>> {
+        let mut plan = self.packs.as_ref()?.empty_plan();
+        let wanted: BTreeSet<StreamId> = inventory.streams.iter().copied().collect();
+        let planned = |(key, stream): (StreamKey, &Arc<Stream>)| PlannedStream {
+            turn: 0,
+            key,
+            id: stream.id,
+            start: stream.tail,
+            skipped: 0,
+            end: stream.tail,
+            prev: stream.offload.as_ref().map_or(0, |offload| offload.pack),
+            whole: true,
+            floor: Offset::ZERO,
+            named: false,
+        };
+        plan.streams = self.all_streams().filter(|(_, stream)| wanted.contains(&stream.id)).map(planned).collect();
+        plan.removed = inventory.removed.iter().map(|(turn, stream)| PackedStream::removed(*turn, *stream)).collect();
+        Some(snapshot::encode_pack(self, &plan))
+    }
+}

@@ -1,0 +1,269 @@
+//! Verifies an object, and rebuilds objects that are missing or damaged. Must not decide when, or whether the result
+//! counts.
+//!
+//! Nothing records what a lost object contained. It follows from the state and from the tables of all other objects:
+//! the bytes that no other object has, the metadata that no later one has, and the removals that none records.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ursula_cold::pack::{Builder, Head, Link, Pack, PackId, Packed, Row, Version, hash};
+use ursula_cold::store::{Store, StoreError};
+use ursula_common::packs::{Catalogue, PackRef};
+use ursula_common::{ClusterId, GroupId, Millis, Offset, Record, StreamId, StreamKey};
+use ursula_stream_core::{OffloadedStream, PackInventory, State};
+
+use crate::restore::{BufferedObject, Piece, Scan};
+
+/// What is wrong with an object.
+#[derive(Debug, Clone)]
+pub(crate) struct Defect {
+    /// A sentence that names the object.
+    pub(crate) reason: String,
+    /// Whether its rows and metadata can still be read.
+    pub(crate) has_tables: bool,
+}
+
+/// Compares an object with its hash and size in the catalogue.
+///
+/// # Errors
+/// If the store fails; that says nothing about the object.
+pub(crate) async fn verify(store: &dyn Store, group: GroupId, object: &PackRef) -> Result<Option<Defect>, StoreError> {
+    // Bytes can also be damaged in transit, so only a second failure counts.
+    if defect_in(compare(store, group, object).await)?.is_ok() {
+        return Ok(None);
+    }
+    let Err(reason) = defect_in(compare(store, group, object).await)? else { return Ok(None) };
+    let has_tables = defect_in(Tables::read(store, group, object).await)?.is_ok();
+    Ok(Some(Defect { reason, has_tables }))
+}
+
+async fn compare(store: &dyn Store, group: GroupId, object: &PackRef) -> Result<(), StoreError> {
+    let name = PackId::of(group, object).name();
+    // A GET comes first: only its response tells a missing object from a missing bucket.
+    let is_same = hash(&store.get(&name, 0..object.bytes).await?) == object.hash;
+    match is_same && store.size(&name).await? == object.bytes {
+        true => Ok(()),
+        false => Err(StoreError::Damaged { name, reason: "its content has changed".to_owned() }),
+    }
+}
+
+/// Separates a defect of an object, the inner error, from a failure of the store.
+fn defect_in<T>(result: Result<T, StoreError>) -> Result<Result<T, String>, StoreError> {
+    match result {
+        Err(error @ (StoreError::NotFound(_) | StoreError::Damaged { .. })) => Ok(Err(error.to_string())),
+        result => result.map(Ok),
+    }
+}
+
+/// Everything in an object except the bytes of streams.
+pub(super) struct Tables {
+    pub(super) pack: Pack,
+    pub(super) rows: Vec<Row>,
+    pub(super) inventory: PackInventory,
+}
+
+impl Tables {
+    pub(super) async fn read(store: &dyn Store, group: GroupId, object: &PackRef) -> Result<Tables, StoreError> {
+        let id = PackId::of(group, object);
+        let pack = Pack::open_sized(store, id, object.bytes).await?;
+        let rows = pack.all_rows(store).await?;
+        let inventory = PackInventory::decode(pack.records(store).await?)
+            .map_err(|error| StoreError::Damaged { name: id.name(), reason: format!("its metadata: {error}") })?;
+        Ok(Tables { pack, rows, inventory })
+    }
+}
+
+/// An object that replaces consecutive ones without reading their tables.
+pub(crate) struct Rebuild {
+    pub(crate) cluster: ClusterId,
+    pub(crate) version: Version,
+    /// The new object. It does not cover the newest pack.
+    pub(crate) id: PackId,
+    pub(crate) now: Millis,
+    /// A state in which the replaced objects count.
+    pub(crate) state: State,
+    /// The objects after packs have taken the queue of that state.
+    pub(crate) packs: Arc<Catalogue>,
+}
+
+/// Why an object cannot be rebuilt now.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RebuildError {
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The tables of another object cannot be read.
+    #[error("{1}")]
+    Other(PackRef, String),
+    #[error("the offload has not caught up")]
+    NotYet,
+    #[error("bytes of stream {0} from offset {1} on are in no object and not in the log of the leader")]
+    Lost(StreamKey, Offset),
+    #[error("the damaged objects span {0} bytes, more than can be rebuilt")]
+    TooLarge(u64),
+    #[error("the replacement was not committed")]
+    NotCommitted,
+}
+
+/// The content of the new object, without the bytes of streams.
+pub(crate) struct Layout {
+    version: Version,
+    head: Head,
+    /// In the order of their streams.
+    pub(crate) gaps: Vec<Gap>,
+    metadata: Vec<u8>,
+}
+
+/// Needed bytes of a stream that no other object has.
+pub(crate) struct Gap {
+    pub(crate) key: StreamKey,
+    pub(crate) stream: StreamId,
+    pub(crate) start: Offset,
+    pub(crate) end: Offset,
+    prev: Option<u64>,
+}
+
+/// What the objects before and after the replaced ones contain.
+#[derive(Default)]
+struct Survey {
+    /// The end of the last earlier row of each stream, and the last pack of its object.
+    ends: BTreeMap<StreamId, (Offset, u64)>,
+    /// The first later row of each stream.
+    next_rows: BTreeMap<StreamId, Row>,
+    /// Streams with metadata in an earlier object.
+    earlier: BTreeSet<StreamId>,
+    /// Streams with metadata in a later object.
+    later: BTreeSet<StreamId>,
+    /// Streams with a recorded removal, and the turns of these.
+    removed: BTreeSet<StreamId>,
+    turns: BTreeSet<u64>,
+    /// The link to the last earlier pack.
+    prev: Option<Link>,
+    /// The head of the first later object.
+    next: Option<Head>,
+}
+
+impl Rebuild {
+    /// Works out the content of the new object. Reads the tables of all other objects of the group.
+    ///
+    /// # Errors
+    /// See [`RebuildError`].
+    pub(crate) async fn layout(&self, store: &dyn Store) -> Result<Layout, RebuildError> {
+        let survey = self.survey(store).await?;
+        let next = survey.next.ok_or(RebuildError::NotYet)?;
+        let mut gaps: Vec<Gap> = Vec::new();
+        let (mut inventory, mut removed) = (PackInventory::default(), survey.earlier.clone());
+        for stream in self.state.offloaded_streams() {
+            removed.remove(&stream.id);
+            if survey.removed.contains(&stream.id) {
+                continue;
+            }
+            if !survey.later.contains(&stream.id) {
+                // The metadata of a changed stream describes bytes that only a later pack has.
+                if !stream.is_current {
+                    return Err(RebuildError::NotYet);
+                }
+                inventory.streams.push(stream.id);
+            }
+            gaps.extend(self.gap(stream, &survey));
+        }
+        gaps.sort_unstable_by_key(|gap| gap.stream);
+        // A merge keeps removals by their turns, so these must differ from all others. The lowest free ones are not
+        // above the lost ones, and therefore valid in every later object.
+        let turns = (1u64..).filter(|turn| !survey.turns.contains(turn));
+        inventory.removed = turns.zip(removed.difference(&survey.removed).copied()).collect();
+        let metadata = self.state.rebuilt_metadata(&inventory).ok_or(RebuildError::NotYet)?;
+        // Metadata that later objects supersede is not rebuilt, so a restore of an earlier time must not use this
+        // object. In version 1 its time is also that of its records, which must not be after the following ones.
+        let made = if self.version == Version::V1 { next.made } else { self.now.max(next.made) };
+        let head = Head { cluster: self.cluster, id: self.id, made, as_of: 0, prev: survey.prev, merged: next.prev };
+        Ok(Layout { version: self.version, head, gaps, metadata })
+    }
+
+    async fn survey(&self, store: &dyn Store) -> Result<Survey, RebuildError> {
+        let mut survey = Survey::default();
+        let PackId { group, first, last, .. } = self.id;
+        for object in self.packs.iter() {
+            if (first..=last).contains(&object.last) {
+                continue;
+            }
+            let tables = defect_in(Tables::read(store, group, object).await)?;
+            let Tables { pack, rows, inventory } = tables.map_err(|reason| RebuildError::Other(*object, reason))?;
+            if object.last < first {
+                survey.ends.extend(rows.iter().map(|row| (row.stream, (row.end, object.last))));
+                survey.earlier.extend(inventory.streams);
+                let own = Link { id: pack.head().id, hash: object.hash };
+                survey.prev = Some(pack.head().merged.unwrap_or(own));
+            } else {
+                for row in rows {
+                    survey.next_rows.entry(row.stream).or_insert(row);
+                }
+                survey.later.extend(inventory.streams);
+                survey.next.get_or_insert(*pack.head());
+            }
+            survey.removed.extend(inventory.removed.iter().map(|(_, stream)| *stream));
+            survey.turns.extend(inventory.removed.iter().map(|(turn, _)| *turn));
+        }
+        Ok(survey)
+    }
+
+    /// The bytes of a stream that the replaced objects had: its watermark or its next row refers to them.
+    fn gap(&self, stream: OffloadedStream, survey: &Survey) -> Option<Gap> {
+        let OffloadedStream { key, id, floor, watermark, .. } = stream;
+        let is_replaced = |pack: u64| (self.id.first..=self.id.last).contains(&pack);
+        let end = match watermark.filter(|watermark| is_replaced(watermark.pack)) {
+            Some(watermark) => watermark.end,
+            None => survey.next_rows.get(&id).filter(|row| row.prev.is_some_and(is_replaced))?.start,
+        };
+        let earlier = survey.ends.get(&id).filter(|(end, _)| *end >= floor);
+        let (start, prev) = earlier.map_or((floor, None), |(end, pack)| (*end, Some(*pack)));
+        (start < end).then_some(Gap { key, stream: id, start, end, prev })
+    }
+}
+
+impl Layout {
+    /// Builds the object from the records of each gap.
+    pub(crate) fn build(self, records: &[Vec<Record>]) -> Packed {
+        let mut builder = Builder::new(self.version, self.head);
+        for (gap, records) in self.gaps.iter().zip(records) {
+            builder.add(gap.stream, gap.start, gap.prev, records);
+        }
+        builder.finish(&self.metadata)
+    }
+}
+
+/// The records with a correct checksum in some objects.
+#[derive(Default)]
+pub(crate) struct Salvage(BTreeMap<StreamId, Vec<Piece>>);
+
+impl Salvage {
+    /// Reads these objects, as far as they exist.
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub(crate) async fn read(store: &dyn Store, group: GroupId, objects: &[PackRef]) -> Result<Salvage, StoreError> {
+        let mut salvage = Salvage::default();
+        for object in objects {
+            let id = PackId::of(group, object);
+            let Ok(body) = defect_in(store.get(&id.name(), 0..object.bytes).await)? else { continue };
+            let whole = BufferedObject::new(id.name(), body);
+            let Ok(pack) = Pack::open_sized(&whole, id, object.bytes).await else { continue };
+            for piece in Scan::of_pack(&whole, &pack).await.pieces {
+                salvage.0.entry(piece.stream).or_default().push(piece);
+            }
+        }
+        Ok(salvage)
+    }
+
+    /// Consecutive records of a stream that begin at `from` and before `until`; empty if there is none at `from`.
+    pub(crate) fn records(&self, stream: StreamId, from: Offset, until: Offset) -> Vec<Record> {
+        let mut pieces = self.0.get(&stream).into_iter().flatten();
+        let Some(piece) = pieces.find(|piece| (piece.start..piece.end).contains(&from)) else { return Vec::new() };
+        let mut at = piece.start;
+        let wanted = piece.records.iter().filter(|record| {
+            let end = Offset(at.0 + record.data.len() as u64);
+            (from..until).contains(&std::mem::replace(&mut at, end))
+        });
+        wanted.cloned().collect()
+    }
+}

@@ -1,0 +1,114 @@
+//! Stores the content of a missing or damaged object again, under a new name. The new object replaces the old one as
+//! a merged object does, and only if it has every byte that streams still need.
+
+use std::time::Duration;
+
+use tokio::task::yield_now;
+use tokio::time::{Instant, sleep};
+use ursula_cold::pack::{Builder, PackId, Packed};
+use ursula_cold::store::StoreError;
+use ursula_common::packs::PackRef;
+use ursula_common::record::end_of;
+use ursula_common::verb::{MergePacks, Op};
+use ursula_common::{ClusterId, Record};
+use ursula_stream_core::State;
+
+use super::Compactor;
+use crate::compaction::rebuild::{Gap, Rebuild, RebuildError, Salvage};
+use crate::runtime;
+
+/// One repair replaces at most this many times `store_object_bytes`, and reads as much of replaced objects.
+const SPAN_OBJECTS: u64 = 4;
+/// How long a repair waits for the offload, and how often it looks.
+const OFFLOAD_TIMEOUT: Duration = Duration::from_secs(60);
+const OFFLOAD_POLL: Duration = Duration::from_millis(50);
+
+impl Compactor {
+    /// Returns the objects that were replaced.
+    pub(super) async fn repair(&self, cluster: ClusterId, object: PackRef) -> Result<Vec<PackRef>, RebuildError> {
+        // The content of an object follows from the tables of all others, so those without tables are rebuilt together.
+        let unreadable =
+            self.checks.damaged.values().filter(|damaged| !damaged.defect.has_tables && self.counts(&damaged.object));
+        let (first, last) = unreadable.fold((object.first, object.last), |(first, last), damaged| {
+            (first.min(damaged.object.first), last.max(damaged.object.last))
+        });
+        let run: Vec<PackRef> =
+            self.catalogue().iter().filter(|object| (first..=last).contains(&object.last)).copied().collect();
+        let bytes: u64 = run.iter().map(|object| object.bytes).sum();
+        if run.len() > 1 && bytes > self.span_bytes_max() {
+            return Err(RebuildError::TooLarge(bytes));
+        }
+        let state = self.group.state.borrow().streams().clone();
+        self.await_offload(&state, last).await?;
+
+        let (group, version, now) = (self.group.id, self.group.pack_version(), self.group.now());
+        let id = PackId { group, first, last, nonce: runtime::random() };
+        let rebuild = Rebuild { cluster, version, id, now, state, packs: self.catalogue() };
+        let layout = self.object_store.ask(|store| async move { rebuild.layout(&*store).await }).await?;
+        let one = self.object_store.compaction_permit().await;
+        let sources = self.sources(&run, id);
+        let salvage =
+            self.object_store.ask(|store| async move { Salvage::read(&*store, group, &sources).await }).await?;
+        let mut records = Vec::with_capacity(layout.gaps.len());
+        for gap in &layout.gaps {
+            records.push(self.fill(gap, &salvage).await?);
+            yield_now().await;
+        }
+        drop(salvage);
+        let built = self.object_store.build(move || layout.build(&records)).await;
+        let Packed { body, hash, .. } = built.map_err(|error| StoreError::Unavailable(error.to_string()))?;
+        let object = PackRef { first, last, nonce: id.nonce, bytes: body.len() as u64, hash };
+        self.object_store.put(id, body).await?;
+        drop(one);
+        let merge = MergePacks { replaced: run.clone(), object };
+        self.group.propose_own(Op::MergePacks(Box::new(merge))).await.then_some(run).ok_or(RebuildError::NotCommitted)
+    }
+
+    fn span_bytes_max(&self) -> u64 {
+        (SPAN_OBJECTS * self.object_store.compaction().object_bytes).min(Builder::BYTES_MAX as u64)
+    }
+
+    /// Waits until packs have the changes of a state, and a pack follows `last`: the newest object cannot be replaced.
+    async fn await_offload(&self, state: &State, last: u64) -> Result<(), RebuildError> {
+        let deadline = Instant::now() + OFFLOAD_TIMEOUT;
+        while self.newest() <= Some(last) || !self.group.state.borrow().streams().has_offloaded_queue_of(state) {
+            if Instant::now() >= deadline || !self.group.replica.leads() {
+                return Err(RebuildError::NotYet);
+            }
+            self.group.pack_health.wants_pack.set(true);
+            sleep(OFFLOAD_POLL).await;
+        }
+        Ok(())
+    }
+
+    /// Objects that may have the bytes: the damaged ones, and those that they replaced and that are not deleted yet.
+    fn sources(&self, run: &[PackRef], id: PackId) -> Vec<PackRef> {
+        let state = self.group.state.borrow();
+        let replaced = state.streams().replaced_objects().map(|replaced| replaced.object);
+        let replaced: Vec<PackRef> = replaced.filter(|object| (id.first..=id.last).contains(&object.last)).collect();
+        let mut bytes = 0;
+        let newest = replaced.into_iter().rev().take_while(|object| {
+            bytes += object.bytes;
+            bytes <= self.span_bytes_max()
+        });
+        run.iter().copied().chain(newest).collect()
+    }
+
+    /// All records of a gap, from objects or else from memory and the log.
+    async fn fill(&self, gap: &Gap, salvage: &Salvage) -> Result<Vec<Record>, RebuildError> {
+        let (mut records, mut at) = (Vec::new(), gap.start);
+        while at < gap.end {
+            let mut more = salvage.records(gap.stream, at, gap.end);
+            if more.is_empty() {
+                more = self.group.own_records(gap.stream, at, gap.end).await.unwrap_or_default();
+            }
+            let end = end_of(at, &more);
+            if end == at || end > gap.end {
+                return Err(RebuildError::Lost(gap.key.clone(), at));
+            }
+            records.extend(more);
+            at = end;
+        }
+        Ok(records)
+    }
+}
