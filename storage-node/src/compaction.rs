@@ -3,20 +3,23 @@
 //! The objects and the result are in memory meanwhile: twice the size of an object, once for each node.
 
 mod plan;
+mod purge;
 pub(crate) mod rebuild;
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ursula_cold::pack::{Builder, Head, Link, Pack, PackId, Packed, Version, hash};
+use ursula_cold::pack::{Builder, Head, Link, Pack, PackId, Packed, Row, Version, hash};
 use ursula_cold::store::{Store, StoreError};
 use ursula_common::packs::PackRef;
-use ursula_common::{ClusterId, Offset, Record, StreamId};
+use ursula_common::{ClusterId, GroupId, Millis, Offset, Record, StreamId};
 use ursula_stream_core::merge_metadata;
 
 use crate::restore::{BufferedObject, Piece, Scan};
 
 pub(crate) use plan::small_run;
+pub(crate) use purge::{PurgePlan, Usage};
+use rebuild::Tables;
 
 /// Existing streams, and the offset from which packs must keep their bytes. Streams that were offloaded later are
 /// missing. An outdated list only keeps more bytes.
@@ -32,6 +35,8 @@ pub(crate) struct Merge<'a> {
     pub(crate) id: PackId,
     pub(crate) run: &'a [PackRef],
     pub(crate) kept: &'a Kept,
+    /// A time before `kept` was collected.
+    pub(crate) now: Millis,
 }
 
 /// A failed merge.
@@ -72,14 +77,20 @@ impl Kept {
         self.0.get(place).filter(|(id, _)| *id == stream).map(|(_, from)| *from)
     }
 
-    /// The stream bytes of an object: the total, and those to keep.
+    /// What an object contains that need not be kept.
     ///
     /// # Errors
-    /// If the store cannot give its rows, or they are damaged.
-    pub(crate) async fn share(&self, store: &dyn Store, id: PackId, bytes: u64) -> Result<(u64, u64), StoreError> {
-        let rows = Pack::open_sized(store, id, bytes).await?.all_rows(store).await?;
-        let kept = rows.iter().filter_map(|row| Some(row.end.0 - self.from(row.stream)?.clamp(row.start, row.end).0));
-        Ok((rows.iter().map(|row| row.end.0 - row.start.0).sum(), kept.sum()))
+    /// If the store cannot give its tables, or they are damaged.
+    pub(crate) async fn usage(&self, store: &dyn Store, group: GroupId, object: &PackRef) -> Result<Usage, StoreError> {
+        let Tables { pack, rows, inventory } = Tables::read(store, group, object).await?;
+        let kept_from = |row: &Row| self.from(row.stream).map_or(row.end, |from| from.clamp(row.start, row.end));
+        let mut named = inventory.streams.iter().chain(&inventory.pending_forks);
+        Ok(Usage {
+            bytes: rows.iter().map(|row| row.end.0 - row.start.0).sum(),
+            garbage_bytes: rows.iter().map(|row| kept_from(row).0 - row.start.0).sum(),
+            has_deleted_names: named.any(|stream| self.from(*stream).is_none()),
+            written: pack.written(),
+        })
     }
 }
 
@@ -115,7 +126,7 @@ impl Merge<'_> {
         let is_wanted = |stream| self.kept.from(stream).is_some();
         let records = merge_metadata(records, is_wanted, self.id.first > 1)
             .map_err(|error| damaged(newest, format!("records of streams in packs of {}: {error}", self.id)))?;
-        let mut builder = Builder::new(self.version, head);
+        let mut builder = Builder::new(self.version, head).rewritten_at(self.now);
         for (stream, Part { start, prev, records, .. }) in parts {
             builder.add(stream, start, prev, &records);
         }

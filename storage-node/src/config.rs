@@ -137,6 +137,10 @@ cluster_settings! {
         gc_grace_ms | store_grace_ms: u64, default "3600000; with the store `local` 60000", flag "MILLISECONDS";
         /// Interval of the garbage collection of orphaned and superseded objects.
         gc_interval_ms | store_clean_ms: u64 = 86_400_000, flag "MILLISECONDS";
+        /// Deleted and trimmed data leaves the object store within this time; more than `gc_grace_ms`.
+        ///
+        /// An object with such data is rewritten about once in this time.
+        gc_deadline_ms: u64, default "2592000000, or twice `gc_grace_ms` if that is more", flag "MILLISECONDS";
         /// The scrub reads and verifies every object once in this time, with at most 4 MiB/s for each node; 0 turns it off.
         scrub_interval_ms: u64 = 2_592_000_000, flag "MILLISECONDS";
     }
@@ -171,6 +175,8 @@ const LOG_RETAIN_BYTES: u64 = 4 << 30;
 /// Defaults of [`NodeConfig::gc_grace_ms`] with a remote store, and with one on the disk of the log.
 const GC_GRACE_MS: u64 = 3_600_000;
 const LOCAL_GC_GRACE_MS: u64 = 60_000;
+/// Default of [`NodeConfig::gc_deadline_ms`]: 30 days.
+const GC_DEADLINE_MS: u64 = 2_592_000_000;
 /// Smaller checkpoints would cost more writes than they save.
 const CHECKPOINT_BYTES_MIN: u64 = 64 << 10;
 
@@ -201,6 +207,11 @@ impl NodeConfig {
     /// Grace period before a replaced object is deleted. It is short in a local store, where the object takes disk space.
     pub fn gc_grace_ms(&self) -> u64 {
         self.gc_grace_ms.unwrap_or(if self.has_local_store() { LOCAL_GC_GRACE_MS } else { GC_GRACE_MS })
+    }
+
+    /// The time within which deleted and trimmed data leaves the object store.
+    pub fn gc_deadline_ms(&self) -> u64 {
+        self.gc_deadline_ms.unwrap_or(GC_DEADLINE_MS.max(self.gc_grace_ms().saturating_mul(2)))
     }
 
     /// Groups of a node without data. A node that is alone leads all of them, and gains nothing from more groups than threads.
@@ -281,6 +292,13 @@ impl Settings for NodeConfig {
                 ),
             ),
             (self.gc_interval_ms >= 1, "gc_interval_ms must be at least 1".to_owned()),
+            (
+                self.gc_deadline_ms.is_none_or(|deadline| deadline > self.gc_grace_ms()),
+                format!(
+                    "gc_deadline_ms must be more than gc_grace_ms, {}: replaced objects stay that long",
+                    self.gc_grace_ms()
+                ),
+            ),
         ];
         rules.into_iter().find(|(holds, _)| !holds).map_or(Ok(()), |(_, rule)| Err(rule))?;
         self.zone()?;

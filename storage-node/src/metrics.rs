@@ -83,6 +83,9 @@ pub(crate) struct CoreGauges {
     pub(crate) store_objects: Gauge,
     pub(crate) store_bytes: Gauge,
     pub(crate) store_damaged: Gauge,
+    pub(crate) garbage_objects: Gauge,
+    pub(crate) garbage_bytes: Gauge,
+    pub(crate) garbage_age_seconds: Gauge,
     pub(crate) store_replaced: Gauge,
 }
 
@@ -138,6 +141,15 @@ impl Metrics {
                 ),
                 store_objects: gauge("ursula_node_store_objects", "Objects in use in the store, of groups led here"),
                 store_bytes: gauge("ursula_node_store_bytes", "Size of the objects in use, of groups led here"),
+                garbage_objects: gauge(
+                    "ursula_node_store_garbage_objects",
+                    "Objects with deleted or trimmed data that are still in the store, of groups led here",
+                ),
+                garbage_bytes: gauge("ursula_node_store_garbage_bytes", "Deleted and trimmed bytes in these objects"),
+                garbage_age_seconds: gauge(
+                    "ursula_node_store_garbage_age_seconds",
+                    "Time since this leader found the oldest of these objects; limit gc_deadline_ms",
+                ),
                 store_damaged: gauge(
                     "ursula_node_store_damaged_objects",
                     "Missing or damaged objects that are not repaired, of groups led here",

@@ -18,6 +18,7 @@ use ursula_cold::retry::{Health, RetryOptions, RetryingStore};
 use ursula_cold::store::{Name, Put, Store, StoreError};
 use ursula_common::{ClusterId, Millis, Offset};
 
+use crate::compaction::PurgePlan;
 use crate::config::NodeConfig;
 use crate::runtime::{self, NetworkRuntime};
 pub(crate) use metrics::ObjectStoreMetrics;
@@ -79,8 +80,8 @@ pub(crate) struct CompactionOptions {
     pub(crate) grace: Duration,
     /// The time in which the scrub reads every object; `None` without a scrub.
     pub(crate) scrub: Option<Duration>,
-    /// The interval of garbage collection.
-    pub(crate) interval: Duration,
+    /// The timing of garbage collection.
+    pub(crate) purge: PurgePlan,
 }
 
 impl ObjectStore {
@@ -107,7 +108,11 @@ impl ObjectStore {
                 object_bytes: config.store_object_bytes,
                 scrub: (config.scrub_interval_ms > 0).then(|| Duration::from_millis(config.scrub_interval_ms)),
                 grace: Duration::from_millis(config.gc_grace_ms()),
-                interval: Duration::from_millis(config.gc_interval_ms),
+                purge: PurgePlan::new(
+                    Duration::from_millis(config.gc_deadline_ms()),
+                    Duration::from_millis(config.gc_grace_ms()),
+                    Duration::from_millis(config.gc_interval_ms),
+                ),
             },
             compacting: Semaphore::new(1),
             next_scrub: Mutex::new(None),

@@ -63,7 +63,14 @@ impl World {
         let (first, last) = (run[0].first, run[run.len() - 1].last);
         self.merged.set(self.merged.get() + 1);
         let id = PackId { group: GROUP, first, last, nonce: 500 + self.merged.get() };
-        let merge = Merge { cluster: CLUSTER, version: self.version, id, run, kept: &Kept::new(kept) };
+        let merge = Merge {
+            cluster: CLUSTER,
+            version: self.version,
+            id,
+            run,
+            kept: &Kept::new(kept),
+            now: Millis(0x0102_0304_0506),
+        };
         let packed = merge.make(&self.store).await?;
         let bytes = packed.body.len() as u64;
         self.store.put(&id.name(), packed.body).await.expect("stored");
@@ -182,11 +189,22 @@ async fn drops_unused_records() {
 #[tokio::test]
 async fn computes_the_used_share_from_rows() {
     let world = three().await;
-    let (first, id) = (world.packs[0], PackId::of(GROUP, &world.packs[0]));
     for (kept, share) in [(vec![], (6, 0)), (vec![(1, 0), (2, 0)], (6, 6)), (vec![(1, 2), (2, 9)], (6, 1))] {
         let kept = Kept::new(kept.into_iter().map(|(stream, from)| (StreamId(stream), Offset(from))).collect());
-        assert_eq!(kept.share(&world.store, id, first.bytes).await.expect("rows"), share);
+        let usage = kept.usage(&world.store, GROUP, &world.packs[0]).await.expect("rows");
+        assert_eq!((usage.bytes, usage.bytes - usage.garbage_bytes), share);
     }
+}
+
+#[tokio::test]
+async fn a_merged_object_has_the_time_of_the_merge() {
+    let world = three().await;
+    assert_eq!(world.open(&world.packs[1]).await.written(), Millis(2000));
+    let merged = world.merge(&world.packs, &[]).await.expect("merged");
+    let pack = world.open(&merged).await;
+    assert_eq!((pack.head().made, pack.written()), (Millis(3000), Millis(0x0102_0304_0506)));
+    let trailer = world.store.get(&pack.head().id.name(), merged.bytes - 256..merged.bytes).await.expect("a trailer");
+    assert_eq!(trailer[208..216], [6, 5, 4, 3, 2, 1, 0, 0]);
 }
 
 #[test]

@@ -106,6 +106,10 @@ impl Core {
         let catalogues: Vec<_> =
             led.clone().filter_map(|hosted| hosted.group.state.borrow().streams().catalogue().cloned()).collect();
         gauges.store_objects.set(catalogues.iter().map(|packs| packs.iter().len()).sum::<usize>() as f64);
+        let garbage = hosted.iter().map(|hosted| hosted.group.pack_health.garbage());
+        gauges.garbage_objects.set(garbage.clone().map(|garbage| garbage.objects).sum::<usize>() as f64);
+        gauges.garbage_bytes.set(garbage.clone().map(|garbage| garbage.bytes).sum::<u64>() as f64);
+        gauges.garbage_age_seconds.set(garbage.map(|garbage| garbage.age()).max().unwrap_or_default().as_secs_f64());
         gauges.store_damaged.set(sum(|group| group.pack_health.damaged_len()));
         gauges.store_bytes.set(catalogues.iter().map(|packs| packs.bytes()).sum::<u64>() as f64);
         gauges

@@ -1,5 +1,5 @@
 //! Compaction and garbage collection of the objects of a group, on its leader. Merges small objects into large ones,
-//! rewrites objects that consist mostly of deleted streams, and deletes replaced objects from the store. Apply
+//! rewrites objects without their deleted and trimmed data, and deletes replaced objects from the store. Apply
 //! decides which objects count; nothing is deleted before that is known.
 //!
 //! An object that no state refers to (an orphan) comes from a deposed leader or a failed merge. It is deleted only if
@@ -111,6 +111,7 @@ impl Compactor {
                     self.orphans.clear();
                     self.left.clear();
                     self.end_checks();
+                    self.group.pack_health.forget_garbage(|_| true);
                     LOOK_INTERVAL
                 }
             };
@@ -183,7 +184,10 @@ impl Compactor {
                 Removal::Kept
             }
             outcome => match self.object_store.record_result(outcome) {
-                true => Removal::Done,
+                true => {
+                    self.group.pack_health.forget_garbage(|nonce| nonce == id.nonce);
+                    Removal::Done
+                }
                 false => Removal::Failed,
             },
         }
@@ -210,13 +214,14 @@ impl Compactor {
         let op = self.group.state.borrow().streams().merge_op(run.len(), self.group.feature_level());
         let Some(op) = op else { return Ok(()) };
         let id = PackId { group: self.group.id, first: first.first, last: last.last, nonce: runtime::random() };
+        let now = self.group.now();
         let kept = self.kept().await;
         let version = self.group.pack_version();
         let one = self.object_store.compaction_permit().await;
         let made = {
             let run = run.clone();
             let make = |store: Arc<RetryingStore>| async move {
-                Merge { cluster, version, id, run: &run, kept: &kept }.make(&*store).await
+                Merge { cluster, version, id, run: &run, kept: &kept, now }.make(&*store).await
             };
             self.object_store.ask(make).await
         };
@@ -281,7 +286,7 @@ impl Compactor {
     async fn look_around(&mut self, newest: u64) -> Result<(), Failed> {
         let now = Instant::now();
         let compaction = self.object_store.compaction();
-        let due = *self.next_round.get_or_insert(now + compaction.interval.min(compaction.grace));
+        let due = *self.next_round.get_or_insert(now + compaction.purge.interval.min(compaction.grace));
         if now < due || !self.left.is_empty() {
             return Ok(());
         }
@@ -290,6 +295,10 @@ impl Compactor {
             self.object_store.ask(|store| async move { pack::list(&*store, &PackId::folder(group)).await }).await;
         let listed = listed.map_err(|error| self.failed(error))?;
         self.compare_listing(&listed).await?;
+        // An object that was replaced, and that the listing lacks, is gone: its deletion may have had no answer.
+        let present: BTreeSet<u64> =
+            listed.iter().map(|(id, _)| id.nonce).chain(self.catalogue().iter().map(|object| object.nonce)).collect();
+        self.group.pack_health.forget_garbage(|nonce| !present.contains(&nonce));
         self.remove_orphans(listed, newest).await?;
         self.refused.clear();
         self.is_archived_told = false;
@@ -302,8 +311,11 @@ impl Compactor {
             packs.iter().flat_map(|packs| packs.iter()).filter(|object| object.last < newest).copied().collect();
         self.left.reverse();
         self.kept = Arc::new(self.kept().await);
-        let wait =
-            if self.orphans.is_empty() { compaction.interval } else { compaction.interval.min(compaction.grace) };
+        let wait = if self.orphans.is_empty() {
+            compaction.purge.interval
+        } else {
+            compaction.purge.interval.min(compaction.grace)
+        };
         self.next_round = Some(Instant::now() + wait);
         Ok(())
     }
@@ -350,16 +362,17 @@ impl Compactor {
         Ok(())
     }
 
-    /// Checks some objects of this round, and rewrites those of which less than half is still needed.
+    /// Checks some objects of this round, and rewrites those whose garbage is due.
     async fn renew(&mut self, cluster: ClusterId) -> Result<(), Failed> {
         for _ in 0..OBJECTS_AT_ONCE {
             let Some(object) = self.left.pop() else { break };
-            let (id, kept) = (PackId::of(self.group.id, &object), self.kept.clone());
-            let share = self.object_store.ask(|store| async move { kept.share(&*store, id, object.bytes).await }).await;
-            match share {
-                Ok((all, kept)) if kept < all.div_ceil(2) && !self.refused.contains(&object.nonce) => {
-                    // The next round checks an object that replaced this one.
-                    if self.counts(&object) {
+            let (group, kept) = (self.group.id, self.kept.clone());
+            match self.object_store.ask(|store| async move { kept.usage(&*store, group, &object).await }).await {
+                // The next round checks an object that replaced this one.
+                Ok(usage) if usage.has_garbage() && self.counts(&object) => {
+                    self.group.pack_health.found_garbage(object.nonce, usage.garbage_bytes);
+                    let is_due = self.object_store.compaction().purge.is_due(&usage, self.group.now());
+                    if is_due && !self.refused.contains(&object.nonce) {
                         self.merge(cluster, vec![object]).await?;
                     }
                 }

@@ -2,8 +2,10 @@
 //! this replica; does no I/O.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
+use tokio::time::Instant;
 use ursula_cold::pack::PackId;
 use ursula_cold::store::StoreError;
 
@@ -16,6 +18,25 @@ pub(crate) struct PackHealth {
     pub(super) damaged: RefCell<Vec<String>>,
     /// A repair waits for a pack, even for an empty one.
     pub(super) wants_pack: Cell<bool>,
+    /// Objects with deleted or trimmed data, by their nonces: its size, and when this leader found it.
+    garbage: RefCell<BTreeMap<u64, (u64, Instant)>>,
+    /// The sum of these, which is read much more often than it changes.
+    garbage_total: Cell<Garbage>,
+}
+
+/// Deleted and trimmed data that is still in objects.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Garbage {
+    pub(crate) objects: usize,
+    pub(crate) bytes: u64,
+    since: Option<Instant>,
+}
+
+impl Garbage {
+    /// The time since the oldest was found.
+    pub(crate) fn age(&self) -> Duration {
+        self.since.map_or(Duration::ZERO, |since| since.elapsed())
+    }
 }
 
 /// The most damaged objects that the status of a group names.
@@ -27,6 +48,28 @@ impl PackHealth {
         if let StoreError::NotFound(name) | StoreError::Damaged { name, .. } = error {
             self.suspects.borrow_mut().extend(PackId::parse(name).map(|id| id.last));
         }
+    }
+
+    /// Records that an object has garbage, and how many bytes of streams that is.
+    pub(super) fn found_garbage(&self, nonce: u64, bytes: u64) {
+        let mut garbage = self.garbage.borrow_mut();
+        let Garbage { bytes: total, since, .. } = self.garbage_total.get();
+        let (known, found) = garbage.entry(nonce).or_insert((0, Instant::now()));
+        let (bytes, since) = (total - std::mem::replace(known, bytes) + bytes, since.or(Some(*found)));
+        self.garbage_total.set(Garbage { objects: garbage.len(), bytes, since });
+    }
+
+    /// Forgets the garbage of the objects whose nonces `is_gone` accepts.
+    pub(super) fn forget_garbage(&self, is_gone: impl Fn(u64) -> bool) {
+        let mut garbage = self.garbage.borrow_mut();
+        garbage.retain(|nonce, _| !is_gone(*nonce));
+        let bytes = garbage.values().map(|(bytes, _)| bytes).sum();
+        let since = garbage.values().map(|(_, since)| *since).min();
+        self.garbage_total.set(Garbage { objects: garbage.len(), bytes, since });
+    }
+
+    pub(crate) fn garbage(&self) -> Garbage {
+        self.garbage_total.get()
     }
 
     /// The number of missing or damaged objects.

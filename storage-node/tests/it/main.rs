@@ -12,6 +12,7 @@ mod memory;
 mod object_store;
 mod offloaded;
 mod pages;
+mod purge;
 mod refusals;
 mod repair;
 mod sessions;

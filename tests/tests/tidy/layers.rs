@@ -14,7 +14,7 @@ const LAYERS: [(&str, &[&str]); 2] = [
             "runtime platform config sections versioned",
             "journal record_index checkpoint data_dir",
             "hot changes tails replicas fitness",
-            "object_store restore compaction",
+            "compaction/purge object_store restore compaction",
             "metrics peers transfer raft",
             "cluster remote_groups proposal",
             "group reads directory core engine",

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use crc32c::crc32c;
 use ursula_common::record::end_of;
-use ursula_common::{Offset, Record, StreamId};
+use ursula_common::{Millis, Offset, Record, StreamId};
 
 use super::format::{MAGIC, PAGE_ROWS, START_BYTES, Trailer, encode_blocks, encode_row, encode_table};
 use super::{BLOCK_BYTES, Block, Hash, Head, Row, Version, block, hash};
@@ -13,6 +13,7 @@ use super::{BLOCK_BYTES, Block, Hash, Head, Row, Version, block, hash};
 pub struct Builder {
     version: Version,
     head: Head,
+    rewritten: Option<Millis>,
     body: Vec<u8>,
     rows: Vec<Row>,
     blocks: Vec<Block>,
@@ -39,7 +40,13 @@ impl Builder {
         body.extend_from_slice(&MAGIC);
         body.extend_from_slice(&version.number().to_le_bytes());
         body.resize(START_BYTES, 0);
-        Builder { version, head, body, rows: Vec::new(), blocks: Vec::new() }
+        Builder { version, head, rewritten: None, body, rows: Vec::new(), blocks: Vec::new() }
+    }
+
+    /// Marks the object as written by compaction at this time; see [`Pack::written`](super::Pack::written).
+    #[must_use]
+    pub fn rewritten_at(self, time: Millis) -> Builder {
+        Builder { rewritten: Some(time), ..self }
     }
 
     /// The current size.
@@ -78,7 +85,7 @@ impl Builder {
 
     /// Completes the pack with the encoded state of its streams, which is opaque here.
     pub fn finish(self, records: &[u8]) -> Packed {
-        let Builder { version, head, mut body, rows, blocks } = self;
+        let Builder { version, head, rewritten, mut body, rows, blocks } = self;
         let records_at = body.len() as u32;
         body.extend_from_slice(records);
         encode_blocks(version, &blocks, &mut body);
@@ -89,6 +96,7 @@ impl Builder {
         let trailer = Trailer {
             version,
             head,
+            rewritten,
             rows: rows.len() as u32,
             blocks: blocks.len() as u32,
             records_at,

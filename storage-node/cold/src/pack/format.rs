@@ -47,6 +47,8 @@ impl Version {
 pub(super) struct Trailer {
     pub(super) version: Version,
     pub(super) head: Head,
+    /// When compaction wrote the object.
+    pub(super) rewritten: Option<Millis>,
     pub(super) rows: u32,
     pub(super) blocks: u32,
     /// The position of the encoded state of the streams. The blocks are before it, the tables after it.
@@ -77,6 +79,7 @@ impl Trailer {
             }
         }
         bytes[200..208].copy_from_slice(&as_of.to_le_bytes());
+        bytes[208..216].copy_from_slice(&self.rewritten.unwrap_or_default().0.to_le_bytes());
         let numbers = [self.rows, self.blocks, self.records_at, self.records_bytes, self.records_crc, self.root_crc];
         for (number, place) in numbers.iter().zip(bytes[120..144].chunks_exact_mut(4)) {
             place.copy_from_slice(&number.to_le_bytes());
@@ -122,6 +125,7 @@ impl Trailer {
                 prev: link(64),
                 merged: link(144),
             },
+            rewritten: Some(Millis(number64(body, 208))).filter(|time| time.0 > 0),
             rows: number32(body, 120),
             blocks: number32(body, 124),
             records_at: number32(body, 128),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use crc32c::crc32c;
 use ursula_common::limits::APPEND_BYTES_MAX;
-use ursula_common::{Offset, Record, StreamId};
+use ursula_common::{Millis, Offset, Record, StreamId};
 
 use super::format::{
     CRC_BYTES, PAGE_ROWS, ROOT_ENTRY_BYTES, ROW_BYTES, START_BYTES, TRAILER_BYTES, Trailer, checked, decode_block_row,
@@ -78,6 +78,11 @@ impl Pack {
     /// The head of the pack.
     pub fn head(&self) -> &Head {
         &self.0.trailer.head
+    }
+
+    /// When the object was written. For a merged object of an earlier version this is the time of its last pack.
+    pub fn written(&self) -> Millis {
+        self.0.trailer.rewritten.unwrap_or(self.head().made)
     }
 
     /// Its format.

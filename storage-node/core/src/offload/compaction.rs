@@ -14,6 +14,7 @@ use ursula_common::verb::{MergePacks, Op, Reply};
 use ursula_common::{BucketName, Error, FeatureLevel, Millis, Offset, StreamId, StreamKey, StreamName};
 
 use super::Queued;
+use crate::saga::Saga;
 use crate::stream::Stream;
 use crate::{CodecError, State};
 
@@ -115,6 +116,14 @@ pub(super) fn packed_floor(stream: &Stream) -> Offset {
     stream.retained().map_or(Offset::ZERO, |retained| retained.packed_floor)
 }
 
+/// The fork that a saga creates.
+pub(super) fn pending_fork(saga: &Saga) -> Option<StreamId> {
+    match saga {
+        Saga::Fork(fork) => Some(fork.id),
+        Saga::Release(_) | Saga::Bucket(_) | Saga::Collect(_) => None,
+    }
+}
+
 /// The metadata of an object that replaces others: the newest state of the group, the newest metadata of each
 /// wanted stream, and the removed streams. Removals are needed only if there are packs `before` these, which
 /// may have the streams.
@@ -157,6 +166,8 @@ pub fn merge_metadata(
         merged.get_or_insert(state);
     }
     let mut merged = merged.ok_or(CodecError::Damaged)?;
+    // The saga has the first content of its fork. No restore continues it.
+    merged.sagas.running.retain(|_, saga| pending_fork(saga).is_none_or(&is_wanted));
     if let Some(packs) = merged.packs.as_mut().filter(|_| before) {
         packs.queue = removed;
     }

@@ -8,7 +8,7 @@ use ursula_common::packs::OffloadWatermark;
 use ursula_common::verb::PackedStream;
 use ursula_common::{Offset, StreamId, StreamKey};
 
-use super::compaction::packed_floor;
+use super::compaction::{packed_floor, pending_fork};
 use super::{PackPlan, PlannedStream, Queued};
 use crate::stream::Stream;
 use crate::{CodecError, State, snapshot};
@@ -18,6 +18,8 @@ use crate::{CodecError, State, snapshot};
 pub struct PackInventory {
     /// Streams whose metadata it has.
     pub streams: Vec<StreamId>,
+    /// Forks that were being created. It has their names and first content.
+    pub pending_forks: Vec<StreamId>,
     /// Streams whose removal it records, each with its turn.
     pub removed: Vec<(u64, StreamId)>,
 }
@@ -49,7 +51,8 @@ impl PackInventory {
             Queued::Stream(_) => None,
         });
         let streams = state.all_streams().map(|(_, stream)| stream.id).collect();
-        Ok(PackInventory { streams, removed: removed.collect() })
+        let pending_forks = state.sagas.running.values().filter_map(pending_fork).collect();
+        Ok(PackInventory { streams, pending_forks, removed: removed.collect() })
     }
 }
 
