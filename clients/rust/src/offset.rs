@@ -41,6 +41,12 @@ impl Offset {
         &self.text
     }
 
+    /// Whether the order of two offsets means something. A restore gives a stream offsets that begin with another number.
+    pub(crate) fn is_comparable(&self, other: &Offset) -> bool {
+        let [own, others] = [self, other].map(|offset| offset.known().split_once('_').map(|(number, _)| number));
+        own == others || [self, other].contains(&&Offset::start())
+    }
+
     /// Messages after the known offset that come before this position.
     pub(crate) fn skipped(&self) -> u32 {
         self.skipped

@@ -194,13 +194,33 @@ impl Reader {
                 Err(error) if error.has_code(code::OFFSET_GONE) => {
                     vec![self.snapshot(error.earliest_offset()).await?.ok_or(error)?]
                 }
-                read => self.accept(read?)?,
+                read => {
+                    let events = read?;
+                    self.translate_end(events.first()).await?;
+                    self.accept(events)?
+                }
             };
             if !events.is_empty() {
                 return Ok(Some(events));
             }
         }
         Ok(None)
+    }
+
+    /// Asks the server for the current offset of an end from before a restore.
+    async fn translate_end(&mut self, event: Option<&Event>) -> Result<(), Error> {
+        let (Some(Position::Offset(end)), Some(event)) = (&self.plan.to, event) else { return Ok(()) };
+        if end.is_comparable(&event.offset) {
+            return Ok(());
+        }
+        let path = format!("{}?{}&format=records&limit=1", self.plan.path, Position::from(end).query());
+        let response = self.transport.send(&Request::new(Method::GET, path, Repeat::Read)).await?;
+        let current = match record(&response.body, &self.plan.stream) {
+            Some(after) => after.offset,
+            None => response.next_offset()?,
+        };
+        self.plan.to = Some(current.into());
+        Ok(())
     }
 
     /// Leaves out events before the position and after the end, and moves the position.

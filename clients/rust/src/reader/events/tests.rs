@@ -32,6 +32,14 @@ async fn reads_records_up_to_the_tail() {
 }
 
 #[tokio::test]
+async fn ends_at_an_offset_from_before_a_restore() {
+    let server = Scripted::start([records(1, &["1", "2", "3"]), records(3, &["3"])]).await;
+    let events = server.client.stream("a").read(Position::Start).to(Offset::from("0_3"));
+    assert_eq!(read(events).await.expect("events"), ["1..2 1", "2..3 2"]);
+    assert_eq!(server.requests()[1], "GET a?offset=0_3&format=records&limit=1");
+}
+
+#[tokio::test]
 async fn limits_and_ends_are_exact() {
     let stream = async || Scripted::start([records(1, &["1", "2", "3", "4"])]).await.client.stream("a");
     let from = Offset::from("1");
