@@ -106,7 +106,7 @@ class AsyncStream(Generic[T]):
 
     async def trim(self, before: Position) -> str:
         """Removes the events before an event, offset or time. Returns where the stream begins now."""
-        offset = await self._offset(before)
+        offset = await self._cut(before)
         answer = await self._session.ask("DELETE", f"{self._path}?before={quote(offset)}")
         return answer.header("stream-earliest-offset")
 
@@ -220,7 +220,7 @@ class AsyncStream(Generic[T]):
     async def _fork(self, name: str, before: Position | None, first: Entry, closed: bool, settings: Mapping[str, str]) -> AsyncStream[T]:
         headers = {"stream-forked-from": await self._session.path_in_server(self._path), **settings}
         if before is not None:
-            headers["stream-fork-offset"] = await self._offset(before)
+            headers["stream-fork-offset"] = await self._cut(before)
         if first.body:
             headers["content-type"] = self.content_type
         fork = AsyncStream(self._shared, replace(self._target, name=name), {}, self._decode)
@@ -268,8 +268,12 @@ class AsyncStream(Generic[T]):
         """The offset before which everything is earlier than the position."""
         if isinstance(position, Event):
             return position.offset
-        offset = await offset_of(self._session, self._path, events.parse_position(position))
-        if offset == "now":
+        return await offset_of(self._session, self._path, events.parse_position(position))
+
+    async def _cut(self, position: Position) -> str:
+        """The offset of a fork or a trim, for which the server takes neither the start nor now."""
+        offset = await self._offset(position)
+        if offset == NOW:
             return (await self.info()).tail
         return events.ZERO if offset == events.START else offset
 
