@@ -53,6 +53,17 @@ class Readers(ServerTest):
                 self.assertEqual(read(events[at], limit=2), list(range(at + 1, min(at + 3, 10))))
         self.assertEqual((read("now"), read(limit=0)), ([], []))
 
+    def test_asks_the_server_for_an_end_from_before_a_restore(self) -> None:
+        proxy = self.proxy()
+        stream = self.connect(proxy.url).stream(self.name())
+        second = [stream.append(number) for number in (1, 2, 3)][1]
+        end = f"{int(second[:16]) + 1:016}{second[16:]}"
+        with self.assertRaises(TrimmedError):
+            list(stream.read("start", end))
+        headers = {"content-type": "application/x-ndjson", "stream-next-offset": second}
+        proxy.script({"fault": "status", "path": f"offset={end}", "status": 200, "headers": headers})
+        self.assertEqual(data_of(stream.read("start", end)), [1, 2])
+
     def test_reads_on_after_a_response_that_breaks_off(self) -> None:
         stream, proxy = self.filled(3000), self.proxy()
         cuts = [{"fault": "cut", "method": "GET", "bytes": size} for size in (0, 1, 5000, 20, 9000)]

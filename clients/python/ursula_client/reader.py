@@ -42,6 +42,7 @@ class Reader:
 
     async def read(self, end: str | None, limit: int | None, is_live: bool = False) -> AsyncGenerator[list[Event], None]:
         """The events up to an offset or the tail, in parts. If it is live, up to the end of a closed stream."""
+        end = await self._comparable(end, self._position)
         while (limit is None or limit > 0) and (end is None or self._position < end):
             size = "live=long-poll" if is_live else f"limit={PAGE if limit is None else min(limit, PAGE)}"
             target = f"{self._path}?format=records&{size}&offset={quote(self._position, safe='')}"
@@ -60,6 +61,7 @@ class Reader:
                     raise foreign(response.status)
                 async for batch in self._records(response, end):
                     self._attempts.succeeded()
+                    end = await self._comparable(end, batch[0].offset)
                     is_last = end is not None and batch[-1].next >= end
                     if end is not None and is_last:
                         batch = [event for event in batch if event.offset < end]
@@ -80,6 +82,12 @@ class Reader:
                 return
             if self._position <= start != NOW and response.status != 204:
                 raise malformed(f"the offset does not advance from {start}")
+
+    async def _comparable(self, end: str | None, offset: str) -> str | None:
+        """An end that can be compared with an offset. A restore gives a stream offsets that begin with another number."""
+        if end is None or ZERO in (end, offset) or "_" not in end or "_" not in offset or end.split("_")[0] == offset.split("_")[0]:
+            return end
+        return await first_offset(self._session, f"{self._path}?offset={quote(end, safe='')}")
 
     async def follow(self) -> AsyncGenerator[list[Event], None]:
         """The events up to the end of a closed stream, in parts, as they are stored."""
@@ -221,8 +229,12 @@ async def offset_of(session: Session, path: str, position: str | datetime, later
     """The offset of a position: for a time, that of the first event at or after it."""
     if isinstance(position, str):
         return position
-    target = f"{path}?at={events.to_ms(position) + later_ms}&format=records&limit=1"
-    answer = await session.ask("GET", target)
+    return await first_offset(session, f"{path}?at={events.to_ms(position) + later_ms}")
+
+
+async def first_offset(session: Session, target: str) -> str:
+    """The offset where a read begins."""
+    answer = await session.ask("GET", f"{target}&format=records&limit=1")
     if events.media_type(answer.headers.get("content-type", "")) != RECORDS:
         raise UnsupportedError("the server does not know when events were stored: use an offset instead of a time")
     first = answer.body.partition(b"\n")[0]

@@ -75,7 +75,7 @@ export async function* read<T, S>(
   const { signal, limit = Infinity } = options
   if (!(limit >= 0) || Math.floor(limit) !== limit) throw new RangeError(`a limit is a whole number from 0, not ${limit}`)
   cursor ??= new Cursor(options.from)
-  const until = options.to === undefined ? undefined : end(options.to)
+  let until = options.to === undefined ? undefined : end(options.to)
   const retries = http.retries(signal, patienceMs)
   let left = limit
   let page = PAGE
@@ -83,6 +83,7 @@ export async function* read<T, S>(
   while (left > 0) {
     const connection = new Connection(signal)
     const { at } = cursor
+    let isTranslating = false
     try {
       const target = `${path}?${query(at)}&format=records&limit=${Math.min(left + skipped(at), page)}`
       const response = await http.open(target, {}, connection)
@@ -103,6 +104,11 @@ export async function* read<T, S>(
         for (const record of part) {
           retries.reset()
           if (skip-- > 0) continue
+          if (until && !isComparable(until, record.offset)) {
+            isTranslating = true
+            until = await translate(source, until, signal)
+            isTranslating = false
+          }
           if (until && !isBefore(record, until) && inner-- <= 0) return { next: record.offset, isClosed: false }
           cursor.at = place(record.next)
           yield cursor.take<T, S>(record)
@@ -113,6 +119,8 @@ export async function* read<T, S>(
       cursor.at = { offset: next, skip: Math.max(skip, 0) }
       if (headers.has("stream-up-to-date")) return { next, isClosed: headers.has("stream-closed") }
     } catch (error) {
+      // No snapshot replaces an end that is gone.
+      if (isTranslating) throw error
       // The recovery may need the connection for its own requests.
       connection.end()
       yield* recover<T, S>(source, cursor, error, retries, until)
@@ -121,6 +129,19 @@ export async function* read<T, S>(
     }
   }
   return { next: String(text(cursor.at)), isClosed: false }
+}
+
+/** A restore gives a stream offsets that begin with another number. Their order says nothing about earlier ones. */
+function isComparable(until: Place, offset: string): boolean {
+  if ("at" in until || until.offset === START || offset === START) return true
+  const [own, other] = [until.offset, offset].map((text) => /^(.*?)_/.exec(text)?.[1])
+  return own === undefined || other === undefined || own === other
+}
+
+/** The current offset of a place. */
+async function translate({ http, path }: Source, until: Place, signal?: AbortSignal): Promise<Place> {
+  const answer = await http.send(`${path}?${query(until)}&format=records&limit=1`, { signal })
+  return place(parseRecord(new TextDecoder().decode(answer.body))?.offset ?? nextOffset(answer))
 }
 
 /** The messages after the offset of `until` that come before it. */

@@ -88,6 +88,16 @@ suite("reader", () => {
     })
   }
 
+  test("asks the server for an end from before a restore", async () => {
+    const stream = clientOf(proxy).stream<number>(freshName())
+    const [, second = ""] = await write(stream, [1, 2, 3])
+    const to = `${String(Number(second.slice(0, 16)) + 1).padStart(16, "0")}${second.slice(16)}`
+    await assert.rejects(async () => stream.read({ to }), { code: "offset_gone" })
+    const headers = { "content-type": "application/x-ndjson", "stream-next-offset": second }
+    await proxy.fail({ fault: "status", path: `offset=${to}`, status: 200, headers, body: "" })
+    assert.deepEqual(dataOf(await stream.read({ to })), [1, 2])
+  })
+
   test("follows through lost connections, errors and restarts", async (t) => {
     const server = await Server.durable(t)
     const proxy = await Proxy.start(t, server.url)
