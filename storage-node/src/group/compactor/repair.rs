@@ -9,7 +9,7 @@ use ursula_cold::pack::{Builder, PackId, Packed};
 use ursula_cold::store::StoreError;
 use ursula_common::packs::PackRef;
 use ursula_common::record::end_of;
-use ursula_common::verb::{MergePacks, Op};
+use ursula_common::verb::MergePacks;
 use ursula_common::{ClusterId, Record};
 use ursula_stream_core::State;
 
@@ -39,6 +39,8 @@ impl Compactor {
             return Err(RebuildError::TooLarge(bytes));
         }
         let state = self.group.state.borrow().streams().clone();
+        // At the limit of replaced objects the new one would be an orphan.
+        let op = state.merge_op(run.len(), self.group.feature_level()).ok_or(RebuildError::NotCommitted)?;
         self.await_offload(&state, last).await?;
 
         let (group, version, now) = (self.group.id, self.group.pack_version(), self.group.now());
@@ -61,7 +63,7 @@ impl Compactor {
         self.object_store.put(id, body).await?;
         drop(one);
         let merge = MergePacks { replaced: run.clone(), object };
-        self.group.propose_own(Op::MergePacks(Box::new(merge))).await.then_some(run).ok_or(RebuildError::NotCommitted)
+        self.group.propose_own(op(Box::new(merge))).await.then_some(run).ok_or(RebuildError::NotCommitted)
     }
 
     fn span_bytes_max(&self) -> u64 {
