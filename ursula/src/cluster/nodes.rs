@@ -192,7 +192,7 @@ fn unused_address(node: NodeId) -> Arc<str> {
 
 /// The status of a node that is to join, or the reason why it cannot.
 async fn new_node_status(view: &View, new: &NodeAt) -> Result<NodeStatus, Failure> {
-    let NodeAt { id, .. } = new;
+    let NodeAt { id, address } = new;
     let status = describe_new(&view.dialer, new).await?;
     checks::is_named_node(new, &status)?;
     check_data_dirs(view, &status)?;
