@@ -110,7 +110,7 @@ pub(crate) fn forked_stream(id: StreamId, create: &Create, link: ForkLink, point
     stream.tail = link.at;
     stream.keep(point.earliest, if has_own { create.retention } else { point.retention });
     stream.rare_mut().fork = Some(Box::new(link));
-    stream.rare_mut().former = point.former.into();
+    stream.set_former(point.former.into());
     stream
 }
 

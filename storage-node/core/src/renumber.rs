@@ -13,7 +13,7 @@ impl StreamMetadata {
         let stream = Arc::make_mut(&mut self.stream);
         let earlier = &stream.former()[stream.former().len().saturating_sub(Former::MAX - 1)..];
         let former = earlier.iter().copied().chain([Former { id: stream.id, tail: stream.tail }]).collect();
-        stream.rare_mut().former = former;
+        stream.set_former(former);
     }
 
     /// Moves all offsets to a number that `random` chooses. A fork and its source have the same number, and
@@ -23,7 +23,7 @@ impl StreamMetadata {
         let first = Offset::first_of(next_number(stream.tail.number(), random));
         // Clients compare offsets, and might drop records whose offsets are lower than the one that they asked for.
         if first < stream.tail.first() {
-            stream.rare_mut().former = Box::default();
+            stream.set_former(Box::default());
         }
         let mut offsets = vec![&mut stream.tail];
         offsets.extend(stream.offload.as_mut().map(|offload| &mut offload.end));

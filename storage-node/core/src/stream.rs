@@ -81,8 +81,8 @@ pub(crate) struct RareState {
     pub(crate) retained: Option<Box<Retained>>,
     /// For streams with a published snapshot.
     pub(crate) snapshots: Option<Box<StreamSnapshots>>,
-    /// For restored streams and their forks: the offsets before restores, oldest first.
-    pub(crate) former: Box<[Former]>,
+    /// For restored streams and their forks: the offsets before restores, oldest first. One word, because few have them.
+    pub(crate) former: Option<Box<Box<[Former]>>>,
 }
 
 /// The state of an idempotent producer.
@@ -153,7 +153,11 @@ impl Stream {
 
     /// The offsets of the stream before restores.
     pub(crate) fn former(&self) -> &[Former] {
-        self.rare.as_ref().map_or(&[], |rare| &rare.former)
+        self.rare.as_ref().and_then(|rare| rare.former.as_deref()).map_or(&[], |former| former)
+    }
+
+    pub(crate) fn set_former(&mut self, former: Box<[Former]>) {
+        self.rare_mut().former = (!former.is_empty()).then(|| Box::new(former));
     }
 
     /// What an offset of a client means in this stream.

@@ -202,7 +202,7 @@ fn stream_in(record: record::Stream) -> Result<Stream, CodecError> {
     if !record.former.is_empty() {
         let former: Box<[Former]> = record.former.into_iter().map(Former::try_from).collect::<Result<_, _>>()?;
         check(former.len() <= Former::MAX && former.iter().all(|former| former.tail.bytes() <= stream.tail.bytes()))?;
-        stream.rare_mut().former = former;
+        stream.set_former(former);
     }
     for fork in record.forks {
         let (id, start) = fork_in(fork)?;

@@ -203,7 +203,7 @@ fn stream(name: &StreamName, stream: &Stream) -> record::Stream {
             at: link.at.0,
             depth: link.depth,
         });
-        out.former = rare.former.iter().map(|former| (*former).into()).collect();
+        out.former = rare.former.iter().flat_map(|former| former.iter()).map(|former| (*former).into()).collect();
         out.retained = rare.retained.as_deref().map(retained);
         let has_number = stream.retention().max_snapshots.is_some();
         let snapshots = rare.snapshots.iter().flat_map(|all| all.iter());
