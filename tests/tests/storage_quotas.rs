@@ -138,8 +138,9 @@ fn a_quota_is_exact_while_leaders_are_killed() {
 }
 
 #[test]
-fn settings_wait_for_a_node_that_is_away_only_once() {
-    let mut cluster = Cluster::start(Options { gateways: 1, ..Options::default() });
+fn without_a_feature_level_settings_wait_for_a_node_that_is_away_only_once() {
+    let node_flags = ["--feature-level-max", "0"].map(str::to_owned).to_vec();
+    let mut cluster = Cluster::start(Options { gateways: 1, node_flags, ..Options::default() });
     let gateway = cluster.gateways()[0].clone().expect("it runs");
     let mut http = Http::connect(&format!("http://{gateway}"));
     assert_eq!(http.request("PUT", "/plain", &[], "").status, 201);
@@ -154,4 +155,20 @@ fn settings_wait_for_a_node_that_is_away_only_once() {
     });
     cluster.kill(Member::Node(3));
     change(&mut http, "/plain", ("Bucket-Max-Streams", "2"));
+}
+
+#[test]
+fn with_a_feature_level_settings_wait_for_no_node() {
+    let mut cluster = Cluster::start(Options { gateways: 1, ..Options::default() });
+    let gateway = cluster.gateways()[0].clone().expect("it runs");
+    let mut http = Http::connect(&format!("http://{gateway}"));
+    assert_eq!(http.request("PUT", "/plain", &[], "").status, 201);
+    eventually("the feature level", || {
+        let status = cluster.command(&["status", "--output", "json"], 1).ok()?;
+        (serde_json::from_str::<serde_json::Value>(&status).ok()?["feature_level"] == 1).then_some(())
+    });
+    cluster.kill(Member::Node(3));
+    eventually("the change", || {
+        (http.request("PATCH", "/plain", &[("Bucket-Max-Streams", "1")], "").status == 200).then_some(())
+    });
 }

@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use ursula_common::clock::ManualClock;
 use ursula_common::verb::{Create, Lifetime, Op, ReadFrom};
-use ursula_common::{Clock, Error, Millis, StreamKey};
+use ursula_common::{Clock, Error, FeatureLevel, Millis, StreamKey};
+use ursula_proto::admin::v1::DescribeRequest;
+use ursula_proto::admin_client;
 
-use super::world::{BINARY, GROUPS, Range, World, append, appended, create, created, eventually, fork};
+use super::world::{BINARY, Range, World, append, appended, create, created, eventually, fork};
 
 const TTL: Duration = Duration::from_secs(100);
 const MOST: Duration = Duration::from_secs(60);
@@ -15,8 +17,14 @@ const MOST: Duration = Duration::from_secs(60);
 async fn world() -> (World, Arc<ManualClock>) {
     let clock = Arc::new(ManualClock::at(Millis(1_000_000)));
     let world = World::with_clock(clock.clone()).await;
-    // The cluster is formed and all groups are initialized, so further ops come from the test alone.
-    eventually("groups that have begun", async || ops(&world) == f64::from(1 + GROUPS)).await;
+    // When all groups have begun and the cluster has its feature level, further ops come from the test alone.
+    eventually("a settled cluster", async || {
+        let status = admin_client(world.node.channel()).describe(DescribeRequest {}).await.expect("a status");
+        ursula_common::wire::cluster::decode(status.into_inner().state).is_ok_and(|cluster| {
+            cluster.feature_level == FeatureLevel::LATEST && cluster.groups.values().all(|group| group.begun)
+        })
+    })
+    .await;
     (world, clock)
 }
 
