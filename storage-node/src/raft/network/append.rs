@@ -32,6 +32,9 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a request without entries waits for the next entries, which carry the same commit index. Under load that
 /// halves the requests; only the state of the followers lags by this time.
 const COMMIT_UPDATE_DELAY: Duration = Duration::from_millis(20);
+/// After a replica has reverted its log, openraft can go on with entries that are purged by now. It then repeats the same
+/// request without entries every 10 ms, for ever. So many repeats end the pipeline, and the next one begins at the right place.
+const REPEATS_MAX: u32 = 50;
 
 type Item = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
@@ -52,6 +55,9 @@ pub(super) struct AppendPipeline<S> {
     bytes: usize,
     /// The deadline of the oldest request.
     deadline: Pin<Box<Sleep>>,
+    /// The previous entry and the commit index of the last request, if it had no entries, and how often it was repeated.
+    last_empty: Option<[Option<LogIdOf<TypeConfig>>; 2]>,
+    repeats: u32,
     ended: bool,
 }
 
@@ -79,6 +85,8 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendPipeline<
             in_flight: VecDeque::new(),
             bytes: 0,
             deadline: Box::pin(sleep_until(Instant::now() + REPLY_TIMEOUT)),
+            last_empty: None,
+            repeats: 0,
             ended: false,
         }
     }
@@ -97,13 +105,15 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendPipeline<
             let Some(input) = &mut self.input else { return };
             match Pin::new(input).poll_next(context) {
                 Poll::Ready(Some(request)) if request.entries.is_empty() => {
+                    let empty = Some([request.prev_log_id, request.leader_commit]);
+                    self.repeats += u32::from(std::mem::replace(&mut self.last_empty, empty) == empty);
                     if self.commit_update.is_none() {
                         self.commit_update_due.as_mut().reset(Instant::now() + COMMIT_UPDATE_DELAY);
                     }
                     self.commit_update = Some(request);
                 }
                 Poll::Ready(Some(request)) => {
-                    self.commit_update = None;
+                    (self.commit_update, self.last_empty, self.repeats) = (None, None, 0);
                     self.submit(&request);
                 }
                 // The input of a single heartbeat ends after it: it must not wait.
@@ -197,6 +207,10 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Stream for Appe
             return Poll::Ready(Some(Err(failed(muted()))));
         }
         self.poll_input(context);
+        if self.repeats >= REPEATS_MAX {
+            self.ended = true;
+            return Poll::Ready(Some(Err(failed(PeerError::TimedOut))));
+        }
         let item = ready!(self.poll_reply(context));
         self.ended = !matches!(item, Some(Ok(Ok(_))));
         Poll::Ready(item)
