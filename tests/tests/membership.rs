@@ -326,8 +326,11 @@ fn machines_can_be_replaced_added_and_removed() {
 fn a_node_keeps_its_data_at_another_address() {
     let mut world = World::new(Options::default(), &["--groups", "2"]);
     world.append("before", 0);
+    world.cluster.command(&["drain", "1"], 2).expect("it is drained");
     world.cluster.restart_at_another_address(1);
     world.append("moved", 0);
+    // `add-node` would refuse a drained node for that reason. The groups have other leaders now.
+    world.cluster.command(&["undrain", "1"], 2).expect("it is undrained");
     let [moved, other] = [1, 3].map(|node| format!("1={}", world.cluster.node_address(node)));
     let refusal = |args: &[&str]| world.cluster.command(args, 2).expect_err("a refusal");
     assert!(refusal(&["set-address", "--node", &other]).contains("is node 3, not 1"));
