@@ -2,7 +2,7 @@
 
 import * as Y from "yjs"
 
-import { UrsulaError } from "../errors.js"
+import { UrsulaError, isOneOf } from "../errors.js"
 import type { Message } from "../events.js"
 import type { StreamEvent } from "../many.js"
 import { START } from "../position.js"
@@ -159,7 +159,7 @@ export class Replica implements Follower {
     try {
       return await (isWhole ? readAll(stream, !doc.gc, signal) : readAfter(stream, this.next, signal))
     } catch (error) {
-      if (!(error instanceof UrsulaError) || error.code !== "stream_not_found") throw error
+      if (!isOneOf(error, ["stream_not_found"])) throw error
       if (this.next !== START) throw deleted()
       return []
     }

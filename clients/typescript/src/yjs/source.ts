@@ -1,6 +1,6 @@
 // Finds the quickest complete way to read a document: the state of the fold `yjs`, a snapshot and what follows, or all messages.
 
-import { UrsulaError } from "../errors.js"
+import { isOneOf } from "../errors.js"
 import type { Snapshot } from "../events.js"
 import { START } from "../position.js"
 import { incomplete, isDocument } from "./messages.js"
@@ -46,7 +46,7 @@ export async function readAfter(stream: DocumentStream, from: string, signal: Ab
 /** The document up to the tail, if the server folds it and publishes its snapshots. */
 export async function foldedState(stream: DocumentStream, signal: AbortSignal): Promise<Stored | undefined> {
   const state = await stream.folded({ signal }).catch((error) => {
-    if (!(error instanceof UrsulaError) || error.code !== "fold_failed") throw error
+    if (!isOneOf(error, ["fold_failed"])) throw error
     return undefined
   })
   if (state?.version !== "yjs" || state.problem) return undefined
