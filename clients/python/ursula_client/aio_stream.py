@@ -159,7 +159,7 @@ class AsyncStream(Generic[T]):
         return descriptions.folded(await self._session.ask("GET", f"{self._target.bucket}/__ds/state/{quote(self.name)}?{query}"))
 
     async def publish(self, data: Any, position: Event | str, content_type: str = JSON, *, if_match: str | None = None) -> str:
-        """Publishes the state after an event, or at an offset, and returns its `etag`. `if_match` replaces the snapshot with that one."""
+        """Publishes the state after an event, or at an offset. Returns its `etag`. `if_match` is the `etag` of a snapshot to replace."""
         return await self._publish_encoded(self._shared.encoder.encode(content_type, data), position, content_type, if_match)
 
     async def snapshot(self, before: Position | None = None) -> Event | None:

@@ -65,7 +65,7 @@ def within_limit(messages: bytes) -> bytes:
 
 
 def body_of(is_json: bool, parts: list[bytes]) -> bytes:
-    """The body of an append. JSON messages are always in an array, so that one that is an array stays whole."""
+    """The body of an append. JSON messages are always wrapped in an array, so the server does not split a message that is an array."""
     return b"[" + b",".join(parts) + b"]" if is_json and parts else b"".join(parts)
 
 

@@ -132,7 +132,7 @@ class Stream(Generic[T]):
         return portal.call(self._stream.folded(at))
 
     def publish(self, data: Any, position: Event | str, content_type: str = JSON, *, if_match: str | None = None) -> str:
-        """Publishes the state after an event, or at an offset, and returns its `etag`. `if_match` replaces the snapshot with that one."""
+        """Publishes the state after an event, or at an offset. Returns its `etag`. `if_match` is the `etag` of a snapshot to replace."""
         body = self._stream._shared.encoder.encode(content_type, data)
         return portal.call(self._stream._publish_encoded(body, position, content_type, if_match))
 

@@ -123,7 +123,7 @@ export class Appender {
     return answer.status === 204 ? this.#after(offset, encoder.isJson ? part.count : 1) : tail
   }
 
-  /** The offset after so many messages, or `from` if they cannot be read. That one matches no more. */
+  /** The offset after so many messages, or `from` if they cannot be read. As a condition, `from` never matches again. */
   async #after(from: string, limit: number): Promise<string> {
     let [next, left] = [from, limit]
     try {

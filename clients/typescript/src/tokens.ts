@@ -4,7 +4,7 @@ import { UrsulaError } from "./errors.js"
 
 export type TokenSource = string | (() => string | Promise<string>)
 
-/** RFC 6750, section 2.1. An empty result stands for a user who has no token. */
+/** RFC 6750, section 2.1. The empty string means an anonymous request. */
 const TOKEN = /^([\w.~+/-]+=*)?$/
 /** The time that a token function may take: the patience of the client, within these limits. */
 const CALL_MIN_MS = 1000

@@ -65,7 +65,7 @@ impl Planner<'_> {
         None
     }
 
-    /// The end of the longest run from `start` on that one merge can take.
+    /// The end of the longest run that begins at `start` and fits into a single merge.
     fn end_of_run(&self, start: usize) -> usize {
         let limit = (self.objects.len() - 1).min(start + RUN_MAX);
         let (mut end, mut bytes) = (start, 0);

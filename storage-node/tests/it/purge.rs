@@ -16,7 +16,7 @@ use crate::world::{BINARY, World, eventually, within};
 async fn removes_deleted_bytes_and_names_by_the_deadline() {
     let dir = TempDir::new().expect("a directory");
     let start = async |config: NodeConfig| World::configured(config, Arc::new(SystemClock)).await;
-    // Without a store at first, so that one pack has all streams but the last.
+    // The node starts without a store, so that the first pack has all streams except the last.
     let mut world = start(NodeConfig { store: None, ..config(dir.path()) }).await;
     let [other, deleted, trimmed, empty] =
         ["other", "SECRET-name", "trimmed", "SECRET-empty"].map(|name| world.key_in(1, name));

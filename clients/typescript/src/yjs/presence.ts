@@ -59,7 +59,7 @@ export class Presence {
         onSkipped(next, error)
       }
     }
-    // An editor who has just joined does not know the others.
+    // A new editor lacks the presence of the others.
     if ([...this.awareness.getStates().keys()].some((client) => !known.has(client))) this.announce()
   }
 
