@@ -36,6 +36,8 @@ tags:
     description: Workers that are woken when streams receive data.
   - name: Folds
     description: Programs that compute the states of streams.
+  - name: Deletions
+    description: Deleted streams that a bucket keeps, and erasures.
   - name: Buckets
     description: Groups of streams. The bucket `default` always exists.
   - name: Health
@@ -637,6 +639,135 @@ paths:
       parameters: *state-parameters
       responses: *state
 
+  /{bucket}/__ds/deleted:
+    parameters:
+      - $ref: "#/components/parameters/bucket"
+    get:
+      operationId: listDeleted
+      tags: [Deletions]
+      summary: List the deleted streams that a bucket keeps
+      parameters:
+        - name: prefix
+          in: query
+          description: Only streams whose names began with this text.
+          schema: { type: string }
+        - name: after
+          in: query
+          description: The `next` of the last response.
+          schema: { type: string }
+        - name: limit
+          in: query
+          description: At most this many streams.
+          schema: { type: integer, minimum: 1, default: 1000 }
+      responses: &deleted
+        "200":
+          description: The streams that the client could read, by name.
+          headers:
+            Cache-Control: { $ref: "#/components/headers/Cache-Control" }
+          content: { application/json: { schema: { $ref: "#/components/schemas/DeletedList" } } }
+        "404": { $ref: "#/components/responses/NotFound" }
+        4XX: { $ref: "#/components/responses/InvalidRequest" }
+        5XX: { $ref: "#/components/responses/Failure" }
+    head:
+      operationId: checkDeleted
+      tags: [Deletions]
+      summary: The same without a body
+      responses: *deleted
+
+  /{bucket}/__ds/undelete/{stream}:
+    parameters:
+      - $ref: "#/components/parameters/bucket"
+      - $ref: "#/components/parameters/stream"
+    post:
+      operationId: undeleteStream
+      tags: [Deletions]
+      summary: Bring a deleted stream back
+      parameters:
+        - name: id
+          in: query
+          description: The `id` in the list of deleted streams; by default the one that was deleted last. With it, the request can be repeated safely.
+          schema: { type: string }
+        - name: as
+          in: query
+          description: Another name for the stream, in the same bucket.
+          schema: { type: string }
+      responses:
+        "201":
+          description: The stream is back.
+          headers: &undeleted-headers
+            Stream-Next-Offset: { $ref: "#/components/headers/Stream-Next-Offset" }
+            Stream-Closed: { $ref: "#/components/headers/Stream-Closed" }
+        "200":
+          description: An earlier request has brought this stream back.
+          headers: *undeleted-headers
+        "404": { $ref: "#/components/responses/NotFound" }
+        "409": { $ref: "#/components/responses/Conflict" }
+        4XX: { $ref: "#/components/responses/InvalidRequest" }
+        5XX: { $ref: "#/components/responses/Failure" }
+
+  /{bucket}/__ds/erasures:
+    parameters:
+      - $ref: "#/components/parameters/bucket"
+    post:
+      operationId: erase
+      tags: [Deletions]
+      summary: Remove streams for good
+      description: A request has exactly one of `stream`, `prefix` and `all`. It can be repeated safely.
+      parameters:
+        - name: stream
+          in: query
+          description: Erases the streams that have or had this name.
+          schema: { type: string }
+        - name: prefix
+          in: query
+          description: Erases the streams whose names begin with this text.
+          schema: { type: string, minLength: 1 }
+        - name: all
+          in: query
+          description: Erases all streams of the bucket.
+          schema: { type: boolean, default: false }
+        - name: forks
+          in: query
+          description: Also erases their forks and the forks of those, in any bucket.
+          schema: { type: boolean, default: false }
+      responses:
+        "202":
+          description: The streams are gone for all clients. Files and objects lose them within the deadline.
+          headers:
+            Cache-Control: { $ref: "#/components/headers/Cache-Control" }
+          content: { application/json: { schema: { $ref: "#/components/schemas/Erasure" } } }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "409": { $ref: "#/components/responses/Conflict" }
+        4XX: { $ref: "#/components/responses/InvalidRequest" }
+        5XX: { $ref: "#/components/responses/Failure" }
+
+  /{bucket}/__ds/erasures/{erasure}:
+    parameters:
+      - $ref: "#/components/parameters/bucket"
+      - name: erasure
+        in: path
+        required: true
+        description: The `id` in the response to the request.
+        schema: { type: string }
+    get:
+      operationId: describeErasure
+      tags: [Deletions]
+      summary: Ask whether an erasure is done
+      responses: &erasure
+        "200":
+          description: The erasure.
+          headers:
+            Cache-Control: { $ref: "#/components/headers/Cache-Control" }
+          content: { application/json: { schema: { $ref: "#/components/schemas/Erasure" } } }
+        "404": { $ref: "#/components/responses/NotFound" }
+        4XX: { $ref: "#/components/responses/InvalidRequest" }
+        5XX: { $ref: "#/components/responses/Failure" }
+    head:
+      operationId: checkErasure
+      tags: [Deletions]
+      summary: The same without a body
+      responses: *erasure
+
   /{bucket}:
     parameters:
       - $ref: "#/components/parameters/bucket"
@@ -650,6 +781,7 @@ paths:
           description: When changes are acknowledged, once a majority of the replicas has them or once they are also in the object store.
           schema: { type: string, enum: [quorum, offloaded], default: quorum }
         - $ref: "#/components/parameters/Bucket-Public"
+        - $ref: "#/components/parameters/Bucket-Keep-Deleted"
         - $ref: "#/components/parameters/Bucket-Max-Streams"
         - $ref: "#/components/parameters/Bucket-Max-Bytes"
         - $ref: "#/components/parameters/Bucket-Max-Requests-Per-Second"
@@ -662,6 +794,7 @@ paths:
             Location: { $ref: "#/components/headers/Location" }
             Bucket-Ack: { $ref: "#/components/headers/Bucket-Ack" }
             Bucket-Public: { $ref: "#/components/headers/Bucket-Public" }
+            Bucket-Keep-Deleted: { $ref: "#/components/headers/Bucket-Keep-Deleted" }
             Bucket-Max-Streams: { $ref: "#/components/headers/Bucket-Max-Streams" }
             Bucket-Max-Bytes: { $ref: "#/components/headers/Bucket-Max-Bytes" }
             Bucket-Max-Requests-Per-Second: { $ref: "#/components/headers/Bucket-Max-Requests-Per-Second" }
@@ -674,6 +807,7 @@ paths:
           headers: &bucket-headers
             Bucket-Ack: { $ref: "#/components/headers/Bucket-Ack" }
             Bucket-Public: { $ref: "#/components/headers/Bucket-Public" }
+            Bucket-Keep-Deleted: { $ref: "#/components/headers/Bucket-Keep-Deleted" }
             Bucket-Max-Streams: { $ref: "#/components/headers/Bucket-Max-Streams" }
             Bucket-Max-Bytes: { $ref: "#/components/headers/Bucket-Max-Bytes" }
             Bucket-Max-Requests-Per-Second: { $ref: "#/components/headers/Bucket-Max-Requests-Per-Second" }
@@ -691,6 +825,7 @@ paths:
       description: Settings that the request does not name stay as they are. `Bucket-Ack` cannot be changed.
       parameters:
         - $ref: "#/components/parameters/Bucket-Public"
+        - $ref: "#/components/parameters/Bucket-Keep-Deleted"
         - $ref: "#/components/parameters/Bucket-Max-Streams"
         - $ref: "#/components/parameters/Bucket-Max-Bytes"
         - $ref: "#/components/parameters/Bucket-Max-Requests-Per-Second"
@@ -1103,6 +1238,11 @@ components:
       in: header
       description: Whether everyone can read the streams of the bucket, also without a token.
       schema: { type: string, enum: ["true", "false"] }
+    Bucket-Keep-Deleted:
+      name: Bucket-Keep-Deleted
+      in: header
+      description: For how many seconds deleted streams can be undeleted.
+      schema: { oneOf: [{ type: integer, minimum: 1, maximum: 316224000 }, { const: none }] }
     Bucket-Max-Streams:
       name: Bucket-Max-Streams
       in: header
@@ -1156,6 +1296,7 @@ components:
     Accept-Encoding: { description: The codings that the server knows, schema: { type: string } }
     Allow: { description: The methods that the path supports, schema: { type: string } }
     Bucket-Ack: { description: When changes in the bucket are acknowledged, schema: { type: string, enum: [quorum, offloaded] } }
+    Bucket-Keep-Deleted: { description: For how many seconds deleted streams can be undeleted, schema: { type: integer } }
     Bucket-Max-Bytes: { description: How many stored bytes the bucket can have, schema: { type: integer } }
     Bucket-Max-Bytes-Per-Second: { description: How many bytes in requests each gateway accepts in a second, schema: { type: integer } }
     Bucket-Max-Readers: { description: How many live reads each gateway serves at the same time, schema: { type: integer } }
@@ -1274,6 +1415,7 @@ components:
         bucket: { type: string }
         ack: { enum: [quorum, offloaded] }
         public: { type: boolean, description: Absent if it is false. }
+        keep_deleted: { type: integer, description: Seconds. Absent if deleted streams are not kept. }
         max_streams: { type: integer, description: "Absent, like every quota, if there is none." }
         max_bytes: { type: integer }
         max_requests_per_second: { type: integer }
@@ -1292,6 +1434,33 @@ components:
             properties:
               name: { type: string }
         next: { type: string, description: There are more names after this one. }
+    DeletedList:
+      type: object
+      required: [bucket, streams]
+      properties:
+        bucket: { type: string }
+        streams:
+          type: array
+          items:
+            type: object
+            required: [name, id, content_type, bytes, deleted_at, kept_until]
+            properties:
+              name: { type: string }
+              id: { type: string, description: Tells apart the deleted streams of one name. }
+              content_type: { type: string }
+              bytes: { type: integer }
+              deleted_at: { type: string, format: date-time }
+              kept_until: { type: string, format: date-time }
+        next: { type: string, description: "More streams follow: send this as `after`." }
+    Erasure:
+      type: object
+      required: [id, status, requested_at, deadline]
+      properties:
+        id: { type: string }
+        status: { enum: [pending, done], description: "`done`: no file of a node and no object has the data." }
+        requested_at: { type: string, format: date-time }
+        deadline: { type: string, format: date-time }
+        streams: { type: integer, description: How many streams were removed. Only in the response to the request. }
     NewSubscription:
       description: Needs `pattern`, `streams` or both; `wake_stream` or `webhook`, depending on the type.
       type: object
@@ -1456,5 +1625,6 @@ components:
               enum: ["no", later, if_idempotent]
             current_holder: { type: string, description: The worker that has the lease of a subscription. }
             generation: { type: integer, description: The generation of its wake. }
+            forks: { type: array, items: { type: string }, description: "Forks that keep streams from being erased, as `bucket/stream`." }
             earliest_offset: { $ref: "#/components/schemas/Offset" }
             snapshot_offset: { $ref: "#/components/schemas/Offset" }

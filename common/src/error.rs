@@ -34,7 +34,7 @@ pub enum Error {
     #[error("the bucket does not exist: create it with PUT /<bucket>")]
     BucketNotFound,
     /// The bucket has streams.
-    #[error("the bucket is not empty: delete its streams first")]
+    #[error("the bucket is not empty: delete its streams first, and erase the deleted ones that it keeps")]
     BucketNotEmpty,
     /// The bucket is being created or removed.
     #[error("the bucket is being created or removed by another request: try again")]
@@ -70,6 +70,18 @@ pub enum Error {
         /// Whether it is closed.
         closed: bool,
     },
+    /// The bucket does not keep such a stream.
+    #[error(
+        "the bucket keeps no such deleted stream: GET /<bucket>/__ds/deleted lists them, and Bucket-Keep-Deleted says for \
+         how long they are kept"
+    )]
+    NotKept,
+    /// An undeleted stream cannot have its name.
+    #[error("another stream has this name: undelete under another name with the parameter `as`, or delete that stream")]
+    NameInUse,
+    /// The stream cannot be erased yet.
+    #[error("forks inherit the content of the stream: erase them too with forks=true")]
+    HasForks,
     /// The stream refuses appends.
     #[error("the stream is closed and accepts no more appends: append to another stream")]
     StreamClosed {
@@ -279,7 +291,9 @@ impl Error {
             Error::StreamQuotaExceeded | Error::ByteQuotaExceeded => "quota_exceeded",
             Error::StreamNotFound => "stream_not_found",
             Error::StreamGone => "stream_gone",
-            Error::StreamExists { .. } => "stream_exists",
+            Error::StreamExists { .. } | Error::NameInUse => "stream_exists",
+            Error::NotKept => "deleted_stream_not_found",
+            Error::HasForks => "stream_has_forks",
             Error::StreamClosed { .. } => "stream_closed",
             Error::ContentTypeMismatch { .. } => "content_type_mismatch",
             Error::StaleEpoch { .. } => "producer_epoch_stale",

@@ -17,6 +17,8 @@ pub const STREAM_SEQ_BYTES_MAX: usize = 256;
 pub const PRODUCER_NUMBER_MAX: u64 = (1 << 53) - 1;
 /// The longest sliding time to live and the longest retention: 100 years, in seconds.
 pub const TTL_SECONDS_MAX: u64 = 100 * 366 * 24 * 3600;
+/// The longest time for which a bucket keeps deleted streams: 10 years, in seconds.
+pub const KEEP_DELETED_SECONDS_MAX: u32 = 10 * 366 * 24 * 3600;
 /// The largest retention in bytes: 2^53 - 1, for JavaScript clients.
 pub const RETENTION_BYTES_MAX: u64 = (1 << 53) - 1;
 /// The most snapshots that a stream can retain. The record of a stream names them all, and is in each of its packs.

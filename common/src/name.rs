@@ -1,6 +1,7 @@
 //! Names of buckets and streams, checked once when they are parsed.
 
 mod internal;
+mod kept;
 
 use std::borrow::Borrow;
 use std::fmt;
@@ -8,6 +9,7 @@ use std::sync::Arc;
 
 use crate::limits::{BUCKET_NAME_BYTES_MAX, STREAM_NAME_BYTES_MAX};
 pub use internal::{InternalKind, is_internal};
+pub use kept::{FIRST_NAME, kept_prefix};
 
 /// Bucket names that are reserved for routes of the server.
 pub const RESERVED_BUCKETS: [&str; 5] = ["v1", "health", "ready", "metrics", "console"];
@@ -84,8 +86,9 @@ impl BucketName {
 }
 
 /// The name of a stream within its bucket: UTF-8 segments separated by `/`. Internally also the name of a companion,
-/// `<stream>//<upload>`, the stream that holds the bytes of a snapshot, or that of an internal stream. Text of a client can
-/// name neither: they come from [`StreamName::companion`], from an [`InternalKind`], and from storage nodes.
+/// `<stream>//<upload>`, the stream that holds the bytes of a snapshot, that of an internal stream, or that of a kept stream.
+/// Text of a client can name none of these: they come from [`StreamName::companion`], from an [`InternalKind`], and from
+/// storage nodes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamName(Arc<str>);
 
@@ -95,14 +98,18 @@ impl StreamName {
     /// # Errors
     /// The rule that the name breaks.
     pub fn parse(name: &str) -> Result<Self, InvalidName> {
-        if is_internal(name) { Err(InvalidName::InternalStream) } else { Self::parse_stored(name) }
+        if is_internal(name) { Err(InvalidName::InternalStream) } else { Self::parse_plain(name) }
     }
 
-    /// Parses a name that was stored or sent by another tier. It may be the name of an internal stream.
+    /// Parses a name that was stored or sent by another tier. It may be the name of an internal or a kept stream.
     ///
     /// # Errors
     /// The rule that the name breaks.
     pub fn parse_stored(name: &str) -> Result<Self, InvalidName> {
+        Self::parse_kept(name).map_or_else(|| Self::parse_plain(name), Ok)
+    }
+
+    fn parse_plain(name: &str) -> Result<Self, InvalidName> {
         if name.is_empty() {
             return Err(InvalidName::EmptyStream);
         }
@@ -132,7 +139,7 @@ impl StreamName {
     /// The rule that the name breaks.
     pub fn parse_any(name: &str) -> Result<Self, InvalidName> {
         let companion = split_companion(name).and_then(|(owner, upload)| {
-            let companion = Self::parse_stored(owner).ok()?.companion(u64::from_str_radix(upload, 16).ok()?);
+            let companion = Self::parse_plain(owner).ok()?.companion(u64::from_str_radix(upload, 16).ok()?);
             (companion.as_str() == name).then_some(companion)
         });
         companion.map_or_else(|| Self::parse_stored(name), Ok)
@@ -150,17 +157,17 @@ impl StreamName {
 
     /// Whether this is the name of a companion.
     pub fn is_companion(&self) -> bool {
-        self.owner().len() < self.0.len()
+        split_companion(&self.0).is_some()
     }
 
-    /// Whether this is the name of a companion of `stream`.
+    /// Whether this is a companion of a stream with the name that `stream` has or had.
     pub fn is_companion_of(&self, stream: &StreamName) -> bool {
-        self.is_companion() && self.owner() == stream.as_str()
+        self.is_companion() && !stream.is_companion() && self.owner() == stream.owner()
     }
 
-    /// For a companion the name of its stream, otherwise the name itself.
+    /// The name that clients know: for a companion that of its stream, for a kept stream the one before its deletion.
     pub fn owner(&self) -> &str {
-        split_companion(&self.0).map_or(&self.0, |(owner, _)| owner)
+        kept::split(&self.0).or_else(|| split_companion(&self.0)).map_or(&self.0, |(owner, _)| owner)
     }
 
     /// The name as text.
@@ -217,7 +224,7 @@ impl StreamKey {
         Ok(StreamKey { bucket: BucketName::parse(bucket)?, name: StreamName::parse_any(name)? })
     }
 
-    /// For a companion the key of its stream, otherwise the key itself.
+    /// The key with the name that clients know: see [`StreamName::owner`].
     pub fn owner(&self) -> Self {
         StreamKey { bucket: self.bucket.clone(), name: StreamName(self.name.owner().into()) }
     }

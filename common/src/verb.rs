@@ -4,7 +4,9 @@
 //! the entry is applied. All other requests only read.
 
 mod bucket;
+mod erase;
 mod fork;
+mod info;
 mod levels;
 mod quota;
 mod snapshot;
@@ -14,11 +16,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::cluster::ClusterOp;
-use crate::packs::{OffloadWatermark, PackRef};
-use crate::{BucketName, ContentType, Error, Former, Millis, Offset, SagaId, StreamId, StreamKey};
+use crate::packs::PackRef;
+use crate::{BucketName, ContentType, Error, Millis, Offset, SagaId, StreamId, StreamKey};
 
 pub use bucket::{BucketChange, BucketLimits, BucketSettings, ConfigureBucket};
+pub use erase::{Incarnation, PurgeStep};
 pub use fork::{AcquireFork, ForkCut, ForkFrom, ForkLink, ForkPoint, ForkRef};
+pub use info::{ReadFrom, StreamInfo};
 pub use quota::{Allotment, AskAllotment, ClusterQuota, CollectAllotment, SetAllotment};
 pub use snapshot::{PublishSnapshot, RemoveSnapshot, SnapshotCondition, SnapshotInfo};
 
@@ -35,8 +39,16 @@ pub enum Op {
     Create(Create),
     /// Appends to a stream, closes it, or both.
     Append(Append),
-    /// Deletes a stream.
+    /// Deletes a stream. Its bucket may keep it for a time.
     Delete(StreamKey),
+    /// Gives a kept stream its name back.
+    Undelete(Incarnation),
+    /// Removes a stream without forks at once, also a kept one.
+    Erase(Incarnation),
+    /// Asks for a purge of everything that was removed before (meta group).
+    RequestPurge,
+    /// Records the progress of a purge. Proposed by the leader to its own group.
+    Purge(PurgeStep),
     /// Removes the beginning of a stream.
     Trim(Trim),
     /// Makes an upload the snapshot of a stream.
@@ -214,6 +226,8 @@ pub struct BucketStep {
     pub order: u64,
     /// For a new bucket: when its ops are acknowledged.
     pub ack: Ack,
+    /// See [`BucketSettings::keep_deleted`].
+    pub keep_deleted: Option<u32>,
 }
 
 impl Op {
@@ -222,7 +236,7 @@ impl Op {
         match self {
             Op::Create(create) => Some(&create.key),
             Op::Append(append) => Some(&append.key),
-            Op::Delete(key) => Some(key),
+            Op::Delete(key) | Op::Undelete(Incarnation { key, .. }) | Op::Erase(Incarnation { key, .. }) => Some(key),
             Op::Trim(trim) => Some(&trim.key),
             Op::PublishSnapshot(publish) => Some(&publish.key),
             Op::RemoveSnapshot(remove) => Some(&remove.key),
@@ -385,6 +399,8 @@ pub enum Reply {
         /// Its offset.
         at: Offset,
     },
+    /// The number of the request. Purges with a higher number cover it.
+    PurgeRequested(Millis),
     /// The op has no other result.
     Done,
     /// The import has started.
@@ -420,73 +436,4 @@ pub struct Appended {
     pub duplicate: bool,
     /// Epoch and highest accepted sequence number of the producer, if the append named one.
     pub producer: Option<(u64, u64)>,
-}
-
-/// Where a read begins.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ReadFrom {
-    /// At the earliest retained byte.
-    Start,
-    /// At the tail.
-    Now,
-    /// At an offset that the server returned.
-    At(Offset),
-    /// At the first record that was committed at this time or later. Without one, like [`ReadFrom::Now`].
-    Time(Millis),
-}
-
-/// The metadata of a stream.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StreamInfo {
-    /// Its incarnation.
-    pub id: StreamId,
-    /// Its type.
-    pub content_type: ContentType,
-    /// The earliest retained offset.
-    pub earliest: Offset,
-    /// The end of the stream.
-    pub tail: Offset,
-    /// Whether the stream refuses appends.
-    pub closed: bool,
-    /// How long it lives.
-    pub lifetime: Lifetime,
-    /// How much of it is kept.
-    pub retention: Retention,
-    /// Its newest snapshot.
-    pub snapshot: Option<Box<SnapshotInfo>>,
-    /// For a fork: the source, which has the bytes before `fork.at`.
-    pub fork: Option<ForkLink>,
-    /// How far its own bytes are offloaded. Known only to the nodes of its group.
-    pub offloaded: Option<OffloadWatermark>,
-    /// Its offsets before restores, oldest first.
-    pub former: Vec<Former>,
-}
-
-impl StreamInfo {
-    /// What an offset of a client means in this stream: see [`Offset::resolve`].
-    pub fn resolve(&self, offset: Offset) -> Offset {
-        offset.resolve(self.tail, &self.former)
-    }
-
-    /// Resolves where a read begins. The result may be after the tail. For a time it is where the search for the record
-    /// begins.
-    ///
-    /// # Errors
-    /// [`Error::OffsetGone`] if the offset is before the retained bytes, or belongs to another incarnation.
-    pub fn start_of(&self, from: ReadFrom) -> Result<Offset, Error> {
-        let start = match from {
-            ReadFrom::Start | ReadFrom::Time(_) => self.earliest,
-            ReadFrom::Now => self.tail,
-            ReadFrom::At(offset) => self.resolve(offset),
-        };
-        let is_there = start >= self.earliest && start.first() == self.tail.first();
-        if is_there { Ok(start) } else { Err(self.offset_gone()) }
-    }
-
-    /// The error for an offset that is not readable any more. It names where a reader can continue.
-    pub fn offset_gone(&self) -> Error {
-        let is_usable = |at: &Offset| *at >= self.earliest && *at > self.tail.first();
-        let snapshot = self.snapshot.as_ref().map(|newest| newest.at).filter(is_usable);
-        Error::OffsetGone { earliest: self.earliest, snapshot }
-    }
 }

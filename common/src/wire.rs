@@ -6,6 +6,7 @@
 
 mod bucket;
 pub mod cluster;
+mod erase;
 mod error;
 mod field;
 pub mod import;
@@ -27,6 +28,7 @@ pub use bucket::{
     BucketChange, BucketConfig, BucketLimits, BucketSettings, BucketStep, ConfigureBucket, Limit, decode_settings,
     encode_settings,
 };
+pub use erase::{Incarnation, PurgeStep};
 use field::{Field, fields, message};
 pub use op::{Kind, Op};
 pub use quota::{Allotment, AskAllotment, CollectAllotment, SetAllotment, decode_quota, encode_quota};

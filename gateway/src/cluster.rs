@@ -11,6 +11,7 @@ pub(crate) mod link;
 mod outage;
 pub(crate) mod pages;
 mod recent;
+pub(crate) mod stored;
 mod topology;
 pub(crate) mod traced;
 mod upgrade;

@@ -1,5 +1,6 @@
 //! Background services of a gateway, and the internal streams in which all gateways keep their shared state.
 
+pub(crate) mod erasure;
 pub(crate) mod folds;
 pub(crate) mod internal_log;
 pub(crate) mod lease;

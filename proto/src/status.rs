@@ -21,7 +21,8 @@ pub fn to_status(error: Error) -> Status {
         Error::OutcomeUnknown | Error::ResultForgotten => Code::Unknown,
         Error::BucketNotFound | Error::StreamNotFound | Error::StreamGone => Code::NotFound,
         Error::ForkSourceNotFound | Error::ForkSourceGone => Code::NotFound,
-        Error::SnapshotNotFound => Code::NotFound,
+        Error::SnapshotNotFound | Error::NotKept => Code::NotFound,
+        Error::NameInUse | Error::HasForks => Code::FailedPrecondition,
         Error::SnapshotStale { .. } | Error::SnapshotMismatch { .. } | Error::SnapshotDiffers => {
             Code::FailedPrecondition
         }

@@ -20,6 +20,7 @@ use crate::data_dir::{DataDir, Peer};
 use crate::object_store::ObjectStore;
 use crate::peers::reach;
 use crate::platform::Connect;
+use crate::purge::Purger;
 use crate::replicas::{Progress, ReplicaCommand, ReplicaStatus, Role};
 pub(crate) use fold_reports::FoldReports;
 
@@ -33,6 +34,7 @@ pub(crate) struct AdminService {
     connect: Arc<Connect>,
     fold_reports: FoldReports,
     tls: Option<ClusterTls>,
+    purger: Option<Purger>,
 }
 
 impl AdminService {
@@ -43,8 +45,9 @@ impl AdminService {
         connect: Arc<Connect>,
         fold_reports: FoldReports,
         tls: Option<ClusterTls>,
+        purger: Option<Purger>,
     ) -> AdminService {
-        AdminService { controller, dir, object_store, connect, fold_reports, tls }
+        AdminService { controller, dir, object_store, connect, fold_reports, tls, purger }
     }
 
     /// The usage of the disk, if it is known. A disk that hangs is not asked again.
@@ -87,7 +90,13 @@ impl v1::admin_server::Admin for AdminService {
             fold_reports: self.fold_reports.all(),
             feature_level: identity.feature_level.0,
             zone: identity.zone.map(|zone| zone.to_string()),
+            erasures: self.purger.as_ref().and_then(Purger::pending_erasures),
         }))
+    }
+
+    async fn purge(&self, request: Request<v1::PurgeRequest>) -> Result<Response<v1::PurgeReply>, Status> {
+        let purger = self.purger.as_ref().ok_or_else(|| to_status(Error::Unavailable))?;
+        Ok(Response::new(purger.work(request.into_inner()).await))
     }
 
     async fn report_folds(&self, request: Request<v1::FoldReport>) -> Result<Response<v1::ReportFoldsReply>, Status> {

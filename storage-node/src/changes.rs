@@ -32,6 +32,8 @@ pub(crate) struct RecentChanges {
     kept_until: Instant,
     /// The changes since a gateway last asked for them.
     unasked: usize,
+    /// The last entry that erased a stream.
+    erased: u64,
 }
 
 #[derive(Debug)]
@@ -83,6 +85,7 @@ impl RecentChanges {
             news: Rc::default(),
             kept_until,
             unasked: 0,
+            erased: 0,
         }
     }
 
@@ -91,6 +94,19 @@ impl RecentChanges {
         let news = self.news.clone();
         *self = RecentChanges { news, ..RecentChanges::new(None, self.kept_until) };
         self.news.notify_waiters();
+    }
+
+    /// Notes that the current entry erases a stream.
+    pub(crate) fn note_erasure(&mut self) {
+        self.erased = self.end.index;
+    }
+
+    /// Forgets the changes up to the last erasure, because they have its name.
+    pub(crate) fn forget_erased(&mut self) {
+        while let Some(oldest) = self.changes.pop_front_if(|oldest| oldest.entry.index <= self.erased) {
+            self.start = Some(oldest.entry);
+        }
+        self.created = None;
     }
 
     /// Keeps the changes until this time at least.
@@ -213,7 +229,9 @@ fn add(streams: &mut Vec<StreamChanges>, runs: &mut HashMap<StreamId, usize>, ch
     };
     let has_room =
         |run: &StreamChanges| run.records.is_empty() || record_end.0.saturating_sub(run.start.0) <= RUN_BYTES;
-    let place = runs.get(&change.stream).copied().filter(|place| has_room(&streams[*place]));
+    // What follows a deletion belongs to the undeleted stream.
+    let continues = |run: &StreamChanges| has_room(run) && run.deleted.is_none();
+    let place = runs.get(&change.stream).copied().filter(|place| continues(&streams[*place]));
     let place = place.unwrap_or_else(|| {
         streams.push(StreamChanges::new(change.key.clone(), change.stream));
         runs.insert(change.stream, streams.len() - 1);

@@ -84,11 +84,11 @@ impl Kept {
     pub(crate) async fn usage(&self, store: &dyn Store, group: GroupId, object: &PackRef) -> Result<Usage, StoreError> {
         let Tables { pack, rows, inventory } = Tables::read(store, group, object).await?;
         let kept_from = |row: &Row| self.from(row.stream).map_or(row.end, |from| from.clamp(row.start, row.end));
-        let mut named = inventory.streams.iter().chain(&inventory.pending_forks);
+        let has_removed = inventory.streams.iter().any(|stream| self.from(*stream).is_none());
         Ok(Usage {
             bytes: rows.iter().map(|row| row.end.0 - row.start.0).sum(),
             garbage_bytes: rows.iter().map(|row| kept_from(row).0 - row.start.0).sum(),
-            has_deleted_names: named.any(|stream| self.from(*stream).is_none()),
+            has_deleted_names: has_removed || inventory.has_fork_names,
             written: pack.written(),
         })
     }

@@ -137,10 +137,14 @@ cluster_settings! {
         gc_grace_ms | store_grace_ms: u64, default "3600000; with the store `local` 60000", flag "MILLISECONDS";
         /// Interval of the garbage collection of orphaned and superseded objects.
         gc_interval_ms | store_clean_ms: u64 = 86_400_000, flag "MILLISECONDS";
-        /// Deleted and trimmed data leaves the object store within this time; more than `gc_grace_ms`.
+        /// Deleted and trimmed data leaves the object store and the disks within this time; more than `gc_grace_ms`.
         ///
         /// An object with such data is rewritten about once in this time.
         gc_deadline_ms: u64, default "2592000000, or twice `gc_grace_ms` if that is more", flag "MILLISECONDS";
+        /// Erased data leaves the object store and the disks within this time; at least 1000.
+        ///
+        /// An erasure shortens `gc_grace_ms` to a quarter of this, and so ends earlier restore points.
+        erase_deadline_ms: u64 = 86_400_000, flag "MILLISECONDS";
         /// The scrub reads and verifies every object once in this time, with at most 4 MiB/s for each node; 0 turns it off.
         scrub_interval_ms: u64 = 2_592_000_000, flag "MILLISECONDS";
     }
@@ -291,6 +295,7 @@ impl Settings for NodeConfig {
                     STORE_OBJECT_BYTES.end()
                 ),
             ),
+            (self.erase_deadline_ms >= 1000, "erase_deadline_ms must be at least 1000".to_owned()),
             (self.gc_interval_ms >= 1, "gc_interval_ms must be at least 1".to_owned()),
             (
                 self.gc_deadline_ms.is_none_or(|deadline| deadline > self.gc_grace_ms()),

@@ -193,6 +193,11 @@ impl Core {
                 }
             }
             Request::Host(group, reply) => drop(spawn_local(async move { reply.send(core.host(group).await) })),
+            Request::Seal(segment, reply) => {
+                if let Some(Log { journal, .. }) = self.log.clone() {
+                    spawn_local(async move { reply.send(journal.seal_before(segment).await) });
+                }
+            }
             Request::Forget(forgotten, reply) => {
                 drop(spawn_local(async move { reply.send(core.forget(forgotten).await) }));
             }

@@ -181,6 +181,7 @@ impl DataDir {
         let applied = |group| applied.get(&group).copied();
         let against = |found: &_| checks::log(&identity, formation, found);
         let (log, recovered) = LogDir::open_with_checkpoints(io.clone(), &path.join(LOG), options, &applied, &against)?;
+        checkpoints::remove_unfinished(&*io, path).map_err(failed)?;
         let mut starts = starts::StartNumbers::read(&*io, path);
         // Only other nodes can remember a start.
         if formation == Formation::Member {

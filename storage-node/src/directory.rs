@@ -1,5 +1,6 @@
 //! Routes streams to groups, and requests to the cores that own the groups.
 
+use std::io;
 use std::rc::Rc;
 use std::sync::{Arc, OnceLock};
 
@@ -8,6 +9,7 @@ use tokio::task::spawn_local;
 use ursula_common::placement::SlotTable;
 use ursula_common::verb::{Op, OpResult, StreamInfo};
 use ursula_common::{BucketName, Error, GroupId, Offset, StreamId, StreamKey};
+use ursula_wal::SegmentId;
 
 use crate::data_dir::Tombstone;
 use crate::group::Group;
@@ -33,6 +35,8 @@ pub(crate) enum Request {
     Host(GroupId, oneshot::Sender<Result<(), Error>>),
     /// Stop the replica of a group and delete its data.
     Forget(Tombstone, oneshot::Sender<Result<(), Error>>),
+    /// Seal the segment that the core writes, if it is before this one.
+    Seal(SegmentId, oneshot::Sender<io::Result<()>>),
 }
 
 /// Handle to all cores. Cheap to clone.
@@ -97,6 +101,20 @@ impl Directory {
         let work = |group| drop(spawn_local(async move { reply.send(work(group).await) }));
         self.send(group, Request::Run(group, Box::new(work))).await?;
         Ok(result.await.ok())
+    }
+
+    /// Completes all segments before this one.
+    ///
+    /// # Errors
+    /// If the log has failed, or the node stops.
+    pub(crate) async fn seal_before(&self, segment: SegmentId) -> io::Result<()> {
+        for core in &self.0.cores {
+            let (reply, sealed) = oneshot::channel();
+            // A stopped core drops the request.
+            drop(core.send(Request::Seal(segment, reply)).await);
+            sealed.await.map_err(io::Error::other)??;
+        }
+        Ok(())
     }
 
     /// Sends Raft messages of another node to a core; waits while its mailbox is full.

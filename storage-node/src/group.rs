@@ -10,6 +10,7 @@ mod held_replies;
 mod new_rules;
 pub(crate) mod offloader;
 mod pack_health;
+pub(crate) mod purge;
 mod quota;
 pub(crate) mod state;
 pub(crate) mod store_check;
@@ -33,6 +34,7 @@ use crate::proposal::{Proposal, ReplyTo};
 use crate::raft::Replica;
 use held_replies::{HeldReply, Subject};
 use pack_health::PackHealth;
+use purge::PurgeProgress;
 use quota::AllotmentQueue;
 use state::GroupState;
 
@@ -54,6 +56,7 @@ pub(crate) struct Group {
     pub(crate) state: Rc<RefCell<GroupState>>,
     pub(crate) replica: Replica<GroupState>,
     pub(crate) pack_health: PackHealth,
+    purge: PurgeProgress,
     queue: RefCell<Queue>,
     queued: Notify,
     closed: Cell<bool>,
@@ -107,6 +110,7 @@ impl Group {
             state,
             replica,
             pack_health: PackHealth::default(),
+            purge: PurgeProgress::default(),
             queue: RefCell::default(),
             queued: Notify::new(),
             closed: Cell::new(false),

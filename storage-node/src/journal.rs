@@ -121,6 +121,16 @@ impl Journal {
         self.0.unmarked.set(true);
     }
 
+    /// Makes later records go to a segment from this one on, and waits until the earlier ones are complete.
+    ///
+    /// # Errors
+    /// If the log has failed.
+    pub(crate) async fn seal_before(&self, segment: SegmentId) -> io::Result<()> {
+        self.0.appender.borrow_mut().seal_before(segment);
+        self.0.unmarked.set(true);
+        self.sync().await
+    }
+
     /// Calls `done` when everything appended so far is on disk.
     pub(crate) fn when_synced(&self, done: impl FnOnce(io::Result<()>) + 'static) {
         if *self.0.failed.borrow() {

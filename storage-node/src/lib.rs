@@ -25,6 +25,7 @@ mod peers;
 mod platform;
 pub mod process;
 mod proposal;
+mod purge;
 mod raft;
 mod reads;
 mod record_index;

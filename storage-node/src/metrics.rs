@@ -50,6 +50,9 @@ pub(crate) struct Metrics {
     pub(crate) disk_free_bytes: Gauge,
     pub(crate) ready: Gauge,
     pub(crate) refused_replicas: Gauge,
+    pub(crate) erasures_pending: Gauge,
+    pub(crate) erasures_overdue_seconds: Gauge,
+    pub(crate) purged_at: Gauge,
     pub(crate) object_store: ObjectStoreMetrics,
     pub(crate) connections: Connections,
     pub(crate) certificate_expires: Gauge,
@@ -82,6 +85,8 @@ pub(crate) struct CoreGauges {
     pub(crate) unpacked_streams: Gauge,
     pub(crate) store_objects: Gauge,
     pub(crate) store_bytes: Gauge,
+    pub(crate) kept_streams: Gauge,
+    pub(crate) writes_stopped: Gauge,
     pub(crate) store_damaged: Gauge,
     pub(crate) garbage_objects: Gauge,
     pub(crate) garbage_bytes: Gauge,
@@ -150,6 +155,11 @@ impl Metrics {
                     "ursula_node_store_garbage_age_seconds",
                     "Time since this leader found the oldest of these objects; limit gc_deadline_ms",
                 ),
+                kept_streams: gauge(
+                    "ursula_node_kept_streams",
+                    "Deleted streams that buckets keep, in the groups here",
+                ),
+                writes_stopped: gauge("ursula_node_writes_stopped", "Groups here whose writes an operator has stopped"),
                 store_damaged: gauge(
                     "ursula_node_store_damaged_objects",
                     "Missing or damaged objects that are not repaired, of groups led here",
@@ -195,6 +205,15 @@ impl Metrics {
             refused_replicas: registry.gauge(
                 "ursula_node_refused_replicas",
                 "Replicas on this node that are damaged, cannot start, or recover from an outdated directory",
+            ),
+            erasures_pending: registry.gauge("ursula_node_erasures_pending", "Erasures of the cluster that are not done"),
+            erasures_overdue_seconds: registry.gauge(
+                "ursula_node_erasures_overdue_seconds",
+                "Time since the deadline of the oldest pending erasure; 0 before it",
+            ),
+            purged_at: registry.gauge(
+                "ursula_node_purged_timestamp_seconds",
+                "When the last finished purge began, in seconds since 1970; at first when the cluster got its feature level",
             ),
             object_store: ObjectStoreMetrics::new(&registry),
             connections: Connections::new(&registry),

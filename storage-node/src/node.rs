@@ -29,6 +29,7 @@ use crate::metrics::Metrics;
 use crate::object_store::ObjectStore;
 use crate::peers::Peers;
 use crate::platform::{Connect, Platform};
+use crate::purge::{Deadlines, Purger, PurgerParts};
 use crate::remote_groups::RemoteGroups;
 use crate::replicas::Leads;
 use crate::runtime::{self, CoreRuntime, Ended, core_of};
@@ -44,6 +45,7 @@ struct Inner {
     peers: Peers,
     signals: NodeSignals,
     cluster: ClusterController,
+    purger: Purger,
     stop: watch::Sender<bool>,
     log_failed: watch::Sender<bool>,
     cores: Mutex<Vec<Ended>>,
@@ -164,6 +166,18 @@ impl Node {
         )?;
         let cluster = ClusterController::start(Arc::new(engine));
         directory.connect(RemoteGroups::new(peers.clone(), cluster.downgrade()));
+        let purger = Purger::start(PurgerParts {
+            controller: cluster.clone(),
+            directory: directory.clone(),
+            dir: dir.clone(),
+            object_store: object_store.clone(),
+            clock: platform.clock,
+            metrics: metrics.clone(),
+            deadlines: Deadlines {
+                erase: Duration::from_millis(config.erase_deadline_ms),
+                delete: Duration::from_millis(config.gc_deadline_ms()),
+            },
+        });
         let cores = Mutex::new(cores);
         let settings = ursula_common::config::shown(config);
         let node = Node(Arc::new(Inner {
@@ -172,6 +186,7 @@ impl Node {
             peers,
             signals,
             cluster,
+            purger,
             stop,
             log_failed,
             cores,
@@ -333,6 +348,7 @@ impl Node {
     /// If the log had failed.
     pub async fn stop(&self) -> io::Result<()> {
         self.0.cluster.stop();
+        self.0.purger.stop();
         let _ = self.0.stop.send(true);
         let cores = std::mem::take(&mut *self.0.cores.lock().unwrap_or_else(PoisonError::into_inner));
         for ended in cores {
@@ -357,10 +373,19 @@ impl Node {
     /// The gRPC services of this node, for its listener and for [`Node::channel`].
     pub(crate) fn routes(&self) -> Routes {
         let Inner { directory, metrics, peers, cluster, dir, object_store, connect, traces, .. } = &*self.0;
-        let reports = self.0.fold_reports.clone();
-        let admin =
-            AdminService::new(cluster.clone(), dir.clone(), object_store.clone(), connect.clone(), reports, self.tls());
-        let node = NodeService::new(directory.clone(), cluster.clone(), metrics.clone(), traces.clone());
+        let (reports, purger) = (self.0.fold_reports.clone(), self.0.purger.clone());
+        let erase_deadline = purger.deadlines().erase;
+        let admin = AdminService::new(
+            cluster.clone(),
+            dir.clone(),
+            object_store.clone(),
+            connect.clone(),
+            reports,
+            self.tls(),
+            Some(purger),
+        );
+        let node =
+            NodeService::new(directory.clone(), cluster.clone(), metrics.clone(), traces.clone(), erase_deadline);
         let for_us = for_this_node(cluster.clone());
         Routes::new(InterceptedService::new(ursula_proto::node_server(node), for_us))
             .add_service(ursula_proto::peer_server(PeerService::new(peers.clone(), directory.clone())))

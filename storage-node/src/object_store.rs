@@ -78,6 +78,8 @@ pub(crate) struct CompactionOptions {
     pub(crate) object_bytes: u64,
     /// The grace period of replaced objects.
     pub(crate) grace: Duration,
+    /// The same during a purge for erasures.
+    pub(crate) erasure_grace: Duration,
     /// The time in which the scrub reads every object; `None` without a scrub.
     pub(crate) scrub: Option<Duration>,
     /// The timing of garbage collection.
@@ -108,6 +110,7 @@ impl ObjectStore {
                 object_bytes: config.store_object_bytes,
                 scrub: (config.scrub_interval_ms > 0).then(|| Duration::from_millis(config.scrub_interval_ms)),
                 grace: Duration::from_millis(config.gc_grace_ms()),
+                erasure_grace: Duration::from_millis(config.gc_grace_ms().min(config.erase_deadline_ms / 4)),
                 purge: PurgePlan::new(
                     Duration::from_millis(config.gc_deadline_ms()),
                     Duration::from_millis(config.gc_grace_ms()),
@@ -125,6 +128,11 @@ impl ObjectStore {
     /// The cluster that this node belongs to; `None` before it belongs to one.
     pub(crate) fn cluster(&self) -> Option<ClusterId> {
         *self.0.cluster.borrow()
+    }
+
+    /// Drops the cached blocks of packs.
+    pub(crate) fn clear_cache(&self) {
+        self.0.reader.get().into_iter().for_each(Reader::clear_cache);
     }
 
     pub(crate) fn pack_sizes(&self) -> PackSizes {

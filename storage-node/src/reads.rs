@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ursula_common::limits::LIST_ITEMS_MAX;
 use ursula_common::verb::{BucketSettings, ReadFrom, SnapshotInfo, StreamInfo};
 use ursula_common::{BucketName, CommitPosition, Error, Millis, Offset, Selection, StreamId, StreamKey, StreamName};
-use ursula_stream_core::ChangedStreams;
+use ursula_stream_core::{ChangedStreams, Purges, StoredPage, StoredQuery};
 
 use crate::group::Group;
 use crate::hot::{Ends, Range};
@@ -151,6 +151,19 @@ pub(crate) async fn recent(
         }
     }
     Ok((end, Some(streams)))
+}
+
+/// Lists the streams that have or had some names.
+pub(crate) async fn stored(group: &Group, query: &StoredQuery) -> Result<StoredPage, Error> {
+    let now = group.now();
+    group.replica.confirm_leadership().await?;
+    group.state.borrow().streams().list_stored(query, now)
+}
+
+/// Returns the purges of the cluster.
+pub(crate) async fn purges(meta: &Group) -> Result<Purges, Error> {
+    meta.replica.confirm_leadership().await?;
+    Ok(meta.state.borrow().streams().purges())
 }
 
 /// Returns the settings of a bucket.

@@ -23,7 +23,7 @@ pub(crate) use find::Found;
 pub(crate) use find_time::TimeHit;
 use table::Table;
 pub(crate) use table::{GroupIndex, IndexedStream};
-pub(crate) use times::recover_times;
+pub(crate) use times::{recover_times, stamp};
 
 /// The record index of one core. Cheap to clone.
 #[derive(Clone)]
@@ -131,11 +131,22 @@ impl RecordIndex {
     /// Removes the bytes of a group up to a segment from the index, because they are offloaded. Returns `false` if a
     /// hold prevents it.
     pub(crate) fn release(&self, group: GroupId, upto: SegmentId) -> bool {
-        let is_held = self.0.holds.borrow().iter().filter_map(Weak::upgrade).any(|held| *held == group);
+        let is_held = self.is_held(group);
         if !is_held {
             self.0.table.borrow_mut().release(group, upto);
         }
         !is_held
+    }
+
+    /// Whether a checkpoint of the group is being read; see [`RecordIndex::hold`].
+    pub(crate) fn is_held(&self, group: GroupId) -> bool {
+        self.0.holds.borrow().iter().filter_map(Weak::upgrade).any(|held| *held == group)
+    }
+
+    /// Whether index files have all records in the segments before this one, and no snapshot is arriving.
+    pub(crate) fn is_indexed_before(&self, segment: SegmentId) -> bool {
+        let is_staging = self.0.staging.borrow().iter().any(|staged| staged.strong_count() > 0);
+        !is_staging && self.0.table.borrow().first_unindexed().is_none_or(|first| first >= segment)
     }
 
     /// How often [`RecordIndex::restore`] replaced the index of a group.

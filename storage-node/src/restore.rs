@@ -214,7 +214,7 @@ struct Gathered {
     begun: bool,
     writes_stopped: bool,
     streams: BTreeMap<StreamId, StreamMetadata>,
-    names: BTreeMap<StreamKey, StreamId>,
+    names: BTreeSet<StreamKey>,
     /// Streams with a newer record or deletion.
     known: BTreeSet<StreamId>,
     /// The streams with lower ids existed when the newest pack was made, or before.
@@ -233,14 +233,10 @@ impl Gathered {
             if !self.known.insert(id) {
                 continue;
             }
-            // A reused name: the deletion of the older stream is in no pack yet.
-            match self.names.get(image.key()).copied() {
-                Some(newer) if newer > id => continue,
-                Some(older) => drop(self.streams.remove(&older)),
-                None => {}
+            // A reused name belongs to the stream in the later pack. The deletion of the other one is in no pack yet.
+            if self.names.insert(image.key().clone()) {
+                self.streams.insert(id, image);
             }
-            self.names.insert(image.key().clone(), id);
-            self.streams.insert(id, image);
         }
     }
 }

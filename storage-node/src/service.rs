@@ -4,11 +4,13 @@ mod exchange;
 mod follow;
 mod lane;
 mod peers;
+mod stored;
 mod tail;
 
 use std::iter;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
@@ -42,6 +44,7 @@ pub(crate) struct NodeService {
     cluster: ClusterController,
     metrics: Arc<Metrics>,
     traces: Traces,
+    erase_deadline: Duration,
 }
 
 impl NodeService {
@@ -50,8 +53,9 @@ impl NodeService {
         cluster: ClusterController,
         metrics: Arc<Metrics>,
         traces: Traces,
+        erase_deadline: Duration,
     ) -> NodeService {
-        NodeService { directory, cluster, metrics, traces }
+        NodeService { directory, cluster, metrics, traces, erase_deadline }
     }
 
     /// A span in the trace of the caller, if the request has one.
@@ -216,6 +220,24 @@ impl v1::node_server::Node for NodeService {
         let TargetRef { group, key, .. } = Some(request.into_inner()).try_into().map_err(to_status)?;
         let forks = self.ask(group, async move |group| reads::forks(&group, &key).await).await?;
         Ok(Response::new(v1::ListForksReply { forks }))
+    }
+
+    async fn list_stored(
+        &self,
+        request: Request<v1::ListStoredRequest>,
+    ) -> Result<Response<v1::ListStoredReply>, Status> {
+        let (group, query) = stored::query(request.into_inner()).map_err(to_status)?;
+        let page = self.ask(group, async move |group| reads::stored(&group, &query).await).await?;
+        Ok(Response::new(stored::reply(page)))
+    }
+
+    async fn describe_purges(
+        &self,
+        _: Request<v1::DescribePurgesRequest>,
+    ) -> Result<Response<v1::DescribePurgesReply>, Status> {
+        let purges = self.ask(GroupId::META, async |meta| reads::purges(&meta).await).await?;
+        let deadline_ms = u64::try_from(self.erase_deadline.as_millis()).unwrap_or(u64::MAX);
+        Ok(Response::new(v1::DescribePurgesReply { last: purges.last.0, done: purges.done.0, deadline_ms }))
     }
 
     async fn describe_bucket(

@@ -21,16 +21,19 @@ fn responses_are_as_the_document_says() {
     let server = Server::dev();
     let mut problems = Vec::new();
     let mut reached = BTreeSet::new();
-    let (mut etag, mut claim) = (String::new(), Value::Null);
+    let (mut etag, mut claim, mut id) = (String::new(), Value::Null, String::new());
     for request in requests::all() {
-        let request = request.fill(&etag, &claim);
+        let request = request.fill(&etag, &claim, &id);
         let response = send(&server, &document, &request);
         if let Some(new) = response.header("etag") {
             new.clone_into(&mut etag);
         }
-        if let Some(new) = serde_json::from_slice::<Value>(&response.body).ok().filter(|body| body["token"].is_string())
-        {
-            claim = new;
+        let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
+        if let Some(new) = body["id"].as_str().or(body["streams"][0]["id"].as_str()) {
+            new.clone_into(&mut id);
+        }
+        if body["token"].is_string() {
+            claim = body;
         }
         let found = document.compare(&request, &response, &mut reached);
         problems.extend(found.into_iter().map(|problem| format!("{request}: {problem}")));

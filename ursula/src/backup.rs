@@ -253,7 +253,7 @@ pub(crate) fn damages_text(damages: &[Damage], lost: &[MissingBytes]) -> String 
     };
     let stream = |lost: &MissingBytes| {
         let ranges: Vec<String> = lost.ranges.iter().map(|range| format!("{} to {}", range.start, range.end)).collect();
-        format!("stream {} (group {}) has lost {}\n", lost.key, lost.group, ranges.join(", "))
+        format!("stream {} (group {}) has lost {}\n", lost.key.label(), lost.group, ranges.join(", "))
     };
     damages.iter().map(damage).chain(lost.iter().map(stream)).collect()
 }
@@ -267,7 +267,7 @@ pub(crate) fn lost_json(lost: &MissingBytes) -> Value {
     let range =
         |range: &std::ops::Range<ursula_common::Offset>| json!([range.start.to_string(), range.end.to_string()]);
     let ranges: Vec<Value> = lost.ranges.iter().map(range).collect();
-    json!({ "group": lost.group.0, "stream": lost.key.to_string(), "ranges": ranges })
+    json!({ "group": lost.group.0, "stream": lost.key.label(), "ranges": ranges })
 }
 
 fn time_of(text: &str) -> Result<Millis, String> {

@@ -174,9 +174,12 @@ impl Guide for Worker<'_> {
 }
 
 fn skipped_text(skipped: &[SkippedStream]) -> String {
-    skipped.iter().map(|out| format!("skipped: stream {} (group {}): {}\n", out.key, out.group, out.why)).collect()
+    skipped
+        .iter()
+        .map(|out| format!("skipped: stream {} (group {}): {}\n", out.key.label(), out.group, out.why))
+        .collect()
 }
 
 fn skipped_json(out: &SkippedStream) -> Value {
-    json!({ "stream": out.key.to_string(), "group": out.group.0, "why": out.why })
+    json!({ "stream": out.key.label(), "group": out.group.0, "why": out.why })
 }

@@ -21,16 +21,19 @@ pub enum InternalKind {
     FoldTable,
     /// The module of a fold.
     FoldModule,
+    /// No stream: what replaces the name of a fork where that must not stay.
+    AnonymousFork,
 }
 
 impl InternalKind {
-    const ALL: [InternalKind; 6] = [
+    const ALL: [InternalKind; 7] = [
         InternalKind::Subscription,
         InternalKind::SubscribedBucket,
         InternalKind::Waker,
         InternalKind::WebhookKeys,
         InternalKind::FoldTable,
         InternalKind::FoldModule,
+        InternalKind::AnonymousFork,
     ];
 
     /// Stored, as a part of names.
@@ -42,6 +45,7 @@ impl InternalKind {
             InternalKind::WebhookKeys => "webhook-keys",
             InternalKind::FoldTable => "folds",
             InternalKind::FoldModule => "fold-modules",
+            InternalKind::AnonymousFork => "fork",
         }
     }
 

@@ -78,3 +78,17 @@ fn parses_names_of_companions() {
     assert_eq!(StreamName::parse_any(nested), Err(InvalidName::Segment));
     assert_eq!(StreamName::parse_any("__ds/a//0123456789abcdef"), Err(InvalidName::Segment));
 }
+
+#[test]
+fn a_kept_stream_has_a_name_that_no_client_can_send() {
+    let name = StreamName::parse(&"n".repeat(STREAM_NAME_BYTES_MAX)).unwrap();
+    let kept = name.kept(crate::StreamId(26));
+    assert_eq!(kept.as_str(), format!("\x01{name}\x01000000000000001a"));
+    assert!(kept.is_kept() && !kept.is_companion() && kept.as_str() < FIRST_NAME);
+    assert_eq!((kept.owner(), kept.companion(7)), (name.as_str(), name.companion(7)));
+    assert_eq!(StreamName::parse_any(kept.as_str()), Ok(kept.clone()));
+    assert!(StreamName::parse(kept.as_str()).is_err());
+    for wrong in ["\x01a\x011a", "\x01\x01000000000000001a", "\x01a", "\x01a\x01000000000000001a//0000000000000007"] {
+        assert!(StreamName::parse_any(wrong).is_err(), "{wrong:?}");
+    }
+}

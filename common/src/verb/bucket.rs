@@ -12,6 +12,8 @@ pub struct BucketSettings {
     pub is_public: bool,
     /// The quotas of the bucket.
     pub limits: BucketLimits,
+    /// For how many seconds deleted streams can be undeleted; at least 1.
+    pub keep_deleted: Option<u32>,
 }
 
 /// The quotas of a bucket. `None` is unlimited.
@@ -44,6 +46,8 @@ pub struct BucketChange {
     pub bytes_per_second: Option<Option<u64>>,
     /// See [`BucketLimits::readers`].
     pub readers: Option<Option<u32>>,
+    /// See [`BucketSettings::keep_deleted`].
+    pub keep_deleted: Option<Option<u32>>,
 }
 
 /// Changes the settings of a bucket, or creates a bucket with settings.
@@ -67,7 +71,8 @@ impl BucketSettings {
     /// The settings after a change.
     #[must_use]
     pub fn changed(self, change: BucketChange) -> BucketSettings {
-        let BucketChange { is_public, streams, bytes, requests_per_second, bytes_per_second, readers } = change;
+        let BucketChange { is_public, streams, bytes, requests_per_second, bytes_per_second, readers, keep_deleted } =
+            change;
         let limits = BucketLimits {
             streams: streams.unwrap_or(self.limits.streams),
             bytes: bytes.unwrap_or(self.limits.bytes),
@@ -75,7 +80,9 @@ impl BucketSettings {
             bytes_per_second: bytes_per_second.unwrap_or(self.limits.bytes_per_second),
             readers: readers.unwrap_or(self.limits.readers),
         };
-        BucketSettings { ack: self.ack, is_public: is_public.unwrap_or(self.is_public), limits }
+        let (is_public, keep_deleted) =
+            (is_public.unwrap_or(self.is_public), keep_deleted.unwrap_or(self.keep_deleted));
+        BucketSettings { ack: self.ack, is_public, limits, keep_deleted }
     }
 }
 
@@ -90,9 +97,9 @@ impl BucketChange {
 }
 
 impl From<BucketSettings> for BucketChange {
-    /// The change that sets everything to these settings, except the acknowledgement.
+    /// The change that gives a new bucket these settings, except the acknowledgement.
     fn from(settings: BucketSettings) -> BucketChange {
-        let BucketSettings { ack: _, is_public, limits } = settings;
+        let BucketSettings { ack: _, is_public, limits, keep_deleted } = settings;
         let BucketLimits { streams, bytes, requests_per_second, bytes_per_second, readers } = limits;
         BucketChange {
             is_public: Some(is_public),
@@ -101,6 +108,8 @@ impl From<BucketSettings> for BucketChange {
             requests_per_second: Some(requests_per_second),
             bytes_per_second: Some(bytes_per_second),
             readers: Some(readers),
+            // Naming it needs a feature level.
+            keep_deleted: keep_deleted.map(Some),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Forks of streams: the messages between the group of a fork and the group of its source.
 
-use super::{Lifetime, Retention};
+use super::{Incarnation, Lifetime, Retention};
 use crate::{ContentType, Former, Offset, StreamId, StreamKey};
 
 /// Where a fork begins, as the client requests it.
@@ -96,4 +96,11 @@ pub struct ForkLink {
     pub at: Offset,
     /// See [`ForkPoint::depth`].
     pub depth: u32,
+}
+
+impl ForkLink {
+    /// The source.
+    pub fn incarnation(&self) -> Incarnation {
+        Incarnation { key: self.source.clone(), id: self.source_id }
+    }
 }

@@ -9,6 +9,8 @@ impl Op {
         match self {
             Op::Cluster(op) => op.change.feature_level(),
             Op::StopWrites | Op::ResumeWrites | Op::OffloadAll | Op::MergePacksKeepingMore(_) => FeatureLevel::FIRST,
+            Op::Undelete(_) | Op::Erase(_) | Op::RequestPurge | Op::Purge(_) => FeatureLevel::FIRST,
+            Op::ConfigureBucket(configure) if configure.change.keep_deleted.is_some() => FeatureLevel::FIRST,
             Op::CreateBucket(..)
             | Op::ConfigureBucket(_)
             | Op::DeleteBucket(_)

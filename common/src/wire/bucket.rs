@@ -10,6 +10,7 @@ message! {
         bucket: String = 1 (string),
         order: u64 = 2 (uint64),
         ack: u32 = 3 (uint32),
+        keep_deleted: Option<u32> = 4 (uint32, optional),
     }
 }
 
@@ -41,6 +42,7 @@ message! {
         requests_per_second: Option<Limit> = 4 (message, optional),
         bytes_per_second: Option<Limit> = 5 (message, optional),
         readers: Option<Limit> = 6 (message, optional),
+        keep_deleted: Option<Limit> = 7 (message, optional),
     }
 }
 
@@ -58,6 +60,7 @@ message! {
         ack: u32 = 1 (uint32),
         is_public: bool = 2 (bool),
         limits: Option<BucketLimits> = 3 (message, optional),
+        keep_deleted: Option<u32> = 4 (uint32, optional),
     }
 }
 

@@ -5,7 +5,8 @@ use prost::{Message, Oneof};
 use super::field::Field;
 use super::{
     AcquireFork, AnyKey, Append, AskAllotment, BucketConfig, BucketStep, CollectAllotment, ConfigureBucket, Create,
-    Empty, ForkRef, SagaStep, SetAllotment, Trim, cluster, decode_quota, encode_quota, import, packs, snapshot,
+    Empty, ForkRef, Incarnation, PurgeStep, SagaStep, SetAllotment, Trim, cluster, decode_quota, encode_quota, import,
+    packs, snapshot,
 };
 use crate::verb::{self, Ack};
 use crate::{BucketName, Error};
@@ -18,8 +19,8 @@ pub struct Op {
     /// Present in every valid op.
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 13, 14, 15, 16, 17, 32, 33, 34, 35, 36, 37, 38, 64, 65, 66, 67, 68, 71, 72, 75, 76, \
-                77, 80, 81, 82, 83, 85, 86, 87, 92, 93, 94, 95"
+        tags = "1, 2, 3, 4, 5, 6, 7, 13, 14, 15, 16, 17, 18, 19, 20, 32, 33, 34, 35, 36, 37, 38, 64, 65, 66, 67, 68, 71, \
+                72, 75, 76, 77, 80, 81, 82, 83, 85, 86, 87, 92, 93, 94, 95, 96"
     )]
     pub kind: Option<Kind>,
 }
@@ -52,6 +53,12 @@ pub enum Kind {
     /// A [`Create`] with `retention.max_snapshots`, which earlier versions would ignore.
     #[prost(message, tag = 17)]
     CreateWithSnapshots(Create),
+    #[prost(message, tag = 18)]
+    Undelete(Incarnation),
+    #[prost(message, tag = 19)]
+    Erase(Incarnation),
+    #[prost(message, tag = 20)]
+    RequestPurge(Empty),
     #[prost(message, tag = 32)]
     InstallBucket(BucketStep),
     #[prost(message, tag = 33)]
@@ -109,6 +116,8 @@ pub enum Kind {
     OffloadAll(Empty),
     #[prost(message, tag = 95)]
     MergePacksKeepingMore(packs::MergePacks),
+    #[prost(message, tag = 96)]
+    Purge(PurgeStep),
 }
 
 impl From<verb::Op> for Op {
@@ -126,6 +135,10 @@ impl From<verb::Op> for Op {
             verb::Op::Create(create) => Kind::Create(create.into_wire()),
             verb::Op::Append(append) => Kind::Append(append.into_wire()),
             verb::Op::Delete(key) => Kind::Delete(key.into_wire()),
+            verb::Op::Undelete(stream) => Kind::Undelete(stream.into_wire()),
+            verb::Op::Erase(stream) => Kind::Erase(stream.into_wire()),
+            verb::Op::RequestPurge => Kind::RequestPurge(Empty {}),
+            verb::Op::Purge(step) => Kind::Purge(step.into_wire()),
             verb::Op::Touch(key) => Kind::Touch(key.into_wire()),
             verb::Op::Trim(trim) => Kind::Trim(trim.into_wire()),
             verb::Op::PublishSnapshot(publish) => Kind::PublishSnapshot(publish.into_wire()),
@@ -178,6 +191,10 @@ impl TryFrom<Op> for verb::Op {
             Kind::CreateWithSnapshots(create) => verb::Op::Create(with_snapshots(create, true)?),
             Kind::Append(append) => verb::Op::Append(Field::from_wire(append)?),
             Kind::Delete(key) => verb::Op::Delete(Field::from_wire(key)?),
+            Kind::Undelete(stream) => verb::Op::Undelete(Field::from_wire(stream)?),
+            Kind::Erase(stream) => verb::Op::Erase(Field::from_wire(stream)?),
+            Kind::RequestPurge(Empty {}) => verb::Op::RequestPurge,
+            Kind::Purge(step) => verb::Op::Purge(Field::from_wire(step)?),
             Kind::Touch(key) => verb::Op::Touch(Field::from_wire(key)?),
             Kind::Trim(trim) => verb::Op::Trim(Field::from_wire(trim)?),
             Kind::PublishSnapshot(publish) => verb::Op::PublishSnapshot(Field::from_wire(publish)?),

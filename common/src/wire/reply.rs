@@ -5,7 +5,7 @@ use prost::{Message, Oneof};
 use super::field::{Field, fields, message};
 use super::{Allotment, BucketSettings, Empty, Lifetime, Retention, import, snapshot};
 use crate::verb::{self, Reply};
-use crate::{Error, Offset};
+use crate::{Error, Millis, Offset};
 
 /// Encodes the outcome of an op.
 pub fn encode(outcome: &Result<Reply, Error>) -> Vec<u8> {
@@ -20,11 +20,11 @@ pub fn decode(bytes: &[u8]) -> Result<Result<Reply, Error>, Error> {
     Outcome::decode(bytes).map_err(|_| Error::Malformed)?.try_into()
 }
 
-/// A reply or an error. Free: 12 to 31.
+/// A reply or an error. Free: 13 to 31.
 #[derive(Clone, PartialEq, Message)]
 pub struct Outcome {
     /// Present in every valid outcome.
-    #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 32")]
+    #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 32")]
     pub kind: Option<Kind>,
 }
 
@@ -53,6 +53,8 @@ pub enum Kind {
     Allotment(Allotment),
     #[prost(uint64, tag = 11)]
     QuotaLeft(u64),
+    #[prost(uint64, tag = 12)]
+    PurgeRequested(u64),
     #[prost(message, tag = 32)]
     Failed(Failure),
 }
@@ -150,6 +152,7 @@ impl From<Result<Reply, Error>> for Outcome {
             Ok(Reply::ForkAcquired(point)) => Kind::ForkAcquired(point.into_wire()),
             Ok(Reply::Trimmed(earliest)) => Kind::Trimmed(earliest.0),
             Ok(Reply::SnapshotPublished { new, at }) => Kind::SnapshotPublished(snapshot::Published { new, at: at.0 }),
+            Ok(Reply::PurgeRequested(number)) => Kind::PurgeRequested(number.0),
             Ok(Reply::Done) => Kind::Done(Empty {}),
             Ok(Reply::ImportBegun { newest, pack_times }) => {
                 Kind::ImportBegun(import::ImportBegun { newest: newest.into_wire(), pack_times })
@@ -181,6 +184,7 @@ impl TryFrom<Outcome> for Result<Reply, Error> {
             Kind::SnapshotPublished(snapshot::Published { new, at }) => {
                 Ok(Reply::SnapshotPublished { new, at: Offset(at) })
             }
+            Kind::PurgeRequested(number) => Ok(Reply::PurgeRequested(Millis(number))),
             Kind::Done(Empty {}) => Ok(Reply::Done),
             Kind::ImportBegun(import::ImportBegun { newest, pack_times }) => {
                 Ok(Reply::ImportBegun { newest: Field::from_wire(newest)?, pack_times })

@@ -98,8 +98,8 @@ fn ops() -> Vec<Op> {
         Op::Trim(Trim { key: key("a"), to: Offset(300), cut }),
         Op::CreateBucket(bucket(), Ack::Quorum),
         Op::DeleteBucket(bucket()),
-        Op::InstallBucket(BucketStep { bucket: bucket(), order: 4, ack: Ack::Quorum }),
-        Op::DropBucket(BucketStep { bucket: bucket(), order: 5, ack: Ack::Quorum }),
+        Op::InstallBucket(BucketStep { bucket: bucket(), order: 4, ack: Ack::Quorum, keep_deleted: None }),
+        Op::DropBucket(BucketStep { bucket: bucket(), order: 5, ack: Ack::Quorum, keep_deleted: None }),
         Op::AcquireFork(acquire),
         Op::ReleaseFork(fork_ref()),
         Op::Expire,
@@ -114,7 +114,7 @@ fn ops() -> Vec<Op> {
     .chain([Op::CommitPack(Box::new(naming))])
     .chain([
         Op::CreateBucket(bucket(), Ack::Offloaded),
-        Op::InstallBucket(BucketStep { bucket: bucket(), order: 4, ack: Ack::Offloaded }),
+        Op::InstallBucket(BucketStep { bucket: bucket(), order: 4, ack: Ack::Offloaded, keep_deleted: None }),
         Op::EvictProducers,
         Op::EnableBucketSettings,
     ])
@@ -390,7 +390,7 @@ fn refuses_values_that_break_a_limit_or_a_rule() {
         op::Kind::Delete(any_key("bk", &long)),
         op::Kind::CreateBucket("health".into()),
         op::Kind::CreateBucketWith(super::BucketConfig { bucket: "bk".into(), ack: 2 }),
-        op::Kind::InstallBucket(super::BucketStep { bucket: "bk".into(), order: 1, ack: 2 }),
+        op::Kind::InstallBucket(super::BucketStep { bucket: "bk".into(), order: 1, ack: 2, keep_deleted: None }),
         append(|a| (a.body, a.close) = (Bytes::new(), false)),
         append(|a| a.body = vec![0; crate::limits::APPEND_BYTES_MAX + 1].into()),
         append(|a| a.expected_offset = Some(u64::MAX)),

@@ -2,12 +2,12 @@
 
 use http::{HeaderMap, HeaderName};
 use ursula_common::BucketName;
-use ursula_common::limits::BUCKET_LIMIT_MAX;
+use ursula_common::limits::{BUCKET_LIMIT_MAX, KEEP_DELETED_SECONDS_MAX};
 use ursula_common::verb::{Ack, BucketChange};
 
 use crate::ProtocolError;
 use crate::headers::{
-    self, BUCKET_ACK, BUCKET_MAX_BYTES, BUCKET_MAX_BYTES_PER_SECOND, BUCKET_MAX_READERS,
+    self, BUCKET_ACK, BUCKET_KEEP_DELETED, BUCKET_MAX_BYTES, BUCKET_MAX_BYTES_PER_SECOND, BUCKET_MAX_READERS,
     BUCKET_MAX_REQUESTS_PER_SECOND, BUCKET_MAX_STREAMS, BUCKET_PUBLIC,
 };
 
@@ -54,11 +54,12 @@ fn settings(headers: &HeaderMap) -> Result<BucketChange, ProtocolError> {
         Some(_) => return Err(headers::invalid(BUCKET_PUBLIC, "must be true or false")),
     };
     let amount = |name| limit(headers, name, 0..=BUCKET_LIMIT_MAX, "must be a whole number up to 2^53 - 1, or none");
-    let rate = |name| {
-        let limit = limit(headers, name, 1..=u32::MAX.into(), "must be a whole number from 1 to 4294967295, or none");
-        // The range is that of the type.
-        limit.map(|limit| limit.map(|limit| limit.and_then(|limit| u32::try_from(limit).ok())))
+    let small = |name, max: u32, problem| {
+        // The range is within that of the type.
+        limit(headers, name, 1..=max.into(), problem).map(|limit| limit.map(|limit| u32::try_from(limit?).ok()))
     };
+    let rate = |name| small(name, u32::MAX, "must be a whole number from 1 to 4294967295, or none");
+    let seconds = "must be a whole number of seconds from 1 to 316224000 (10 years), or none";
     let bytes_per_second = "must be a whole number from 1 to 2^53 - 1, or none";
     Ok(BucketChange {
         is_public,
@@ -67,6 +68,7 @@ fn settings(headers: &HeaderMap) -> Result<BucketChange, ProtocolError> {
         requests_per_second: rate(BUCKET_MAX_REQUESTS_PER_SECOND)?,
         bytes_per_second: limit(headers, BUCKET_MAX_BYTES_PER_SECOND, 1..=BUCKET_LIMIT_MAX, bytes_per_second)?,
         readers: rate(BUCKET_MAX_READERS)?,
+        keep_deleted: small(BUCKET_KEEP_DELETED, KEEP_DELETED_SECONDS_MAX, seconds)?,
     })
 }
 

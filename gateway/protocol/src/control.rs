@@ -82,7 +82,7 @@ pub enum ControlAction {
 }
 
 impl ControlRoute {
-    /// Parses the part of a path after the bucket; `None` if it names a stream, its state, or folds.
+    /// Parses the part of a path after the bucket; `None` if it names a stream, its state, folds or deletions.
     pub(crate) fn parse(path: &str) -> Result<Option<ControlRoute>, ProtocolError> {
         let (first, rest) = path.split_once('/').unwrap_or((path, ""));
         if !first.starts_with(['_', '%']) || decode(first)? != RESERVED_SEGMENT {
@@ -108,7 +108,7 @@ impl ControlRoute {
                 }
             }
             // The names of folds and streams that follow are parsed like those of other paths.
-            ("folds", _) | ("state", Some(_)) => return Ok(None),
+            ("folds" | "deleted" | "undelete" | "erasures", _) | ("state", Some(_)) => return Ok(None),
             _ => return Err(ProtocolError::NotFound),
         };
         Ok(Some(route))

@@ -86,6 +86,7 @@ names! {
     both {
         ACCEPT_ENCODING = "accept-encoding";
         BUCKET_ACK = "bucket-ack";
+        BUCKET_KEEP_DELETED = "bucket-keep-deleted";
         BUCKET_MAX_BYTES = "bucket-max-bytes";
         BUCKET_MAX_BYTES_PER_SECOND = "bucket-max-bytes-per-second";
         BUCKET_MAX_READERS = "bucket-max-readers";

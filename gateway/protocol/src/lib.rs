@@ -18,6 +18,7 @@ pub mod control;
 mod cors;
 mod create;
 pub mod cursor;
+pub mod deletion;
 mod encoding;
 mod etag;
 mod exists;

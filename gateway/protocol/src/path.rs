@@ -6,6 +6,7 @@ use percent_encoding::percent_decode_str;
 use ursula_common::name::DEFAULT_BUCKET;
 use ursula_common::{BucketName, Offset, StreamKey};
 
+use crate::deletion::DeletionRoute;
 use crate::fold::FoldName;
 use crate::{ControlRoute, ProtocolError};
 
@@ -32,12 +33,14 @@ pub enum Route {
     Fold(BucketName, FoldName),
     /// The state that a fold computes from a stream.
     State(StreamKey),
+    /// The deleted streams of a bucket, or its erasures.
+    Deletion(BucketName, DeletionRoute),
     /// Something else under `__ds`.
     Control(BucketName, ControlRoute),
 }
 
 /// The paths of the server, and the methods that each supports, as in `Allow`.
-pub const ROUTES: [(&str, &str); 20] = [
+pub const ROUTES: [(&str, &str); 24] = [
     ("/health", "GET, HEAD, OPTIONS"),
     ("/ready", "GET, HEAD, OPTIONS"),
     ("/{bucket}", "GET, HEAD, PUT, PATCH, DELETE, OPTIONS"),
@@ -49,6 +52,10 @@ pub const ROUTES: [(&str, &str); 20] = [
     ("/{bucket}/__ds/folds", "GET, HEAD, OPTIONS"),
     ("/{bucket}/__ds/folds/{fold}", "GET, HEAD, PUT, DELETE, OPTIONS"),
     ("/{bucket}/__ds/state/{stream}", "GET, HEAD, OPTIONS"),
+    ("/{bucket}/__ds/deleted", "GET, HEAD, OPTIONS"),
+    ("/{bucket}/__ds/undelete/{stream}", "POST, OPTIONS"),
+    ("/{bucket}/__ds/erasures", "POST, OPTIONS"),
+    ("/{bucket}/__ds/erasures/{erasure}", "GET, HEAD, OPTIONS"),
     ("/{bucket}/__ds/jwks.json", "GET, HEAD, OPTIONS"),
     ("/{bucket}/__ds/subscriptions", "GET, HEAD, OPTIONS"),
     ("/{bucket}/__ds/subscriptions/{id}", "GET, HEAD, PUT, DELETE, OPTIONS"),
@@ -74,6 +81,10 @@ impl Route {
             Route::Folds(_) => ROUTES[8],
             Route::Fold(..) => ROUTES[9],
             Route::State(_) => ROUTES[10],
+            Route::Deletion(_, DeletionRoute::Deleted) => ROUTES[11],
+            Route::Deletion(_, DeletionRoute::Undelete(_)) => ROUTES[12],
+            Route::Deletion(_, DeletionRoute::Erasures) => ROUTES[13],
+            Route::Deletion(_, DeletionRoute::Erasure(_)) => ROUTES[14],
             Route::Control(_, route) => return route.allow(),
         };
         methods
@@ -117,13 +128,24 @@ pub fn route(path: &str) -> Result<Route, ProtocolError> {
     })
 }
 
+/// The stream with a name in a query, which must be one that a path can have.
+pub(crate) fn stream_key(bucket: &BucketName, name: &str) -> Result<StreamKey, ProtocolError> {
+    match of_stream(bucket.as_str(), name)? {
+        Route::Stream(key) => Ok(key),
+        _ => Err(ProtocolError::SnapshotPath),
+    }
+}
+
 /// Whether a path is the mount itself, which names no stream.
 pub(crate) fn is_mount(path: &str) -> bool {
     matches!(path.strip_prefix('/').and_then(|path| path.strip_prefix(MOUNT)), Some("" | "/"))
 }
 
-/// The route for a name within a bucket: a stream or what belongs to it, or the folds of the bucket.
+/// The route for a name within a bucket: a stream or what belongs to it, or the folds or deletions of the bucket.
 fn within(bucket: &str, name: &str) -> Result<Route, ProtocolError> {
+    if let Some(route) = name.strip_prefix("__ds/").map(DeletionRoute::parse).transpose()?.flatten() {
+        return Ok(Route::Deletion(BucketName::parse(bucket)?, route));
+    }
     if let Some(stream) = name.strip_prefix(STATE) {
         return match of_stream(bucket, stream)? {
             Route::Stream(key) => Ok(Route::State(key)),

@@ -7,13 +7,17 @@ use percent_encoding::percent_decode_str;
 use crate::{ProtocolError, path};
 
 /// The query parameters that the server reads. It ignores all others.
-pub const PARAMETERS: [&str; 18] = [
+pub const PARAMETERS: [&str; 22] = [
     ACCESS_TOKEN,
     "after",
+    "all",
+    "as",
     "at",
     "before",
     "cursor",
+    "forks",
     "format",
+    "id",
     LAST_EVENT_ID,
     "limit",
     "list",
@@ -48,6 +52,17 @@ pub(crate) fn text(query: Option<&str>, wanted: &'static str) -> Result<Option<S
         found = Some(value.into_owned());
     }
     Ok(found)
+}
+
+/// Like [`text`], for a parameter whose second value must not be ignored.
+///
+/// # Errors
+/// [`ProtocolError::InvalidQuery`].
+pub(crate) fn single(query: Option<&str>, name: &'static str) -> Result<Option<String>, ProtocolError> {
+    match encoded_pairs(query).filter(|(other, _)| *other == name).count() {
+        0 | 1 => text(query, name),
+        _ => Err(ProtocolError::InvalidQuery { name, problem: "must be given only once" }),
+    }
 }
 
 /// Whether a query has this parameter.

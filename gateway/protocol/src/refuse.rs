@@ -23,7 +23,7 @@ struct Body<'a> {
 
 #[derive(Serialize)]
 struct Detail<'a> {
-    code: &'a str,
+    code: &'static str,
     message: &'a str,
     retry: &'a str,
     /// Where a reader can continue after its offset was trimmed, for clients that see no headers.
@@ -32,6 +32,9 @@ struct Detail<'a> {
     /// The same, with the newest snapshot.
     #[serde(skip_serializing_if = "Option::is_none")]
     snapshot_offset: Option<String>,
+    /// The forks that keep streams from being erased.
+    #[serde(skip_serializing_if = "<[String]>::is_empty")]
+    forks: &'a [String],
 }
 
 /// The error code, attached to the response as an extension.
@@ -54,6 +57,12 @@ pub fn missing_stream_or_state() -> Response<Bytes> {
     error_with_message(&Error::StreamNotFound, Context::default(), message)
 }
 
+/// Like [`error`], with a more specific message and a list of forks.
+pub(crate) fn error_with_forks(error: &Error, message: &str, forks: &[String]) -> Response<Bytes> {
+    let detail = Detail { forks, ..detail(error.code(), message, error.retry(), (None, None)) };
+    refusal(status::error(error, Context::default()), detail)
+}
+
 /// Like [`error`], with a more specific message.
 pub(crate) fn error_with_message(error: &Error, context: Context, message: &str) -> Response<Bytes> {
     let retry = error.retry();
@@ -61,7 +70,7 @@ pub(crate) fn error_with_message(error: &Error, context: Context, message: &str)
         Error::OffsetGone { earliest, snapshot } => (Some(*earliest), *snapshot),
         _ => (None, None),
     };
-    let mut response = refusal(status::error(error, context), error.code(), message, retry, continuation);
+    let mut response = refusal(status::error(error, context), detail(error.code(), message, retry, continuation));
     let headers = response.headers_mut();
     if retry == Retry::Later {
         headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
@@ -108,7 +117,8 @@ pub(crate) fn error_with_message(error: &Error, context: Context, message: &str)
 /// The response for an invalid request.
 pub fn rejection(rejection: &ProtocolError) -> Response<Bytes> {
     let text = rejection.to_string();
-    let mut response = refusal(status::rejection(rejection), rejection.code(), &text, retry(rejection), (None, None));
+    let mut response =
+        refusal(status::rejection(rejection), detail(rejection.code(), &text, retry(rejection), (None, None)));
     match rejection {
         ProtocolError::Method { allow } => _ = response.headers_mut().insert(ALLOW, HeaderValue::from_static(allow)),
         ProtocolError::UnsupportedEncoding(_) => {
@@ -142,6 +152,7 @@ fn challenge(rejection: &ProtocolError, text: &str) -> Option<HeaderValue> {
         ProtocolError::Forbidden { permission } => {
             format!("{REALM}, error=\"insufficient_scope\", scope=\"{permission}\"")
         }
+        ProtocolError::ForkForbidden => format!("{REALM}, error=\"insufficient_scope\", scope=\"erase\""),
         _ => return None,
     };
     HeaderValue::try_from(challenge).ok()
@@ -160,22 +171,24 @@ pub(crate) fn retry(rejection: &ProtocolError) -> Retry {
     }
 }
 
-fn refusal(
-    status: StatusCode,
+fn detail<'a>(
     code: &'static str,
-    message: &str,
+    message: &'a str,
     retry: Retry,
     (earliest, snapshot): (Option<Offset>, Option<Offset>),
-) -> Response<Bytes> {
+) -> Detail<'a> {
     let retry = match retry {
         Retry::Never => "no",
         Retry::Later => "later",
         Retry::OnlyIfIdempotent => "if_idempotent",
     };
     let text = |offset: Option<Offset>| offset.map(|offset| offset.to_string());
-    let (earliest_offset, snapshot_offset) = (text(earliest), text(snapshot));
-    let body = Body { error: Detail { code, message, retry, earliest_offset, snapshot_offset } };
-    let body = serde_json::to_vec(&body).expect("texts are always valid in JSON");
+    Detail { code, message, retry, earliest_offset: text(earliest), snapshot_offset: text(snapshot), forks: &[] }
+}
+
+fn refusal(status: StatusCode, error: Detail<'_>) -> Response<Bytes> {
+    let code = error.code;
+    let body = serde_json::to_vec(&Body { error }).expect("texts are always valid in JSON");
     let mut response = respond::response(status, body.into());
     response.headers_mut().insert(CONTENT_TYPE, respond::JSON);
     response.headers_mut().insert(CACHE_CONTROL, respond::NO_STORE);

@@ -47,6 +47,11 @@ pub enum ProtocolError {
         /// The missing permission.
         permission: &'static str,
     },
+    /// The token does not permit to erase a fork of the streams.
+    #[error(
+        "the token does not permit this: nothing was erased, because it lacks the permission erase on a fork of these streams"
+    )]
+    ForkForbidden,
     /// The client may not know whether the resource exists, so it looks missing.
     #[error(transparent)]
     Hidden(Error),
@@ -68,6 +73,11 @@ pub enum ProtocolError {
     /// No fold of the bucket belongs to the stream.
     #[error("the stream has no state, because no fold applies to it: push one to /<bucket>/__ds/folds/<fold>")]
     StateNotFound,
+    /// The id is not that of an erasure of this cluster.
+    #[error(
+        "this cluster knows no erasure with this id: if it was restored from a backup since, erase the streams again"
+    )]
+    ErasureNotFound,
     /// The body of the request is no fold, or breaks a limit.
     #[error("the body is not a usable fold: {0}")]
     InvalidFold(String),
@@ -193,12 +203,13 @@ impl ProtocolError {
             ProtocolError::TokenMissing => "token_missing",
             ProtocolError::TokenRefused { code, .. } => code,
             ProtocolError::TokenKeysMissing => "token_keys_missing",
-            ProtocolError::Forbidden { .. } => "forbidden",
+            ProtocolError::Forbidden { .. } | ProtocolError::ForkForbidden => "forbidden",
             ProtocolError::Hidden(error) => error.code(),
             ProtocolError::Name(_) => "invalid_name",
             ProtocolError::SnapshotPath | ProtocolError::FoldName => "invalid_name",
             ProtocolError::FoldNotFound => "fold_not_found",
             ProtocolError::StateNotFound => "state_not_found",
+            ProtocolError::ErasureNotFound => "erasure_not_found",
             ProtocolError::InvalidFold(_) => "invalid_fold",
             ProtocolError::FoldPrefixTaken { .. } => "fold_prefix_taken",
             ProtocolError::TooManyFolds => "too_many_folds",

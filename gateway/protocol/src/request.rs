@@ -5,6 +5,7 @@ use ursula_common::limits::{APPEND_BYTES_MAX, LIST_ITEMS_MAX};
 use ursula_common::verb::{BucketChange, RemoveSnapshot, Trim};
 use ursula_common::{BucketName, StreamKey};
 
+use crate::deletion::{self, DeletedParts, DeletionRoute, EraseParts, ErasureId, UndeleteParts};
 use crate::fold::{FoldName, PushFoldParts, StateParts};
 use crate::headers::{CONTENT_LENGTH, CONTENT_RANGE, HOST, IF_MATCH, IF_NONE_MATCH, TRANSFER_ENCODING};
 use crate::{
@@ -40,6 +41,14 @@ pub enum Request {
     Append(AppendParts),
     /// Delete a stream.
     Delete(StreamKey),
+    /// List the deleted streams that a bucket keeps.
+    ListDeleted(DeletedParts),
+    /// Bring a deleted stream back.
+    Undelete(UndeleteParts),
+    /// Remove streams for good.
+    Erase(EraseParts),
+    /// Ask whether an erasure is done.
+    DescribeErasure(BucketName, ErasureId),
     /// Remove the beginning of a stream.
     Trim(Trim),
     /// Describe a stream.
@@ -157,6 +166,17 @@ pub fn parse(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Request,
             Method::PUT => Err(ProtocolError::SnapshotPath),
             _ => unsupported,
         },
+        Route::Deletion(bucket, route) => match (route, *method == Method::POST) {
+            (DeletionRoute::Deleted, _) if is_read => {
+                DeletedParts::parse(bucket, uri.query()).map(Request::ListDeleted)
+            }
+            (DeletionRoute::Undelete(name), true) => {
+                deletion::undelete(&bucket, &name, uri.query()).map(Request::Undelete)
+            }
+            (DeletionRoute::Erasures, true) => EraseParts::parse(bucket, uri.query()).map(Request::Erase),
+            (DeletionRoute::Erasure(id), _) if is_read => Ok(Request::DescribeErasure(bucket, id)),
+            _ => unsupported,
+        },
         Route::Folds(bucket) if is_read => Ok(Request::ListFolds(bucket)),
         Route::Fold(bucket, fold) => match *method {
             _ if is_read => Ok(Request::DescribeFold(bucket, fold)),
@@ -187,6 +207,10 @@ fn check_conditions(method: &Method, route: &Route, headers: &HeaderMap) -> Resu
                 refuse(IF_NONE_MATCH, on_offsets)?;
             }
         }
+        Method::POST if matches!(route, Route::Deletion(..)) => {
+            let conditions = [headers::STREAM_EXPECTED_OFFSET, IF_MATCH, IF_NONE_MATCH];
+            conditions.into_iter().try_for_each(|name| refuse(name, "is not supported here"))?;
+        }
         Method::POST => {
             refuse(IF_NONE_MATCH, "is not supported here: send the expected offset of an append as If-Match")?;
         }
@@ -216,23 +240,21 @@ fn delete_or_trim(key: StreamKey, text: Option<&str>) -> Result<Request, Protoco
 }
 
 fn describe_or_list(bucket: BucketName, text: Option<&str>) -> Result<Request, ProtocolError> {
-    let mut list = ListParts { bucket, prefix: String::new(), after: None, limit: LIST_ITEMS_MAX };
-    let mut is_list = false;
-    for (name, value) in query::pairs(text) {
-        match name {
-            "list" => is_list = true,
-            "limit" => {
-                let problem = "must be a number, at least 1";
-                let wanted = headers::digits(&value).filter(|limit| *limit > 0);
-                let wanted = wanted.ok_or(ProtocolError::InvalidQuery { name: "limit", problem })?;
-                list.limit = u32::try_from(wanted).unwrap_or(LIST_ITEMS_MAX).min(LIST_ITEMS_MAX);
-            }
-            _ => {}
-        }
+    let (limit, prefix) = (list_limit(text)?, query::text(text, "prefix")?.unwrap_or_default());
+    let list = ListParts { bucket, prefix, after: query::text(text, "after")?, limit };
+    Ok(if query::has(text, "list") { Request::List(list) } else { Request::DescribeBucket(list.bucket) })
+}
+
+/// The most entries of a page of a list.
+pub(crate) fn list_limit(text: Option<&str>) -> Result<u32, ProtocolError> {
+    let mut limit = LIST_ITEMS_MAX;
+    for (_, value) in query::pairs(text).filter(|(name, _)| *name == "limit") {
+        let problem = "must be a number, at least 1";
+        let wanted = headers::digits(&value).filter(|limit| *limit > 0);
+        let wanted = wanted.ok_or(ProtocolError::InvalidQuery { name: "limit", problem })?;
+        limit = u32::try_from(wanted).unwrap_or(LIST_ITEMS_MAX).min(LIST_ITEMS_MAX);
     }
-    list.prefix = query::text(text, "prefix")?.unwrap_or_default();
-    list.after = query::text(text, "after")?;
-    Ok(if is_list { Request::List(list) } else { Request::DescribeBucket(list.bucket) })
+    Ok(limit)
 }
 
 /// Checks what HTTP/1.1 requires and the HTTP library ignores.

@@ -8,6 +8,7 @@ use ursula_subscriptions::SubscriptionError;
 use crate::{Context, ProtocolError};
 
 pub(crate) const OK: StatusCode = StatusCode::OK;
+pub(crate) const ACCEPTED: StatusCode = StatusCode::ACCEPTED;
 pub(crate) const NO_CONTENT: StatusCode = StatusCode::NO_CONTENT;
 pub(crate) const NOT_MODIFIED: StatusCode = StatusCode::NOT_MODIFIED;
 
@@ -53,12 +54,15 @@ pub(crate) fn error(error: &Error, context: Context) -> StatusCode {
         Error::BucketNotFound | Error::StreamNotFound | Error::ForkSourceNotFound | Error::SnapshotNotFound => {
             StatusCode::NOT_FOUND
         }
+        Error::NotKept => StatusCode::NOT_FOUND,
         Error::OffsetMismatch { .. } if context.if_match => StatusCode::PRECONDITION_FAILED,
         Error::SnapshotMismatch { .. } => StatusCode::PRECONDITION_FAILED,
         Error::BucketNotEmpty
         | Error::BucketExists
         | Error::StoreMissing
         | Error::StreamExists { .. }
+        | Error::NameInUse
+        | Error::HasForks
         | Error::StreamClosed { .. }
         | Error::ContentTypeMismatch { .. }
         | Error::ProducerGap { .. }
@@ -124,9 +128,14 @@ pub(crate) fn rejection(rejection: &ProtocolError) -> StatusCode {
         ProtocolError::UnsupportedEncoding(_) => StatusCode::UNSUPPORTED_MEDIA_TYPE,
         ProtocolError::TokenMissing | ProtocolError::TokenRefused { .. } => StatusCode::UNAUTHORIZED,
         ProtocolError::TokenKeysMissing => StatusCode::SERVICE_UNAVAILABLE,
-        ProtocolError::Forbidden { .. } | ProtocolError::OriginNotAllowed => StatusCode::FORBIDDEN,
+        ProtocolError::Forbidden { .. } | ProtocolError::ForkForbidden | ProtocolError::OriginNotAllowed => {
+            StatusCode::FORBIDDEN
+        }
         ProtocolError::Hidden(hidden) => error(hidden, Context::default()),
-        ProtocolError::NotFound | ProtocolError::FoldNotFound | ProtocolError::StateNotFound => StatusCode::NOT_FOUND,
+        ProtocolError::NotFound
+        | ProtocolError::FoldNotFound
+        | ProtocolError::StateNotFound
+        | ProtocolError::ErasureNotFound => StatusCode::NOT_FOUND,
         ProtocolError::FoldPrefixTaken { .. } | ProtocolError::TooManyFolds | ProtocolError::FoldFailed { .. } => {
             StatusCode::CONFLICT
         }

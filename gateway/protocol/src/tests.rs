@@ -28,9 +28,16 @@ fn header_names_are_declared_in_one_file() {
 #[test]
 fn routes_support_exactly_the_methods_in_the_table() {
     for (path, allow) in ROUTES {
-        let names =
-            [("{bucket}", "logs"), ("{stream}", "a/b"), ("{id}", "s"), ("{path}", "a"), ("{fold}", "usage?prefix=")];
+        let names = [
+            ("{bucket}", "logs"),
+            ("{stream}", "a/b"),
+            ("{id}", "s"),
+            ("{path}", "a"),
+            ("{fold}", "usage?prefix="),
+            ("/{erasure}", "/00000001-5"),
+        ];
         let path = names.iter().fold(path.to_owned(), |path, (name, value)| path.replace(name, value));
+        let path = if path.ends_with("/erasures") { path + "?all=true" } else { path };
         let uri = path.replace("{offset}", &ursula_common::Offset(4).to_string()).parse().expect("a path");
         let headers = [(headers::CONTENT_TYPE, "text/plain"), (headers::BUCKET_PUBLIC, "true")];
         let headers = HeaderMap::from_iter(headers.map(|(name, value)| (name, value.parse().expect("a value"))));

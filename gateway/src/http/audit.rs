@@ -8,6 +8,7 @@ use http::{HeaderMap, Response};
 use tokio::sync::Semaphore;
 use tracing::info;
 use ursula_common::{BucketName, Error, Offset, StreamKey};
+use ursula_protocol::deletion::{EraseParts, ErasureId};
 use ursula_protocol::{self as protocol, ControlAction, ControlParts, ErrorCode, Request, headers, status_number};
 use ursula_subscriptions::SubscriptionId;
 
@@ -42,6 +43,7 @@ impl AuditLog {
             line.outcome = Outcome::Unknown;
             let response = answer.await;
             line.outcome = line.outcome_of(&response);
+            line.change.erasure = response.extensions().get().copied();
             drop((line, place));
             response
         };
@@ -88,12 +90,13 @@ struct Change {
     stream: Option<String>,
     subscription: Option<String>,
     fold: Option<String>,
-    /// The streams of a fold.
+    /// The streams of a fold or of an erasure.
     prefix: Option<String>,
-    /// The settings of a bucket, as in the headers of the request.
+    /// The settings of a bucket, as in the headers of the request; whether an erasure includes forks.
     settings: Option<String>,
-    /// The source of a fork.
+    /// The source of a fork, or the name of an undeleted stream before.
     source: Option<String>,
+    erasure: Option<ErasureId>,
     /// Where a trim ends, or where a snapshot is.
     offset: Option<Offset>,
 }
@@ -121,7 +124,8 @@ impl AuditLine {
         let (status, extensions) = (response.status(), response.extensions());
         let is_unknown =
             |code: &ErrorCode| [Error::OutcomeUnknown.code(), Error::ResultForgotten.code()].contains(&code.0);
-        let existed = self.change.action.starts_with("create") && status_number(status) == 200;
+        let action = self.change.action;
+        let existed = (action.starts_with("create") || action == "undelete") && status_number(status) == 200;
         match status.is_success() && !existed && extensions.get::<Unchanged>().is_none() {
             true => Outcome::Changed,
             false if extensions.get().is_some_and(is_unknown) => Outcome::Unknown,
@@ -135,7 +139,8 @@ impl Drop for AuditLine {
         if self.outcome == Outcome::Unchanged {
             return;
         }
-        let Change { action, bucket, stream, subscription, fold, prefix, settings, source, offset } = &self.change;
+        let Change { action, bucket, stream, subscription, fold, prefix, settings, source, erasure, offset } =
+            &self.change;
         // Text of clients is quoted, so that it cannot look like another field or line.
         info!(
             target: ursula_common::logs::AUDIT_TARGET,
@@ -152,6 +157,7 @@ impl Drop for AuditLine {
             settings = settings.as_ref().map(debug),
             source = source.as_ref().map(debug),
             offset = offset.map(display),
+            erasure = erasure.map(display),
             outcome = (self.outcome == Outcome::Unknown).then_some("unknown"),
             "changed by a client"
         );
@@ -175,6 +181,16 @@ impl Change {
             }
             Request::Append(append) if append.closes() => on_stream("close", &append.key),
             Request::Delete(key) => on_stream("delete", key),
+            Request::Undelete(parts) => {
+                let source = (parts.key != parts.target).then(|| parts.key.to_string());
+                Change { source, ..on_stream("undelete", &parts.target) }
+            }
+            Request::Erase(EraseParts { bucket, part, with_forks }) => {
+                let (stream, prefix) =
+                    (part.is_name.then(|| part.text.clone()), (!part.is_name).then(|| part.text.clone()));
+                let settings = with_forks.then(|| "forks: true".to_owned());
+                Change { stream, prefix, settings, ..on_bucket("erase", bucket) }
+            }
             Request::Trim(trim) => at("trim", &trim.key, trim.to),
             Request::PublishSnapshot(parts) => at("publish_snapshot", &parts.key, parts.at),
             Request::RemoveSnapshot(remove) => at("remove_snapshot", &remove.key, remove.at),
@@ -208,6 +224,8 @@ impl Change {
             | Request::Preflight
             | Request::DescribeBucket(_)
             | Request::List(_)
+            | Request::ListDeleted(_)
+            | Request::DescribeErasure(..)
             | Request::Follow(_)
             | Request::Append(_)
             | Request::Head(_)
@@ -233,6 +251,7 @@ fn settings(request: &HeaderMap) -> Option<String> {
         headers::BUCKET_MAX_REQUESTS_PER_SECOND,
         headers::BUCKET_MAX_BYTES_PER_SECOND,
         headers::BUCKET_MAX_READERS,
+        headers::BUCKET_KEEP_DELETED,
     ];
     let named = names.iter().filter_map(|name| Some(format!("{name}: {}", request.get(name)?.to_str().ok()?)));
     Some(named.collect::<Vec<_>>().join(", ")).filter(|text| !text.is_empty())

@@ -2,6 +2,7 @@
 //! the response.
 
 mod buckets;
+mod deletions;
 mod encoding;
 mod event_stream;
 mod folds;
@@ -247,6 +248,10 @@ async fn handle_any(
         Ok(Request::Head(key)) => respond_with(streams::head(gateway, key, &head).await),
         Ok(Request::Trim(trim)) => respond_with(streams::trim(gateway, trim).await),
         Ok(Request::Delete(key)) => respond_with(streams::delete(gateway, key).await),
+        Ok(Request::ListDeleted(parts)) => respond_with(deletions::list(gateway, parts, caller).await),
+        Ok(Request::Undelete(parts)) => respond_with(Box::pin(deletions::undelete(gateway, parts, caller)).await),
+        Ok(Request::Erase(parts)) => respond_with(Box::pin(deletions::erase(gateway, parts, caller)).await),
+        Ok(Request::DescribeErasure(_, id)) => respond_with(deletions::describe(gateway, id).await),
         Ok(Request::PublishSnapshot(parts)) => respond_with(snapshots::publish(gateway, parts, &head, body).await),
         Ok(Request::ReadSnapshot(parts)) => respond_with(snapshots::read(gateway, &parts, &head).await),
         Ok(Request::HeadSnapshot(parts)) => respond_with(snapshots::head(gateway, &parts, &head).await),

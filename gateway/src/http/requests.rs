@@ -21,6 +21,8 @@ pub(crate) enum Operation {
     Append,
     Trim,
     Delete,
+    Undelete,
+    Erasure,
     Head,
     Read,
     LongPoll,
@@ -36,7 +38,7 @@ pub(crate) enum Operation {
     Unknown,
 }
 
-const OPERATIONS: [(Operation, &str); 21] = [
+const OPERATIONS: [(Operation, &str); 23] = [
     (Operation::Probe, "probe"),
     (Operation::Preflight, "preflight"),
     (Operation::Bucket, "bucket"),
@@ -46,6 +48,8 @@ const OPERATIONS: [(Operation, &str); 21] = [
     (Operation::Append, "append"),
     (Operation::Trim, "trim"),
     (Operation::Delete, "delete"),
+    (Operation::Undelete, "undelete"),
+    (Operation::Erasure, "erasure"),
     (Operation::Head, "head"),
     (Operation::Read, "read"),
     (Operation::LongPoll, "long_poll"),
@@ -85,12 +89,14 @@ impl Operation {
                 | Request::DescribeBucket(_)
                 | Request::DeleteBucket(_),
             ) => Operation::Bucket,
-            Ok(Request::List(_)) => Operation::List,
+            Ok(Request::List(_) | Request::ListDeleted(_)) => Operation::List,
             Ok(Request::Follow(_)) => Operation::Follow,
             Ok(Request::Create(_)) => Operation::Create,
             Ok(Request::Append(_)) => Operation::Append,
             Ok(Request::Trim(_)) => Operation::Trim,
             Ok(Request::Delete(_)) => Operation::Delete,
+            Ok(Request::Undelete(_)) => Operation::Undelete,
+            Ok(Request::Erase(_) | Request::DescribeErasure(..)) => Operation::Erasure,
             Ok(Request::Head(_)) => Operation::Head,
             Ok(Request::Read(parts)) => match parts.live {
                 Live::No => Operation::Read,

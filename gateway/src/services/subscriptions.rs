@@ -27,8 +27,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use ursula_common::limits::LIST_ITEMS_MAX;
-use ursula_common::{BucketName, Clock, Error, StreamKey};
+use ursula_common::{BucketName, Clock, Error, Selection, StreamKey};
 use ursula_protocol::control::created_at;
 use ursula_subscriptions::{
     AckBody, AddBody, ClaimAccess, ClaimBody, Claimed, Config, Kind, Link, Linked, ReleaseBody, State,
@@ -43,6 +44,9 @@ pub(crate) use store::SubscriptionKey;
 use store::{Decided, KIND, Needs, Store};
 use waker::Waker;
 pub(crate) use webhooks::{SignedWebhooks, Webhooks, WebhooksOff};
+
+/// Subscriptions that one erasure changes at a time.
+const ERASED_AT_ONCE: usize = 16;
 
 /// Serves the requests about subscriptions.
 pub(crate) struct Subscriptions {
@@ -251,6 +255,13 @@ impl Subscriptions {
     /// Returns whether the subscription existed.
     pub(crate) async fn delete(&self, key: &SubscriptionKey) -> Result<bool, Error> {
         self.store.delete_log(key).await
+    }
+
+    /// Removes the names of erased streams from all subscriptions of their bucket.
+    pub(crate) async fn erase(&self, erased: &Selection) -> Result<(), Error> {
+        let keys = registry::search(&self.cluster, erased.bucket()).await?;
+        let erase = |key| async move { self.store.erase(&key, erased).await };
+        stream::iter(keys).map(erase).buffer_unordered(ERASED_AT_ONCE).try_collect().await
     }
 
     pub(crate) async fn link(

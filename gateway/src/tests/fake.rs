@@ -403,6 +403,17 @@ impl v1::node_server::Node for Service {
         Err(Status::unimplemented("a node of an earlier version"))
     }
 
+    async fn list_stored(&self, _: Request<v1::ListStoredRequest>) -> Result<Response<v1::ListStoredReply>, Status> {
+        Err(Status::unimplemented("a node of an earlier version"))
+    }
+
+    async fn describe_purges(
+        &self,
+        _: Request<v1::DescribePurgesRequest>,
+    ) -> Result<Response<v1::DescribePurgesReply>, Status> {
+        Err(Status::unimplemented("a node of an earlier version"))
+    }
+
     async fn list_snapshots(
         &self,
         request: Request<v1::ListSnapshotsRequest>,

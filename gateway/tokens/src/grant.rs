@@ -18,8 +18,10 @@ pub enum Permission {
     Append,
     /// Create streams.
     Create,
-    /// Delete streams, or their beginning.
+    /// Delete streams, or their beginning, and undelete them.
     Delete,
+    /// Remove streams for good. No other permission includes this one.
+    Erase,
     /// Publish and remove snapshots.
     Snapshot,
     /// Push and remove folds, for a whole bucket.
@@ -32,11 +34,12 @@ pub enum Permission {
 
 impl Permission {
     /// All permissions.
-    pub const ALL: [Permission; 8] = [
+    pub const ALL: [Permission; 9] = [
         Permission::Read,
         Permission::Append,
         Permission::Create,
         Permission::Delete,
+        Permission::Erase,
         Permission::Snapshot,
         Permission::Fold,
         Permission::Subscribe,
@@ -50,6 +53,7 @@ impl Permission {
             Permission::Append => "append",
             Permission::Create => "create",
             Permission::Delete => "delete",
+            Permission::Erase => "erase",
             Permission::Snapshot => "snapshot",
             Permission::Fold => "fold",
             Permission::Subscribe => "subscribe",

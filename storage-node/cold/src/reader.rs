@@ -164,6 +164,11 @@ impl Reader {
         Usage { cache_bytes, cache_bytes_max, ahead_bytes: self.0.ahead.reserved_bytes(), gets, gets_waiting }
     }
 
+    /// Drops all cached blocks.
+    pub fn clear_cache(&self) {
+        self.0.cache.clear();
+    }
+
     /// Its counters.
     pub fn counters(&self) -> &Counters {
         self.0.store.counters()

@@ -13,7 +13,7 @@ use crate::quota::share::{Share, Shares};
 use crate::saga::{BucketSaga, Phase, Saga};
 use crate::state::{Bucket, Caller};
 use crate::stream::Presence;
-use crate::{Answer, Effect, State, offload};
+use crate::{Answer, Effect, State, keep, offload};
 
 /// Largest number of removed buckets that a group remembers.
 pub(crate) const DROPPED_MAX: usize = 1024;
@@ -61,13 +61,17 @@ pub(crate) fn configure(
     if bucket.busy {
         return Answer::Done(Err(Error::BucketBusy));
     }
-    if !quotas.is_empty() && !has_room {
+    if (!quotas.is_empty() || change.keep_deleted.is_some()) && !has_room {
         return Answer::Done(Err(Error::Overloaded));
     }
     bucket.settings = settings;
     bucket.pools.follow(&settings.limits, &groups);
     state.mark_group_changed();
-    match pool::change(state, name, &quotas, caller, effects) {
+    // The caller waits for the quotas if they change, too.
+    let counts = pool::change(state, name.clone(), &quotas, caller, effects);
+    let caller = caller.filter(|_| counts.is_none());
+    let tells = change.keep_deleted.map(|_| send_steps(state, name, Phase::Change, caller, effects));
+    match counts.or(tells) {
         Some(saga) => Answer::Pending(saga),
         None => Answer::Done(Ok(Reply::BucketSettings(settings))),
     }
@@ -104,11 +108,23 @@ fn start(
     (known.busy, known.settings) = (true, settings);
     // The groups of a new bucket need not count.
     known.pools.follow(&settings.limits, &BTreeSet::new());
-    let is_limited = known.pools != Pools::default();
-    let (ack, waiting) = (settings.ack, state.all_groups());
-    let order = state.sagas.new_number();
-    let saga = BucketSaga { bucket, ack, is_limited, phase, order, waiting, refused: false, caller };
-    Answer::Pending(state.send(Saga::Bucket(saga), effects))
+    Answer::Pending(send_steps(state, bucket, phase, caller, effects))
+}
+
+/// Starts a saga that sends a bucket, as the meta group has it, to all groups.
+fn send_steps(
+    state: &mut State,
+    bucket: BucketName,
+    phase: Phase,
+    caller: Caller,
+    effects: &mut Vec<Effect>,
+) -> SagaId {
+    let known = state.buckets.get(&bucket);
+    let is_limited = known.is_some_and(|known| known.pools != Pools::default());
+    let BucketSettings { ack, keep_deleted, .. } = known.map(|known| known.settings).unwrap_or_default();
+    let (waiting, order) = (state.all_groups(), state.sagas.new_number());
+    let saga = BucketSaga { bucket, ack, keep_deleted, is_limited, phase, order, waiting, refused: false, caller };
+    state.send(Saga::Bucket(saga), effects)
 }
 
 impl State {
@@ -144,6 +160,10 @@ pub(crate) fn on_group_reply(
         Phase::Remove if saga.refused => return restore(state, id, saga, effects),
         Phase::Remove => Ok(Reply::Done),
         Phase::Restore => Err(Error::BucketNotEmpty),
+        Phase::Change => {
+            let settings = state.buckets.get(&saga.bucket).map(|bucket| Reply::BucketSettings(bucket.settings));
+            return state.finish_saga(id, saga.caller, settings.ok_or(Error::BucketNotFound), effects);
+        }
     };
     if saga.phase == Phase::Remove {
         state.buckets.remove(&saga.bucket);
@@ -161,7 +181,7 @@ fn restore(state: &mut State, id: SagaId, saga: BucketSaga, effects: &mut Vec<Ef
     effects.extend(state.sagas.messages(id).map(Effect::Send));
 }
 
-/// Creates a bucket in this group. A bucket with `ack=offloaded` enables offload.
+/// Creates a bucket in this group, or updates its settings. A bucket with `ack=offloaded` enables offload.
 pub(crate) fn install(state: &mut State, step: BucketStep, is_limited: bool) -> Result<Reply, Error> {
     let late = state.dropped_buckets.range(step.order..).any(|(_, bucket)| *bucket == step.bucket);
     if late {
@@ -170,9 +190,12 @@ pub(crate) fn install(state: &mut State, step: BucketStep, is_limited: bool) -> 
     // If the bucket has only one quota, the other share is removed when it would refuse something.
     let share = is_limited.then(|| Share::closed(step.order, 0));
     let new = || Bucket { shares: Shares { streams: share, bytes: share }, ..Bucket::default() };
-    let bucket = state.buckets.entry(step.bucket).or_insert_with(new);
+    let bucket = state.buckets.entry(step.bucket.clone()).or_insert_with(new);
     if bucket.order < step.order {
         (bucket.order, bucket.settings.ack) = (step.order, step.ack);
+        if std::mem::replace(&mut bucket.settings.keep_deleted, step.keep_deleted) != step.keep_deleted {
+            keep::reschedule(state, &step.bucket, step.keep_deleted);
+        }
     }
     state.mark_group_changed();
     if step.ack == Ack::Offloaded { offload::enable(state) } else { Ok(Reply::Done) }
@@ -180,7 +203,7 @@ pub(crate) fn install(state: &mut State, step: BucketStep, is_limited: bool) -> 
 
 /// Removes a bucket from this group unless it holds streams.
 pub(crate) fn drop(state: &mut State, step: BucketStep, effects: &mut Vec<Effect>) -> Result<Reply, Error> {
-    let BucketStep { bucket: name, order, ack: _ } = step;
+    let BucketStep { bucket: name, order, .. } = step;
     if name == BucketName::default_bucket() {
         return Err(Error::BucketProtected);
     }

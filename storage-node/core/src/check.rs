@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use ursula_common::limits::{FORKS_MAX, PRODUCERS_ACTIVE_MAX, PRODUCERS_EVICTED, SESSION_RESULTS_MAX, SESSIONS_MAX};
 use ursula_common::verb::{Ack, ClusterQuota};
-use ursula_common::{GroupId, Offset, StreamKey, StreamName};
+use ursula_common::{GroupId, Offset, StreamId, StreamKey, StreamName};
 
 use crate::bucket::DROPPED_MAX;
 use crate::cluster::is_sound;
 use crate::fork::RELEASED_MAX;
+use crate::keep::KeptIndex;
 use crate::offload::Queued;
 use crate::retained::{MARKS_MAX, Retained};
 use crate::saga::{Phase, Saga};
@@ -46,7 +47,10 @@ impl State {
 
     fn check_streams(&self) {
         let (mut ids, mut indexed) = (BTreeSet::new(), BTreeMap::new());
+        let mut kept = KeptIndex::default();
         for (key, stream) in self.all_streams() {
+            kept.add(&key, stream);
+            assert_eq!(key == key.kept(stream.id), stream.deletion().is_some(), "a kept stream is named by its id");
             assert!(self.group != GroupId::META, "the meta group holds no streams");
             assert!(ids.insert(stream.id) && stream.id.0 < self.next_stream, "the id of {key} is unique");
             check_stream(stream);
@@ -59,14 +63,19 @@ impl State {
             }
         }
         assert_eq!(ids.len(), self.stream_count, "the number of streams is right");
+        assert_eq!(kept, self.kept, "the index of kept streams is right");
         assert_eq!(indexed, self.deadlines, "the index holds exactly the live streams with a deadline");
     }
 
     fn check_snapshots(&self, key: &StreamKey, stream: &Stream) {
         if key.name.is_companion() {
-            let owner = self.stream(&key.owner()).filter(|owner| owner.presence == Presence::Live);
-            let names = owner.expect("an upload belongs to a live stream").snapshots();
-            let is_named = names.is_some_and(|all| all.iter().any(|known| key.companion(known.info.upload) == *key));
+            let owner = key.owner();
+            let kept = self.buckets[&key.bucket]
+                .streams
+                .range(owner.name.kept(StreamId(0))..=owner.name.kept(StreamId(u64::MAX)));
+            let live = self.stream(&owner).filter(|owner| owner.presence == Presence::Live);
+            let is_named = kept.map(|(_, kept)| &**kept).chain(live).any(|owner| owner.names_upload(&key.name));
+            assert!(is_named || live.is_some(), "an upload belongs to a live or a kept stream");
             assert_eq!(stream.life == Life::Forever, is_named, "an upload lives for ever exactly if it is published");
             assert!(
                 stream.fork().is_none() && !stream.has_forks() && stream.snapshots().is_none(),
@@ -90,6 +99,10 @@ impl State {
                 companion.is_whole(known.info.bytes) && companion.closed,
                 "the upload of a snapshot is complete and closed"
             );
+        }
+        // A kept stream catches up when it is undeleted.
+        if key.name.is_kept() {
+            return;
         }
         assert!(all.unneeded(|known| self.is_restorable(key, known)).is_empty(), "each retired snapshot is needed");
         let oldest = all.iter().next().filter(|_| all.iter().any(|known| self.is_restorable(key, known)));
@@ -182,7 +195,10 @@ impl State {
                         self.group == GroupId::META && !saga.waiting.is_empty(),
                         "a bucket saga runs in the meta group and waits for a group"
                     );
-                    assert!(busy.insert(saga.bucket.clone()), "one saga for a bucket at a time");
+                    assert!(
+                        saga.phase == Phase::Change || busy.insert(saga.bucket.clone()),
+                        "one saga creates or removes a bucket"
+                    );
                     assert!(saga.refused || saga.phase != Phase::Restore, "restored only after a refusal");
                 }
                 Saga::Collect(saga) => assert!(

@@ -13,7 +13,7 @@ use ursula_common::cluster::{
 use ursula_common::verb::Reply;
 use ursula_common::{Error, GroupId, NodeId};
 
-use crate::State;
+use crate::{State, purge};
 use refusal::Refusal;
 
 impl State {
@@ -66,6 +66,7 @@ pub(crate) fn apply(state: &mut State, op: ClusterOp) -> Result<Reply, Error> {
     };
     if let Some(new) = new {
         state.data_groups = new.data_groups();
+        purge::enable(state, new.feature_level);
         state.cluster = Some(Arc::new(new));
         state.mark_group_changed();
     }

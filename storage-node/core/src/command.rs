@@ -65,6 +65,11 @@ pub enum Effect {
         /// The stream.
         stream: StreamId,
     },
+    /// The stream was deleted and is kept, or was undeleted. Tail reads end; the bytes stay.
+    Renamed {
+        /// The stream.
+        stream: StreamId,
+    },
     /// The stream was removed. Tail reads end; its bytes can be dropped.
     Removed {
         /// The stream.
@@ -91,16 +96,16 @@ pub enum Effect {
 }
 
 impl Effect {
-    /// An event of a stream; `None` for a companion, which readers cannot see.
+    /// An event of a stream; `None` for a companion or a kept stream, which readers cannot see.
     pub(crate) fn event(key: &StreamKey, stream: StreamId, event: StreamEvent) -> Option<Effect> {
-        (!key.name.is_companion()).then(|| Effect::Event { key: key.clone(), stream, event })
+        (!key.name.is_companion() && !key.name.is_kept()).then(|| Effect::Event { key: key.clone(), stream, event })
     }
 }
 
 /// A change of a stream that readers can see, other than an append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StreamEvent {
-    /// The stream was created. Its own bytes begin at this offset; a fork inherits what is before it.
+    /// The stream was created or undeleted. New bytes begin at this offset; a fork inherits what is before it.
     Created(Offset),
     /// The stream begins later for its readers, at this offset.
     Trimmed(Offset),

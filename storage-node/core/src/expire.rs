@@ -5,7 +5,7 @@ use ursula_common::verb::Reply;
 use ursula_common::{Error, Millis, StreamKey};
 
 use crate::stream::{Life, Presence};
-use crate::{Effect, State, trim};
+use crate::{Effect, State, keep, trim};
 
 /// Largest number of deadlines that one command handles. The rest stays due, and the leader proposes again.
 pub(crate) const EXPIRE_STREAMS_MAX: usize = 1000;
@@ -16,7 +16,11 @@ pub(crate) fn delete(state: &mut State, key: &StreamKey, effects: &mut Vec<Effec
     if key.name.is_companion() && stream.life == Life::Forever {
         return Ok(Reply::Done);
     }
-    state.end_stream(key, Presence::Deleted, effects);
+    let is_of_client = !key.name.is_companion() && !key.name.is_internal() && !key.name.is_kept();
+    match state.buckets.get(&key.bucket).and_then(|bucket| bucket.settings.keep_deleted).filter(|_| is_of_client) {
+        Some(seconds) => keep::keep(state, key, seconds, effects),
+        None => state.end_stream(key, Presence::Deleted, effects),
+    }
     Ok(Reply::Done)
 }
 

@@ -6,8 +6,9 @@
 //! request must not take one again, because it would never be released.
 
 use ursula_common::limits::{FORK_DEPTH_MAX, FORKS_MAX};
+use ursula_common::placement::slot_of;
 use ursula_common::verb::{AcquireFork, Created, ForkLink, ForkPoint, ForkRef, Reply};
-use ursula_common::{Error, Former, Offset, SagaId, StreamId};
+use ursula_common::{BucketName, Error, Former, InternalKind, Offset, SagaId, StreamId, StreamKey};
 
 use crate::saga::{ForkSaga, Saga};
 use crate::stream::{ForkId, ForkStart, Presence, Stream};
@@ -19,8 +20,9 @@ pub(crate) const RELEASED_MAX: usize = 8192;
 /// Grants a reference on the source of a fork.
 pub(crate) fn acquire(state: &mut State, acquire: AcquireFork, effects: &mut Vec<Effect>) -> Result<Reply, Error> {
     let ForkRef { source, fork, fork_id } = &acquire.fork_ref;
-    state.expire_if_due(source, effects);
     let id = (fork.clone(), *fork_id);
+    let source = &state.source_of(&id, source);
+    state.expire_if_due(source, effects);
     let (released, now) = (was_released(state, &id), state.now);
     let stream = state.stream_mut(source).ok_or(Error::ForkSourceNotFound)?;
     if let Some(start) = stream.rare.as_ref().and_then(|rare| rare.forks.get(&id)) {
@@ -38,8 +40,11 @@ pub(crate) fn acquire(state: &mut State, acquire: AcquireFork, effects: &mut Vec
     if depth(stream) >= FORK_DEPTH_MAX || stream.rare.as_ref().is_some_and(|rare| rare.forks.len() >= FORKS_MAX) {
         return Err(Error::TooManyForks);
     }
-    stream.add_fork(id, start);
+    stream.add_fork(id.clone(), start);
     let point = point(stream, start);
+    if source.name.is_kept() {
+        state.kept.sources.insert(id, source.clone());
+    }
     state.mark_changed(source);
     Ok(Reply::ForkAcquired(point))
 }
@@ -84,6 +89,8 @@ fn point(stream: &Stream, start: ForkStart) -> ForkPoint {
 pub(crate) fn release(state: &mut State, fork_ref: ForkRef, effects: &mut Vec<Effect>) -> Result<Reply, Error> {
     let ForkRef { source, fork, fork_id } = fork_ref;
     let id = (fork, fork_id);
+    let source = state.source_of(&id, &source);
+    state.kept.sources.remove(&id);
     if state.stream(&source).is_some_and(|stream| stream.has_fork(&id)) {
         trim::change(state, &source, effects, |stream| stream.remove_fork(&id));
     }
@@ -101,8 +108,15 @@ pub(crate) fn release(state: &mut State, fork_ref: ForkRef, effects: &mut Vec<Ef
 }
 
 /// Compares the ids first, because it looks at thousands of entries.
-fn was_released(state: &State, (key, id): &ForkId) -> bool {
-    state.released_forks.iter().any(|(other, number)| number == id && other == key)
+fn was_released(state: &State, id: &ForkId) -> bool {
+    state.released_forks.iter().any(|other| other.1 == id.1 && (other == id || *other == anonymous(id)))
+}
+
+/// The fork without its name. The slot tells forks of different groups apart, whose ids can be equal.
+pub(crate) fn anonymous((key, id): &ForkId) -> ForkId {
+    let is_anonymous = key.name.is_internal();
+    let name = InternalKind::AnonymousFork.name(&slot_of(key).to_string()).ok().filter(|_| !is_anonymous);
+    (name.map_or_else(|| key.clone(), |name| StreamKey { bucket: BucketName::default_bucket(), name }), *id)
 }
 
 /// Handles the answer of the source: creates the fork, or releases the reference.
@@ -139,7 +153,7 @@ fn complete(state: &mut State, saga: ForkSaga, point: ForkPoint, effects: &mut V
         return Err(Error::Malformed);
     }
     let link = ForkLink {
-        source: from.source.clone(),
+        source: from.source.owner(),
         source_id: point.source_id,
         anchor: point.anchor,
         sub_offset: from.sub_offset,

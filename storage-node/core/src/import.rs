@@ -10,6 +10,7 @@ use ursula_common::packs::PackRef;
 use ursula_common::verb::{EndImport, Import as More, ImportRun, Op, Reply};
 use ursula_common::{Error, GroupId, StreamId};
 
+use crate::keep::KeptIndex;
 use crate::offload::Packs;
 use crate::stream::{Presence, Stream};
 use crate::{State, StreamMetadata, pack_metadata};
@@ -81,6 +82,7 @@ pub(crate) fn begin(state: &mut State, run: ImportRun) -> Result<Reply, Error> {
     }
     (state.stream_count, state.next_stream) = (0, 1);
     state.deadlines.clear();
+    state.kept = KeptIndex::default();
     let packs = state.packs.get_or_insert_with(Box::<Packs>::default);
     let (newest, pack_times) = (packs.catalogue.newest().copied(), packs.have_times);
     state.import = Some(Box::new(Import { run, ended: false, packs: Vec::new() }));

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ursula_common::cluster::Cluster;
 use ursula_common::packs::OffloadWatermark;
-use ursula_common::verb::{BucketSettings, ForkLink};
+use ursula_common::verb::{BucketSettings, ForkLink, Incarnation};
 use ursula_common::{BucketName, ContentType, GroupId, Millis, Offset, StreamId, StreamKey};
 
 use crate::offload::StreamOffload;
@@ -79,7 +79,7 @@ pub(crate) fn decode(records: Bytes) -> Result<PackMetadata, CodecError> {
 }
 
 impl StreamMetadata {
-    /// Its name.
+    /// Its stored name.
     pub fn key(&self) -> &StreamKey {
         &self.key
     }
@@ -87,6 +87,11 @@ impl StreamMetadata {
     /// Its incarnation.
     pub fn id(&self) -> StreamId {
         self.stream.id
+    }
+
+    /// Its id with the name that clients and forks know.
+    pub fn incarnation(&self) -> Incarnation {
+        Incarnation { key: self.key.owner(), id: self.stream.id }
     }
 
     /// The first of its own offsets that readers or forks need.
@@ -124,7 +129,7 @@ impl StreamMetadata {
         self.stream.fork()
     }
 
-    /// Whether clients can see the stream. If not, only forks need it.
+    /// Whether clients can see or undelete the stream. If not, only forks need it.
     pub fn is_live(&self) -> bool {
         self.stream.presence == Presence::Live
     }
@@ -167,6 +172,9 @@ impl StreamMetadata {
 
     /// Gives the stream another id, and sets the newest pack with its bytes; 0 if it has none of its own.
     pub fn relocate(&mut self, id: StreamId, pack: u64) {
+        if self.key.name.is_kept() {
+            self.key = self.key.kept(id);
+        }
         let stream = Arc::make_mut(&mut self.stream);
         stream.id = id;
         stream.offload = Some(Box::new(StreamOffload { end: stream.tail, pack, turn: 0, changed: 0, recorded: true }));
@@ -185,7 +193,7 @@ impl StreamMetadata {
         let start = |(id, fork): (StreamId, &StreamMetadata)| {
             let ForkLink { anchor, at, .. } = *fork.fork()?;
             // The fork may have been trimmed past its anchor.
-            Some(((fork.key.clone(), id), ForkStart { anchor, at, from: fork.earliest().min(anchor) }))
+            Some(((fork.key.owner(), id), ForkStart { anchor, at, from: fork.earliest().min(anchor) }))
         };
         let forks: BTreeMap<_, _> = forks.filter_map(start).collect();
         if !forks.is_empty() || self.stream.has_forks() {

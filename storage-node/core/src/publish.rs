@@ -3,7 +3,7 @@
 //! ends.
 
 use ursula_common::verb::{PublishSnapshot, RemoveSnapshot, Reply, SnapshotCondition, SnapshotInfo};
-use ursula_common::{Error, Millis, Offset, StreamKey};
+use ursula_common::{Error, Millis, Offset, StreamKey, StreamName};
 
 use crate::stream::{Life, Presence, Stream};
 use crate::stream_snapshots::PublishedSnapshot;
@@ -167,17 +167,31 @@ impl State {
         self.packs.is_none() || published.since == 0 && companion().is_some_and(Stream::is_offloaded)
     }
 
-    /// Removes the companions of a stream that has ended.
+    /// Removes the companions of a stream that has ended. Other published ones of its name belong to kept streams.
     pub(crate) fn remove_companions(&mut self, key: &StreamKey, effects: &mut Vec<Effect>) {
-        if key.name.is_companion() {
-            return;
+        let Some(stream) = self.stream(key).filter(|_| !key.name.is_companion()) else { return };
+        let is_own = |name: &StreamName, companion: &Stream| match companion.life {
+            Life::Forever => stream.names_upload(name),
+            Life::Ttl(_) | Life::Until => !key.name.is_kept(),
+        };
+        for companion in self.companions(key, is_own) {
+            self.remove_stream(&companion, effects);
         }
+    }
+
+    /// Removes the uploads of a stream that are no snapshots yet.
+    pub(crate) fn remove_unpublished_uploads(&mut self, key: &StreamKey, effects: &mut Vec<Effect>) {
+        for companion in self.companions(key, |_, companion| companion.life != Life::Forever) {
+            self.remove_stream(&companion, effects);
+        }
+    }
+
+    fn companions(&self, key: &StreamKey, is_wanted: impl Fn(&StreamName, &Stream) -> bool) -> Vec<StreamKey> {
         let streams = self.buckets.get(&key.bucket).map(|bucket| &bucket.streams);
-        let names = streams.into_iter().flat_map(|streams| streams.range(key.name.companion(0)..));
-        let names = names.map(|(name, _)| name.clone()).take_while(|name| name.is_companion_of(&key.name));
-        for name in names.collect::<Vec<_>>() {
-            self.remove_stream(&StreamKey { bucket: key.bucket.clone(), name }, effects);
-        }
+        let all = streams.into_iter().flat_map(|streams| streams.range(key.name.companion(0)..));
+        let all = all.take_while(|(name, _)| name.is_companion_of(&key.name));
+        let wanted = all.filter(|(name, companion)| is_wanted(name, companion));
+        wanted.map(|(name, _)| StreamKey { bucket: key.bucket.clone(), name: name.clone() }).collect()
     }
 }
 

@@ -3,6 +3,7 @@
 use std::ops::Bound;
 
 use ursula_common::limits::{LIST_ITEMS_MAX, SEARCHED_STREAMS_MAX};
+use ursula_common::name::FIRST_NAME;
 use ursula_common::verb::{Ack, BucketSettings, Lifetime, SnapshotInfo, StreamInfo};
 use ursula_common::{BucketName, Error, Millis, Offset, Selection, StreamId, StreamKey, StreamName};
 
@@ -40,6 +41,8 @@ pub struct ChangedStreams {
 pub struct Stats {
     /// Streams, including hidden ones that only forks need.
     pub streams: usize,
+    /// Those among them that were deleted and are kept.
+    pub kept: usize,
     /// Buckets.
     pub buckets: usize,
     /// Gateway sessions.
@@ -74,7 +77,7 @@ impl State {
     /// [`Error::StreamNotFound`] if this incarnation does not exist any more; [`Error::Restoring`].
     pub fn info_for_fork(&self, key: &StreamKey, id: StreamId) -> Result<StreamInfo, Error> {
         self.check_open()?;
-        let stream = self.stream(key).filter(|stream| stream.id == id).ok_or(Error::StreamNotFound)?;
+        let (_, stream) = self.incarnation(key, id).ok_or(Error::StreamNotFound)?;
         Ok(stream.info(stream.retained().map_or(stream.tail.first(), Retained::floor)))
     }
 
@@ -94,17 +97,18 @@ impl State {
 
     /// The forks of a stream, also of a deleted one, in order.
     pub fn forks(&self, key: &StreamKey) -> impl Iterator<Item = &StreamKey> {
-        self.stream(key)
-            .and_then(|stream| stream.rare.as_ref())
-            .into_iter()
-            .flat_map(|rare| rare.forks.keys())
-            .map(|(key, _)| key)
+        self.stream(key).into_iter().flat_map(Stream::forks).map(|(key, _)| key)
     }
 
     /// The first of an incarnation's own offsets that readers or forks need; `None` if the incarnation does not
     /// exist.
     pub fn floor(&self, key: &StreamKey, id: StreamId) -> Option<Offset> {
-        self.stream(key).filter(|stream| stream.id == id).map(|stream| stream.floor())
+        self.incarnation(key, id).map(|(_, stream)| stream.floor())
+    }
+
+    /// The floors of at most `count` streams with names after `after`, and the last of these names unless the list is complete.
+    pub fn floors(&self, after: Option<&StreamKey>, count: usize) -> (Vec<(StreamId, Offset)>, Option<StreamKey>) {
+        self.offsets_after(after, count, Stream::floor)
     }
 
     /// Whether a read should renew the sliding time to live with `Op::Touch`.
@@ -116,7 +120,7 @@ impl State {
         stream.presence == Presence::Live && !stream.due(self.now.max(now)) && age >= step
     }
 
-    /// The settings of a bucket. Groups other than the meta group know only the acknowledgement.
+    /// The settings of a bucket. Groups other than the meta group know only the acknowledgement and `keep_deleted`.
     ///
     /// # Errors
     /// [`Error::BucketNotFound`]; [`Error::BucketBusy`] while a saga creates or removes the bucket, which only
@@ -162,7 +166,8 @@ impl State {
         self.check_open()?;
         let streams = &self.buckets.get(bucket).ok_or(Error::BucketNotFound)?.streams;
         let now = self.now.max(now);
-        let from = if after < prefix { Bound::Included(prefix) } else { Bound::Excluded(after) };
+        let first = prefix.max(FIRST_NAME);
+        let from = if after < first { Bound::Included(first) } else { Bound::Excluded(after) };
         let range = streams.range::<str, _>((from, Bound::Unbounded));
         let live = range
             .take_while(|(name, _)| name.as_str().starts_with(prefix))
@@ -188,7 +193,7 @@ impl State {
         let mut found = ChangedStreams::default();
         let mut searched = 0;
         for part in selection.parts() {
-            let first = from.max(part.text.as_str());
+            let first = from.max(part.text.as_str()).max(FIRST_NAME);
             let selected = streams.range::<str, _>((Bound::Included(first), Bound::Unbounded));
             for (name, stream) in selected.take_while(|(name, _)| part.contains(name.as_str())) {
                 if searched == SEARCHED_STREAMS_MAX || found.streams.len() == LIST_ITEMS_MAX as usize {
@@ -222,6 +227,7 @@ impl State {
     pub fn stats(&self) -> Stats {
         Stats {
             streams: self.stream_count,
+            kept: self.kept.count,
             buckets: self.buckets.len(),
             sessions: self.sessions.known.len(),
             sagas: self.sagas.running.len(),

@@ -40,12 +40,14 @@ pub(crate) struct ForkSaga {
     pub(crate) caller: Caller,
 }
 
-/// A bucket that is created or removed in every group.
+/// A bucket that is created, changed or removed in every group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct BucketSaga {
     pub(crate) bucket: BucketName,
     /// When ops in the bucket are acknowledged.
     pub(crate) ack: Ack,
+    /// For how many seconds it keeps deleted streams.
+    pub(crate) keep_deleted: Option<u32>,
     /// Whether the bucket has a quota of streams or stored bytes.
     pub(crate) is_limited: bool,
     pub(crate) phase: Phase,
@@ -64,6 +66,8 @@ pub(crate) enum Phase {
     Remove,
     /// The bucket comes back everywhere, because a group refused to drop it.
     Restore,
+    /// The groups learn a new setting. The bucket is not busy meanwhile, and other sagas may run for it.
+    Change,
 }
 
 /// The sagas of a group.
@@ -159,10 +163,15 @@ impl ForkSaga {
 
 impl BucketSaga {
     fn message(&self, saga: SagaId, group: GroupId) -> Message {
-        let step = BucketStep { bucket: self.bucket.clone(), order: self.order, ack: self.ack };
+        let step = BucketStep {
+            bucket: self.bucket.clone(),
+            order: self.order,
+            ack: self.ack,
+            keep_deleted: self.keep_deleted,
+        };
         let install = if self.is_limited { Op::InstallLimitedBucket } else { Op::InstallBucket };
         let (message, op) = match self.phase {
-            Phase::Create => (2 * group.0, install(step)),
+            Phase::Create | Phase::Change => (2 * group.0, install(step)),
             Phase::Remove => (2 * group.0, Op::DropBucket(step)),
             // Another number, so that a late answer to the earlier phase is not taken for an answer to this
             // one.

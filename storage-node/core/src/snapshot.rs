@@ -6,6 +6,7 @@
 
 mod decode;
 mod encode;
+mod purge;
 mod quota;
 mod record;
 
@@ -19,6 +20,7 @@ use prost::Message;
 use ursula_common::{GroupId, Millis, StreamId, StreamKey};
 
 use self::record::{Kind, Record};
+use crate::keep::KeptIndex;
 use crate::stream::{ContentTypes, Stream};
 use crate::{CodecError, PackPlan, State};
 
@@ -62,8 +64,11 @@ impl State {
             bucket_settings_enabled: self.bucket_settings_enabled,
             max_snapshots_enabled: self.max_snapshots_enabled,
             writes_stopped: self.writes_stopped,
+            purges: self.purges,
+            purge: self.purge,
             // Decoders derive these from the streams.
             deadlines: BTreeMap::new(),
+            kept: KeptIndex::default(),
             content_types: ContentTypes::default(),
         })
     }

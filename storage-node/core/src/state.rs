@@ -9,16 +9,18 @@ use ursula_common::verb::{BucketChange, BucketSettings, ForkRef, Op, Reply};
 use ursula_common::{BucketName, Error, GroupId, Millis, Offset, SagaId, SessionId, StreamId, StreamKey, StreamName};
 
 use crate::import::Import;
+use crate::keep::KeptIndex;
 use crate::offload::Packs;
 use crate::producers::Eviction;
+use crate::purge::{GroupPurge, Purges};
 use crate::quota::pool::{self, Pools};
 use crate::quota::share::{self, Counting, Shares};
 use crate::saga::{Saga, Sagas};
 use crate::session::Sessions;
 use crate::stream::{ContentTypes, ForkId, Presence, Stream};
 use crate::{
-    Answer, Command, Effect, StreamEvent, append, bucket, cluster, create, expire, fork, import, offload, producers,
-    publish, saga, trim, writes,
+    Answer, Command, Effect, StreamEvent, append, bucket, cluster, create, expire, fork, import, keep, offload,
+    producers, publish, purge, saga, trim, writes,
 };
 
 /// Largest number of data groups in a cluster.
@@ -65,6 +67,11 @@ pub struct State {
     pub(crate) max_snapshots_enabled: bool,
     /// See [`Op::StopWrites`].
     pub(crate) writes_stopped: bool,
+    pub(crate) kept: KeptIndex,
+    /// Only in the meta group.
+    pub(crate) purges: Purges,
+    /// Only outside the meta group.
+    pub(crate) purge: GroupPurge,
 }
 
 /// A bucket. In the meta group it has no streams.
@@ -74,7 +81,7 @@ pub(crate) struct Bucket {
     pub(crate) busy: bool,
     /// The order of the step that created the bucket; only outside the meta group.
     pub(crate) order: u64,
-    /// Outside the meta group only the acknowledgement. `Offloaded` requires that offload is enabled.
+    /// Outside the meta group only the acknowledgement and `keep_deleted`. `Offloaded` requires that offload is enabled.
     pub(crate) settings: BucketSettings,
     /// What this group may use of the quotas; empty in the meta group.
     pub(crate) shares: Shares,
@@ -117,6 +124,9 @@ impl State {
             bucket_settings_enabled: false,
             max_snapshots_enabled: false,
             writes_stopped: false,
+            kept: KeptIndex::default(),
+            purges: Purges::default(),
+            purge: GroupPurge::default(),
         }
     }
 
@@ -155,6 +165,8 @@ impl State {
             Op::EnableMaxSnapshots if meta => publish::enable_max_snapshots(self),
             Op::DeleteBucket(name) if meta => return bucket::delete(self, name, caller, effects),
             Op::Cluster(op) if meta => cluster::apply(self, *op),
+            Op::RequestPurge if meta => Ok(purge::request(self)),
+            Op::Purge(step) => purge::step(self, step),
             _ if self.is_importing() && !import::is_allowed_during_import(&op) => Err(Error::Restoring),
             Op::StopWrites => Ok(writes::set_stopped(self, true)),
             Op::ResumeWrites => Ok(writes::set_stopped(self, false)),
@@ -176,6 +188,8 @@ impl State {
             Op::Create(create) => return create::create(self, create, caller, effects),
             Op::Append(append) => append::append(self, append, effects),
             Op::Delete(key) => expire::delete(self, &key, effects),
+            Op::Undelete(stream) => keep::undelete(self, &stream, effects),
+            Op::Erase(stream) => keep::erase(self, &stream, effects),
             Op::Touch(key) => expire::touch(self, &key, effects),
             Op::Trim(trim) => trim::trim(self, trim, effects),
             Op::PublishSnapshot(publish) => publish::publish(self, publish, effects),
@@ -194,6 +208,7 @@ impl State {
             | Op::EnableMaxSnapshots
             | Op::AskAllotment(_)
             | Op::DeleteBucket(_)
+            | Op::RequestPurge
             | Op::Cluster(_) => Err(Error::Malformed),
         };
         Answer::Done(outcome)
@@ -257,6 +272,7 @@ impl State {
         }
         if let Some(bucket) = self.buckets.get_mut(&key.bucket) {
             bucket.shares.add(self.counting, &key.name, &stream);
+            self.kept.add(key, &stream);
             bucket.streams.insert(key.name.clone(), Arc::new(stream));
             self.stream_count += 1;
         }
@@ -283,23 +299,24 @@ impl State {
         let Some(stream) = bucket.streams.remove(&key.name) else { return };
         bucket.shares.remove(self.counting, &key.name, &stream);
         self.stream_count -= 1;
+        self.kept.remove(key, &stream);
         self.deadlines.remove(&(stream.indexed, stream.id));
         if let Some(packs) = &mut self.packs {
             packs.remove(&stream, bucket.settings.ack);
         }
         effects.push(Effect::Removed { stream: stream.id });
         if let Some(link) = stream.fork() {
-            let fork_ref = ForkRef { source: link.source.clone(), fork: key.clone(), fork_id: stream.id };
+            let fork_ref = ForkRef { source: link.source.clone(), fork: key.owner(), fork_id: stream.id };
             self.send(Saga::Release(fork_ref), effects);
         }
     }
 
-    /// The first offset of the next stream. While every stream of this state still exists, no name was used
+    /// The first offset of the next stream. While every stream of this state still has its name, no name was used
     /// twice, and the offset is 0. Afterwards a client may hold offsets of a removed stream with the same name,
     /// so each stream gets offsets in a number range of its own. Ranges repeat only after all of them were
     /// used.
     pub(crate) fn first_offset(&self) -> Offset {
-        let all_there = self.next_stream - self.first_stream == self.stream_count as u64;
+        let all_there = self.next_stream - self.first_stream == (self.stream_count - self.kept.count) as u64;
         if all_there { Offset::ZERO } else { Offset::first_of(1 + self.next_stream % (Offset::NUMBERS - 1)) }
     }
 

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ursula_common::verb::{ForkLink, Lifetime, Producer, Retention, SnapshotInfo, StreamInfo};
-use ursula_common::{ContentType, Former, Millis, Offset, StreamId, StreamKey, limits};
+use ursula_common::{ContentType, Former, Millis, Offset, StreamId, StreamKey, StreamName, limits};
 
+use crate::keep::Deletion;
 use crate::offload::StreamOffload;
 use crate::retained::Retained;
 use crate::stream_snapshots::{PublishedSnapshot, StreamSnapshots};
@@ -81,8 +82,17 @@ pub(crate) struct RareState {
     pub(crate) retained: Option<Box<Retained>>,
     /// For streams with a published snapshot.
     pub(crate) snapshots: Option<Box<StreamSnapshots>>,
-    /// For restored streams and their forks: the offsets before restores, oldest first. One word, because few have them.
-    pub(crate) former: Option<Box<Box<[Former]>>>,
+    /// One word, because even fewer streams have a past.
+    pub(crate) past: Option<Box<Past>>,
+}
+
+/// What has happened to a stream that most never undergo.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct Past {
+    /// For restored streams and their forks: the offsets before restores, oldest first.
+    former: Box<[Former]>,
+    /// For kept streams.
+    deletion: Option<Deletion>,
 }
 
 /// The state of an idempotent producer.
@@ -153,11 +163,26 @@ impl Stream {
 
     /// The offsets of the stream before restores.
     pub(crate) fn former(&self) -> &[Former] {
-        self.rare.as_ref().and_then(|rare| rare.former.as_deref()).map_or(&[], |former| former)
+        self.rare.as_ref().and_then(|rare| rare.past.as_deref()).map_or(&[], |past| &past.former)
     }
 
     pub(crate) fn set_former(&mut self, former: Box<[Former]>) {
-        self.rare_mut().former = (!former.is_empty()).then(|| Box::new(former));
+        self.change_past(|past| past.former = former);
+    }
+
+    /// The deletion of a kept stream.
+    pub(crate) fn deletion(&self) -> Option<Deletion> {
+        self.rare.as_ref()?.past.as_ref()?.deletion
+    }
+
+    pub(crate) fn set_deletion(&mut self, deletion: Option<Deletion>) {
+        self.change_past(|past| past.deletion = deletion);
+    }
+
+    fn change_past(&mut self, change: impl FnOnce(&mut Past)) {
+        let past = &mut self.rare_mut().past;
+        change(past.get_or_insert_default());
+        past.take_if(|past| **past == Past::default());
     }
 
     /// What an offset of a client means in this stream.
@@ -231,6 +256,12 @@ impl Stream {
         self.snapshots()?.visible().next_back().map(|newest| &newest.info)
     }
 
+    /// Whether a snapshot of the stream has its bytes in this companion.
+    pub(crate) fn names_upload(&self, companion: &StreamName) -> bool {
+        let mut all = self.snapshots().into_iter().flat_map(StreamSnapshots::iter);
+        all.any(|known| companion.companion(known.info.upload) == *companion)
+    }
+
     /// Adds a snapshot, which is the newest. Older ones may become unnecessary.
     pub(crate) fn add_snapshot(&mut self, newest: PublishedSnapshot, now: Millis) {
         let (earliest, max) = (self.earliest(now), self.retention().snapshots());
@@ -262,6 +293,11 @@ impl Stream {
         }
     }
 
+    /// The forks that hold references.
+    pub(crate) fn forks(&self) -> impl Iterator<Item = &ForkId> {
+        self.rare.iter().flat_map(|rare| rare.forks.keys())
+    }
+
     /// Whether this fork holds a reference.
     pub(crate) fn has_fork(&self, id: &ForkId) -> bool {
         self.rare.as_ref().is_some_and(|rare| rare.forks.contains_key(id))
@@ -279,10 +315,12 @@ impl Stream {
 
     /// When the stream expires; `None` for never.
     pub(crate) fn deadline(&self) -> Option<Millis> {
+        let kept_until = self.deletion().map(|deletion| deletion.kept_until);
         match self.life {
-            Life::Forever => None,
-            Life::Ttl(seconds) => Some(Millis(self.touched.0.saturating_add(seconds.get() * 1000))),
-            Life::Until => self.rare.as_ref()?.expires_at.as_ref().map(|(_, at)| *at),
+            Life::Forever => kept_until,
+            // No client can renew the time to live of a kept stream.
+            Life::Ttl(seconds) => kept_until.or(Some(Millis(self.touched.0.saturating_add(seconds.get() * 1000)))),
+            Life::Until => self.rare.as_ref()?.expires_at.iter().map(|(_, at)| *at).chain(kept_until).min(),
         }
     }
 

@@ -18,7 +18,7 @@ pub(crate) fn is_write(op: &Op) -> bool {
     let private = BucketChange { is_public: Some(false), ..BucketChange::default() };
     match op {
         Op::ConfigureBucket(ConfigureBucket { create, change, .. }) => create.is_some() || *change != private,
-        Op::CreateBucket(..) | Op::DeleteBucket(_) => true,
+        Op::CreateBucket(..) | Op::DeleteBucket(_) | Op::RequestPurge => true,
         op => op.stream_key().is_some(),
     }
 }

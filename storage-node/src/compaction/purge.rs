@@ -14,7 +14,7 @@ pub(crate) struct Usage {
     /// Its bytes of streams, and those among them that are deleted or trimmed.
     pub(crate) bytes: u64,
     pub(crate) garbage_bytes: u64,
-    /// Whether it has the name of a deleted stream.
+    /// Whether it has the name of a deleted stream, or may have.
     pub(crate) has_deleted_names: bool,
     pub(crate) written: Millis,
 }

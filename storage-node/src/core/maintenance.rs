@@ -97,6 +97,8 @@ impl Core {
         gauges.waiting_tails.set(sum(|group| group.state.borrow().waiting_tails()));
         gauges.recent_changes.set(sum(|group| group.state.borrow().changes().map_or(0, RecentChanges::len)));
         gauges.streams.set(sum(|group| group.state.borrow().streams().stats().streams));
+        gauges.kept_streams.set(sum(|group| group.state.borrow().streams().stats().kept));
+        gauges.writes_stopped.set(sum(|group| group.state.borrow().streams().are_writes_stopped().into()));
         gauges.sessions.set(sum(|group| group.state.borrow().streams().stats().sessions));
         let led = hosted.iter().filter(|hosted| hosted.group.replica.leads());
         let packing: Vec<OffloadLag> =

@@ -103,3 +103,12 @@ pub(super) fn applied(io: &dyn Io, path: &Path, group: GroupId) -> io::Result<Op
 fn checkpoint_name(group: GroupId) -> String {
     format!("{:08x}", group.0)
 }
+
+/// Deletes the checkpoints and snapshots that an earlier process did not finish: they may have erased data.
+pub(super) fn remove_unfinished(io: &dyn Io, path: &Path) -> io::Result<()> {
+    let dir = path.join(DIR);
+    let mut names = io.list(&dir)?;
+    names.retain(|name| name.ends_with(".incoming") || name.ends_with(&files::temporary("")));
+    names.sort_unstable();
+    names.iter().try_for_each(|name| files::remove(io, &dir.join(name)))
+}

@@ -7,6 +7,7 @@
 //! can commit it any more.
 
 mod check;
+mod purge;
 mod repair;
 
 use std::cell::Cell;
@@ -15,7 +16,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 use tracing::{error, warn};
 use ursula_cold::pack::{self, PackId, Packed};
@@ -24,20 +24,20 @@ use ursula_cold::store::{Store, StoreError};
 use ursula_common::packs::{Catalogue, PackRef};
 use ursula_common::verb::{MergePacks, Op};
 use ursula_common::{ClusterId, Offset};
+use ursula_stream_core::State;
 
 use super::Group;
 use crate::compaction::{Kept, Merge, MergeError, small_run};
 use crate::object_store::ObjectStore;
 use crate::runtime;
 use check::Checks;
+use purge::PurgeWork;
 
 /// Interval between checks for work.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// Pause after a failure; doubled each time.
 const FAILED_PAUSE_MIN: Duration = Duration::from_secs(10);
 const FAILED_PAUSE_MAX: Duration = Duration::from_secs(600);
-/// Streams that are visited before the task yields.
-const STREAMS_AT_ONCE: usize = 4096;
 /// Objects that are checked or deleted in one step.
 const OBJECTS_AT_ONCE: usize = 32;
 /// Limit of remembered orphans; others wait for the next round.
@@ -66,6 +66,7 @@ pub(crate) struct Compactor {
     /// Whether a warning about archived objects was logged in this round.
     is_archived_told: bool,
     checks: Checks,
+    purge: PurgeWork,
 }
 
 /// Result of deleting an object.
@@ -93,6 +94,7 @@ impl Compactor {
             is_kept_told: Cell::new(false),
             is_archived_told: false,
             checks: Checks::default(),
+            purge: PurgeWork::default(),
         }
     }
 
@@ -111,6 +113,7 @@ impl Compactor {
                     self.orphans.clear();
                     self.left.clear();
                     self.end_checks();
+                    self.end_purge();
                     self.group.pack_health.forget_garbage(|_| true);
                     LOOK_INTERVAL
                 }
@@ -128,7 +131,8 @@ impl Compactor {
         self.remove_replaced(newest).await?;
         self.merge_small(cluster, newest).await?;
         self.look_around(newest).await?;
-        self.renew(cluster).await
+        self.renew(cluster).await?;
+        self.purge(cluster).await
     }
 
     fn catalogue(&self) -> Arc<Catalogue> {
@@ -142,7 +146,7 @@ impl Compactor {
 
     /// Deletes replaced objects after the grace period, once a newer pack records the replacement.
     async fn remove_replaced(&self, newest: u64) -> Result<(), Failed> {
-        let (now, grace) = (self.group.clock.now(), self.object_store.compaction().grace);
+        let (now, grace) = (self.group.clock.now(), self.grace());
         let due: Vec<PackRef> = {
             let state = self.group.state.borrow();
             let due = state
@@ -267,16 +271,13 @@ impl Compactor {
 
     /// Ranges that packs must retain, for streams that were in packs before this call.
     async fn kept(&self) -> Kept {
-        let (mut streams, mut after) = (Vec::new(), None);
-        loop {
-            let (more, next) = self.group.state.borrow().streams().packed_floors(after.as_ref(), STREAMS_AT_ONCE);
-            streams.extend(more);
-            if next.is_none() {
-                break;
+        let mut streams = loop {
+            self.group.state.borrow_mut().watch_renames();
+            let found = self.group.scan(State::packed_floors).await;
+            if let Some(renamed) = self.group.state.borrow_mut().take_renames() {
+                break [found, renamed.into_iter().map(|stream| (stream, Offset::ZERO)).collect()].concat();
             }
-            after = next;
-            yield_now().await;
-        }
+        };
         // Comes last, so that a stream that was removed in the meantime is here, or packs know of its removal.
         streams.extend(self.group.state.borrow().streams().removed_streams().map(|stream| (stream, Offset::ZERO)));
         Kept::new(streams)
@@ -290,10 +291,7 @@ impl Compactor {
         if now < due || !self.left.is_empty() {
             return Ok(());
         }
-        let group = self.group.id;
-        let listed =
-            self.object_store.ask(|store| async move { pack::list(&*store, &PackId::folder(group)).await }).await;
-        let listed = listed.map_err(|error| self.failed(error))?;
+        let listed = self.list().await?;
         self.compare_listing(&listed).await?;
         // An object that was replaced, and that the listing lacks, is gone: its deletion may have had no answer.
         let present: BTreeSet<u64> =
@@ -320,13 +318,19 @@ impl Compactor {
         Ok(())
     }
 
+    async fn list(&self) -> Result<Vec<(PackId, u64)>, Failed> {
+        let folder = PackId::folder(self.group.id);
+        let listed = self.object_store.ask(|store| async move { pack::list(&*store, &folder).await }).await;
+        listed.map_err(|error| self.failed(error))
+    }
+
     async fn remove_orphans(&mut self, listed: Vec<(PackId, u64)>, newest: u64) -> Result<(), Failed> {
         let group = self.group.id;
         // A confirmed leader knows all objects that count. No merge is in flight, because this task would run it.
         if !self.group.state.borrow().leadership_is_confirmed() {
             return Err(Failed);
         }
-        let (now, grace) = (Instant::now(), self.object_store.compaction().grace);
+        let (now, grace) = (Instant::now(), self.grace());
         let seen = std::mem::take(&mut self.orphans);
         let mut due = Vec::new();
         {

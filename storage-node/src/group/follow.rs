@@ -165,8 +165,11 @@ impl Group {
                 range => range?,
             };
             if range.next == next {
-                // The stream has ended meanwhile.
-                break;
+                // Unless the stream has ended meanwhile, its bytes have moved: a snapshot was installed, or the log trimmed.
+                match self.state.borrow().info(&changes.key, None, self.now()) {
+                    Ok(now) if now.id == info.id => return Err(Error::Unavailable),
+                    Ok(_) | Err(_) => break,
+                }
             }
             next = range.next;
             found.extend(range.pieces);

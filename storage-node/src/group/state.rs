@@ -36,6 +36,8 @@ pub(crate) struct GroupState {
     applied: u64,
     /// Present while gateways follow many streams.
     changes: Option<Box<RecentChanges>>,
+    /// See [`GroupState::watch_renames`].
+    renamed: Option<Vec<StreamId>>,
     outgoing: Vec<Message>,
     finished: Vec<(SagaId, OpResult)>,
     /// Receiver of cluster changes, if this is the meta group.
@@ -79,6 +81,7 @@ impl GroupState {
             tails,
             applied,
             changes,
+            renamed: None,
             outgoing,
             finished,
             cluster: None,
@@ -124,6 +127,21 @@ impl GroupState {
     /// Forgets recent changes that no gateway asks for.
     pub(crate) fn drop_unused_changes(&mut self) {
         self.changes.take_if(|changes| changes.is_unused());
+    }
+
+    /// Forgets recent changes that name erased streams.
+    pub(crate) fn forget_erased_changes(&mut self) {
+        self.changes.iter_mut().for_each(|changes| changes.forget_erased());
+    }
+
+    /// Collects the streams that are kept or undeleted from now on: a scan by names that takes several steps can miss them.
+    pub(crate) fn watch_renames(&mut self) {
+        self.renamed = Some(Vec::new());
+    }
+
+    /// Ends [`GroupState::watch_renames`]. `None` if the state was replaced meanwhile.
+    pub(crate) fn take_renames(&mut self) -> Option<Vec<StreamId>> {
+        self.renamed.take()
     }
 
     /// Replaces the index of records by `places`, and frees the hot buffer.
@@ -325,6 +343,9 @@ impl StateMachine for GroupState {
                 Op::Append(append) if self.changes.is_some() => Some(append.key.clone()),
                 _ => None,
             };
+            if let (Op::Erase(_), Some(changes)) = (&command.op, &mut self.changes) {
+                changes.note_erasure();
+            }
             answers.push(self.streams.apply(command, &mut effects));
             for effect in effects.drain(..) {
                 match effect {
@@ -344,6 +365,10 @@ impl StateMachine for GroupState {
                     Effect::Trimmed { stream, to } => self.hot.borrow_mut().trim(self.group, stream, to),
                     Effect::Closed { stream } => drop(woken.insert(stream)),
                     Effect::Detached { stream } => ended.push((stream, Error::StreamGone)),
+                    Effect::Renamed { stream } => {
+                        self.renamed.iter_mut().for_each(|renamed| renamed.push(stream));
+                        ended.push((stream, Error::StreamNotFound));
+                    }
                     Effect::Removed { stream } => {
                         self.removed(stream);
                         ended.push((stream, Error::StreamNotFound));
@@ -381,7 +406,7 @@ impl StateMachine for GroupState {
         self.streams = State::decode(state).map_err(io::Error::other)?;
         self.replace_bytes(places);
         self.tails.end_all(&Error::Unavailable);
-        self.applied = 0;
+        (self.applied, self.renamed) = (0, None);
         if let Some(changes) = &mut self.changes {
             changes.restart();
         }

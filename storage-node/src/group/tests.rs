@@ -117,7 +117,7 @@ async fn a_deposed_leader_refuses_held_replies() {
     with_group(usize::MAX, async |world| {
         world.serve();
         let bucket = BucketName::parse("safe").expect("a name");
-        let step = BucketStep { bucket: bucket.clone(), order: 9, ack: Ack::Offloaded };
+        let step = BucketStep { bucket: bucket.clone(), order: 9, ack: Ack::Offloaded, keep_deleted: None };
         for op in [Op::EnableOffload, Op::InstallBucket(step), create(Lifetime::Forever)] {
             assert!(matches!(world.enqueue(op).await, Ok(Ok(_))));
         }

@@ -128,6 +128,10 @@ impl Table {
         *indexed = IndexedStreams::new(streams);
     }
 
+    pub(super) fn first_unindexed(&self) -> Option<SegmentId> {
+        self.unindexed.first_key_value().map(|(segment, _)| *segment)
+    }
+
     pub(super) fn unindexed_groups(&self, segment: SegmentId) -> BTreeSet<GroupId> {
         self.unindexed.get(&segment).into_iter().flat_map(BTreeMap::keys).map(|(group, _)| *group).collect()
     }

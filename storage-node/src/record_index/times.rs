@@ -11,6 +11,14 @@ use ursula_wal::{Extent, Location, LogDir, ReadError, SegmentId};
 use super::GroupIndex;
 use crate::versioned;
 
+/// Persisted: the first byte of a redacted entry, in place of its version.
+const REDACTED: u8 = 0;
+
+/// What a redacted entry begins with, so that its timestamp can still be recovered.
+pub(crate) fn stamp(payload: Bytes) -> Vec<u8> {
+    [&[REDACTED][..], &time_of(payload).unwrap_or_default().0.to_le_bytes()].concat()
+}
+
 /// Adds missing commit times to the positions in a checkpoint.
 ///
 /// # Errors
@@ -62,6 +70,9 @@ pub(super) fn recover<'a>(
 
 /// The timestamp of an entry. All its commands have the same.
 fn time_of(payload: Bytes) -> Option<Millis> {
+    if let Some(rest) = payload.strip_prefix(&[REDACTED]) {
+        return rest.first_chunk().map(|time| Millis(u64::from_le_bytes(*time)));
+    }
     let entry: Entry = versioned::decode("Raft entry", payload).ok()?;
     let commands = ursula_stream_core::decode_batch(entry.batch?).ok()?;
     commands.first().map(|command| command.at)

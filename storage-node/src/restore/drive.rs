@@ -185,7 +185,7 @@ impl<G: Guide> Restore<'_, G> {
                  until it is restored: list the damage with `ursula backup verify`, and restore the other streams with \
                  --without-damaged",
                 lost.len(),
-                first.key
+                first.key.label()
             ))),
         }
     }

@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ursula_cold::store::{Store, StoreError};
-use ursula_common::{Offset, StreamId, StreamKey};
+use ursula_common::verb::Incarnation;
+use ursula_common::{Offset, StreamKey};
 use ursula_stream_core::StreamMetadata;
 
 use super::plan::Place;
@@ -43,12 +44,11 @@ impl<'a> Extraction<'a> {
     /// [`ExtractError::Source`].
     pub fn new(backup: &'a Backup, is_wanted: impl Fn(&StreamKey) -> bool) -> Result<Extraction<'a>, ExtractError> {
         let all = backup.groups.iter().flat_map(|(group, cut)| cut.streams.values().map(move |image| (*group, image)));
-        let all: BTreeMap<(&StreamKey, StreamId), _> = all.map(|it| ((it.1.key(), it.1.id()), it)).collect();
+        let all: BTreeMap<Incarnation, _> = all.map(|it| (it.1.incarnation(), it)).collect();
         let (mut streams, mut parts) = (Vec::new(), Vec::new());
         for &(mut group, stream) in all.values() {
             let name = &stream.key().name;
-            let is_visible =
-                stream.is_live() && !name.is_companion() && !ursula_common::name::is_internal(name.as_str());
+            let is_visible = stream.is_live() && !name.is_companion() && !name.is_internal() && !name.is_kept();
             if !is_visible || !is_wanted(stream.key()) {
                 continue;
             }
@@ -56,7 +56,7 @@ impl<'a> Extraction<'a> {
             while let Some(link) = image.fork().filter(|link| stream.earliest() < link.at.min(end)) {
                 ranges.push(((group, image.id()), link.at..end));
                 end = end.min(link.at);
-                let source = all.get(&(&link.source, link.source_id));
+                let source = all.get(&link.incarnation());
                 let source =
                     source.filter(|(_, it)| it.tail() >= end && it.fork().is_none_or(|it| it.depth < link.depth));
                 (group, image) =

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ursula_cold::pack::hash;
 use ursula_common::cluster::Cluster;
 use ursula_common::placement::SlotTable;
-use ursula_common::verb::ForkLink;
+use ursula_common::verb::{ForkLink, Incarnation};
 use ursula_common::{ClusterId, FeatureLevel, GroupId, Offset, StreamId, StreamKey};
 use ursula_stream_core::StreamMetadata;
 
@@ -128,11 +128,11 @@ impl Plan {
         let depth = |image: &StreamMetadata| image.fork().map_or(0, |link| link.depth);
         let mut good: Vec<(Place, &StreamMetadata)> = good;
         good.sort_by_key(|(_, image)| depth(image));
-        let mut sources: BTreeMap<(&StreamKey, StreamId), &StreamMetadata> = BTreeMap::new();
+        let mut sources: BTreeMap<Incarnation, &StreamMetadata> = BTreeMap::new();
         let mut kept: BTreeMap<Place, &StreamMetadata> = BTreeMap::new();
         for (place, image) in &good {
             let link = image.fork();
-            let source = link.and_then(|link| sources.get(&(&link.source, link.source_id)));
+            let source = link.and_then(|link| sources.get(&link.incarnation()));
             match (link, source) {
                 (Some(link), None) => {
                     self.skip(place.0, image, format!("it is a fork of {}, which is not restored", link.source));
@@ -142,16 +142,16 @@ impl Plan {
                     self.skip(place.0, image, why);
                 }
                 _ => {
-                    sources.insert((image.key(), image.id()), image);
+                    sources.insert(image.incarnation(), image);
                     kept.insert(*place, image);
                 }
             }
         }
         // Deleted streams without restored forks are left out, forks of forks first.
-        let mut needed: BTreeSet<(&StreamKey, StreamId)> = BTreeSet::new();
+        let mut needed: BTreeSet<Incarnation> = BTreeSet::new();
         for (place, image) in good.iter().rev().filter(|(place, _)| kept.contains_key(place)).collect::<Vec<_>>() {
-            match image.is_live() || needed.contains(&(image.key(), image.id())) {
-                true => needed.extend(image.fork().map(|link| (&link.source, link.source_id))),
+            match image.is_live() || needed.contains(&image.incarnation()) {
+                true => needed.extend(image.fork().map(ForkLink::incarnation)),
                 false => drop(kept.remove(place)),
             }
         }
@@ -183,23 +183,21 @@ impl Plan {
 
     /// Assigns new ids, updates the links between forks and sources, and sets the chosen snapshots.
     fn connect(&mut self, kept: &BTreeMap<Place, &StreamMetadata>, snapshots: &BTreeMap<Place, Vec<u64>>) {
-        let ids: BTreeMap<(&StreamKey, StreamId), StreamId> = kept
-            .iter()
-            .filter_map(|(place, image)| Some(((image.key(), image.id()), self.places.get(place)?.1)))
-            .collect();
-        let mut forks: BTreeMap<(&StreamKey, StreamId), Vec<_>> = BTreeMap::new();
+        let ids: BTreeMap<Incarnation, StreamId> =
+            kept.iter().filter_map(|(place, image)| Some((image.incarnation(), self.places.get(place)?.1))).collect();
+        let mut forks: BTreeMap<Incarnation, Vec<_>> = BTreeMap::new();
         for image in kept.values() {
-            if let (Some(link), Some(id)) = (image.fork(), ids.get(&(image.key(), image.id()))) {
-                forks.entry((&link.source, link.source_id)).or_default().push((*id, *image));
+            if let (Some(link), Some(id)) = (image.fork(), ids.get(&image.incarnation())) {
+                forks.entry(link.incarnation()).or_default().push((*id, *image));
             }
         }
         for (place, image) in kept {
             let Some((group, id)) = self.places.get(place) else { continue };
             let mut new = (*image).clone();
-            if let Some(source) = image.fork().and_then(|link| ids.get(&(&link.source, link.source_id))) {
+            if let Some(source) = image.fork().and_then(|link| ids.get(&link.incarnation())) {
                 new.set_source(*source);
             }
-            new.set_forks(forks.remove(&(image.key(), image.id())).unwrap_or_default().into_iter());
+            new.set_forks(forks.remove(&image.incarnation()).unwrap_or_default().into_iter());
             new.set_snapshots(snapshots.get(place).map_or(&[], Vec::as_slice));
             if new.key().name.is_companion() {
                 new.make_permanent();

@@ -150,6 +150,9 @@ fn client_op(bytes: Bytes) -> Result<(Op, Option<Bytes>), Error> {
         | Op::Create(_)
         | Op::Append(_)
         | Op::Delete(_)
+        | Op::Undelete(_)
+        | Op::Erase(_)
+        | Op::RequestPurge
         | Op::Trim(_)
         | Op::PublishSnapshot(_)
         | Op::RemoveSnapshot(_) => Ok((op, whole.then_some(bytes))),

@@ -118,6 +118,10 @@ fn decode_group_op(op: Bytes) -> Result<Op, Error> {
         Op::Create(_)
         | Op::Append(_)
         | Op::Delete(_)
+        | Op::Undelete(_)
+        | Op::Erase(_)
+        | Op::RequestPurge
+        | Op::Purge(_)
         | Op::Trim(_)
         | Op::PublishSnapshot(_)
         | Op::RemoveSnapshot(_)

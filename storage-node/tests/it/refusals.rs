@@ -21,7 +21,12 @@ async fn refuses_internal_ops_from_gateways() {
     created(world.submit(fork(&other, &stream, None, 0)).await);
     let fork_id = world.describe(&other).await.expect("a fork").id;
 
-    let step = || BucketStep { bucket: BucketName::parse("planted").expect("a name"), order: 9, ack: Ack::Quorum };
+    let step = || BucketStep {
+        bucket: BucketName::parse("planted").expect("a name"),
+        order: 9,
+        ack: Ack::Quorum,
+        keep_deleted: None,
+    };
     let fork_ref = ForkRef { source: stream.clone(), fork: other.clone(), fork_id };
     let acquire = AcquireFork {
         fork_ref: ForkRef { fork_id: StreamId(999), ..fork_ref.clone() },
@@ -32,7 +37,12 @@ async fn refuses_internal_ops_from_gateways() {
     };
     let forbidden = [
         Op::InstallBucket(step()),
-        Op::DropBucket(BucketStep { bucket: BucketName::default_bucket(), order: u64::MAX, ack: Ack::Quorum }),
+        Op::DropBucket(BucketStep {
+            bucket: BucketName::default_bucket(),
+            order: u64::MAX,
+            ack: Ack::Quorum,
+            keep_deleted: None,
+        }),
         Op::AcquireFork(acquire),
         Op::ReleaseFork(fork_ref),
         Op::Touch(stream.clone()),

@@ -177,6 +177,13 @@ impl Appender {
         true
     }
 
+    /// Seals the segment that is written now, if it is before this one.
+    pub fn seal_before(&mut self, segment: SegmentId) {
+        if self.open.as_ref().is_some_and(|open| open.id < segment) {
+            self.roll_segment();
+        }
+    }
+
     /// The segment that is written now, or the next one. No later record goes to a segment before it.
     pub fn current_segment(&self) -> SegmentId {
         self.open.as_ref().map_or_else(|| self.shared.next_segment_id(), |open| open.id)

@@ -52,6 +52,8 @@ pub(crate) struct Shared {
     pub(crate) pool: Mutex<Pool>,
     pub(crate) files: Mutex<OpenFiles<Arc<dyn File>>>,
     pub(crate) claims: Mutex<BTreeMap<GroupId, Claim>>,
+    /// Held while files of complete segments are removed, summarized or redacted.
+    pub(crate) maintenance: Mutex<()>,
     pub(crate) lock: Mutex<Option<Box<dyn Lock>>>,
 }
 
@@ -197,6 +199,10 @@ impl Shared {
 
     pub(crate) fn table(&self) -> MutexGuard<'_, Table> {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn maintenance(&self) -> MutexGuard<'_, ()> {
+        self.maintenance.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn pool(&self) -> MutexGuard<'_, Pool> {

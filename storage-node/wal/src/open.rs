@@ -183,6 +183,7 @@ pub(crate) fn open(
         table: Mutex::new(table),
         pool: Mutex::new(pool),
         files: Mutex::default(),
+        maintenance: Mutex::default(),
         claims: Mutex::new(claims),
         lock: Mutex::new(Some(lock)),
     };

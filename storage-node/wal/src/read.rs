@@ -14,7 +14,7 @@ use crate::segment::{self, SegmentId};
 /// Why bytes cannot be read from the log.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// The segment was removed.
+    /// The segment was removed, or the bytes were redacted.
     #[error("segment {0} is not there any more")]
     Gone(SegmentId),
     /// The bytes are not those that were written.
@@ -79,7 +79,15 @@ impl Shared {
 
     pub(crate) fn read_part(&self, segment: SegmentId, at: u32, len: u32, crc: u32) -> Result<Bytes, ReadError> {
         let (bytes, _) = self.read(segment, at, len as usize)?;
-        if crc32c(&bytes) == crc { Ok(Bytes::from(bytes)) } else { Err(self.unless_gone(segment, at)) }
+        if crc32c(&bytes) == crc {
+            return Ok(Bytes::from(bytes));
+        }
+        // The stream may have been removed since the caller looked it up.
+        let is_redacted = self.table().segments.get(&segment).is_some_and(|segment| segment.redacted.is_some());
+        match is_redacted && bytes.iter().all(|byte| *byte == 0) {
+            true => Err(ReadError::Gone(segment)),
+            false => Err(self.unless_gone(segment, at)),
+        }
     }
 
     /// Bytes of a segment, and the seed of its checksums.

@@ -13,6 +13,7 @@ impl Shared {
     /// Removes the segments that the log does not need and for which `unneeded` returns `true`. `unneeded` also
     /// gets the groups in the segment. Returns the removed segments.
     pub(crate) fn remove(&self, unneeded: &mut dyn FnMut(SegmentId, &[GroupId]) -> bool) -> io::Result<Vec<SegmentId>> {
+        let _turn = self.maintenance();
         let mut removed = Vec::new();
         {
             let mut table = self.table();
@@ -33,7 +34,7 @@ impl Shared {
             let path = self.path.join(segment::file_name(*id));
             let wanted = {
                 let pool = self.pool();
-                pool.wants(self.options.spares.saturating_sub(recycled.len() as u32))
+                pool.redactions == 0 && pool.wants(self.options.spares.saturating_sub(recycled.len() as u32))
             };
             if wanted && *len == u64::from(self.options.segment_bytes) {
                 let number = self.next_spare();

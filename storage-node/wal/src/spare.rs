@@ -18,6 +18,10 @@ pub(crate) struct Pool {
     /// Number of spare files that are being made.
     making: u32,
     pub(crate) next: u64,
+    /// The ready files that are known to have only zeros.
+    blank: Vec<u64>,
+    /// While this is not 0, removed segments do not become spare files.
+    pub(crate) redactions: u32,
 }
 
 impl Pool {
@@ -51,8 +55,40 @@ impl Shared {
         let made = self.make_spare();
         let mut pool = self.pool();
         pool.making -= 1;
-        pool.ready.push(made?);
+        let number = made?;
+        pool.ready.push(number);
+        pool.blank.push(number);
         Ok(true)
+    }
+
+    /// Overwrites the records that spare files have from their time as segments. In place, because the files are the reserve
+    /// of a full disk.
+    pub(crate) fn wipe_spares(&self) -> io::Result<()> {
+        loop {
+            let number = {
+                let Pool { ready, blank, making, .. } = &mut *self.pool();
+                let Some(place) = ready.iter().position(|number| !blank.contains(number)) else { return Ok(()) };
+                *making += 1;
+                ready.remove(place)
+            };
+            let wiped = self.io.open(&self.path.join(segment::spare_name(number))).and_then(|file| self.zero(file));
+            let mut pool = self.pool();
+            pool.making -= 1;
+            pool.ready.push(number);
+            wiped?;
+            pool.blank.push(number);
+        }
+    }
+
+    fn zero(&self, file: Arc<dyn File>) -> io::Result<()> {
+        let (mut file, mut rest) = (PacedWriter::new(file), self.options.segment_bytes as usize);
+        let zeros = vec![0; CHUNK_BYTES.min(rest)];
+        while rest > 0 {
+            let chunk = &zeros[..zeros.len().min(rest)];
+            file.put(chunk)?;
+            rest -= chunk.len();
+        }
+        file.finish().map(drop)
     }
 
     /// A file full of zeros that are on disk. If the space were only allocated, the file system would have to
@@ -62,14 +98,7 @@ impl Shared {
         let path = self.path.join(segment::spare_name(number));
         let unfinished = self.path.join(format!("{}.new", segment::spare_name(number)));
         let made = self.io.create(&unfinished).and_then(|file| {
-            let (mut file, mut rest) = (PacedWriter::new(file), self.options.segment_bytes as usize);
-            let zeros = vec![0; CHUNK_BYTES.min(rest)];
-            while rest > 0 {
-                let chunk = &zeros[..zeros.len().min(rest)];
-                file.put(chunk)?;
-                rest -= chunk.len();
-            }
-            file.finish()?;
+            self.zero(file)?;
             // The name becomes durable with that of the segment.
             self.io.rename(&unfinished, &path)
         });
@@ -89,7 +118,10 @@ impl Shared {
 
     /// Creates the file of a new segment, with an empty header.
     pub(crate) fn begin_segment(&self, id: SegmentId) -> io::Result<Arc<dyn File>> {
-        let ready = self.pool().ready.pop();
+        let ready = {
+            let Pool { ready, blank, .. } = &mut *self.pool();
+            ready.pop().inspect(|number| blank.retain(|other| other != number))
+        };
         let number = match ready {
             Some(number) => number,
             None => self.make_spare()?,

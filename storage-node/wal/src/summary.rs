@@ -165,6 +165,7 @@ fn summarize(file: &dyn File, header: &segment::Header, len: u32) -> io::Result<
 impl Shared {
     /// Writes the summary of the oldest complete segment that has none.
     pub(crate) fn summarize_next(&self) -> io::Result<bool> {
+        let _turn = self.maintenance();
         let next = {
             let table = self.table();
             let wanted = table.segments.values().find(|segment| !segment.active && !segment.summarized);
@@ -172,14 +173,10 @@ impl Shared {
         };
         let Some((header, len)) = next else { return Ok(false) };
         let made = self.summarize(&header, len);
-        let mut table = self.table();
-        let Some(segment) = table.segments.get_mut(&header.id) else {
-            // The segment was removed meanwhile.
-            drop(table);
-            return self.remove_summary(header.id).map(|()| true);
-        };
-        // A damaged segment gets no summary, and is not read again and again.
-        segment.summarized = made.is_ok();
+        if let Some(segment) = self.table().segments.get_mut(&header.id) {
+            // A damaged segment gets no summary, and is not read again and again.
+            segment.summarized = made.is_ok();
+        }
         made.map(|()| true)
     }
 
@@ -190,7 +187,7 @@ impl Shared {
         self.write_whole(&segment::summary_name(header.id), &bytes)
     }
 
-    /// Removes the summary of a segment that was removed.
+    /// Removes the summary of a segment that was removed or is about to change.
     pub(crate) fn remove_summary(&self, segment: SegmentId) -> io::Result<()> {
         match self.io.remove(&self.path.join(segment::summary_name(segment))) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),

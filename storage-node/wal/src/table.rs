@@ -47,6 +47,8 @@ pub(crate) struct Segment {
     pub(crate) active: bool,
     /// It has a summary, or cannot get one.
     pub(crate) summarized: bool,
+    /// If this process has redacted it: how many bytes of streams it kept.
+    pub(crate) redacted: Option<u64>,
     /// The highest entry of each group in the segment.
     groups: BTreeMap<GroupId, Option<u64>>,
 }
@@ -58,6 +60,13 @@ struct Group {
     anchor: SegmentId,
     purged: Option<u64>,
     forgotten: bool,
+}
+
+impl Group {
+    /// Whether the entries up to `last` include one that is not purged.
+    fn needs(&self, last: Option<u64>) -> bool {
+        last.is_some_and(|last| self.purged.is_none_or(|purged| purged < last))
+    }
 }
 
 /// All segments, and what decides whether a group needs them.
@@ -73,7 +82,8 @@ impl Table {
         if let Some(previous) = self.segments.get_mut(&header.previous) {
             previous.active = false;
         }
-        self.segments.insert(header.id, Segment { header, len, active, summarized, groups: BTreeMap::new() });
+        self.segments
+            .insert(header.id, Segment { header, len, active, summarized, redacted: None, groups: BTreeMap::new() });
     }
 
     /// Notes what a segment says about a group: at recovery, or when a batch is durable. Must be called in the
@@ -102,10 +112,17 @@ impl Table {
         let Some(segment) = self.segments.get(&id).filter(|segment| !segment.active) else { return false };
         segment.groups.iter().all(|(group, last)| {
             let Some(known) = self.groups.get(group) else { return false };
-            let live = last.is_some_and(|last| known.purged.is_none_or(|purged| purged < last));
             let anchors = known.anchor == id && (!known.forgotten || self.others_mention(*group, id));
-            !live && !anchors
+            !known.needs(*last) && !anchors
         })
+    }
+
+    /// A group that has live entries in a segment, or that is neither forgotten nor `is_known`.
+    pub(crate) fn user_of(&self, id: SegmentId, is_known: impl Fn(GroupId) -> bool) -> Option<GroupId> {
+        let uses = |group: GroupId, last: Option<u64>| {
+            self.groups.get(&group).is_none_or(|known| known.needs(last) || !known.forgotten && !is_known(group))
+        };
+        self.segments.get(&id)?.groups.iter().find(|(group, last)| uses(**group, **last)).map(|(group, _)| *group)
     }
 
     /// The groups that may have data in a segment.

@@ -27,13 +27,13 @@ impl Request {
     }
 
     /// Replaces `<5>` by the offset after 5 bytes, `<etag>` by the latest `ETag`, `<token>` and `<wake>` by those of the latest
-    /// claim.
-    pub(super) fn fill(mut self, etag: &str, claim: &Value) -> Request {
+    /// claim, `<id>` by that of the latest erasure or deleted stream.
+    pub(super) fn fill(mut self, etag: &str, claim: &Value, id: &str) -> Request {
         let of_claim = |name: &str| claim[name].as_str().unwrap_or_default();
         let (token, wake) = (of_claim("token"), of_claim("wake_id"));
         self.body = self.body.replace("<wake>", wake);
         let fill = |text: &str| {
-            let mut text = text.replace("<etag>", etag).replace("<token>", token);
+            let mut text = text.replace("<etag>", etag).replace("<token>", token).replace("<id>", id);
             while let Some((before, (bytes, after))) =
                 text.split_once('<').and_then(|(a, b)| Some((a, b.split_once('>')?)))
             {
@@ -71,7 +71,7 @@ const TEXT: &str = "Content-Type: text/plain";
 const JSON: &str = "Content-Type: application/json";
 
 pub(super) fn all() -> Vec<Request> {
-    [health(), buckets(), creates(), appends(), reads(), snapshots(), subscriptions(), folds(), deletes()]
+    [health(), buckets(), creates(), appends(), reads(), snapshots(), subscriptions(), folds(), deletes(), deletions()]
         .into_iter()
         .flatten()
         .collect()
@@ -94,6 +94,7 @@ fn buckets() -> Vec<Request> {
         request("createBucket", "/empty", 201),
         request("createBucket", "/limited", 201)
             .with("Bucket-Public: false")
+            .with("Bucket-Keep-Deleted: 60")
             .with("Bucket-Max-Streams: 10")
             .with("Bucket-Max-Bytes: 1000")
             .with("Bucket-Max-Requests-Per-Second: 1000")
@@ -101,6 +102,7 @@ fn buckets() -> Vec<Request> {
             .with("Bucket-Max-Readers: 10"),
         request("changeBucket", "/limited", 200)
             .with("Bucket-Public: true")
+            .with("Bucket-Keep-Deleted: 600")
             .with("Bucket-Max-Streams: none")
             .with("Bucket-Max-Bytes: 2000")
             .with("Bucket-Max-Requests-Per-Second: none")
@@ -353,4 +355,32 @@ fn deletes() -> Vec<Request> {
         request("deleteBucket", "/default", 403),
     ]);
     requests
+}
+
+fn deletions() -> Vec<Request> {
+    let undelete = |rest: &str, status| request("undeleteStream", &format!("/limited/__ds/undelete/{rest}"), status);
+    let erase = |query: &str, status| request("erase", &format!("/limited/__ds/erasures?{query}"), status);
+    vec![
+        request("createStream", "/limited/a", 201).with(TEXT).with("Stream-Closed: true"),
+        request("createStream", "/limited/b", 201).with(TEXT),
+        request("deleteStream", "/limited/a", 204),
+        request("deleteStream", "/limited/b", 204),
+        request("listDeleted", "/limited/__ds/deleted?prefix=&after=0:0&limit=1", 200),
+        request("listDeleted", "/missing/__ds/deleted", 404),
+        request("checkDeleted", "/limited/__ds/deleted", 200),
+        request("checkDeleted", "/missing/__ds/deleted", 404),
+        undelete("a?as=copy", 201),
+        undelete("b?as=copy", 409),
+        undelete("a?id=<id>", 201),
+        undelete("a?id=<id>", 200),
+        undelete("missing", 404),
+        erase("stream=a", 409),
+        erase("prefix=a&forks=true", 202),
+        erase("all=true", 202),
+        request("erase", "/missing/__ds/erasures?all=true", 404),
+        request("describeErasure", "/limited/__ds/erasures/<id>", 200),
+        request("checkErasure", "/limited/__ds/erasures/<id>", 200),
+        request("describeErasure", "/limited/__ds/erasures/0", 404),
+        request("checkErasure", "/limited/__ds/erasures/0", 404),
+    ]
 }

@@ -36,6 +36,7 @@ fn parses_all_settings() {
         requests_per_second: Some(Some(u32::MAX)),
         bytes_per_second: Some(Some(1)),
         readers: Some(None),
+        keep_deleted: None,
     };
     assert_eq!(change(&headers(&lines)), Ok(settings));
     let offloaded = [&[("bucket-ack", "offloaded")][..], &lines].concat();

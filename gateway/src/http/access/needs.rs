@@ -38,6 +38,14 @@ pub(super) fn needs(request: &Request) -> [Option<Need<'_>>; 2] {
         }
         Request::Append(append) => [Some(on_stream(Permission::Append, &append.key)), None],
         Request::Delete(key) => [Some(on_stream(Permission::Delete, key)), None],
+        Request::ListDeleted(parts) => [any_in(&parts.bucket), None],
+        // Another name needs `read` on the old one, too: see `handlers/deletions.rs`.
+        Request::Undelete(parts) => {
+            [Some(on_stream(Permission::Delete, &parts.key)), Some(on_stream(Permission::Create, &parts.target))]
+        }
+        // The handler checks the prefix and the forks.
+        Request::Erase(parts) => [any_in(&parts.bucket), None],
+        Request::DescribeErasure(bucket, _) => [any_in(bucket), None],
         Request::Trim(trim) => [Some(on_stream(Permission::Delete, &trim.key)), None],
         Request::Head(key) | Request::ListSnapshots(key) | Request::Bootstrap(key, _) => {
             [Some(on_stream(Permission::Read, key)), None]

@@ -29,6 +29,32 @@ impl Caller {
         }
     }
 
+    /// Checks a permission on a name, or on all names with a prefix.
+    ///
+    /// # Errors
+    /// [`ProtocolError::Forbidden`].
+    pub(crate) fn permit_on_part(
+        &self,
+        permission: Permission,
+        bucket: &BucketName,
+        part: &Part,
+    ) -> Result<(), ProtocolError> {
+        let covers = |grant: &Grant| {
+            let has_names = match &grant.scope {
+                Scope::Bucket => true,
+                Scope::Prefix(own) => part.text.starts_with(&**own),
+                Scope::Stream(name) => part.is_name && **name == part.text,
+            };
+            has_names
+                && grant.permissions.contains(&permission)
+                && grant.bucket.as_ref().is_none_or(|own| own == bucket)
+        };
+        match self.token().is_none_or(|token| token.grants.iter().any(covers)) {
+            true => Ok(()),
+            false => Err(ProtocolError::Forbidden { permission: permission.name() }),
+        }
+    }
+
     /// Whether the client may read a stream, and so learn its name.
     pub(crate) fn may_read(&self, key: &StreamKey) -> bool {
         self.permit_on(Permission::Read, &key.bucket, key.name.as_str()).is_ok()

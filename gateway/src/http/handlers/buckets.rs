@@ -37,7 +37,14 @@ pub(super) async fn create(gateway: &App, parts: CreateBucketParts, head: &http:
 
 pub(super) async fn change(gateway: &App, bucket: BucketName, change: BucketChange) -> Answer {
     let configure = ConfigureBucket { bucket: bucket.clone(), create: None, change };
-    match gateway.cluster.configure_bucket(configure).await? {
+    let mut reply = gateway.cluster.configure_bucket(configure).await?;
+    // The reply to both waits only until the quotas have reached every group.
+    if change.keep_deleted.is_some() && (change.streams.is_some() || change.bytes.is_some()) {
+        let change = BucketChange { keep_deleted: change.keep_deleted, ..BucketChange::default() };
+        let again = gateway.cluster.configure_bucket(ConfigureBucket { bucket: bucket.clone(), create: None, change });
+        reply = again.await.map_err(|_| Error::OutcomeUnknown)?;
+    }
+    match reply {
         Reply::BucketSettings(settings) => {
             gateway.cluster.note_bucket_settings(&bucket, settings);
             if change.is_public == Some(false) && !gateway.access.is_open() {
@@ -60,7 +67,10 @@ pub(super) async fn delete(gateway: &App, bucket: BucketName) -> Answer {
     let op = Op::DeleteBucket(bucket.clone());
     let mut deleted = gateway.cluster.submit(&op).await;
     // The folds of a bucket are deleted with it.
-    if deleted == Err(Error::BucketNotEmpty) && gateway.folds.clear_bucket(&bucket).await? {
+    if deleted == Err(Error::BucketNotEmpty)
+        && !gateway.cluster.has_kept_streams(&bucket).await?
+        && gateway.folds.clear_bucket(&bucket).await?
+    {
         deleted = gateway.cluster.submit(&op).await;
     }
     deleted?;

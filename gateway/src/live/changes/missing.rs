@@ -118,7 +118,9 @@ impl Source {
         }
         // A new feed may come from a replica that lags, and must wait until it knows of the removal, too.
         if self.may_have_gap && (self.recent.is_none() || self.at.reaches(&self.until)) {
-            self.until = self.hub.read_index(self.group).await?;
+            // The node may have been restarted while it answered, and then reports an earlier position.
+            let index = self.hub.read_index(self.group).await?;
+            self.until = if self.until.reaches(&index) { self.until } else { index };
             (self.may_have_gap, self.recent) = (false, None);
         }
         if self.at.reaches(&self.until) {

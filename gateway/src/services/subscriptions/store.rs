@@ -8,7 +8,7 @@ use quick_cache::sync::{Cache, DefaultLifecycle};
 use quick_cache::{DefaultHashBuilder, OptionsBuilder, Weighter};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::{Instant, timeout};
-use ursula_common::{BucketName, Clock, ClusterId, Error, InternalKind, Millis, Offset};
+use ursula_common::{BucketName, Clock, ClusterId, Error, InternalKind, Millis, Offset, Selection};
 use ursula_subscriptions::{
     Config, Context, Event, State, SubscriptionError, SubscriptionId, Tails, Transition, decode, encode,
 };
@@ -282,6 +282,20 @@ impl Store {
             Some(_) => log.trim(known.at).await,
             // The next check tries again.
             None => Ok(()),
+        }
+    }
+
+    /// Replaces the log by a state without the names of erased streams.
+    pub(super) async fn erase(&self, key: &SubscriptionKey, erased: &Selection) -> Result<(), Error> {
+        let known = match self.update(key, Needs::Tails, |transition| transition.erase(erased)).await {
+            Ok(decided) => decided.known,
+            Err(RequestError::Refused(_)) => return Ok(()),
+            Err(RequestError::Cluster(error)) => return Err(error),
+        };
+        // A trim ends at the start of the record that has its offset.
+        match self.log(key)?.trim(Offset(known.at.0 - 1)).await {
+            Err(Error::StreamNotFound | Error::OffsetGone { .. }) => Ok(()),
+            trimmed => trimmed,
         }
     }
 

@@ -4,7 +4,9 @@
 //! a closed stream without a cursor is finished if its last record is older. A commit time never changes, and a new stream has
 //! later ones, whatever its name.
 
-use ursula_common::Millis;
+use std::sync::Arc;
+
+use ursula_common::{Millis, Selection};
 
 use super::Transition;
 use crate::cursors::CursorMap;
@@ -51,6 +53,29 @@ impl Transition<'_> {
         let cursors: CursorMap =
             passed.chain(open).map(|(name, tail)| (name.clone(), tail.cursor(tail.start))).collect();
         self.emit(Event::Retired { horizon: horizon.0, streams, cursors });
+    }
+
+    /// Removes the names of erased streams, also from the links, and those of all streams that no longer exist. Ends with the
+    /// whole state, so that everything before it can be trimmed.
+    pub fn erase(&mut self, erased: &Selection) {
+        let (state, gone) = (&mut self.state, self.tails.gone());
+        let is_gone = |name: &Arc<str>| erased.contains(name) || gone.contains(name);
+        Arc::make_mut(&mut state.explicit).retain(|name| !erased.contains(name));
+        Arc::make_mut(&mut state.config).streams.retain(|name| !erased.contains(name));
+        let cursors: Vec<Arc<str>> =
+            state.cursors.iter().map(|(name, _)| name).filter(|name| is_gone(name)).cloned().collect();
+        cursors.iter().for_each(|name| state.cursors.remove(name));
+        let stalled: Vec<Arc<str>> = state.stalls.streams.keys().filter(|name| is_gone(name)).cloned().collect();
+        stalled.iter().for_each(|name| state.stalls.remove(name));
+        // A lease goes on with its other streams. Any other wake begins again if work remains.
+        state.wake = state.wake.take().and_then(|mut wake| {
+            if is_gone(&wake.stream) || wake.snapshot.keys().any(is_gone) {
+                Arc::make_mut(&mut wake.snapshot).retain(|name, _| !is_gone(name));
+                wake.stream = wake.snapshot.keys().next().filter(|_| wake.is_delivered)?.clone();
+            }
+            Some(wake)
+        });
+        self.events = vec![Event::whole(state)];
     }
 
     /// Moves cursors back to the ends of streams that lost bytes in a restore: new bytes could be missed otherwise.

@@ -125,6 +125,10 @@ impl Cache {
         Cache(Weighed::with_options(options, Weights, Hasher::default(), Pinning))
     }
 
+    pub(super) fn clear(&self) {
+        self.0.clear();
+    }
+
     /// Its size and its limit.
     pub(super) fn bytes(&self) -> (u64, u64) {
         (self.0.weight(), self.0.capacity())

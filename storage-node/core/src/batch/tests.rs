@@ -30,7 +30,7 @@ fn commands() -> Vec<Command> {
         numbered: false,
         retention: Retention::default(),
     };
-    let step = BucketStep { bucket: BucketName::default_bucket(), order: 3, ack: Ack::Quorum };
+    let step = BucketStep { bucket: BucketName::default_bucket(), order: 3, ack: Ack::Quorum, keep_deleted: None };
     let saga = |outcome| SagaStep { saga: SagaId(5), message: 2, outcome };
     let ops = [
         Op::Append(append),

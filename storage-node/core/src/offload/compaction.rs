@@ -14,7 +14,6 @@ use ursula_common::verb::{MergePacks, Op, Reply};
 use ursula_common::{BucketName, Error, FeatureLevel, Millis, Offset, StreamId, StreamKey, StreamName};
 
 use super::Queued;
-use crate::saga::Saga;
 use crate::stream::Stream;
 use crate::{CodecError, State};
 
@@ -84,6 +83,16 @@ impl State {
         after: Option<&StreamKey>,
         count: usize,
     ) -> (Vec<(StreamId, Offset)>, Option<StreamKey>) {
+        self.offsets_after(after, count, packed_floor)
+    }
+
+    /// An offset of each stream, in parts. A stream that is [renamed](crate::Effect::Renamed) between two calls can be missed.
+    pub(crate) fn offsets_after(
+        &self,
+        after: Option<&StreamKey>,
+        count: usize,
+        offset: fn(&Stream) -> Offset,
+    ) -> (Vec<(StreamId, Offset)>, Option<StreamKey>) {
         let from = after.map_or(Bound::Unbounded, |key| Bound::Included(&key.bucket));
         let all = self.buckets.range::<BucketName, _>((from, Bound::Unbounded)).flat_map(|(bucket, known)| {
             let last = after.filter(|key| key.bucket == *bucket);
@@ -95,7 +104,7 @@ impl State {
         });
         let (mut retained, mut last) = (Vec::new(), None);
         for (bucket, name, stream) in all.take(count) {
-            retained.push((stream.id, packed_floor(stream)));
+            retained.push((stream.id, offset(stream)));
             last = Some((bucket, name));
         }
         let is_end = retained.len() < count;
@@ -114,14 +123,6 @@ impl State {
 
 pub(super) fn packed_floor(stream: &Stream) -> Offset {
     stream.retained().map_or(Offset::ZERO, |retained| retained.packed_floor)
-}
-
-/// The fork that a saga creates.
-pub(super) fn pending_fork(saga: &Saga) -> Option<StreamId> {
-    match saga {
-        Saga::Fork(fork) => Some(fork.id),
-        Saga::Release(_) | Saga::Bucket(_) | Saga::Collect(_) => None,
-    }
 }
 
 /// The metadata of an object that replaces others: the newest state of the group, the newest metadata of each
@@ -154,23 +155,18 @@ pub fn merge_metadata(
                 if !is_newest || !is_wanted(stream.id) || !bucket_is_there {
                     continue;
                 }
-                // A name that was used again belongs to the later stream.
-                let key = StreamKey { bucket: bucket.clone(), name };
-                let newer = streams.get(&key).is_some_and(|other| other.id > stream.id);
-                if !newer {
-                    streams.insert(key, stream);
-                }
+                // A name that was used again belongs to the stream in the later pack. The other stream has changed since.
+                streams.entry(StreamKey { bucket: bucket.clone(), name }).or_insert(stream);
             }
         }
         state.stream_count = 0;
         merged.get_or_insert(state);
     }
     let mut merged = merged.ok_or(CodecError::Damaged)?;
-    // The saga has the first content of its fork. No restore continues it.
-    merged.sagas.running.retain(|_, saga| pending_fork(saga).is_none_or(&is_wanted));
     if let Some(packs) = merged.packs.as_mut().filter(|_| before) {
         packs.queue = removed;
     }
     streams.into_iter().for_each(|(key, stream)| merged.insert_unchanged(&key, Stream::clone(&stream)));
+    merged.drop_fork_names();
     Ok(merged.encode())
 }

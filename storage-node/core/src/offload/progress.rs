@@ -48,6 +48,8 @@ impl State {
                 let changed = stream.offload.as_ref()?.changed;
                 (changed > 0).then_some(OffloadTarget::Stream(stream.id, changed))
             }
+            // A kept stream may wait under a turn that a pack without its deletion takes.
+            None if self.kept.count > 0 => (!packs.queue.is_empty()).then_some(OffloadTarget::All(packs.changes)),
             None => packs.queue.last_key_value().map(|(turn, _)| OffloadTarget::QueueUpTo(*turn)),
         }
     }

@@ -8,7 +8,7 @@ use ursula_common::packs::OffloadWatermark;
 use ursula_common::verb::PackedStream;
 use ursula_common::{Offset, StreamId, StreamKey};
 
-use super::compaction::{packed_floor, pending_fork};
+use super::compaction::packed_floor;
 use super::{PackPlan, PlannedStream, Queued};
 use crate::stream::Stream;
 use crate::{CodecError, State, snapshot};
@@ -18,8 +18,9 @@ use crate::{CodecError, State, snapshot};
 pub struct PackInventory {
     /// Streams whose metadata it has.
     pub streams: Vec<StreamId>,
-    /// Forks that were being created. It has their names and first content.
-    pub pending_forks: Vec<StreamId>,
+    /// Whether it names forks other than in their own metadata, as earlier versions did. The first content of a fork may be
+    /// there, too.
+    pub has_fork_names: bool,
     /// Streams whose removal it records, each with its turn.
     pub removed: Vec<(u64, StreamId)>,
 }
@@ -51,8 +52,7 @@ impl PackInventory {
             Queued::Stream(_) => None,
         });
         let streams = state.all_streams().map(|(_, stream)| stream.id).collect();
-        let pending_forks = state.sagas.running.values().filter_map(pending_fork).collect();
-        Ok(PackInventory { streams, pending_forks, removed: removed.collect() })
+        Ok(PackInventory { streams, has_fork_names: state.has_fork_names(), removed: removed.collect() })
     }
 }
 
@@ -67,10 +67,14 @@ impl State {
         })
     }
 
-    /// Whether packs have taken every turn that waited in an earlier state of this group.
-    pub fn has_offloaded_queue_of(&self, earlier: &State) -> bool {
-        let first = self.packs.as_ref().and_then(|packs| packs.queue.first_key_value());
-        first.zip(earlier.packs.as_ref()).is_none_or(|((turn, _), earlier)| *turn > earlier.changes)
+    /// The number of the last change, and of the last turn in the queue.
+    pub fn last_turn(&self) -> u64 {
+        self.packs.as_ref().map_or(0, |packs| packs.changes)
+    }
+
+    /// Whether packs have taken every turn up to this one.
+    pub fn has_offloaded_turns(&self, last: u64) -> bool {
+        self.packs.as_ref().and_then(|packs| packs.queue.first_key_value()).is_none_or(|(turn, _)| *turn > last)
     }
 
     /// Plans a pack without streams, which gives the newest object a successor. `None` if no pack may be made.

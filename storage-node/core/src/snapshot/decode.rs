@@ -23,7 +23,7 @@ use crate::session::Session;
 use crate::state::{Bucket, Caller, DATA_GROUPS_MAX};
 use crate::stream::{ForkId, ForkStart, Presence, ProducerState, Stream};
 use crate::stream_snapshots::{PublishedSnapshot, RETIRED_MAX, StreamSnapshots};
-use crate::{Answer, CodecError, Replaced, State, cluster};
+use crate::{Answer, CodecError, Deletion, Replaced, State, cluster};
 
 /// A state that grows record by record.
 pub(super) struct Decoder {
@@ -67,6 +67,7 @@ impl Decoder {
             Kind::Released(fork) => state.released_forks.push_back(fork_in(fork)?.0),
             Kind::Dropped(step) => drop(state.dropped_buckets.insert(step.order, bucket_name(&step.bucket)?)),
             Kind::Cluster(cluster) | Kind::ClusterWithLevel(cluster) => self.add_cluster(cluster)?,
+            Kind::Purges(purges) => purges.add_to(state)?,
             Kind::Packs(packs) => self.add_packs(&packs)?,
             Kind::Pack(pack) => {
                 let pack = PackRef::try_from(pack)?;
@@ -98,9 +99,9 @@ impl Decoder {
 
     fn add_bucket(&mut self, bucket: record::Bucket) -> Result<(), CodecError> {
         let name = bucket_name(&bucket.name)?;
-        let record::Bucket { name: _, order, busy, ack, is_public, limits, shares, pools } = bucket;
+        let record::Bucket { name: _, order, busy, ack, is_public, limits, shares, pools, keep_deleted } = bucket;
         let limits = limits.map_or(Ok(BucketLimits::default()), TryInto::try_into)?;
-        let settings = BucketSettings { ack: wire::decode_ack(ack)?, is_public, limits };
+        let settings = BucketSettings { ack: wire::decode_ack(ack)?, is_public, limits, keep_deleted };
         check(settings.ack == Ack::Quorum || self.state.packs.is_some())?;
         self.bucket = Some(name.clone());
         let (shares, pools) = (quota::shares_in(shares)?, quota::pools_in(pools)?);
@@ -156,6 +157,9 @@ impl Decoder {
         let key = StreamKey { bucket, name };
         check(self.state.stream(&key).is_none() && record.id < self.state.next_stream)?;
         let stream = stream_in(record)?;
+        check(
+            key.name.is_kept() == stream.deletion().is_some() && (!key.name.is_kept() || key == key.kept(stream.id)),
+        )?;
         check(stream.due_at().is_none_or(|due| stream.indexed <= due))?;
         check(stream.presence == Presence::Live || stream.has_forks())?;
         self.add_offload(&key, &stream)?;
@@ -203,6 +207,9 @@ fn stream_in(record: record::Stream) -> Result<Stream, CodecError> {
         let former: Box<[Former]> = record.former.into_iter().map(Former::try_from).collect::<Result<_, _>>()?;
         check(former.len() <= Former::MAX && former.iter().all(|former| former.tail.bytes() <= stream.tail.bytes()))?;
         stream.set_former(former);
+    }
+    if let Some(at) = record.deleted_at {
+        stream.set_deletion(Some(Deletion { at: Millis(at), kept_until: Millis(record.kept_until) }));
     }
     for fork in record.forks {
         let (id, start) = fork_in(fork)?;
@@ -307,14 +314,15 @@ fn saga_in(record: record::Saga) -> Result<Saga, CodecError> {
                 0 => Phase::Create,
                 1 => Phase::Remove,
                 2 => Phase::Restore,
+                3 => Phase::Change,
                 _ => return Err(CodecError::Damaged),
             };
             check(!bucket.waiting.is_empty())?;
             check(bucket.waiting.iter().all(|group| (1..=DATA_GROUPS_MAX).contains(group)))?;
             let waiting = bucket.waiting.into_iter().map(GroupId).collect();
-            let record::BucketSaga { order, refused, is_limited, .. } = bucket;
+            let record::BucketSaga { order, refused, is_limited, keep_deleted, .. } = bucket;
             let (ack, bucket) = (wire::decode_ack(bucket.ack)?, bucket_name(&bucket.bucket)?);
-            Saga::Bucket(BucketSaga { bucket, ack, is_limited, phase, order, waiting, refused, caller })
+            Saga::Bucket(BucketSaga { bucket, ack, keep_deleted, is_limited, phase, order, waiting, refused, caller })
         }
         _ => return Err(CodecError::Damaged),
     })

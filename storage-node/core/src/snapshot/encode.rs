@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use ursula_common::verb::{BucketLimits, BucketSettings, Lifetime, Producer, Retention, SnapshotInfo};
 use ursula_common::{BucketName, FeatureLevel, GroupId, StreamId, StreamKey, StreamName, wire};
 
+use super::purge::PurgeRecord;
 use super::quota;
 use super::record::{self, Kind};
 use crate::import::Import;
@@ -15,7 +16,7 @@ use crate::session::Session;
 use crate::state::{Bucket, Caller};
 use crate::stream::{ForkId, ForkStart, Presence, Stream};
 use crate::stream_snapshots::PublishedSnapshot;
-use crate::{Answer, PackPlan, PlannedStream, Replaced, State};
+use crate::{Answer, PackPlan, PlannedStream, Replaced, State, fork as forks};
 
 /// All records of a state, in the order of the format.
 pub(super) fn records(state: &State) -> impl Iterator<Item = Kind> {
@@ -26,7 +27,8 @@ pub(super) fn records(state: &State) -> impl Iterator<Item = Kind> {
     std::iter::once(head(state))
         .chain(state.packs.iter().flat_map(|known| packs(known)))
         .chain(buckets)
-        .chain(others(state))
+        .chain(others(state, true))
+        .chain(PurgeRecord::of(state).map(Kind::Purges))
         .chain(state.import.iter().map(|known| import(known)))
         .chain(std::iter::once(end(state.stats().streams)))
 }
@@ -48,7 +50,7 @@ pub(super) fn pack_records<'a>(state: &'a State, plan: &'a PackPlan) -> impl Ite
         .chain(std::iter::once(Kind::Packs(record::Packs { changes: plan.as_of, ..record::Packs::default() })))
         .chain(removed)
         .chain(buckets)
-        .chain(others(state))
+        .chain(others(state, false))
         .chain(std::iter::once(end(count)))
 }
 
@@ -119,7 +121,8 @@ fn replaced(replaced: &Replaced) -> record::Replaced {
 }
 
 fn bucket(name: &BucketName, bucket: &Bucket) -> Kind {
-    let Bucket { busy, order, settings: BucketSettings { ack, is_public, limits }, shares, pools, streams: _ } = bucket;
+    let Bucket { busy, order, settings, shares, pools, streams: _ } = bucket;
+    let BucketSettings { ack, is_public, limits, keep_deleted } = settings;
     Kind::Bucket(record::Bucket {
         name: name.to_string(),
         order: *order,
@@ -129,18 +132,20 @@ fn bucket(name: &BucketName, bucket: &Bucket) -> Kind {
         limits: (*limits != BucketLimits::default()).then(|| (*limits).into()),
         shares: quota::shares(shares),
         pools: quota::pools(pools),
+        keep_deleted: *keep_deleted,
     })
 }
 
-/// Records that do not belong to one stream.
-fn others(state: &State) -> impl Iterator<Item = Kind> {
+/// Records that do not belong to one stream. Packs get none about forks: see [`State::drop_fork_names`].
+fn others(state: &State, with_forks: bool) -> impl Iterator<Item = Kind> {
     let sessions = state.sessions.known.iter().map(|(id, known)| Kind::Session(session(id.0, known)));
-    let sagas = state.sagas.running.iter().map(|(id, running)| Kind::Saga(saga(id.0, running)));
-    let released = state.released_forks.iter().map(|id| Kind::Released(fork(id, None)));
-    let dropped = state
-        .dropped_buckets
-        .iter()
-        .map(|(order, bucket)| Kind::Dropped(wire::BucketStep { bucket: bucket.to_string(), order: *order, ack: 0 }));
+    let is_wanted = move |running: &Saga| with_forks || matches!(running, Saga::Bucket(_) | Saga::Collect(_));
+    let sagas = state.sagas.running.iter().filter(move |(_, running)| is_wanted(running));
+    let sagas = sagas.map(|(id, running)| Kind::Saga(saga(id.0, running)));
+    let released = state.released_forks.iter().filter(move |_| with_forks).map(|id| Kind::Released(fork(id, None)));
+    let dropped = state.dropped_buckets.iter().map(|(order, bucket)| {
+        Kind::Dropped(wire::BucketStep { bucket: bucket.to_string(), order: *order, ..Default::default() })
+    });
     let cluster = state.cluster.iter().map(|cluster| match cluster.feature_level {
         FeatureLevel::NONE => Kind::Cluster((&**cluster).into()),
         _ => Kind::ClusterWithLevel((&**cluster).into()),
@@ -159,8 +164,14 @@ fn packed(bucket: &Bucket, planned: &PlannedStream, pack: u64) -> Option<Kind> {
     let offload =
         record::StreamOffload { end: planned.end.0, pack, recorded: true, ..record::StreamOffload::default() };
     let mut record = record::Stream { offload: Some(offload), ..stream(&planned.key.name, known) };
+    record.forks = anonymous_forks(known);
     record.snapshots.iter_mut().for_each(|named| named.since = 0);
     Some(Kind::Stream(record))
+}
+
+fn anonymous_forks(stream: &Stream) -> Vec<record::Fork> {
+    let all = stream.rare.iter().flat_map(|rare| &rare.forks);
+    all.map(|(id, start)| fork(&forks::anonymous(id), Some(start))).collect()
 }
 
 fn stream(name: &StreamName, stream: &Stream) -> record::Stream {
@@ -203,7 +214,10 @@ fn stream(name: &StreamName, stream: &Stream) -> record::Stream {
             at: link.at.0,
             depth: link.depth,
         });
-        out.former = rare.former.iter().flat_map(|former| former.iter()).map(|former| (*former).into()).collect();
+        out.former = stream.former().iter().map(|former| (*former).into()).collect();
+        if let Some(deletion) = stream.deletion() {
+            (out.deleted_at, out.kept_until) = (Some(deletion.at.0), deletion.kept_until.0);
+        }
         out.retained = rare.retained.as_deref().map(retained);
         let has_number = stream.retention().max_snapshots.is_some();
         let snapshots = rare.snapshots.iter().flat_map(|all| all.iter());
@@ -284,12 +298,14 @@ fn saga(id: u64, saga: &Saga) -> record::Saga {
                     Phase::Create => 0,
                     Phase::Remove => 1,
                     Phase::Restore => 2,
+                    Phase::Change => 3,
                 },
                 order: bucket.order,
                 waiting: bucket.waiting.iter().map(|group| group.0).collect(),
                 refused: bucket.refused,
                 ack: wire::encode_ack(bucket.ack),
                 is_limited: bucket.is_limited,
+                keep_deleted: bucket.keep_deleted,
             }),
             ..record::Saga::default()
         },

@@ -6,7 +6,7 @@ use ursula_common::wire;
 /// One record.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Record {
-    #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 14, 15, 16")]
+    #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 14, 15, 16, 17")]
     pub(super) kind: Option<Kind>,
 }
 
@@ -44,6 +44,8 @@ pub(super) enum Kind {
     /// Like `Cluster`, with a feature level, which releases without levels would ignore.
     #[prost(message, tag = "16")]
     ClusterWithLevel(wire::cluster::Cluster),
+    #[prost(message, tag = "17")]
+    Purges(super::purge::PurgeRecord),
 }
 
 /// The first record.
@@ -93,6 +95,8 @@ pub(super) struct Bucket {
     /// Only in the meta group.
     #[prost(message, repeated, tag = "8")]
     pub(super) pools: Vec<Pool>,
+    #[prost(uint32, optional, tag = "9")]
+    pub(super) keep_deleted: Option<u32>,
 }
 
 /// What a group may use of a quota.
@@ -180,6 +184,11 @@ pub(super) struct Stream {
     /// Oldest first.
     #[prost(message, repeated, tag = "18")]
     pub(super) former: Vec<wire::reply::Former>,
+    /// For a kept stream.
+    #[prost(uint64, optional, tag = "19")]
+    pub(super) deleted_at: Option<u64>,
+    #[prost(uint64, tag = "20")]
+    pub(super) kept_until: u64,
 }
 
 /// A snapshot of a stream; the bytes are in the stream `<name>//<upload>`.
@@ -358,7 +367,7 @@ pub(super) struct ForkSaga {
 pub(super) struct BucketSaga {
     #[prost(string, tag = "1")]
     pub(super) bucket: String,
-    /// 0 create, 1 remove, 2 restore.
+    /// 0 create, 1 remove, 2 restore, 3 change.
     #[prost(uint32, tag = "2")]
     pub(super) phase: u32,
     #[prost(uint64, tag = "3")]
@@ -371,6 +380,8 @@ pub(super) struct BucketSaga {
     pub(super) ack: u32,
     #[prost(bool, tag = "7")]
     pub(super) is_limited: bool,
+    #[prost(uint32, optional, tag = "8")]
+    pub(super) keep_deleted: Option<u32>,
 }
 
 /// Unused parts of a quota that groups give back.

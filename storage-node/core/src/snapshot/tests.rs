@@ -73,8 +73,8 @@ fn rich() -> State {
             Op::Append(Append { close: true, ..append("b") }),
             fork("c", "a"),
             fork("d", "elsewhere"),
-            Op::InstallBucket(BucketStep { bucket: bucket("other"), order: 4, ack: Ack::Quorum }),
-            Op::DropBucket(BucketStep { bucket: bucket("other"), order: 5, ack: Ack::Quorum }),
+            Op::InstallBucket(BucketStep { bucket: bucket("other"), order: 4, ack: Ack::Quorum, keep_deleted: None }),
+            Op::DropBucket(BucketStep { bucket: bucket("other"), order: 5, ack: Ack::Quorum, keep_deleted: None }),
         ],
     );
     // The source of `c` is here: its request comes back, and the source is deleted.
@@ -164,7 +164,13 @@ fn golden_bytes() {
     assert_eq!(hex(&rich().encode()), RICH.concat());
     assert_eq!(hex(&packed().encode()), PACKED.concat());
     let plan = packed().plan_pack(1 << 20, 100).expect("something to pack");
-    assert_eq!(hex(&plan.metadata), PACK.concat());
+    // Earlier versions wrote the names of forks into packs.
+    let text = PACK.concat();
+    let bytes = (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).expect("hex"));
+    let mut earlier = State::decode(bytes.collect::<Vec<_>>().into()).expect("it stays readable");
+    assert!(earlier.has_fork_names() && hex(&earlier.encode()) == text);
+    earlier.drop_fork_names();
+    assert_eq!(hex(&plan.metadata), hex(&earlier.encode()));
     assert_eq!(hex(&published().encode()), PUBLISHED.concat());
 }
 

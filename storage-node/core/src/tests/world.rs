@@ -84,7 +84,7 @@ impl World {
                 Effect::Removed { stream } => drop(self.buffers.remove(&(group, stream))),
                 Effect::Send(message) => self.in_flight.push(InFlight::Request { from: group, message }),
                 Effect::Finished { saga, outcome } => drop(self.finished.insert((group, saga), outcome)),
-                Effect::Closed { .. } | Effect::Detached { .. } | Effect::Event { .. } => {}
+                Effect::Closed { .. } | Effect::Detached { .. } | Effect::Renamed { .. } | Effect::Event { .. } => {}
             }
         }
         answer

@@ -59,6 +59,15 @@ impl v1::node_server::Node for TopologyOnly {
     async fn list_forks(&self, _: Request<v1::Target>) -> Result<Response<v1::ListForksReply>, Status> {
         no()
     }
+    async fn list_stored(&self, _: Request<v1::ListStoredRequest>) -> Result<Response<v1::ListStoredReply>, Status> {
+        no()
+    }
+    async fn describe_purges(
+        &self,
+        _: Request<v1::DescribePurgesRequest>,
+    ) -> Result<Response<v1::DescribePurgesReply>, Status> {
+        no()
+    }
     async fn describe_bucket(
         &self,
         _: Request<v1::DescribeBucketRequest>,

@@ -155,8 +155,15 @@ impl World {
 
     fn channel(&self, node: NodeId) -> Option<NodeChannel> {
         let controller = self.lock().nodes.get(&node).filter(|member| member.up)?.controller.clone()?;
-        let admin =
-            AdminService::new(controller.clone(), None, None, Arc::new(ursula_proto::remote), Default::default(), None);
+        let admin = AdminService::new(
+            controller.clone(),
+            None,
+            None,
+            Arc::new(ursula_proto::remote),
+            Default::default(),
+            None,
+            None,
+        );
         let routes = tonic::service::Routes::new(admin_server(admin));
         Some(ursula_proto::local(routes.add_service(node_server(TopologyOnly(controller)))))
     }

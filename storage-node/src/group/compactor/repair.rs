@@ -11,7 +11,6 @@ use ursula_common::packs::PackRef;
 use ursula_common::record::end_of;
 use ursula_common::verb::MergePacks;
 use ursula_common::{ClusterId, Record};
-use ursula_stream_core::State;
 
 use super::Compactor;
 use crate::compaction::rebuild::{Gap, Rebuild, RebuildError, Salvage};
@@ -41,7 +40,7 @@ impl Compactor {
         let state = self.group.state.borrow().streams().clone();
         // At the limit of replaced objects the new one would be an orphan.
         let op = state.merge_op(run.len(), self.group.feature_level()).ok_or(RebuildError::NotCommitted)?;
-        self.await_offload(&state, last).await?;
+        self.await_offload(state.last_turn(), last).await?;
 
         let (group, version, now) = (self.group.id, self.group.pack_version(), self.group.now());
         let id = PackId { group, first, last, nonce: runtime::random() };
@@ -70,10 +69,10 @@ impl Compactor {
         (SPAN_OBJECTS * self.object_store.compaction().object_bytes).min(Builder::BYTES_MAX as u64)
     }
 
-    /// Waits until packs have the changes of a state, and a pack follows `last`: the newest object cannot be replaced.
-    async fn await_offload(&self, state: &State, last: u64) -> Result<(), RebuildError> {
+    /// Waits until packs have the changes up to a turn, and a pack follows `last`: the newest object cannot be replaced.
+    pub(super) async fn await_offload(&self, turn: u64, last: u64) -> Result<(), RebuildError> {
         let deadline = Instant::now() + OFFLOAD_TIMEOUT;
-        while self.newest() <= Some(last) || !self.group.state.borrow().streams().has_offloaded_queue_of(state) {
+        while self.newest() <= Some(last) || !self.group.state.borrow().streams().has_offloaded_turns(turn) {
             if Instant::now() >= deadline || !self.group.replica.leads() {
                 return Err(RebuildError::NotYet);
             }
@@ -106,7 +105,7 @@ impl Compactor {
             }
             let end = end_of(at, &more);
             if end == at || end > gap.end {
-                return Err(RebuildError::Lost(gap.key.clone(), at));
+                return Err(RebuildError::Lost(gap.key.owner(), at));
             }
             records.extend(more);
             at = end;

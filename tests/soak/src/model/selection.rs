@@ -109,7 +109,9 @@ impl View {
         if let Some(missing) = self.last_missing(history, id, index)
             && !((seen.trimmed > missing || self.skipped > 0) && history.excuse(id, missing + 1))
         {
-            return fail(ViolationKind::Lost, format!("{place} comes without message {missing}"));
+            let (next, skipped, is_live) = (seen.next, self.skipped > 0, self.is_live);
+            let reader = format!("expected {next:?}; after a search: {skipped}; after upToDate: {is_live}");
+            return fail(ViolationKind::Lost, format!("{place} comes without message {missing} ({reader})"));
         }
         match self.streams[history.streams[id].first].newest.replace((id, false)) {
             Some((newest, _)) if newest > id => {

@@ -79,7 +79,12 @@ impl Walk {
     fn begin(&mut self, target: &mut Target, images: &[StreamMetadata], attempt: u64) -> Vec<Piece> {
         target.begin(attempt);
         for (number, bucket) in self.meta.keys().enumerate() {
-            let step = BucketStep { bucket: super::bucket(bucket), order: number as u64 + 1, ack: Ack::Quorum };
+            let step = BucketStep {
+                bucket: super::bucket(bucket),
+                order: number as u64 + 1,
+                ack: Ack::Quorum,
+                keep_deleted: None,
+            };
             assert_eq!(target.apply(Op::InstallBucket(step)), DONE);
         }
         let packs = 1 + self.dice.below(4);

@@ -134,7 +134,9 @@ impl Walk {
 
     fn compare_packs(&self, group: GroupId) {
         let (state, committed) = (self.world.state(group), &self.store.committed[&group]);
-        let known: BTreeMap<_, _> = by_id(state).collect();
+        let mut unnamed = State::decode(state.encode().into()).expect("a snapshot");
+        unnamed.drop_fork_names();
+        let known: BTreeMap<_, _> = by_id(&unnamed).collect();
         for (id, (key, stream)) in &known {
             let offload = stream.offload.as_ref().expect("offload is enabled");
             let end = committed.bytes.get(id).map_or(stream.own_start(), |(at, own)| Offset(at.0 + own.len() as u64));
@@ -159,8 +161,8 @@ impl Walk {
             all.map(|(name, bucket)| (name.clone(), bucket.order, bucket.busy, bucket.settings)).collect()
         };
         assert_eq!(buckets(last), buckets(state));
-        assert_eq!((&last.dropped_buckets, &last.released_forks), (&state.dropped_buckets, &state.released_forks));
-        assert_eq!((&last.sagas.running, &last.cluster), (&state.sagas.running, &state.cluster));
+        assert_eq!((&last.dropped_buckets, &last.released_forks), (&state.dropped_buckets, &unnamed.released_forks));
+        assert_eq!((&last.sagas.running, &last.cluster), (&unnamed.sagas.running, &state.cluster));
     }
 }
 

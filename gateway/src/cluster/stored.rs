@@ -1,0 +1,142 @@
+//! Asks the storage nodes for streams as they are stored, including deleted ones, and for the progress of purges. Nodes
+//! without a feature level know none of this.
+
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use tokio::time::Instant;
+use ursula_common::selection::Part;
+use ursula_common::verb::{Incarnation, StreamInfo};
+use ursula_common::{BucketName, Error, FeatureLevel, GroupId, Millis, StreamId, StreamKey, StreamName};
+use ursula_proto::{from_status, v1};
+
+use super::{Cluster, ReadCandidate, UpgradeWait};
+
+/// A stream under its stored name.
+#[derive(Debug, Clone)]
+pub(crate) struct StoredStream {
+    pub(crate) name: StreamName,
+    pub(crate) info: StreamInfo,
+    /// If it can be undeleted: when it was deleted, and when it ends.
+    pub(crate) deletion: Option<(Millis, Millis)>,
+    /// Its first forks; at least one if it has any.
+    pub(crate) forks: Vec<Incarnation>,
+}
+
+/// A question for the streams that have or had some names.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct StoredQuery<'a> {
+    pub(crate) bucket: &'a BucketName,
+    pub(crate) part: &'a Part,
+    /// Whether kept streams are wanted, or else the others.
+    pub(crate) kept: bool,
+    /// The most streams of each group in a page.
+    pub(crate) limit: u32,
+}
+
+/// Streams in the order of their stored names, and the name after which the next page begins.
+pub(crate) type StoredPage = (Vec<StoredStream>, Option<StreamName>);
+
+/// How far purges have come. Requests are numbered by their times.
+pub(crate) struct PurgeStatus {
+    pub(crate) last: Millis,
+    pub(crate) done: Millis,
+    pub(crate) deadline: Duration,
+}
+
+impl Cluster {
+    /// A page of the streams of clients after a stored name. It can be empty before the end.
+    pub(crate) async fn list_stored(
+        &self,
+        query: StoredQuery<'_>,
+        after: Option<&StreamName>,
+    ) -> Result<StoredPage, Error> {
+        self.await_level().await?;
+        let StoredQuery { bucket, part, kept, limit } = query;
+        let groups: Vec<GroupId> = match part.is_name {
+            true => vec![
+                self.group_of(&StreamKey::parse(bucket.as_str(), &part.text).map_err(|_| Error::Malformed)?).await?,
+            ],
+            false => self.view(self.deadline()).await?.groups().filter(|group| *group != GroupId::META).collect(),
+        };
+        let after = after.map(ToString::to_string).unwrap_or_default();
+        let request =
+            |group| v1::ListStoredRequest { kept, after: after.clone(), limit, ..request(group, bucket, part) };
+        let pages = try_join_all(groups.into_iter().map(|group| self.ask_stored(request(group)))).await?;
+        // The page is complete only as far as every group has looked.
+        let next = pages.iter().filter_map(|(_, next)| next.clone()).min();
+        let mut streams: Vec<StoredStream> = pages.into_iter().flat_map(|(streams, _)| streams).collect();
+        streams.retain(|stream| next.as_ref().is_none_or(|next| stream.name <= *next));
+        streams.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+        Ok((streams, next))
+    }
+
+    /// One stream, whether it is live, kept, or only needed by forks.
+    pub(crate) async fn find_stored(
+        &self,
+        Incarnation { key, id }: &Incarnation,
+    ) -> Result<Option<StoredStream>, Error> {
+        self.await_level().await?;
+        let request = request(self.group_of(key).await?, &key.bucket, &Part::name(key.name.as_str()));
+        Ok(self.ask_stored(v1::ListStoredRequest { id: Some(id.0), ..request }).await?.0.pop())
+    }
+
+    /// Whether a bucket has deleted streams that it keeps, or that their forks need.
+    pub(crate) async fn has_kept_streams(&self, bucket: &BucketName) -> Result<bool, Error> {
+        if self.view(self.deadline()).await?.feature_level < FeatureLevel::FIRST {
+            return Ok(false);
+        }
+        let query = StoredQuery { bucket, part: &Part::prefix(""), kept: true, limit: 1 };
+        Ok(!self.list_stored(query, None).await?.0.is_empty())
+    }
+
+    pub(crate) async fn purges(&self) -> Result<PurgeStatus, Error> {
+        self.await_level().await?;
+        let ask = |candidate: ReadCandidate| async move {
+            candidate
+                .link
+                .client()
+                .describe_purges(v1::DescribePurgesRequest {})
+                .await
+                .map_err(|status| from_status(&status))
+        };
+        let v1::DescribePurgesReply { last, done, deadline_ms } = self.ask(GroupId::META, ask).await?.into_inner();
+        Ok(PurgeStatus { last: Millis(last), done: Millis(done), deadline: Duration::from_millis(deadline_ms) })
+    }
+
+    async fn await_level(&self) -> Result<(), Error> {
+        let mut wait = UpgradeWait::since(Instant::now());
+        while self.view(self.deadline()).await?.feature_level < FeatureLevel::FIRST {
+            wait.pause().await?;
+        }
+        Ok(())
+    }
+
+    async fn ask_stored(&self, request: v1::ListStoredRequest) -> Result<StoredPage, Error> {
+        let ask = |candidate: ReadCandidate| {
+            let request = request.clone();
+            async move { candidate.link.client().list_stored(request).await.map_err(|status| from_status(&status)) }
+        };
+        let v1::ListStoredReply { streams, next } = self.ask(GroupId(request.group), ask).await?.into_inner();
+        let next = next.map(|name| StreamName::parse_any(&name).map_err(|_| Error::Malformed)).transpose()?;
+        Ok((streams.into_iter().map(stored).collect::<Option<_>>().ok_or(Error::Malformed)?, next))
+    }
+}
+
+fn request(group: GroupId, bucket: &BucketName, part: &Part) -> v1::ListStoredRequest {
+    let part = Some(v1::SelectionPart { text: part.text.clone(), is_name: part.is_name });
+    v1::ListStoredRequest { group: group.0, bucket: bucket.to_string(), part, limit: 1, ..Default::default() }
+}
+
+fn stored(stream: v1::StoredStream) -> Option<StoredStream> {
+    let v1::StoredStream { name, info, deleted_ms, kept_until_ms, forks } = stream;
+    let fork = |fork: v1::Incarnation| {
+        Some(Incarnation { key: StreamKey::parse(&fork.bucket, &fork.name).ok()?, id: StreamId(fork.id) })
+    };
+    Some(StoredStream {
+        name: StreamName::parse_stored(&name).ok()?,
+        info: info?.try_into().ok()?,
+        deletion: deleted_ms.map(|at| (Millis(at), Millis(kept_until_ms))),
+        forks: forks.into_iter().map(fork).collect::<Option<_>>()?,
+    })
+}

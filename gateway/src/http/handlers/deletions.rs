@@ -1,0 +1,142 @@
+//! Handlers of deleted streams: list and undelete those that a bucket keeps, and erase streams for good.
+
+use bytes::Bytes;
+use ursula_common::limits::LIST_ITEMS_MAX;
+use ursula_common::selection::Part;
+use ursula_common::verb::{Create, Created, ForkFrom, Incarnation, Lifetime, Op, Reply, Retention};
+use ursula_common::{Error, StreamKey};
+use ursula_protocol::deletion::{self, DeletedParts, DeletedStream, EraseParts, ErasureId, UndeleteParts};
+use ursula_protocol::{ProtocolError, respond};
+use ursula_tokens::Permission;
+
+use super::{Answer, HandlerError};
+use crate::app::App;
+use crate::cluster::companions;
+use crate::cluster::stored::{StoredQuery, StoredStream};
+use crate::http::access::{Caller, Readable};
+use crate::services::erasure::{Erasure, ErasureError};
+
+/// Lists the deleted streams that the caller could read.
+pub(super) async fn list(gateway: &App, parts: DeletedParts, caller: &Caller) -> Answer {
+    let DeletedParts { bucket, prefix, after, limit } = parts;
+    gateway.cluster.describe_bucket(&bucket).await?;
+    let mut found = Vec::new();
+    for Readable { prefix: text, is_name } in caller.readable(&bucket, &prefix) {
+        let (part, mut after) = (Part { text, is_name }, after.clone());
+        // One more than the page, to know whether another one follows.
+        while found.len() <= limit as usize {
+            let query = StoredQuery { bucket: &bucket, part: &part, kept: true, limit: limit + 1 };
+            let streams;
+            (streams, after) = gateway.cluster.list_stored(query, after.as_ref()).await?;
+            found.extend(streams.into_iter().filter_map(deleted));
+            if after.is_none() {
+                break;
+            }
+        }
+    }
+    let has_more = found.len() > limit as usize;
+    found.truncate(limit as usize);
+    Ok(deletion::deleted(&bucket, &found, has_more))
+}
+
+fn deleted(StoredStream { name, info, deletion, .. }: StoredStream) -> Option<DeletedStream> {
+    deletion.map(|(deleted_at, kept_until)| DeletedStream { name, info, deleted_at, kept_until })
+}
+
+pub(super) async fn undelete(gateway: &App, parts: UndeleteParts, caller: &Caller) -> Answer {
+    let UndeleteParts { key, id, target } = parts;
+    if target != key {
+        caller.permit_on(Permission::Read, &key.bucket, key.name.as_str())?;
+    }
+    let id = match id {
+        Some(id) => id,
+        None => last_deleted(gateway, &key).await?.ok_or(Error::NotKept)?.info.id,
+    };
+    let stream = Incarnation { key, id };
+    let created = match target == stream.key {
+        true => created(gateway.cluster.submit(&Op::Undelete(stream)).await?)?,
+        false => undelete_as(gateway, &stream, &target).await?,
+    };
+    Ok(respond::created(&created, None))
+}
+
+async fn last_deleted(gateway: &App, key: &StreamKey) -> Result<Option<DeletedStream>, Error> {
+    let query =
+        StoredQuery { bucket: &key.bucket, part: &Part::name(key.name.as_str()), kept: true, limit: LIST_ITEMS_MAX };
+    let (mut last, mut after) = (None, None);
+    loop {
+        let streams;
+        (streams, after) = gateway.cluster.list_stored(query, after.as_ref()).await?;
+        last = last.into_iter().chain(streams.into_iter().filter_map(deleted)).max_by_key(|stream| stream.deleted_at);
+        if after.is_none() {
+            return Ok(last);
+        }
+    }
+}
+
+/// Another name may belong to another group, so the stream comes back as a fork of the kept one, with copies of its snapshots.
+async fn undelete_as(gateway: &App, stream: &Incarnation, target: &StreamKey) -> Result<Created, Error> {
+    let kept = gateway.cluster.find_stored(stream).await?.and_then(deleted).ok_or(Error::NotKept)?;
+    let source = stream.key.kept(stream.id);
+    let as_undelete = |error| match error {
+        Error::StreamExists { .. } => Error::NameInUse,
+        Error::ForkSourceNotFound | Error::ForkSourceGone | Error::StreamNotFound | Error::StreamGone => Error::NotKept,
+        error => error,
+    };
+    let snapshots = gateway.cluster.list_snapshots(&source, false).await.map_err(as_undelete)?.snapshots;
+    let create = Create {
+        key: target.clone(),
+        content_type: None,
+        lifetime: Lifetime::Forever,
+        retention: Retention::default(),
+        closed: kept.info.closed,
+        body: Bytes::new(),
+        fork: Some(ForkFrom { source: source.clone(), offset: None, sub_offset: 0 }),
+        numbered: true,
+    };
+    let created = created(gateway.cluster.submit(&Op::Create(create)).await.map_err(as_undelete)?)?;
+    for (snapshot, _) in snapshots {
+        match companions::copy(&gateway.cluster, &gateway.pages, (&source, snapshot), target).await {
+            // An earlier attempt has come further, or clients use the stream already.
+            Ok(()) | Err(Error::SnapshotStale { .. } | Error::SnapshotDiffers | Error::OffsetGone { .. }) => {}
+            Err(Error::ByteQuotaExceeded) => return Err(Error::ByteQuotaExceeded),
+            Err(_) => return Err(Error::OutcomeUnknown),
+        }
+    }
+    Ok(created)
+}
+
+fn created(reply: Reply) -> Result<Created, Error> {
+    match reply {
+        Reply::Created(created) => Ok(created),
+        _ => Err(Error::OutcomeUnknown),
+    }
+}
+
+pub(super) async fn erase(gateway: &App, parts: EraseParts, caller: &Caller) -> Answer {
+    caller.permit_on_part(Permission::Erase, &parts.bucket, &parts.part)?;
+    let deadline = gateway.cluster.purges().await?.deadline;
+    let may_erase = |key: &StreamKey| caller.permit_on(Permission::Erase, &key.bucket, key.name.as_str()).is_ok();
+    match Erasure::new(&gateway.cluster, &gateway.subscriptions, &parts, &may_erase).run().await {
+        Ok((erased, number)) => {
+            let id = ErasureId::new(gateway.cluster.id().ok_or(Error::OutcomeUnknown)?, number);
+            Ok(deletion::erasure(id, number.after(deadline), false, Some(erased)))
+        }
+        Err(ErasureError::Forks(mut forks)) => {
+            forks.retain(|fork| caller.may_read(fork) || may_erase(fork));
+            Err(HandlerError(deletion::has_forks(&forks)))
+        }
+        Err(ErasureError::Forbidden) => Err(ProtocolError::ForkForbidden.into()),
+        Err(ErasureError::Cluster(error)) => Err(error.into()),
+    }
+}
+
+/// An erasure is known by its time alone, so it can be asked for after its bucket is deleted.
+pub(super) async fn describe(gateway: &App, id: ErasureId) -> Answer {
+    let purges = gateway.cluster.purges().await?;
+    let is_known = gateway.cluster.id().is_some_and(|cluster| ErasureId::new(cluster, id.number) == id);
+    if !is_known || id.number > purges.last {
+        return Err(ProtocolError::ErasureNotFound.into());
+    }
+    Ok(deletion::erasure(id, id.number.after(purges.deadline), id.number <= purges.done, None))
+}

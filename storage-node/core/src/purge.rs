@@ -1,0 +1,172 @@
+//! The replicated part of purges, which remove the data of erased and deleted streams from files and objects. The meta group
+//! numbers requests and purges; each other group remembers how far it has come. Must not store the name of a stream. See
+//! `docs/adr/0045-purges-rewrite-everything.md`.
+
+use std::sync::Arc;
+
+use ursula_common::verb::{PurgeStep, Reply};
+use ursula_common::{Error, FeatureLevel, GroupId, Millis, SagaId};
+
+use crate::saga::Saga;
+use crate::stream::{ForkId, Stream};
+use crate::{State, fork};
+
+/// The purges of a cluster. Requests and purges are numbered by their times, made unique.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Purges {
+    /// The highest number so far.
+    pub last: Millis,
+    /// The last purge that has ended, or the time at which the cluster got its feature level; 0 before that.
+    pub done: Millis,
+    /// The purge that is running.
+    pub running: Option<Purge>,
+    /// Requests for the next one.
+    pub waiting: Requests,
+}
+
+/// One purge. It covers all requests with lower numbers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Purge {
+    /// Its number.
+    pub number: Millis,
+    /// The requests that it serves. A purge without any leaves the object store to garbage collection.
+    pub requests: Requests,
+}
+
+/// Some requests for a purge.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Requests {
+    /// How many they are.
+    pub count: u64,
+    /// The number of the first one.
+    pub oldest: Millis,
+}
+
+/// How far a group has come in the last purge that it knows.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct GroupPurge {
+    /// The purge whose mark was applied.
+    pub number: Millis,
+    /// What remains to be done in the object store.
+    pub store: StorePurge,
+}
+
+/// What a group still has to do in the object store.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum StorePurge {
+    /// Replace the objects with removed data.
+    Rewrite,
+    /// Delete the objects that were replaced up to this time, and orphans.
+    Delete(Millis),
+    /// Nothing.
+    #[default]
+    Done,
+}
+
+impl Purges {
+    /// The requests that are not done.
+    pub fn pending(&self) -> Requests {
+        match self.running.map(|purge| purge.requests).filter(|requests| requests.count > 0) {
+            Some(Requests { count, oldest }) => Requests { count: count + self.waiting.count, oldest },
+            None => self.waiting,
+        }
+    }
+
+    fn next_number(&mut self, now: Millis) -> Millis {
+        self.last = now.max(Millis(self.last.0 + 1));
+        self.last
+    }
+}
+
+impl State {
+    /// The purges of the cluster; only the meta group knows them.
+    pub fn purges(&self) -> Purges {
+        self.purges
+    }
+
+    /// How far this group has come.
+    pub fn purge(&self) -> GroupPurge {
+        self.purge
+    }
+
+    /// The last saga so far.
+    pub fn last_saga(&self) -> SagaId {
+        SagaId(self.sagas.last)
+    }
+
+    /// Whether a fork is still being created or released by a saga up to this one. Such sagas have names of streams.
+    pub fn has_fork_sagas(&self, last: SagaId) -> bool {
+        self.sagas.running.range(..=last).any(|(_, saga)| matches!(saga, Saga::Fork(_) | Saga::Release(_)))
+    }
+
+    /// Drops everything from the metadata of a pack that names forks: it would keep their names for as long as the object
+    /// exists. A restore finds the forks of a source through their own links, and continues no saga.
+    pub(crate) fn drop_fork_names(&mut self) {
+        self.released_forks.clear();
+        self.sagas.running.retain(|_, saga| matches!(saga, Saga::Bucket(_) | Saga::Collect(_)));
+        let streams = self.buckets.values_mut().flat_map(|bucket| bucket.streams.values_mut());
+        for stream in streams.filter(|stream| stream.has_forks()) {
+            let forks = &mut Arc::make_mut(stream).rare_mut().forks;
+            *forks = forks.iter().map(|(id, start)| (fork::anonymous(id), *start)).collect();
+        }
+    }
+
+    /// Whether [`State::drop_fork_names`] would drop anything.
+    pub(crate) fn has_fork_names(&self) -> bool {
+        let is_named = |id: &ForkId| fork::anonymous(id) != *id;
+        let has_names = |stream: &Stream| stream.forks().any(is_named);
+        !self.released_forks.is_empty()
+            || self.has_fork_sagas(self.last_saga())
+            || self.buckets.values().flat_map(|bucket| bucket.streams.values()).any(|stream| has_names(stream))
+    }
+}
+
+/// Starts the time between regular purges, once all nodes can take part (meta group).
+pub(crate) fn enable(state: &mut State, level: FeatureLevel) {
+    if level >= FeatureLevel::FIRST && state.purges.done == Millis(0) {
+        state.purges.done = state.purges.next_number(state.now);
+    }
+}
+
+/// Adds a request (meta group).
+pub(crate) fn request(state: &mut State) -> Reply {
+    let number = state.purges.next_number(state.now);
+    let waiting = &mut state.purges.waiting;
+    *waiting = Requests { count: waiting.count + 1, oldest: if waiting.count == 0 { number } else { waiting.oldest } };
+    Reply::PurgeRequested(number)
+}
+
+/// Records progress.
+pub(crate) fn step(state: &mut State, step: PurgeStep) -> Result<Reply, Error> {
+    if (state.group == GroupId::META) != matches!(step, PurgeStep::Begin | PurgeStep::End(_)) {
+        return Err(Error::Malformed);
+    }
+    let (now, purges, own) = (state.now, &mut state.purges, &mut state.purge);
+    match step {
+        PurgeStep::Begin if purges.running.is_none() => {
+            let requests = std::mem::take(&mut purges.waiting);
+            purges.running = Some(Purge { number: purges.next_number(now), requests });
+        }
+        PurgeStep::End(number) if purges.running.is_some_and(|purge| purge.number == number) => {
+            (purges.done, purges.running) = (number, None);
+        }
+        PurgeStep::Mark(number) | PurgeStep::MarkWithStore(number) if number > own.number => {
+            let has_objects = step == PurgeStep::MarkWithStore(number) && state.packs.is_some();
+            *own = GroupPurge { number, store: if has_objects { StorePurge::Rewrite } else { StorePurge::Done } };
+            state.released_forks.iter_mut().for_each(|id| *id = fork::anonymous(id));
+        }
+        PurgeStep::Rewritten(number) if *own == (GroupPurge { number, store: StorePurge::Rewrite }) => {
+            own.store = StorePurge::Delete(now);
+        }
+        PurgeStep::Deleted(number) if number == own.number && own.store != StorePurge::Rewrite => {
+            own.store = StorePurge::Done;
+        }
+        PurgeStep::Begin
+        | PurgeStep::End(_)
+        | PurgeStep::Mark(_)
+        | PurgeStep::MarkWithStore(_)
+        | PurgeStep::Rewritten(_)
+        | PurgeStep::Deleted(_) => {}
+    }
+    Ok(Reply::Done)
+}

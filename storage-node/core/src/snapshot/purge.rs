@@ -1,0 +1,76 @@
+//! The record of purges. Persisted: field numbers are never reused or changed.
+
+use prost::Message;
+use ursula_common::Millis;
+
+use crate::{CodecError, GroupPurge, Purge, Purges, Requests, State, StorePurge};
+
+/// The purges of the cluster in the meta group, and the progress of any other group.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(super) struct PurgeRecord {
+    #[prost(uint64, tag = "1")]
+    last: u64,
+    #[prost(uint64, tag = "2")]
+    done: u64,
+    #[prost(uint64, optional, tag = "3")]
+    running: Option<u64>,
+    #[prost(uint64, tag = "4")]
+    running_count: u64,
+    #[prost(uint64, tag = "5")]
+    running_oldest: u64,
+    #[prost(uint64, tag = "6")]
+    waiting_count: u64,
+    #[prost(uint64, tag = "7")]
+    waiting_oldest: u64,
+    #[prost(uint64, tag = "8")]
+    marked: u64,
+    #[prost(bool, tag = "9")]
+    must_rewrite: bool,
+    #[prost(uint64, optional, tag = "10")]
+    must_delete_until: Option<u64>,
+}
+
+impl PurgeRecord {
+    /// `None` for a state that knows of no purge.
+    pub(super) fn of(state: &State) -> Option<PurgeRecord> {
+        let (Purges { last, done, running, waiting }, GroupPurge { number, store }) = (state.purges, state.purge);
+        let requests = running.map(|purge| purge.requests).unwrap_or_default();
+        let record = PurgeRecord {
+            last: last.0,
+            done: done.0,
+            running: running.map(|purge| purge.number.0),
+            running_count: requests.count,
+            running_oldest: requests.oldest.0,
+            waiting_count: waiting.count,
+            waiting_oldest: waiting.oldest.0,
+            marked: number.0,
+            must_rewrite: store == StorePurge::Rewrite,
+            must_delete_until: match store {
+                StorePurge::Delete(until) => Some(until.0),
+                StorePurge::Rewrite | StorePurge::Done => None,
+            },
+        };
+        (record != PurgeRecord::default()).then_some(record)
+    }
+
+    pub(super) fn add_to(self, state: &mut State) -> Result<(), CodecError> {
+        if self.last.max(self.running_count).max(self.waiting_count) >= 1 << 62 {
+            return Err(CodecError::Damaged);
+        }
+        let requests = Requests { count: self.running_count, oldest: Millis(self.running_oldest) };
+        state.purges = Purges {
+            last: Millis(self.last),
+            done: Millis(self.done),
+            running: self.running.map(|number| Purge { number: Millis(number), requests }),
+            waiting: Requests { count: self.waiting_count, oldest: Millis(self.waiting_oldest) },
+        };
+        let store = match (self.must_rewrite, self.must_delete_until) {
+            (true, None) => StorePurge::Rewrite,
+            (false, Some(until)) => StorePurge::Delete(Millis(until)),
+            (false, None) => StorePurge::Done,
+            (true, Some(_)) => return Err(CodecError::Damaged),
+        };
+        state.purge = GroupPurge { number: Millis(self.marked), store };
+        Ok(())
+    }
+}

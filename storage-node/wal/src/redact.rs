@@ -1,0 +1,227 @@
+//! Removes everything from old segments that is not needed: names and ops in purged entries, and the bytes of removed and
+//! trimmed streams. A segment is replaced by a copy with zeros in their place, so all positions stay valid. Must not change
+//! a byte that the caller needs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::ops::Range;
+
+use bytes::Bytes;
+use crc32c::crc32c;
+use ursula_common::{GroupId, Millis, StreamId};
+
+use crate::dir::LogDir;
+use crate::index::{Extent, RowRef};
+use crate::record::{self, Header, Kind};
+use crate::scan::{Item, Scan};
+use crate::segment::{self, SegmentId};
+
+/// The bytes of a stream that must stay in the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct NeededBytes {
+    /// The group of the stream.
+    pub group: GroupId,
+    /// The stream.
+    pub stream: StreamId,
+    /// The first offset that is needed.
+    pub from: u64,
+    /// The newest row of the stream in an index.
+    pub newest: RowRef,
+}
+
+/// A redaction of all segments before [`Redaction::before`]. While it exists, no segment becomes a spare file.
+#[derive(Debug)]
+pub struct Redaction {
+    dir: LogDir,
+    before: SegmentId,
+    /// This segment and later ones are done.
+    done: SegmentId,
+    groups: BTreeSet<GroupId>,
+    /// The next row of each stream, by its segment.
+    rows: BTreeMap<SegmentId, Vec<NeededBytes>>,
+}
+
+/// The first bytes of a redacted entry with records whose commit times are in no index, from the entry as it is. They must
+/// end before its first record.
+type Stamp<'a> = &'a dyn Fn(Bytes) -> Vec<u8>;
+
+impl LogDir {
+    /// Wipes the spare files and begins a redaction; blocks for long. Later segments have nothing of earlier ones.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn begin_redaction(&self) -> io::Result<Redaction> {
+        self.shared.pool().redactions += 1;
+        let (groups, rows) = Default::default();
+        let mut redaction =
+            Redaction { dir: self.clone(), before: SegmentId(0), done: SegmentId(u64::MAX), groups, rows };
+        // A removal that is running may still add spare files.
+        drop(self.shared.maintenance());
+        self.shared.wipe_spares()?;
+        redaction.before = self.next_segment_id();
+        Ok(redaction)
+    }
+}
+
+impl Redaction {
+    /// The first segment that stays as it is. The caller seals earlier ones, purges their entries and writes their indexes.
+    pub fn before(&self) -> SegmentId {
+        self.before
+    }
+
+    /// Names everything that a group needs. Must come before the first step.
+    pub fn keep(&mut self, group: GroupId, needed: Vec<NeededBytes>) {
+        self.groups.insert(group);
+        needed.into_iter().for_each(|needed| self.rows.entry(needed.newest.segment).or_default().push(needed));
+    }
+
+    /// Handles the next segment, from the newest to the oldest; blocks for long. Returns `false` at the end.
+    ///
+    /// # Errors
+    /// If the disk fails, if needed bytes or their index are damaged, or if the segment is still in use. The redaction cannot
+    /// continue then; each segment is either redacted or unchanged.
+    pub fn step(&mut self, stamp: Stamp<'_>) -> io::Result<bool> {
+        let dir = self.dir.clone();
+        let turn = dir.shared.maintenance();
+        let next = dir.shared.table().segments.range(..self.done).next_back().map(|(id, _)| *id);
+        let Some(id) = next else { return Ok(false) };
+        self.done = id;
+        let extents = self.extents(id)?;
+        if id >= self.before {
+            return Ok(true);
+        }
+        let is_unneeded = {
+            let table = dir.shared.table();
+            if let Some(group) = table.user_of(id, |group| self.groups.contains(&group)) {
+                return Err(io::Error::other(format!("group {group} still needs segment {id}")));
+            }
+            if table.segments[&id].active {
+                return Err(io::Error::other(format!("segment {id} is still being written")));
+            }
+            extents.is_empty() && table.is_removable(id)
+        };
+        if is_unneeded {
+            drop(turn);
+            dir.remove(|other, _| other == id)?;
+            return Ok(true);
+        }
+        self.rewrite(id, &extents, stamp).map(|()| true)
+    }
+
+    /// The needed records in a segment, in the order of their positions. Follows their rows to earlier segments.
+    fn extents(&mut self, id: SegmentId) -> io::Result<Vec<Extent>> {
+        let mut extents = Vec::new();
+        // Rows in later segments that are left belong to removed ones, and the object store has their bytes.
+        while let Some(rows) = self.rows.split_off(&id).remove(&id) {
+            for needed @ NeededBytes { group, stream, from, newest } in rows {
+                let missing = || io::Error::other(format!("an index of segment {id} is missing"));
+                let row = self.dir.index_row(newest, group, stream)?.ok_or_else(missing)?;
+                if id < self.before && row.end > from {
+                    extents.extend(self.dir.extents(newest, &row, from, u64::MAX, usize::MAX)?);
+                }
+                if let Some(newest) = row.prev.filter(|_| row.first > from) {
+                    self.rows.entry(newest.segment).or_default().push(NeededBytes { newest, ..needed });
+                }
+            }
+        }
+        extents.sort_unstable_by_key(|extent| extent.at);
+        Ok(extents)
+    }
+
+    fn rewrite(&self, id: SegmentId, extents: &[Extent], stamp: Stamp<'_>) -> io::Result<()> {
+        let shared = &self.dir.shared;
+        // Needed bytes only become fewer.
+        let kept = Some(extents.iter().map(|extent| u64::from(extent.len)).sum());
+        let (header, len, redacted) = {
+            let segment = &shared.table().segments[&id];
+            (segment.header, segment.len.min(segment.header.size.into()), segment.redacted)
+        };
+        if redacted == kept {
+            return Ok(());
+        }
+        let file = shared.io.open(&shared.path.join(segment::file_name(id)))?;
+        let mut records = Vec::new();
+        let end = Scan::new(&*file, &header, len as u32, true).run(&mut |item| match item {
+            Item::Record { at, header, .. } | Item::BadPayload { at, header } => records.push((at, header)),
+            Item::Lost { .. } => {}
+        })?;
+        // After its end, a segment has the records of the one that had the file before.
+        let mut bytes = vec![0; u64::from(end.at).next_multiple_of(segment::HEADER_BYTES.into()).min(len) as usize];
+        file.read_at(&mut bytes, 0)?;
+        let is_damaged = |extent: &&Extent| bytes.get(range(extent.at, extent.len)).map(crc32c) != Some(extent.crc);
+        if let Some(Extent { at, .. }) = extents.iter().find(is_damaged) {
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                format!("bytes of segment {id} at {at} are damaged"),
+            ));
+        }
+        let has_changed = redact(&mut bytes, &records, extents, record::seed(header.salt, id), stamp);
+        let new_len = bytes.len() as u64;
+        if !has_changed && new_len == file.len()? {
+            shared.table().segments.entry(id).and_modify(|segment| segment.redacted = kept);
+            return Ok(());
+        }
+        // The summary has the checksums of the old payloads. The new length is right for both files.
+        shared.remove_summary(id)?;
+        shared.io.sync_dir(&shared.path)?;
+        let set = |redacted| {
+            let mut table = shared.table();
+            table.segments.entry(id).and_modify(|it| (it.len, it.summarized, it.redacted) = (new_len, false, redacted));
+        };
+        // No segment keeps so much: it counts as redacted for readers, but not for the next redaction.
+        set(Some(u64::MAX));
+        shared.write_whole(&segment::file_name(id), &bytes)?;
+        shared.files().close(id);
+        shared.io.sync_dir(&shared.path)?;
+        set(kept);
+        Ok(())
+    }
+}
+
+impl Drop for Redaction {
+    fn drop(&mut self) {
+        self.dir.shared.pool().redactions -= 1;
+    }
+}
+
+/// Zeroes everything but headers, metadata and these extents, and repairs the checksums. Returns whether anything changed.
+fn redact(bytes: &mut [u8], records: &[(u32, Header)], extents: &[Extent], seed: u32, stamp: Stamp<'_>) -> bool {
+    let mut kept = vec![range(0, segment::HEADER_BYTES)];
+    kept.extend(extents.iter().map(|extent| range(extent.at, extent.len)));
+    let mut has_changed = false;
+    for (at, header) in records {
+        let (payload, is_data) = (range(at + record::HEADER_BYTES, header.len), has_data(header));
+        kept.push(*at as usize..if is_data { payload.start } else { payload.end });
+        let inside = &extents[extents.partition_point(|extent| extent.at < *at)..];
+        let first = inside.first().filter(|first| payload.contains(&(first.at as usize)));
+        if let Some(first) = first.filter(|first| header.kind == Kind::Entry && first.time == Millis(0)) {
+            let stamp = stamp(Bytes::copy_from_slice(&bytes[payload.clone()]));
+            let place = payload.start..(payload.start + stamp.len()).min(first.at as usize);
+            has_changed |= bytes[place.clone()] != stamp[..place.len()];
+            bytes[place.clone()].copy_from_slice(&stamp[..place.len()]);
+            kept.push(place);
+        }
+    }
+    kept.sort_unstable_by_key(|range| range.start);
+    kept.push(bytes.len()..bytes.len());
+    let mut at = 0;
+    for range in kept {
+        let gap = &mut bytes[at..range.start.max(at)];
+        has_changed = has_changed || gap.iter().any(|byte| *byte != 0);
+        gap.fill(0);
+        at = at.max(range.end);
+    }
+    for (at, header) in records.iter().filter(|(_, header)| has_data(header)) {
+        let payload_crc = crc32c(&bytes[range(at + record::HEADER_BYTES, header.len)]);
+        bytes[range(*at, record::HEADER_BYTES)].copy_from_slice(&Header { payload_crc, ..*header }.encode(seed, *at));
+    }
+    has_changed
+}
+
+fn has_data(header: &Header) -> bool {
+    matches!(header.kind, Kind::Entry | Kind::Slice)
+}
+
+fn range(at: u32, len: u32) -> Range<usize> {
+    at as usize..at as usize + len as usize
+}
