@@ -181,6 +181,19 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot repair {{ $value }} missing or damaged objects in the object store"
           runbook_url: docs/runbook.md#backupdamaged
+      - alert: ErasureOverdue
+        expr: max by (job) (ursula_node_erasures_overdue_seconds) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "an erasure is not done {{ $value | humanizeDuration }} after its deadline"
+          runbook_url: docs/runbook.md#erasureoverdue
+      - alert: WritesStopped
+        expr: max by (job) (ursula_node_writes_stopped) > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "writes have been stopped for an hour"
+          runbook_url: docs/runbook.md#writesstopped
       - alert: HistoryDamaged
         expr: increase(ursula_node_pack_damaged_total[1h]) > 0
         labels: { severity: critical }

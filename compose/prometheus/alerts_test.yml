@@ -329,6 +329,30 @@ tests:
               summary: n cannot repair 2 missing or damaged objects in the object store
               runbook_url: docs/runbook.md#backupdamaged
 
+  - name: ErasureOverdue once for the cluster, WritesStopped after an hour
+    interval: 1m
+    input_series:
+      - { series: 'ursula_node_erasures_overdue_seconds{job="storage-nodes", instance="n"}', values: "0x2 60+60x5" }
+      - { series: 'ursula_node_erasures_overdue_seconds{job="storage-nodes", instance="m"}', values: "0x2 60+60x5" }
+      - { series: 'ursula_node_writes_stopped{job="storage-nodes", instance="n", core="0"}', values: "2x70" }
+    alert_rule_test:
+      - { alertname: ErasureOverdue, eval_time: 2m }
+      - alertname: ErasureOverdue
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: storage-nodes }
+            exp_annotations:
+              summary: an erasure is not done 2m 0s after its deadline
+              runbook_url: docs/runbook.md#erasureoverdue
+      - { alertname: WritesStopped, eval_time: 50m }
+      - alertname: WritesStopped
+        eval_time: 65m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: storage-nodes }
+            exp_annotations:
+              summary: writes have been stopped for an hour
+              runbook_url: docs/runbook.md#writesstopped
+
   - name: StoreFailing, HistoryLags only while the lag grows, HistoryDamaged
     interval: 5s
     input_series:

@@ -1,6 +1,7 @@
 //! `ursula cluster status`: prints the state of a cluster once, or repeatedly.
 
 mod catching_up;
+mod erasures;
 mod folds;
 
 use std::num::NonZeroU32;
@@ -116,7 +117,8 @@ pub(crate) fn text(view: &View, paint: Paint) -> String {
         line(format!("{name:<7}{leader}{term:<6}{replicas:<14}{lag:>7}{offload_lag:>15}  {change}"));
     }
     folds::lines(view, paint).into_iter().for_each(&mut line);
-    for risk in findings.risks() {
+    let erasing = erasures::pending(view).filter(|pending| !erasures::is_overdue(pending)).map(erasures::sentence);
+    for risk in findings.risks().into_iter().chain(erasing) {
         line(String::new());
         line(paint.busy(risk));
     }
@@ -171,6 +173,7 @@ pub(crate) fn problems(view: &View) -> Vec<String> {
 /// Problems that nodes report about themselves, in sentences.
 fn reports(view: &View) -> Vec<String> {
     let mut reports = Vec::from_iter(super::writes::report(view));
+    reports.extend(erasures::pending(view).filter(|pending| erasures::is_overdue(pending)).map(erasures::sentence));
     for (node, status) in view.nodes.iter().filter_map(|(node, answer)| Some((node, answer.as_ref().ok()?))) {
         // Nodes of earlier versions do not give reasons in `unfit`.
         if status.disk.is_some_and(|disk| disk.full) && status.unfit.is_empty() {
@@ -254,6 +257,7 @@ pub(crate) fn value(view: &View) -> Value {
         "nodes": members(view).map(node).collect::<Vec<_>>(),
         "groups": view.cluster.groups.iter().map(group).collect::<Vec<_>>(),
         "folds": folds::values(view),
+        "erasures": erasures::value(view),
         "problems": problems(view),
     })
 }
