@@ -87,6 +87,9 @@ pub struct Wake {
     /// Whether a cursor moved during the lease.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_progress: bool,
+    /// Whether an erasure has removed streams from the snapshot.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_erased: bool,
 }
 
 impl Wake {
@@ -279,9 +282,19 @@ impl State {
             }
             Event::Woken { id, at, stream, snapshot } => {
                 self.generation += 1;
-                let (is_delivered, holder, until, has_progress) = (false, None, None, false);
+                let (is_delivered, holder, until, has_progress, has_erased) = Default::default();
                 let snapshot = Arc::new(snapshot);
-                self.wake = Some(Wake { id, since: at, stream, is_delivered, holder, until, snapshot, has_progress });
+                self.wake = Some(Wake {
+                    id,
+                    since: at,
+                    stream,
+                    is_delivered,
+                    holder,
+                    until,
+                    snapshot,
+                    has_progress,
+                    has_erased,
+                });
             }
             Event::Delivered { until } => {
                 self.failure = None;

@@ -359,7 +359,7 @@ impl<'a> Transition<'a> {
         });
         let Some((name, tail, _)) = unfinished.min_by_key(|(name, ..)| state.stalls.attempts(name)) else { return };
         // A replaced stream makes the server refuse the acknowledgements for the others, too.
-        let is_replaced = handed_out().any(|(_, tail, end)| !end.is_of(tail));
+        let is_replaced = wake.has_erased || handed_out().any(|(_, tail, end)| !end.is_of(tail));
         if is_replaced || !wake.has_progress && state.first_of(&wake.snapshot) != Some(name) {
             return;
         }
@@ -428,9 +428,10 @@ impl<'a> Transition<'a> {
         let position = self.state.position(name, tail);
         let wake = self.state.wake.as_ref();
         let is_replaced = wake.is_some_and(|wake| wake.has_earlier(name, tail));
-        // The worker found this fork by itself, and may have read an earlier one. The next wake hands it out.
+        // The worker may have read an earlier fork or an erased stream of this name. The next wake hands this one out.
         let is_handed_out = wake.is_some_and(|wake| wake.snapshot.is_empty() || wake.snapshot.contains_key(name));
-        let is_uncertain = tail.is_fork && !is_handed_out && position == tail.start;
+        let is_uncertain =
+            (tail.is_fork || wake.is_some_and(|wake| wake.has_erased)) && !is_handed_out && position == tail.start;
         let resolve = |at: Offset| if at == Offset::ZERO { at } else { at.resolve(tail.tail, &tail.former) };
         match ack.offset.parse().map(resolve) {
             Err(_) => refuse("use the Stream-Next-Offset after the last message that was processed"),

@@ -1,9 +1,11 @@
 //! Random workers, streams and delays against a model that knows how far each incarnation was processed. The subscription must
 //! hand out exactly the rest, whether its tails are kept between decisions or found again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
+use ursula_common::selection::Part;
+use ursula_common::{BucketName, Selection};
 
 use super::*;
 
@@ -14,6 +16,8 @@ enum Step {
     Append(u8, u64),
     Close(u8),
     Delete(u8),
+    /// Only streams whose names are not those of workers.
+    Erase(u8),
     /// A new stream with the offsets of every other one, perhaps a fork.
     Recreate(u8, bool),
     Wait(u64),
@@ -34,6 +38,7 @@ fn step() -> impl Strategy<Value = Step> {
         4 => (0..4u8, 1..9u64).prop_map(|(stream, bytes)| Step::Append(stream, bytes)),
         2 => (0..4u8).prop_map(Step::Close),
         1 => (0..4u8).prop_map(Step::Delete),
+        1 => (2..4u8).prop_map(Step::Erase),
         2 => (0..4u8, any::<bool>()).prop_map(|(stream, is_fork)| Step::Recreate(stream, is_fork)),
         1 => (0..2 * LEASE_MS).prop_map(Step::Wait),
         1 => Just(Step::Check),
@@ -59,11 +64,14 @@ struct Model {
     /// Each claim, with the incarnations that its worker read.
     claims: BTreeMap<u8, (Claimed, BTreeMap<String, StreamId>)>,
     ids: u64,
+    /// Names that were erased, and not used again.
+    erased: BTreeSet<String>,
 }
 
 impl Model {
     fn create(&mut self, name: &str, is_fork: bool) {
         self.ids += 1;
+        self.erased.remove(name);
         let tail = Tail { id: StreamId(self.ids), is_fork, ..tail(0) };
         self.streams.insert(name.to_owned(), Stream { tail: tail.clone(), written: 0, processed: 0 });
         self.world.tails.insert(name.into(), tail);
@@ -160,6 +168,12 @@ impl Model {
                 self.streams.remove(&stream.to_string());
                 self.world.tails.remove(&stream.to_string());
             }
+            Step::Erase(stream) => {
+                self.take(Step::Delete(stream));
+                let names = Selection::new(BucketName::default_bucket(), vec![Part::name(stream.to_string())]);
+                self.world.decide(|transition| transition.erase(&names));
+                self.erased.insert(stream.to_string());
+            }
             Step::Recreate(stream, is_fork) => self.create(&stream.to_string(), is_fork),
             Step::Wait(time) => self.world.now += time,
             Step::Check => self.world.check(),
@@ -185,6 +199,8 @@ impl Model {
         }
         self.date(false);
         self.world.tails.settle(&self.world.state);
+        let stored = String::from_utf8_lossy(&encode(&[Event::whole(&self.world.state)])).into_owned();
+        assert!(self.erased.iter().all(|name| !stored.contains(&format!("\"{name}\""))), "{stored}");
     }
 
     fn unprocessed(&self) -> Vec<(String, u64)> {
@@ -197,7 +213,8 @@ proptest! {
     #[test]
     fn exactly_the_unprocessed_messages_are_handed_out_to_one_worker(steps in prop::collection::vec(step(), 1..120)) {
         let config = pull(&format!(r#""pattern":"*","dead_letter":{{"stream":"d","max_attempts":{ATTEMPTS}}}"#));
-        let mut model = Model { world: World::new(config, &[]), streams: BTreeMap::new(), claims: BTreeMap::new(), ids: 0 };
+        let (streams, claims, erased) = Default::default();
+        let mut model = Model { world: World::new(config, &[]), streams, claims, ids: 0, erased };
         for step in steps {
             model.take(step);
             prop_assert_eq!(model.world.pending(), model.unprocessed());

@@ -71,6 +71,7 @@ impl Transition<'_> {
         state.wake = state.wake.take().and_then(|mut wake| {
             if is_gone(&wake.stream) || wake.snapshot.keys().any(is_gone) {
                 Arc::make_mut(&mut wake.snapshot).retain(|name, _| !is_gone(name));
+                wake.has_erased = true;
                 wake.stream = wake.snapshot.keys().next().filter(|_| wake.is_delivered)?.clone();
             }
             Some(wake)
