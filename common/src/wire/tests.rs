@@ -2,6 +2,7 @@
 
 mod buckets;
 mod clusters;
+mod erasures;
 mod kept_snapshots;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -121,6 +122,7 @@ fn ops() -> Vec<Op> {
     .chain(buckets::ops())
     .chain([Op::EnablePackTimes])
     .chain(kept_snapshots::ops())
+    .chain(erasures::ops())
     .collect()
 }
 
@@ -231,6 +233,8 @@ fn replies() -> Vec<Result<Reply, Error>> {
         Ok(Reply::Allotment(buckets::allotment())),
         Ok(Reply::QuotaLeft(300)),
         Ok(Reply::ImportBegun { newest: None, pack_times: true }),
+        Ok(Reply::PurgeRequested(Millis(5))),
+        Ok(Reply::BucketSettings(BucketSettings { keep_deleted: Some(60), ..BucketSettings::default() })),
     ]
 }
 
@@ -288,6 +292,9 @@ fn errors() -> Vec<Error> {
         Error::ByteQuotaExceeded,
         Error::OffsetGone { earliest: tail, snapshot: Some(Offset(300)) },
         Error::WritesStopped,
+        Error::NotKept,
+        Error::NameInUse,
+        Error::HasForks,
     ]
 }
 

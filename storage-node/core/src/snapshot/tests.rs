@@ -1,5 +1,6 @@
 //! The encoding of a snapshot: golden bytes, round trips and damage.
 
+mod kept;
 mod several;
 
 use proptest::prelude::*;

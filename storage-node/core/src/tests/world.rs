@@ -184,7 +184,7 @@ impl World {
 
 /// The group that owns a stream.
 pub(super) fn home(key: &StreamKey) -> GroupId {
-    GroupId(if key.name.as_str().starts_with('b') { 2 } else { 1 })
+    GroupId(if key.name.owner().starts_with('b') { 2 } else { 1 })
 }
 
 /// A stream with three records of four bytes.
@@ -203,6 +203,7 @@ pub(super) fn group_of(op: &Op) -> GroupId {
         Op::Create(create) => home(&create.key),
         Op::Append(append) => home(&append.key),
         Op::Delete(key) | Op::Touch(key) | Op::Trim(Trim { key, .. }) => home(key),
+        Op::Undelete(stream) | Op::Erase(stream) => home(&stream.key),
         Op::PublishSnapshot(publish) => home(&publish.key),
         Op::RemoveSnapshot(remove) => home(&remove.key),
         Op::CreateBucket(..) | Op::ConfigureBucket(_) | Op::DeleteBucket(_) => GroupId::META,
