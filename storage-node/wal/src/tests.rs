@@ -16,6 +16,7 @@ mod faults;
 mod flips;
 mod life;
 mod reads;
+mod redact;
 mod refuse;
 mod scrub;
 mod world;

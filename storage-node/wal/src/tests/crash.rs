@@ -9,7 +9,7 @@ use super::*;
 use crate::io::fault::{Call, Fault, Keep, Part};
 
 /// Which sectors and names survive, by the seed of a crash point. With `None`, only the process dies.
-fn kept(seed: u64) -> Vec<Option<Keep>> {
+pub(super) fn kept(seed: u64) -> Vec<Option<Keep>> {
     let mut rng = Rng(seed);
     let mut random = || Part::Random(rng.next());
     let mut kept = vec![
