@@ -21,8 +21,8 @@ const BUSY: usize = 40;
 const WRITERS: usize = 4;
 /// Streams in a bucket with `ack=offloaded`.
 const SAFE: usize = 8;
-const OLD: &str = "old/cluster";
-const NEW: &str = "new/cluster";
+pub(super) const OLD: &str = "old/cluster";
+pub(super) const NEW: &str = "new/cluster";
 const TEXT: (&str, &str) = ("Content-Type", "text/plain");
 const JSON: (&str, &str) = ("Content-Type", "application/json");
 
@@ -91,6 +91,10 @@ fn start_lazy(s3: &S3, nodes: u32, groups: &str) -> Cluster {
 }
 
 fn start_with_interval(s3: &S3, prefix: &str, nodes: u32, groups: &str, interval_ms: &str) -> Cluster {
+    Cluster::start(options(s3, prefix, nodes, groups, interval_ms))
+}
+
+pub(super) fn options(s3: &S3, prefix: &str, nodes: u32, groups: &str, interval_ms: &str) -> Options {
     let mut node_flags = s3.flags(prefix);
     for (flag, value) in [
         ("--cores", "1"),
@@ -104,10 +108,10 @@ fn start_with_interval(s3: &S3, prefix: &str, nodes: u32, groups: &str, interval
     ] {
         node_flags.extend([flag, value].map(str::to_owned));
     }
-    Cluster::start(Options { nodes, node_flags, node_env: S3::env(), ..Options::default() })
+    Options { nodes, node_flags, node_env: S3::env(), ..Options::default() }
 }
 
-fn connect(cluster: &Cluster, gateway: usize) -> Http {
+pub(super) fn connect(cluster: &Cluster, gateway: usize) -> Http {
     let address = cluster.gateways()[gateway].clone().expect("it runs");
     Http::connect(&format!("http://{address}"))
 }
@@ -142,7 +146,7 @@ fn produce(http: &mut Http, number: usize, seq: usize) -> u16 {
 }
 
 /// The content of a stream.
-fn read(http: &mut Http, path: &str) -> String {
+pub(super) fn read(http: &mut Http, path: &str) -> String {
     let (mut content, mut offset) = (String::new(), "-1".to_owned());
     loop {
         let page = http.request("GET", &format!("{path}?offset={offset}"), &[], "");
@@ -207,7 +211,7 @@ fn load(cluster: &mut Cluster, streams: usize, path: fn(usize) -> String, packs_
 }
 
 /// The sum of a metric over all nodes.
-fn sum(cluster: &Cluster, metric: &str) -> f64 {
+pub(super) fn sum(cluster: &Cluster, metric: &str) -> f64 {
     let nodes = cluster.members().into_iter().filter(|member| matches!(member, Member::Node(_)));
     nodes.map(|node| Metrics::fetch(cluster.metrics_url(node).expect("it runs")).value(metric)).sum()
 }
@@ -224,7 +228,7 @@ fn arguments(s3: &S3, args: &[&str], more: &[String]) -> Vec<String> {
 }
 
 /// Runs a command. Returns whether it succeeded, and the printed object.
-fn command(s3: &S3, args: &[&str], more: &[String]) -> (bool, Value) {
+pub(super) fn command(s3: &S3, args: &[&str], more: &[String]) -> (bool, Value) {
     let all = arguments(s3, args, more);
     let env = S3::env();
     let env: Vec<(&str, &str)> = env.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
@@ -237,7 +241,7 @@ fn command(s3: &S3, args: &[&str], more: &[String]) -> (bool, Value) {
 }
 
 /// Flags of a restore into a cluster.
-fn target(s3: &S3, new: &Cluster, more: &[&str]) -> Vec<String> {
+pub(super) fn target(s3: &S3, new: &Cluster, more: &[&str]) -> Vec<String> {
     let mut flags = vec!["--store".to_owned(), s3.flags(NEW)[1].clone()];
     flags.extend(["--address".to_owned(), new.node_address(2)]);
     flags.extend(more.iter().map(|flag| (*flag).to_owned()));
@@ -305,7 +309,7 @@ fn create_all(cluster: &Cluster, numbers: std::ops::Range<usize>) {
     }
 }
 
-fn wait_for_packs(cluster: &Cluster) {
+pub(super) fn wait_for_packs(cluster: &Cluster) {
     eventually("packs with everything", || (sum(cluster, "ursula_node_unpacked_streams") == 0.0).then_some(()));
 }
 

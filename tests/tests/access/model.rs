@@ -12,8 +12,14 @@ use super::*;
 
 const STEPS: usize = 400;
 /// Members of responses that are random, or depend on when wakes are delivered.
-const VOLATILE: [&str; 10] = [
+const VOLATILE: [&str; 16] = [
     "created_at",
+    "deadline",
+    "deleted_at",
+    "id",
+    "kept_until",
+    "next",
+    "requested_at",
     "failure",
     "generation",
     "keys",
@@ -44,7 +50,8 @@ fn run(seeds: std::ops::Range<u64>) {
             1 => [tenant("aa", "first", ""), tenant("bb", "default", "")],
             _ => [tenant("aa", "default", "aa/"), tenant("bb", "default", "bb/")],
         };
-        let (mut shared, mut alone, mut dice) = (World::new(tenants), World::new(tenants), Dice(seed));
+        let world = || World::new(tenants, if seed % 2 == 0 { "none" } else { "3600" });
+        let (mut shared, mut alone, mut dice) = (world(), world(), Dice(seed));
         for number in 0..STEPS {
             let actor = dice.below(2);
             let mut step = tenants[actor].step(tenants[1 - actor], &format!("text{number}x"), &mut dice);
@@ -61,8 +68,17 @@ fn run(seeds: std::ops::Range<u64>) {
             outcomes.insert((step.method, status));
         }
     }
-    for outcome in [("PUT", 201), ("PUT", 429), ("POST", 200), ("POST", 204), ("GET", 200), ("GET", 403), ("GET", 404)]
-    {
+    for outcome in [
+        ("PUT", 201),
+        ("PUT", 429),
+        ("POST", 200),
+        ("POST", 201),
+        ("POST", 202),
+        ("POST", 204),
+        ("GET", 200),
+        ("GET", 403),
+        ("GET", 404),
+    ] {
         assert!(outcomes.contains(&outcome), "no request ended with {outcome:?}");
     }
 }
@@ -76,10 +92,11 @@ struct World {
 }
 
 impl World {
-    fn new(tenants: [Tenant; 2]) -> World {
+    fn new(tenants: [Tenant; 2], keep_deleted: &str) -> World {
         let server = Guarded::start("webhook_loopback = true");
         for tenant in tenants {
             server.must("PUT", &format!("/{}", tenant.bucket), &[], "");
+            server.must("PATCH", &format!("/{}", tenant.bucket), &[("Bucket-Keep-Deleted", keep_deleted)], "");
             server.must("PUT", &format!("/{}/{}", tenant.bucket, tenant.wake_stream()), &[], "");
             let fold = format!("/{}/__ds/folds/{}?prefix={}p/", tenant.bucket, tenant.tag, tenant.prefix);
             server.must("PUT", &fold, &[], "text /m");
@@ -179,16 +196,19 @@ impl Model {
             }
             _ => {}
         }
-        let may_read = |path: &str| {
+        let may = |permission, path: &str| {
             let (bucket, name) = path[1..].split_once('/').expect("a path");
             is_own(bucket)
-                && permits(&step.grants, &Need(&["read"], step.grants[0].bucket, Scope::Name(name.to_owned())))
+                && permits(&step.grants, &Need(permission, step.grants[0].bucket, Scope::Name(name.to_owned())))
         };
+        let may_read = |path: &str| may(&["read"], path);
         let readable: BTreeSet<&String> =
             self.contents.iter().filter(|(path, _)| may_read(path)).flat_map(|(_, texts)| texts).collect();
         let request = format!("{} {:?} {}", step.path, step.header, step.body);
         for (path, texts) in self.contents.iter().filter(|(path, _)| !may_read(path)) {
             let name = path.rsplit('/').next().filter(|name| !request.contains(name));
+            // A refused erasure names the forks that the token may erase.
+            let name = name.filter(|_| !(matches!(step.effect, Effect::Erases(..)) && may(&["erase"], path)));
             let mut secrets = texts.iter().filter(|text| !readable.contains(text)).map(String::as_str).chain(name);
             if let Some(secret) = secrets.find(|secret| seen.contains(secret)) {
                 return Err(format!("the response reveals {secret} of {path}"));
@@ -221,6 +241,10 @@ impl Model {
             // The status 200 confirms a subscription that exists.
             Effect::Links(path, scopes) if status != 200 => self.links.entry(path).or_default().extend(scopes),
             Effect::Unlinks(path, scope) => self.links.entry(path).or_default().retain(|linked| *linked != scope),
+            Effect::Erases(bucket, name) => {
+                let links = self.links.iter_mut().filter(|(path, _)| path.starts_with(&format!("/{bucket}/")));
+                links.for_each(|(_, scopes)| scopes.retain(|scope| *scope != Scope::Name(name.clone())));
+            }
             Effect::Unsubscribes(path) => drop(self.links.remove(&path)),
             Effect::Links(..) | Effect::None | Effect::Shows(_) | Effect::Claims(_) | Effect::Reports => {}
         }

@@ -2,8 +2,8 @@
 
 use super::*;
 
-pub(super) const PERMISSIONS: [&str; 8] =
-    ["read", "append", "create", "delete", "snapshot", "fold", "subscribe", "manage"];
+pub(super) const PERMISSIONS: [&str; 9] =
+    ["read", "append", "create", "delete", "snapshot", "fold", "subscribe", "manage", "erase"];
 const INTERNAL: [&str; 4] = ["webhook-keys/all", "folds/table", "subscriptions/bbs0", "waker/all"];
 
 pub(super) struct Dice(pub(super) u64);
@@ -60,6 +60,8 @@ pub(super) enum Effect {
     Links(String, Vec<Scope>),
     Unlinks(String, Scope),
     Unsubscribes(String),
+    /// The subscriptions of the bucket lose their links to the stream.
+    Erases(&'static str, String),
     /// The response shows the streams of the subscription.
     Shows(String),
     Claims(String),
@@ -137,7 +139,7 @@ impl Tenant {
         };
         let at = |suffix: &str| format!("{stream}{suffix}");
         let fold = format!("/{bucket}/__ds/folds/f?prefix={}q/", target.prefix);
-        match dice.below(40) {
+        match dice.below(45) {
             0..3 => Step { method: "PUT", body: message, needs: on(&["create"]), effect: writes, ..get },
             3..7 => Step { method: "POST", body: message, needs: on(&["append"]), effect: writes, ..get },
             7 | 8 => {
@@ -166,6 +168,8 @@ impl Tenant {
                     "",
                     "?list",
                     "?list&limit=1",
+                    "/__ds/deleted",
+                    "/__ds/deleted?limit=1",
                     "/__ds/folds",
                     "/__ds/folds/f",
                     "/__ds/subscriptions",
@@ -191,6 +195,23 @@ impl Tenant {
             27 => {
                 let (method, body) = (dice.pick(&["PUT", "DELETE"]), "text /m".to_owned());
                 Step { method, path: fold, body, needs: whole(&["fold", "manage"]), ..get }
+            }
+            28 | 29 => {
+                let path = format!("/{bucket}/__ds/undelete/{name}");
+                Step { method: "POST", path, needs: [on(&["delete"]), on(&["create"])].concat(), ..get }
+            }
+            30 | 31 => {
+                let new = dice.pick(&if source.bucket == bucket { source } else { target }.streams());
+                let path = format!("/{bucket}/__ds/undelete/{name}?as={new}");
+                let effect = Effect::Forks(format!("/{bucket}/{new}"), stream.clone());
+                let reads = if new == name { Vec::new() } else { on(&["read"]) };
+                let needs = [on(&["delete"]), reads, vec![Need(&["create"], bucket, Scope::Name(new))]].concat();
+                Step { method: "POST", path, needs, effect, ..get }
+            }
+            32 => {
+                let (path, effect) =
+                    (format!("/{bucket}/__ds/erasures?stream={name}"), Effect::Erases(bucket, name.clone()));
+                Step { method: "POST", path, needs: on(&["erase"]), effect, ..get }
             }
             _ => self.subscription_step(target, other, get, dice),
         }

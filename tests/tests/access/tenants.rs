@@ -128,3 +128,30 @@ fn the_audit_log_says_what_changed_also_if_the_client_leaves() {
     drop(client);
     assert!(!log.line_with(r#"settings="bucket-public: false""#).contains("unknown"));
 }
+
+#[test]
+fn an_erasure_needs_its_permission_on_every_stream_and_is_audited() {
+    let server = Guarded::start("");
+    server.must("PUT", "/shop", &[("Bucket-Keep-Deleted", "60")], "");
+    server.must("PUT", "/shop/own/chat", &[], "1");
+    server.must("PUT", "/shop/other/copy", &[("Stream-Forked-From", "/shop/own/chat")], "");
+    let eraser = |prefix| bearer(json!({ "sub": "job", "bucket": "shop", "prefix": prefix, "permissions": ["erase"] }));
+    let erase = |token: &str, query| server.ask(token, "POST", &format!("/shop/__ds/erasures?{query}"), &[], "");
+    assert!(erase(&admin(), "all=true").has_code("forbidden"), "`manage` does not include it");
+    for query in ["prefix=o", "all=true", "stream=other/copy", "prefix=own/&forks=true"] {
+        assert!([403, 404].contains(&erase(&eraser("own/"), query).status), "{query}");
+    }
+    let refused = erase(&eraser("own/"), "prefix=own/");
+    assert!(refused.has_code("stream_has_forks") && !refused.text().contains("copy"), "{}", refused.text());
+
+    server.must("DELETE", "/shop/other/copy", &[], "");
+    server.must("POST", "/shop/__ds/undelete/other/copy", &[], "");
+    let accepted: Value = serde_json::from_slice(&erase(&eraser(""), "prefix=own/&forks=true").body).expect("JSON");
+    assert_eq!(accepted["streams"], 2, "the refusals have erased nothing");
+    let log = server.server.gateway();
+    assert!(log.line_with(r#"action="undelete""#).contains(r#"stream="other/copy""#));
+    let line = log.line_with(r#"action="erase""#);
+    for part in [r#"prefix="own/""#, r#"subject="job""#, "forks: true", accepted["id"].as_str().expect("an id")] {
+        assert!(line.contains(part), "{line}");
+    }
+}
