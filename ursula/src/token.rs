@@ -58,7 +58,7 @@ struct CreateFlags {
     /// Confirm that an empty --prefix means all streams of the bucket.
     #[arg(long, conflicts_with = "stream")]
     whole_bucket: bool,
-    /// Permissions: read, append, create, delete, snapshot, fold, subscribe, manage.
+    /// Permissions: read, append, create, delete, erase, snapshot, fold, subscribe, manage.
     #[arg(long, value_name = "PERMISSION", value_delimiter = ',', required = true, value_parser = permission)]
     allow: Vec<String>,
     /// How long the token is valid, such as 90s, 15m, 12h or 30d.

@@ -1,9 +1,10 @@
-//! Tests of times on the command line, and of explanations.
+//! Tests of the command line, and of explanations.
 
+use clap::{Args, Command};
 use serde_json::json;
-use ursula_tokens::{Claims, TokenError};
+use ursula_tokens::{Claims, Permission, TokenError};
 
-use super::{explain, seconds};
+use super::{CreateFlags, explain, seconds};
 
 #[test]
 fn times_have_a_unit() {
@@ -33,4 +34,12 @@ result    refused: the token was signed with a key that the server does not know
 ";
     assert_eq!(text, expected);
     assert_eq!((&value["accepted"], &value["code"]), (&json!(false), &json!("token_key_unknown")));
+}
+
+#[test]
+fn the_help_lists_every_permission() {
+    let command = CreateFlags::augment_args(Command::new("create"));
+    let allow = command.get_arguments().find(|flag| flag.get_id() == "allow").expect("the flag");
+    let help = allow.get_help().expect("its help").to_string();
+    assert!(help.contains(&Permission::ALL.map(Permission::name).join(", ")), "{help}");
 }
