@@ -4,11 +4,13 @@
 """
 
 from .aio import AsyncState, AsyncStream, AsyncSubscription, AsyncUrsula, AsyncWriter
+from .deletion import DeletedStream, Erasure
 from .descriptions import BucketSettings, Folded, SnapshotInfo, StreamInfo
 from .errors import (
     ClosedError,
     ConflictError,
     FencedError,
+    HasForksError,
     NotFoundError,
     TooLargeError,
     TrimmedError,
@@ -33,9 +35,12 @@ __all__ = [
     "Change",
     "ClosedError",
     "ConflictError",
+    "DeletedStream",
+    "Erasure",
     "Event",
     "FencedError",
     "Folded",
+    "HasForksError",
     "NotFoundError",
     "Position",
     "SnapshotInfo",

@@ -11,11 +11,12 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
-from . import descriptions, ending, many
+from . import deletion, descriptions, ending, many
 from .address import OWN_BUCKET, bucket_path
 from .aio_state import AsyncState
 from .aio_stream import AsyncStream, AsyncWriter, Shared, flatten
 from .appends import Appends
+from .deletion import DeletedStream, Erasure
 from .descriptions import BucketSettings, StreamInfo
 from .encoding import JSON, Encoder, JsonDefault
 from .errors import malformed, parsing
@@ -124,6 +125,34 @@ class AsyncUrsula:
     async def delete_bucket(self, name: str | None = None) -> None:
         """Deletes an empty bucket, by default that of the client."""
         await self._session.delete(self._bucket_path(name))
+
+    # Undelete and erase
+
+    def list_deleted(self, prefix: str = "") -> AsyncGenerator[DeletedStream, None]:
+        """The deleted streams that the bucket keeps and whose names begin with `prefix`, in order."""
+        return flatten(deletion.list_deleted(self._session, self._bucket_path(), prefix))
+
+    async def undelete(self, name: str, *, id: str | None = None, as_name: str | None = None) -> str:
+        """Brings a deleted stream back, under its name or `as_name`. Returns its tail.
+
+        `id` is that of a `DeletedStream`. Without it, the one that was deleted last comes back, and a lost response is not retried.
+        """
+        return await deletion.undelete(self._session, self._bucket_path(), name, id, as_name)
+
+    async def erase(self, stream: str | None = None, *, prefix: str | None = None, all: bool = False, forks: bool = False) -> Erasure:
+        """Removes for good the streams that have or had a name, those with a `prefix`, or `all` of the bucket.
+
+        Returns when they are gone for all clients. With `forks` their forks are erased, too; otherwise a fork is a `HasForksError`.
+        """
+        return await deletion.erase(self._session, self._bucket_path(), stream, prefix, all, forks)
+
+    async def erasure(self, id: str) -> Erasure:
+        """The erasure with this id, as it is now."""
+        return await deletion.describe(self._session, self._bucket_path(), id)
+
+    async def wait_for_erasure(self, id: str, *, timeout: float | None = None) -> Erasure:
+        """Waits until an erasure is done, which can take hours. After `timeout` seconds it raises, and the erasure continues."""
+        return await deletion.wait(self._session, self._bucket_path(), id, timeout)
 
     # The end
 

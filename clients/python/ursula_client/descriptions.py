@@ -74,6 +74,8 @@ class BucketSettings:
     max_requests_per_second: int | None
     max_bytes_per_second: int | None
     max_readers: int | None
+    keep_deleted: int | None = None
+    """For how many seconds deleted streams can be undeleted."""
 
 
 def stream_info(answer: Answer) -> StreamInfo:
@@ -129,6 +131,7 @@ def bucket_settings(answer: Answer) -> BucketSettings:
             number(headers, "bucket-max-requests-per-second"),
             number(headers, "bucket-max-bytes-per-second"),
             number(headers, "bucket-max-readers"),
+            number(headers, "bucket-keep-deleted"),
         )
 
 

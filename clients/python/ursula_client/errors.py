@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 
 log = logging.getLogger("ursula_client")
@@ -23,6 +23,7 @@ class UrsulaError(Exception):
         status: int | None = None,
         headers: Mapping[str, str] | None = None,
         may_be_applied: bool = False,
+        forks: Iterable[str] = (),
     ) -> None:
         super().__init__(message)
         self.message = message
@@ -31,6 +32,8 @@ class UrsulaError(Exception):
         self.headers: Mapping[str, str] = headers or {}
         self.may_be_applied = may_be_applied
         """Whether the change may have been applied in spite of the error."""
+        self.forks = list(forks)
+        """Those that have prevented an erasure, as `bucket/stream`."""
 
     def again(self, message: str | None = None) -> UrsulaError:
         """A copy to raise in another call, because a traceback belongs to one."""
@@ -40,6 +43,7 @@ class UrsulaError(Exception):
             status=self.status,
             headers=self.headers,
             may_be_applied=self.may_be_applied,
+            forks=self.forks,
         )
         error.__cause__ = self.__cause__
         return error
@@ -50,7 +54,7 @@ class UnavailableError(UrsulaError):
 
 
 class NotFoundError(UrsulaError):
-    """The stream, bucket or snapshot does not exist."""
+    """The stream, bucket, snapshot or erasure does not exist."""
 
 
 class TrimmedError(UrsulaError):
@@ -81,6 +85,10 @@ class FencedError(UrsulaError):
     """Another writer with the same name has taken over."""
 
 
+class HasForksError(UrsulaError):
+    """Forks inherit the content of the streams to erase. `forks` has up to 100 of those that the token may read or erase."""
+
+
 class TooLargeError(UrsulaError):
     """The message or snapshot is larger than the server accepts."""
 
@@ -92,6 +100,8 @@ class UnsupportedError(UrsulaError):
 KINDS: dict[str, type[UrsulaError]] = {
     "body_too_large": TooLargeError,
     "bucket_not_found": NotFoundError,
+    "deleted_stream_not_found": NotFoundError,
+    "erasure_not_found": NotFoundError,
     "fork_source_not_found": NotFoundError,
     "offset_gone": TrimmedError,
     "offset_mismatch": ConflictError,
@@ -101,6 +111,7 @@ KINDS: dict[str, type[UrsulaError]] = {
     "state_not_found": NotFoundError,
     "stream_closed": ClosedError,
     "stream_gone": NotFoundError,
+    "stream_has_forks": HasForksError,
     "stream_not_found": NotFoundError,
 }
 

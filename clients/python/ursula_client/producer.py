@@ -41,10 +41,15 @@ class Target:
 
     @property
     def path(self) -> str:
-        if OTHER_RESOURCE.search(self.name):
-            rule = "it has no empty, . or .. segment, does not begin with __ds, and does not end in /snapshot, /snapshot/X or /bootstrap"
-            raise UrsulaError(f"{self.name!r} is not the name of a stream: {rule} (invalid_name)", code="invalid_name", status=400)
-        return f"{self.bucket}/{quote(self.name)}"
+        return stream_path(self.bucket, self.name)
+
+
+def stream_path(parent: str, name: str) -> str:
+    """The path of a stream below another path."""
+    if OTHER_RESOURCE.search(name):
+        rule = "it has no empty, . or .. segment, does not begin with __ds, and does not end in /snapshot, /snapshot/X or /bootstrap"
+        raise UrsulaError(f"{name!r} is not the name of a stream: {rule} (invalid_name)", code="invalid_name", status=400)
+    return f"{parent}/{quote(name)}"
 
 
 @dataclass(slots=True)

@@ -25,12 +25,13 @@ class Failure:
     headers: Mapping[str, str] | None = None
     wait_ms: int = 0
     cause: Exception | None = None
+    forks: tuple[str, ...] = ()
 
     def error(self, may_be_applied: bool) -> UrsulaError:
         """The exception for the caller. An earlier attempt may have been applied, too."""
         kind = UnavailableError if self.retry != "no" else KINDS.get(self.code or "", UrsulaError)
         message = self.message + ("; it may have been applied, so check before you repeat it" if may_be_applied else "")
-        error = kind(message, code=self.code, status=self.status, headers=self.headers, may_be_applied=may_be_applied)
+        error = kind(message, code=self.code, status=self.status, headers=self.headers, may_be_applied=may_be_applied, forks=self.forks)
         error.__cause__ = self.cause
         return error
 
@@ -58,6 +59,7 @@ def refused(status: int, headers: Mapping[str, str], body: bytes) -> Failure:
     try:
         error = json.loads(body)["error"]
         code, message, advice = str(error["code"]), str(error["message"]), error["retry"]
+        forks = tuple(map(str, error.get("forks", ())))
     except (ValueError, LookupError, TypeError):
         message = f"the response {status} does not come from an Ursula server: check the URL"
         retry: Literal["no", "later", "if_idempotent"]
@@ -66,7 +68,7 @@ def refused(status: int, headers: Mapping[str, str], body: bytes) -> Failure:
         return Failure(message, retry, retry == "if_idempotent", None, status, headers, wait_ms)
     message = f"{message} ({code})"
     if advice in ("no", "later", "if_idempotent"):
-        return Failure(message, advice, advice == "if_idempotent", code, status, headers, wait_ms)
+        return Failure(message, advice, advice == "if_idempotent", code, status, headers, wait_ms, forks=forks)
     # Advice of a later version.
     return Failure(message, "no", True, code, status, headers)
 

@@ -37,6 +37,8 @@ class BucketOptions(TypedDict, total=False):
     """The settings of a bucket that can be changed. None removes a quota."""
 
     public: bool
+    keep_deleted: int | None
+    """For how many seconds deleted streams can be undeleted. None keeps none, and ends those that are kept."""
     max_streams: int | None
     max_bytes: int | None
     max_requests_per_second: int | None

@@ -11,6 +11,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
 from .aio import AsyncSubscription, AsyncUrsula
+from .deletion import DeletedStream, Erasure, list_deleted
 from .descriptions import BucketSettings
 from .encoding import JSON, JsonDefault
 from .events import Event, Position, T
@@ -119,6 +120,34 @@ class Ursula:
     def delete_bucket(self, name: str | None = None) -> None:
         """Deletes an empty bucket, by default that of the client."""
         portal.call(self._client.delete_bucket(name))
+
+    # Undelete and erase
+
+    def list_deleted(self, prefix: str = "") -> Generator[DeletedStream, None, None]:
+        """The deleted streams that the bucket keeps and whose names begin with `prefix`, in order."""
+        return portal.iterate(list_deleted(self._client._session, self._client._bucket_path(), prefix))
+
+    def undelete(self, name: str, *, id: str | None = None, as_name: str | None = None) -> str:
+        """Brings a deleted stream back, under its name or `as_name`. Returns its tail.
+
+        `id` is that of a `DeletedStream`. Without it, the one that was deleted last comes back, and a lost response is not retried.
+        """
+        return portal.call(self._client.undelete(name, id=id, as_name=as_name))
+
+    def erase(self, stream: str | None = None, *, prefix: str | None = None, all: bool = False, forks: bool = False) -> Erasure:
+        """Removes for good the streams that have or had a name, those with a `prefix`, or `all` of the bucket.
+
+        Returns when they are gone for all clients. With `forks` their forks are erased, too; otherwise a fork is a `HasForksError`.
+        """
+        return portal.call(self._client.erase(stream, prefix=prefix, all=all, forks=forks))
+
+    def erasure(self, id: str) -> Erasure:
+        """The erasure with this id, as it is now."""
+        return portal.call(self._client.erasure(id))
+
+    def wait_for_erasure(self, id: str, *, timeout: float | None = None) -> Erasure:
+        """Waits until an erasure is done, which can take hours. After `timeout` seconds it raises, and the erasure continues."""
+        return portal.call(self._client.wait_for_erasure(id, timeout=timeout))
 
     # The end
 
