@@ -1,6 +1,8 @@
 // The client for one bucket of a server.
 
 import { Address } from "./address.js"
+import { erase, erasure, listDeleted, undelete, waitForErasure } from "./deletion.js"
+import type { DeletedStream, EraseOptions, Erasure, UndeleteOptions } from "./deletion.js"
 import { isOneOf, malformed } from "./errors.js"
 import { Http } from "./http.js"
 import type { ClientOptions, Request } from "./http.js"
@@ -11,6 +13,7 @@ import type { FollowManyOptions, StreamEvent, StreamMessage } from "./many.js"
 import { bucketHeaders, bucketSettings } from "./settings.js"
 import type { BucketOptions, BucketSettings, StreamOptions } from "./settings.js"
 import { Stream } from "./stream.js"
+import type { RequestOptions } from "./stream.js"
 import { Subscription } from "./subscription.js"
 
 /**
@@ -73,6 +76,31 @@ export class Ursula {
       // An earlier attempt may have deleted it.
       if (!isOneOf(error, ["bucket_not_found"])) throw error
     }
+  }
+
+  /** The deleted streams that the bucket keeps and whose names begin with `prefix`: an array if you await it, or one after the other. */
+  listDeleted(prefix = ""): Content<DeletedStream> {
+    return new Content(undefined, (signal) => listDeleted(this.#http, prefix, signal))
+  }
+
+  /** Brings a deleted stream back. Resolves with its tail. */
+  undelete(name: string, options: UndeleteOptions = {}): Promise<string> {
+    return undelete(this.#http, name, options)
+  }
+
+  /** Removes streams for good. Resolves when they are gone for all clients. */
+  erase(options: EraseOptions): Promise<Erasure> {
+    return erase(this.#http, options)
+  }
+
+  /** The erasure with this id, as it is now. */
+  erasure(id: string, { signal }: RequestOptions = {}): Promise<Erasure> {
+    return erasure(this.#http, id, signal)
+  }
+
+  /** Waits until an erasure is done, which can take hours. A signal ends the wait, but not the erasure. */
+  waitForErasure(id: string, { signal }: RequestOptions = {}): Promise<Erasure> {
+    return waitForErasure(this.#http, id, signal)
   }
 
   async #settings(request: Request): Promise<BucketSettings> {

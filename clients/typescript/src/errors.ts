@@ -11,6 +11,7 @@ interface Details {
   retry?: Retry
   mayBeApplied?: boolean
   headers?: Headers
+  forks?: string[]
   cause?: unknown
 }
 
@@ -26,6 +27,8 @@ export class UrsulaError extends Error {
   readonly mayBeApplied: boolean
   /** The headers of the response, such as `stream-earliest-offset`. */
   readonly headers: Headers
+  /** With `stream_has_forks`: up to 100 of the forks that the token may read or erase, as `bucket/stream`. */
+  readonly forks: string[]
 
   constructor(code: string, message: string, details: Details = {}) {
     super(message, details.cause === undefined ? undefined : { cause: details.cause })
@@ -34,6 +37,7 @@ export class UrsulaError extends Error {
     this.retry = details.retry ?? "no"
     this.mayBeApplied = details.mayBeApplied ?? this.retry === "if_idempotent"
     this.headers = details.headers ?? new Headers()
+    this.forks = details.forks ?? []
   }
 }
 
@@ -55,8 +59,8 @@ function errorOf(code: string, message: string, details: Details): UrsulaError {
 
 /** The same error with another message, or with other details. */
 export function amended(error: UrsulaError, changes: Details & { message?: string }): UrsulaError {
-  const { code, message, status, retry, mayBeApplied, headers, cause } = error
-  return errorOf(code, changes.message ?? message, { status, retry, mayBeApplied, headers, cause, ...changes })
+  const { code, message, status, retry, mayBeApplied, headers, forks, cause } = error
+  return errorOf(code, changes.message ?? message, { status, retry, mayBeApplied, headers, forks, cause, ...changes })
 }
 
 export function isOneOf(error: unknown, codes: string[]): error is UrsulaError {
@@ -78,14 +82,14 @@ export function malformed(what: string, cause?: unknown): UrsulaError {
 
 /** The error of a response that is not a success. */
 export function refusal(status: number, headers: Headers, body: string): UrsulaError {
-  const { code, message, retry } = details(body)
+  const { code, message, retry, forks } = details(body)
   if (code === undefined) return foreign(status, headers)
   const isKnown = retry === "no" || retry === "later" || retry === "if_idempotent"
   const advice = isKnown ? { retry } : { mayBeApplied: true }
-  return errorOf(code, message ?? code, { status, headers, ...advice })
+  return errorOf(code, message ?? code, { status, headers, forks, ...advice })
 }
 
-function details(body: string): { code?: string; message?: string; retry?: string } {
+function details(body: string): { code?: string; message?: string; retry?: string; forks?: string[] } {
   try {
     return JSON.parse(body).error ?? {}
   } catch {

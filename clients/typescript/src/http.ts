@@ -1,6 +1,6 @@
 // Requests to one server: tokens, time limits and retries. Knows nothing about streams.
 //
-// Every request of this library can be repeated: reads, creates, deletes, snapshots, and appends with producer headers.
+// Nearly every request of this library can be repeated: reads, creates, deletes, snapshots, and appends with producer headers.
 
 import type { Address, Paths } from "./address.js"
 import { Connection } from "./connection.js"
@@ -43,6 +43,8 @@ export interface Request {
   token?: string
   /** The request concerns the bucket itself, which `/v1/stream` does not stand for. */
   isForBucket?: boolean
+  /** Whether a second copy of the request has no effect, which is the default. */
+  isRepeatable?: boolean
 }
 
 /** A complete response. */
@@ -85,7 +87,7 @@ export class Http {
         const response = await this.open(path, request, connection)
         return { status: response.status, headers: response.headers, body: await connection.bytes(response) }
       } catch (error) {
-        await retries.after(error)
+        await retries.after(error, request.isRepeatable)
       } finally {
         connection.end()
       }
@@ -220,7 +222,7 @@ export class Retries {
   }
 
   /** Waits until the next attempt. Throws if there is none. */
-  async after(thrown: unknown): Promise<void> {
+  async after(thrown: unknown, isRepeatable = true): Promise<void> {
     this.signal?.throwIfAborted()
     if (thrown === PREEMPTED) return pause(PREEMPTED_MS, this.signal)
     // A position is invalid, or this library has a fault.
@@ -229,7 +231,7 @@ export class Retries {
     const error = thrown instanceof UrsulaError ? thrown : lost(address.origin, thrown)
     this.#isUncertain ||= this.isChange && error.mayBeApplied
     const isRenewable = typeof options.token === "function" && !this.hasOwnToken && !this.#isRenewed
-    const decision = decide(error, true, isRenewable)
+    const decision = decide(error, isRepeatable, isRenewable)
     if (decision === "fail") throw this.#final(error)
     if (decision === "renew") {
       this.#isRenewed = true

@@ -9,6 +9,7 @@ import type { Http } from "./http.js"
 import { parseObject } from "./json.js"
 import { EventParser } from "./lines.js"
 import { sourceOf } from "./names.js"
+import { pages } from "./pages.js"
 import { place } from "./position.js"
 import { isEventStream, read, reconnectMs, reported } from "./reader.js"
 
@@ -233,16 +234,7 @@ function isChange(event: string): event is StreamChange["kind"] {
 
 /** The names of streams, in order. */
 export async function* list(http: Http, prefix: string, signal?: AbortSignal): AsyncGenerator<string, void> {
-  let after: string | undefined
-  do {
-    const more = after === undefined ? "" : `&after=${encodeURIComponent(after)}`
-    const { body } = await http.send(`?list&prefix=${encodeURIComponent(prefix)}${more}`, { signal })
-    const page: { streams: { name: string }[]; next?: string } = parseObject(body)
-    if (!Array.isArray(page.streams)) throw malformed("no list of streams")
-    if (page.next !== undefined && page.next === after) throw malformed("a list that does not advance")
-    for (const { name } of page.streams) yield name
-    after = page.next
-  } while (after !== undefined)
+  for await (const { name } of pages(http, "?list&", prefix, signal)) yield name
 }
 
 /** Whether this is the `resume` of `poll`: a list of streams with their positions. */

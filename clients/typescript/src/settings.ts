@@ -38,6 +38,8 @@ export interface BucketOptions {
   ack?: "quorum" | "offloaded"
   /** Whether everyone can read the streams without a token. */
   public?: boolean
+  /** For how long deleted streams can be undeleted. `null` keeps none, and ends those that are kept. */
+  keepDeletedSeconds?: number | null
   maxStreams?: number | null
   maxBytes?: number | null
   maxRequestsPerSecond?: number | null
@@ -46,8 +48,8 @@ export interface BucketOptions {
   maxReaders?: number | null
 }
 
-/** What the server says about a bucket. Quotas that are not set are absent. */
-export interface BucketSettings extends Partial<Record<keyof typeof QUOTAS, number>> {
+/** What the server says about a bucket. Numbers that are not set are absent. */
+export interface BucketSettings extends Partial<Record<keyof typeof BUCKET_NUMBERS, number>> {
   name: string
   ack: "quorum" | "offloaded"
   public: boolean
@@ -60,8 +62,9 @@ const NUMBERS = {
   maxSnapshots: "stream-retention-max-snapshots",
 } as const
 
-/** The names in JSON. Those of the headers follow from them. */
-const QUOTAS = {
+/** The settings of a bucket that are numbers, with their names in JSON. Those of the headers follow from them. */
+const BUCKET_NUMBERS = {
+  keepDeletedSeconds: "keep_deleted",
   maxStreams: "max_streams",
   maxBytes: "max_bytes",
   maxRequestsPerSecond: "max_requests_per_second",
@@ -100,17 +103,17 @@ export function streamInfo(headers: Headers, next: string): StreamInfo {
 }
 
 export function bucketHeaders(options: BucketOptions): Record<string, string> {
-  const quotas = entries(QUOTAS).map(([name, field]) => [
+  const numbers = entries(BUCKET_NUMBERS).map(([name, field]) => [
     `bucket-${field.replaceAll("_", "-")}`,
     options[name] === null ? "none" : options[name],
   ])
-  return defined({ "bucket-ack": options.ack, "bucket-public": options.public, ...Object.fromEntries(quotas) })
+  return defined({ "bucket-ack": options.ack, "bucket-public": options.public, ...Object.fromEntries(numbers) })
 }
 
 /** From the body, because browsers show a page only some of the headers. */
 export function bucketSettings(json: Record<string, any>): BucketSettings {
   const settings: BucketSettings = { name: json["bucket"], ack: json["ack"], public: json["public"] === true }
-  for (const [name, field] of entries(QUOTAS)) if (field in json) settings[name] = json[field]
+  for (const [name, field] of entries(BUCKET_NUMBERS)) if (field in json) settings[name] = json[field]
   return settings
 }
 
