@@ -1,6 +1,7 @@
 //! The client library for Rust against real servers, whose responses are lost, doubled and late, and which are restarted.
 
 mod command_line;
+mod deletion;
 mod documents;
 mod losses;
 mod model;

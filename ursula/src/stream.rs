@@ -2,6 +2,8 @@
 //! error.
 
 mod append;
+mod deleted;
+mod erase;
 mod http;
 mod input;
 mod lines;
@@ -45,6 +47,9 @@ enum StreamCommand {
         /// Only names with this prefix.
         #[arg(long, default_value = "")]
         prefix: String,
+        /// List the deleted streams that the bucket keeps: id, when deleted, until when kept, bytes and name.
+        #[arg(long)]
+        deleted: bool,
         #[command(flatten)]
         report: Report,
     },
@@ -141,6 +146,29 @@ enum StreamCommand {
         #[command(flatten)]
         report: Report,
     },
+    /// Bring back a deleted stream that its bucket keeps.
+    Undelete {
+        #[command(flatten)]
+        flags: deleted::UndeleteFlags,
+        #[command(flatten)]
+        report: Report,
+    },
+    /// Remove streams for good, also from disks and from the object store. This cannot be undone.
+    Erase {
+        #[command(flatten)]
+        flags: erase::EraseFlags,
+        #[command(flatten)]
+        report: Report,
+    },
+    /// Show whether an erasure is done, or wait for that.
+    Erasure {
+        /// The id that `erase` printed.
+        id: String,
+        #[command(flatten)]
+        wait: erase::WaitFlags,
+        #[command(flatten)]
+        report: Report,
+    },
     /// Delete the beginning of a stream.
     Trim {
         /// The name of the stream.
@@ -219,7 +247,11 @@ pub(crate) fn run(arguments: &StreamArguments) -> ExitCode {
 async fn dispatch(arguments: &StreamArguments, output: &Output) -> Result<(), Failure> {
     let client = &arguments.server.client()?;
     let (text, value) = match &arguments.command {
-        StreamCommand::Ls { prefix, report } => {
+        StreamCommand::Ls { prefix, deleted: true, report } => {
+            let listing = deleted::list(client, prefix, report.output);
+            return until_stopped(listing, async || "interrupted".to_owned()).await;
+        }
+        StreamCommand::Ls { prefix, deleted: false, report } => {
             return until_stopped(list(client, prefix, report.output), async || "interrupted".to_owned()).await;
         }
         StreamCommand::Read { name, offset, at: time, flags } => {
@@ -287,6 +319,9 @@ async fn dispatch(arguments: &StreamArguments, output: &Output) -> Result<(), Fa
             delete(client, client.stream(name).path(), Repeat::Never).await?;
             ("deleted".to_owned(), json!({ "deleted": true }))
         }
+        StreamCommand::Undelete { flags, .. } => deleted::undelete(client, flags).await?,
+        StreamCommand::Erase { flags, .. } => erase::erase(client, flags, output).await?,
+        StreamCommand::Erasure { id, wait, .. } => erase::show(client, id, wait, output).await?,
         StreamCommand::Trim { name, before, .. } => {
             let earliest = client.stream(name).trim(&Offset::from(&**before)).await?;
             (format!("the stream now begins at {earliest}"), json!({ "earliest_offset": earliest }))
@@ -419,6 +454,9 @@ impl StreamCommand {
             | StreamCommand::Head { report, .. }
             | StreamCommand::Close { report, .. }
             | StreamCommand::Delete { report, .. }
+            | StreamCommand::Undelete { report, .. }
+            | StreamCommand::Erase { report, .. }
+            | StreamCommand::Erasure { report, .. }
             | StreamCommand::Restore { report, .. }
             | StreamCommand::Trim { report, .. } => Some(report),
         }

@@ -1,9 +1,10 @@
 //! The bucket of a client: its creation, its settings and its deletion.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use http::Method;
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 
 use crate::request::{Repeat, Request};
 use crate::{Client, Error};
@@ -28,6 +29,9 @@ pub struct BucketSettings {
     /// Whether its streams can be read without a token.
     #[serde(default)]
     pub public: bool,
+    /// For how long deleted streams can be undeleted.
+    #[serde(default, deserialize_with = "seconds")]
+    pub keep_deleted: Option<Duration>,
     /// How many streams it can have.
     pub max_streams: Option<u64>,
     /// How many stored bytes it can have.
@@ -38,6 +42,10 @@ pub struct BucketSettings {
     pub max_bytes_per_second: Option<u64>,
     /// How many live reads each gateway serves at the same time.
     pub max_readers: Option<u64>,
+}
+
+fn seconds<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Duration>, D::Error> {
+    Ok(Option::deserialize(field)?.map(Duration::from_secs))
 }
 
 /// The settings to give a bucket. Those that are not named stay as they are. A quota of `None` removes the limit.
@@ -58,6 +66,11 @@ impl BucketOptions {
     /// Whether its streams can be read without a token.
     pub fn public(self, public: bool) -> BucketOptions {
         self.with("bucket-public", public.to_string())
+    }
+
+    /// For how long deleted streams can be undeleted, in whole seconds. `None` keeps none, and ends those that are kept.
+    pub fn keep_deleted(self, time: impl Into<Option<Duration>>) -> BucketOptions {
+        self.quota("bucket-keep-deleted", time.into().map(|time| time.as_secs()))
     }
 
     /// How many streams it can have.

@@ -26,6 +26,8 @@ pub(crate) mod code {
     pub(crate) const OFFSET_MISMATCH: &str = "offset_mismatch";
     pub(crate) const INVALID_NAME: &str = "invalid_name";
     pub(crate) const FOLD_FAILED: &str = "fold_failed";
+    pub(crate) const DELETED_STREAM_NOT_FOUND: &str = "deleted_stream_not_found";
+    pub(crate) const STREAM_HAS_FORKS: &str = "stream_has_forks";
 
     // The library itself reports these.
     pub(crate) const FOREIGN_RESPONSE: &str = "foreign_response";
@@ -47,6 +49,7 @@ struct Details {
     code: Option<String>,
     status: Option<StatusCode>,
     headers: HeaderMap,
+    forks: Vec<String>,
     is_temporary: bool,
     may_be_applied: bool,
 }
@@ -82,6 +85,7 @@ impl Error {
             code: None,
             status: None,
             headers: HeaderMap::new(),
+            forks: Vec::new(),
             is_temporary,
             may_be_applied: false,
         }))
@@ -121,12 +125,23 @@ impl Error {
     }
 
     pub(crate) fn refused(refusal: Refusal) -> Error {
-        let Refusal { code, message, retry, status, headers, .. } = refusal;
+        let Refusal { code, message, retry, status, headers, forks, .. } = refusal;
         let kind = if code.is_some() { ErrorKind::Refused } else { ErrorKind::Foreign };
         let code = code.or_else(|| Some(code::FOREIGN_RESPONSE.to_owned()));
         let is_temporary = matches!(retry, Retry::Later | Retry::IfIdempotent);
         let (status, cause, hint, may_be_applied) = (Some(status), String::new(), "", false);
-        Error(Arc::new(Details { kind, message, cause, hint, code, status, headers, is_temporary, may_be_applied }))
+        Error(Arc::new(Details {
+            kind,
+            message,
+            cause,
+            hint,
+            code,
+            status,
+            headers,
+            forks,
+            is_temporary,
+            may_be_applied,
+        }))
     }
 
     /// The same error with what the system reported.
@@ -192,6 +207,11 @@ impl Error {
     /// The conflict, if a conditional append was refused because the stream ends at another offset.
     pub fn conflict(&self) -> Option<ConflictError> {
         self.next_offset().filter(|_| self.has_code(code::OFFSET_MISMATCH)).map(|tail| ConflictError { tail })
+    }
+
+    /// The forks that have prevented an erasure, as `bucket/stream`: up to 100 of those that the token may read or erase.
+    pub fn forks(&self) -> &[String] {
+        &self.0.forks
     }
 
     pub(crate) fn has_code(&self, code: &str) -> bool {
@@ -262,6 +282,7 @@ pub(crate) struct Refusal {
     pub(crate) retry_after: Duration,
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
+    pub(crate) forks: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -274,13 +295,15 @@ struct ErrorDetails {
     code: String,
     message: String,
     retry: Retry,
+    #[serde(default)]
+    forks: Vec<String>,
 }
 
 impl Refusal {
     /// Whether the same request could get this response after an earlier attempt was applied.
     pub(crate) fn hides_earlier_attempt(&self) -> bool {
         // The server checks access and quotas before it recognises a repeated request. A later instance may have fenced the
-        // producer, and another client may have closed, deleted or replaced the stream, or published a snapshot.
+        // producer, and another client may have closed, deleted, erased, forked or replaced the stream, or published a snapshot.
         let access = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN, StatusCode::TOO_MANY_REQUESTS];
         let overtaken = [
             code::STALE_EPOCH,
@@ -288,6 +311,8 @@ impl Refusal {
             code::STREAM_CLOSED,
             code::STREAM_NOT_FOUND,
             code::STREAM_GONE,
+            code::DELETED_STREAM_NOT_FOUND,
+            code::STREAM_HAS_FORKS,
             "snapshot_mismatch",
             "snapshot_stale",
         ];
@@ -300,9 +325,9 @@ impl Refusal {
     pub(crate) fn parse(status: StatusCode, headers: HeaderMap, body: &[u8]) -> Refusal {
         let seconds = headers.get("retry-after").and_then(|value| value.to_str().ok()?.trim().parse().ok());
         let retry_after = Duration::from_secs(seconds.unwrap_or(0));
-        let (code, message, retry) = match serde_json::from_slice(body) {
-            Ok(ErrorBody { error: ErrorDetails { code, message, retry } }) => {
-                (Some(code.clone()), format!("{message} ({code})"), retry)
+        let (code, message, retry, forks) = match serde_json::from_slice(body) {
+            Ok(ErrorBody { error: ErrorDetails { code, message, retry, forks } }) => {
+                (Some(code.clone()), format!("{message} ({code})"), retry, forks)
             }
             Err(_) => {
                 let retry = match status {
@@ -311,9 +336,9 @@ impl Refusal {
                     status if status.is_server_error() => Retry::IfIdempotent,
                     _ => Retry::No,
                 };
-                (None, format!("the response {status} does not come from a gateway: check the URL"), retry)
+                (None, format!("the response {status} does not come from a gateway: check the URL"), retry, Vec::new())
             }
         };
-        Refusal { code, message, retry, retry_after, status, headers }
+        Refusal { code, message, retry, retry_after, status, headers, forks }
     }
 }

@@ -13,6 +13,8 @@
 mod address;
 mod bucket;
 mod client;
+mod deleted;
+mod erasure;
 mod error;
 mod event;
 mod many;
@@ -34,6 +36,8 @@ mod writer;
 
 pub use bucket::{Ack, BucketOptions, BucketSettings};
 pub use client::{Client, ClientBuilder, Names, base_url};
+pub use deleted::{DeletedPage, DeletedStream, UndeleteOptions};
+pub use erasure::{Erase, Erasure};
 pub use error::{ConflictError, Error, ErrorKind};
 pub use event::{Event, EventData};
 pub use many::{Follow, ManyEvents};

@@ -2,6 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
+use serde::de::{Deserialize, Deserializer, Error};
+
 const DAY: i64 = 24 * 3600;
 
 /// Parses a date and time with a zone, such as `2026-12-22T08:19:28.123Z`.
@@ -24,6 +26,11 @@ pub(crate) fn parse(text: &str) -> Option<SystemTime> {
     };
     let seconds = days(year, month, day)? * DAY + seconds_of(clock)? - offset;
     at(seconds)?.checked_add(Duration::from_nanos(nanoseconds))
+}
+
+/// Parses a field of a response.
+pub(crate) fn deserialize<'de, D: Deserializer<'de>>(field: D) -> Result<SystemTime, D::Error> {
+    parse(&String::deserialize(field)?).ok_or_else(|| D::Error::custom("invalid time"))
 }
 
 /// The last time before `now` at which it was this time of the day (UTC), such as `14:32` or `14:32:05`.

@@ -84,7 +84,7 @@ fn bucket_of(text: &str) -> Result<String, String> {
 impl From<Error> for Failure {
     fn from(error: Error) -> Failure {
         let message = error.message();
-        let mut text = match error.kind() {
+        let text = match error.kind() {
             ErrorKind::Unreachable => {
                 let hint = "start a gateway, such as `ursula dev`, or give another URL with --url or URSULA_URL";
                 format!("{message}: {hint}")
@@ -93,15 +93,20 @@ impl From<Error> for Failure {
             ErrorKind::Malformed => message.replace("check the URL", "check --url"),
             _ => format!("{message}{}", hint(&error)),
         };
-        let mut end = if error.is_temporary() { End::Late } else { End::Refused };
-        if error.may_be_applied() {
-            text += "; it may have been applied: check before you repeat it";
-            end = End::Unknown;
-        }
-        // The output has only codes of the server.
-        let code = error.code().filter(|code| error.kind() == ErrorKind::Refused || *code == "invalid_json");
-        Failure { text, end, code: code.map(str::to_owned) }
+        reworded(&error, text)
     }
+}
+
+/// The failure for an error, with a text for users of the command line.
+pub(super) fn reworded(error: &Error, mut text: String) -> Failure {
+    let mut end = if error.is_temporary() { End::Late } else { End::Refused };
+    if error.may_be_applied() {
+        text += "; it may have been applied: check before you repeat it";
+        end = End::Unknown;
+    }
+    // The output has only codes of the server.
+    let code = error.code().filter(|code| error.kind() == ErrorKind::Refused || *code == "invalid_json");
+    Failure { text, end, code: code.map(str::to_owned) }
 }
 
 /// What to do about an error response.

@@ -71,11 +71,11 @@ impl CreateOptions {
     }
 }
 
-/// The result of [`Stream::create`].
+/// The result of [`Stream::create`] and of [`Client::undelete`](crate::Client::undelete).
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Created {
-    /// False if the stream existed with the same settings.
+    /// False if the stream existed with the same settings, or was undeleted before.
     pub is_new: bool,
     /// The end of the stream.
     pub next: Offset,

@@ -36,7 +36,15 @@ struct Shared(Arc<Mutex<Server>>);
 fn refusal(code: &str) -> Error {
     let (message, retry, status) = (code.to_owned(), Retry::No, StatusCode::CONFLICT);
     let (retry_after, headers) = (std::time::Duration::ZERO, HeaderMap::new());
-    Error::refused(Refusal { code: Some(code.to_owned()), message, retry, retry_after, status, headers })
+    Error::refused(Refusal {
+        code: Some(code.to_owned()),
+        message,
+        retry,
+        retry_after,
+        status,
+        headers,
+        forks: Vec::new(),
+    })
 }
 
 /// Continues after all requests that are ready now, in their order. `yield_now` reverses it.
