@@ -88,7 +88,7 @@ pub(crate) fn undelete(bucket: &BucketName, name: &str, text: Option<&str>) -> R
     let key = path::stream_key(bucket, name)?;
     let wrong = ProtocolError::InvalidQuery { name: "id", problem: "must be the id in the list of deleted streams" };
     let id = query::single(text, "id")?.map(|id| stream_id(&id).ok_or(wrong)).transpose()?;
-    let target = query::single(text, "as")?.map_or_else(|| Ok(key.clone()), |name| path::stream_key(bucket, &name))?;
+    let target = stream_in(bucket, text, "as")?.unwrap_or_else(|| key.clone());
     Ok(UndeleteParts { key, id, target })
 }
 
@@ -106,8 +106,8 @@ pub struct EraseParts {
 impl EraseParts {
     pub(crate) fn parse(bucket: BucketName, text: Option<&str>) -> Result<EraseParts, ProtocolError> {
         let wrong = |name, problem| Err(ProtocolError::InvalidQuery { name, problem });
-        let part = match (query::single(text, "stream")?, prefix(text)?, flag(text, "all")?) {
-            (Some(name), None, false) => Part::name(path::stream_key(&bucket, &name)?.name.as_str()),
+        let part = match (stream_in(&bucket, text, "stream")?, prefix(text)?, flag(text, "all")?) {
+            (Some(key), None, false) => Part::name(key.name.as_str()),
             // A variable that is not set must not erase a bucket.
             (None, Some(prefix), false) if prefix.is_empty() => {
                 return wrong("prefix", "must not be empty: all=true erases all streams of the bucket");
@@ -117,6 +117,14 @@ impl EraseParts {
             _ => return wrong("stream", "or prefix or all=true must say what to erase, and only one of them"),
         };
         Ok(EraseParts { bucket, part, with_forks: flag(text, "forks")? })
+    }
+}
+
+/// The stream that a parameter names.
+fn stream_in(bucket: &BucketName, text: Option<&str>, name: &'static str) -> Result<Option<StreamKey>, ProtocolError> {
+    match query::single(text, name)? {
+        Some(value) if value.is_empty() => Err(ProtocolError::InvalidQuery { name, problem: "must not be empty" }),
+        value => value.map(|value| path::stream_key(bucket, &value)).transpose(),
     }
 }
 

@@ -20,10 +20,10 @@ fn an_erasure_names_exactly_one_stream_or_prefix_or_says_all() {
     assert_eq!(part("?all=true&forks=false"), Ok((Part::prefix(""), false)));
     let wrong =
         ["", "?prefix=", "?prefix", "?all=false", "?all", "?stream=a&stream=b", "?stream=a&prefix=b", "?prefix=%01"];
-    for query in wrong.into_iter().chain(["?stream=a&forks=yes", "?prefix=a&all=true"]) {
+    for query in wrong.into_iter().chain(["?stream=", "?stream=a&forks=yes", "?prefix=a&all=true"]) {
         assert_eq!(part(query), Err("invalid_query"), "{query}");
     }
-    for query in ["?stream=", "?stream=a//b", "?stream=a/snapshot", "?stream=~ds/waker/all/bootstrap"] {
+    for query in ["?stream=a//b", "?stream=a/snapshot", "?stream=~ds/waker/all/bootstrap"] {
         assert_eq!(part(query), Err("invalid_name"), "{query}");
     }
     assert_eq!(parse(Method::GET, "/shop/__ds/erasures?all=true"), Err("method_not_allowed"));
@@ -39,8 +39,8 @@ fn an_undeleted_stream_keeps_its_name_unless_the_request_gives_another_one() {
     );
     let parts = UndeleteParts { key: key("a"), id: Some(StreamId(7)), target: key("b c") };
     assert_eq!(undelete("/a?id=7&as=b+c"), Ok(Request::Undelete(parts)));
-    assert_eq!(["", "/", "/a?as=", "/a?as=b/bootstrap"].map(undelete), [const { Err("invalid_name") }; 4]);
-    assert_eq!(["/a?id=x", "/a?id=-1", "/a?id=1&id=2"].map(undelete), [const { Err("invalid_query") }; 3]);
+    assert_eq!(["", "/", "/a?as=b/bootstrap"].map(undelete), [const { Err("invalid_name") }; 3]);
+    assert_eq!(["/a?id=x", "/a?id=-1", "/a?id=1&id=2", "/a?as="].map(undelete), [const { Err("invalid_query") }; 4]);
 }
 
 #[test]
