@@ -20,7 +20,8 @@ use crate::http::handlers;
 use crate::tests::{FakeNode, within};
 use crate::{Gateway, GatewayConfig};
 
-/// The permission that each request needs. `any` is any permission in the bucket, `none` also works without a token.
+/// The permission that each request needs. `any` is any permission in the bucket, `none` also works without a token, and
+/// `+` joins permissions that are all needed.
 const RULES: &[(&str, &str, &str)] = &[
     ("GET", "/health", "none"),
     ("HEAD", "/health", "none"),
@@ -57,8 +58,15 @@ const RULES: &[(&str, &str, &str)] = &[
     ("DELETE", "/{bucket}/__ds/folds/{fold}", "fold manage"),
     ("GET", "/{bucket}/__ds/state/{stream}", "read"),
     ("HEAD", "/{bucket}/__ds/state/{stream}", "read"),
+    ("GET", "/{bucket}/__ds/deleted", "any"),
+    ("HEAD", "/{bucket}/__ds/deleted", "any"),
+    ("POST", "/{bucket}/__ds/undelete/{stream}", "delete+create"),
+    ("POST", "/{bucket}/__ds/erasures", "erase"),
+    ("GET", "/{bucket}/__ds/erasures/{erasure}", "any"),
+    ("HEAD", "/{bucket}/__ds/erasures/{erasure}", "any"),
 ];
-const PERMISSIONS: [&str; 8] = ["read", "append", "create", "delete", "snapshot", "fold", "subscribe", "manage"];
+const PERMISSIONS: [&str; 9] =
+    ["read", "append", "create", "delete", "erase", "snapshot", "fold", "subscribe", "manage"];
 const STREAM: &str = "a/b";
 
 /// A gateway that needs tokens, and the key to create them.
@@ -130,6 +138,7 @@ async fn every_route_needs_its_permission() {
             };
             let at = path.replace("{bucket}", "default").replace("{stream}", STREAM);
             let at = at.replace("{offset}", &ursula_common::Offset(4).to_string()).replace("{fold}", "usage?prefix=");
+            let at = if at.ends_with("/erasures") { at + "?all=true" } else { at.replace("{erasure}", "00000001-5") };
             let is_bucket = !path.contains("{stream}");
             let ask = async |claims: Option<Value>| {
                 let token = claims.map(|claims| world.token(claims));
@@ -144,10 +153,13 @@ async fn every_route_needs_its_permission() {
             if permission == "none" {
                 continue;
             }
-            for allowed in PERMISSIONS {
-                let has_it = permission == "any" || permission.contains(allowed);
-                let of_stream = json!({ "bucket": "default", "stream": STREAM, "permissions": [allowed] });
-                let of_bucket = json!({ "bucket": "default", "permissions": [allowed] });
+            for allowed in
+                PERMISSIONS.into_iter().chain(["delete+create"].into_iter().filter(|both| *both == permission))
+            {
+                let has_it = permission == "any" || permission.split(' ').any(|needed| needed == allowed);
+                let allowed: Vec<&str> = allowed.split('+').collect();
+                let of_stream = json!({ "bucket": "default", "stream": STREAM, "permissions": allowed });
+                let of_bucket = json!({ "bucket": "default", "permissions": allowed });
                 for (claims, enough) in
                     [(of_stream, has_it && (!is_bucket || permission == "any")), (of_bucket, has_it)]
                 {
