@@ -107,6 +107,23 @@ fn streams_of_one_name_are_told_apart() {
 }
 
 #[test]
+fn a_fork_with_other_content_is_not_taken_for_the_undeleted_stream() {
+    let server = Server::dev();
+    let mut shop = Shop::create(server.connect());
+    let fork = [("Stream-Forked-From", "/shop/a")];
+    shop.must("PUT", "/a", &[], "1");
+    shop.must("PUT", "/early", &fork, "3");
+    let at = tail(&shop.must("POST", "/a", &[], "2"));
+    shop.must("PUT", "/longer", &fork, "3");
+    shop.must("PUT", &format!("/a/snapshot/{at}"), &[], "0");
+    shop.must("DELETE", "/a", &[], "");
+    for name in ["early", "longer"] {
+        assert!(shop.undelete(&format!("a?as={name}")).has_code("stream_exists"), "{name}");
+        assert_eq!(shop.ask("GET", &format!("/{name}/snapshot"), &[], "").status, 404, "{name}");
+    }
+}
+
+#[test]
 fn the_list_has_pages() {
     let server = Server::dev();
     let mut shop = Shop::create(server.connect());

@@ -95,6 +95,13 @@ async fn undelete_as(gateway: &App, stream: &Incarnation, target: &StreamKey) ->
         numbered: true,
     };
     let created = created(gateway.cluster.submit(&Op::Create(create)).await.map_err(as_undelete)?)?;
+    if !created.new {
+        // Only a fork with exactly the content of the kept stream can be taken for the result of an earlier attempt.
+        let (found, end) = (gateway.cluster.describe(target).await?, kept.info.tail);
+        if found.tail != end || found.fork.is_none_or(|link| link.at != end) {
+            return Err(Error::NameInUse);
+        }
+    }
     for (snapshot, _) in snapshots {
         match companions::copy(&gateway.cluster, &gateway.pages, (&source, snapshot), target).await {
             // An earlier attempt has come further, or clients use the stream already.
