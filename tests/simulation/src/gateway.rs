@@ -41,7 +41,8 @@ pub(crate) async fn run(nodes: Vec<String>, plan: Plan, clock: Arc<SimulatedCloc
     // With small batches, finished streams leave the state of a subscription within one run.
     let platform = Platform { connect, clock, network, executor: Executor::Inline(fold_delay), finished_batch: 1 };
     let gateway = Gateway::start_on(config, seeds, platform)?;
-    if has_features {
+    // Repeated wake-ups would keep the cluster from offloading everything before a loss without load.
+    if has_features || plan.load.mail && plan.loss.is_some_and(|loss| loss.under_load) {
         gateway.start_waking();
     }
     let listener = network::listen().await?;

@@ -15,6 +15,7 @@ mod network;
 mod objects;
 mod operator;
 mod plan;
+mod remains;
 mod replicas;
 mod report;
 mod seeds;

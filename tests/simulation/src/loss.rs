@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 use ursula_cold::retry::{RetryOptions, RetryingStore};
-use ursula_common::{BucketName, GroupId};
+use ursula_common::{BucketName, FeatureLevel, GroupId};
 use ursula_proto::admin::v1::DescribeRequest;
 use ursula_proto::{admin_client, node_client};
 use ursula_soak::Packed;
@@ -101,7 +101,7 @@ impl LossPlan {
             world.sim.bounce(gateway::host(index));
         }
         let orders = world.add_operator(after.seed, "heir-operator", hosts.clone());
-        world.form(&after, &orders);
+        world.form(&after, &orders, true);
         let restored = Arc::<AtomicBool>::default();
         let job = Job { loss, from: old.clone(), to: world.objects.clone(), hosts, restored: restored.clone() };
         world.sim.client("restore", job.run());
@@ -132,6 +132,7 @@ impl LossPlan {
                 Ok(())
             });
             world.finish(desk, &orders, &mut nemesis);
+            world.search_erased();
         }
         LossOutcome { damaged: nemesis.damaged().is_some(), faults: nemesis.into_faults() }
     }
@@ -260,7 +261,11 @@ impl Job {
         let status = timeout(PATIENCE, node.describe(DescribeRequest {})).await.map_err(|_| "no answer")?;
         let cluster = status.map_err(|status| status.to_string())?.into_inner().known_cluster();
         let cluster = cluster.map_err(|error| error.to_string())?.ok_or("the node knows no cluster")?;
-        let plan = restore::Plan::new(&backup, &BTreeSet::new(), &cluster);
+        if cluster.feature_level < FeatureLevel::FIRST {
+            return Err("the node knows no feature level".to_owned());
+        }
+        let mut plan = restore::Plan::new(&backup, &BTreeSet::new(), &cluster);
+        plan.renumber();
         plan.skipped.iter().for_each(|out| LogGuide.progress(&format!("left out: {out:?}")));
         let restore = Restore { guide: &LogGuide, node, from: &from, backup: &backup, plan: &plan };
         while !restore.owns(&*to).await? {

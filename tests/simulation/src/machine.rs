@@ -92,6 +92,9 @@ impl Machine {
             config.log_retain_bytes = Some(packs.log_segments * plan.segment_bytes);
             config.cache_bytes = packs.cache_bytes;
         }
+        if let Some(erasures) = plan.erasures {
+            config.erase_deadline_ms = erasures.deadline_ms;
+        }
         let sizes = Sizes {
             checkpoint_log_bytes: plan.checkpoint_log_bytes,
             entries_kept: plan.entries_kept,

@@ -390,7 +390,7 @@ impl Nemesis {
     }
 
     /// Adds the spare node, or replaces a node with it.
-    fn change_members(&mut self, world: &World) {
+    fn change_members(&mut self, world: &mut World) {
         self.changed_members = true;
         let new = self.plan.machines();
         self.desk.order(Order::Add(new));
@@ -402,6 +402,7 @@ impl Nemesis {
         );
         if replaces {
             self.desk.order(Order::Remove(old));
+            world.removed = Some(old);
             self.members.retain(|member| *member != old);
         }
         if self.random.random_ratio(3, 4) {

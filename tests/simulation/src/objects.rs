@@ -1,6 +1,6 @@
 //! The simulated object store of a cluster, with latency, faults and an outage.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -29,6 +29,7 @@ pub(crate) struct Objects {
     put_ms: AtomicU64,
     /// PUTs whose senders ended before the response.
     late: Mutex<Vec<(Name, Bytes)>>,
+    names: Mutex<BTreeSet<Name>>,
     /// How often each object was returned with a flipped bit.
     flips: Mutex<BTreeMap<Name, u32>>,
 }
@@ -86,6 +87,16 @@ impl Objects {
         flips.iter().filter(|(_, times)| **times > 1).map(|(name, _)| name.clone()).collect()
     }
 
+    /// The objects as they are, without latency and faults.
+    pub(crate) fn without_faults(&self) -> &dyn Store {
+        &self.inner
+    }
+
+    /// The names of all objects that were ever sent.
+    pub(crate) fn names(&self) -> BTreeSet<Name> {
+        self.names.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
     async fn call<T>(&self, work: Answer<'_, T>, flip: impl FnOnce(T) -> T) -> Result<T, StoreError> {
         sleep(Duration::from_millis(rand::random_range(CALL_MS))).await;
         let unavailable = |why: &str| Err(StoreError::Unavailable(why.to_owned()));
@@ -109,6 +120,7 @@ impl Objects {
 impl Store for Objects {
     fn put<'a>(&'a self, name: &'a Name, body: Bytes) -> Answer<'a, Put> {
         Box::pin(async move {
+            self.names.lock().unwrap_or_else(PoisonError::into_inner).insert(name.clone());
             let mut sent = PutInFlight(self, Some((name.clone(), body.clone())));
             match self.put_ms.load(Ordering::Relaxed) {
                 0 => {}

@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use ursula_common::cluster::{Cluster, ClusterChange, ClusterOp, Form, NewNode, NodeState, Placement};
 use ursula_common::placement::{SlotTable, plan::plan};
-use ursula_common::{ClusterId, GroupId, NodeId, Zones};
+use ursula_common::{ClusterId, FeatureLevel, GroupId, NodeId, Zones};
 use ursula_proto::admin::v1::{
     DescribeRequest, ForgetRequest, GroupStatus, JoinRequest, NodeStatus, Peer, Role, SetAsideRequest,
 };
@@ -29,6 +29,8 @@ pub(crate) enum Order {
         /// Number of groups with streams.
         groups: u32,
     },
+    /// Waits until every member knows of a feature level.
+    AwaitLevel,
     /// Moves leadership away from a node, and allows it again later.
     Drain(u64),
     /// Adds a node.
@@ -37,6 +39,8 @@ pub(crate) enum Order {
     Remove(u64),
     /// Waits until a node has a caught-up voter of each of its groups.
     Heal(u64),
+    /// Repairs replicas for a moment, and notes what erasures wait for.
+    Tend,
     /// Finds the leader.
     Look,
     /// Waits until every node hosts its groups, and all replicas have the same bytes.
@@ -83,6 +87,7 @@ impl OperatorHandle {
 
 /// Pause between attempts.
 const PAUSE: Duration = Duration::from_millis(200);
+const TEND_PAUSE: Duration = Duration::from_millis(500);
 /// Timeout of a call.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
 /// Timeout while the leader is searched: slower nodes do not count.
@@ -115,8 +120,10 @@ impl Operator {
         while let Some(order) = self.orders.recv().await {
             match order {
                 Order::Form { nodes, groups } => self.form(nodes, groups).await,
+                Order::AwaitLevel => self.await_level().await,
                 Order::Drain(node) => self.drain(NodeId(node)).await,
                 Order::Add(node) => self.add(node).await,
+                Order::Tend => self.tend().await,
                 Order::Look => self.look().await,
                 Order::Heal(node) => self.heal(node).await,
                 Order::Remove(node) => self.remove(NodeId(node)).await,
@@ -229,6 +236,15 @@ impl Operator {
         self.in_place().await;
     }
 
+    async fn await_level(&self) {
+        let knows_none = |status: &NodeStatus| {
+            status.known_cluster().ok().flatten().is_some_and(|cluster| cluster.feature_level < FeatureLevel::FIRST)
+        };
+        while self.describe_all().await.iter().any(knows_none) {
+            sleep(PAUSE).await;
+        }
+    }
+
     async fn drain(&self, node: NodeId) {
         let set = |state| ClusterChange::SetNodeState { node, state };
         let is = |wanted| move |cluster: &Cluster| cluster.nodes.get(&node).is_none_or(|known| known.state == wanted);
@@ -321,6 +337,14 @@ impl Operator {
             self.tell(format!("node {node} has not caught up"));
             sleep(PAUSE).await;
         }
+    }
+
+    async fn tend(&self) {
+        let all = self.describe_all().await;
+        let pending = all.iter().filter_map(|status| status.erasures.as_ref());
+        pending.flat_map(|pending| &pending.waiting_for).for_each(|what| self.tell(format!("erasures: {what}")));
+        self.repair(&all).await;
+        sleep(TEND_PAUSE).await;
     }
 
     async fn inspect(&self, except: Option<u64>) {

@@ -1,11 +1,12 @@
 //! What a seed determines before the simulation starts.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use ursula_soak::{FeatureOptions, LoadOptions};
+use ursula_soak::{DeletionOptions, FeatureOptions, LoadOptions};
 use ursula_storage_node::Work;
 
 use crate::clock;
@@ -24,6 +25,9 @@ const FEATURE_DIGITS: [u64; 3] = [4, 7, 9];
 const ZONE_DIGIT: u64 = 5;
 /// The zones that nodes take in turn.
 pub(crate) const ZONES: [&str; 3] = ["a", "b", "c"];
+
+/// Seeds with these last two digits have the load of deletions and erasures. If they end with a restore, they have a subscription.
+const ERASURE_DIGITS: Range<u64> = 65..95;
 
 /// The plan of a simulation.
 #[derive(Debug, Clone)]
@@ -70,6 +74,17 @@ pub struct Plan {
     pub packs: Option<Packs>,
     /// The loss of all nodes at the end, if there is one.
     pub loss: Option<Loss>,
+    /// Erasures, if the load has them.
+    pub erasures: Option<Erasures>,
+}
+
+/// How erasures meet faults.
+#[derive(Debug, Clone, Copy)]
+pub struct Erasures {
+    /// The `erase_deadline_ms` of the nodes.
+    pub deadline_ms: u64,
+    /// Time before the first fault. A purge needs all nodes, so this decides which of its stages the faults reach.
+    pub calm: Duration,
 }
 
 /// Disk calls that hang: all of them, or only those of the log.
@@ -164,6 +179,8 @@ impl Plan {
             doublings: choose(&[0, 0, 4, 5]) as u32,
             planned_outage: Duration::ZERO,
             features: None,
+            deletions: None,
+            mail: false,
         };
         let mut plan = Plan {
             seed,
@@ -188,6 +205,7 @@ impl Plan {
             load,
             packs: None,
             loss: None,
+            erasures: None,
         };
         plan.packs = (choose(&[0, 1]) > 0).then(|| Packs {
             bytes: choose(&[1 << 10, 8 << 10, 64 << 10]),
@@ -247,7 +265,23 @@ impl Plan {
             plan.load =
                 LoadOptions { features, rate, followers, auditors: 0, probes: 0, lives: 0, keepers: 0, ..plan.load };
         }
+        if ERASURE_DIGITS.contains(&(seed % 100)) {
+            let calm = Duration::from_millis(choose(&[300, 700, 1500, 3000]));
+            plan.erasures = Some(Erasures { deadline_ms: choose(&[1000, 2000, 4000]), calm });
+            let offloaded = plan.loss.is_some_and(|loss| loss.under_load);
+            plan.load.deletions = Some(DeletionOptions { offloaded });
+            plan.load.mail = plan.loss.is_some();
+            // The other load makes room, so that these seeds do not take much longer.
+            let (rate, followers) = (plan.load.rate.map(|rate| rate.min(20.0)), plan.load.followers.min(1));
+            plan.load = LoadOptions { rate, followers, probes: 0, ..plan.load };
+        }
         plan
+    }
+
+    /// Time between the start of the load and the first fault.
+    pub(crate) fn calm(&self) -> Duration {
+        let of_features = self.load.features.map(|features| features.calm);
+        of_features.max(self.erasures.map(|erasures| erasures.calm)).unwrap_or_default()
     }
 
     /// The plan of the new cluster after a loss.

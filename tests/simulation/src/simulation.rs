@@ -1,6 +1,6 @@
 //! A simulation from start to end: forms a cluster, runs load and faults, repairs everything, and reads all streams.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -18,7 +18,7 @@ use crate::nemesis::Nemesis;
 use crate::objects::Objects;
 use crate::operator::{self, Operator, Order};
 use crate::plan::Plan;
-use crate::{determinism, gateway, network};
+use crate::{determinism, gateway, network, remains};
 
 /// Time resolution between hosts. Timers within a host are exact.
 const TICK: Duration = Duration::from_millis(5);
@@ -111,12 +111,13 @@ pub fn simulate(plan: &Plan) -> Outcome {
 }
 
 fn run(plan: &Plan) -> Outcome {
-    let (mut world, desk) = (World::new(plan), Arc::new(LoadControl::new()));
+    let desk = Arc::new(LoadControl::new());
+    let mut world = World::new(plan, desk.clone());
     let hosts = world.add_nodes(plan, "node", Arc::default());
     world.add_gateways(plan);
     let orders = world.add_operator(plan.seed, "operator", hosts);
     world.sim.client(network::CLIENTS, run_load(plan.clone(), desk.clone()));
-    world.form(plan, &orders);
+    world.form(plan, &orders, plan.erasures.is_some());
     desk.begin.send_replace(true);
     let mut nemesis = Nemesis::new(plan, orders.clone(), world.gateway_clocks.clone());
     let loss = plan.loss.map(|loss| LossPlan::new(&mut world, plan, loss));
@@ -124,7 +125,7 @@ fn run(plan: &Plan) -> Outcome {
         nemesis.run_accident(&mut world, &desk, accident);
     }
     let begun = world.sim.elapsed();
-    let calm = plan.load.features.map_or(Duration::ZERO, |features| features.calm);
+    let calm = plan.calm();
     let end = begun + calm + plan.time;
     // Stops at the first violation: a cluster that has violated a guarantee may not end.
     let is_good = |world: &World| world.violations.is_empty() && desk.is_good();
@@ -198,11 +199,17 @@ pub(crate) struct World {
     pub(crate) gateway_clocks: Vec<Arc<SimulatedClock>>,
     /// Nodes that restarted gateways ask first.
     pub(crate) seeds: Arc<Mutex<Vec<String>>>,
+    /// The node that is removed from the current cluster. Erasures do not reach its disk.
+    pub(crate) removed: Option<u64>,
+    has_erasures: bool,
+    load: Arc<LoadControl>,
+    /// The number of erased persons at the last search.
+    searched: usize,
     violations: Vec<String>,
 }
 
 impl World {
-    fn new(plan: &Plan) -> World {
+    fn new(plan: &Plan, load: Arc<LoadControl>) -> World {
         let sim = turmoil::Builder::new()
             .tick_duration(TICK)
             .epoch(UNIX_EPOCH)
@@ -218,7 +225,19 @@ impl World {
         let gateway_clocks = (0..plan.gateways).map(|_| Arc::new(clock())).collect();
         let (machines, all_machines, violations) = Default::default();
         let (objects, seeds) = Default::default();
-        World { sim, machines, all_machines, objects, gateway_clocks, seeds, violations }
+        World {
+            sim,
+            machines,
+            all_machines,
+            objects,
+            gateway_clocks,
+            seeds,
+            removed: None,
+            has_erasures: plan.erasures.is_some(),
+            load,
+            searched: 0,
+            violations,
+        }
     }
 
     /// Adds the machines of a new cluster, including spare ones. They replace the current cluster and its object
@@ -227,7 +246,7 @@ impl World {
         let ids = 1..=plan.machines();
         self.machines = ids.map(|id| Machine::new(plan, format!("{name}-{id}"), id, objects.clone())).collect();
         self.all_machines.extend(self.machines.iter().cloned());
-        self.objects = objects;
+        (self.objects, self.removed) = (objects, None);
         for machine in &self.machines {
             let software = machine.clone();
             self.sim.host(machine.host.as_str(), move || {
@@ -268,8 +287,12 @@ impl World {
         orders
     }
 
-    pub(crate) fn form(&mut self, plan: &Plan, orders: &operator::OperatorHandle) {
+    /// Forms the cluster. Faults delay its feature level, so this waits for the level if it is needed.
+    pub(crate) fn form(&mut self, plan: &Plan, orders: &operator::OperatorHandle, needs_level: bool) {
         orders.order(Order::Form { nodes: plan.nodes, groups: plan.groups });
+        if needs_level {
+            orders.order(Order::AwaitLevel);
+        }
         if !self.step_until(FORMED_MAX, |_, _| orders.is_idle()) {
             self.add_violation("the cluster is not formed in time");
         }
@@ -277,6 +300,16 @@ impl World {
 
     /// After all repairs: waits until the cluster is complete, and clients have read everything.
     pub(crate) fn finish(&mut self, desk: &LoadControl, orders: &operator::OperatorHandle, nemesis: &mut Nemesis) {
+        // A purge waits for damaged replicas, and the inspection is to see what the purges have left.
+        if self.has_erasures {
+            self.step_until(END_MAX, |world, clients_ended| {
+                nemesis.run_scheduled(world);
+                if orders.is_idle() {
+                    orders.order(Order::Tend);
+                }
+                clients_ended || !world.violations.is_empty() || !desk.is_good()
+            });
+        }
         orders.order(Order::Inspect { except: nemesis.damaged() });
         let ended = self.step_until(END_MAX, |world, clients_ended| {
             nemesis.run_scheduled(world);
@@ -286,6 +319,17 @@ impl World {
             let unfinished = if orders.is_idle() { "clients" } else { "the operator" };
             let why = orders.trouble().unwrap_or_default();
             self.add_violation(&format!("timeout of {unfinished} {END_MAX:?} after the last fault {why}"));
+        }
+    }
+
+    /// Checks that nothing remains of the persons whose erasures are done.
+    pub(crate) fn search_erased(&mut self) {
+        let erased: BTreeSet<u32> = self.load.found().into_iter().flat_map(|found| found.erased(0)).collect();
+        self.searched = erased.len();
+        let members = (1..).zip(&self.machines).filter(|(node, _)| Some(*node) != self.removed);
+        let members = members.map(|(_, machine)| machine);
+        if let Some(remains) = (!erased.is_empty()).then(|| remains::find(&erased, members, &self.objects)).flatten() {
+            self.add_violation(&remains);
         }
     }
 
@@ -310,6 +354,9 @@ impl World {
                     return false;
                 }
             };
+            if self.load.found().is_some_and(|found| !found.erased(self.searched).is_empty()) {
+                self.search_erased();
+            }
             if is_done(self, clients_ended) {
                 return true;
             }

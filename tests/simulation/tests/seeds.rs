@@ -80,6 +80,14 @@ fn reports_what_the_models_have_checked() {
 }
 
 #[test]
+fn checks_erasures_and_subscriptions_through_a_restore() {
+    let output = trace(78);
+    for what in ["erasures", "undeletes", "former_offsets", "restored_subscriptions"] {
+        assert!(output.lines().any(|line| line.starts_with("checked: ") && line.contains(what)), "{output}");
+    }
+}
+
+#[test]
 fn passes_when_zones_lose_their_power_and_their_network() {
     let output = Command::new(program()).args(["--verbose", "--seed", "5"]).output().expect("it runs");
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
@@ -96,8 +104,8 @@ fn trace(seed: u64) -> String {
 
 #[test]
 fn a_seed_determines_the_simulation() {
-    // Seed 10 includes the loss of all nodes, and a restore. Seed 14 has folds, subscriptions and webhooks.
-    let traces = [1, 2, 10, 14].map(|seed| {
+    // Seed 10 includes the loss of all nodes, and a restore. Seed 14 has folds, subscriptions and webhooks. Seed 88 has erasures.
+    let traces = [1, 2, 10, 14, 88].map(|seed| {
         let first = trace(seed);
         assert!(first.contains("fingerprint"), "{first}");
         assert_eq!(first, trace(seed));

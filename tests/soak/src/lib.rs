@@ -16,8 +16,10 @@ mod violation;
 pub use client::{Connect, Gateways, Opening, Socket};
 pub use ledger::{Ledger, Limits, Page, Promised, Restored, Shot, Since};
 pub use load::{
-    Ended, FOLD_SNAPSHOT_AFTER_BYTES, FeatureOptions, Found, Listener, LoadOptions, OFFLOADED, Packed, Tasks,
+    DeletionOptions, Ended, FOLD_SNAPSHOT_AFTER_BYTES, FeatureOptions, Found, Listener, LoadOptions, OFFLOADED, Packed,
+    Tasks,
 };
+pub use model::{PERSON, PERSON_DIGITS};
 pub use nemesis::Kind;
 pub use program::Program;
 pub use record::{Format, Record, Tag};

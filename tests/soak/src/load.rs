@@ -4,6 +4,8 @@
 //! closes it. The old stream is read completely and then deleted, or kept until the end. So memory is bounded here
 //! and in the server.
 
+mod caller;
+mod deletions;
 mod features;
 mod finale;
 mod follow;
@@ -21,7 +23,7 @@ mod write;
 pub use features::{FOLD_SNAPSHOT_AFTER_BYTES, Listener};
 pub use found::Found;
 pub use loss::{Ended, Packed};
-pub use options::{FeatureOptions, LoadOptions, OFFLOADED};
+pub use options::{DeletionOptions, FeatureOptions, LoadOptions, OFFLOADED};
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -137,6 +139,8 @@ pub(crate) struct Shared {
     pub(crate) checked: features::Checked,
     slots: Vec<Slot>,
     census: Mutex<loss::Census>,
+    mail: Mutex<loss::Mail>,
+    persons: Mutex<deletions::Persons>,
     /// Closed streams that are read again at the end of the run.
     kept: Mutex<Vec<Arc<Stream>>>,
     retiring: Mutex<JoinSet<()>>,
@@ -340,6 +344,8 @@ impl Tasks {
             findings: Findings::default(),
             counters: Counters::default(),
             census: Mutex::default(),
+            mail: Mutex::default(),
+            persons: Mutex::default(),
             kept: Mutex::default(),
             retiring: Mutex::default(),
             ending: Mutex::default(),
@@ -388,6 +394,12 @@ async fn start_tasks(shared: &Arc<Shared>, listener: Listener) -> (JoinSet<()>, 
     let (mut writers, mut readers) = (JoinSet::new(), JoinSet::new());
     if shared.options.features.is_some() {
         writers.spawn(shared.clone().run_features(listener));
+    }
+    if shared.options.deletions.is_some() {
+        writers.spawn(shared.clone().run_deletions());
+    }
+    if shared.options.mail {
+        writers.spawn(shared.clone().run_mail());
     }
     let mut client = shared.client(0);
     if shared.options.offloaded {

@@ -1,7 +1,8 @@
-//! The models of many-stream reads, states, subscriptions and quotas. They get what clients sent and received, and do no I/O.
+//! The models of many-stream reads, states, subscriptions, quotas and deletions. They get what clients sent and received, and do no I/O.
 //!
-//! All but the model of quotas compare responses with one [`History`].
+//! The first three compare responses with one [`History`].
 
+mod deletion;
 mod history;
 mod lease;
 mod quota;
@@ -9,6 +10,8 @@ mod selection;
 mod state;
 mod subscription;
 
+pub(crate) use deletion::{Owned, Person, Step};
+pub use deletion::{PERSON, PERSON_DIGITS};
 pub(crate) use history::{History, MESSAGE_BYTES, NewStream, Position, Record, Retention, StreamId, Tick};
 pub(crate) use lease::Leases;
 pub(crate) use quota::{Change, Decision, Quota, Usage};

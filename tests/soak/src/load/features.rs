@@ -15,6 +15,7 @@ mod worker;
 
 pub(crate) use checked::Checked;
 pub use receiver::Listener;
+pub(super) use round::{JSON, expect, parse};
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -29,7 +30,7 @@ use crate::client::{Client, Request};
 use crate::load::Shared;
 use crate::model::{Fold, List, fail};
 use crate::violation::{Violation, ViolationKind};
-use round::{Round, expect};
+use round::Round;
 use worker::{Kind, LEASE, WAKES};
 
 /// The `fold_snapshot_after_bytes` with which gateways publish states of the short streams of this load.
@@ -132,7 +133,7 @@ impl Round {
 
     async fn put(&self, client: &mut Client, name: &str, body: &str) -> Result<(), Violation> {
         let path = self.path(name);
-        let request = Request { headers: &[round::JSON], body: body.as_bytes(), ..Request::new("PUT", &path) };
+        let request = Request { headers: &[JSON], body: body.as_bytes(), ..Request::new("PUT", &path) };
         expect(&self.ask(client, &request).await?.response, &[200, 201]).map_err(|violation| violation.seen(path))
     }
 

@@ -32,9 +32,15 @@ impl Found {
         self.0.acks.have_come()
     }
 
-    /// How often the models of many-stream reads, states, subscriptions and quotas have checked each kind of response.
+    /// How often the models of features, deletions and restores have checked each kind of response.
     pub fn checked(&self) -> BTreeMap<&'static str, u64> {
         self.0.checked.counts()
+    }
+
+    /// The numbers of the persons whose erasures are done, in that order and without the first `skip`. Their names and their
+    /// content have [`PERSON`](crate::PERSON) and this number.
+    pub fn erased(&self, skip: usize) -> Vec<u32> {
+        self.0.erased_persons(skip)
     }
 
     /// The number of acknowledged appends.

@@ -1,5 +1,10 @@
 //! Checks a restore after the loss of all machines: offloaded streams are back, and deleted ones stay deleted.
 
+mod mail;
+mod offsets;
+
+pub(super) use mail::Mail;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard, PoisonError};
@@ -67,16 +72,35 @@ impl Shared {
         }
     }
 
-    /// Checks that the stream exists with its offloaded part, or completely if everything was offloaded.
-    async fn look_for(
-        &self,
+    /// Checks a stream that existed at the loss.
+    async fn check_restored(
+        self: &Arc<Self>,
         client: &mut Client,
         stream: &Arc<Stream>,
         packed: Option<&Packed>,
-    ) -> Result<bool, Violation> {
-        let Some(packed) = packed else { return self.ask_tail(client, stream).await.map(|()| true) };
+    ) -> Result<(), Violation> {
+        let key = (stream.path.clone(), stream.number.load(Ordering::SeqCst));
+        let former = self.renumber(stream).await?;
+        let exists = match packed {
+            None => self.ask_tail(client, stream).await.map(|()| true)?,
+            Some(packed) => self.look_for(client, stream, packed.get(&key).copied()).await?,
+        };
+        match (exists, former) {
+            (true, Some(former)) => {
+                self.goes_on(client, stream).await?;
+                self.check_former(client, stream, former).await
+            }
+            (true, None) => Err(Violation::new(ViolationKind::Stale, "it refuses the old offset of its tail")),
+            (false, _) => {
+                stream.gone.store(true, Ordering::SeqCst);
+                Ok(())
+            }
+        }
+    }
+
+    /// Checks that the stream exists with its offloaded part, which was `seen` to end there.
+    async fn look_for(&self, client: &mut Client, stream: &Arc<Stream>, seen: Option<u64>) -> Result<bool, Violation> {
         let own = stream.number.load(Ordering::SeqCst);
-        let seen = packed.get(&(stream.path.clone(), own)).copied();
         // Acknowledged ops in that bucket were offloaded.
         let whole = stream.is_offloaded();
         // A fork is left out if its source was restored only up to an earlier offset.
@@ -223,14 +247,7 @@ impl Ended {
         each(&shared, alive.values(), |shared, mut client, stream| {
             let packed = packed.clone();
             async move {
-                let result = match shared.look_for(&mut client, &stream, packed.as_ref().as_ref()).await {
-                    Ok(true) => shared.goes_on(&mut client, &stream).await,
-                    Ok(false) => {
-                        stream.gone.store(true, Ordering::SeqCst);
-                        Ok(())
-                    }
-                    Err(violation) => Err(violation),
-                };
+                let result = shared.check_restored(&mut client, &stream, packed.as_ref().as_ref()).await;
                 shared.findings.check(format!("{} after the loss", stream.path), result);
             }
         })
@@ -254,6 +271,12 @@ impl Ended {
             shared.findings.check(format!("{} after the loss", stream.path), result);
         })
         .await;
+        if shared.options.mail {
+            shared.findings.check("mail after the loss", shared.judge_mail(packed.is_none()).await);
+        }
+        if shared.options.deletions.is_some() {
+            shared.findings.check("deletions after the loss", shared.judge_deletions().await);
+        }
     }
 }
 

@@ -43,6 +43,17 @@ pub struct LoadOptions {
     pub planned_outage: Duration,
     /// The load of many-stream reads, states, subscriptions and quotas, if it runs.
     pub features: Option<FeatureOptions>,
+    /// The load of deletions, undeletes and erasures, if it runs. The nodes need an `erase_deadline_ms` of seconds.
+    pub deletions: Option<DeletionOptions>,
+    /// Whether a subscription is used, to be checked after a restore.
+    pub mail: bool,
+}
+
+/// The bucket of the load of deletions.
+#[derive(Debug, Clone, Copy)]
+pub struct DeletionOptions {
+    /// Whether it has `Bucket-Ack: offloaded`. A loss of all nodes under load needs that.
+    pub offloaded: bool,
 }
 
 /// What the models of many-stream reads and states may assume.
@@ -73,6 +84,8 @@ impl Default for LoadOptions {
             doublings: 0,
             planned_outage: Duration::ZERO,
             features: None,
+            deletions: None,
+            mail: false,
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Correct responses pass the models, and planted errors do not.
 
+mod deletion;
 mod quota;
 mod selection;
 mod state;

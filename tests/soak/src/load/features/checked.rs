@@ -12,7 +12,7 @@ const REQUIRED: [&str; 7] =
 pub(crate) struct Checked(Mutex<BTreeMap<&'static str, u64>>);
 
 impl Checked {
-    pub(super) fn count(&self, what: &'static str) {
+    pub(crate) fn count(&self, what: &'static str) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(what).or_default() += 1;
     }
 

@@ -19,7 +19,7 @@ use crate::load::{PATIENCE, Shared};
 use crate::model::{Fold, History, Leases, Position, Record, StreamId, Subscription, Tick, fail};
 use crate::violation::{Violation, ViolationKind};
 
-pub(super) const JSON: (&str, &str) = ("Content-Type", "application/json");
+pub(crate) const JSON: (&str, &str) = ("Content-Type", "application/json");
 /// The pause after a failed request.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
@@ -209,14 +209,14 @@ pub(super) fn pause(random: &mut StdRng, most: u64) -> tokio::time::Sleep {
 }
 
 /// Checks the status of a response.
-pub(super) fn expect(response: &Response, statuses: &[u16]) -> Result<(), Violation> {
+pub(crate) fn expect(response: &Response, statuses: &[u16]) -> Result<(), Violation> {
     match statuses.contains(&response.status) {
         true => Ok(()),
         false => fail(ViolationKind::Unexpected, format!("{} {}", response.status, response.text())),
     }
 }
 
-pub(super) fn parse(text: &str) -> Result<Value, Violation> {
+pub(crate) fn parse(text: &str) -> Result<Value, Violation> {
     serde_json::from_str(text).or_else(|_| fail(ViolationKind::Damaged, format!("not JSON: {text}")))
 }
 
