@@ -150,6 +150,7 @@ fn run(plan: &Plan) -> Outcome {
         world.finish(&desk, &orders, &mut nemesis);
     }
     let (mut damaged, mut faults) = (nemesis.damaged().is_some(), nemesis.into_faults());
+    let first_store = world.objects.clone();
     if let Some(loss) = loss.filter(|_| is_good(&world)) {
         let after = loss.run(&mut world, &desk);
         damaged |= after.damaged;
@@ -162,7 +163,7 @@ fn run(plan: &Plan) -> Outcome {
         acked: found.map_or(0, Found::acked),
         checked: found.map(Found::checked).unwrap_or_default(),
         damaged,
-        repeatedly_corrupted: world.objects.repeatedly_corrupted(),
+        repeatedly_corrupted: [first_store.repeatedly_corrupted(), world.objects.repeatedly_corrupted()].concat(),
         faults,
         time: world.sim.elapsed(),
         disk_calls: world.all_machines.iter().map(|machine| machine.disk.calls()).sum(),
