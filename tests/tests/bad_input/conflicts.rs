@@ -13,6 +13,7 @@ pub(crate) fn rows() -> Vec<Row> {
     rows.extend(producers());
     rows.extend(conditions());
     rows.extend(trims());
+    rows.extend(deletions());
     rows.extend([
         row("a bucket with streams is deleted", ask("DELETE", BUCKET), 409, "bucket_not_empty"),
         row("the default bucket is deleted", ask("DELETE", "/default"), 403, "bucket_protected"),
@@ -21,6 +22,17 @@ pub(crate) fn rows() -> Vec<Row> {
         row("one byte too many", ask("POST", FULL).with(PLAIN).body("x"), 429, "quota_exceeded"),
     ]);
     rows
+}
+
+fn deletions() -> Vec<Row> {
+    let post = |rest: &str| ask("POST", format!("/default/__ds/{rest}"));
+    vec![
+        row("a stream that is not kept is undeleted", post("undelete/bad/gone"), 404, "deleted_stream_not_found"),
+        row("a live stream is undeleted", post("undelete/bad/text"), 404, "deleted_stream_not_found"),
+        row("the source of a fork is erased", post("erasures?stream=bad/gone"), 409, "stream_has_forks"),
+        row("an empty prefix is erased", post("erasures?prefix="), 400, "invalid_query"),
+        row("an erasure of another cluster", ask("GET", "/default/__ds/erasures/00000000-1"), 404, "erasure_not_found"),
+    ]
 }
 
 /// The name belongs to a stream with another configuration.
