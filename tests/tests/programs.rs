@@ -157,7 +157,7 @@ fn keeps_buckets_forks_and_snapshots() {
         check(http.request("GET", &format!("/app/doc?offset={}", at(0)), &[], ""), 410, &[]).has_code("offset_gone")
     );
     let held = check(http.request("DELETE", "/app", &[], ""), 409, &[("cache-control", "no-store")]);
-    let body = r#"{"error":{"code":"bucket_not_empty","message":"the bucket is not empty: delete its streams first","retry":"no"}}"#;
+    let body = r#"{"error":{"code":"bucket_not_empty","message":"the bucket is not empty: delete its streams first, and erase the deleted ones that it keeps","retry":"no"}}"#;
     assert_eq!(held.text(), body);
     check(
         http.request("OPTIONS", "/app/doc", &[("Origin", "https://example.com")], ""),
