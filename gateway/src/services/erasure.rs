@@ -17,9 +17,9 @@ use crate::backoff::Backoff;
 use crate::cluster::Cluster;
 use crate::cluster::stored::{StoredQuery, StoredStream};
 
-/// Streams that one erasure removes at a time.
+/// Limit of concurrent stream removals in an erasure.
 const STREAMS_AT_ONCE: usize = 128;
-/// Forks with other names that one pass takes. Further passes find the rest.
+/// Limit of forks outside the selection in a pass of an erasure. Later passes remove the rest.
 const FORKS_MAX: usize = 4096;
 /// How long an erasure waits for a source to learn that its forks are gone.
 const RELEASE_TIME: Duration = Duration::from_secs(10);

@@ -45,7 +45,7 @@ use store::{Decided, KIND, Needs, Store};
 use waker::Waker;
 pub(crate) use webhooks::{SignedWebhooks, Webhooks, WebhooksOff};
 
-/// Subscriptions that one erasure changes at a time.
+/// Limit of concurrent subscription updates in an erasure.
 const ERASED_AT_ONCE: usize = 16;
 
 /// Serves the requests about subscriptions.
