@@ -226,12 +226,13 @@ fn commands_erase_only_what_they_name() {
     fails(url, &["erase", ""], 1, "--all erases");
     fails(url, &["erase", "a"], 1, "kept/fork (stream_has_forks); erase them too with --forks");
 
-    let erasure = object(url, &["erase", "a", "--forks"]);
-    assert_eq!((&erasure["status"], &erasure["streams"]), (&json!("pending"), &json!(2)));
+    // Only the first erasure is sure to be done at once: the next purge begins a minute later.
     let waited = object(url, &["erase", "--prefix", "a/", "--wait"]);
     assert_eq!((&waited["status"], &waited["streams"]), (&json!("done"), &json!(2)));
-    let id = erasure["id"].as_str().expect("text");
+    let id = waited["id"].as_str().expect("text");
     assert_eq!(done(url, &["erasure", id]), format!("erasure {id} is done\n"));
+    let erasure = object(url, &["erase", "a", "--forks"]);
+    assert_eq!((&erasure["status"], &erasure["streams"]), (&json!("pending"), &json!(2)));
     fails(url, &["erasure", "a-1", "--wait"], 1, "erasure_not_found");
     assert_eq!(done(url, &["ls"]), "b\n");
     assert!(done(url, &["erase", "--all"]).contains(" of 1 stream is pending, deadline 20"));
