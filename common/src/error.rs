@@ -82,6 +82,12 @@ pub enum Error {
     /// The stream cannot be erased yet.
     #[error("forks inherit the content of the stream: erase them too with forks=true")]
     HasForks,
+    /// The attributes would exceed their limit.
+    #[error("the attributes would have more than 4096 bytes: remove fields, or append large values to the stream")]
+    AttributesTooLarge,
+    /// The attributes do not meet the condition of the request.
+    #[error("the attributes have changed since the ETag in If-Match: read them, then decide whether to change them")]
+    AttributesMismatch,
     /// The stream refuses appends.
     #[error("the stream is closed and accepts no more appends: append to another stream")]
     StreamClosed {
@@ -294,6 +300,8 @@ impl Error {
             Error::StreamExists { .. } | Error::NameInUse => "stream_exists",
             Error::NotKept => "deleted_stream_not_found",
             Error::HasForks => "stream_has_forks",
+            Error::AttributesTooLarge => "attributes_too_large",
+            Error::AttributesMismatch => "attributes_mismatch",
             Error::StreamClosed { .. } => "stream_closed",
             Error::ContentTypeMismatch { .. } => "content_type_mismatch",
             Error::StaleEpoch { .. } => "producer_epoch_stale",

@@ -1,7 +1,9 @@
-//! Boundaries of JSON messages in their stored form, `m1,m2,`.
+//! Boundaries of JSON messages in their stored form, `m1,m2,`, and of the values within a message.
 //!
 //! The bytes were validated before they were stored, so this module only looks at commas, brackets and quotes. No input
 //! can panic.
+
+use std::borrow::Cow;
 
 /// The length of the first `messages` messages of a stored record, with their commas; `None` if the record has fewer.
 pub fn cut(record: &[u8], messages: u64) -> Option<usize> {
@@ -28,24 +30,111 @@ pub fn messages(record: &[u8]) -> impl Iterator<Item = &[u8]> {
 
 /// The position after each message and its comma.
 pub fn message_ends(record: &[u8]) -> impl Iterator<Item = usize> {
-    let mut depth = 0usize;
-    let mut in_string = false;
-    let mut escaped = false;
-    record.iter().enumerate().filter_map(move |(at, byte)| {
-        if in_string {
-            in_string = escaped || *byte != b'"';
-            escaped = !escaped && *byte == b'\\';
-            return None;
-        }
-        match byte {
-            b'"' => in_string = true,
-            b'[' | b'{' => depth += 1,
-            b']' | b'}' => depth = depth.saturating_sub(1),
-            b',' if depth == 0 => return Some(at + 1),
-            _ => {}
+    let mut at = 0;
+    std::iter::from_fn(move || {
+        let mut depth = 0usize;
+        while let Some(byte) = record.get(at) {
+            at += 1;
+            match byte {
+                b'"' => at = string_end(record, at),
+                b'[' | b'{' => depth += 1,
+                b']' | b'}' => depth = depth.saturating_sub(1),
+                b',' if depth == 0 => return Some(at),
+                _ => {}
+            }
         }
         None
     })
+}
+
+/// The elements of an array; none if the value is no array.
+pub fn elements(value: &[u8]) -> impl Iterator<Item = &[u8]> {
+    messages(inside(value, b'[').trim_ascii()).map(<[u8]>::trim_ascii)
+}
+
+/// The keys of an object, with their escapes and without quotes, and its values; none if the value is no object.
+pub fn members(value: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
+    messages(inside(value, b'{')).filter_map(|member| {
+        let member = member.trim_ascii().strip_prefix(b"\"")?;
+        let (key, rest) = member.split_at(string_end(member, 0));
+        Some((key.strip_suffix(b"\"")?, rest.trim_ascii().strip_prefix(b":")?.trim_ascii()))
+    })
+}
+
+/// What a value has between its brackets or quotes; empty unless it begins with `opening`.
+pub fn inside(value: &[u8], opening: u8) -> &[u8] {
+    match value {
+        [first, inside @ .., _] if *first == opening => inside,
+        _ => &[],
+    }
+}
+
+/// The text with its escapes decoded. Half of a surrogate pair becomes U+FFFD.
+pub fn unescaped(text: &[u8]) -> Cow<'_, [u8]> {
+    if !text.contains(&b'\\') {
+        return Cow::Borrowed(text);
+    }
+    let (mut decoded, mut at) = (Vec::with_capacity(text.len()), 0);
+    loop {
+        let found = quote_or_backslash(text, at);
+        decoded.extend_from_slice(&text[at..found]);
+        let (character, length) = match text[found..] {
+            [] => return Cow::Owned(decoded),
+            [b'\\', b'u', ..] => unicode_escape(&text[found..]),
+            [b'\\', b'b', ..] => ('\u{8}', 2),
+            [b'\\', b'f', ..] => ('\u{c}', 2),
+            [b'\\', b'n', ..] => ('\n', 2),
+            [b'\\', b'r', ..] => ('\r', 2),
+            [b'\\', b't', ..] => ('\t', 2),
+            [b'\\', other, ..] => (other.into(), 2),
+            [other, ..] => (other.into(), 1),
+        };
+        decoded.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
+        at = found + length;
+    }
+}
+
+/// The character of the `\u` escape at the beginning of the text, and the length of the escape.
+fn unicode_escape(text: &[u8]) -> (char, usize) {
+    let unit = |at: usize| {
+        let digits = text.get(at..at + 6)?.strip_prefix(b"\\u")?;
+        u16::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()
+    };
+    match char::decode_utf16([0, 6].into_iter().map_while(unit)).next() {
+        Some(Ok(character)) => (character, 6 * character.len_utf16()),
+        Some(Err(_)) => (char::REPLACEMENT_CHARACTER, 6),
+        None => (char::REPLACEMENT_CHARACTER, 2),
+    }
+}
+
+/// The position after the quote that ends a string whose content begins at `at`.
+fn string_end(json: &[u8], mut at: usize) -> usize {
+    loop {
+        at = quote_or_backslash(json, at);
+        match json.get(at) {
+            Some(b'"') => return at + 1,
+            Some(_) => at = json.len().min(at + 2),
+            None => return at,
+        }
+    }
+}
+
+/// The position of the next quote or backslash, or the end. Looks at eight bytes at a time: most strings are too short for a call
+/// of `memchr` to pay.
+fn quote_or_backslash(json: &[u8], mut at: usize) -> usize {
+    const ONES: u64 = u64::from_ne_bytes([1; 8]);
+    while let Some(word) = json[at..].first_chunk() {
+        // The lowest bit that is set belongs to the first such byte.
+        let flags = |byte: u8| {
+            let differences = u64::from_le_bytes(*word) ^ (ONES * u64::from(byte));
+            differences.wrapping_sub(ONES) & !differences & (ONES << 7)
+        };
+        match flags(b'"') | flags(b'\\') {
+            0 => at += 8,
+            found => return at + found.trailing_zeros() as usize / 8,
+        }
+    }
+    json[at..].iter().position(|byte| matches!(byte, b'"' | b'\\')).map_or(json.len(), |found| at + found)
 }
 
 #[cfg(test)]

@@ -3,11 +3,13 @@
 //! Knows nothing of HTTP, gRPC, Raft or disks. Values are checked when they are parsed; other crates do not check them
 //! again.
 
+pub mod attributes;
 #[cfg(feature = "cli")]
 pub mod cli;
 pub mod clock;
 pub mod cluster;
 pub mod commit;
+pub mod condition;
 #[cfg(feature = "config")]
 pub mod config;
 pub mod content_type;
@@ -35,6 +37,7 @@ pub mod placement;
 pub mod process;
 pub mod record;
 pub mod selection;
+mod stamp;
 pub mod times;
 #[cfg(feature = "traces")]
 pub mod traces;
@@ -46,9 +49,11 @@ pub mod wire;
 pub mod workers;
 mod zone;
 
+pub use attributes::{AttributePatch, Attributes};
 pub use clock::{Clock, Millis};
 pub use cluster::ClusterId;
 pub use commit::CommitPosition;
+pub use condition::Condition;
 pub use content_type::ContentType;
 pub use error::{Error, Outcome};
 pub use feature_level::FeatureLevel;
@@ -57,4 +62,5 @@ pub use name::{BucketName, InternalKind, StreamKey, StreamName};
 pub use offset::{Former, Offset};
 pub use record::{Record, RecordEnd};
 pub use selection::Selection;
+pub use stamp::Stamp;
 pub use zone::{Zone, Zones};

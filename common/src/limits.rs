@@ -37,6 +37,16 @@ pub const LIST_ITEMS_MAX: u32 = 1000;
 pub const SELECTED_MAX: usize = 4096;
 /// Streams that a group looks at in one search for changed ones.
 pub const SEARCHED_STREAMS_MAX: usize = 10_000;
+/// The largest attributes of a stream, as stored.
+pub const ATTRIBUTES_BYTES_MAX: usize = 4 << 10;
+/// The largest patch of attributes, as sent. It has room for escapes, and for removing all fields and setting as many others.
+pub const ATTRIBUTE_PATCH_BYTES_MAX: usize = 16 << 10;
+/// The deepest nesting of objects and arrays in attributes.
+pub const ATTRIBUTES_DEPTH_MAX: usize = 16;
+/// Conditions and texts in one filter.
+pub const FILTER_TERMS_MAX: usize = 16;
+/// The longest condition or text in a filter.
+pub const FILTER_TERM_BYTES_MAX: usize = 1024;
 /// The longest chain of forks.
 pub const FORK_DEPTH_MAX: u32 = 64;
 

@@ -5,6 +5,7 @@
 
 mod bucket;
 mod erase;
+mod find;
 mod fork;
 mod info;
 mod levels;
@@ -17,10 +18,11 @@ use bytes::Bytes;
 
 use crate::cluster::ClusterOp;
 use crate::packs::PackRef;
-use crate::{BucketName, ContentType, Error, Millis, Offset, SagaId, StreamId, StreamKey};
+use crate::{AttributePatch, Attributes, BucketName, ContentType, Error, Millis, Offset, SagaId, StreamId, StreamKey};
 
 pub use bucket::{BucketChange, BucketLimits, BucketSettings, ConfigureBucket};
 pub use erase::{Incarnation, PurgeStep};
+pub use find::{ListEntry, ListOrder, ListPart, ListPosition};
 pub use fork::{AcquireFork, ForkCut, ForkFrom, ForkLink, ForkPoint, ForkRef};
 pub use info::{ReadFrom, StreamInfo};
 pub use quota::{Allotment, AskAllotment, ClusterQuota, CollectAllotment, SetAllotment};
@@ -39,6 +41,8 @@ pub enum Op {
     Create(Create),
     /// Appends to a stream, closes it, or both.
     Append(Append),
+    /// Changes the attributes of a stream.
+    PatchAttributes(PatchAttributes),
     /// Deletes a stream. Its bucket may keep it for a time.
     Delete(StreamKey),
     /// Gives a kept stream its name back.
@@ -237,6 +241,7 @@ impl Op {
             Op::Create(create) => Some(&create.key),
             Op::Append(append) => Some(&append.key),
             Op::Delete(key) | Op::Undelete(Incarnation { key, .. }) | Op::Erase(Incarnation { key, .. }) => Some(key),
+            Op::PatchAttributes(patch) => Some(&patch.key),
             Op::Trim(trim) => Some(&trim.key),
             Op::PublishSnapshot(publish) => Some(&publish.key),
             Op::RemoveSnapshot(remove) => Some(&remove.key),
@@ -274,6 +279,19 @@ pub struct Create {
     /// Whether the offsets of the stream begin with a number of its incarnation. Ops of older versions do not set this,
     /// and must have the same result whenever they are applied again.
     pub numbered: bool,
+    /// The first attributes. An existing stream keeps its own, and a fork inherits none.
+    pub attributes: Option<Attributes>,
+}
+
+/// Changes the attributes of a stream.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PatchAttributes {
+    /// The stream.
+    pub key: StreamKey,
+    /// The change.
+    pub patch: AttributePatch,
+    /// Must equal the [tag](Attributes::tag) of the attributes.
+    pub expected_tag: Option<u64>,
 }
 
 /// How long a stream lives.
@@ -399,6 +417,8 @@ pub enum Reply {
         /// Its offset.
         at: Offset,
     },
+    /// The [tag](Attributes::tag) of the changed attributes. Not their text: sessions remember replies, also after an erasure.
+    AttributesPatched(u64),
     /// The number of the request. Purges with a higher number cover it.
     PurgeRequested(Millis),
     /// The op has no other result.

@@ -23,7 +23,7 @@ use crate::limits::{
     APPEND_BYTES_MAX, EXPIRES_AT_BYTES_MAX, PRODUCER_ID_BYTES_MAX, PRODUCER_NUMBER_MAX, RETENTION_BYTES_MAX,
     SNAPSHOTS_MAX, STREAM_SEQ_BYTES_MAX, TTL_SECONDS_MAX,
 };
-use crate::{Error, Millis, StreamKey, verb};
+use crate::{AttributePatch, Attributes, Error, Millis, StreamKey, verb};
 pub use bucket::{
     BucketChange, BucketConfig, BucketLimits, BucketSettings, BucketStep, ConfigureBucket, Limit, decode_settings,
     encode_settings,
@@ -142,7 +142,16 @@ message! {
         fork: Option<ForkFrom> = 6 (message, optional),
         numbered: bool = 7 (bool),
         retention: Option<Retention> = 8 (message, optional),
+        attributes: Option<String> = 9 (string, optional),
     } if |create| create.body.len() <= APPEND_BYTES_MAX && !(create.fork.is_some() && create.key.name.is_companion())
+}
+
+message! {
+    PatchAttributes = verb::PatchAttributes {
+        key: Key = 1 (message, required),
+        patch: String = 2 (string),
+        expected_tag: Option<u64> = 3 (fixed64, optional),
+    }
 }
 
 message! {
@@ -226,6 +235,8 @@ fields! {
         |key| StreamKey::parse_stored(&key.bucket, &key.name).ok();
     StreamKey as AnyKey: |key| AnyKey { bucket: key.bucket.to_string(), name: key.name.to_string() },
         |key| StreamKey::parse_any(&key.bucket, &key.name).ok();
+    Attributes as String: |attributes| attributes.as_str().to_owned(), |text| Attributes::from_stored(&text).ok();
+    AttributePatch as String: |patch| patch.as_str().to_owned(), |text| AttributePatch::parse(text.as_bytes()).ok();
     verb::Ack as u32: encode_ack, |number| decode_ack(number).ok();
     verb::Lifetime as Option<Lifetime>: lifetime_into_wire, lifetime_from_wire;
     verb::Retention as Option<Retention>: |retention| (retention != verb::Retention::default()).then(|| retention.into()),

@@ -30,6 +30,7 @@ use crate::live::hub::Hub;
 use crate::metrics::Metrics;
 use crate::platform::{Executor, Platform};
 use crate::services::folds::Folds;
+use crate::services::scan::Scanner;
 use crate::services::subscriptions::{SignedWebhooks, Subscriptions, Webhooks, WebhooksOff};
 
 /// A gateway. Cheap to clone; clones share one state.
@@ -47,6 +48,7 @@ pub(crate) struct App {
     pub(crate) uploads: Budget,
     pub(crate) linger_pool: LingerPool,
     pub(crate) pages: PageReader,
+    pub(crate) scanner: Scanner,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) access: Access,
@@ -111,6 +113,7 @@ impl Gateway {
         );
         let changes =
             ChangeHub::new(cluster.clone(), pages.clone(), hub.budget().clone(), clock.clone(), metrics.clone());
+        let scanner = Scanner::new(&config, pages.clone(), executor.clone(), metrics.clone());
         let folds = Folds::start(&config, cluster.clone(), pages.clone(), clock.clone(), metrics.clone(), executor);
         let webhooks: Arc<dyn Webhooks> =
             match SignedWebhooks::new(&config, &cluster, clock.clone(), network).map_err(io::Error::other)? {
@@ -139,6 +142,7 @@ impl Gateway {
             uploads,
             linger_pool,
             pages,
+            scanner,
             clock,
             quotas: Quotas::new(metrics.clone()),
             subscriptions,
@@ -189,6 +193,7 @@ impl App {
         self.hub.report();
         self.changes.report();
         self.folds.report();
+        self.scanner.report();
         self.quotas.report();
         self.subscriptions.report();
         self.metrics.upload_bytes.set(self.uploads.bytes() as f64);

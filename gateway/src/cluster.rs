@@ -8,6 +8,7 @@ mod hedged_read;
 pub(crate) mod jitter;
 pub(crate) mod lanes;
 pub(crate) mod link;
+pub(crate) mod listing;
 mod outage;
 pub(crate) mod pages;
 mod recent;

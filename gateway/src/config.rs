@@ -161,8 +161,15 @@ cluster_settings! {
         tail_bytes_max: usize = 256 << 20;
     }
 
+    "Scans" {
+        /// Stored bytes that one request with a [filter](api.md#filters) scans before it says where to continue.
+        scan_bytes_max: usize = 64 << 20;
+        /// The same in time, also for a list with details.
+        scan_timeout_ms: u64 = 5000;
+    }
+
     "Folds" {
-        /// Threads that compute [states of streams](folds.md), 1 to 256. They have a lower priority than those that serve connections.
+        /// Threads that compute [states of streams](folds.md) and apply filters, 1 to 256. They have a lower priority than those that serve connections.
         fold_threads: usize = (workers::count() / 3).max(1), default "a quarter of the processors, at least 1";
         /// Memory for states that were computed recently.
         fold_cache_bytes: usize = 64 << 20;
@@ -202,6 +209,7 @@ impl Settings for GatewayConfig {
             ("write_timeout_ms", self.write_timeout_ms),
             ("idle_timeout_ms", self.idle_timeout_ms),
             ("drain_timeout_ms", self.drain_timeout_ms),
+            ("scan_timeout_ms", self.scan_timeout_ms),
             ("fold_time_ms_max", self.fold_time_ms_max),
         ];
         if let Some((name, _)) = timeouts.iter().find(|(_, ms)| !(1..=TIMEOUT_MS_MAX).contains(ms)) {
@@ -228,13 +236,14 @@ impl Settings for GatewayConfig {
         if !(1..=workers::COUNT_MAX).contains(&self.fold_threads) {
             return Err(format!("fold_threads must be 1 to {}", workers::COUNT_MAX));
         }
-        let fold_limits = [
+        let limits = [
+            ("scan_bytes_max", self.scan_bytes_max as u64),
             ("fold_snapshot_after_bytes", self.fold_snapshot_after_bytes),
             ("fold_memory_bytes_max", self.fold_memory_bytes_max as u64),
             ("fold_state_bytes_max", self.fold_state_bytes_max as u64),
             ("fold_fuel_max", self.fold_fuel_max),
         ];
-        if let Some((name, _)) = fold_limits.iter().find(|(_, limit)| *limit == 0) {
+        if let Some((name, _)) = limits.iter().find(|(_, limit)| *limit == 0) {
             return Err(format!("{name} must be at least 1"));
         }
         if self.connections_max == 0 {
@@ -329,6 +338,10 @@ impl GatewayConfig {
             time: Duration::from_millis(self.fold_time_ms_max),
             ..Limits::default()
         }
+    }
+
+    pub(crate) fn scan_timeout(&self) -> Duration {
+        Duration::from_millis(self.scan_timeout_ms)
     }
 
     pub(crate) fn op_timeout(&self) -> Duration {

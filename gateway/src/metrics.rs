@@ -50,6 +50,8 @@ pub(crate) struct Metrics {
     pub(crate) lingering: Gauge,
     pub(crate) upload_bytes: Gauge,
     pub(crate) page_bytes: Gauge,
+    pub(crate) scans: Gauge,
+    pub(crate) scanned_bytes: Counter,
     pub(crate) frame_ops: Histogram,
     pub(crate) window_ops: Gauge,
     pub(crate) window_bytes: Gauge,
@@ -152,6 +154,11 @@ impl Metrics {
             upload_bytes: gauge(
                 "ursula_gateway_upload_bytes",
                 "Memory used by request bodies; limit ursula_gateway_upload_budget_bytes",
+            ),
+            scans: gauge("ursula_gateway_scans", "Pages that are being read or scanned for filters; at most 64"),
+            scanned_bytes: counter(
+                "ursula_gateway_scanned_bytes_total",
+                "Stored bytes that were scanned for filters and for the last messages",
             ),
             page_bytes: gauge(
                 "ursula_gateway_page_bytes",

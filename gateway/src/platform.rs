@@ -17,7 +17,7 @@ pub struct Platform {
     pub clock: Arc<dyn Clock>,
     /// Connects to the receivers of webhooks.
     pub network: Arc<dyn Network>,
-    /// Runs folds.
+    /// Runs folds and filters.
     pub executor: Executor,
     /// Finished streams leave the state of a subscription in batches of this size. Short runs need small ones.
     pub finished_batch: usize,

@@ -5,5 +5,7 @@ pub(crate) mod folds;
 pub(crate) mod internal_log;
 pub(crate) mod lease;
 pub(crate) mod register;
+pub(crate) mod scan;
+pub(crate) mod search;
 mod shares;
 pub(crate) mod subscriptions;

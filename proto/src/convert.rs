@@ -1,10 +1,13 @@
 //! Conversions between gRPC messages and the types of `ursula-common`.
 
+mod find;
+
 use ursula_common::placement::SlotTable;
 use ursula_common::selection::Part;
 use ursula_common::verb::{ForkLink, Lifetime, ReadFrom, Retention, SnapshotInfo, StreamInfo};
 use ursula_common::{
-    BucketName, CommitPosition, ContentType, Error, Former, GroupId, Millis, Offset, Selection, StreamId, StreamKey,
+    Attributes, BucketName, CommitPosition, ContentType, Error, Former, GroupId, Millis, Offset, Selection, Stamp,
+    StreamId, StreamKey,
 };
 
 use crate::v1;
@@ -76,6 +79,9 @@ impl From<StreamInfo> for v1::StreamInfo {
             retention_max_snapshots: info.retention.max_snapshots.map(u32::from),
             snapshot: info.snapshot.map(|snapshot| v1::Snapshot::from(*snapshot)),
             former: info.former.iter().map(|former| v1::Former { id: former.id.0, tail: former.tail.0 }).collect(),
+            created: info.created.0,
+            appended: info.appended.0,
+            attributes: info.attributes.map(|attributes| attributes.as_str().to_owned()),
         }
     }
 }
@@ -107,6 +113,9 @@ impl TryFrom<v1::StreamInfo> for StreamInfo {
             fork: info.fork.map(fork_link).transpose()?,
             offloaded: None,
             former: info.former.iter().map(|one| Former { id: StreamId(one.id), tail: Offset(one.tail) }).collect(),
+            created: Stamp(info.created),
+            appended: Stamp(info.appended),
+            attributes: info.attributes.as_deref().map(Attributes::from_stored).transpose()?,
         })
     }
 }

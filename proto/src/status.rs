@@ -22,7 +22,9 @@ pub fn to_status(error: Error) -> Status {
         Error::BucketNotFound | Error::StreamNotFound | Error::StreamGone => Code::NotFound,
         Error::ForkSourceNotFound | Error::ForkSourceGone => Code::NotFound,
         Error::SnapshotNotFound | Error::NotKept => Code::NotFound,
-        Error::NameInUse | Error::HasForks => Code::FailedPrecondition,
+        Error::NameInUse | Error::HasForks | Error::AttributesTooLarge | Error::AttributesMismatch => {
+            Code::FailedPrecondition
+        }
         Error::SnapshotStale { .. } | Error::SnapshotMismatch { .. } | Error::SnapshotDiffers => {
             Code::FailedPrecondition
         }

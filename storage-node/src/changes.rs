@@ -58,6 +58,7 @@ pub(crate) struct StreamChanges {
     pub(crate) key: StreamKey,
     pub(crate) stream: StreamId,
     pub(crate) created: Option<Offset>,
+    pub(crate) has_new_attributes: bool,
     pub(crate) trimmed: Option<Offset>,
     /// Where the first record begins.
     pub(crate) start: Offset,
@@ -247,6 +248,7 @@ fn add(streams: &mut Vec<StreamChanges>, runs: &mut HashMap<StreamId, usize>, ch
             return end.0 - at.0;
         }
         What::Event(StreamEvent::Created(at)) => run.created = Some(at),
+        What::Event(StreamEvent::Attributes) => run.has_new_attributes = true,
         What::Event(StreamEvent::Trimmed(to)) => run.trimmed = Some(to),
         What::Event(StreamEvent::Closed(at)) => run.closed = Some(at),
         What::Event(StreamEvent::Deleted(at)) => run.deleted = Some(at),
@@ -268,6 +270,7 @@ impl StreamChanges {
             key,
             stream,
             created: None,
+            has_new_attributes: false,
             trimmed: None,
             start: Offset::ZERO,
             records: Vec::new(),

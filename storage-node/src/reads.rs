@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use ursula_common::limits::LIST_ITEMS_MAX;
-use ursula_common::verb::{BucketSettings, ReadFrom, SnapshotInfo, StreamInfo};
+use ursula_common::verb::{BucketSettings, ListPart, ReadFrom, SnapshotInfo, StreamInfo};
 use ursula_common::{BucketName, CommitPosition, Error, Millis, Offset, Selection, StreamId, StreamKey, StreamName};
-use ursula_stream_core::{ChangedStreams, Purges, StoredPage, StoredQuery};
+use ursula_stream_core::{ChangedStreams, FindQuery, Purges, StoredPage, StoredQuery};
 
 use crate::group::Group;
 use crate::hot::{Ends, Range};
@@ -103,6 +103,13 @@ pub(crate) async fn list(
     let now = group.now();
     group.replica.confirm_leadership().await?;
     group.state.borrow().streams().list(bucket, prefix, after, limit, now)
+}
+
+/// Lists streams with details.
+pub(crate) async fn find(group: &Group, query: &FindQuery) -> Result<ListPart, Error> {
+    let now = group.now();
+    group.replica.confirm_leadership().await?;
+    group.state.borrow().streams().find(query, now)
 }
 
 /// Lists selected streams that changed since a time, from the name `from` on.

@@ -19,9 +19,12 @@ use ursula_common::limits::{LIST_ITEMS_MAX, PAGE_BYTES_MAX};
 use ursula_common::traces::{Span, TRACEPARENT, Traces};
 use ursula_common::verb::StreamInfo;
 use ursula_common::wire::{encode_ack, encode_settings};
-use ursula_common::{BucketName, Error, GroupId, Millis, Offset, RecordEnd, Selection, StreamId, StreamName, pieces};
+use ursula_common::{
+    BucketName, Condition, Error, GroupId, Millis, Offset, RecordEnd, Selection, StreamId, StreamName, pieces,
+};
 use ursula_proto::in_process::{self, Messages};
 use ursula_proto::{TargetRef, read_from, to_status, v1};
+use ursula_stream_core::FindQuery;
 
 use crate::cluster::{self, ClusterController};
 use crate::directory::{Directory, Request as CoreRequest};
@@ -146,6 +149,12 @@ impl v1::node_server::Node for NodeService {
         Ok(Response::new(v1::ListReply { items: listed.into_iter().map(item).collect() }))
     }
 
+    async fn find(&self, request: Request<v1::FindRequest>) -> Result<Response<v1::FindReply>, Status> {
+        let (group, query) = find_query(request.into_inner()).map_err(to_status)?;
+        let part = self.ask(group, async move |group| reads::find(&group, &query).await).await?;
+        Ok(Response::new(part.into()))
+    }
+
     async fn follow(&self, request: Request<v1::FollowRequest>) -> Result<Response<Self::FollowStream>, Status> {
         let stays_here = in_process::is_accepted(&request);
         let v1::FollowRequest { group, selections, after, until, without_data } = request.into_inner();
@@ -264,6 +273,18 @@ impl v1::node_server::Node for NodeService {
         let topologies = cluster::watch_topology(&self.cluster).map_err(to_status)?;
         Ok(Response::new(topologies.map(Ok).boxed()))
     }
+}
+
+fn find_query(request: v1::FindRequest) -> Result<(GroupId, FindQuery), Error> {
+    let order = request.list_order();
+    let v1::FindRequest { group, selection, conditions, after, limit, .. } = request;
+    let selection = selection.ok_or(Error::Malformed).and_then(Selection::try_from)?;
+    let conditions = conditions.iter().map(|text| Condition::parse(text).map_err(|_| Error::Malformed));
+    let (after, limit) = (after.map(Into::into), limit.clamp(1, LIST_ITEMS_MAX) as usize);
+    Ok((
+        GroupId(group),
+        FindQuery { selection, conditions: conditions.collect::<Result<_, _>>()?, order, after, limit },
+    ))
 }
 
 fn records(ends: Vec<RecordEnd>) -> impl Iterator<Item = v1::Record> {

@@ -2,7 +2,7 @@
 
 use super::{ForkLink, Lifetime, Retention, SnapshotInfo};
 use crate::packs::OffloadWatermark;
-use crate::{ContentType, Error, Former, Millis, Offset, StreamId};
+use crate::{Attributes, ContentType, Error, Former, Millis, Offset, Stamp, StreamId};
 
 /// Where a read begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,6 +42,12 @@ pub struct StreamInfo {
     pub offloaded: Option<OffloadWatermark>,
     /// Its offsets before restores, oldest first.
     pub former: Vec<Former>,
+    /// Its creation; 0 if that is not known.
+    pub created: Stamp,
+    /// Its last append with content, or else its creation; 0 if a node of an earlier version answers.
+    pub appended: Stamp,
+    /// Its attributes, if it ever had any.
+    pub attributes: Option<Attributes>,
 }
 
 impl StreamInfo {

@@ -10,6 +10,8 @@ impl Op {
             Op::Cluster(op) => op.change.feature_level(),
             Op::StopWrites | Op::ResumeWrites | Op::OffloadAll | Op::MergePacksKeepingMore(_) => FeatureLevel::FIRST,
             Op::Undelete(_) | Op::Erase(_) | Op::RequestPurge | Op::Purge(_) => FeatureLevel::FIRST,
+            Op::PatchAttributes(_) => FeatureLevel::FIRST,
+            Op::Create(create) if create.attributes.is_some() => FeatureLevel::FIRST,
             Op::ConfigureBucket(configure) if configure.change.keep_deleted.is_some() => FeatureLevel::FIRST,
             Op::CreateBucket(..)
             | Op::ConfigureBucket(_)

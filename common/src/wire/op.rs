@@ -5,22 +5,22 @@ use prost::{Message, Oneof};
 use super::field::Field;
 use super::{
     AcquireFork, AnyKey, Append, AskAllotment, BucketConfig, BucketStep, CollectAllotment, ConfigureBucket, Create,
-    Empty, ForkRef, Incarnation, PurgeStep, SagaStep, SetAllotment, Trim, cluster, decode_quota, encode_quota, import,
-    packs, snapshot,
+    Empty, ForkRef, Incarnation, PatchAttributes, PurgeStep, SagaStep, SetAllotment, Trim, cluster, decode_quota,
+    encode_quota, import, packs, snapshot,
 };
 use crate::verb::{self, Ack};
 use crate::{BucketName, Error};
 
 /// The message for [`verb::Op`]. Numbers 1 to 31 are for ops of clients, 32 to 63 for ops between groups, 64 and up for ops
-/// of a group to itself. Reserved: 8 to 12 (attributes), 40 to 47 (slot freeze, import, drop), 69, 70, 73, 74, 78 and 79
+/// of a group to itself. Reserved: 40 to 47 (slot freeze, import, drop), 69, 70, 73, 74, 78 and 79
 /// (checkpoint).
 #[derive(Clone, PartialEq, Message)]
 pub struct Op {
     /// Present in every valid op.
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 13, 14, 15, 16, 17, 18, 19, 20, 32, 33, 34, 35, 36, 37, 38, 64, 65, 66, 67, 68, 71, \
-                72, 75, 76, 77, 80, 81, 82, 83, 85, 86, 87, 92, 93, 94, 95, 96"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 13, 14, 15, 16, 17, 18, 19, 20, 32, 33, 34, 35, 36, 37, 38, 64, 65, 66, 67, \
+                68, 71, 72, 75, 76, 77, 80, 81, 82, 83, 85, 86, 87, 92, 93, 94, 95, 96"
     )]
     pub kind: Option<Kind>,
 }
@@ -42,6 +42,11 @@ pub enum Kind {
     PublishSnapshot(snapshot::PublishSnapshot),
     #[prost(message, tag = 7)]
     RemoveSnapshot(snapshot::RemoveSnapshot),
+    #[prost(message, tag = 8)]
+    PatchAttributes(PatchAttributes),
+    /// A [`Create`] with attributes, which earlier versions would ignore.
+    #[prost(message, tag = 9)]
+    CreateWithAttributes(Create),
     #[prost(string, tag = 13)]
     CreateBucket(String),
     #[prost(string, tag = 14)]
@@ -129,6 +134,8 @@ impl From<verb::Op> for Op {
             }
             verb::Op::ConfigureBucket(configure) => Kind::ConfigureBucket(configure.into_wire()),
             verb::Op::DeleteBucket(name) => Kind::DeleteBucket(name.into_wire()),
+            verb::Op::PatchAttributes(patch) => Kind::PatchAttributes(patch.into_wire()),
+            verb::Op::Create(create) if create.attributes.is_some() => Kind::CreateWithAttributes(create.into_wire()),
             verb::Op::Create(create) if create.retention.max_snapshots.is_some() => {
                 Kind::CreateWithSnapshots(create.into_wire())
             }
@@ -189,6 +196,9 @@ impl TryFrom<Op> for verb::Op {
             Kind::DeleteBucket(name) => verb::Op::DeleteBucket(BucketName::from_wire(name)?),
             Kind::Create(create) => verb::Op::Create(with_snapshots(create, false)?),
             Kind::CreateWithSnapshots(create) => verb::Op::Create(with_snapshots(create, true)?),
+            Kind::CreateWithAttributes(Create { attributes: None, .. }) => return Err(Error::Malformed),
+            Kind::CreateWithAttributes(create) => verb::Op::Create(Field::from_wire(create)?),
+            Kind::PatchAttributes(patch) => verb::Op::PatchAttributes(Field::from_wire(patch)?),
             Kind::Append(append) => verb::Op::Append(Field::from_wire(append)?),
             Kind::Delete(key) => verb::Op::Delete(Field::from_wire(key)?),
             Kind::Undelete(stream) => verb::Op::Undelete(Field::from_wire(stream)?),
@@ -231,8 +241,9 @@ impl TryFrom<Op> for verb::Op {
     }
 }
 
-/// Decodes a create that names a number of snapshots, or none. All replicas must agree on that.
+/// Decodes a create without attributes that names a number of snapshots, or none. All replicas must agree on that.
 fn with_snapshots(create: Create, expected: bool) -> Result<verb::Create, Error> {
     let create: verb::Create = Field::from_wire(create)?;
-    if create.retention.max_snapshots.is_some() == expected { Ok(create) } else { Err(Error::Malformed) }
+    let is_expected = create.retention.max_snapshots.is_some() == expected && create.attributes.is_none();
+    if is_expected { Ok(create) } else { Err(Error::Malformed) }
 }

@@ -20,11 +20,11 @@ pub fn decode(bytes: &[u8]) -> Result<Result<Reply, Error>, Error> {
     Outcome::decode(bytes).map_err(|_| Error::Malformed)?.try_into()
 }
 
-/// A reply or an error. Free: 13 to 31.
+/// A reply or an error. Free: 14 to 31.
 #[derive(Clone, PartialEq, Message)]
 pub struct Outcome {
     /// Present in every valid outcome.
-    #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 32")]
+    #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 32")]
     pub kind: Option<Kind>,
 }
 
@@ -55,6 +55,8 @@ pub enum Kind {
     QuotaLeft(u64),
     #[prost(uint64, tag = 12)]
     PurgeRequested(u64),
+    #[prost(fixed64, tag = 13)]
+    AttributesPatched(u64),
     #[prost(message, tag = 32)]
     Failed(Failure),
 }
@@ -153,6 +155,7 @@ impl From<Result<Reply, Error>> for Outcome {
             Ok(Reply::Trimmed(earliest)) => Kind::Trimmed(earliest.0),
             Ok(Reply::SnapshotPublished { new, at }) => Kind::SnapshotPublished(snapshot::Published { new, at: at.0 }),
             Ok(Reply::PurgeRequested(number)) => Kind::PurgeRequested(number.0),
+            Ok(Reply::AttributesPatched(tag)) => Kind::AttributesPatched(tag),
             Ok(Reply::Done) => Kind::Done(Empty {}),
             Ok(Reply::ImportBegun { newest, pack_times }) => {
                 Kind::ImportBegun(import::ImportBegun { newest: newest.into_wire(), pack_times })
@@ -185,6 +188,7 @@ impl TryFrom<Outcome> for Result<Reply, Error> {
                 Ok(Reply::SnapshotPublished { new, at: Offset(at) })
             }
             Kind::PurgeRequested(number) => Ok(Reply::PurgeRequested(Millis(number))),
+            Kind::AttributesPatched(tag) => Ok(Reply::AttributesPatched(tag)),
             Kind::Done(Empty {}) => Ok(Reply::Done),
             Kind::ImportBegun(import::ImportBegun { newest, pack_times }) => {
                 Ok(Reply::ImportBegun { newest: Field::from_wire(newest)?, pack_times })

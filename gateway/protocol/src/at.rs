@@ -17,7 +17,12 @@ const DIGITS_OF_SECONDS: usize = 10;
 /// # Errors
 /// [`ProtocolError::InvalidQuery`].
 pub(crate) fn parse(text: &str) -> Result<Millis, ProtocolError> {
-    let invalid = |problem| ProtocolError::InvalidQuery { name: "at", problem };
+    parse_named("at", text)
+}
+
+/// Like [`parse`], for another parameter.
+pub(crate) fn parse_named(name: &'static str, text: &str) -> Result<Millis, ProtocolError> {
+    let invalid = |problem| ProtocolError::InvalidQuery { name, problem };
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
         if text.len() == DIGITS_OF_SECONDS && !text.starts_with('0') {
             return Err(invalid("must be in milliseconds since 1970, and this number looks like seconds"));

@@ -6,7 +6,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use ursula_common::limits::{EXPIRES_AT_BYTES_MAX, RETENTION_BYTES_MAX, SNAPSHOTS_MAX, TTL_SECONDS_MAX};
 use ursula_common::verb::{Create, ForkFrom, Lifetime, Op, Retention};
-use ursula_common::{ContentType, Millis, Offset, StreamKey};
+use ursula_common::{Attributes, ContentType, Millis, Offset, StreamKey};
 
 use crate::body::{self, StoredBody};
 use crate::fold::{self, FoldName};
@@ -15,7 +15,7 @@ use crate::headers::{
     STREAM_RETENTION_MAX_AGE, STREAM_RETENTION_MAX_BYTES, STREAM_RETENTION_MAX_SNAPSHOTS, STREAM_RETENTION_SNAPSHOT,
     STREAM_TTL,
 };
-use crate::{ProtocolError, Route, request, route};
+use crate::{ProtocolError, Route, attributes, request, route};
 
 /// The head of a create request.
 #[derive(Debug, Clone, PartialEq)]
@@ -29,6 +29,7 @@ pub struct CreateParts {
     retention: Retention,
     closed: bool,
     fork: Option<ForkFrom>,
+    attributes: Option<Attributes>,
 }
 
 impl CreateParts {
@@ -42,7 +43,8 @@ impl CreateParts {
             retention.max_snapshots = None;
         }
         let fold = headers::single(headers, STREAM_FOLD)?.map(FoldName::parse).transpose()?;
-        Ok(CreateParts { key, fold, content_type, lifetime, retention, closed, fork })
+        let attributes = attributes::in_header(headers)?;
+        Ok(CreateParts { key, fold, content_type, lifetime, retention, closed, fork, attributes })
     }
 
     /// Whether the request names a number of snapshots, which earlier storage nodes do not know.
@@ -113,6 +115,7 @@ impl CreateParts {
             body: body.into_bytes(),
             fork: self.fork,
             numbered: true,
+            attributes: self.attributes,
         })
     }
 }

@@ -9,8 +9,10 @@ use ursula_common::selection::Part;
 use ursula_common::{BucketName, Millis, Selection, StreamName};
 
 use crate::headers::{self, LAST_EVENT_ID};
+use crate::query::invalid;
 use crate::read::{self, Reconnect};
-use crate::{ProtocolError, at, query, sse};
+use crate::{Filter, ProtocolError, at, query, sse};
+use events::EventChoice;
 pub use position::{FollowPosition, Origin, Search};
 
 /// The head of a request that follows many streams.
@@ -18,6 +20,8 @@ pub use position::{FollowPosition, Origin, Search};
 pub struct FollowParts {
     /// The streams.
     pub selection: Selection,
+    /// Their events.
+    pub choice: EventChoice,
     /// Where the events begin.
     pub from: FollowFrom,
     /// Whether the client reconnects.
@@ -58,7 +62,9 @@ impl FollowParts {
                 "at" => from = Some(FollowFrom::Time(at::parse(&value)?)),
                 "stream" => parts.push(Part::name(StreamName::parse(&value)?.as_str())),
                 "prefix" => parts.push(Part::prefix(value)),
-                "limit" => return Err(invalid("limit", "cannot be used while many streams are followed")),
+                "limit" | "last" | "before" | "until" => {
+                    return Err(invalid(name, "cannot be used while many streams are followed"));
+                }
                 "offset" => return Err(invalid("offset", "belongs to a single stream: use after or at")),
                 query::LAST_EVENT_ID if !value.is_empty() => last_event = Some(value.into_owned()),
                 _ => {}
@@ -85,12 +91,9 @@ impl FollowParts {
             }
         }
         let selection = Selection::new(bucket, parts);
-        Ok(FollowParts { selection, from: from.unwrap_or(FollowFrom::Now), reconnect })
+        let choice = EventChoice { filter: Filter::parse(text)?, has_attributes: query::flag(text, "attributes")? };
+        Ok(FollowParts { selection, choice, from: from.unwrap_or(FollowFrom::Now), reconnect })
     }
-}
-
-fn invalid(name: &'static str, problem: &'static str) -> ProtocolError {
-    ProtocolError::InvalidQuery { name, problem }
 }
 
 #[cfg(test)]

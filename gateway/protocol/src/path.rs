@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use percent_encoding::percent_decode_str;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use ursula_common::name::DEFAULT_BUCKET;
 use ursula_common::{BucketName, Offset, StreamKey};
 
@@ -33,6 +33,8 @@ pub enum Route {
     Fold(BucketName, FoldName),
     /// The state that a fold computes from a stream.
     State(StreamKey),
+    /// The attributes of a stream.
+    Attributes(StreamKey),
     /// The deleted streams of a bucket, or its erasures.
     Deletion(BucketName, DeletionRoute),
     /// Something else under `__ds`.
@@ -40,7 +42,7 @@ pub enum Route {
 }
 
 /// The paths of the server, and the methods that each supports, as in `Allow`.
-pub const ROUTES: [(&str, &str); 24] = [
+pub const ROUTES: [(&str, &str); 25] = [
     ("/health", "GET, HEAD, OPTIONS"),
     ("/ready", "GET, HEAD, OPTIONS"),
     ("/{bucket}", "GET, HEAD, PUT, PATCH, DELETE, OPTIONS"),
@@ -56,6 +58,7 @@ pub const ROUTES: [(&str, &str); 24] = [
     ("/{bucket}/__ds/undelete/{stream}", "POST, OPTIONS"),
     ("/{bucket}/__ds/erasures", "POST, OPTIONS"),
     ("/{bucket}/__ds/erasures/{erasure}", "GET, HEAD, OPTIONS"),
+    ("/{bucket}/__ds/attributes/{stream}", "GET, HEAD, PATCH, OPTIONS"),
     ("/{bucket}/__ds/jwks.json", "GET, HEAD, OPTIONS"),
     ("/{bucket}/__ds/subscriptions", "GET, HEAD, OPTIONS"),
     ("/{bucket}/__ds/subscriptions/{id}", "GET, HEAD, PUT, DELETE, OPTIONS"),
@@ -85,6 +88,7 @@ impl Route {
             Route::Deletion(_, DeletionRoute::Undelete(_)) => ROUTES[12],
             Route::Deletion(_, DeletionRoute::Erasures) => ROUTES[13],
             Route::Deletion(_, DeletionRoute::Erasure(_)) => ROUTES[14],
+            Route::Attributes(_) => ROUTES[15],
             Route::Control(_, route) => return route.allow(),
         };
         methods
@@ -96,9 +100,12 @@ const MOUNT: &str = "v1/stream";
 /// Suffixes of a stream's path. No stream can have a name that ends with them.
 const SNAPSHOT: &str = "/snapshot";
 const BOOTSTRAP: &str = "/bootstrap";
-/// Paths of folds and of states, within a bucket. No stream can have a name that begins with `__ds`.
+/// Paths of folds, states and attributes, within a bucket. No stream can have a name that begins with `__ds`.
 const FOLDS: &str = "__ds/folds";
 const STATE: &str = "__ds/state/";
+const ATTRIBUTES: &str = "__ds/attributes/";
+/// What is percent-encoded in a path.
+const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
 
 /// Parses a path that is still percent-encoded.
 ///
@@ -128,6 +135,11 @@ pub fn route(path: &str) -> Result<Route, ProtocolError> {
     })
 }
 
+/// The path of a stream.
+pub(crate) fn of(key: &StreamKey) -> String {
+    format!("/{}/{}", key.bucket, utf8_percent_encode(key.name.as_str(), ENCODED))
+}
+
 /// The stream with a name in a query, which must be one that a path can have.
 pub(crate) fn stream_key(bucket: &BucketName, name: &str) -> Result<StreamKey, ProtocolError> {
     match of_stream(bucket.as_str(), name)? {
@@ -145,6 +157,9 @@ pub(crate) fn is_mount(path: &str) -> bool {
 fn within(bucket: &str, name: &str) -> Result<Route, ProtocolError> {
     if let Some(route) = name.strip_prefix("__ds/").map(DeletionRoute::parse).transpose()?.flatten() {
         return Ok(Route::Deletion(BucketName::parse(bucket)?, route));
+    }
+    if let Some(stream) = name.strip_prefix(ATTRIBUTES) {
+        return stream_key(&BucketName::parse(bucket)?, stream).map(Route::Attributes);
     }
     if let Some(stream) = name.strip_prefix(STATE) {
         return match of_stream(bucket, stream)? {

@@ -4,20 +4,25 @@ use std::borrow::Cow;
 
 use percent_encoding::percent_decode_str;
 
-use crate::{ProtocolError, path};
+use crate::{ProtocolError, headers, path};
 
 /// The query parameters that the server reads. It ignores all others.
-pub const PARAMETERS: [&str; 22] = [
+pub const PARAMETERS: [&str; 30] = [
     ACCESS_TOKEN,
     "after",
     "all",
     "as",
     "at",
+    "attributes",
     "before",
+    "contains",
     "cursor",
+    "delimiter",
     "forks",
     "format",
     "id",
+    "ignore-case",
+    "last",
     LAST_EVENT_ID,
     "limit",
     "list",
@@ -25,11 +30,14 @@ pub const PARAMETERS: [&str; 22] = [
     "missing",
     "offset",
     "opt-in",
+    "order",
     "patch",
     "pending_only",
     "prefix",
     "skip-refused",
     "stream",
+    "until",
+    "where",
 ];
 
 /// Replaces the header `Authorization`; the name is that of RFC 6750.
@@ -44,14 +52,51 @@ pub(crate) const LAST_EVENT_ID: &str = "lastEventId";
 /// # Errors
 /// [`ProtocolError::InvalidQuery`].
 pub(crate) fn text(query: Option<&str>, wanted: &'static str) -> Result<Option<String>, ProtocolError> {
-    let mut found = None;
-    for (_, value) in encoded_pairs(query).filter(|(name, _)| *name == wanted) {
-        let problem = "must be UTF-8, with two hexadecimal digits after each %";
-        let value = value.replace('+', " ");
-        let value = path::decode(&value).map_err(|_| ProtocolError::InvalidQuery { name: wanted, problem })?;
-        found = Some(value.into_owned());
+    all(query, wanted).map(|mut values| values.pop())
+}
+
+/// All values of a parameter that must be valid text.
+///
+/// # Errors
+/// [`ProtocolError::InvalidQuery`].
+pub(crate) fn all(query: Option<&str>, wanted: &'static str) -> Result<Vec<String>, ProtocolError> {
+    let problem = "must be UTF-8, with two hexadecimal digits after each %";
+    let decode =
+        |value: &str| path::decode(&value.replace('+', " ")).map(Cow::into_owned).map_err(|_| invalid(wanted, problem));
+    encoded_pairs(query).filter(|(name, _)| *name == wanted).map(|(_, value)| decode(value)).collect()
+}
+
+/// Whether a parameter is `true`.
+///
+/// # Errors
+/// [`ProtocolError::InvalidQuery`] unless it is `true`, `false` or missing.
+pub(crate) fn flag(query: Option<&str>, name: &'static str) -> Result<bool, ProtocolError> {
+    match single(query, name)?.as_deref() {
+        None | Some("false") => Ok(false),
+        Some("true") => Ok(true),
+        Some(_) => Err(invalid(name, "must be true or false")),
     }
-    Ok(found)
+}
+
+/// A number of matches, messages or records.
+///
+/// # Errors
+/// [`ProtocolError::InvalidQuery`].
+pub(crate) fn count(query: Option<&str>, name: &'static str) -> Result<Option<u64>, ProtocolError> {
+    let parse = |text: String| headers::digits(&text).filter(|count| (1..=100_000).contains(count));
+    single(query, name)?.map(|text| parse(text).ok_or(invalid(name, "must be a number from 1 to 100000"))).transpose()
+}
+
+/// Refuses the first of these parameters that a query has. To ignore it would give the client a wrong result.
+///
+/// # Errors
+/// [`ProtocolError::InvalidQuery`].
+pub(crate) fn refuse(query: Option<&str>, names: &[&str], problem: &'static str) -> Result<(), ProtocolError> {
+    encoded_pairs(query).find(|(name, _)| names.contains(name)).map_or(Ok(()), |(name, _)| Err(invalid(name, problem)))
+}
+
+pub(crate) fn invalid(name: &'static str, problem: &'static str) -> ProtocolError {
+    ProtocolError::InvalidQuery { name, problem }
 }
 
 /// Like [`text`], for a parameter whose second value must not be ignored.

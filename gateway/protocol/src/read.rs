@@ -2,10 +2,11 @@
 
 use http::HeaderMap;
 use ursula_common::verb::{ReadFrom, StreamInfo};
-use ursula_common::{Offset, StreamKey};
+use ursula_common::{Millis, Offset, StreamKey};
 
 use crate::headers::{self, ACCEPT, LAST_EVENT_ID};
-use crate::{Format, IfNoneMatch, ProtocolError, at, cursor, query, sse};
+use crate::query::invalid;
+use crate::{Filter, Format, IfNoneMatch, ProtocolError, at, cursor, query, sse};
 
 /// The head of a read request.
 #[derive(Debug, Clone, PartialEq)]
@@ -14,6 +15,12 @@ pub struct ReadParts {
     pub key: StreamKey,
     /// Where the read begins.
     pub from: ReadFrom,
+    /// How many of the newest messages or records the read begins with. Then `from` is the start.
+    pub last: Option<u64>,
+    /// Where the read ends, if not at the tail.
+    pub until: Option<Until>,
+    /// Which messages or records it returns.
+    pub filter: Filter,
     /// What the read does at the tail.
     pub live: Live,
     /// The form of the response.
@@ -28,6 +35,15 @@ pub struct ReadParts {
     pub cursor: Option<u64>,
     /// The versions that the client has.
     pub if_none_match: IfNoneMatch,
+}
+
+/// Where a read ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Until {
+    /// At the offset in the parameter of this name.
+    Offset(&'static str, Offset),
+    /// Before the first record of this time or later.
+    Time(Millis),
 }
 
 /// What a read does at the tail.
@@ -98,8 +114,19 @@ impl ReadParts {
                 _ => {}
             }
         }
-        if live != Live::No && from.is_none() {
-            return Err(invalid("live", "needs an offset (-1, now, or one that the stream returned), or a time in at"));
+        let (mut last, until, filter) = (query::count(text, "last")?, until(text)?, Filter::parse(text)?);
+        match last {
+            None => query::refuse(text, &["before"], "needs last: to end a read from the start, use until")?,
+            Some(_) => query::refuse(text, &["offset", "at", "limit"], "cannot be combined with last")?,
+        }
+        if live != Live::No {
+            query::refuse(text, &["before"], "cannot be combined with live, which continues at the tail")?;
+        }
+        if live != Live::No && from.is_none() && last.is_none() {
+            return Err(invalid(
+                "live",
+                "needs an offset (-1, now, or one that the stream returned), a time in at, or last",
+            ));
         }
         if live != Live::Sse && waits_for_stream {
             return Err(invalid("missing", "needs live=sse"));
@@ -118,7 +145,7 @@ impl ReadParts {
                 None => {}
                 Some(sse::END_ID) => reconnect = Reconnect::AfterEnd { is_polyfill: header.is_none() },
                 Some(seen) => {
-                    from = Some(ReadFrom::At(seen.parse().map_err(|_| invalid)?));
+                    (from, last) = (Some(ReadFrom::At(seen.parse().map_err(|_| invalid)?)), None);
                     reconnect =
                         if accepts_events(headers) { Reconnect::EventSourceClient } else { Reconnect::FetchClient };
                 }
@@ -127,6 +154,9 @@ impl ReadParts {
         Ok(ReadParts {
             key,
             from: from.unwrap_or(ReadFrom::Start),
+            last,
+            until,
+            filter,
             live,
             format,
             limit,
@@ -135,6 +165,37 @@ impl ReadParts {
             cursor: client_cursor,
             if_none_match: IfNoneMatch::from_headers(headers),
         })
+    }
+
+    /// Refuses a live read that would have to wait for its end.
+    ///
+    /// # Errors
+    /// [`ProtocolError::InvalidQuery`].
+    pub fn check_until(&self, now: Millis) -> Result<(), ProtocolError> {
+        match self.until {
+            Some(Until::Time(time)) if time > now && self.live != Live::No => Err(invalid(
+                "until",
+                "must not be in the future with live: omit it, and close the connection at that time",
+            )),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Parses `before` or `until`.
+fn until(text: Option<&str>) -> Result<Option<Until>, ProtocolError> {
+    let offset = |name, value: &str| {
+        value
+            .parse()
+            .map(|at| Until::Offset(name, at))
+            .map_err(|_| invalid(name, "must be an offset that the stream returned"))
+    };
+    match (query::single(text, "before")?, query::single(text, "until")?) {
+        (None, None) => Ok(None),
+        (Some(_), Some(_)) => Err(invalid("before", "cannot be combined with until")),
+        (Some(before), None) => offset("before", &before).map(Some),
+        (None, Some(until)) if until.contains('_') => offset("until", &until).map(Some),
+        (None, Some(until)) => at::parse_named("until", &until).map(Until::Time).map(Some),
     }
 }
 
@@ -145,7 +206,7 @@ pub(crate) fn whole_start(text: Option<&str>, info: &StreamInfo) -> Option<Offse
     for (name, value) in query::pairs(text) {
         match name {
             "offset" => from = read_from(&value).ok()?,
-            "at" | "format" | "limit" | "live" => return None,
+            "at" | "contains" | "format" | "last" | "limit" | "live" | "until" | "where" => return None,
             _ => {}
         }
     }
@@ -168,10 +229,6 @@ pub(crate) fn read_from(text: &str) -> Result<ReadFrom, ProtocolError> {
             .map(ReadFrom::At)
             .map_err(|_| invalid("offset", "must be -1, now, or an offset that the stream returned")),
     }
-}
-
-fn invalid(name: &'static str, problem: &'static str) -> ProtocolError {
-    ProtocolError::InvalidQuery { name, problem }
 }
 
 #[cfg(test)]

@@ -165,6 +165,21 @@ pub fn events(kind: DataKind, items: impl Iterator<Item = Item>) -> String {
     events
 }
 
+/// The events for items that need not follow each other, without the `control` event after the last one.
+pub fn separate_events(kind: DataKind, format: Format, items: impl Iterator<Item = Item>, cursor: u64) -> Vec<u8> {
+    if format == Format::Records {
+        return events(kind, items).into_bytes();
+    }
+    let (mut events, mut before) = (Vec::new(), None);
+    for Item { next, data, .. } in items {
+        if let Some(before) = before.replace(next) {
+            events.extend_from_slice(&sse::control(before, Some(cursor), false, false));
+        }
+        events.extend_from_slice(&sse::data(kind, &data, next));
+    }
+    events
+}
+
 /// Writes an object up to its value.
 fn begin(kind: DataKind, item: Item, stream: Option<&str>, object: &mut String) -> Value {
     let Item { offset, next, time, data } = item;
@@ -250,10 +265,15 @@ impl Value {
     }
 }
 
+/// Text as a JSON string.
+pub(crate) fn quoted(text: &str) -> String {
+    let quoted = serde_json::to_string(text).expect("texts are always valid in JSON");
+    sse::escape_separators(quoted.into()).into_owned()
+}
+
 /// Writes text as it stands within a JSON string.
 fn push_escaped(object: &mut String, text: &str) {
-    let quoted = serde_json::to_string(text).expect("texts are always valid in JSON");
-    let quoted = sse::escape_separators(quoted.into());
+    let quoted = quoted(text);
     object.push_str(&quoted[1..quoted.len() - 1]);
 }
 

@@ -2,6 +2,7 @@
 
 use http::HeaderName;
 use ursula_common::Error;
+use ursula_common::attributes::InvalidAttributes;
 use ursula_common::limits::APPEND_BYTES_MAX;
 use ursula_common::name::InvalidName;
 
@@ -135,6 +136,25 @@ pub enum ProtocolError {
         /// The problem, as the rest of a sentence.
         problem: &'static str,
     },
+    /// The end of a read is no position of the stream.
+    #[error("the offset in the query parameter {name} {problem}: send one that the stream returned")]
+    InvalidOffset {
+        /// The parameter.
+        name: &'static str,
+        /// The problem, as the rest of a sentence.
+        problem: &'static str,
+    },
+    /// The request has conditions, and the stream has no JSON.
+    #[error(
+        "the query parameter where needs a stream of the type application/json: search other streams with contains"
+    )]
+    NotJson,
+    /// The attributes in a header or a body cannot be used.
+    #[error("the attributes are invalid: {0}")]
+    InvalidAttributes(#[from] InvalidAttributes),
+    /// The attributes in a header exceed their limit.
+    #[error("{}", Error::AttributesTooLarge)]
+    AttributesTooLarge,
     /// The change of a bucket names no setting.
     #[error("the request changes nothing: send each setting as a header, such as Bucket-Max-Streams: 100")]
     NoSetting,
@@ -220,6 +240,10 @@ impl ProtocolError {
             ProtocolError::InvalidHeader { .. } | ProtocolError::ExpiresInThePast { .. } => "invalid_header",
             ProtocolError::InvalidQuery { .. } | ProtocolError::TwoTokens => "invalid_query",
             ProtocolError::OriginNotAllowed => "origin_not_allowed",
+            ProtocolError::InvalidOffset { .. } => Error::OffsetInvalid.code(),
+            ProtocolError::NotJson => "not_json",
+            ProtocolError::InvalidAttributes(_) => "invalid_attributes",
+            ProtocolError::AttributesTooLarge => Error::AttributesTooLarge.code(),
             ProtocolError::NoSetting => "missing_setting",
             ProtocolError::EmptyBody => "empty_body",
             ProtocolError::MissingContentType => "missing_content_type",

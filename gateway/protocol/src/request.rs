@@ -5,9 +5,12 @@ use ursula_common::limits::{APPEND_BYTES_MAX, LIST_ITEMS_MAX};
 use ursula_common::verb::{BucketChange, RemoveSnapshot, Trim};
 use ursula_common::{BucketName, StreamKey};
 
+use crate::attributes::PatchParts;
 use crate::deletion::{self, DeletedParts, DeletionRoute, EraseParts, ErasureId, UndeleteParts};
 use crate::fold::{FoldName, PushFoldParts, StateParts};
 use crate::headers::{CONTENT_LENGTH, CONTENT_RANGE, HOST, IF_MATCH, IF_NONE_MATCH, TRANSFER_ENCODING};
+use crate::list::DetailsParts;
+use crate::search::SearchParts;
 use crate::{
     AppendParts, BootstrapForm, ControlParts, CreateBucketParts, CreateParts, FollowParts, ProtocolError, PublishParts,
     ReadParts, Route, SnapshotParts, WantedSnapshot,
@@ -33,12 +36,20 @@ pub enum Request {
     DeleteBucket(BucketName),
     /// List the names of streams in a bucket.
     List(ListParts),
+    /// List streams of a bucket with details.
+    ListDetails(DetailsParts),
+    /// Search many streams of a bucket.
+    Search(SearchParts),
     /// Follow many streams of a bucket.
     Follow(FollowParts),
     /// Create a stream; the body is its first content.
     Create(CreateParts),
     /// Append the body to a stream, close the stream, or both.
     Append(AppendParts),
+    /// Read the attributes of a stream.
+    Attributes(StreamKey),
+    /// Merge the body into the attributes of a stream.
+    PatchAttributes(PatchParts),
     /// Delete a stream.
     Delete(StreamKey),
     /// List the deleted streams that a bucket keeps.
@@ -106,9 +117,9 @@ pub fn parse(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Request,
     if has_options {
         check_framing(headers)?;
     }
-    let is_about_streams = || ["live", "list"].iter().any(|name| query::has(uri.query(), name));
+    let is_about_streams = || ["live", "list", "where", "contains"].iter().any(|name| query::has(uri.query(), name));
     let route = match route(uri.path()) {
-        // The streams of the default bucket can be followed and listed at the address under which they are read.
+        // The streams of the default bucket can be followed, listed and searched at the address under which they are read.
         Err(_) if method == Method::GET && path::is_mount(uri.path()) && is_about_streams() => {
             Route::Bucket(BucketName::default_bucket())
         }
@@ -185,7 +196,11 @@ pub fn parse(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Request,
             _ => unsupported,
         },
         Route::State(key) if is_read => StateParts::parse(key, uri.query(), headers).map(Request::State),
-        Route::Folds(_) | Route::State(_) => unsupported,
+        Route::Attributes(key) if is_read => Ok(Request::Attributes(key)),
+        Route::Attributes(key) if method == Method::PATCH => {
+            PatchParts::parse(key, headers).map(Request::PatchAttributes)
+        }
+        Route::Folds(_) | Route::State(_) | Route::Attributes(_) => unsupported,
     }
 }
 
@@ -199,6 +214,11 @@ fn check_conditions(method: &Method, route: &Route, headers: &HeaderMap) -> Resu
     };
     let is_snapshot = matches!(route, Route::Snapshot(..));
     match *method {
+        Method::PATCH if matches!(route, Route::Attributes(_)) => {
+            let conditions = [headers::STREAM_EXPECTED_OFFSET, IF_NONE_MATCH, CONTENT_RANGE];
+            conditions.into_iter().try_for_each(|name| refuse(name, "is not supported here"))?;
+            encoding::codings(headers)?;
+        }
         Method::PUT | Method::PATCH | Method::DELETE => {
             let on_offsets = "is not supported here: only appends have a condition on the offset";
             refuse(headers::STREAM_EXPECTED_OFFSET, on_offsets)?;
@@ -240,9 +260,18 @@ fn delete_or_trim(key: StreamKey, text: Option<&str>) -> Result<Request, Protoco
 }
 
 fn describe_or_list(bucket: BucketName, text: Option<&str>) -> Result<Request, ProtocolError> {
+    let is_list = query::has(text, "list");
+    if !is_list && (query::has(text, "where") || query::has(text, "contains")) {
+        return SearchParts::parse(bucket, text).map(Request::Search);
+    }
     let (limit, prefix) = (list_limit(text)?, query::text(text, "prefix")?.unwrap_or_default());
     let list = ListParts { bucket, prefix, after: query::text(text, "after")?, limit };
-    Ok(if query::has(text, "list") { Request::List(list) } else { Request::DescribeBucket(list.bucket) })
+    if !is_list {
+        query::refuse(text, &["order", "delimiter"], "needs list")?;
+        query::refuse(text, &["last", "until", "ignore-case"], "needs where or contains, for a search")?;
+        return Ok(Request::DescribeBucket(list.bucket));
+    }
+    Ok(DetailsParts::parse(&list, text)?.map_or(Request::List(list), Request::ListDetails))
 }
 
 /// The most entries of a page of a list.

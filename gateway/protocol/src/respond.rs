@@ -3,6 +3,8 @@
 mod bucket;
 mod caching;
 mod fold;
+mod history;
+mod scan;
 mod snapshot;
 mod whole;
 
@@ -25,13 +27,15 @@ use crate::{Context, Format, IfNoneMatch, body, etag, read, status};
 pub use bucket::{bucket, bucket_created, list};
 pub use caching::keep_private;
 pub use fold::{StateHead, fold, folds, state};
+pub use history::add_history;
+pub use scan::{Coverage, has_more, scanned, scanned_body};
 pub use snapshot::{page_part, published, snapshot, snapshot_part, snapshots};
 pub use whole::{Part, part, response_bytes};
 
 pub(crate) const TRUE: HeaderValue = HeaderValue::from_static("true");
 pub(crate) const JSON: HeaderValue = HeaderValue::from_static("application/json");
 /// One object on each line.
-const NDJSON: HeaderValue = HeaderValue::from_static("application/x-ndjson");
+pub(crate) const NDJSON: HeaderValue = HeaderValue::from_static("application/x-ndjson");
 pub(crate) const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
 
 const EXPOSED: HeaderValue = HeaderValue::from_static(
@@ -55,6 +59,14 @@ pub(crate) fn response<B>(status: StatusCode, body: B) -> Response<B> {
     *response.status_mut() = status;
     *response.headers_mut() = headers;
     response
+}
+
+/// Lets web pages read further headers. Responses without these should not become longer.
+fn expose(headers: &mut HeaderMap, names: &str) {
+    let before = headers.get(ACCESS_CONTROL_EXPOSE_HEADERS).map_or(&[][..], HeaderValue::as_bytes);
+    if let Ok(all) = HeaderValue::from_bytes(&[before, b", ", names.as_bytes()].concat()) {
+        headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, all);
+    }
 }
 
 /// Gives content that a browser opens as a page an origin of its own. Its scripts still run.

@@ -239,6 +239,11 @@ pub fn control(next: Offset, cursor: Option<u64>, up_to_date: bool, closed: bool
     }
 }
 
+/// The last event of a read with `until`, unless that is the end of a closed stream.
+pub fn until_reached(next: Offset) -> Bytes {
+    format!("event: control\ndata:{{\"streamNextOffset\":\"{next}\"}}\nid:{END_ID}\n\n").into()
+}
+
 fn finish(mut event: String, next: Offset) -> Bytes {
     write!(event, "\nid:{next}\n\n").expect("a string takes all");
     event.into()

@@ -50,13 +50,14 @@ pub(crate) fn error(error: &Error, context: Context) -> StatusCode {
         Error::EpochStart | Error::OffsetInvalid | Error::ForkOffsetInvalid { .. } | Error::ForkSubOffsetInvalid => {
             StatusCode::BAD_REQUEST
         }
+        Error::AttributesTooLarge => StatusCode::BAD_REQUEST,
         Error::StaleEpoch { .. } | Error::BucketProtected => StatusCode::FORBIDDEN,
         Error::BucketNotFound | Error::StreamNotFound | Error::ForkSourceNotFound | Error::SnapshotNotFound => {
             StatusCode::NOT_FOUND
         }
         Error::NotKept => StatusCode::NOT_FOUND,
         Error::OffsetMismatch { .. } if context.if_match => StatusCode::PRECONDITION_FAILED,
-        Error::SnapshotMismatch { .. } => StatusCode::PRECONDITION_FAILED,
+        Error::SnapshotMismatch { .. } | Error::AttributesMismatch => StatusCode::PRECONDITION_FAILED,
         Error::BucketNotEmpty
         | Error::BucketExists
         | Error::StoreMissing
@@ -116,6 +117,10 @@ pub(crate) fn rejection(rejection: &ProtocolError) -> StatusCode {
         | ProtocolError::InvalidQuery { .. }
         | ProtocolError::TwoTokens
         | ProtocolError::WastefulEncoding
+        | ProtocolError::InvalidOffset { .. }
+        | ProtocolError::NotJson
+        | ProtocolError::InvalidAttributes(_)
+        | ProtocolError::AttributesTooLarge
         | ProtocolError::NoSetting
         | ProtocolError::EmptyBody
         | ProtocolError::MissingContentType

@@ -38,6 +38,7 @@ pub(crate) async fn add(
             body: piece,
             fork: None,
             numbered: true,
+            attributes: None,
         }),
         Some(_) => Op::Append(Append {
             key: key.clone(),

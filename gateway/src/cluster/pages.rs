@@ -2,6 +2,7 @@
 
 mod body;
 mod limited;
+mod span;
 
 use std::time::Duration;
 
@@ -19,10 +20,11 @@ use ursula_protocol::sse::DataKind;
 use crate::budget::{Budget, Reservation};
 use crate::cluster::Cluster;
 use crate::cluster::link::{RangeRequest, ReadRange};
-pub(crate) use body::body;
+pub(crate) use body::{body, lazy_body};
+pub(crate) use span::{Span, SpanError};
 
 /// The size of a page that lists its records, so that the list of the smallest records fits the memory of a page, too.
-const LISTED_BYTES_MAX: usize = 256 << 10;
+pub(crate) const LISTED_BYTES_MAX: usize = 256 << 10;
 
 /// A range of a stream. It begins and ends at record boundaries or between messages, except that text can begin anywhere.
 #[derive(Debug)]
@@ -79,10 +81,10 @@ impl Page {
         }
     }
 
-    /// The response head for everything from the start of this page to the tail.
-    pub(crate) fn whole_head(&self, from: ReadFrom) -> PageHead {
-        let (up_to_date, closed) = (self.proven, self.proven && self.info.closed);
-        PageHead { next: self.info.tail, up_to_date, closed, ..self.head(from, None) }
+    /// The response head for everything from the start of this page to `end`.
+    pub(crate) fn whole_head(&self, from: ReadFrom, end: Offset) -> PageHead {
+        let up_to_date = self.proven && end >= self.info.tail;
+        PageHead { next: end, up_to_date, closed: up_to_date && self.info.closed, ..self.head(from, None) }
     }
 
     /// The same page with other content, which begins at its start.
@@ -196,9 +198,7 @@ impl PageReader {
         touch: bool,
         extent: Extent,
     ) -> Result<Page, Error> {
-        // A single record may make a page larger; most do not.
-        let reserved = timeout(self.timeout, self.budget.reserve(PAGE_BYTES_MAX)).await;
-        let reserved = reserved.map_err(|_| Error::Overloaded)?;
+        let reserved = self.reserve().await?;
         let mut page = match extent.limit {
             None => assemble(&self.cluster, key, from, touch, extent, reserved).await?,
             // Boxed, because most reads have no limit, and their future would be larger.
@@ -207,6 +207,16 @@ impl PageReader {
         page.reserved.shrink_to(page.memory_bytes());
         self.delivered.increment(page.bytes() as u64);
         Ok(page)
+    }
+
+    /// An empty reservation, for what remains of pages until a client has received it.
+    pub(crate) fn reservation(&self) -> Reservation {
+        self.budget.open()
+    }
+
+    /// Waits for the memory of a page. A single record may make a page larger; most do not.
+    async fn reserve(&self) -> Result<Reservation, Error> {
+        timeout(self.timeout, self.budget.reserve(PAGE_BYTES_MAX)).await.map_err(|_| Error::Overloaded)
     }
 }
 

@@ -104,7 +104,7 @@ impl Cluster {
         Ok(PurgeStatus { last: Millis(last), done: Millis(done), deadline: Duration::from_millis(deadline_ms) })
     }
 
-    async fn await_level(&self) -> Result<(), Error> {
+    pub(super) async fn await_level(&self) -> Result<(), Error> {
         let mut wait = UpgradeWait::since(Instant::now());
         while self.view(self.deadline()).await?.feature_level < FeatureLevel::FIRST {
             wait.pause().await?;

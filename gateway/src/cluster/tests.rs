@@ -68,6 +68,7 @@ async fn routes_ops_to_the_group_of_their_stream_or_to_the_meta_group() {
         body: Bytes::new(),
         fork: None,
         numbered: true,
+        attributes: None,
         retention: Retention::default(),
     });
     let append = Op::Append(Append {

@@ -102,7 +102,7 @@ struct Change {
 }
 
 impl AuditLine {
-    /// The line for a request; `None` if it only reads or appends.
+    /// The line for a request; `None` if it only reads, appends or changes attributes.
     pub(crate) fn of(
         request: &Request,
         headers: &HeaderMap,
@@ -224,6 +224,10 @@ impl Change {
             | Request::Preflight
             | Request::DescribeBucket(_)
             | Request::List(_)
+            | Request::ListDetails(_)
+            | Request::Search(_)
+            | Request::Attributes(_)
+            | Request::PatchAttributes(_)
             | Request::ListDeleted(_)
             | Request::DescribeErasure(..)
             | Request::Follow(_)

@@ -1,10 +1,12 @@
 //! Handles client requests: `ursula_protocol` parses a request, the cluster executes it, and `ursula_protocol` builds
 //! the response.
 
+mod attributes;
 mod buckets;
 mod deletions;
 mod encoding;
 mod event_stream;
+mod find;
 mod folds;
 mod follow;
 mod limited;
@@ -33,6 +35,7 @@ use ursula_common::{BucketName, Error};
 use ursula_protocol::{self as protocol, Context, ErrorCode, ProtocolError, Request, respond};
 
 use crate::app::App;
+use crate::cluster::pages::SpanError;
 use crate::cluster::traced;
 use crate::http::access::Caller;
 use crate::http::audit::AuditLine;
@@ -58,6 +61,15 @@ impl From<Error> for HandlerError {
 impl From<ProtocolError> for HandlerError {
     fn from(rejection: ProtocolError) -> HandlerError {
         HandlerError(protocol::rejection(&rejection))
+    }
+}
+
+impl From<SpanError> for HandlerError {
+    fn from(error: SpanError) -> HandlerError {
+        match error {
+            SpanError::Cluster(error) => error.into(),
+            SpanError::Refused(rejection) => rejection.into(),
+        }
     }
 }
 
@@ -219,6 +231,7 @@ async fn handle_any(
 ) -> Response<Body> {
     let skipped_bytes_max = match &parsed {
         Ok(Request::Append(_) | Request::Create(_) | Request::PublishSnapshot(_) | Request::PushFold(_)) => None,
+        Ok(Request::PatchAttributes(_)) => None,
         Ok(Request::Control(parts)) if parts.takes_body() => None,
         _ if gateway.access.is_open() || caller.token().is_some() => Some(APPEND_BYTES_MAX),
         _ => Some(upload::SKIPPED_BYTES_MAX),
@@ -238,6 +251,10 @@ async fn handle_any(
         Ok(Request::DescribeBucket(bucket)) => respond_with(buckets::describe(gateway, bucket).await),
         Ok(Request::DeleteBucket(bucket)) => respond_with(buckets::delete(gateway, bucket).await),
         Ok(Request::List(list)) => respond_with(buckets::list(gateway, list, caller).await),
+        Ok(Request::ListDetails(parts)) => respond_with(Box::pin(find::list(gateway, parts, caller)).await),
+        Ok(Request::Search(parts)) => respond_with(Box::pin(find::search(gateway, parts, caller, &head)).await),
+        Ok(Request::Attributes(key)) => respond_with(attributes::read(gateway, &key).await),
+        Ok(Request::PatchAttributes(parts)) => respond_with(attributes::patch(gateway, parts, &head, body).await),
         Ok(Request::Follow(parts)) => respond_with(follow::events(gateway, parts, caller).await),
         Ok(Request::Create(parts)) => respond_with(streams::create(gateway, parts, caller, &head, body).await),
         Ok(Request::Append(parts)) => respond_with(streams::append(gateway, parts, &head, body).await),
@@ -245,7 +262,7 @@ async fn handle_any(
             state::explain_missing(read::serve(gateway, parts, caller, head).await)
         }
         Ok(Request::Read(parts)) => read::serve(gateway, parts, caller, head).await,
-        Ok(Request::Head(key)) => respond_with(streams::head(gateway, key, &head).await),
+        Ok(Request::Head(key)) => respond_with(streams::head(gateway, key, caller, &head).await),
         Ok(Request::Trim(trim)) => respond_with(streams::trim(gateway, trim).await),
         Ok(Request::Delete(key)) => respond_with(streams::delete(gateway, key).await),
         Ok(Request::ListDeleted(parts)) => respond_with(deletions::list(gateway, parts, caller).await),

@@ -17,6 +17,7 @@ use http::{Extensions, HeaderMap};
 use http_body_util::BodyExt;
 use tokio::time::Instant;
 use ursula_common::BucketName;
+use ursula_common::limits::PAGE_BYTES_MAX;
 use ursula_common::verb::BucketLimits;
 use ursula_protocol::{self as protocol, Quota, QuotaOwner};
 use ursula_tokens::{Token, TokenLimits};
@@ -185,11 +186,9 @@ impl RequestQuotas {
         Ok(Arc::new(permits))
     }
 
-    /// Lets [`count_bytes`] find the quotas of bytes in the extensions of the request.
+    /// Lets [`count_bytes`] and [`count_scan`] find the quotas in the extensions of the request.
     pub(crate) fn attach_to(&self, request: &mut Extensions) {
-        if self.allowances.iter().flatten().any(|allowance| allowance.counts_bytes()) {
-            request.insert(self.clone());
-        }
+        request.insert(self.clone());
     }
 
     /// Adds the quotas to the headers of a response.
@@ -212,11 +211,22 @@ impl RequestQuotas {
 
 /// Counts the decoded body of a request while it arrives. Bytes that a client only announces cost nothing.
 pub(crate) fn count_bytes(request: &Extensions, body: Body) -> Body {
-    let Some(RequestQuotas { since, allowances, .. }) = request.get().cloned() else { return body };
+    let counts_bytes =
+        |quotas: &&RequestQuotas| quotas.allowances.iter().flatten().any(|allowance| allowance.counts_bytes());
+    let Some(RequestQuotas { since, allowances, .. }) = request.get().filter(counts_bytes).cloned() else {
+        return body;
+    };
     Body::new(body.inspect_frame(move |frame| {
         let bytes = frame.data_ref().map_or(0, Bytes::len) as u64;
         allowances.iter().flatten().for_each(|allowance| allowance.add_bytes(since.elapsed(), bytes));
     }))
+}
+
+/// Counts the pages that a request has scanned as further requests: a client that read them itself would send as many.
+pub(crate) fn count_scan(quotas: Option<&RequestQuotas>, bytes: usize) {
+    let Some(RequestQuotas { since, allowances, .. }) = quotas else { return };
+    let requests = (bytes / PAGE_BYTES_MAX) as u64;
+    allowances.iter().flatten().for_each(|allowance| allowance.add_requests(since.elapsed(), requests));
 }
 
 #[cfg(test)]

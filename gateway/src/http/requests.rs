@@ -16,9 +16,11 @@ pub(crate) enum Operation {
     Preflight,
     Bucket,
     List,
+    Search,
     Follow,
     Create,
     Append,
+    Attributes,
     Trim,
     Delete,
     Undelete,
@@ -38,14 +40,16 @@ pub(crate) enum Operation {
     Unknown,
 }
 
-const OPERATIONS: [(Operation, &str); 23] = [
+const OPERATIONS: [(Operation, &str); 25] = [
     (Operation::Probe, "probe"),
     (Operation::Preflight, "preflight"),
     (Operation::Bucket, "bucket"),
     (Operation::List, "list"),
+    (Operation::Search, "search"),
     (Operation::Follow, "follow"),
     (Operation::Create, "create"),
     (Operation::Append, "append"),
+    (Operation::Attributes, "attributes"),
     (Operation::Trim, "trim"),
     (Operation::Delete, "delete"),
     (Operation::Undelete, "undelete"),
@@ -89,7 +93,9 @@ impl Operation {
                 | Request::DescribeBucket(_)
                 | Request::DeleteBucket(_),
             ) => Operation::Bucket,
-            Ok(Request::List(_) | Request::ListDeleted(_)) => Operation::List,
+            Ok(Request::List(_) | Request::ListDetails(_) | Request::ListDeleted(_)) => Operation::List,
+            Ok(Request::Search(_)) => Operation::Search,
+            Ok(Request::Attributes(_) | Request::PatchAttributes(_)) => Operation::Attributes,
             Ok(Request::Follow(_)) => Operation::Follow,
             Ok(Request::Create(_)) => Operation::Create,
             Ok(Request::Append(_)) => Operation::Append,
@@ -99,6 +105,7 @@ impl Operation {
             Ok(Request::Erase(_) | Request::DescribeErasure(..)) => Operation::Erasure,
             Ok(Request::Head(_)) => Operation::Head,
             Ok(Request::Read(parts)) => match parts.live {
+                Live::No if !parts.filter.is_empty() => Operation::Search,
                 Live::No => Operation::Read,
                 Live::LongPoll => Operation::LongPoll,
                 Live::Sse => Operation::Sse,

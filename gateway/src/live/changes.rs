@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use ursula_common::{Clock, Error, Selection};
+use ursula_protocol::follow::events::EventChoice;
 
 use crate::budget::Budget;
 use crate::cluster::Cluster;
@@ -74,12 +75,17 @@ impl ChangeHub {
     ///
     /// # Errors
     /// [`Error::Unavailable`] if the cluster is not known yet.
-    pub(crate) async fn follow(&self, selection: Selection, start: Start) -> Result<Reader, Error> {
+    pub(crate) async fn follow(
+        &self,
+        selection: Selection,
+        choice: EventChoice,
+        start: Start,
+    ) -> Result<Reader, Error> {
         let groups = self.0.cluster.data_groups().await?;
         let (reader, started) = {
             let mut table = self.table();
             let started = table.start(groups, self.0.clock.now());
-            let joined = table.join(&selection, &self.0.budget);
+            let joined = table.join(&selection, &choice, &self.0.budget);
             // Under the lock, since selections without readers may be removed.
             (Reader::new(self.clone(), joined, start), started)
         };

@@ -1,4 +1,4 @@
-//! One feed for each stream and form of events that is read live, whatever the number of readers.
+//! One feed for each stream, form of events and filter that is read live, whatever the number of readers.
 //!
 //! A feed frames every event once, into bytes that its readers share. A reader that falls behind the buffered frames
 //! reads pages until it has caught up, at its own speed.
@@ -11,7 +11,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use ursula_common::{Clock, Offset, StreamId, StreamKey, verb::StreamInfo};
-use ursula_protocol::Format;
+use ursula_protocol::{Filter, Format};
 
 use crate::budget::Budget;
 use crate::cluster::Cluster;
@@ -20,7 +20,7 @@ use feed::Feed;
 pub(crate) use feed::{Reader, Step};
 pub(crate) use frame::{Content, Form, Frame};
 
-type FeedKey = (StreamKey, StreamId, Format);
+type FeedKey = (StreamKey, StreamId, Format, Filter);
 
 /// All feeds of a gateway. Cheap to clone.
 #[derive(Clone)]
@@ -53,11 +53,23 @@ impl Hub {
 
     /// Follows a stream from `from`, a position at or near its tail. The first reader opens the feed.
     pub(crate) fn follow(&self, key: &StreamKey, info: &StreamInfo, format: Format, from: Offset) -> Reader {
-        let feed_key = (key.clone(), info.id, format);
+        self.follow_matches(key, info, format, &Filter::default(), from)
+    }
+
+    /// Like [`Hub::follow`], with events only for what matches. A frame without a match has none, unless it ends the stream.
+    pub(crate) fn follow_matches(
+        &self,
+        key: &StreamKey,
+        info: &StreamInfo,
+        format: Format,
+        filter: &Filter,
+        from: Offset,
+    ) -> Reader {
+        let feed_key = (key.clone(), info.id, format, filter.clone());
         let mut feeds = self.0.feeds.lock().unwrap_or_else(PoisonError::into_inner);
         let feed = feeds.entry(feed_key.clone()).or_insert_with(|| {
             let (budget, metrics) = (self.0.budget.clone(), self.0.metrics.clone());
-            let feed = Arc::new(Feed::new(&info.content_type, format, from, budget, metrics));
+            let feed = Arc::new(Feed::new(&info.content_type, format, from, budget, metrics).with_filter(filter));
             tokio::spawn(run(self.clone(), feed_key, feed.clone()));
             feed
         });

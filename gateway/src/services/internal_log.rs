@@ -58,6 +58,7 @@ impl InternalLog {
             body: stored.into(),
             fork: None,
             numbered: true,
+            attributes: None,
         };
         match self.cluster.submit(&Op::Create(create)).await? {
             Reply::Created(created) => Ok((created.new, created.tail)),

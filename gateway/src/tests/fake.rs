@@ -403,6 +403,10 @@ impl v1::node_server::Node for Service {
         Err(Status::unimplemented("a node of an earlier version"))
     }
 
+    async fn find(&self, _: Request<v1::FindRequest>) -> Result<Response<v1::FindReply>, Status> {
+        Err(Status::unimplemented("a node of an earlier version"))
+    }
+
     async fn list_stored(&self, _: Request<v1::ListStoredRequest>) -> Result<Response<v1::ListStoredReply>, Status> {
         Err(Status::unimplemented("a node of an earlier version"))
     }

@@ -5,20 +5,25 @@ use ursula_common::verb::{Append, Appended, ClusterQuota, Producer, Reply};
 use ursula_common::{Error, Millis, Offset};
 
 use crate::retained::Retained;
+use crate::state::{Bucket, live};
 use crate::stream::{Presence, ProducerState, RareState, Stream};
 use crate::{Effect, State, StreamEvent, producers, trim};
 
 /// Appends, closes, or both.
 pub(crate) fn append(state: &mut State, append: Append, effects: &mut Vec<Effect>) -> Result<Reply, Error> {
+    try_append(state, append, true, effects)
+}
+
+/// Usually nothing has expired, and one lookup is enough. Otherwise the first attempt removes that, and makes a second one.
+fn try_append(state: &mut State, append: Append, is_first: bool, effects: &mut Vec<Effect>) -> Result<Reply, Error> {
     let (now, evicts, counting) = (state.now, state.eviction.is_enabled, state.counting);
-    // Usually nothing has expired, and one lookup is enough.
-    let (stream, packs, shares) = match state.stream_and_more(&append.key)? {
-        (stream, ..) if stream.due(now) || stream.has_expired_records(now) => {
-            state.expire_if_due(&append.key, effects);
-            state.stream_and_more(&append.key)?
-        }
-        found => found,
-    };
+    let Bucket { streams, shares, recency, .. } =
+        state.buckets.get_mut(&append.key.bucket).ok_or(Error::BucketNotFound)?;
+    let stream = live(streams, &append.key.name)?;
+    if is_first && (stream.due(now) || stream.has_expired_records(now)) {
+        state.expire_if_due(&append.key, effects);
+        return try_append(state, append, false, effects);
+    }
     let (tail, slot) = match check(stream, &append, now, evicts) {
         Ok(Checked::Known(known)) => return Ok(Reply::Appended(known)),
         Ok(Checked::New(tail, slot)) => (tail, slot),
@@ -39,9 +44,11 @@ pub(crate) fn append(state: &mut State, append: Append, effects: &mut Vec<Effect
 
     (stream.tail, stream.touched) = (tail, now);
     let is_retained = tail > at && stream.retained().is_some_and(Retained::has_limits);
-    if let Some(packs) = packs {
+    if let Some(packs) = &mut state.packs {
         packs.mark_changed(&append.key, stream, bytes);
     }
+    let stamps = (bytes > 0).then(|| (stream.appended, state.last_stamp.advance(now)));
+    stream.appended = stamps.map_or(stream.appended, |(_, new)| new);
     let producer = append.producer.as_ref().map(|producer| (producer.epoch, producer.seq));
     if let (Some(slot), Some(producer)) = (slot, &append.producer) {
         commit_producer(stream.rare_mut(), slot, producer, now);
@@ -60,6 +67,9 @@ pub(crate) fn append(state: &mut State, append: Append, effects: &mut Vec<Effect
         let id = stream.id;
         effects.extend(Effect::event(&append.key, id, StreamEvent::Closed(tail)));
         effects.push(Effect::Closed { stream: id });
+    }
+    if let Some((old, new)) = stamps {
+        recency.renew(streams, &append.key.name, old, new);
     }
     if is_retained {
         trim::apply_retention(state, &append.key, at, effects);
@@ -98,10 +108,10 @@ fn check(stream: &Stream, append: &Append, now: Millis, evicts: bool) -> Result<
 
 /// Whether an append would change its stream.
 pub(crate) fn is_new(state: &State, append: &Append) -> bool {
-    let live = |stream: &&Stream| stream.presence == Presence::Live && !stream.due(state.now);
+    let is_live = |stream: &&Stream| stream.presence == Presence::Live && !stream.due(state.now);
     let checked = state
         .stream(&append.key)
-        .filter(live)
+        .filter(is_live)
         .map(|stream| check(stream, append, state.now, state.eviction.is_enabled));
     matches!(checked, Some(Ok(Checked::New(..))))
 }

@@ -54,6 +54,7 @@ impl State {
             assert!(self.group != GroupId::META, "the meta group holds no streams");
             assert!(ids.insert(stream.id) && stream.id.0 < self.next_stream, "the id of {key} is unique");
             check_stream(stream);
+            assert!(stream.appended <= self.last_stamp, "the stamp of {key} was assigned");
             // During an import, a stream and its uploads arrive in any order.
             if !self.is_importing() {
                 self.check_snapshots(&key, stream);
@@ -62,6 +63,7 @@ impl State {
                 indexed.insert((stream.indexed, stream.id), key);
             }
         }
+        self.buckets.values().for_each(|bucket| bucket.recency.check(&bucket.streams));
         assert_eq!(ids.len(), self.stream_count, "the number of streams is right");
         assert_eq!(kept, self.kept, "the index of kept streams is right");
         assert_eq!(indexed, self.deadlines, "the index holds exactly the live streams with a deadline");

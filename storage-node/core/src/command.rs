@@ -107,6 +107,8 @@ impl Effect {
 pub enum StreamEvent {
     /// The stream was created or undeleted. New bytes begin at this offset; a fork inherits what is before it.
     Created(Offset),
+    /// The attributes of the stream have changed.
+    Attributes,
     /// The stream begins later for its readers, at this offset.
     Trimmed(Offset),
     /// The stream was closed at this offset.

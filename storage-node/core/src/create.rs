@@ -29,6 +29,7 @@ pub(crate) fn create(state: &mut State, create: Create, caller: Caller, effects:
     let mut stream = Stream::new(id, create.content_type.unwrap_or_default(), create.lifetime, state.now);
     stream.tail = first;
     stream.keep(first, create.retention);
+    stream.set_attributes(create.attributes);
     let added = add(state, &create.key, stream, create.body, create.closed, effects);
     Answer::Done(added.map(Reply::Created))
 }
@@ -111,6 +112,7 @@ pub(crate) fn forked_stream(id: StreamId, create: &Create, link: ForkLink, point
     stream.keep(point.earliest, if has_own { create.retention } else { point.retention });
     stream.rare_mut().fork = Some(Box::new(link));
     stream.set_former(point.former.into());
+    stream.set_attributes(create.attributes.clone());
     stream
 }
 
@@ -127,6 +129,8 @@ pub(crate) fn add(
     let tail = at.checked_add(body.len() as u64).ok_or(Error::StreamFull)?;
     let (id, content_type) = (stream.id, stream.content_type.clone());
     (stream.tail, stream.closed, stream.touched) = (tail, closed, state.now);
+    stream.created = state.last_stamp.advance(state.now);
+    stream.appended = stream.created;
     if let Some(retained) = stream.retained_mut().filter(|retained| retained.earliest < tail) {
         // The age of inherited records counts from the creation of the fork.
         retained.appended(retained.earliest, tail, state.now);

@@ -124,7 +124,7 @@ pub(crate) fn reschedule(state: &mut State, bucket: &BucketName, seconds: Option
 /// Moves a live stream to a name that is free, and changes its deadline.
 fn rename(state: &mut State, from: &StreamKey, to: &StreamKey, change: impl FnOnce(&mut Stream)) {
     let Some(bucket) = state.buckets.get_mut(&from.bucket) else { return };
-    let Some(mut shared) = bucket.streams.remove(&from.name) else { return };
+    let Some(mut shared) = bucket.remove(&from.name) else { return };
     let stream = Arc::make_mut(&mut shared);
     state.kept.remove(from, stream);
     state.deadlines.remove(&(stream.indexed, stream.id));
@@ -137,7 +137,7 @@ fn rename(state: &mut State, from: &StreamKey, to: &StreamKey, change: impl FnOn
         // The turn stays, because a pack that is being made may have it.
         packs.queue.extend(stream.offload.as_ref().map(|offload| (offload.turn, Queued::Stream(to.clone()))));
     }
-    bucket.streams.insert(to.name.clone(), shared);
+    bucket.insert(&to.name, shared);
 }
 
 /// A question for the streams that have or had some names.

@@ -5,6 +5,7 @@
 //! randomness, file, network or unordered map.
 
 mod append;
+mod attributes;
 mod batch;
 mod bucket;
 mod check;
@@ -13,6 +14,7 @@ mod codec;
 mod command;
 mod create;
 mod expire;
+mod find;
 mod fork;
 mod import;
 mod keep;
@@ -23,6 +25,7 @@ mod publish;
 mod purge;
 mod query;
 mod quota;
+mod recency;
 mod renumber;
 mod retained;
 mod saga;
@@ -38,6 +41,7 @@ pub use batch::{Proposed, decode_batch, encode_batch, encode_proposed};
 pub use cluster::change_cluster;
 pub use codec::CodecError;
 pub use command::{Answer, Command, Destination, Effect, Message, Origin, StreamEvent};
+pub use find::FindQuery;
 pub use keep::{Deletion, StoredPage, StoredQuery, StoredStream};
 pub use offload::{OffloadLag, OffloadProgress, OffloadTarget, PackPlan, PlannedStream, Replaced, merge_metadata};
 pub use offload::{OffloadedStream, PackInventory};

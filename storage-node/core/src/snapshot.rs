@@ -48,6 +48,7 @@ impl State {
             group: self.group,
             data_groups: self.data_groups,
             now: self.now,
+            last_stamp: self.last_stamp,
             next_stream: self.next_stream,
             first_stream: self.first_stream,
             stream_count: self.stream_count,

@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use ursula_common::cluster::Cluster;
 use ursula_common::verb::{BucketChange, BucketSettings, ForkRef, Op, Reply};
-use ursula_common::{BucketName, Error, GroupId, Millis, Offset, SagaId, SessionId, StreamId, StreamKey, StreamName};
+use ursula_common::{
+    BucketName, Error, GroupId, Millis, Offset, SagaId, SessionId, Stamp, StreamId, StreamKey, StreamName,
+};
 
 use crate::import::Import;
 use crate::keep::KeptIndex;
@@ -15,12 +17,13 @@ use crate::producers::Eviction;
 use crate::purge::{GroupPurge, Purges};
 use crate::quota::pool::{self, Pools};
 use crate::quota::share::{self, Counting, Shares};
+use crate::recency::RecencyIndex;
 use crate::saga::{Saga, Sagas};
 use crate::session::Sessions;
 use crate::stream::{ContentTypes, ForkId, Presence, Stream};
 use crate::{
-    Answer, Command, Effect, StreamEvent, append, bucket, cluster, create, expire, fork, import, keep, offload,
-    producers, publish, purge, saga, trim, writes,
+    Answer, Command, Effect, StreamEvent, append, attributes, bucket, cluster, create, expire, fork, import, keep,
+    offload, producers, publish, purge, saga, trim, writes,
 };
 
 /// Largest number of data groups in a cluster.
@@ -32,6 +35,8 @@ pub struct State {
     pub(crate) group: GroupId,
     pub(crate) data_groups: u32,
     pub(crate) now: Millis,
+    /// The stamp of the last creation or append.
+    pub(crate) last_stamp: Stamp,
     pub(crate) next_stream: u64,
     /// The id that the first stream of this state got; see [`State::with_first_stream`].
     pub(crate) first_stream: u64,
@@ -88,7 +93,27 @@ pub(crate) struct Bucket {
     /// What each group may use of the quotas; only in the meta group.
     pub(crate) pools: Pools,
     /// Shared with frozen copies of the state; see [`State::freeze`].
-    pub(crate) streams: BTreeMap<StreamName, Arc<Stream>>,
+    pub(crate) streams: Streams,
+    /// Derived from the streams.
+    pub(crate) recency: RecencyIndex,
+}
+
+/// The streams of a bucket, by their stored names.
+pub(crate) type Streams = BTreeMap<StreamName, Arc<Stream>>;
+
+impl Bucket {
+    /// Adds a stream under a name that is free.
+    pub(crate) fn insert(&mut self, name: &StreamName, stream: Arc<Stream>) {
+        let stamp = stream.appended;
+        self.streams.insert(name.clone(), stream);
+        self.recency.add(&self.streams, name, stamp);
+    }
+
+    pub(crate) fn remove(&mut self, name: &StreamName) -> Option<Arc<Stream>> {
+        let stream = self.streams.remove(name)?;
+        self.recency.remove(&self.streams, name);
+        Some(stream)
+    }
 }
 
 /// The session and sequence number of the op that waits for a saga.
@@ -106,6 +131,7 @@ impl State {
             group,
             data_groups,
             now: Millis::default(),
+            last_stamp: Stamp::default(),
             next_stream: 1,
             first_stream: 1,
             stream_count: 0,
@@ -187,6 +213,7 @@ impl State {
             Op::EndImport(end) => import::end(self, end),
             Op::Create(create) => return create::create(self, create, caller, effects),
             Op::Append(append) => append::append(self, append, effects),
+            Op::PatchAttributes(patch) => attributes::patch(self, &patch, effects),
             Op::Delete(key) => expire::delete(self, &key, effects),
             Op::Undelete(stream) => keep::undelete(self, &stream, effects),
             Op::Erase(stream) => keep::erase(self, &stream, effects),
@@ -227,21 +254,7 @@ impl State {
     /// The live stream of this name. If its time is over, the stream ends first.
     pub(crate) fn live_stream(&mut self, key: &StreamKey, effects: &mut Vec<Effect>) -> Result<&mut Stream, Error> {
         self.expire_if_due(key, effects);
-        self.stream_and_more(key).map(|(stream, ..)| stream)
-    }
-
-    /// The live stream, together with the packs that must note its change, and the shares of its bucket: a second lookup
-    /// would be expensive. Its time may be over.
-    pub(crate) fn stream_and_more(
-        &mut self,
-        key: &StreamKey,
-    ) -> Result<(&mut Stream, Option<&mut Packs>, &mut Shares), Error> {
-        let bucket = self.buckets.get_mut(&key.bucket).ok_or(Error::BucketNotFound)?;
-        let stream = bucket.streams.get_mut(&key.name).ok_or(Error::StreamNotFound)?;
-        match stream.presence {
-            Presence::Live => Ok((Arc::make_mut(stream), self.packs.as_deref_mut(), &mut bucket.shares)),
-            Presence::Deleted | Presence::Expired => Err(Error::StreamGone),
-        }
+        live(&mut self.buckets.get_mut(&key.bucket).ok_or(Error::BucketNotFound)?.streams, &key.name)
     }
 
     /// Ends an expired stream, or trims the expired records of a live one. So the meaning of a command does not
@@ -273,7 +286,8 @@ impl State {
         if let Some(bucket) = self.buckets.get_mut(&key.bucket) {
             bucket.shares.add(self.counting, &key.name, &stream);
             self.kept.add(key, &stream);
-            bucket.streams.insert(key.name.clone(), Arc::new(stream));
+            self.last_stamp = self.last_stamp.max(stream.appended);
+            bucket.insert(&key.name, Arc::new(stream));
             self.stream_count += 1;
         }
     }
@@ -296,7 +310,7 @@ impl State {
     /// Removes a stream that no fork needs. A removed fork releases its source.
     pub(crate) fn remove_stream(&mut self, key: &StreamKey, effects: &mut Vec<Effect>) {
         let Some(bucket) = self.buckets.get_mut(&key.bucket) else { return };
-        let Some(stream) = bucket.streams.remove(&key.name) else { return };
+        let Some(stream) = bucket.remove(&key.name) else { return };
         bucket.shares.remove(self.counting, &key.name, &stream);
         self.stream_count -= 1;
         self.kept.remove(key, &stream);
@@ -347,5 +361,14 @@ impl State {
             self.sessions.resolve(caller, saga, &outcome);
         }
         effects.push(Effect::Finished { saga, outcome });
+    }
+}
+
+/// The live stream of this name. Its time may be over.
+pub(crate) fn live<'a>(streams: &'a mut Streams, name: &StreamName) -> Result<&'a mut Stream, Error> {
+    let stream = streams.get_mut(name).ok_or(Error::StreamNotFound)?;
+    match stream.presence {
+        Presence::Live => Ok(Arc::make_mut(stream)),
+        Presence::Deleted | Presence::Expired => Err(Error::StreamGone),
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ursula_common::verb::{ForkLink, Lifetime, Producer, Retention, SnapshotInfo, StreamInfo};
-use ursula_common::{ContentType, Former, Millis, Offset, StreamId, StreamKey, StreamName, limits};
+use ursula_common::{Attributes, ContentType, Former, Millis, Offset, Stamp, StreamId, StreamKey, StreamName, limits};
 
 use crate::keep::Deletion;
 use crate::offload::StreamOffload;
@@ -17,8 +17,13 @@ use crate::stream_snapshots::{PublishedSnapshot, StreamSnapshots};
 pub(crate) struct Stream {
     pub(crate) id: StreamId,
     pub(crate) tail: Offset,
-    /// Time of the last append, or of the last read that renewed the sliding time to live.
+    /// Time of the last change, or of the last read that renewed the sliding time to live.
     pub(crate) touched: Millis,
+    /// Its creation; 0 if an earlier version stored it. Replicas that were upgraded at different times can disagree about both
+    /// stamps, so no command may depend on them.
+    pub(crate) created: Stamp,
+    /// Its last append with content, or else its creation. The [`RecencyIndex`](crate::recency::RecencyIndex) has a copy.
+    pub(crate) appended: Stamp,
     /// The deadline under which the stream is indexed. It is never later than the true deadline, so that an
     /// access need not update the index.
     pub(crate) indexed: Millis,
@@ -82,17 +87,18 @@ pub(crate) struct RareState {
     pub(crate) retained: Option<Box<Retained>>,
     /// For streams with a published snapshot.
     pub(crate) snapshots: Option<Box<StreamSnapshots>>,
-    /// One word, because even fewer streams have a past.
-    pub(crate) past: Option<Box<Past>>,
+    /// One word, because even fewer streams have these.
+    pub(crate) extras: Option<Box<Extras>>,
 }
 
-/// What has happened to a stream that most never undergo.
+/// State that a stream does not get merely by having a producer.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct Past {
+pub(crate) struct Extras {
     /// For restored streams and their forks: the offsets before restores, oldest first.
     former: Box<[Former]>,
     /// For kept streams.
     deletion: Option<Deletion>,
+    attributes: Option<Attributes>,
 }
 
 /// The state of an idempotent producer.
@@ -137,6 +143,8 @@ impl Stream {
             id,
             tail: Offset::ZERO,
             touched: now,
+            created: Stamp::default(),
+            appended: Stamp::default(),
             indexed: Millis::default(),
             content_type,
             rare: None,
@@ -163,26 +171,41 @@ impl Stream {
 
     /// The offsets of the stream before restores.
     pub(crate) fn former(&self) -> &[Former] {
-        self.rare.as_ref().and_then(|rare| rare.past.as_deref()).map_or(&[], |past| &past.former)
+        self.extras().map_or(&[], |extras| &extras.former)
     }
 
     pub(crate) fn set_former(&mut self, former: Box<[Former]>) {
-        self.change_past(|past| past.former = former);
+        self.change_extras(|extras| extras.former = former);
     }
 
     /// The deletion of a kept stream.
     pub(crate) fn deletion(&self) -> Option<Deletion> {
-        self.rare.as_ref()?.past.as_ref()?.deletion
+        self.extras()?.deletion
     }
 
     pub(crate) fn set_deletion(&mut self, deletion: Option<Deletion>) {
-        self.change_past(|past| past.deletion = deletion);
+        self.change_extras(|extras| extras.deletion = deletion);
     }
 
-    fn change_past(&mut self, change: impl FnOnce(&mut Past)) {
-        let past = &mut self.rare_mut().past;
-        change(past.get_or_insert_default());
-        past.take_if(|past| **past == Past::default());
+    /// The attributes, if the stream ever had any.
+    pub(crate) fn attributes(&self) -> Option<&Attributes> {
+        self.extras()?.attributes.as_ref()
+    }
+
+    pub(crate) fn set_attributes(&mut self, attributes: Option<Attributes>) {
+        if self.attributes() != attributes.as_ref() {
+            self.change_extras(|extras| extras.attributes = attributes);
+        }
+    }
+
+    fn extras(&self) -> Option<&Extras> {
+        self.rare.as_ref()?.extras.as_deref()
+    }
+
+    fn change_extras(&mut self, change: impl FnOnce(&mut Extras)) {
+        let extras = &mut self.rare_mut().extras;
+        change(extras.get_or_insert_default());
+        extras.take_if(|extras| **extras == Extras::default());
     }
 
     /// What an offset of a client means in this stream.
@@ -377,12 +400,16 @@ impl Stream {
             fork: self.fork().cloned(),
             offloaded: self.offload.as_ref().and_then(|offload| offload.end()),
             former: self.former().to_vec(),
+            created: self.created,
+            appended: self.appended,
+            attributes: self.attributes().cloned(),
         }
     }
 
     /// Hides the stream from clients, and drops the state that only clients needed.
     pub(crate) fn detach(&mut self, presence: Presence) {
         self.presence = presence;
+        self.set_attributes(None);
         if let Some(rare) = &mut self.rare {
             (rare.producers, rare.stream_seq, rare.closed_by, rare.snapshots) = (Vec::new(), None, None, None);
         }

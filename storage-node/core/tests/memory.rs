@@ -54,6 +54,7 @@ fn create(n: usize, lifetime: Lifetime) -> Op {
         body: Bytes::new(),
         fork: None,
         numbered: true,
+        attributes: None,
         retention: Retention::default(),
     })
 }

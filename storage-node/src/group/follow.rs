@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::{Instant, timeout_at};
 use ursula_common::verb::Op;
-use ursula_common::{CommitPosition, Error, Millis, Selection, pieces};
+use ursula_common::{Attributes, CommitPosition, Error, Millis, Selection, pieces};
 
 use super::Group;
 use crate::changes::{RecentChanges, Selected, StreamChanges};
@@ -32,6 +32,8 @@ pub(crate) struct ChangesPage {
 pub(crate) struct Content {
     pub(crate) content_type: String,
     pub(crate) bytes: Bytes,
+    /// Those of now, if they are new.
+    pub(crate) attributes: Option<Attributes>,
     /// Whether later records are left out because they cannot be read.
     pub(crate) is_damaged: bool,
 }
@@ -178,6 +180,7 @@ impl Group {
         let whole = changes.records.last().map_or(0, |(end, _)| end.0 - changes.start.0);
         let mut bytes = pieces::join(&found);
         bytes.truncate(whole as usize);
-        Ok(Content { content_type, bytes, is_damaged })
+        let attributes = info.attributes.filter(|_| changes.created.is_some() || changes.has_new_attributes);
+        Ok(Content { content_type, bytes, attributes, is_damaged })
     }
 }

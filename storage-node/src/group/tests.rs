@@ -76,6 +76,7 @@ fn create(lifetime: Lifetime) -> Op {
         body,
         fork: None,
         numbered: true,
+        attributes: None,
         retention: Retention::default(),
     })
 }

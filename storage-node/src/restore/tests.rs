@@ -87,6 +87,7 @@ impl Old {
             body: Bytes::new(),
             fork: source.map(|source| ForkFrom { source: key(source), offset: None, sub_offset: 0 }),
             numbered: true,
+            attributes: None,
         };
         self.apply(self.slots.group_of(&key(name)), Op::Create(create));
     }
@@ -121,6 +122,7 @@ impl Old {
             body: text(body),
             fork: None,
             numbered: true,
+            attributes: None,
         };
         self.apply(group, Op::Create(create));
         let publish = PublishSnapshot {

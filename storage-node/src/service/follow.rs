@@ -112,7 +112,7 @@ fn messages(page: ChangesPage) -> VecDeque<v1::FollowEvent> {
     let mut messages = VecDeque::from([v1::FollowEvent::default()]);
     let mut bytes = 0;
     for (changes, content) in page.changes {
-        let size = content.bytes.len();
+        let size = content.bytes.len() + content.attributes.as_ref().map_or(0, |attributes| attributes.as_str().len());
         if bytes > 0 && bytes + size > MESSAGE_BYTES {
             messages.push_back(v1::FollowEvent::default());
             bytes = 0;
@@ -129,7 +129,7 @@ fn messages(page: ChangesPage) -> VecDeque<v1::FollowEvent> {
 }
 
 fn change(changes: StreamChanges, content: Content) -> v1::StreamChange {
-    let StreamChanges { key, stream: _, created, trimmed, start, records, closed, deleted } = changes;
+    let StreamChanges { key, created, trimmed, start, records, closed, deleted, .. } = changes;
     let records = records.into_iter().map(|(end, time)| v1::Record { end: end.0, time_ms: time.0 }).collect();
     v1::StreamChange {
         bucket: key.bucket.to_string(),
@@ -143,5 +143,6 @@ fn change(changes: StreamChanges, content: Content) -> v1::StreamChange {
         closed: closed.map(|at| at.0),
         deleted: deleted.map(|at| at.0),
         is_damaged: content.is_damaged,
+        attributes: content.attributes.map(|attributes| attributes.as_str().to_owned()),
     }
 }

@@ -150,6 +150,7 @@ fn client_op(bytes: Bytes) -> Result<(Op, Option<Bytes>), Error> {
         | Op::Create(_)
         | Op::Append(_)
         | Op::Delete(_)
+        | Op::PatchAttributes(_)
         | Op::Undelete(_)
         | Op::Erase(_)
         | Op::RequestPurge

@@ -118,6 +118,7 @@ fn decode_group_op(op: Bytes) -> Result<Op, Error> {
         Op::Create(_)
         | Op::Append(_)
         | Op::Delete(_)
+        | Op::PatchAttributes(_)
         | Op::Undelete(_)
         | Op::Erase(_)
         | Op::RequestPurge

@@ -63,6 +63,7 @@ fn state(node: &Node, streams: &[Vec<Record>]) -> State {
             body: Bytes::new(),
             fork: None,
             numbered: true,
+            attributes: None,
             retention: Retention::default(),
         };
         state.apply(Command { at: Millis(1), origin: None, op: Op::Create(create) }, &mut effects);

@@ -85,6 +85,7 @@ async fn invalid_ops_end_the_lane() {
         body: Bytes::new(),
         fork: None,
         numbered: true,
+        attributes: None,
         retention: Retention::default(),
     });
     let Op::Append(known) = append(&stream, BINARY, "x") else { unreachable!() };

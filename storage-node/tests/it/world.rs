@@ -372,6 +372,7 @@ pub(crate) fn create(key: &StreamKey, content_type: &str) -> Op {
         body: Bytes::new(),
         fork: None,
         numbered: true,
+        attributes: None,
         retention: Retention::default(),
     })
 }
@@ -387,6 +388,7 @@ pub(crate) fn fork(key: &StreamKey, source: &StreamKey, offset: Option<u64>, sub
         body: Bytes::new(),
         fork,
         numbered: true,
+        attributes: None,
         retention: Retention::default(),
     })
 }

@@ -33,6 +33,7 @@ fn parses_a_create_without_headers() {
         body: Bytes::new(),
         fork: None,
         numbered: true,
+        attributes: None,
         retention: Retention::default(),
     };
     assert_eq!(run(&[], ""), Ok(expected));

@@ -19,6 +19,7 @@ fn create() -> Create {
         body: Bytes::new(),
         fork: None,
         numbered: true,
+        attributes: None,
     }
 }
 
@@ -35,6 +36,9 @@ fn found() -> StreamInfo {
         fork: None,
         offloaded: None,
         former: Vec::new(),
+        created: Default::default(),
+        appended: Default::default(),
+        attributes: None,
     }
 }
 

@@ -6,13 +6,23 @@
 use std::fmt::Write;
 
 use bytes::Bytes;
-use ursula_common::Offset;
+use ursula_common::{Attributes, Offset};
 
-use crate::records::{self, Items};
+use crate::Filter;
+use crate::records::{self, Items, quoted};
 use crate::sse::{self, DataKind};
 
 /// The types of events that only these connections have.
-pub const FOLLOW_EVENTS: [&str; 5] = ["created", "trimmed", "closed", "deleted", "skipped"];
+pub const FOLLOW_EVENTS: [&str; 6] = ["created", "attributes", "trimmed", "closed", "deleted", "skipped"];
+
+/// Which events a connection has.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+pub struct EventChoice {
+    /// Selects the `data` events.
+    pub filter: Filter,
+    /// Whether there are `attributes` events.
+    pub has_attributes: bool,
+}
 
 /// What happened to one stream, in the order of the fields.
 #[derive(Debug)]
@@ -21,6 +31,8 @@ pub struct StreamChange<'a> {
     pub stream: &'a str,
     /// Where the own records of the new stream begin.
     pub created: Option<Offset>,
+    /// Its attributes, if they may be new.
+    pub attributes: Option<Attributes>,
     /// Where the stream begins now.
     pub trimmed: Option<Offset>,
     /// New records, and their form.
@@ -63,13 +75,19 @@ impl Events {
         }
     }
 
-    /// Adds the events of a stream.
-    pub fn add(&mut self, change: StreamChange<'_>) {
-        let StreamChange { stream, created, trimmed, records, closed, deleted } = change;
+    /// Adds the chosen events of a stream.
+    pub fn add(&mut self, change: StreamChange<'_>, choice: &EventChoice) {
+        let StreamChange { stream, created, attributes, trimmed, records, closed, deleted } = change;
         self.report("created", stream, created);
+        if let Some(attributes) = attributes.filter(|_| choice.has_attributes) {
+            self.begin();
+            let (stream, attributes) = (quoted(stream), sse::escape_separators(attributes.as_str().into()));
+            writeln!(self.0, "event: attributes\ndata:{{\"stream\":{stream},\"attributes\":{attributes}}}")
+                .expect("a string takes all");
+        }
         self.report("trimmed", stream, trimmed);
         if let Some((kind, items)) = records {
-            for item in items {
+            for item in items.filter(|item| choice.filter.matches(kind, &item.data)) {
                 self.begin();
                 self.0.push_str("event: data\ndata:");
                 sse::push_messages(&mut self.0, &records::object(kind, item, Some(stream)));
@@ -145,12 +163,6 @@ impl Events {
             self.0.push('\n');
         }
     }
-}
-
-/// Text as a JSON string.
-fn quoted(text: &str) -> String {
-    let quoted = serde_json::to_string(text).expect("texts are always valid in JSON");
-    sse::escape_separators(quoted.into()).into_owned()
 }
 
 #[cfg(test)]

@@ -100,6 +100,9 @@ fn info(lifetime: Lifetime, closed: bool) -> StreamInfo {
         fork: None,
         offloaded: None,
         former: Vec::new(),
+        created: Default::default(),
+        appended: Default::default(),
+        attributes: None,
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use http::HeaderName;
+use ursula_common::attributes::InvalidAttributes;
 use ursula_common::error::Retry;
 use ursula_common::name::InvalidName;
 use ursula_common::{ContentType, Offset};
@@ -28,7 +29,9 @@ fn after(error: &Error) -> Option<Error> {
         Error::StreamExists { .. } => Error::NotKept,
         Error::NotKept => Error::NameInUse,
         Error::NameInUse => Error::HasForks,
-        Error::HasForks => Error::StreamClosed { tail },
+        Error::HasForks => Error::AttributesTooLarge,
+        Error::AttributesTooLarge => Error::AttributesMismatch,
+        Error::AttributesMismatch => Error::StreamClosed { tail },
         Error::StreamClosed { .. } => Error::ContentTypeMismatch { expected },
         Error::ContentTypeMismatch { .. } => Error::StaleEpoch { current: 7 },
         Error::StaleEpoch { .. } => Error::EpochStart,
@@ -99,7 +102,11 @@ fn next(rejection: &ProtocolError) -> Option<ProtocolError> {
         ProtocolError::RepeatedHeader(_) => ProtocolError::InvalidHeader { name, problem },
         ProtocolError::InvalidHeader { .. } => ProtocolError::ExpiresInThePast { now: "now".into() },
         ProtocolError::ExpiresInThePast { .. } => ProtocolError::InvalidQuery { name: "offset", problem },
-        ProtocolError::InvalidQuery { .. } => ProtocolError::NoSetting,
+        ProtocolError::InvalidQuery { .. } => ProtocolError::InvalidOffset { name: "before", problem },
+        ProtocolError::InvalidOffset { .. } => ProtocolError::NotJson,
+        ProtocolError::NotJson => ProtocolError::InvalidAttributes(InvalidAttributes::NoObject),
+        ProtocolError::InvalidAttributes(_) => ProtocolError::AttributesTooLarge,
+        ProtocolError::AttributesTooLarge => ProtocolError::NoSetting,
         ProtocolError::NoSetting => ProtocolError::EmptyBody,
         ProtocolError::EmptyBody => ProtocolError::MissingContentType,
         ProtocolError::MissingContentType => ProtocolError::InvalidJson("at line 1".into()),

@@ -40,7 +40,8 @@ impl PageReader {
             return Ok(page);
         }
         page.used = page.keep(limit);
-        while page.used < limit && page.next < page.info.tail && page.bytes() < extent.bytes_max {
+        let is_open = |page: &Page| page.next < page.info.tail && extent.until != Some(page.next);
+        while page.used < limit && is_open(&page) && page.bytes() < extent.bytes_max {
             let average = page.bytes() as u64 / page.used.max(1) + 1;
             let rest = sized(bytes_of(limit - page.used, average).min(extent.bytes_max - page.bytes()));
             // The memory for all is reserved.
@@ -97,7 +98,7 @@ impl Page {
     }
 
     /// Adds the page after this one.
-    fn append(&mut self, more: Page) {
+    pub(super) fn append(&mut self, more: Page) {
         self.next = more.next;
         self.pieces.extend(more.pieces);
         self.records.extend(more.records);

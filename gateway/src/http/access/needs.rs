@@ -2,6 +2,7 @@
 
 use ursula_common::{BucketName, StreamKey, StreamName};
 use ursula_protocol::fold::PushFoldParts;
+use ursula_protocol::list::DetailsParts;
 use ursula_protocol::{CreateBucketParts, Request};
 use ursula_tokens::Permission;
 
@@ -23,9 +24,10 @@ pub(super) fn needs(request: &Request) -> [Option<Need<'_>>; 2] {
         Request::CreateBucket(CreateBucketParts { bucket, .. })
         | Request::ChangeBucket(bucket, _)
         | Request::DeleteBucket(bucket) => [on_bucket(Permission::Manage, bucket), None],
-        // A list has only the streams that the token can read.
+        // A list or a search has only the streams that the token can read.
         Request::DescribeBucket(bucket) => [any_in(bucket), None],
-        Request::List(list) => [any_in(&list.bucket), None],
+        Request::List(list) | Request::ListDetails(DetailsParts { list, .. }) => [any_in(&list.bucket), None],
+        Request::Search(parts) => [any_in(&parts.bucket), None],
         // The exact permission depends on the body: see `handlers/subscriptions.rs`.
         Request::Control(parts) if parts.needs_access() => [any_in(&parts.bucket), None],
         // Workers have the token of a claim instead, and the keys of webhooks are public.
@@ -37,6 +39,7 @@ pub(super) fn needs(request: &Request) -> [Option<Need<'_>>; 2] {
             [Some(on_stream(Permission::Create, &create.key)), source]
         }
         Request::Append(append) => [Some(on_stream(Permission::Append, &append.key)), None],
+        Request::PatchAttributes(parts) => [Some(on_stream(Permission::Append, &parts.key)), None],
         Request::Delete(key) => [Some(on_stream(Permission::Delete, key)), None],
         Request::ListDeleted(parts) => [any_in(&parts.bucket), None],
         // Another name needs `read` on the old one, too: see `handlers/deletions.rs`.
@@ -47,7 +50,7 @@ pub(super) fn needs(request: &Request) -> [Option<Need<'_>>; 2] {
         Request::Erase(parts) => [any_in(&parts.bucket), None],
         Request::DescribeErasure(bucket, _) => [any_in(bucket), None],
         Request::Trim(trim) => [Some(on_stream(Permission::Delete, &trim.key)), None],
-        Request::Head(key) | Request::ListSnapshots(key) | Request::Bootstrap(key, _) => {
+        Request::Head(key) | Request::Attributes(key) | Request::ListSnapshots(key) | Request::Bootstrap(key, _) => {
             [Some(on_stream(Permission::Read, key)), None]
         }
         Request::Read(read) => [Some(on_stream(Permission::Read, &read.key)), None],

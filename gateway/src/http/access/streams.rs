@@ -1,7 +1,7 @@
 //! Permissions on names that a request has in its body, or that its response would reveal.
 
 use ursula_common::selection::Part;
-use ursula_common::{BucketName, StreamKey};
+use ursula_common::{BucketName, Selection, StreamKey};
 use ursula_protocol::ProtocolError;
 use ursula_protocol::fold::FoldEntry;
 use ursula_subscriptions::Linked;
@@ -58,6 +58,20 @@ impl Caller {
     /// Whether the client may read a stream, and so learn its name.
     pub(crate) fn may_read(&self, key: &StreamKey) -> bool {
         self.permit_on(Permission::Read, &key.bucket, key.name.as_str()).is_ok()
+    }
+
+    /// Whether the client may learn the name of the source of a fork. A public bucket does not reveal its names.
+    pub(crate) fn may_name(&self, source: &StreamKey) -> bool {
+        !matches!(self, Caller::Public(_)) && self.may_read(source)
+    }
+
+    /// The streams with a prefix that the client may read.
+    pub(crate) fn selection(&self, bucket: &BucketName, prefix: &str) -> Selection {
+        let parts = self
+            .readable(bucket, prefix)
+            .into_iter()
+            .map(|Readable { prefix, is_name }| Part { text: prefix, is_name });
+        Selection::new(bucket.clone(), parts.collect())
     }
 
     /// Whether the client manages folds, or can read or create a stream that the fold may apply to.

@@ -27,7 +27,7 @@ pub(super) async fn events(gateway: &Arc<App>, parts: FollowParts, caller: &Call
     if let Reconnect::AfterEnd { is_polyfill } = parts.reconnect {
         return Ok(sse::stop_reconnects(is_polyfill).map(Body::from));
     }
-    let FollowParts { selection, from, reconnect } = parts;
+    let FollowParts { selection, choice, from, reconnect } = parts;
     let (selection, admission) = gateway.access.select(caller, selection, gateway.clock.now()).await?;
     match gateway.cluster.describe_bucket(selection.bucket()).await {
         Err(error) if error.retry() == Retry::Later => {}
@@ -47,7 +47,7 @@ pub(super) async fn events(gateway: &Arc<App>, parts: FollowParts, caller: &Call
             return Err(ProtocolError::InvalidQuery { name: "after", problem }.into());
         }
     };
-    let mut reader = match gateway.changes.follow(selection, start).await {
+    let mut reader = match gateway.changes.follow(selection, choice, start).await {
         Ok(reader) => reader,
         Err(error) => return Ok(refuse(error, reconnect)?),
     };

@@ -1,5 +1,8 @@
 //! Live reads: long polls and event streams (SSE).
 
+pub(super) mod filtered;
+mod opening;
+
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -16,11 +19,11 @@ use super::Answer;
 use super::event_stream::{self, End, EventSink};
 use super::read::page_alone;
 use crate::app::App;
-use crate::backoff::{Backoff, Temporary as _};
-use crate::cluster::pages::{Extent, Page};
+use crate::cluster::pages::{Extent, Page, SpanError};
 use crate::http::access::{Admission, Caller};
 use crate::live::hub::{Content, Form, Frame, Reader, Step};
 use crate::live::outlet::Outlet;
+use opening::{Opening, await_stream, first_page, is_reported};
 
 /// Waits for bytes after the offset, the end of the stream, or the timeout.
 pub(super) async fn long_poll(gateway: &Arc<App>, parts: &ReadParts, caller: &Caller) -> Answer<Body> {
@@ -74,12 +77,12 @@ pub(super) async fn long_poll(gateway: &Arc<App>, parts: &ReadParts, caller: &Ca
     }
 }
 
-enum Wait {
+pub(super) enum Wait {
     Step(Step),
     Draining,
 }
 
-async fn wait(gateway: &Arc<App>, reader: &mut Reader) -> Wait {
+pub(super) async fn wait(gateway: &Arc<App>, reader: &mut Reader) -> Wait {
     let mut draining = gateway.draining.subscribe();
     tokio::select! {
         step = reader.step() => Wait::Step(step),
@@ -87,7 +90,7 @@ async fn wait(gateway: &Arc<App>, reader: &mut Reader) -> Wait {
     }
 }
 
-fn next_cursor(gateway: &Arc<App>, client: Option<u64>) -> u64 {
+pub(super) fn next_cursor(gateway: &Arc<App>, client: Option<u64>) -> u64 {
     let jitter = rand::random_range(1..=cursor::JITTER_SECONDS_MAX);
     cursor::next(gateway.clock.now(), client, jitter)
 }
@@ -96,8 +99,6 @@ fn next_cursor(gateway: &Arc<App>, client: Option<u64>) -> u64 {
 const ITEMS: usize = 1024;
 /// What a limited event stream reads if the next records end within a character: that has at most four bytes.
 const CHARACTER_BYTES: usize = 4;
-/// Pauses between the attempts to read a stream that is not readable yet. They stay short, since they delay its first message.
-const AWAIT_BACKOFF: Backoff = Backoff::from_millis(50, 200);
 
 /// Pages of event streams are small, so that no event is longer than clients accept, unless a single record is.
 fn event_page(format: Format, limit: Option<u64>) -> Extent {
@@ -115,16 +116,13 @@ pub(super) async fn events(
     if let Reconnect::AfterEnd { is_polyfill } = parts.reconnect {
         return Ok(sse::stop_reconnects(is_polyfill).map(Body::from));
     }
-    let extent = event_page(parts.format, parts.limit);
-    let first = gateway.pages.read_within(&parts.key, parts.from, true, extent).await;
-    let first = match first {
-        Err(error) if parts.reconnect != Reconnect::EventSourceClient && !is_transient(&error, &parts) => {
-            return Err(error.into());
-        }
+    let first = match first_page(gateway, &parts).await {
+        Err(error) if is_reported(&error, &parts) => return Err(error.into()),
         first => first.map(Box::new),
     };
-    let (kind, format) = (first.as_ref().map_or(DataKind::Text, |page| page.kind()), parts.format);
-    Ok(event_stream::respond(gateway, admission, kind, format, |sink| {
+    let (kind, format) = (first.as_ref().map_or(DataKind::Text, |first| first.page.kind()), parts.format);
+    let coverage = first.as_ref().ok().and_then(|first| first.coverage);
+    let mut response = event_stream::respond(gateway, admission, kind, format, |sink| {
         let mut source = StreamSource {
             gateway: gateway.clone(),
             sink,
@@ -136,27 +134,12 @@ pub(super) async fn events(
             // Placeholders until the first page.
             stream: StreamId(0),
             sent: Offset::ZERO,
+            end: None,
         };
         async move { source.run(first).await }
-    }))
-}
-
-/// Whether an event stream waits until the error is gone.
-fn is_transient(error: &Error, parts: &ReadParts) -> bool {
-    // Any other client has received a part of the stream, and has to learn that it is gone.
-    let has_nothing = parts.reconnect == Reconnect::No || parts.from == ReadFrom::At(Offset::ZERO);
-    error.is_temporary() || (is_missing(error) && parts.waits_for_stream && has_nothing)
-}
-
-fn is_missing(error: &Error) -> bool {
-    matches!(error, Error::StreamNotFound | Error::BucketNotFound)
-}
-
-/// Reads the first page of a stream that was not readable before.
-async fn try_first_page(gateway: &App, parts: &ReadParts) -> Result<Page, Error> {
-    // A read reserves memory for a page, so the stream is described first.
-    gateway.cluster.describe(&parts.key).await?;
-    gateway.pages.read_within(&parts.key, parts.from, true, event_page(parts.format, parts.limit)).await
+    });
+    coverage.inspect(|coverage| coverage.add_to(response.headers_mut()));
+    Ok(response)
 }
 
 /// The source of the events of one stream.
@@ -175,12 +158,14 @@ struct StreamSource {
     stream: StreamId,
     /// The offset after the last event.
     sent: Offset,
+    /// Where a read with `until` ends.
+    end: Option<Offset>,
 }
 
 impl StreamSource {
     /// Sends pages up to the tail, then the frames of the feed, and pages again whenever the client falls behind. The futures
     /// that read pages are boxed, because this one is most of the memory of a reader that waits.
-    async fn run(&mut self, first: Result<Box<Page>, Error>) -> Result<(), End> {
+    async fn run(&mut self, first: Result<Box<Opening>, SpanError>) -> Result<(), End> {
         let mut reader = Box::pin(self.begin(first)).await?;
         loop {
             self.follow(&mut reader).await?;
@@ -190,43 +175,30 @@ impl StreamSource {
     }
 
     /// Sends the stream from its first page to the tail. Waits for the stream if it is not readable yet.
-    async fn begin(&mut self, first: Result<Box<Page>, Error>) -> Result<Reader, End> {
-        let page = match first {
-            Ok(page) => *page,
-            Err(error) => self.await_first_page(error).await?,
+    async fn begin(&mut self, first: Result<Box<Opening>, SpanError>) -> Result<Reader, End> {
+        let Opening { page, end, .. } = match first {
+            Ok(opening) => *opening,
+            Err(mut error) => loop {
+                await_stream(&self.gateway, &mut self.sink, &mut self.parts, error).await?;
+                match self.sink.wait(Box::pin(first_page(&self.gateway, &self.parts))).await? {
+                    Ok(opening) => break opening,
+                    Err(next) => error = next,
+                }
+            },
         };
-        (self.form.kind, self.stream) = (page.kind(), page.info.id);
+        (self.form.kind, self.stream, self.end) = (page.kind(), page.info.id, end);
         match self.send_page(page, true).await? {
             Some(reader) => Ok(reader),
             None => Box::pin(self.catch_up()).await,
         }
     }
 
-    /// Tries to read the first page again while the error is transient.
-    async fn await_first_page(&mut self, mut error: Error) -> Result<Page, End> {
-        let mut backoff = AWAIT_BACKOFF;
-        while is_transient(&error, &self.parts) {
-            if is_missing(&error) && self.parts.from == ReadFrom::Now {
-                // All that the stream will have is new. The id tells that to the next connection of an `EventSource`, too.
-                self.parts.from = ReadFrom::Start;
-                self.sink.send(sse::position(Offset::ZERO)).await?;
-            }
-            self.sink.wait(backoff.wait()).await?;
-            match self.sink.wait(Box::pin(try_first_page(&self.gateway, &self.parts))).await? {
-                // Base64 has to be announced in the response head, which has been sent. The client reconnects.
-                Ok(page) if page.kind() == DataKind::Base64 && page.format == Format::Content => return Err(End(None)),
-                Ok(page) => return Ok(page),
-                Err(next) => error = next,
-            }
-        }
-        Err(error.into())
-    }
-
     /// Sends pages up to the tail.
     async fn catch_up(&mut self) -> Result<Reader, End> {
         loop {
             let (key, from) = (&self.parts.key, ReadFrom::At(self.sent));
-            let page = self.gateway.pages.read_within(key, from, false, self.next_page()).await?;
+            let extent = Extent { until: self.end, ..self.next_page() };
+            let page = self.gateway.pages.read_within(key, from, false, extent).await?;
             if page.info.id != self.stream {
                 return Err(Error::StreamNotFound.into());
             }
@@ -259,20 +231,25 @@ impl StreamSource {
             Format::Records => self.send_items(&mut page).await?,
         };
         self.left = self.left.map(|left| left.saturating_sub(last.used));
-        let is_over = page.closed() || self.left == Some(0);
+        let is_over = page.closed() || self.left == Some(0) || self.is_at_end(&page);
         let reader = (!is_over && page.up_to_date())
             .then(|| self.gateway.hub.follow(&self.parts.key, &page.info, self.form.format, last.feed_from));
         if is_first || last.has_data || page.closed() {
             self.sink.send(last.events).await?;
         }
-        if is_over { Err(End(None)) } else { Ok(reader) }
+        let last = (self.is_at_end(&page) && !page.closed()).then(|| sse::until_reached(page.next));
+        if is_over { Err(End(last)) } else { Ok(reader) }
+    }
+
+    fn is_at_end(&self, page: &Page) -> bool {
+        self.end.is_some_and(|end| page.next >= end)
     }
 
     /// Takes the content of a page.
     fn frame_content(&mut self, page: &mut Page) -> PageEnd {
         let (up_to_date, closed) = (page.up_to_date(), page.closed());
         let stored = pieces::join(&std::mem::take(&mut page.pieces));
-        let data = stored.slice(..self.form.frameable(&stored, closed));
+        let data = stored.slice(..self.form.frameable(&stored, closed || self.is_at_end(page)));
         let content = Content { data, ..Content::none(page.start) };
         let frame = Frame::new(self.form, content, self.cursor(), up_to_date, closed);
         let has_data = !frame.data.is_empty();

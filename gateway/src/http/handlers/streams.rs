@@ -135,8 +135,10 @@ pub(super) async fn trim(gateway: &App, trim: Trim) -> Answer {
     }
 }
 
-pub(super) async fn head(gateway: &App, key: StreamKey, head: &Parts) -> Answer {
+pub(super) async fn head(gateway: &App, key: StreamKey, caller: &Caller, head: &Parts) -> Answer {
     let info = gateway.cluster.describe(&key).await?;
     let group = gateway.cluster.group_of(&key).await?;
-    Ok(respond::head(&info, group, &head.uri, &head.headers))
+    let mut response = respond::head(&info, group, &head.uri, &head.headers);
+    respond::add_history(response.headers_mut(), &info, |source| caller.may_name(source));
+    Ok(response)
 }

@@ -77,6 +77,13 @@ impl Allowance {
         }
     }
 
+    /// Counts work that was done as requests.
+    pub(super) fn add_requests(&self, now: Duration, requests: u64) {
+        if let Some(rate) = &self.requests {
+            rate.add(now, requests);
+        }
+    }
+
     /// Each quota, and what is left of it.
     pub(super) fn quotas(&self, now: Duration) -> impl Iterator<Item = Quota> {
         let requests = self.requests.as_ref().map(|rate| self.quota(QuotaUnit::Requests, rate.state(now)));

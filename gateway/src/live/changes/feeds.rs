@@ -1,5 +1,6 @@
 //! The feeds of all groups, while there are readers.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -101,7 +102,7 @@ impl FeedConsumer for GroupFeed {
     }
 }
 
-/// Frames the changes of a page, each once, and passes them to the selections that contain them.
+/// Frames the changes of a page, once for each choice of events, and passes them to the selections that contain them.
 fn publish(
     hub: &ChangeHub,
     feed: FeedId,
@@ -116,14 +117,17 @@ fn publish(
     // Not under the lock, since large records take a while.
     let mut framed: Vec<(Arc<SelectedChanges>, Events)> = Vec::new();
     for (change, selecting) in changes.into_iter().zip(selecting) {
-        if selecting.is_empty() {
-            continue;
-        }
-        hub.0.metrics.tail_frames.increment(1);
-        let events = missing::frame(change);
+        let mut by_choice = HashMap::new();
         for selected in selecting {
+            let events = by_choice.entry(selected.choice.clone()).or_insert_with(|| {
+                hub.0.metrics.tail_frames.increment(1);
+                missing::frame(change.clone(), &selected.choice)
+            });
+            if events.is_empty() {
+                continue;
+            }
             match framed.iter_mut().find(|(other, _)| Arc::ptr_eq(other, &selected)) {
-                Some((_, all)) => all.extend(&events),
+                Some((_, all)) => all.extend(events),
                 None => framed.push((selected, events.clone())),
             }
         }

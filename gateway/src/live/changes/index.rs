@@ -17,7 +17,7 @@ impl<T> Default for SelectionIndex<T> {
 }
 
 impl<T: Clone> SelectionIndex<T> {
-    /// Adds a selection that is not there.
+    /// Adds a value for a selection.
     pub(crate) fn insert(&mut self, selection: &Selection, value: &T) {
         let parts = self.0.entry(selection.bucket().clone()).or_default();
         for part in selection.parts() {
@@ -26,10 +26,15 @@ impl<T: Clone> SelectionIndex<T> {
     }
 
     pub(crate) fn remove(&mut self, selection: &Selection) {
+        self.remove_where(selection, |_| true);
+    }
+
+    /// Removes some values of a selection.
+    pub(crate) fn remove_where(&mut self, selection: &Selection, is_meant: impl Fn(&T) -> bool) {
         let Some(parts) = self.0.get_mut(selection.bucket()) else { return };
         for part in selection.parts() {
             if let Some(values) = parts.get_mut(part) {
-                values.retain(|(other, _)| other != selection);
+                values.retain(|(other, value)| !is_meant(value) || other != selection);
                 if values.is_empty() {
                     parts.remove(part);
                 }

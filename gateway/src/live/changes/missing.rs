@@ -9,10 +9,10 @@ use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use tokio::time::{Instant, timeout};
 use ursula_common::name::is_internal;
-use ursula_common::{CommitPosition, ContentType, Error, Millis, NodeId, Offset, Selection};
+use ursula_common::{Attributes, CommitPosition, ContentType, Error, Millis, NodeId, Offset, Selection};
 use ursula_proto::{from_status, v1};
 use ursula_protocol::follow::Search;
-use ursula_protocol::follow::events::{Events, Skipped, StreamChange};
+use ursula_protocol::follow::events::{EventChoice, Events, Skipped, StreamChange};
 use ursula_protocol::records::Items;
 use ursula_protocol::sse::DataKind;
 
@@ -57,6 +57,7 @@ pub(super) type MissingChanges = BoxStream<'static, Result<MissingPart, Error>>;
 struct Source {
     hub: ChangeHub,
     selection: Selection,
+    choice: EventChoice,
     group: usize,
     /// The position after the last part, or after the search.
     at: CommitPosition,
@@ -76,12 +77,13 @@ struct Source {
 
 impl ChangeHub {
     /// Reads missing changes. Failed calls are repeated for as long as that can help.
-    pub(super) fn read_missing(&self, selection: &Selection, missing: Missing) -> MissingChanges {
+    pub(super) fn read_missing(&self, selection: &Selection, choice: &EventChoice, missing: Missing) -> MissingChanges {
         let Missing { group, from, until, search } = missing;
         let (hub, selection, search) = (self.clone(), selection.clone(), search.map(StreamSearch::new));
         let source = Source {
             hub,
             selection,
+            choice: choice.clone(),
             group,
             at: from,
             until,
@@ -111,7 +113,7 @@ impl Source {
     /// The next part; `None` at the end.
     async fn next(&mut self) -> Result<Option<MissingPart>, Error> {
         if let Some(search) = &mut self.search {
-            if let Some(events) = search.next(&self.hub, &self.selection, self.at).await? {
+            if let Some(events) = search.next(&self.hub, &self.selection, &self.choice, self.at).await? {
                 return Ok(Some(MissingPart { events, at: self.at, search: Some(search.progress()) }));
             }
             (self.search, self.may_have_gap) = (None, true);
@@ -162,7 +164,7 @@ impl Source {
                 // A stream that is gone has no type.
                 let is_removed = change.content_type.is_empty() || change.trimmed.is_some();
                 self.may_have_gap |= is_removed && change.data.is_empty() && change.deleted.is_none();
-                events.extend(&frame(change));
+                events.extend(&frame(change, &self.choice));
             }
             if let Some(next) = next {
                 self.at = next.into();
@@ -203,8 +205,8 @@ async fn end_of_search(hub: &ChangeHub, group: usize, passed: CommitPosition) ->
     Ok(CommitPosition::at(end))
 }
 
-/// The events for a change.
-pub(super) fn frame(change: v1::StreamChange) -> Events {
+/// The chosen events for a change.
+pub(super) fn frame(change: v1::StreamChange, choice: &EventChoice) -> Events {
     let v1::StreamChange { name, created, trimmed, content_type, start, data, records, closed, deleted, .. } = change;
     let records = (!data.is_empty()).then(|| {
         let kind = DataKind::of(&ContentType::parse(&content_type));
@@ -214,13 +216,15 @@ pub(super) fn frame(change: v1::StreamChange) -> Events {
     if change.is_damaged {
         events.skip_damaged(&name);
     }
-    events.add(StreamChange {
+    let change = StreamChange {
         stream: &name,
         created: created.map(Offset),
+        attributes: change.attributes.and_then(|text| Attributes::from_stored(&text).ok()),
         trimmed: trimmed.map(Offset),
         records,
         closed: closed.map(Offset),
         deleted: deleted.map(Offset),
-    });
+    };
+    events.add(change, choice);
     events
 }

@@ -227,7 +227,8 @@ impl Reader {
 
     fn read(&mut self, missing: Missing) {
         self.ahead.insert(missing.group);
-        self.catch_up = Some((missing.group, self.hub.read_missing(&self.changes.selection, missing)));
+        self.catch_up =
+            Some((missing.group, self.hub.read_missing(&self.changes.selection, &self.changes.choice, missing)));
     }
 
     /// The events of a frame, unless the client has some of them.
@@ -297,7 +298,7 @@ impl Reader {
     /// Continues with the newest entry. What was dropped is read from the storage nodes.
     fn join_again(&mut self) {
         self.hub.0.metrics.tail_lagged.increment(1);
-        let joined = self.hub.table().join(&self.changes.selection, &self.hub.0.budget);
+        let joined = self.hub.table().join(&self.changes.selection, &self.changes.choice, &self.hub.0.budget);
         self.next = joined.next;
         self.meet_all(&joined.positions);
     }

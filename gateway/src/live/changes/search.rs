@@ -1,8 +1,8 @@
 //! Changes since a time, found by a search through the selected streams of a group. For readers that were away for longer
 //! than storage nodes remember changes, and for those that begin in the past.
 //!
-//! The search shows what the streams have now. It cannot find removed streams, and may repeat that a stream was created,
-//! trimmed or closed.
+//! The search shows what the streams have now. It cannot find removed streams, and may repeat its attributes, and that a stream was
+//! created, trimmed or closed.
 
 use std::collections::VecDeque;
 
@@ -10,7 +10,7 @@ use ursula_common::verb::{ReadFrom, StreamInfo};
 use ursula_common::{CommitPosition, Error, Millis, Offset, Selection, StreamKey, StreamName, pieces};
 use ursula_protocol::Format;
 use ursula_protocol::follow::Search;
-use ursula_protocol::follow::events::{Events, StreamChange};
+use ursula_protocol::follow::events::{EventChoice, Events, StreamChange};
 
 use super::ChangeHub;
 use super::feeds::group_id;
@@ -41,6 +41,7 @@ impl StreamSearch {
         &mut self,
         hub: &ChangeHub,
         selection: &Selection,
+        choice: &EventChoice,
         until: CommitPosition,
     ) -> Result<Option<Events>, Error> {
         loop {
@@ -63,7 +64,7 @@ impl StreamSearch {
                 (self.progress.name, self.progress.offset) = (name.to_string(), Offset::ZERO);
             }
             let key = StreamKey { bucket: selection.bucket().clone(), name: name.clone() };
-            let (events, next) = self.read(hub, &key, info, until).await?;
+            let (events, next) = self.read(hub, &key, info, choice, until).await?;
             match next {
                 Some(next) => self.progress.offset = next,
                 None => {
@@ -89,6 +90,7 @@ impl StreamSearch {
         hub: &ChangeHub,
         key: &StreamKey,
         info: &StreamInfo,
+        choice: &EventChoice,
         until: CommitPosition,
     ) -> Result<(Events, Option<Offset>), Error> {
         let Search { since, offset, .. } = self.progress;
@@ -105,6 +107,7 @@ impl StreamSearch {
         let mut change = StreamChange {
             stream: key.name.as_str(),
             created: None,
+            attributes: info.attributes.clone().filter(|_| is_first),
             trimmed: trimmed(info),
             records: None,
             closed: info.closed.then_some(info.tail),
@@ -113,7 +116,7 @@ impl StreamSearch {
         let mut events = Events::default();
         if own == info.tail {
             change.created = (is_first && change.trimmed.is_none()).then_some(own);
-            events.add(change);
+            events.add(change, choice);
             return Ok((events, None));
         }
         let page = loop {
@@ -141,7 +144,7 @@ impl StreamSearch {
         if is_cut || has_more {
             change.closed = None;
         }
-        events.add(change);
+        events.add(change, choice);
         Ok((events, has_more.then_some(next)))
     }
 }

@@ -1,4 +1,4 @@
-//! The new changes of one selection, for all its readers in this gateway.
+//! The new changes of one selection, for all its readers in this gateway that want the same events.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use tokio::sync::watch;
 use ursula_common::{CommitPosition, Selection};
+use ursula_protocol::follow::events::EventChoice;
 
 use crate::budget::{Budget, Reservation};
 
@@ -20,6 +21,7 @@ pub(super) type Positions = Arc<Vec<Option<CommitPosition>>>;
 #[derive(Debug)]
 pub(super) struct SelectedChanges {
     pub(super) selection: Selection,
+    pub(super) choice: EventChoice,
     /// Feeds of groups that were opened for this version of the selections, or a later one, have the changes.
     pub(super) version: u64,
     buffer: Mutex<Buffer>,
@@ -71,10 +73,10 @@ impl Entry {
 }
 
 impl SelectedChanges {
-    pub(super) fn new(selection: Selection, version: u64, budget: &Budget) -> SelectedChanges {
+    pub(super) fn new(selection: Selection, choice: EventChoice, version: u64, budget: &Budget) -> SelectedChanges {
         let buffer = Buffer { first: 0, entries: VecDeque::new(), reserved: budget.open() };
         let (buffer, news, readers) = (Mutex::new(buffer), watch::channel(0).0, AtomicUsize::new(0));
-        SelectedChanges { selection, version, buffer, news, readers }
+        SelectedChanges { selection, choice, version, buffer, news, readers }
     }
 
     /// Adds an entry, and drops the oldest ones beyond the limits. Readers that need them read the changes again.

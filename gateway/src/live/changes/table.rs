@@ -7,7 +7,7 @@ use ursula_common::limits::SELECTED_MAX;
 use ursula_common::name::is_internal;
 use ursula_common::selection::Part;
 use ursula_common::{BucketName, ClusterId, CommitPosition, Millis, Selection};
-use ursula_protocol::follow::events::Events;
+use ursula_protocol::follow::events::{EventChoice, Events};
 use ursula_protocol::follow::{FollowPosition, Origin};
 
 use super::index::SelectionIndex;
@@ -20,7 +20,7 @@ const BUCKET_PARTS_MAX: usize = 256;
 /// All selections that have readers, and the position and state of the feed of each group.
 #[derive(Debug, Default)]
 pub(super) struct SelectionTable {
-    selected: HashMap<Selection, Arc<SelectedChanges>>,
+    selected: HashMap<(Selection, EventChoice), Arc<SelectedChanges>>,
     index: SelectionIndex<Arc<SelectedChanges>>,
     /// Counts new selections.
     version: u64,
@@ -73,13 +73,14 @@ impl SelectionTable {
     }
 
     /// Joins the changes of a selection; its first reader makes the feeds include it.
-    pub(super) fn join(&mut self, selection: &Selection, budget: &Budget) -> Joined {
-        let known = self.selected.get(selection).cloned();
+    pub(super) fn join(&mut self, selection: &Selection, choice: &EventChoice, budget: &Budget) -> Joined {
+        let key = (selection.clone(), choice.clone());
+        let known = self.selected.get(&key).cloned();
         let changes = known.unwrap_or_else(|| {
             self.version += 1;
-            let changes = Arc::new(SelectedChanges::new(selection.clone(), self.version, budget));
+            let changes = Arc::new(SelectedChanges::new(selection.clone(), choice.clone(), self.version, budget));
             self.index.insert(selection, &changes);
-            self.selected.insert(selection.clone(), changes.clone());
+            self.selected.insert(key, changes.clone());
             changes
         });
         let next = changes.end();
@@ -92,8 +93,8 @@ impl SelectionTable {
     /// Removes selections without readers. Returns whether any are left.
     pub(super) fn sweep(&mut self) -> bool {
         let unused = self.selected.extract_if(|_, changes| !changes.has_readers());
-        for (selection, _) in unused.collect::<Vec<_>>() {
-            self.index.remove(&selection);
+        for ((selection, _), changes) in unused.collect::<Vec<_>>() {
+            self.index.remove_where(&selection, |other| Arc::ptr_eq(other, &changes));
         }
         !self.selected.is_empty()
     }
@@ -117,7 +118,7 @@ impl SelectionTable {
     /// The version of the selections, one for each bucket with all selected streams, and where the feed of a group continues.
     pub(super) fn wanted(&self, group: usize) -> (u64, Arc<[Selection]>, Option<CommitPosition>) {
         let mut parts: HashMap<&BucketName, Vec<Part>> = HashMap::new();
-        for selection in self.selected.keys() {
+        for (selection, _) in self.selected.keys() {
             parts.entry(selection.bucket()).or_default().extend_from_slice(selection.parts());
         }
         let most = BUCKET_PARTS_MAX.min(SELECTED_MAX / parts.len().max(1));

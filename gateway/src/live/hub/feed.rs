@@ -12,7 +12,7 @@ use tracing::debug;
 use ursula_common::metrics::OpenGauge;
 use ursula_common::{Clock, ContentType, Error, NodeId, Offset};
 use ursula_proto::v1;
-use ursula_protocol::{Format, cursor};
+use ursula_protocol::{Filter, Format, cursor};
 
 use super::FeedKey;
 use super::frame::{Content, Form, Frame};
@@ -25,6 +25,8 @@ use crate::metrics::Metrics;
 
 /// Frames that a feed buffers for readers that are slightly behind.
 const BUFFER_BYTES_MAX: usize = 1 << 20;
+/// The most bytes that a feed filters at a time. Readers scan more than that themselves, on threads with a low priority.
+const FILTERED_BYTES_MAX: usize = 64 << 10;
 /// How long a feed without readers keeps its tail open.
 const LINGER: Duration = Duration::from_secs(1);
 
@@ -32,6 +34,8 @@ const LINGER: Duration = Duration::from_secs(1);
 pub(crate) struct Feed {
     content_type: ContentType,
     form: Form,
+    /// With a filter, `form` lists records, and events have this format.
+    filter: Option<(Filter, Format)>,
     buffer: Mutex<FrameBuffer>,
     /// Counts changes of `buffer`.
     news: watch::Sender<u64>,
@@ -109,6 +113,7 @@ impl Feed {
         Feed {
             content_type: content_type.clone(),
             form: Form::new(content_type, format),
+            filter: None,
             buffer: Mutex::new(buffer),
             news: watch::channel(0).0,
             readers: AtomicUsize::new(0),
@@ -116,6 +121,18 @@ impl Feed {
             unused: Notify::new(),
             budget,
             metrics,
+        }
+    }
+
+    /// The same feed for only what matches.
+    pub(super) fn with_filter(self, filter: &Filter) -> Feed {
+        match filter.is_empty() {
+            true => self,
+            false => Feed {
+                filter: Some((filter.clone(), self.form.format)),
+                form: Form { format: Format::Records, ..self.form },
+                ..self
+            },
         }
     }
 
@@ -188,7 +205,7 @@ impl Feed {
         let records = record_ends(event.records);
         let mut content = Content { start: buffer.next, data: data.slice(..whole), records };
         let was_up_to_date = std::mem::replace(&mut buffer.sent_up_to_date, event.up_to_date);
-        if self.form.has_too_many_items(&content) {
+        if self.form.has_too_many_items(&content) || (self.filter.is_some() && whole > FILTERED_BYTES_MAX) {
             content = Content::none(content.next());
             buffer.next = content.start;
             if !event.closed {
@@ -203,7 +220,17 @@ impl Feed {
             return Ok(false);
         }
         let cursor = cursor::next(clock.now(), None, 1);
-        let frame = Frame::new(self.form, content, cursor, event.up_to_date, event.closed);
+        let frame = match &self.filter {
+            None => Frame::new(self.form, content, cursor, event.up_to_date, event.closed),
+            Some((filter, format)) => Frame::of_matches(
+                Form { format: *format, ..self.form },
+                filter,
+                content,
+                cursor,
+                event.up_to_date,
+                event.closed,
+            ),
+        };
         buffer.up_to_date = None;
         if frame.data.is_empty() && !frame.closed {
             buffer.up_to_date = Some(Arc::new(frame));
@@ -267,9 +294,9 @@ impl FeedConsumer for Upstream<'_> {
     type Event = v1::TailEvent;
 
     async fn open(&mut self, cluster: &Cluster, avoid: Option<NodeId>) -> Result<Tail, Error> {
-        let (key, stream, format) = self.key;
+        let ((key, stream, ..), with_records) = (self.key, self.feed.form.format == Format::Records);
         let tell = !self.feed.lock().sent_up_to_date;
-        let tail = cluster.tail(key, *stream, self.feed.next(), tell, *format == Format::Records, avoid).await?;
+        let tail = cluster.tail(key, *stream, self.feed.next(), tell, with_records, avoid).await?;
         self.feed.metrics.tail_upstreams_opened.increment(1);
         Ok(tail)
     }

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use ursula_common::{ContentType, Offset, RecordEnd, json};
-use ursula_protocol::Format;
 use ursula_protocol::records::{self, Items};
 use ursula_protocol::sse::{self, DataKind};
+use ursula_protocol::{Filter, Format};
 
 /// The most messages or records in a frame with an event for each. The events of more would need many times the memory of
 /// their data.
@@ -111,6 +111,26 @@ impl Frame {
             }
         }
         Frame { start, next, data, records, up_to_date, closed, events: events.concat().into() }
+    }
+
+    /// Frames the messages or records that match. `content` lists its records.
+    pub(crate) fn of_matches(
+        form: Form,
+        filter: &Filter,
+        content: Content,
+        cursor: u64,
+        up_to_date: bool,
+        closed: bool,
+    ) -> Frame {
+        let next = content.next();
+        let Content { start, data, records } = content;
+        let items = Items::new(form.kind, start, data.clone(), records.clone());
+        let matches = items.filter(|item| filter.matches(form.kind, &item.data));
+        let mut events = records::separate_events(form.kind, form.format, matches, cursor);
+        if !events.is_empty() || closed {
+            events.extend_from_slice(&sse::control(next, Some(cursor), up_to_date, closed));
+        }
+        Frame { start, next, data, records, up_to_date, closed, events: events.into() }
     }
 
     /// The content after `from`, an offset within the frame.

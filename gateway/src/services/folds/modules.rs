@@ -43,6 +43,7 @@ impl Modules {
             body: module,
             fork: None,
             numbered: true,
+            attributes: None,
         };
         self.cluster.submit(&Op::Create(create)).await.map(|_| name)
     }

@@ -28,6 +28,7 @@ fn commands() -> Vec<Command> {
         body: Bytes::from_static(b"first"),
         fork: Some(verb::ForkFrom { source: key(), offset: Some(Offset(7)), sub_offset: 2 }),
         numbered: false,
+        attributes: None,
         retention: Retention::default(),
     };
     let step = BucketStep { bucket: BucketName::default_bucket(), order: 3, ack: Ack::Quorum, keep_deleted: None };

@@ -1,6 +1,5 @@
 //! Decodes records into a state. Checks everything, so that the verbs can rely on the result.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ursula_common::cluster::Cluster;
@@ -8,10 +7,10 @@ use ursula_common::packs::PackRef;
 use ursula_common::verb::{
     Ack, BucketLimits, BucketSettings, ClusterQuota, ForkLink, ImportRun, Lifetime, Producer, Retention, SnapshotInfo,
 };
+use ursula_common::{Attributes, Stamp, StreamName, wire};
 use ursula_common::{
     BucketName, ContentType, FeatureLevel, Former, GroupId, Millis, Offset, SagaId, SessionId, StreamId, StreamKey,
 };
-use ursula_common::{StreamName, wire};
 
 use super::quota;
 use super::record::{self, Kind};
@@ -40,6 +39,7 @@ impl Decoder {
         let mut state = State::new(GroupId(head.group), head.data_groups);
         state.buckets.clear();
         state.now = Millis(head.now);
+        state.last_stamp = Stamp(head.last_stamp);
         state.next_stream = head.next_stream;
         state.sagas.last = head.last_saga;
         state.eviction.is_enabled = head.evicts_producers;
@@ -107,7 +107,7 @@ impl Decoder {
         let (shares, pools) = (quota::shares_in(shares)?, quota::pools_in(pools)?);
         let is_pooled = |quota| pools.get(quota).is_some() == settings.limits.cluster_quota(quota).is_some();
         check(ClusterQuota::ALL.into_iter().all(is_pooled))?;
-        let bucket = Bucket { busy, order, settings, shares, pools, streams: BTreeMap::new() };
+        let bucket = Bucket { busy, order, settings, shares, pools, ..Bucket::default() };
         let old = self.state.buckets.insert(name, bucket);
         check(old.is_none())
     }
@@ -175,6 +175,9 @@ fn stream_in(record: record::Stream) -> Result<Stream, CodecError> {
     stream.tail = offset(record.tail)?;
     stream.indexed = Millis(record.indexed);
     stream.closed = record.closed;
+    stream.created = Stamp(record.created);
+    stream.appended = record.appended.map_or(Stamp::at(stream.touched), Stamp);
+    stream.set_attributes(record.attributes.as_deref().map(Attributes::from_stored).transpose()?);
     stream.presence = match record.presence {
         0 => Presence::Live,
         1 => Presence::Deleted,

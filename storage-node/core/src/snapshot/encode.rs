@@ -95,6 +95,7 @@ fn head(state: &State) -> Kind {
         max_snapshots_enabled: state.max_snapshots_enabled,
         exempts_internal_streams: state.counting.exempts_internal,
         writes_stopped: state.writes_stopped,
+        last_stamp: state.last_stamp.0,
     })
 }
 
@@ -121,7 +122,7 @@ fn replaced(replaced: &Replaced) -> record::Replaced {
 }
 
 fn bucket(name: &BucketName, bucket: &Bucket) -> Kind {
-    let Bucket { busy, order, settings, shares, pools, streams: _ } = bucket;
+    let Bucket { busy, order, settings, shares, pools, streams: _, recency: _ } = bucket;
     let BucketSettings { ack, is_public, limits, keep_deleted } = settings;
     Kind::Bucket(record::Bucket {
         name: name.to_string(),
@@ -180,6 +181,9 @@ fn stream(name: &StreamName, stream: &Stream) -> record::Stream {
         id: stream.id.0,
         tail: stream.tail.0,
         touched: stream.touched.0,
+        created: stream.created.0,
+        appended: Some(stream.appended.0),
+        attributes: stream.attributes().map(|attributes| attributes.as_str().to_owned()),
         indexed: stream.indexed.0,
         content_type: stream.content_type.to_string(),
         lifetime: lifetime(stream.lifetime()),

@@ -71,6 +71,8 @@ pub(super) struct Head {
     pub(super) exempts_internal_streams: bool,
     #[prost(bool, tag = "11")]
     pub(super) writes_stopped: bool,
+    #[prost(uint64, tag = "12")]
+    pub(super) last_stamp: u64,
 }
 
 /// A bucket; its streams follow.
@@ -189,6 +191,13 @@ pub(super) struct Stream {
     pub(super) deleted_at: Option<u64>,
     #[prost(uint64, tag = "20")]
     pub(super) kept_until: u64,
+    #[prost(uint64, tag = "21")]
+    pub(super) created: u64,
+    /// Earlier versions have only `touched`.
+    #[prost(uint64, optional, tag = "22")]
+    pub(super) appended: Option<u64>,
+    #[prost(string, optional, tag = "23")]
+    pub(super) attributes: Option<String>,
 }
 
 /// A snapshot of a stream; the bytes are in the stream `<name>//<upload>`.

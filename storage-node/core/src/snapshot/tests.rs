@@ -31,6 +31,7 @@ fn create(name: &str) -> Create {
         body: Bytes::from_static(b"first"),
         fork: None,
         numbered: false,
+        attributes: None,
         retention: Retention::default(),
     }
 }

@@ -241,6 +241,7 @@ pub(super) fn create(name: &str) -> Create {
         body: Bytes::new(),
         fork: None,
         numbered: false,
+        attributes: None,
         retention: Retention::default(),
     }
 }

@@ -89,6 +89,7 @@ fn fork() -> Op {
         body: Default::default(),
         fork: Some(ForkFrom { source: key("source"), offset: None, sub_offset: 0 }),
         numbered: true,
+        attributes: None,
         retention: Retention::default(),
     })
 }

@@ -36,6 +36,7 @@ fn create(key: StreamKey) -> Op {
         body: Bytes::from_static(b"bytes"),
         fork: None,
         numbered: true,
+        attributes: None,
         retention: Retention::default(),
     })
 }

@@ -5,7 +5,11 @@ use ursula_common::{ContentType, Millis, RecordEnd};
 use super::*;
 
 fn change(stream: &str) -> StreamChange<'_> {
-    StreamChange { stream, created: None, trimmed: None, records: None, closed: None, deleted: None }
+    StreamChange { stream, created: None, attributes: None, trimmed: None, records: None, closed: None, deleted: None }
+}
+
+fn add(events: &mut Events, change: StreamChange<'_>) {
+    events.add(change, &EventChoice::default());
 }
 
 fn records(content_type: &str, stored: &'static str, ends: &[u64]) -> Option<(DataKind, Items)> {
@@ -17,13 +21,16 @@ fn records(content_type: &str, stored: &'static str, ends: &[u64]) -> Option<(Da
 #[test]
 fn each_event_names_its_stream() {
     let mut events = Events::default();
-    events.add(StreamChange {
-        created: Some(Offset(0)),
-        records: records("application/json", "{\"n\":1},2,", &[8, 10]),
-        closed: Some(Offset(10)),
-        ..change("agent/run \"7\"")
-    });
-    events.add(StreamChange { trimmed: Some(Offset(4)), deleted: Some(Offset(9)), ..change("old") });
+    add(
+        &mut events,
+        StreamChange {
+            created: Some(Offset(0)),
+            records: records("application/json", "{\"n\":1},2,", &[8, 10]),
+            closed: Some(Offset(10)),
+            ..change("agent/run \"7\"")
+        },
+    );
+    add(&mut events, StreamChange { trimmed: Some(Offset(4)), deleted: Some(Offset(9)), ..change("old") });
     let text = events.finish(Some("TOKEN"));
     let at = |offset: u64| Offset(offset).to_string();
     let stream = "\"stream\":\"agent/run \\\"7\\\"\"";
@@ -46,8 +53,8 @@ fn each_event_names_its_stream() {
 #[test]
 fn only_the_last_event_has_an_id() {
     let (mut one, mut other, mut all) = (Events::default(), Events::default(), Events::default());
-    one.add(StreamChange { closed: Some(Offset(1)), ..change("a") });
-    other.add(StreamChange { closed: Some(Offset(2)), ..change("b") });
+    add(&mut one, StreamChange { closed: Some(Offset(1)), ..change("a") });
+    add(&mut other, StreamChange { closed: Some(Offset(2)), ..change("b") });
     for part in [&one, &Events::default(), &other] {
         all.extend(part);
     }
@@ -61,7 +68,10 @@ fn only_the_last_event_has_an_id() {
 #[test]
 fn text_cannot_end_an_event() {
     let mut events = Events::default();
-    events.add(StreamChange { records: records("text/plain", "a\r\n\nid:x\u{2028}", &[11]), ..change("a\u{2028}b") });
+    add(
+        &mut events,
+        StreamChange { records: records("text/plain", "a\r\n\nid:x\u{2028}", &[11]), ..change("a\u{2028}b") },
+    );
     let text = String::from_utf8(events.finish(None).to_vec()).expect("text");
     assert_eq!(text.lines().count(), 3, "{text}");
     assert!(!text.contains('\u{2028}'));

@@ -20,6 +20,9 @@ fn info(closed: bool) -> StreamInfo {
         fork: None,
         offloaded: None,
         former: Vec::new(),
+        created: Default::default(),
+        appended: Default::default(),
+        attributes: None,
     }
 }
 

@@ -329,6 +329,7 @@ fn forked() -> Create {
         body: Bytes::new(),
         fork: Some(ForkFrom { source: key("source"), offset: None, sub_offset: 0 }),
         numbered: true,
+        attributes: None,
         retention: Retention::default(),
     }
 }

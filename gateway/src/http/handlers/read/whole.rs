@@ -44,6 +44,11 @@ struct RemainingPages {
 /// A body that begins with `page` and ends at the tail that `page` reports.
 pub(in crate::http::handlers) fn body(gateway: Arc<App>, key: StreamKey, page: Page) -> Body {
     let end = page.info.tail;
+    body_until(gateway, key, page, end)
+}
+
+/// A body that begins with `page` and ends at `end`.
+pub(super) fn body_until(gateway: Arc<App>, key: StreamKey, page: Page, end: Offset) -> Body {
     if page.format == Format::Records {
         return lines(gateway, key, page, end);
     }

@@ -76,7 +76,7 @@ impl Bootstrap {
         if page.info.id != self.stream {
             return Err(Error::StreamNotFound);
         }
-        self.ready.push_back(self.writer.stream(&page.whole_head(from)));
+        self.ready.push_back(self.writer.stream(&page.whole_head(from, page.info.tail)));
         self.rest = Some(whole::body(self.gateway.clone(), self.key.clone(), page));
         Ok(())
     }

@@ -19,6 +19,9 @@ fn stream(earliest: u64, tail: u64, retention: Retention) -> StreamInfo {
         fork: None,
         offloaded: None,
         former: Vec::new(),
+        created: Default::default(),
+        appended: Default::default(),
+        attributes: None,
     }
 }
 

@@ -1,0 +1,110 @@
+use super::*;
+
+fn matches(condition: &str, value: &str) -> bool {
+    Condition::parse(condition).unwrap_or_else(|problem| panic!("{condition} {problem}")).matches(value.as_bytes())
+}
+
+#[test]
+fn finds_values_and_compares_them() {
+    let message = r#"{"type":"a","type":"tool_call","\u00fc":"gr\u00fc\u00df \ud83d\ude00","id":42,"code":"42","ok":true,"error":null,
+        "tags" : [ "x", 7, ["y"] ],"a/b":{"~":{"":1}},"a=b":"=\"","text":"a,\"type\":\"}"}"#;
+    let matching = [
+        "/type=tool_call",
+        "/type!=a",
+        "/missing!=a",
+        "/ü=grüß 😀",
+        "/id=42",
+        "/id=4.2e1",
+        "/code=42",
+        r#"/code="42""#,
+        "/id>9",
+        "/code<9",
+        "/id>=42",
+        "/id<=42",
+        "/ok=true",
+        "/error=null",
+        "/error",
+        "!/missing",
+        "!/id/deeper",
+        "/tags=x",
+        "/tags>6",
+        "/tags!=y",
+        "/tags/1=7",
+        "/tags/2=y",
+        "/a~1b/~0/=1",
+        r#""/a=b"="=\"""#,
+        "/type>tool",
+        r#"/text=a,"type":"}"#,
+    ];
+    let others = [
+        "/type=a",
+        "/type=tool",
+        "/type=",
+        "/missing=",
+        "/missing<1",
+        r#"/id="42""#,
+        "/id=042",
+        "/code=42.0",
+        "/id>42",
+        "/id<x",
+        r#"/ok="true""#,
+        "/ok>=true",
+        "!/error",
+        "/missing",
+        "/tags!=x",
+        "/tags/01",
+        "/tags/+1",
+        "/tags/3",
+        "/tags/-",
+        "/a~1b=1",
+    ];
+    matching.iter().for_each(|condition| assert!(matches(condition, message), "{condition}"));
+    others.iter().for_each(|condition| assert!(!matches(condition, message), "{condition}"));
+    assert!(matches(">5", "6") && matches("=a", r#""a""#) && matches("!=a", "{}") && !matches("/0", "[ ]"));
+}
+
+#[test]
+fn compares_numbers_exactly() {
+    let ascending: [&[&str]; 12] = [
+        &["-1e400"],
+        &["-10", "-1e1", "-10.0"],
+        &["-9.5"],
+        &["-0.001", "-1E-3"],
+        &["0", "-0", "0.00", "0e99"],
+        &["1e-400"],
+        &["0.5", "5e-1", "0.050e+1"],
+        &["0.51"],
+        &["100", "1e2"],
+        &["9007199254740992"],
+        &["9007199254740993"],
+        &["1e99999999999999999999"],
+    ];
+    let ranked = || ascending.iter().enumerate().flat_map(|(rank, equal)| equal.iter().map(move |text| (rank, text)));
+    for ((rank, value), (other, operand)) in ranked().flat_map(|one| ranked().map(move |other| (one, other))) {
+        let found = ["<", "=", ">"].map(|operator| matches(&format!("{operator}{operand}"), value));
+        assert_eq!(found, [rank < other, rank == other, rank > other], "{value} and {operand}");
+    }
+}
+
+#[test]
+fn names_the_mistake_in_a_condition() {
+    let long = format!("/{}", "a".repeat(FILTER_TERM_BYTES_MAX));
+    for (text, words) in [
+        ("", "1 to 1024"),
+        (&long, "1 to 1024"),
+        ("type=a", "JSON pointer"),
+        ("/a~2=1", "~0"),
+        ("/a~", "~0"),
+        ("/a==1", "unknown operator"),
+        ("/a=>1", "unknown operator"),
+        ("/a!1", "one of the operators"),
+        ("!", "one of the operators"),
+        ("/a = 1", "space"),
+        ("!/a=1", "! only before"),
+        ("/a=\"b", "value in quotes"),
+        ("\"/a=1", "pointer in quotes"),
+    ] {
+        let problem = Condition::parse(text).expect_err(text);
+        assert!(problem.contains(words), "{text}: {problem}");
+    }
+}

@@ -1,0 +1,131 @@
+//! GET of a bucket with `list` and an order, conditions or a delimiter: its streams with details.
+
+mod cursor;
+
+use bytes::Bytes;
+use http::Response;
+use serde::Serialize;
+use serde_json::value::RawValue;
+use ursula_common::verb::{ListEntry, ListOrder, StreamInfo};
+use ursula_common::{Attributes, BucketName, ClusterId, Condition, StreamKey};
+
+use crate::fold::plain_type;
+use crate::query::{self, invalid};
+use crate::records::date;
+use crate::{ListParts, ProtocolError, filter, path, respond, status};
+pub use cursor::{Cursor, QueryId, StreamRest};
+
+/// The head of a request for a list with details.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DetailsParts {
+    /// The names and the page.
+    pub list: ListParts,
+    /// The order.
+    pub order: ListOrder,
+    /// What the attributes must meet.
+    pub conditions: Vec<Condition>,
+}
+
+impl DetailsParts {
+    /// Parses a query that has `list`. `None` if it asks only for names.
+    pub(crate) fn parse(list: &ListParts, text: Option<&str>) -> Result<Option<DetailsParts>, ProtocolError> {
+        let only_in_searches = "is not for lists: omit list to search the content of streams";
+        query::refuse(text, &["contains", "ignore-case", "last", "until"], only_in_searches)?;
+        let (conditions, named) = (filter::conditions(text)?, query::single(text, "order")?);
+        let order = match (named.as_deref(), query::single(text, "delimiter")?.as_deref()) {
+            (None | Some("name"), None) => ListOrder::Name,
+            (None | Some("name"), Some("/")) => ListOrder::Folders(list.prefix.len()),
+            (Some("recent"), None) => ListOrder::Recent,
+            (Some("recent"), Some(_)) => return Err(invalid("delimiter", "cannot be combined with order=recent")),
+            (None | Some("name"), Some(_)) => return Err(invalid("delimiter", "must be /")),
+            (Some(_), _) => return Err(invalid("order", "must be name or recent")),
+        };
+        if order != ListOrder::Recent && list.after.as_ref().is_some_and(|after| after.starts_with(cursor::BEGIN)) {
+            return Err(invalid("after", "is from a list with order=recent or from a search: this list needs a name"));
+        }
+        let has_details = named.is_some() || order != ListOrder::Name || !conditions.is_empty();
+        Ok(has_details.then(|| DetailsParts { list: list.clone(), order, conditions }))
+    }
+
+    /// What its cursors belong to.
+    pub fn id(&self, cluster: Option<ClusterId>) -> QueryId {
+        let conditions: Vec<&str> = self.conditions.iter().map(Condition::as_str).collect();
+        QueryId::new(cluster, ("list", self.list.bucket.as_str(), &self.list.prefix, conditions))
+    }
+}
+
+/// An entry of a response.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Listed {
+    /// The stream or folder.
+    pub entry: ListEntry,
+    /// Whether an earlier page can have had it.
+    pub maybe_repeated: bool,
+}
+
+#[derive(Serialize)]
+struct Page<'a> {
+    bucket: &'a str,
+    streams: Vec<Details<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    folders: Option<Vec<&'a str>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next: Option<&'a str>,
+}
+
+#[derive(Serialize)]
+struct Details<'a> {
+    name: &'a str,
+    content_type: &'a str,
+    bytes: u64,
+    tail: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    earliest: Option<String>,
+    closed: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    created_at: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    appended_at: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    forked_from: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    fork_offset: Option<String>,
+    attributes: Option<&'a RawValue>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    maybe_repeated: bool,
+}
+
+/// A page of a list. `may_name` says whether the client may learn the name of the source of a fork.
+pub fn page(
+    bucket: &BucketName,
+    order: ListOrder,
+    listed: &[Listed],
+    next: Option<&str>,
+    may_name: impl Fn(&StreamKey) -> bool,
+) -> Response<Bytes> {
+    let streams = listed.iter().filter_map(|listed| Some(details(listed, listed.entry.info.as_ref()?, &may_name)));
+    let folders = listed.iter().filter(|listed| listed.entry.info.is_none());
+    let folders = folders.map(|listed| listed.entry.position.name.as_str());
+    let folders = matches!(order, ListOrder::Folders(_)).then(|| folders.collect());
+    respond::json(status::OK, &Page { bucket: bucket.as_str(), streams: streams.collect(), folders, next })
+}
+
+fn details<'a>(listed: &'a Listed, info: &'a StreamInfo, may_name: impl Fn(&StreamKey) -> bool) -> Details<'a> {
+    Details {
+        name: &listed.entry.position.name,
+        content_type: plain_type(&info.content_type),
+        bytes: info.tail.0.saturating_sub(info.earliest.0),
+        tail: info.tail.to_string(),
+        earliest: (info.earliest > info.tail.first()).then(|| info.earliest.to_string()),
+        closed: info.closed,
+        created_at: date(info.created.time()),
+        appended_at: date(info.appended.time()),
+        forked_from: info.fork.as_ref().filter(|fork| may_name(&fork.source)).map(|fork| path::of(&fork.source)),
+        fork_offset: info.fork.as_ref().map(|fork| fork.at.to_string()),
+        attributes: serde_json::from_str(info.attributes.as_ref().map_or(Attributes::NONE, Attributes::as_str)).ok(),
+        maybe_repeated: listed.maybe_repeated,
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,112 @@
+//! GET of a bucket with a filter, and without `live` and `list`: searches what many streams have now.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use http::{HeaderValue, Response};
+use ursula_common::{BucketName, ClusterId, Millis, Offset};
+
+use crate::headers::{CACHE_CONTROL, CONTENT_TYPE, STREAM_NEXT_PAGE};
+use crate::list::QueryId;
+use crate::records::{self, Item};
+use crate::respond::{self, NDJSON, NO_STORE};
+use crate::sse::DataKind;
+use crate::{Filter, ProtocolError, at, query, status};
+
+/// The matches in a response, unless the request has a limit.
+const LIMIT_DEFAULT: u64 = 1000;
+
+/// The head of a search.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SearchParts {
+    /// The bucket.
+    pub bucket: BucketName,
+    /// Only names with this prefix.
+    pub prefix: String,
+    /// What to find.
+    pub filter: Filter,
+    /// Only records of this time or later.
+    pub at: Option<Millis>,
+    /// Only records before this time.
+    pub until: Option<Millis>,
+    /// Only so many of the last matches of each stream.
+    pub last: Option<u64>,
+    /// The most matches of the response.
+    pub limit: u64,
+    /// The text of a [`Cursor`](crate::list::Cursor).
+    pub after: Option<String>,
+}
+
+impl SearchParts {
+    pub(crate) fn parse(bucket: BucketName, text: Option<&str>) -> Result<SearchParts, ProtocolError> {
+        query::refuse(text, &["offset", "before", "stream"], "is not for a search of many streams: read that stream")?;
+        query::refuse(text, &["order", "delimiter"], "needs list")?;
+        let time = |name| query::single(text, name)?.map(|time| at::parse_named(name, &time)).transpose();
+        Ok(SearchParts {
+            bucket,
+            prefix: query::single(text, "prefix")?.unwrap_or_default(),
+            filter: Filter::parse(text)?,
+            at: time("at")?,
+            until: time("until")?,
+            last: query::count(text, "last")?,
+            limit: query::count(text, "limit")?.unwrap_or(LIMIT_DEFAULT),
+            after: query::single(text, "after")?,
+        })
+    }
+
+    /// What its cursors belong to.
+    pub fn id(&self, cluster: Option<ClusterId>) -> QueryId {
+        let SearchParts { bucket, prefix, filter, at, until, last, limit: _, after: _ } = self;
+        let times = [at, until].map(|time| time.map(|time| time.0));
+        QueryId::new(cluster, ("search", bucket.as_str(), prefix, filter, times, last))
+    }
+}
+
+/// A line of the response.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Line {
+    /// The name of the stream.
+    pub stream: Arc<str>,
+    /// Whether an earlier page can have had it.
+    pub maybe_repeated: bool,
+    /// What was found.
+    pub finding: Finding,
+}
+
+/// What a search finds in a stream.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Finding {
+    /// A message or record that matches.
+    Match(DataKind, Item),
+    /// Records that cannot be read.
+    Damage(Range<Offset>),
+}
+
+impl Line {
+    /// The line with its line feed.
+    pub fn text(self) -> String {
+        let mut object = match self.finding {
+            Finding::Match(kind, item) => records::object(kind, item, Some(&self.stream)),
+            Finding::Damage(Range { start, end }) => {
+                let stream = records::quoted(&self.stream);
+                format!(r#"{{"stream":{stream},"offset":"{start}","next":"{end}","error":"history_damaged"}}"#)
+            }
+        };
+        if self.maybe_repeated {
+            object.insert_str(object.len() - 1, r#","maybe_repeated":true"#);
+        }
+        object + "\n"
+    }
+}
+
+/// The head of the response. `next` continues the search.
+pub fn response(next: Option<String>) -> Response<()> {
+    let mut response = respond::response(status::OK, ());
+    let headers = response.headers_mut();
+    headers.extend([(CONTENT_TYPE, NDJSON), (CACHE_CONTROL, NO_STORE)]);
+    respond::has_more(headers, next.is_some());
+    if let Some(next) = next {
+        headers.insert(STREAM_NEXT_PAGE, HeaderValue::try_from(next).expect("a cursor is valid in a header"));
+    }
+    response
+}

@@ -1,0 +1,191 @@
+//! A part of a stream with a known start and end, for reads that end before the tail or go backwards.
+
+use ursula_common::limits::PAGE_BYTES_MAX;
+use ursula_common::verb::{ReadFrom, StreamInfo};
+use ursula_common::{Error, GroupId, Offset, StreamKey};
+use ursula_protocol::sse::DataKind;
+use ursula_protocol::{Format, ProtocolError, Until};
+
+use super::{Extent, Page, PageReader, assemble, assemble_records};
+use crate::budget::Reservation;
+
+/// A part of one incarnation of a stream. It ends between messages, records of binary streams, or bytes of text.
+#[derive(Debug, Clone)]
+pub(crate) struct Span {
+    pub(crate) key: StreamKey,
+    /// As its leader described it.
+    pub(crate) info: StreamInfo,
+    pub(crate) start: Offset,
+    /// Not before `start`.
+    pub(crate) end: Offset,
+}
+
+/// Why a request has no span.
+#[derive(Debug)]
+pub(crate) enum SpanError {
+    Cluster(Error),
+    Refused(ProtocolError),
+}
+
+impl From<Error> for SpanError {
+    fn from(error: Error) -> SpanError {
+        SpanError::Cluster(error)
+    }
+}
+
+impl Span {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.start >= self.end
+    }
+
+    /// Leaves out what was trimmed meanwhile. Returns `false` if `earliest` is not later, or belongs to another incarnation.
+    pub(crate) fn trim(&mut self, earliest: Offset) -> bool {
+        let is_later = earliest > self.start && earliest.first() == self.start.first();
+        if is_later {
+            self.start = earliest.min(self.end);
+        }
+        is_later
+    }
+
+    pub(crate) fn kind(&self) -> DataKind {
+        DataKind::of(&self.info.content_type)
+    }
+}
+
+impl PageReader {
+    /// Finds the part of a stream that a request means; counts as an access if `touch`.
+    ///
+    /// # Errors
+    /// Those of a read, or [`ProtocolError::InvalidOffset`].
+    pub(crate) async fn span(
+        &self,
+        key: &StreamKey,
+        from: ReadFrom,
+        until: Option<Until>,
+        touch: bool,
+    ) -> Result<Span, SpanError> {
+        let mut found = [None, None];
+        let until_time =
+            until.and_then(|until| if let Until::Time(time) = until { Some(ReadFrom::Time(time)) } else { None });
+        for (found, position) in found.iter_mut().zip([Some(from), until_time]) {
+            if let Some(time @ ReadFrom::Time(_)) = position {
+                *found = Some(self.locate(key, time, None).await?);
+            }
+        }
+        // Afterwards, so that the tail is not before these positions.
+        let info = self.cluster.describe_with_touch(key, touch).await?;
+        if found.iter().flatten().any(|(stream, _)| stream.id != info.id) {
+            return Err(Error::Unavailable.into());
+        }
+        let [start, end] = found.map(|found| found.map(|(_, at)| at.max(info.earliest)));
+        let start = start.map_or_else(|| info.start_of(from), Ok)?.min(info.tail);
+        let end = match until {
+            Some(Until::Offset(name, at)) => self.check_end(key, &info, name, at).await?,
+            Some(Until::Time(_)) | None => end.unwrap_or(info.tail).min(info.tail),
+        };
+        Ok(Span { key: key.clone(), info, start, end: end.max(start) })
+    }
+
+    /// What the offset in a parameter means, if a read can end there.
+    async fn check_end(
+        &self,
+        key: &StreamKey,
+        info: &StreamInfo,
+        name: &'static str,
+        at: Offset,
+    ) -> Result<Offset, SpanError> {
+        let refuse = |problem| Err(SpanError::Refused(ProtocolError::InvalidOffset { name, problem }));
+        let at = info.start_of(ReadFrom::At(at))?;
+        if at > info.tail {
+            return refuse("is beyond the tail");
+        }
+        if at == info.earliest || at == info.tail || DataKind::of(&info.content_type).is_text() {
+            return Ok(at);
+        }
+        match self.locate(key, ReadFrom::At(at), Some(Offset(at.0 + 1))).await {
+            Ok((_, start)) if start != at => refuse("is within a message or record"),
+            // What lies before damaged bytes must stay readable.
+            Ok(_) | Err(Error::HistoryDamaged { .. }) => Ok(at),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// The start of the message or record at a position.
+    async fn locate(
+        &self,
+        key: &StreamKey,
+        at: ReadFrom,
+        until: Option<Offset>,
+    ) -> Result<(StreamInfo, Offset), Error> {
+        let extent = Extent { bytes_max: 1, until, ..Extent::of(Format::Content) };
+        let page = assemble(&self.cluster, key, at, false, extent, self.reserve().await?).await?;
+        Ok((page.info, page.start))
+    }
+
+    /// The first page of a span.
+    ///
+    /// # Errors
+    /// Those of [`PageReader::read`].
+    pub(crate) async fn read_span(&self, span: &Span, extent: Extent) -> Result<Page, Error> {
+        if span.is_empty() {
+            return Ok(self.empty_page(self.cluster.group_of(&span.key).await?, span, extent.format));
+        }
+        let extent = Extent { until: Some(span.end), ..extent };
+        same_stream(span, self.read_within(&span.key, ReadFrom::At(span.start), false, extent).await?)
+    }
+
+    /// About `bytes` of the first records of a span that is not empty, and perhaps less. Except in text, the page begins with a whole
+    /// record, also before the span.
+    ///
+    /// # Errors
+    /// Those of [`PageReader::read`].
+    pub(crate) async fn first_records(&self, span: &Span, bytes: usize) -> Result<Page, Error> {
+        let mut page = self.records(span, span.start, bytes, self.reserve().await?).await?;
+        page.reserved.shrink_to(page.memory_bytes());
+        Ok(page)
+    }
+
+    /// The same for all records from the one that contains `from` to the end of the span.
+    ///
+    /// # Errors
+    /// Those of [`PageReader::read`].
+    pub(crate) async fn last_records(&self, span: &Span, from: Offset) -> Result<Page, Error> {
+        let mut page = self.records(span, from, PAGE_BYTES_MAX, self.reserve().await?).await?;
+        while page.next < span.end {
+            let more = self.records(span, page.next, PAGE_BYTES_MAX, self.reservation()).await?;
+            if more.start != page.next {
+                return Err(Error::Unavailable);
+            }
+            page.append(more);
+        }
+        page.reserved.shrink_to(page.memory_bytes());
+        Ok(page)
+    }
+
+    async fn records(&self, span: &Span, from: Offset, bytes_max: usize, reserved: Reservation) -> Result<Page, Error> {
+        let extent = Extent { bytes_max, until: Some(span.end), ..Extent::of(Format::Records) };
+        let page = assemble_records(&self.cluster, &span.key, ReadFrom::At(from), false, extent, reserved).await?;
+        let page = same_stream(span, page)?;
+        if page.next > from { Ok(page) } else { Err(Error::Unavailable) }
+    }
+
+    fn empty_page(&self, group: GroupId, span: &Span, format: Format) -> Page {
+        Page {
+            group,
+            info: span.info.clone(),
+            start: span.start,
+            next: span.start,
+            pieces: Vec::new(),
+            format,
+            records: Vec::new(),
+            used: 0,
+            proven: true,
+            reserved: self.reservation(),
+        }
+    }
+}
+
+/// The name may belong to another incarnation by now.
+fn same_stream(span: &Span, page: Page) -> Result<Page, Error> {
+    if page.info.id == span.info.id { Ok(page) } else { Err(Error::StreamNotFound) }
+}

@@ -1,0 +1,64 @@
+//! Handlers that find something among many streams: lists with details, and searches.
+
+use axum::body::Body;
+use bytes::Bytes;
+use http::request::Parts;
+use tokio::time::Instant;
+use ursula_common::verb::{ListOrder, ListPosition};
+use ursula_protocol::list::{self, Cursor, DetailsParts, QueryId};
+use ursula_protocol::search::{self, SearchParts};
+
+use super::{Answer, HandlerError};
+use crate::app::App;
+use crate::cluster::listing::Listing;
+use crate::cluster::pages;
+use crate::http::access::Caller;
+use crate::http::quotas;
+use crate::services::search::Search;
+
+/// How often one request for a list asks each group at most.
+const ROUNDS_MAX: usize = 64;
+
+/// Lists the streams that the caller can read.
+pub(super) async fn list(gateway: &App, parts: DetailsParts, caller: &Caller) -> Answer {
+    let DetailsParts { list, order, conditions } = &parts;
+    let (deadline, limit) = (Instant::now() + gateway.config.scan_timeout(), list.limit as usize);
+    gateway.cluster.describe_bucket(&list.bucket).await?;
+    let id = parts.id(gateway.cluster.id());
+    let cursor = match order {
+        ListOrder::Recent => cursor(gateway, list.after.as_deref(), id).await?,
+        _ => Cursor { after: list.after.as_ref().map(ListPosition::named), ..Cursor::default() },
+    };
+    let selection = caller.selection(&list.bucket, &list.prefix);
+    let (mut listing, mut listed) = (Listing::new(&gateway.cluster, selection, conditions, *order, cursor), Vec::new());
+    for _ in 0..ROUNDS_MAX {
+        let Some(batch) = listing.next(limit - listed.len()).await? else { break };
+        listed.extend(batch.entries);
+        if listed.len() == limit || Instant::now() >= deadline {
+            break;
+        }
+    }
+    let next = listing.cursor().and_then(|cursor| match order {
+        ListOrder::Recent => Some(cursor.text(id)),
+        _ => cursor.after.as_ref().map(|after| after.name.clone()),
+    });
+    Ok(list::page(&list.bucket, *order, &listed, next.as_deref(), |source| caller.may_name(source)))
+}
+
+/// Searches the streams that the caller can read.
+pub(super) async fn search(gateway: &App, parts: SearchParts, caller: &Caller, head: &Parts) -> Answer<Body> {
+    gateway.cluster.describe_bucket(&parts.bucket).await?;
+    let id = parts.id(gateway.cluster.id());
+    let cursor = cursor(gateway, parts.after.as_deref(), id).await?;
+    let selection = caller.selection(&parts.bucket, &parts.prefix);
+    let mut search = Search::new(&gateway.cluster, &gateway.pages, &gateway.scanner, &parts, selection);
+    let next = search.run(cursor).await;
+    quotas::count_scan(head.extensions.get(), search.budget.used());
+    let lines = search.lines.into_iter().map(|line| Bytes::from(line.text()));
+    Ok(search::response(next?.map(|cursor| cursor.text(id))).map(|()| pages::lazy_body(lines, search.reserved)))
+}
+
+async fn cursor(gateway: &App, after: Option<&str>, id: QueryId) -> Result<Cursor, HandlerError> {
+    let Some(after) = after else { return Ok(Cursor::default()) };
+    Ok(Cursor::parse(after, id, gateway.cluster.data_groups().await?)?)
+}

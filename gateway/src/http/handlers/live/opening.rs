@@ -1,0 +1,104 @@
+//! The beginning of the event stream of one stream: its first page, and the wait for a stream that is not readable yet.
+
+use ursula_common::verb::ReadFrom;
+use ursula_common::{Error, Offset};
+use ursula_protocol::respond::Coverage;
+use ursula_protocol::sse::{self, DataKind};
+use ursula_protocol::{Format, ReadParts, Reconnect};
+
+use super::event_page;
+use crate::app::App;
+use crate::backoff::{Backoff, Temporary as _};
+use crate::cluster::pages::{Page, Span, SpanError};
+use crate::http::handlers::event_stream::{End, EventSink};
+use crate::http::handlers::read::scanned::{Scanned, scan};
+
+/// Pauses between the attempts to read a stream that is not readable yet. They stay short, since they delay its first message.
+const AWAIT_BACKOFF: Backoff = Backoff::from_millis(50, 200);
+
+/// How an event stream without a filter begins.
+pub(super) struct Opening {
+    pub(super) page: Page,
+    /// What `last` has found.
+    pub(super) coverage: Option<Coverage>,
+    /// Where `until` is.
+    pub(super) end: Option<Offset>,
+}
+
+impl From<SpanError> for End {
+    fn from(error: SpanError) -> End {
+        match error {
+            SpanError::Cluster(error) => error.into(),
+            SpanError::Refused(rejection) => End(Some(sse::rejected(&rejection))),
+        }
+    }
+}
+
+pub(super) async fn first_page(gateway: &App, parts: &ReadParts) -> Result<Opening, SpanError> {
+    if parts.last.is_some() || parts.until.is_some() {
+        return Box::pin(first_page_of_span(gateway, parts)).await;
+    }
+    let page = gateway.pages.read_within(&parts.key, parts.from, true, event_page(parts.format, parts.limit)).await?;
+    Ok(Opening { page, coverage: None, end: None })
+}
+
+async fn first_page_of_span(gateway: &App, parts: &ReadParts) -> Result<Opening, SpanError> {
+    loop {
+        let (span, coverage) = match parts.last {
+            Some(_) => {
+                let Scanned { span, matches } = scan(gateway, parts, true, &mut gateway.scanner.budget()).await?;
+                (Span { start: matches.coverage.start, ..span }, Some(matches.coverage))
+            }
+            None => (gateway.pages.span(&parts.key, parts.from, parts.until, true).await?, None),
+        };
+        match gateway.pages.read_span(&span, event_page(parts.format, parts.limit)).await {
+            // The stream was trimmed just now, and the client has named no offset that could be gone.
+            Err(Error::OffsetGone { .. }) if !matches!(parts.from, ReadFrom::At(_)) => {}
+            page => return Ok(Opening { page: page?, coverage, end: parts.until.map(|_| span.end) }),
+        }
+    }
+}
+
+/// Whether the error of the first attempt becomes the status of the response. An `EventSource` gives up after any status but 200.
+pub(super) fn is_reported(error: &SpanError, parts: &ReadParts) -> bool {
+    parts.reconnect != Reconnect::EventSourceClient && !is_transient(error, parts)
+}
+
+/// Returns when the stream can be described, unless an error is not transient. A read would reserve memory for a page each time.
+pub(super) async fn await_stream(
+    gateway: &App,
+    sink: &mut EventSink,
+    parts: &mut ReadParts,
+    mut error: SpanError,
+) -> Result<(), End> {
+    let mut backoff = AWAIT_BACKOFF;
+    while is_transient(&error, parts) {
+        if is_missing(&error) && (parts.from == ReadFrom::Now || parts.last.is_some()) {
+            // All that the stream will have is new. The id tells that to the next connection of an `EventSource`, too.
+            (parts.from, parts.last) = (ReadFrom::Start, None);
+            sink.send(sse::position(Offset::ZERO)).await?;
+        }
+        sink.wait(backoff.wait()).await?;
+        match sink.wait(Box::pin(gateway.cluster.describe(&parts.key))).await? {
+            // Base64 has to be announced in the response head, which has been sent. The client reconnects.
+            Ok(info) if DataKind::of(&info.content_type) == DataKind::Base64 && parts.format == Format::Content => {
+                return Err(End(None));
+            }
+            Ok(_) => return Ok(()),
+            Err(next) => error = next.into(),
+        }
+    }
+    Err(error.into())
+}
+
+/// Whether an event stream waits until the error is gone.
+fn is_transient(error: &SpanError, parts: &ReadParts) -> bool {
+    // Any other client has received a part of the stream, and has to learn that it is gone.
+    let has_nothing = parts.reconnect == Reconnect::No || parts.from == ReadFrom::At(Offset::ZERO);
+    let is_temporary = matches!(error, SpanError::Cluster(error) if error.is_temporary());
+    is_temporary || (is_missing(error) && parts.waits_for_stream && has_nothing)
+}
+
+fn is_missing(error: &SpanError) -> bool {
+    matches!(error, SpanError::Cluster(Error::StreamNotFound | Error::BucketNotFound))
+}

@@ -1,0 +1,234 @@
+//! Scans a span of a stream for the messages or records that match a filter, forwards or backwards, one page at a time.
+//!
+//! There is no index. A request has a budget, and says how far it came. Storage nodes only return pages. Filters run on the threads
+//! with a low priority, of which each bucket gets a share. See `docs/adr/0046-filters-are-bounded-scans.md`.
+
+mod select;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+use ursula_common::{Error, Offset};
+use ursula_protocol::Filter;
+use ursula_protocol::records::Item;
+use ursula_protocol::respond::Coverage;
+
+use super::shares::{Places, Shares};
+use crate::budget::Reservation;
+use crate::cluster::pages::{LISTED_BYTES_MAX, Page, PageReader, Span};
+use crate::config::GatewayConfig;
+use crate::metrics::Metrics;
+use crate::platform::Executor;
+pub(crate) use select::{Direction, Room};
+use select::{Selected, Selector};
+
+/// Pages that are read or filtered at the same time: for one stream, for one bucket, and in all.
+const PLACES: Places = Places { part: 8, bucket: 16, all: 64 };
+/// A smaller page is filtered in less time than another thread takes to wake up.
+const INLINE_BYTES_MAX: u64 = 16 << 10;
+/// The least that a page costs of a budget, because each is a call to a storage node.
+const PAGE_COST_MIN: usize = 16 << 10;
+/// The expected size of a message or record, before any is known.
+const ITEM_BYTES: u64 = 256;
+/// The least that a scan for the last messages reads.
+const LAST_BYTES_MIN: u64 = 4 << 10;
+
+/// Scans streams for all requests of a gateway.
+pub(crate) struct Scanner {
+    pages: PageReader,
+    executor: Executor,
+    shares: Shares,
+    bytes_max: usize,
+    timeout: Duration,
+    metrics: Arc<Metrics>,
+}
+
+/// What one request may still scan.
+#[derive(Debug)]
+pub(crate) struct ScanBudget {
+    bytes_max: usize,
+    used: usize,
+    deadline: Instant,
+}
+
+/// What a scan has found.
+#[derive(Debug)]
+pub(crate) struct Matches {
+    /// In the order of the stream.
+    pub(crate) items: Vec<Item>,
+    pub(crate) coverage: Coverage,
+    /// Their memory.
+    pub(crate) reserved: Reservation,
+}
+
+/// What a scan has found in one page.
+#[derive(Debug)]
+pub(crate) struct Step {
+    /// In the direction of the scan.
+    pub(crate) items: Vec<Item>,
+    /// Where the scan continues.
+    pub(crate) position: Offset,
+    /// The size of the page.
+    pub(crate) bytes: usize,
+}
+
+impl ScanBudget {
+    pub(crate) fn is_spent(&self) -> bool {
+        self.used >= self.bytes_max || Instant::now() >= self.deadline
+    }
+
+    /// The bytes that were scanned.
+    pub(crate) fn used(&self) -> usize {
+        self.used
+    }
+
+    /// The size of the next page.
+    pub(crate) fn page_bytes(&self) -> u64 {
+        self.bytes_max.saturating_sub(self.used).clamp(1, LISTED_BYTES_MAX) as u64
+    }
+
+    pub(crate) fn spend(&mut self, bytes: usize) {
+        self.used = self.used.saturating_add(bytes.max(PAGE_COST_MIN.min(self.bytes_max / 16)).max(1));
+    }
+
+    /// At most this many bytes.
+    pub(crate) fn at_most(self, bytes: usize) -> ScanBudget {
+        ScanBudget { bytes_max: self.bytes_max.min(bytes), ..self }
+    }
+}
+
+impl Scanner {
+    pub(crate) fn new(config: &GatewayConfig, pages: PageReader, executor: Executor, metrics: Arc<Metrics>) -> Scanner {
+        let (bytes_max, timeout) = (config.scan_bytes_max, config.scan_timeout());
+        Scanner { pages, executor, shares: Shares::new(PLACES), bytes_max, timeout, metrics }
+    }
+
+    /// Updates the metric of scans.
+    pub(crate) fn report(&self) {
+        self.metrics.scans.set(self.shares.in_flight() as f64);
+    }
+
+    /// The budget of a request that begins now.
+    pub(crate) fn budget(&self) -> ScanBudget {
+        ScanBudget { bytes_max: self.bytes_max, used: 0, deadline: Instant::now() + self.timeout }
+    }
+
+    /// Scans until `count` matches are found, they fill a response, the span ends or the budget is spent; at least one page.
+    ///
+    /// # Errors
+    /// Those of reading the first page. A later one ends the scan, and the next request reports its error.
+    pub(crate) async fn scan(
+        &self,
+        whole: &Span,
+        filter: &Filter,
+        direction: Direction,
+        count: u64,
+        budget: &mut ScanBudget,
+    ) -> Result<Matches, Error> {
+        let (mut span, mut room) = (whole.clone(), Room::of_response(count));
+        let (mut items, mut reserved) = (Vec::<Item>::new(), self.pages.reservation());
+        let mut position = direction.first(&span);
+        while !span.is_empty() && !room.is_full() {
+            let is_first = position == direction.first(whole);
+            if !is_first && budget.is_spent() {
+                break;
+            }
+            // Without a filter, the messages so far tell how much the others need.
+            let average = position.0.abs_diff(direction.first(whole).0).checked_div(items.len() as u64);
+            let needed = room.count.saturating_mul(average.map_or(ITEM_BYTES, |average| average + average / 4));
+            let bytes = if filter.is_empty() { needed.max(LAST_BYTES_MIN) } else { u64::MAX };
+            let step = match self.step(&span, filter, direction, room, bytes.min(budget.page_bytes())).await {
+                Ok(step) => step,
+                // A read from the end needs only what is left.
+                Err(Error::OffsetGone { earliest, .. }) if direction == Direction::Backward && span.trim(earliest) => {
+                    continue;
+                }
+                Err(error) if is_first => return Err(error),
+                Err(_) => break,
+            };
+            budget.spend(step.bytes);
+            let has_progress = step.position != position;
+            position = step.position;
+            direction.advance(&mut span, position);
+            for item in step.items {
+                reserved.force_grow(room.take(&item));
+                items.push(item);
+            }
+            if !has_progress {
+                break;
+            }
+        }
+        let has_more = !span.is_empty();
+        let coverage = match direction {
+            Direction::Forward => Coverage {
+                start: items.first().map_or(whole.start, |first| first.offset.min(whole.start)),
+                next: position,
+                has_more,
+            },
+            Direction::Backward => {
+                items.reverse();
+                Coverage { start: position, next: whole.end, has_more }
+            }
+        };
+        Ok(Matches { items, coverage, reserved })
+    }
+
+    /// Scans about `bytes` at one end of a span that is not empty, and at least one record. Stays where it is only if the first match
+    /// does not fit into the room.
+    ///
+    /// # Errors
+    /// Those of reading a page.
+    pub(crate) async fn step(
+        &self,
+        span: &Span,
+        filter: &Filter,
+        direction: Direction,
+        room: Room,
+        bytes: u64,
+    ) -> Result<Step, Error> {
+        let _place = match filter.is_empty() {
+            true => None,
+            false => Some(self.shares.acquire(&span.key.bucket, span.key.name.as_str()).await),
+        };
+        let (mut page, start) = match direction {
+            Direction::Forward => (self.pages.first_records(span, bytes as usize).await?, span.start),
+            Direction::Backward => self.last_page(span, bytes).await?,
+        };
+        let (range, bytes) = (start..page.next, page.next.0 - page.start.0);
+        self.metrics.scanned_bytes.increment(bytes);
+        let selector = Selector { kind: span.kind(), filter: filter.clone(), direction, room, range };
+        // The page keeps its memory reserved until it is scanned.
+        let mut select = move || selector.select(page.take_items());
+        let Selected { items, position } = match filter.is_empty() || bytes <= INLINE_BYTES_MAX {
+            true => select(),
+            false => self.executor.run(select).await.ok_or(Error::Overloaded)?,
+        };
+        Ok(Step { items, position, bytes: bytes as usize })
+    }
+
+    /// A page that ends with a span, and the start of its first whole record within the span.
+    async fn last_page(&self, span: &Span, mut bytes: u64) -> Result<(Page, Offset), Error> {
+        let mut floor = span.start;
+        loop {
+            let from = Offset(span.end.0.saturating_sub(bytes)).max(floor);
+            let page = match self.pages.last_records(span, from).await {
+                // The records after the damage come first.
+                Err(Error::HistoryDamaged { until, .. }) if floor < until && until < span.end => {
+                    floor = until;
+                    continue;
+                }
+                page => page?,
+            };
+            // Only text begins where it was asked for, which can be within a record.
+            let start = match page.records.first() {
+                Some(first) if span.kind().is_text() && from > floor => first.end,
+                _ => page.start.max(span.start),
+            };
+            if start < span.end {
+                return Ok((page, start));
+            }
+            bytes = bytes.saturating_mul(4);
+        }
+    }
+}

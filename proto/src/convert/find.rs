@@ -1,0 +1,70 @@
+//! Conversions for the call `Find`.
+
+use std::cmp::Reverse;
+
+use ursula_common::verb::{ListEntry, ListOrder, ListPart, ListPosition};
+use ursula_common::{Error, Stamp};
+
+use crate::v1;
+use crate::v1::find_request::{Order, Recent};
+
+impl v1::FindRequest {
+    /// The order that the request names.
+    pub fn list_order(&self) -> ListOrder {
+        match self.order {
+            None => ListOrder::Name,
+            Some(Order::Folders(prefix)) => ListOrder::Folders(prefix as usize),
+            Some(Order::Recent(Recent {})) => ListOrder::Recent,
+            Some(Order::MovedSince(since)) => ListOrder::MovedSince(Stamp(since)),
+        }
+    }
+
+    /// Names an order.
+    pub fn set_list_order(&mut self, order: ListOrder) {
+        self.order = match order {
+            ListOrder::Name => None,
+            ListOrder::Folders(prefix) => Some(Order::Folders(u32::try_from(prefix).unwrap_or(u32::MAX))),
+            ListOrder::Recent => Some(Order::Recent(Recent {})),
+            ListOrder::MovedSince(since) => Some(Order::MovedSince(since.0)),
+        };
+    }
+}
+
+impl From<ListPosition> for v1::ListPosition {
+    fn from(ListPosition { stamp: Reverse(stamp), name }: ListPosition) -> v1::ListPosition {
+        v1::ListPosition { stamp: stamp.0, name }
+    }
+}
+
+impl From<v1::ListPosition> for ListPosition {
+    fn from(v1::ListPosition { stamp, name }: v1::ListPosition) -> ListPosition {
+        ListPosition { stamp: Reverse(Stamp(stamp)), name }
+    }
+}
+
+impl From<ListPart> for v1::FindReply {
+    fn from(ListPart { entries, next, last_stamp }: ListPart) -> v1::FindReply {
+        let entry = |ListEntry { position, info }| v1::ListEntry {
+            position: Some(position.into()),
+            info: info.map(Into::into),
+        };
+        v1::FindReply {
+            entries: entries.into_iter().map(entry).collect(),
+            next: next.map(Into::into),
+            last_stamp: last_stamp.0,
+        }
+    }
+}
+
+impl TryFrom<v1::FindReply> for ListPart {
+    type Error = Error;
+
+    fn try_from(v1::FindReply { entries, next, last_stamp }: v1::FindReply) -> Result<ListPart, Error> {
+        let entry = |v1::ListEntry { position, info }| {
+            let info = info.map(TryInto::try_into).transpose()?;
+            Ok(ListEntry { position: position.ok_or(Error::Malformed)?.into(), info })
+        };
+        let entries = entries.into_iter().map(entry).collect::<Result<_, Error>>()?;
+        Ok(ListPart { entries, next: next.map(Into::into), last_stamp: Stamp(last_stamp) })
+    }
+}

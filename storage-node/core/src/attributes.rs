@@ -1,0 +1,25 @@
+//! Changes the attributes of a stream.
+
+use ursula_common::Error;
+use ursula_common::verb::{PatchAttributes, Reply};
+
+use crate::{Effect, State, StreamEvent};
+
+/// Merges a patch into the attributes of a live stream, open or closed.
+pub(crate) fn patch(state: &mut State, change: &PatchAttributes, effects: &mut Vec<Effect>) -> Result<Reply, Error> {
+    let (PatchAttributes { key, patch, expected_tag }, now) = (change, state.now);
+    let stream = state.live_stream(key, effects)?;
+    let before = stream.attributes().cloned().unwrap_or_default();
+    if expected_tag.is_some_and(|expected| expected != before.tag()) {
+        return Err(Error::AttributesMismatch);
+    }
+    let after = before.patched(patch)?;
+    let tag = after.tag();
+    stream.touched = now;
+    if after != before {
+        stream.set_attributes(Some(after));
+        effects.extend(Effect::event(key, stream.id, StreamEvent::Attributes));
+        state.mark_changed(key);
+    }
+    Ok(Reply::AttributesPatched(tag))
+}
