@@ -83,6 +83,10 @@ paths:
           in: header
           description: The fold of the bucket that computes the state of the stream.
           schema: { type: string, pattern: "^[A-Za-z0-9_.-]{1,64}$" }
+        - name: Stream-Attributes
+          in: header
+          description: The first attributes, a JSON object. An existing stream keeps its own.
+          schema: { type: string, examples: ['{"user":"ada"}'] }
         - name: Stream-Forked-From
           in: header
           description: Path or URL of the stream that this one is a fork of.
@@ -101,12 +105,14 @@ paths:
         "201":
           description: The stream was created.
           headers:
+            Stream-Attributes: { $ref: "#/components/headers/Stream-Attributes" }
             Location: { $ref: "#/components/headers/Location" }
             Stream-Next-Offset: { $ref: "#/components/headers/Stream-Next-Offset" }
             Stream-Closed: { $ref: "#/components/headers/Stream-Closed" }
         "200":
           description: A stream with the same configuration exists. It did not change.
           headers:
+            Stream-Attributes: { $ref: "#/components/headers/Stream-Attributes" }
             Stream-Next-Offset: { $ref: "#/components/headers/Stream-Next-Offset" }
             Stream-Closed: { $ref: "#/components/headers/Stream-Closed" }
         "404": { $ref: "#/components/responses/NotFound" }
@@ -200,13 +206,28 @@ paths:
           in: query
           description: Ends the response after this many messages of a JSON stream, objects of `format=records`, or bytes of any other stream.
           schema: { type: integer, minimum: 1 }
+        - name: until
+          in: query
+          description: Ends the read at this offset, or before the first record of this time or later.
+          schema: { type: string }
+        - name: last
+          in: query
+          description: Returns so many of the newest messages or records, oldest first. Excludes `offset`, `at` and `limit`.
+          schema: { type: integer, minimum: 1, maximum: 100000 }
+        - name: before
+          in: query
+          description: With `last`, the messages or records that end at or before this offset.
+          schema: { $ref: "#/components/schemas/Offset" }
+        - $ref: "#/components/parameters/where"
+        - $ref: "#/components/parameters/contains"
+        - $ref: "#/components/parameters/ignore-case"
         - name: format
           in: query
           description: Returns each message or record as a JSON object with its positions and its time.
           schema: { type: string, enum: [records] }
         - name: live
           in: query
-          description: Waits for new records at the tail, for one response or as server-sent events. Needs `offset` or `at`.
+          description: Waits for new records at the tail, for one response or as server-sent events. Needs `offset`, `at` or `last`.
           schema: { type: string, enum: [long-poll, sse] }
         - name: cursor
           in: query
@@ -235,6 +256,8 @@ paths:
             Stream-Closed: { $ref: "#/components/headers/Stream-Closed" }
             Stream-Earliest-Offset: { $ref: "#/components/headers/Stream-Earliest-Offset" }
             Stream-Cursor: { $ref: "#/components/headers/Stream-Cursor" }
+            Stream-Start-Offset: { $ref: "#/components/headers/Stream-Start-Offset" }
+            Stream-Has-More: { $ref: "#/components/headers/Stream-Has-More" }
             Stream-SSE-Data-Encoding:
               description: The data of events is encoded in base64.
               schema: { type: string, enum: [base64] }
@@ -256,6 +279,7 @@ paths:
         "204":
           description: Nothing was appended while a long poll waited, or the stream is closed.
           headers:
+            Stream-Has-More: { $ref: "#/components/headers/Stream-Has-More" }
             Stream-Next-Offset: { $ref: "#/components/headers/Stream-Next-Offset" }
             Stream-Up-To-Date: { $ref: "#/components/headers/Stream-Up-To-Date" }
             Stream-Closed: { $ref: "#/components/headers/Stream-Closed" }
@@ -290,6 +314,10 @@ paths:
             Stream-Closed: { $ref: "#/components/headers/Stream-Closed" }
             Stream-Earliest-Offset: { $ref: "#/components/headers/Stream-Earliest-Offset" }
             Stream-Snapshot-Offset: { $ref: "#/components/headers/Stream-Snapshot-Offset" }
+            Stream-Created-At: { description: Absent if an earlier release stored the stream, schema: { type: string, format: date-time } }
+            Stream-Appended-At: { description: "The last append with content, or else the creation", schema: { type: string, format: date-time } }
+            Stream-Forked-From: { description: "The path of the source, if the client may read it", schema: { type: string } }
+            Stream-Fork-Offset: { description: Where the own records of a fork begin, schema: { $ref: "#/components/schemas/Offset" } }
             Stream-TTL: { schema: { type: integer } }
             Stream-Expires-At: { schema: { type: string, format: date-time } }
             Stream-Retention-Max-Age: { schema: { type: integer } }
@@ -639,6 +667,54 @@ paths:
       parameters: *state-parameters
       responses: *state
 
+  /{bucket}/__ds/attributes/{stream}:
+    parameters:
+      - $ref: "#/components/parameters/bucket"
+      - $ref: "#/components/parameters/stream"
+    get:
+      operationId: readAttributes
+      tags: [Streams]
+      summary: Read the attributes of a stream
+      responses: &attributes
+        "200":
+          description: The attributes; an empty object if there are none.
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            Cache-Control: { $ref: "#/components/headers/Cache-Control" }
+          content: { application/json: { schema: { $ref: "#/components/schemas/Attributes" } } }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "410": { $ref: "#/components/responses/Gone" }
+        4XX: { $ref: "#/components/responses/InvalidRequest" }
+        5XX: { $ref: "#/components/responses/Failure" }
+    head:
+      operationId: checkAttributes
+      tags: [Streams]
+      summary: The same without a body
+      responses: *attributes
+    patch:
+      operationId: patchAttributes
+      tags: [Streams]
+      summary: Change the attributes of a stream
+      parameters:
+        - name: If-Match
+          in: header
+          description: Changes them only if they still have this `ETag`.
+          schema: { type: string }
+      requestBody:
+        description: A JSON merge patch (RFC 7396) of up to 16 KiB. `null` removes a field.
+        required: true
+        content: { application/merge-patch+json: { schema: { $ref: "#/components/schemas/Attributes" } } }
+      responses:
+        "204":
+          description: The attributes are changed.
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "410": { $ref: "#/components/responses/Gone" }
+        "412": { $ref: "#/components/responses/PreconditionFailed" }
+        4XX: { $ref: "#/components/responses/InvalidRequest" }
+        5XX: { $ref: "#/components/responses/Failure" }
+
   /{bucket}/__ds/deleted:
     parameters:
       - $ref: "#/components/parameters/bucket"
@@ -842,8 +918,8 @@ paths:
     get:
       operationId: describeBucket
       tags: [Buckets]
-      summary: Describe a bucket, list its streams, or follow many of them
-      description: With `list` or `live`, the path `/v1/stream` stands for `/default`.
+      summary: Describe a bucket, list or search its streams, or follow many of them
+      description: With `where` or `contains`, and without `list` and `live`, this is a search. In all three cases the path `/v1/stream` stands for `/default`.
       parameters:
         - name: list
           in: query
@@ -856,12 +932,35 @@ paths:
           schema: { type: string }
         - name: after
           in: query
-          description: "With `list`: only names after this one, the `next` of the last response. With `live`: begins after the event with this `id`, or with `start` at the beginning of each stream."
+          description: "With `list`: the `next` of the last response. In a search: its `Stream-Next-Page`. With `live`: begins after the event with this `id`, or with `start` at the beginning of each stream."
           schema: { type: string }
         - name: limit
           in: query
-          description: At most this many names.
+          description: At most this many streams and folders, or matches of a search.
           schema: { type: integer, minimum: 1, default: 1000 }
+        - name: order
+          in: query
+          description: With `list`, lists details, by name or beginning with the latest append.
+          schema: { type: string, enum: [name, recent] }
+        - name: delimiter
+          in: query
+          description: With `list`, joins names to folders, and lists details.
+          schema: { type: string, enum: [/] }
+        - $ref: "#/components/parameters/where"
+        - $ref: "#/components/parameters/contains"
+        - $ref: "#/components/parameters/ignore-case"
+        - name: last
+          in: query
+          description: In a search, only so many of the last matches of each stream, newest first.
+          schema: { type: integer, minimum: 1, maximum: 100000 }
+        - name: until
+          in: query
+          description: In a search, only records before this time.
+          schema: { type: string }
+        - name: attributes
+          in: query
+          description: With `live`, adds `attributes` events.
+          schema: { type: boolean }
         - name: live
           in: query
           description: Follows the streams of the bucket with server-sent events.
@@ -872,7 +971,7 @@ paths:
           schema: { type: string }
         - name: at
           in: query
-          description: With `live`, begins with the first change at or after this time, in RFC 3339 or in milliseconds since 1970.
+          description: With `live` and in a search, only what happened at or after this time, in RFC 3339 or in milliseconds since 1970.
           schema: { type: string }
         - name: Last-Event-ID
           in: header
@@ -880,16 +979,29 @@ paths:
           schema: { type: string }
       responses:
         "200": &bucket
-          description: The bucket, with `list` the names of its streams, or with `live` the events of its streams.
-          headers: *bucket-headers
+          description: The bucket, with `list` its streams, the matches of a search, or with `live` the events of its streams.
+          headers:
+            Bucket-Ack: { $ref: "#/components/headers/Bucket-Ack" }
+            Bucket-Public: { $ref: "#/components/headers/Bucket-Public" }
+            Bucket-Keep-Deleted: { $ref: "#/components/headers/Bucket-Keep-Deleted" }
+            Bucket-Max-Streams: { $ref: "#/components/headers/Bucket-Max-Streams" }
+            Bucket-Max-Bytes: { $ref: "#/components/headers/Bucket-Max-Bytes" }
+            Bucket-Max-Requests-Per-Second: { $ref: "#/components/headers/Bucket-Max-Requests-Per-Second" }
+            Bucket-Max-Bytes-Per-Second: { $ref: "#/components/headers/Bucket-Max-Bytes-Per-Second" }
+            Bucket-Max-Readers: { $ref: "#/components/headers/Bucket-Max-Readers" }
+            Cache-Control: { $ref: "#/components/headers/Cache-Control" }
+            Stream-Has-More: { $ref: "#/components/headers/Stream-Has-More" }
+            Stream-Next-Page: { description: The value of `after` that continues a search, schema: { type: string } }
           content:
             application/json:
               schema:
                 oneOf:
                   - $ref: "#/components/schemas/Bucket"
                   - $ref: "#/components/schemas/StreamList"
+            application/x-ndjson:
+              schema: { type: string, description: "On each line a match with `stream`, `offset`, `next`, `time`, and `data` or `base64`." }
             text/event-stream:
-              schema: { type: string, description: "Events `data`, `created`, `trimmed`, `closed`, `deleted`, `control`, `skipped` and `error`." }
+              schema: { type: string, description: "Events `data`, `created`, `attributes`, `trimmed`, `closed`, `deleted`, `control`, `skipped` and `error`." }
         "204":
           description: The client has received the last event.
           headers:
@@ -1228,6 +1340,21 @@ components:
       required: true
       description: The id of the subscription, up to 256 bytes without `/`.
       schema: { type: string, minLength: 1 }
+    where:
+      name: where
+      in: query
+      description: Conditions that messages must meet, or in a list the attributes. Each is a JSON pointer, alone or with an operator and a value.
+      schema: { type: array, maxItems: 16, items: { type: string, maxLength: 1024, examples: [/type=tool_call, "/ms>=500", "!/error"] } }
+    contains:
+      name: contains
+      in: query
+      description: Texts that messages or records must contain.
+      schema: { type: array, maxItems: 16, items: { type: string, minLength: 1, maxLength: 1024 } }
+    ignore-case:
+      name: ignore-case
+      in: query
+      description: Whether `contains` takes upper and lower case for the same.
+      schema: { type: boolean }
     Accept-Encoding:
       name: Accept-Encoding
       in: header
@@ -1316,6 +1443,7 @@ components:
     RateLimit-Policy: { description: The quotas of the bucket and of the token, schema: { type: string, examples: ['"bucket-requests";q=100;w=1'] } }
     Repr-Digest: { description: The SHA-256 of the snapshot, schema: { type: string } }
     Retry-After: { description: Seconds to wait before the same request is sent again, schema: { type: integer } }
+    Stream-Attributes: { description: What became of the attributes in the request, schema: { type: string, enum: [stored, ignored] } }
     Stream-Closed: { description: The stream is closed and ends at `Stream-Next-Offset`, schema: { type: string, enum: ["true"] } }
     Stream-Cursor: { description: The value of `cursor` for the next live request, schema: { type: string } }
     Stream-Earliest-Offset: { description: Where a trimmed stream begins, schema: { $ref: "#/components/schemas/Offset" } }
@@ -1324,8 +1452,10 @@ components:
     Stream-Fold-Skipped: { description: How many events the fold refused and skipped, schema: { type: integer } }
     Stream-Fold-Start: { description: "Where the state begins, if the events before were trimmed", schema: { $ref: "#/components/schemas/Offset" } }
     Stream-Fold-Version: { description: "The version of the fold, unless an earlier one computed the state", schema: { type: string } }
+    Stream-Has-More: { description: Whether another request may find more, schema: { type: string, enum: ["true", "false"] } }
     Stream-Next-Offset: { description: Where to continue reading; otherwise the tail, schema: { $ref: "#/components/schemas/Offset" } }
     Stream-Snapshot-Offset: { description: The offset of the snapshot, schema: { $ref: "#/components/schemas/Offset" } }
+    Stream-Start-Offset: { description: Where the part of the stream begins that the response covers, schema: { $ref: "#/components/schemas/Offset" } }
     Stream-Up-To-Date: { description: The response reaches the tail, schema: { type: string, enum: ["true"] } }
     Vary: { schema: { type: string } }
 
@@ -1430,10 +1560,24 @@ components:
           type: array
           items:
             type: object
+            description: Has more than `name` only with `order`, `where` or `delimiter`.
             required: [name]
             properties:
               name: { type: string }
-        next: { type: string, description: There are more names after this one. }
+              content_type: { type: string }
+              bytes: { type: integer }
+              tail: { $ref: "#/components/schemas/Offset" }
+              earliest: { $ref: "#/components/schemas/Offset" }
+              closed: { type: boolean }
+              created_at: { type: string, format: date-time }
+              appended_at: { type: string, format: date-time }
+              forked_from: { type: string }
+              fork_offset: { $ref: "#/components/schemas/Offset" }
+              attributes: { $ref: "#/components/schemas/Attributes" }
+              maybe_repeated: { type: boolean, description: "The stream has had an append since the list began, and an earlier page may have it." }
+        folders: { type: array, items: { type: string }, description: With `delimiter`. }
+        next: { type: string, description: "The list is not complete: send this as `after`." }
+    Attributes: { type: object, additionalProperties: true, description: "Up to 4,096 bytes, nested at most 16 deep." }
     DeletedList:
       type: object
       required: [bucket, streams]

@@ -7,6 +7,7 @@ mod appends;
 mod bodies;
 mod conflicts;
 mod creates;
+mod finding;
 mod folds;
 mod framing;
 mod methods;
@@ -35,7 +36,7 @@ const TIMEOUTS: &str = "header_timeout_ms = 2000\nbody_timeout_ms = 2000\n";
 /// Codes that no row can cause: they need 10 PB in a stream, 100 folds, retention, an object store, a fault between the tiers, a
 /// concurrent request, a node of an older version, the token of a claim, a setting, or an operator. The codes of tokens have their own
 /// table in `gateway/src/http/access/tests.rs`.
-const OUT_OF_REACH: [&str; 28] = [
+const OUT_OF_REACH: [&str; 27] = [
     "FENCED",
     "INVALID_OFFSET",
     "bucket_busy",
@@ -48,7 +49,6 @@ const OUT_OF_REACH: [&str; 28] = [
     "memory_full",
     "not_leader",
     "offset_gone",
-    "offset_invalid",
     "origin_not_allowed",
     "outcome_unknown",
     "overloaded",
@@ -71,6 +71,7 @@ fn table() -> Vec<Row> {
         paths::rows(),
         methods::rows(),
         reads::rows(),
+        finding::rows(),
         appends::rows(),
         creates::rows(),
         conflicts::rows(),

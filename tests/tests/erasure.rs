@@ -45,7 +45,14 @@ fn write(http: &mut Http) {
     must(http, "PUT", "/shop/__ds/folds/all?prefix=users/", &[], "latest by /id");
     let (own, message) = (|name: &str| format!("/shop/users/{NAME}/{name}"), json!({ "id": CONTENT }).to_string());
     for name in ["chat", "kept", "trimmed"] {
-        must(http, "PUT", &own(name), &[], &message);
+        must(http, "PUT", &own(name), &[("Stream-Attributes", &message)], &message);
+        must(
+            http,
+            "PATCH",
+            &format!("/shop/__ds/attributes/users/{NAME}/{name}"),
+            &[],
+            &json!({ NAME: CONTENT }).to_string(),
+        );
     }
     // The subscription has the names in its links and cursors. Its wakes may have them, too, and are erased as well.
     let linked = format!("users/{NAME}/chat");

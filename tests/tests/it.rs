@@ -18,6 +18,7 @@ mod compose_secrets;
 mod deploy;
 mod documents;
 mod erasure;
+mod finding;
 mod fold_modules;
 mod folds;
 mod follow;

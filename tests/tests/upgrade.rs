@@ -174,13 +174,26 @@ fn now_ms() -> u64 {
 }
 
 /// Checks that only the appends of `visits` were committed since this test began. Earlier builds keep commit times only in
-/// the entries of the log.
+/// the entries of the log. Lists have the time of the last record all the same.
 fn check_since(began: u64, server: &Server, visits: usize) {
     let since = |path: &str| server.request("GET", &format!("{path}?at={began}"), &[], "").text();
     for index in 0..STREAMS {
         assert_eq!(since(&format!("/recorded/text-{index}")), "visited, ".repeat(visits));
     }
     assert_eq!(since("/v1/stream/large"), "");
+    let listed = server.request("GET", "/recorded?list&order=recent&prefix=text-", &[], "");
+    let listed: serde_json::Value = serde_json::from_slice(&listed.body).expect("JSON");
+    assert_eq!(listed["streams"].as_array().map(Vec::len), Some(STREAMS));
+    for stream in listed["streams"].as_array().into_iter().flatten() {
+        let last = server.request(
+            "GET",
+            &format!("/recorded/{}?last=1&format=records", stream["name"].as_str().expect("text")),
+            &[],
+            "",
+        );
+        let last: serde_json::Value = serde_json::from_slice(&last.body).expect("one record");
+        assert!(last["time"].is_string() && stream["appended_at"] == last["time"], "{stream} ends with {last}");
+    }
 }
 
 fn visit(server: &Server) {

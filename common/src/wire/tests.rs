@@ -1,5 +1,6 @@
 //! The encoding of ops and outcomes, which is stored and sent: these bytes must never change.
 
+mod attributes;
 mod buckets;
 mod clusters;
 mod erasures;
@@ -124,6 +125,7 @@ fn ops() -> Vec<Op> {
     .chain([Op::EnablePackTimes])
     .chain(kept_snapshots::ops())
     .chain(erasures::ops())
+    .chain(attributes::ops())
     .collect()
 }
 
@@ -236,6 +238,7 @@ fn replies() -> Vec<Result<Reply, Error>> {
         Ok(Reply::ImportBegun { newest: None, pack_times: true }),
         Ok(Reply::PurgeRequested(Millis(5))),
         Ok(Reply::BucketSettings(BucketSettings { keep_deleted: Some(60), ..BucketSettings::default() })),
+        Ok(Reply::AttributesPatched(258)),
     ]
 }
 
@@ -296,6 +299,8 @@ fn errors() -> Vec<Error> {
         Error::NotKept,
         Error::NameInUse,
         Error::HasForks,
+        Error::AttributesTooLarge,
+        Error::AttributesMismatch,
     ]
 }
 

@@ -6,7 +6,7 @@ use ursula_common::verb::{Op, PatchAttributes};
 use ursula_common::{AttributePatch, Attributes, StreamKey};
 
 use crate::headers::{self, CACHE_CONTROL, CONTENT_TYPE, ETAG, IF_MATCH, STREAM_ATTRIBUTES};
-use crate::respond::{JSON, NO_STORE, response};
+use crate::respond::{JSON, NO_STORE, expose, response};
 use crate::{ProtocolError, request, status};
 
 /// The head of a request that changes attributes.
@@ -50,6 +50,14 @@ pub(crate) fn in_header(headers: &HeaderMap) -> Result<Option<Attributes>, Proto
     let attributes = Attributes::default().patched(&AttributePatch::parse(value.as_bytes())?);
     let attributes = attributes.map_err(|_| ProtocolError::AttributesTooLarge)?;
     Ok(Some(attributes).filter(|attributes| attributes.as_str() != Attributes::NONE))
+}
+
+/// Says what became of the attributes in a create request, if it had any. Earlier releases drop them without a word.
+pub fn confirm(request: &HeaderMap, is_new: bool, response: &mut HeaderMap) {
+    if request.contains_key(STREAM_ATTRIBUTES) {
+        response.insert(STREAM_ATTRIBUTES, HeaderValue::from_static(if is_new { "stored" } else { "ignored" }));
+        expose(response, STREAM_ATTRIBUTES.as_str());
+    }
 }
 
 /// The attributes of a stream.

@@ -37,7 +37,6 @@ names! {
         LAST_EVENT_ID = "last-event-id";
         ORIGIN = "origin";
         PRODUCER_ID = "producer-id";
-        STREAM_ATTRIBUTES = "stream-attributes";
         STREAM_EXPECTED_OFFSET = "stream-expected-offset";
         STREAM_FORK_SUB_OFFSET = "stream-fork-sub-offset";
         STREAM_SEQ = "stream-seq";
@@ -103,6 +102,7 @@ names! {
         PRODUCER_EPOCH = "producer-epoch";
         PRODUCER_SEQ = "producer-seq";
         REPR_DIGEST = "repr-digest";
+        STREAM_ATTRIBUTES = "stream-attributes";
         STREAM_CLOSED = "stream-closed";
         STREAM_EXPIRES_AT = "stream-expires-at";
         STREAM_FOLD = "stream-fold";

@@ -8,12 +8,13 @@ use ursula_common::{BucketName, StreamKey};
 use crate::attributes::PatchParts;
 use crate::deletion::{self, DeletedParts, DeletionRoute, EraseParts, ErasureId, UndeleteParts};
 use crate::fold::{FoldName, PushFoldParts, StateParts};
+use crate::follow::events::EventChoice;
 use crate::headers::{CONTENT_LENGTH, CONTENT_RANGE, HOST, IF_MATCH, IF_NONE_MATCH, TRANSFER_ENCODING};
 use crate::list::DetailsParts;
 use crate::search::SearchParts;
 use crate::{
-    AppendParts, BootstrapForm, ControlParts, CreateBucketParts, CreateParts, FollowParts, ProtocolError, PublishParts,
-    ReadParts, Route, SnapshotParts, WantedSnapshot,
+    AppendParts, BootstrapForm, ControlParts, CreateBucketParts, CreateParts, FollowParts, Live, ProtocolError,
+    PublishParts, ReadParts, Route, SnapshotParts, WantedSnapshot,
 };
 use crate::{bucket, encoding, headers, path, query, route, snapshot};
 
@@ -90,6 +91,19 @@ pub enum Request {
     RemoveFold(BucketName, FoldName),
     /// Read the state that a fold computes from a stream.
     State(StateParts),
+}
+
+impl Request {
+    /// Whether it asks for events with parameters that earlier releases ignore. The response confirms them.
+    pub fn chooses_events(&self) -> bool {
+        match self {
+            Request::Read(parts) => {
+                parts.live == Live::Sse && (parts.last.is_some() || parts.until.is_some() || !parts.filter.is_empty())
+            }
+            Request::Follow(parts) => parts.choice != EventChoice::default(),
+            _ => false,
+        }
+    }
 }
 
 /// A page of the names in a bucket.

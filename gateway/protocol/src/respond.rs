@@ -28,7 +28,7 @@ pub use bucket::{bucket, bucket_created, list};
 pub use caching::keep_private;
 pub use fold::{StateHead, fold, folds, state};
 pub use history::add_history;
-pub use scan::{Coverage, has_more, scanned, scanned_body};
+pub use scan::{Coverage, confirm_choice, has_more, scanned, scanned_body};
 pub use snapshot::{page_part, published, snapshot, snapshot_part, snapshots};
 pub use whole::{Part, part, response_bytes};
 
@@ -62,7 +62,7 @@ pub(crate) fn response<B>(status: StatusCode, body: B) -> Response<B> {
 }
 
 /// Lets web pages read further headers. Responses without these should not become longer.
-fn expose(headers: &mut HeaderMap, names: &str) {
+pub(crate) fn expose(headers: &mut HeaderMap, names: &str) {
     let before = headers.get(ACCESS_CONTROL_EXPOSE_HEADERS).map_or(&[][..], HeaderValue::as_bytes);
     if let Ok(all) = HeaderValue::from_bytes(&[before, b", ", names.as_bytes()].concat()) {
         headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, all);

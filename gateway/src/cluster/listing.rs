@@ -21,8 +21,6 @@ pub(crate) struct Listing<'a> {
     order: ListOrder,
     /// `None` at the end.
     cursor: Option<Cursor>,
-    /// Whether an earlier request began the list.
-    is_continued: bool,
     /// The names that this request has listed by their appends. The limit of the request bounds them.
     seen: HashSet<String>,
 }
@@ -42,8 +40,7 @@ impl<'a> Listing<'a> {
         order: ListOrder,
         cursor: Cursor,
     ) -> Listing<'a> {
-        let is_continued = !cursor.since.is_empty();
-        Listing { cluster, selection, conditions, order, cursor: Some(cursor), is_continued, seen: HashSet::new() }
+        Listing { cluster, selection, conditions, order, cursor: Some(cursor), seen: HashSet::new() }
     }
 
     /// Where the list continues; `None` at its end.
@@ -77,7 +74,7 @@ impl<'a> Listing<'a> {
         if is_first_part {
             self.seen.extend(entries.iter().map(|entry| entry.position.name.clone()));
         }
-        let maybe_repeated = cursor.is_in_moved && self.is_continued;
+        let maybe_repeated = cursor.is_in_moved;
         Ok(Some(Batch { entries: entries.into_iter().map(|entry| Listed { entry, maybe_repeated }).collect(), cursor }))
     }
 

@@ -111,7 +111,7 @@ pub(crate) async fn serve(gateway: &Arc<App>, peer: Option<Peer>, request: HttpR
         true => Box::pin(state::resolve(gateway, parsed, &head, in_query.as_ref().ok().cloned().flatten())).await,
         false => parsed,
     };
-    let operation = Operation::of(&parsed);
+    let (operation, chooses_events) = (Operation::of(&parsed), parsed.as_ref().is_ok_and(Request::chooses_events));
     let (parsed, caller) = match (parsed, in_query) {
         (parsed, Ok(_)) if gateway.access.is_open() => (parsed, Caller::Anybody),
         (Ok(request), Ok(in_query)) => match admit(gateway, &request, &head.headers, in_query).await {
@@ -140,6 +140,9 @@ pub(crate) async fn serve(gateway: &Arc<App>, peer: Option<Peer>, request: HttpR
             Box::pin(gateway.audit.record(line, trace(span, answer))).await
         }
     };
+    if chooses_events {
+        respond::confirm_choice(&mut response);
+    }
     if is_private {
         respond::keep_private(response.headers_mut());
     }

@@ -113,7 +113,9 @@ impl<'a> Search<'a> {
         let SearchParts { filter, at, until, last, .. } = self.parts;
         let (Some(info), Some(key)) = (&entry.info, self.key(&entry.position)) else { return Ok(None) };
         let mut span = Span { key, info: info.clone(), start: info.earliest, end: info.tail };
-        if span.is_empty() || !filter.applies_to(span.kind()) || at.is_some_and(|at| info.appended.time() < at) {
+        // Inherited records have the times of another group.
+        let is_too_old = info.fork.is_none() && at.is_some_and(|at| info.appended.time() < at);
+        if span.is_empty() || !filter.applies_to(span.kind()) || is_too_old {
             return Ok(None);
         }
         if at.is_some() || until.is_some() {

@@ -77,7 +77,7 @@ pub(crate) fn begin(state: &mut State, run: ImportRun) -> Result<Reply, Error> {
         }
     }
     for bucket in state.buckets.values_mut() {
-        (bucket.streams, bucket.recency) = Default::default();
+        bucket.take_streams();
         bucket.shares.clear();
     }
     (state.stream_count, state.next_stream) = (0, 1);

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use ursula_common::cluster::Cluster;
 use ursula_common::packs::OffloadWatermark;
 use ursula_common::verb::{BucketSettings, ForkLink, Incarnation};
-use ursula_common::{BucketName, ContentType, GroupId, Millis, Offset, StreamId, StreamKey};
+use ursula_common::{Attributes, BucketName, ContentType, GroupId, Millis, Offset, StreamId, StreamKey};
 
 use crate::offload::StreamOffload;
 use crate::stream::{ForkStart, Presence, Stream};
@@ -112,6 +112,11 @@ impl StreamMetadata {
     /// The type of its content.
     pub fn content_type(&self) -> &ContentType {
         &self.stream.content_type
+    }
+
+    /// Its attributes, if it ever had any.
+    pub fn attributes(&self) -> Option<&Attributes> {
+        self.stream.attributes()
     }
 
     /// Whether it refuses appends.

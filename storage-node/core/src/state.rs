@@ -94,7 +94,7 @@ pub(crate) struct Bucket {
     pub(crate) pools: Pools,
     /// Shared with frozen copies of the state; see [`State::freeze`].
     pub(crate) streams: Streams,
-    /// Derived from the streams.
+    /// Derived from the streams, so only the methods of this type may add or remove one.
     pub(crate) recency: RecencyIndex,
 }
 
@@ -113,6 +113,12 @@ impl Bucket {
         let stream = self.streams.remove(name)?;
         self.recency.remove(&self.streams, name);
         Some(stream)
+    }
+
+    /// Removes all streams.
+    pub(crate) fn take_streams(&mut self) -> Streams {
+        self.recency = RecencyIndex::default();
+        std::mem::take(&mut self.streams)
     }
 }
 

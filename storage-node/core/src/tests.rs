@@ -6,6 +6,7 @@ mod compaction;
 mod create;
 mod dice;
 mod events;
+mod find;
 mod fork;
 mod import;
 mod keep;

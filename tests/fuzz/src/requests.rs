@@ -7,9 +7,10 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};
 use serde_json::Value;
 use serde_json::value::RawValue;
 use ursula_common::verb::Op;
-use ursula_common::{BucketName, Millis, StreamKey, json};
+use ursula_common::{AttributePatch, Attributes, BucketName, Millis, StreamKey, json};
 use ursula_protocol::follow::{FollowPosition, Origin};
-use ursula_protocol::{self as protocol, Cors, JsonCheck, Request};
+use ursula_protocol::sse::DataKind;
+use ursula_protocol::{self as protocol, Cors, Filter, JsonCheck, Request};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{Target, split_line};
@@ -30,6 +31,11 @@ pub(crate) const HEADS: Target = Target {
         b"POST /shop/a\nif-match:\"0000000000000000_0000000000000004\"\ncontent-type:application/json\ntransfer-encoding:chunked",
         b"PUT /shop/a/snapshot/0000000000000000_0000000000000004\nif-none-match:*\n\
           content-digest:sha-256=:47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU=:",
+        b"GET /shop/a?last=20&before=0000000000000000_0000000000000004&where=/a~1b/0%3E=-1.5e3&contains=%C3%9C&ignore-case=true",
+        b"GET /shop?list&order=recent&where=!%22/a=b%22&after=__ds/AAAA",
+        b"GET /shop?contains=a&until=2030-01-02T03:04:05Z&last=1",
+        b"PUT /shop/a\nstream-attributes:{\"a\":[1,{\"b\":\"\\u00fc\"}],\"c\":null}",
+        b"PATCH /shop/__ds/attributes/a\nif-match:\"0123456789abcdef\"",
         b"GET /shop/a/bootstrap?format=json",
         b"GET /shop/a/snapshot?at=1900000000000",
         b"DELETE /shop/a?before=0000000000000000_0000000000000004",
@@ -69,8 +75,14 @@ fn head(input: &[u8]) -> bool {
             drop(parts.store(Bytes::from_static(b"1")).map(|stored| parts.into_op(stored)));
         }
         Request::Append(parts) => assert!(is_of_client(&parts.key), "{parts:?}"),
-        Request::Read(parts) => assert!(is_of_client(&parts.key), "{parts:?}"),
-        Request::Delete(key) | Request::Bootstrap(key, _) => assert!(is_of_client(&key), "{key}"),
+        Request::Read(parts) => {
+            assert!(is_of_client(&parts.key), "{parts:?}");
+            std::hint::black_box(parts.filter.matches(DataKind::Json, br#"{"a/b":[-2e3,"\u00dc"]}"#));
+        }
+        Request::PatchAttributes(parts) => assert!(is_of_client(&parts.key), "{parts:?}"),
+        Request::Delete(key) | Request::Attributes(key) | Request::Bootstrap(key, _) => {
+            assert!(is_of_client(&key), "{key}")
+        }
         _ => {}
     }
     true
@@ -113,6 +125,14 @@ fn append(input: &[u8]) -> bool {
     let text = String::from_utf8_lossy(input);
     assert!(!check.is_value() || serde_json::from_str::<&RawValue>(&text).is_ok(), "it is no JSON");
     std::hint::black_box((json::cut(input, 2), json::is_boundary(input, 3), json::messages(input).count()));
+    for query in ["where=/b/2%3C0", "contains=%C3%9C&ignore-case=true"] {
+        std::hint::black_box(Filter::parse(Some(query)).expect("a filter").matches(DataKind::Json, input));
+    }
+    if let Ok(patch) = AttributePatch::parse(input) {
+        assert_eq!(AttributePatch::parse(patch.as_str().as_bytes()).as_ref(), Ok(&patch), "the form is canonical");
+        let once = Attributes::default().patched(&patch);
+        assert_eq!(once.clone().and_then(|once| once.patched(&patch)), once, "a patch can be repeated");
+    }
 
     let headers = HeaderMap::from_iter([(http::header::CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
     let Ok(Request::Append(parts)) = protocol::parse(&Method::POST, &Uri::from_static("/shop/a"), &headers) else {

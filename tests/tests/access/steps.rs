@@ -139,7 +139,7 @@ impl Tenant {
         };
         let at = |suffix: &str| format!("{stream}{suffix}");
         let fold = format!("/{bucket}/__ds/folds/f?prefix={}q/", target.prefix);
-        match dice.below(45) {
+        match dice.below(50) {
             0..3 => Step { method: "PUT", body: message, needs: on(&["create"]), effect: writes, ..get },
             3..7 => Step { method: "POST", body: message, needs: on(&["append"]), effect: writes, ..get },
             7 | 8 => {
@@ -212,6 +212,19 @@ impl Tenant {
                 let (path, effect) =
                     (format!("/{bucket}/__ds/erasures?stream={name}"), Effect::Erases(bucket, name.clone()));
                 Step { method: "POST", path, needs: on(&["erase"]), effect, ..get }
+            }
+            33 => {
+                let path = format!("/{bucket}/__ds/attributes/{name}");
+                Step { method: "PATCH", path, body: message, needs: on(&["append"]), effect: writes, ..get }
+            }
+            34 => Step {
+                path: dice.pick(&[format!("/{bucket}/__ds/attributes/{name}"), at("?last=9&contains=m")]),
+                ..get
+            },
+            35..38 => {
+                let finds =
+                    ["list&order=recent", "list&where=/m", "list&delimiter=/&limit=1", "contains=m", "where=/m&last=1"];
+                Step { path: format!("/{bucket}?{}", dice.pick(&finds)), needs: Vec::new(), ..get }
             }
             _ => self.subscription_step(target, other, get, dice),
         }

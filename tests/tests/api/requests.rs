@@ -71,10 +71,8 @@ const TEXT: &str = "Content-Type: text/plain";
 const JSON: &str = "Content-Type: application/json";
 
 pub(super) fn all() -> Vec<Request> {
-    [health(), buckets(), creates(), appends(), reads(), snapshots(), subscriptions(), folds(), deletes(), deletions()]
-        .into_iter()
-        .flatten()
-        .collect()
+    let of_streams = [health(), buckets(), creates(), appends(), reads(), finds()];
+    of_streams.into_iter().chain([snapshots(), subscriptions(), folds(), deletes(), deletions()]).flatten().collect()
 }
 
 fn health() -> Vec<Request> {
@@ -326,6 +324,36 @@ fn folds() -> Vec<Request> {
     requests
 }
 
+fn finds() -> Vec<Request> {
+    let (read, attributes) =
+        (|rest: &str| request("readStream", &format!("/shop/{rest}"), 200), "/shop/__ds/attributes/run");
+    let in_bucket = |query: &str| request("describeBucket", &format!("/shop?{query}"), 200);
+    let mut requests = vec![
+        request("createStream", "/shop/run", 201).with(JSON).with("Stream-Attributes: {\"a\":1}").body("[1,2]"),
+        request("createStream", "/shop/run", 200).with(JSON).with("Stream-Attributes: {}"),
+        request("readAttributes", attributes, 200),
+        request("checkAttributes", attributes, 200),
+        request("patchAttributes", attributes, 204).with("If-Match: <etag>").body("{\"a\":2}"),
+        request("patchAttributes", attributes, 412).with("If-Match: \"0000000000000000\"").body("{}"),
+        request("describeStream", "/shop/fork", 200),
+        read("run?last=1&before=<2>"),
+        read("run?until=<2>"),
+        read("run?where==2&contains=2&ignore-case=true"),
+        request("readStream", "/shop/closed?offset=-1&live=long-poll&contains=missing", 204),
+        in_bucket("list&order=recent&where=/a&limit=1"),
+        in_bucket("list&delimiter=/"),
+        in_bucket("contains=L&ignore-case=true&last=1&until=2100-01-31T12:00:00Z&limit=1"),
+        request("describeBucket", "/shop?live=sse&attributes=true", 204).with("Last-Event-ID: end"),
+    ];
+    requests.extend(on_attributes("missing", 404));
+    requests
+}
+
+fn on_attributes(stream: &str, status: u16) -> [Request; 3] {
+    let ask = |operation| request(operation, &format!("/shop/__ds/attributes/{stream}"), status);
+    [ask("readAttributes"), ask("checkAttributes"), ask("patchAttributes").body("{}")]
+}
+
 /// A trimmed stream, then a deleted one that a fork still needs.
 fn deletes() -> Vec<Request> {
     let mut requests = vec![
@@ -343,6 +371,7 @@ fn deletes() -> Vec<Request> {
     ];
     let gone = ["readStream", "describeStream", "deleteStream"].map(|operation| request(operation, "/shop/text", 410));
     requests.extend(gone);
+    requests.extend(on_attributes("text", 410));
     let newest = ["readNewestSnapshot", "describeNewestSnapshot"];
     requests.extend(newest.map(|operation| request(operation, "/shop/text/snapshot", 410)));
     let at = ["readSnapshot", "describeSnapshot", "deleteSnapshot"];

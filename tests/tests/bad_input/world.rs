@@ -107,7 +107,8 @@ const STREAMS: [&str; 22] = [
     IDLE,
     HELD,
 ];
-const LISTINGS: [&str; 7] = [
+const LISTINGS: [&str; 8] = [
+    "/default/__ds/attributes/bad/json",
     "/default?list",
     "/bad-input?list",
     "/bad-spare?list",

@@ -1,1 +1,88 @@
+use proptest::prelude::*;
+use serde_json::{Value, json};
 
+use super::*;
+
+fn filter(query: &str) -> Filter {
+    Filter::parse(Some(query)).expect(query)
+}
+
+fn encoded(text: &str) -> String {
+    percent_encoding::utf8_percent_encode(text, percent_encoding::NON_ALPHANUMERIC).to_string()
+}
+
+#[test]
+fn finds_text_however_it_is_stored() {
+    let latin = DataKind::Converted(encoding_rs::WINDOWS_1252);
+    let found: [(&str, DataKind, &[u8]); 7] = [
+        ("contains=gr%C3%BC%C3%9F", DataKind::Json, br#"{"a":"gr\u00fc\u00DF"}"#),
+        ("contains=a%0Ab%22&contains=404", DataKind::Json, br#"["a\nb\"",404]"#),
+        ("contains=%5Cn", DataKind::Json, br#""\\n""#),
+        ("contains=GR%C3%9C&ignore-case=true", DataKind::Json, br#""gr\u00fc""#),
+        ("contains=%CE%9F%CE%A3&ignore-case=true", DataKind::Text, "λόγος".as_bytes()),
+        ("contains=%C3%BC", latin, b"gr\xfc"),
+        ("contains=Ab+c&ignore-case=true", DataKind::Base64, b"\xffaB C\x00"),
+    ];
+    let missed: [(&str, DataKind, &[u8]); 5] = [
+        ("contains=u00fc", DataKind::Json, br#""\u00fc""#),
+        ("contains=%0A", DataKind::Json, br#""\\n""#),
+        ("contains=A", DataKind::Text, b"a"),
+        ("contains=a&contains=b", DataKind::Text, b"a"),
+        ("where=!/a", DataKind::Text, b"{}"),
+    ];
+    found.iter().for_each(|(query, kind, stored)| assert!(filter(query).matches(*kind, stored), "{query}"));
+    missed.iter().for_each(|(query, kind, stored)| assert!(!filter(query).matches(*kind, stored), "{query}"));
+}
+
+#[test]
+fn equal_filters_are_one_key() {
+    assert_eq!(filter("contains=A&ignore-case=true&where=/a"), filter("where=%2Fa&contains=a&ignore-case=true"));
+    assert_ne!(filter("contains=a"), filter("contains=a&ignore-case=true"));
+    assert!(filter("offset=-1&ignore-case=false").is_empty());
+}
+
+const TEXT: &str = "[ab\"\\\\,:{}\\[\\]ü😀\n ]{0,12}";
+
+fn value() -> impl Strategy<Value = Value> {
+    let leaf =
+        prop_oneof![TEXT.prop_map(Value::from), (-2..3).prop_map(Value::from), Just(json!(null)), Just(json!(true))];
+    leaf.prop_recursive(3, 16, 4, |inner| {
+        let object = prop::collection::btree_map("[a\"ü]{0,2}", inner.clone(), 0..4).prop_map(|members| json!(members));
+        prop_oneof![prop::collection::vec(inner, 0..4).prop_map(Value::from), object]
+    })
+}
+
+/// All values in a value, with their pointers.
+fn parts(pointer: &str, value: &Value) -> Vec<(String, Value)> {
+    let children: Vec<(String, &Value)> = match value {
+        Value::Array(elements) => elements.iter().enumerate().map(|(at, one)| (at.to_string(), one)).collect(),
+        Value::Object(members) => members.iter().map(|(key, one)| (key.clone(), one)).collect(),
+        _ => Vec::new(),
+    };
+    let below = children.into_iter().flat_map(|(step, one)| parts(&format!("{pointer}/{step}"), one));
+    below.chain([(pointer.to_owned(), value.clone())]).collect()
+}
+
+proptest! {
+    #[test]
+    fn conditions_agree_with_a_parser(message in value(), other in value(), escapes: bool) {
+        let stored = message.to_string();
+        let stored = if escapes { stored.replace('ü', r"\u00fc").replace('😀', r"\ud83d\ude00") } else { stored };
+        for (pointer, wanted) in [parts("", &message), parts("", &other)].concat() {
+            let matches = |rest: &str| {
+                let condition = encoded(&format!("{}{rest}", json!(pointer)));
+                filter(&format!("where={condition}")).matches(DataKind::Json, stored.as_bytes())
+            };
+            let found = message.pointer(&pointer);
+            prop_assert_eq!(matches(""), found.is_some());
+            if !wanted.is_array() && !wanted.is_object() {
+                let is_equal = |found: &Value| *found == wanted || found.as_array().is_some_and(|all| all.contains(&wanted));
+                prop_assert_eq!(matches(&format!("={wanted}")), found.is_some_and(is_equal));
+            }
+        }
+        for text in parts("", &message).iter().filter_map(|(_, one)| one.as_str()).filter(|text| !text.is_empty()) {
+            let query = format!("contains={}&ignore-case=true", encoded(&text.to_uppercase()));
+            prop_assert!(filter(&query).matches(DataKind::Json, stored.as_bytes()));
+        }
+    }
+}

@@ -1,1 +1,31 @@
+use std::cmp::Reverse;
 
+use ursula_common::verb::ListPosition;
+use ursula_common::{Offset, Stamp, StreamId};
+
+use super::*;
+
+fn id(cluster: u128, prefix: &str, query: &str) -> QueryId {
+    let list = ListParts { bucket: BucketName::default_bucket(), prefix: prefix.to_owned(), after: None, limit: 1 };
+    DetailsParts::parse(&list, Some(query)).expect("valid").expect("details").id(Some(ClusterId(cluster)))
+}
+
+#[test]
+fn a_cursor_is_valid_only_whole_and_for_its_query() {
+    let own = id(1, "a", "order=recent&where=/a");
+    let after = Some(ListPosition { stamp: Reverse(Stamp(7)), name: "ü/a".to_owned() });
+    let rest =
+        Some(StreamRest { stream: StreamId(1), start: Offset(2), end: Offset(3), wanted: 4, maybe_repeated: true });
+    let first = Cursor { since: vec![Stamp(5), Stamp(0)], is_in_moved: true, after: None, rest: None };
+    for cursor in [first.clone(), Cursor { after: after.clone(), ..first.clone() }, Cursor { after, rest, ..first }] {
+        let text = cursor.text(own);
+        assert_eq!(Cursor::parse(&text, own, 2), Ok(cursor));
+        assert!(Cursor::parse(&text, own, 3).is_err());
+        for other in
+            [id(2, "a", "order=recent&where=/a"), id(1, "b", "order=recent&where=/a"), id(1, "a", "order=recent")]
+        {
+            assert!(Cursor::parse(&text, other, 2).is_err());
+        }
+        assert!((0..text.len()).all(|length| Cursor::parse(&text[..length], own, 2).is_err()));
+    }
+}

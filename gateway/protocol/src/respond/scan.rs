@@ -38,6 +38,13 @@ pub fn has_more(headers: &mut HeaderMap, has_more: bool) {
     expose(headers, "stream-has-more, stream-start-offset, stream-next-page");
 }
 
+/// Shows that an event stream applies its parameters; see [`Request::chooses_events`](crate::Request::chooses_events).
+pub fn confirm_choice<B>(response: &mut Response<B>) {
+    if response.status() == status::OK && !response.headers().contains_key(STREAM_HAS_MORE) {
+        has_more(response.headers_mut(), false);
+    }
+}
+
 /// The head of the response. `cursor` is for a long poll.
 pub fn scanned(info: &StreamInfo, format: Format, coverage: Coverage, cursor: Option<u64>) -> Response<()> {
     let mut response = response(status::OK, ());

@@ -319,7 +319,12 @@ fn renders_the_settings_of_a_bucket() {
 #[test]
 fn exposes_all_headers_of_the_protocol_to_browsers() {
     let of_bucket = bucket(&BucketName::parse("logs").expect("a bucket name"), BucketSettings::default());
-    let all = [response(status::OK, ()).headers(), of_bucket.headers()]
+    let mut found = response(status::OK, ()).headers().clone();
+    add_history(&mut found, &info(Lifetime::Forever, false), |_| true);
+    has_more(&mut found, true);
+    let sent = HeaderMap::from_iter([(crate::headers::STREAM_ATTRIBUTES, HeaderValue::from_static("{}"))]);
+    crate::attributes::confirm(&sent, true, &mut found);
+    let all = [&found, of_bucket.headers()]
         .map(|headers| headers[ACCESS_CONTROL_EXPOSE_HEADERS].to_str().expect("ASCII").to_owned());
     let exposed: Vec<&str> = all.iter().flat_map(|exposed| exposed.split(", ")).collect();
     let own = ["bucket-", "producer-", "stream-"];

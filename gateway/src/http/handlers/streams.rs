@@ -87,7 +87,11 @@ pub(super) async fn create(gateway: &App, mut parts: CreateParts, caller: &Calle
         reply => reply,
     };
     match reply {
-        Ok(Reply::Created(created)) => Ok(respond::created(&created, location(gateway, head))),
+        Ok(Reply::Created(created)) => {
+            let mut response = respond::created(&created, location(gateway, head));
+            protocol::attributes::confirm(&head.headers, created.new, response.headers_mut());
+            Ok(response)
+        }
         Ok(_) => Err(HandlerError::unexpected_reply()),
         Err(error @ Error::StreamExists { .. }) => {
             let Op::Create(create) = op else { return Err(error.into()) };

@@ -74,7 +74,7 @@ struct Client {
 
 impl Client {
     async fn follow(hub: &ChangeHub, parts: &[Part], start: Start) -> Client {
-        let mut reader = within(hub.follow(selection(parts), start)).await.expect("a cluster");
+        let mut reader = within(hub.follow(selection(parts), Default::default(), start)).await.expect("a cluster");
         within(reader.wait_for_groups()).await.expect("feeds");
         Client { reader, ids: Vec::new() }
     }
@@ -371,7 +371,7 @@ async fn many_selections_share_a_feed_with_the_whole_bucket() {
     let mut clients = Vec::new();
     for number in 0..300 {
         let selection = selection(&[Part::prefix(format!("{number:03}/"))]);
-        clients.push(within(world.hub.follow(selection, Start::Now)).await.expect("a reader"));
+        clients.push(within(world.hub.follow(selection, Default::default(), Start::Now)).await.expect("a reader"));
     }
     for client in &mut clients {
         within(client.wait_for_groups()).await.expect("feeds");
@@ -385,7 +385,8 @@ async fn many_selections_share_a_feed_with_the_whole_bucket() {
 async fn refuses_while_a_node_runs_an_earlier_version() {
     let world = World::new();
     world.changes.be_old(true);
-    let mut reader = within(world.hub.follow(selection(&all()), Start::Now)).await.expect("a cluster");
+    let mut reader =
+        within(world.hub.follow(selection(&all()), Default::default(), Start::Now)).await.expect("a cluster");
     assert_eq!(within(reader.wait_for_groups()).await, Err(Error::UpgradePending));
     world.changes.be_old(false);
     tokio::time::sleep(Duration::from_secs(1)).await;
@@ -407,6 +408,7 @@ async fn damaged_records_are_not_left_out_silently() {
 
     let (hub, until) = (&world.hub, ursula_common::CommitPosition::at(ursula_common::Millis(9000)));
     let mut search = search::StreamSearch::new(ursula_protocol::follow::Search::default());
-    let events = search.next(hub, &selection(&all()), until).await.expect("a search").expect("events");
+    let events =
+        search.next(hub, &selection(&all()), &Default::default(), until).await.expect("a search").expect("events");
     assert_eq!(live.read(&events.finish(None)), ["old:skipped"]);
 }

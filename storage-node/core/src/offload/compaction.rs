@@ -150,7 +150,7 @@ pub fn merge_metadata(
         }
         for (bucket, here) in &mut state.buckets {
             let bucket_is_there = merged.as_ref().is_none_or(|merged| merged.buckets.contains_key(bucket));
-            for (name, stream) in std::mem::take(&mut here.streams) {
+            for (name, stream) in here.take_streams() {
                 let is_newest = known.insert(stream.id);
                 if !is_newest || !is_wanted(stream.id) || !bucket_is_there {
                     continue;

@@ -2,6 +2,7 @@
 
 mod kept;
 mod several;
+mod stamps;
 
 use proptest::prelude::*;
 use ursula_common::cluster::{ClusterChange, ClusterOp, Form, NewNode};
@@ -15,6 +16,7 @@ use ursula_common::{BucketName, ClusterId, ContentType, GroupId, Millis, NodeId,
 
 use super::*;
 use crate::{Command, Message as Sent, Origin};
+use stamps::hex_without_stamps;
 
 const NOW: Millis = Millis(1_700_000_000_000);
 
@@ -162,18 +164,18 @@ fn hex(bytes: &[u8]) -> String {
 fn golden_bytes() {
     let mut small = State::new(GroupId(1), 2);
     apply(&mut small, [Op::Create(create("a"))]);
-    assert_eq!(hex(&small.encode()), SMALL.concat());
-    assert_eq!(hex(&rich().encode()), RICH.concat());
-    assert_eq!(hex(&packed().encode()), PACKED.concat());
+    assert_eq!(hex_without_stamps(small.encode()), SMALL.concat());
+    assert_eq!(hex_without_stamps(rich().encode()), RICH.concat());
+    assert_eq!(hex_without_stamps(packed().encode()), PACKED.concat());
     let plan = packed().plan_pack(1 << 20, 100).expect("something to pack");
     // Earlier versions wrote the names of forks into packs.
     let text = PACK.concat();
     let bytes = (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).expect("hex"));
     let mut earlier = State::decode(bytes.collect::<Vec<_>>().into()).expect("it stays readable");
-    assert!(earlier.has_fork_names() && hex(&earlier.encode()) == text);
+    assert!(earlier.has_fork_names() && hex_without_stamps(earlier.encode()) == text);
     earlier.drop_fork_names();
-    assert_eq!(hex(&plan.metadata), hex(&earlier.encode()));
-    assert_eq!(hex(&published().encode()), PUBLISHED.concat());
+    assert_eq!(hex_without_stamps(plan.metadata.to_vec()), hex_without_stamps(earlier.encode()));
+    assert_eq!(hex_without_stamps(published().encode()), PUBLISHED.concat());
 }
 
 fn meta_group() -> State {
@@ -245,7 +247,7 @@ fn golden_bytes_of_quotas() {
         "010f0a0d080110021880d095ffbc3120021312110a0764656661756c743a060801100118051c1a1a0a0161100118052080d095ffbc31320a\
          746578742f706c61696e047a020801",
     ];
-    assert_eq!([&meta, &group].map(|state| hex(&state.encode())), golden);
+    assert_eq!([&meta, &group].map(|state| hex_without_stamps(state.encode())), golden);
     for state in [meta, group] {
         let read = State::decode(state.encode().into()).expect("read");
         assert!(read.encode() == state.encode() && read.outbox().eq(state.outbox()));

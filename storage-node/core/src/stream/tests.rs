@@ -23,5 +23,5 @@ fn equal_content_types_share_their_text() {
 
 #[test]
 fn a_stream_stays_small() {
-    assert!(size_of::<Stream>() <= 72, "{} bytes", size_of::<Stream>());
+    assert!(size_of::<Stream>() <= 88, "{} bytes", size_of::<Stream>());
 }

@@ -121,7 +121,7 @@ impl CheckedClient {
             let start = self.start();
             let (before, is_last) = (self.groups.streams(), *is_quiet.borrow());
             let hub = hubs.choose(&mut self.random).expect("a gateway");
-            let mut reader = hub.follow(self.selection.clone(), start).await.expect("a cluster");
+            let mut reader = hub.follow(self.selection.clone(), Default::default(), start).await.expect("a cluster");
             reader.wait_for_groups().await.expect("feeds");
             let is_new = self.began_now && self.token.is_none();
             if is_new {

@@ -15,7 +15,7 @@ fn golden_bytes_of_a_kept_stream_and_a_purge() {
     let golden = "010f0a0d080110021880d095ffbc3120020f120d0a0764656661756c741004483c491a470a13016101303030303030303030\
                   30303030303031100118052080d095ffbc3128e0a499ffbc31320a746578742f706c61696e3a02083c980180d095ffbc31a0\
                   01e0a499ffbc310a8a01074080d095ffbc31047a020801";
-    assert_eq!(hex(&state.encode()), golden);
+    assert_eq!(hex_without_stamps(state.encode()), golden);
 }
 
 #[test]
@@ -26,5 +26,5 @@ fn golden_bytes_of_requests_for_purges() {
     }
     let golden = "010d0a0b10021880d095ffbc3120010b12090a0764656661756c74238a01200882d095ffbc311881d095ffbc3120012880d0\
                   95ffbc3130013882d095ffbc31027a00";
-    assert_eq!(hex(&state.encode()), golden);
+    assert_eq!(hex_without_stamps(state.encode()), golden);
 }

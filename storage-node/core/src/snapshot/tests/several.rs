@@ -31,7 +31,7 @@ fn several() -> State {
 #[test]
 fn several_snapshots_are_golden() {
     let state = several();
-    assert_eq!(hex(&state.encode()), SEVERAL.concat());
+    assert_eq!(hex_without_stamps(state.encode()), SEVERAL.concat());
     let read = State::decode(state.encode().into()).expect("read");
     assert!(read.encode() == state.encode());
     assert_eq!(read.snapshots(&key("a"), NOW), state.snapshots(&key("a"), NOW));

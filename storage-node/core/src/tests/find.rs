@@ -1,0 +1,174 @@
+//! Attributes and lists with details: a random walk beside a model that sorts all streams for each question.
+
+use std::collections::BTreeMap;
+
+use ursula_common::selection::Part;
+use ursula_common::verb::{Create, ListOrder, Op, PatchAttributes, Reply};
+use ursula_common::{AttributePatch, Attributes, Condition, Error, GroupId, Millis, Selection, Stamp};
+
+use super::dice::{Dice, run_walks};
+use super::world::{append, bucket, close, create, key};
+use crate::{Answer, Command, FindQuery, State};
+
+#[derive(Default)]
+struct Stream {
+    created: u64,
+    appended: u64,
+    colour: Option<u64>,
+    is_closed: bool,
+}
+
+struct Walk {
+    state: State,
+    dice: Dice,
+    now: u64,
+    /// Counts creations and appends.
+    changes: u64,
+    streams: BTreeMap<String, Stream>,
+    /// An earlier stamp of the state, and the count at that moment.
+    mark: (Stamp, u64),
+}
+
+impl Walk {
+    fn apply(&mut self, op: Op) -> Result<Reply, Error> {
+        // The clock of a new leader can be behind.
+        self.now = self.now + self.dice.below(3) - 1;
+        let Answer::Done(outcome) =
+            self.state.apply(Command { at: Millis(self.now), origin: None, op }, &mut Vec::new())
+        else {
+            panic!("no saga")
+        };
+        outcome
+    }
+
+    /// `-` and `0` are the neighbours of `/` in the order of names.
+    fn text(&mut self, length: u64) -> String {
+        (0..length).map(|_| ["a", "b", "a/b", "-", "0"][self.dice.below(5) as usize]).collect()
+    }
+
+    fn change(&mut self) {
+        let length = 1 + self.dice.below(3);
+        let (name, colour) = (self.text(length), self.dice.chance(70).then(|| self.dice.below(3)));
+        let patch = format!(r#"{{"colour":{}}}"#, colour.map_or("null".to_owned(), |colour| colour.to_string()));
+        let patch = AttributePatch::parse(patch.as_bytes()).expect("a patch");
+        let Some(known) = self.streams.get(&name) else {
+            let attributes = Attributes::default().patched(&patch).ok();
+            self.apply(Op::Create(Create { attributes, ..create(&name) })).expect("created");
+            self.changes += 1;
+            self.streams
+                .insert(name, Stream { created: self.changes, appended: self.changes, colour, is_closed: false });
+            return;
+        };
+        let stored = known.colour.map_or("{}".to_owned(), |colour| format!(r#"{{"colour":{colour}}}"#));
+        let (tag, is_closed) = (Attributes::from_stored(&stored).expect("attributes").tag(), known.is_closed);
+        let patch = |expected_tag| Op::PatchAttributes(PatchAttributes { key: key(&name), patch, expected_tag });
+        let mut stream = self.streams.remove(&name).expect("known");
+        match self.dice.below(10) {
+            0..3 => return drop(self.apply(Op::Delete(key(&name))).expect("deleted")),
+            3 => assert_eq!(self.apply(patch(Some(!tag))), Err(Error::AttributesMismatch)),
+            4 | 5 => {
+                let expected = self.dice.chance(50).then_some(tag);
+                self.apply(patch(expected)).expect("patched");
+                stream.colour = colour;
+            }
+            6 => stream.is_closed = self.apply(Op::Append(close(&name))).is_ok(),
+            _ => {
+                assert_eq!(self.apply(Op::Append(append(&name, "x"))).is_err(), is_closed);
+                self.changes += 1;
+                stream.appended = if is_closed { stream.appended } else { self.changes };
+            }
+        }
+        self.streams.insert(name, stream);
+    }
+
+    fn compare_a_list(&mut self) {
+        let length = self.dice.below(2);
+        let prefix = self.text(length);
+        let parts = match self.dice.chance(60) {
+            true => vec![Part::prefix(&prefix)],
+            false => [true, false, false].map(|is_name| Part { text: prefix.clone() + &self.text(1), is_name }).into(),
+        };
+        let colour = self.dice.chance(50).then(|| self.dice.below(3));
+        let orders =
+            [ListOrder::Name, ListOrder::Recent, ListOrder::Folders(prefix.len()), ListOrder::MovedSince(self.mark.0)];
+        let query = FindQuery {
+            selection: Selection::new(bucket("default"), parts),
+            conditions: colour
+                .iter()
+                .map(|colour| Condition::parse(&format!("/colour={colour}")).expect("valid"))
+                .collect(),
+            order: orders[self.dice.below(4) as usize],
+            after: None,
+            limit: 1 + self.dice.below(12) as usize,
+        };
+        let matches = |stream: &Stream| colour.is_none() || stream.colour == colour;
+        let mut expected: Vec<_> =
+            self.streams.iter().filter(|(name, stream)| query.selection.contains(name) && matches(stream)).collect();
+        match query.order {
+            ListOrder::Recent => expected.sort_by_key(|(_, stream)| std::cmp::Reverse(stream.appended)),
+            ListOrder::MovedSince(_) => {
+                expected.retain(|(_, it)| it.created <= self.mark.1 && it.appended > self.mark.1)
+            }
+            ListOrder::Name | ListOrder::Folders(_) => {}
+        }
+        let shown = |name: &str| match name[prefix.len()..].find('/') {
+            Some(at) if matches!(query.order, ListOrder::Folders(_)) => name[..=prefix.len() + at].to_owned(),
+            _ => name.to_owned(),
+        };
+        let mut expected: Vec<String> = expected.into_iter().map(|(name, _)| shown(name)).collect();
+        expected.dedup();
+        assert_eq!(all_pages(&self.state, query.clone()), expected, "{query:?}");
+    }
+}
+
+fn all_pages(state: &State, mut query: FindQuery) -> Vec<String> {
+    let mut names = Vec::new();
+    loop {
+        let part = state.find(&query, Millis(0)).expect("a list");
+        assert!(
+            part.entries.len() <= query.limit
+                && part.next.as_ref().is_none_or(|next| Some(next) > query.after.as_ref())
+        );
+        assert!(part.entries.iter().all(|entry| entry.info.is_none() == entry.position.name.ends_with('/')));
+        names.extend(part.entries.into_iter().map(|entry| entry.position.name));
+        query.after = part.next;
+        if query.after.is_none() {
+            return names;
+        }
+    }
+}
+
+#[test]
+fn lists_match_the_model() {
+    run_walks(10_000, |seed| {
+        let (state, streams) = (State::new(GroupId(1), 1), BTreeMap::new());
+        let mut walk = Walk { state, dice: Dice(seed), now: 10_000, changes: 0, streams, mark: (Stamp(0), 0) };
+        for step in 0..1000 {
+            walk.change();
+            walk.compare_a_list();
+            if step % 50 == 0 {
+                walk.state.check();
+                walk.state = State::decode(walk.state.encode().into()).expect("a checkpoint");
+                walk.mark = (walk.state.last_stamp, walk.changes);
+            }
+        }
+    });
+}
+
+#[test]
+fn streams_with_equal_stamps_are_listed_by_name() {
+    let (mut state, mut earlier) = (State::new(GroupId(1), 1), State::new(GroupId(1), 1));
+    let names: Vec<String> = (10..50).map(|number| number.to_string()).collect();
+    for name in &names {
+        earlier.apply(Command { at: Millis(5), origin: None, op: Op::Create(create(name)) }, &mut Vec::new());
+        let mut stream = earlier.stream(&key(name)).expect("created").clone();
+        stream.appended = Stamp::at(Millis(5));
+        state.insert_unchanged(&key(name), stream);
+    }
+    state.next_stream = earlier.next_stream;
+    state.apply(Command { at: Millis(5), origin: None, op: Op::Append(append("31", "x")) }, &mut Vec::new());
+    state.check();
+    let selection = Selection::new(bucket("default"), vec![Part::prefix("")]);
+    let query = FindQuery { selection, conditions: Vec::new(), order: ListOrder::Recent, after: None, limit: 3 };
+    assert_eq!(all_pages(&state, query), [&names[21..22], &names[..21], &names[22..]].concat());
+}
