@@ -38,6 +38,14 @@ class ManyStreams(ServerTest):
             start = event.token
         self.assertEqual(sorted(seen), list(range(20)))
 
+    def test_continues_within_a_later_append_of_a_connection(self) -> None:
+        stream = self.stream()
+        stream.append(0)
+        follow = self.client.follow(start="start", streams=[stream.name])
+        next(follow)
+        stream.append_many([1, 2, 3])
+        self.assertEqual(next(self.client.follow(start=take(follow, 2)[-1].token, streams=[stream.name])).data, 3)
+
     def test_receives_each_event_once_when_connections_break(self) -> None:
         prefix = self.name("many")
         with self.client.stream(f"{prefix}/a").writer() as writer:

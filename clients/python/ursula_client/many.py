@@ -129,14 +129,16 @@ class Feed:
 
     def _parse(self, event: ServerEvent) -> Event | None:
         # Events that were stored together have one id, at the last of them. After a reconnect the server repeats all after the last id.
-        if event.id:
+        # An event without an id arrives with the previous one.
+        has_id = event.id not in ("", self._start)
+        if has_id:
             self._start, self._ends = event.id, []
         if event.event == "data":
             found = events.from_record(json.loads(event.data), "")
             if not self._selection.has(found.stream) or self._is_repeated(found):
                 return None
             found.after_trim = self._trimmed.pop(found.stream, None) == found.offset
-            if not event.id:
+            if not has_id:
                 self._ends.append((found.stream, found.next))
         elif event.event in CHANGES:
             found = change(event.event, **json.loads(event.data))
