@@ -11,7 +11,7 @@ import logging
 import os
 import random
 import time
-from collections.abc import Awaitable, Coroutine
+from collections.abc import Awaitable, Coroutine, Sequence
 from contextlib import aclosing, suppress
 from datetime import datetime, timezone
 from typing import Any
@@ -236,12 +236,16 @@ async def in_time(work: Awaitable[None]) -> None:
     await asyncio.wait_for(work, PATIENCE_SECONDS)
 
 
+def seeds() -> Sequence[int]:
+    picked = os.environ.get("URSULA_SEED")
+    return [int(picked)] if picked else range(int(os.environ.get("URSULA_SEEDS", "10")))
+
+
 class Models(ServerTest):
     def test_nothing_is_lost_repeated_or_reordered_silently(self) -> None:
-        picked = os.environ.get("URSULA_SEED")
         proxy, losses, log = self.proxy(), Losses(), logging.getLogger("ursula_client")
         log.addHandler(losses)
         self.addCleanup(log.removeHandler, losses)
-        for seed in [int(picked)] if picked else range(int(os.environ.get("URSULA_SEEDS", "10"))):
+        for seed in seeds():
             with self.subTest(URSULA_SEED=seed), mock.patch.multiple(retries, PAUSE_MIN_MS=2, PAUSE_MAX_MS=20):
                 asyncio.run(in_time(Run(seed, self.name(), self.server.url, proxy, losses).run()))

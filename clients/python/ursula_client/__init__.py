@@ -4,8 +4,9 @@
 """
 
 from .aio import AsyncState, AsyncStream, AsyncSubscription, AsyncUrsula, AsyncWriter
+from .attributes import Attributes
 from .deletion import DeletedStream, Erasure
-from .descriptions import BucketSettings, Folded, SnapshotInfo, StreamInfo
+from .descriptions import BucketSettings, Folded, SnapshotInfo, StreamDetails, StreamInfo
 from .errors import (
     ClosedError,
     ConflictError,
@@ -19,6 +20,8 @@ from .errors import (
     UrsulaError,
 )
 from .events import Event, Position
+from .filters import Filter
+from .finding import Folder
 from .settings import BucketOptions, StreamOptions
 from .state import MISSING, Change
 from .sync import State, Stream, Subscription, Ursula, Writer
@@ -30,6 +33,7 @@ __all__ = [
     "AsyncSubscription",
     "AsyncUrsula",
     "AsyncWriter",
+    "Attributes",
     "BucketOptions",
     "BucketSettings",
     "Change",
@@ -39,13 +43,16 @@ __all__ = [
     "Erasure",
     "Event",
     "FencedError",
+    "Filter",
     "Folded",
+    "Folder",
     "HasForksError",
     "NotFoundError",
     "Position",
     "SnapshotInfo",
     "State",
     "Stream",
+    "StreamDetails",
     "StreamInfo",
     "StreamOptions",
     "Subscription",

@@ -5,22 +5,24 @@ from __future__ import annotations
 import asyncio
 import builtins
 import ssl
-from collections.abc import AsyncGenerator, Callable, Iterable
+from collections.abc import AsyncGenerator, Callable, Iterable, Mapping
 from contextlib import aclosing
+from datetime import datetime
 from types import TracebackType
-from typing import TYPE_CHECKING, Any
-from urllib.parse import quote
+from typing import TYPE_CHECKING, Any, overload
 
-from . import deletion, descriptions, ending, many
+from . import deletion, descriptions, ending, finding, many
 from .address import OWN_BUCKET, bucket_path
 from .aio_state import AsyncState
-from .aio_stream import AsyncStream, AsyncWriter, Shared, flatten
+from .aio_stream import AsyncStream, AsyncWriter, Shared, checked_limit, flatten
 from .appends import Appends
 from .deletion import DeletedStream, Erasure
-from .descriptions import BucketSettings, StreamInfo
+from .descriptions import BucketSettings, StreamDetails, StreamInfo
 from .encoding import JSON, Encoder, JsonDefault
-from .errors import malformed, parsing
 from .events import Event, Position, T
+from .filters import Filter, Where, filter_query
+from .finding import Folder, Order
+from .many import Selection
 from .producer import Target
 from .session import Session
 from .settings import Ack, BucketOptions, StreamOptions, bucket_headers, header_text, stream_headers
@@ -82,26 +84,79 @@ class AsyncUrsula:
         `decode` turns the data of each message that is read into a value of the program, as `model_validate` of a Pydantic model does.
         """
         target = Target(self._session, self._bucket_path(), name, header_text("content_type", content_type))
-        return AsyncStream(self._shared, target, stream_headers(settings), decode)
+        return AsyncStream(self._shared, target, stream_headers(settings, self._shared.encoder), decode)
 
     def follow(
-        self, prefix: str = "", start: Position = "now", *, changes: bool = False, streams: Iterable[str] | None = None
+        self,
+        prefix: str = "",
+        start: Position = "now",
+        *,
+        changes: bool = False,
+        streams: Iterable[str] | None = None,
+        attributes: bool = False,
+        **filter: Unpack[Filter],
     ) -> AsyncGenerator[Event, None]:
         """The events of many streams on one connection: those whose names begin with `prefix`, also new ones, and those in `streams`.
 
         With `streams` and no prefix, only these are followed. To continue after a restart, pass the `token` of the last event, or the
         event, as `start`. With `changes`, there are also events of the kinds `created`, `closed`, `trimmed` and `deleted`, and
-        `skipped` if the reader was away for so long that some are unknown.
+        `skipped` if the reader was away for so long that some are unknown. With `attributes`, events of that kind have all attributes
+        of a stream after a change. A filter selects among the messages only.
         """
-        return flatten(self._follow(many.Selection(prefix, streams), start, changes))
+        return flatten(self._follow(Selection(prefix, streams, self._filter(filter), attributes), start, changes))
 
     def list(self, prefix: str = "") -> AsyncGenerator[str, None]:
         """The names of the streams that begin with `prefix`, in order."""
-        return flatten(self._streams(prefix))
+        return flatten(self._names(prefix))
 
-    def streams(self, prefix: str = "") -> AsyncGenerator[str, None]:
-        """Another name of `list`."""
-        return self.list(prefix)
+    @overload
+    def streams(self, prefix: str = "") -> AsyncGenerator[str, None]: ...
+
+    @overload
+    def streams(
+        self, prefix: str = "", *, order: Order, where: Where = None, limit: int | None = None
+    ) -> AsyncGenerator[StreamDetails, None]: ...
+
+    @overload
+    def streams(self, prefix: str = "", *, where: Where, limit: int | None = None) -> AsyncGenerator[StreamDetails, None]: ...
+
+    @overload
+    def streams(self, prefix: str = "", *, limit: int | None) -> AsyncGenerator[StreamDetails, None]: ...
+
+    def streams(self, prefix: str = "", **options: Any) -> AsyncGenerator[Any, None]:
+        """The details of the streams that begin with `prefix`, each once. Without any of the options, only the names, as from `list`.
+
+        Args:
+            order: `name`, or `recent` to begin with the stream that has the latest append.
+            where: conditions on the attributes, in the forms that a `Filter` takes.
+            limit: at most this many streams.
+        """
+        return flatten(self._details(prefix, **options)) if options else self.list(prefix)
+
+    async def folders(self, prefix: str = "") -> Folder:
+        """The folders and the streams directly below `prefix`, which normally ends with `/`."""
+        return await finding.folder(self._session, self._bucket_path(), prefix)
+
+    def search(
+        self,
+        prefix: str = "",
+        *,
+        at: str | datetime | None = None,
+        until: str | datetime | None = None,
+        last: int | None = None,
+        limit: int | None = None,
+        **filter: Unpack[Filter],
+    ) -> AsyncGenerator[Event, None]:
+        """The messages that match a filter in the streams that begin with `prefix`. The stream with the latest append comes first.
+
+        Args:
+            at: only messages of this time or later.
+            until: only messages before this time.
+            last: only this many matches of each stream, newest first. 1 finds the streams that have a match.
+            limit: at most this many matches in all.
+        """
+        query = finding.search_query(prefix, self._filter(filter), at, until, last)
+        return flatten(finding.search(self._session, self._bucket_path(), query, checked_limit(limit)))
 
     def subscription(self, name: str) -> AsyncSubscription:
         """A subscription that exists, for its workers."""
@@ -189,24 +244,23 @@ class AsyncUrsula:
         name = self._other_bucket if name is None else name
         return OWN_BUCKET if name is None else bucket_path(name)
 
-    async def _follow(self, selection: many.Selection, start: Position, changes: bool) -> AsyncGenerator[builtins.list[Event], None]:
+    async def _follow(self, selection: Selection, start: Position, changes: bool) -> AsyncGenerator[builtins.list[Event], None]:
         position = start.token if isinstance(start, Event) else start
-        async with aclosing(many.follow(self._session, self._bucket_path(), selection, position, self._streams)) as batches:
+        async with aclosing(many.follow(self._session, self._bucket_path(), selection, position, self._names)) as batches:
             async for batch in batches:
-                if found := [event for event in batch if changes or event.kind in ("data", "snapshot")]:
+                if found := [event for event in batch if changes or event.kind in ("data", "snapshot", "attributes")]:
                     yield found
 
-    async def _streams(self, prefix: str) -> AsyncGenerator[builtins.list[str], None]:
-        after: str | None = ""
-        while after is not None:
-            query = f"?list&prefix={quote(prefix, safe='')}" + (f"&after={quote(after, safe='')}" if after else "")
-            page = (await self._session.ask("GET", self._bucket_path() + query)).json()
-            with parsing("list of streams"):
-                names, following = [stream["name"] for stream in page["streams"]], page.get("next")
-                if following is not None and following <= after:
-                    raise malformed("the list of streams does not advance")
-            yield names
-            after = following
+    def _filter(self, options: Mapping[str, Any]) -> str:
+        return filter_query(options, self._shared.encoder)
+
+    def _names(self, prefix: str) -> AsyncGenerator[builtins.list[str], None]:
+        return finding.names(self._session, self._bucket_path(), prefix)
+
+    def _details(
+        self, prefix: str, *, order: Order = "name", where: Where = None, limit: int | None = None
+    ) -> AsyncGenerator[builtins.list[StreamDetails], None]:
+        return finding.streams(self._session, self._bucket_path(), prefix, order, self._filter({"where": where}), checked_limit(limit))
 
 
 class AsyncSubscription:

@@ -13,16 +13,19 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 from urllib.parse import quote
 
-from . import descriptions, ending, events
+from . import attributes, descriptions, ending, events, finding
 from .aio_state import AsyncState
 from .appends import Appends
+from .attributes import Attributes
 from .descriptions import Folded, SnapshotInfo, StreamInfo
 from .encoding import JSON, Encoder, body_of, within_limit
 from .errors import ConflictError, UrsulaError
 from .events import NOW, START, ZERO, Event, Position, T
+from .filters import Filter, filter_query
+from .finding import checked_count
 from .folding import Folding
 from .outbox import BUFFER_BYTES, Entry, Outbox
-from .producer import Target
+from .producer import Target, check_creation
 from .reader import Reader, offset_of, or_start, read_snapshot
 from .session import Answer
 from .settings import StreamOptions, header_text, override, stream_headers
@@ -79,7 +82,7 @@ class AsyncStream(Generic[T]):
 
         Returns False if it existed: then `messages`, the first ones of a new stream, were not stored by this request.
         """
-        return await self._create(self._entry_of_many(messages), closed, stream_headers(settings))
+        return await self._create(self._entry_of_many(messages), closed, self._headers(settings))
 
     async def finish(self, data: T | Missing = MISSING) -> None:
         """Closes the stream, after a last message if there is one. Readers then end."""
@@ -102,7 +105,7 @@ class AsyncStream(Generic[T]):
 
         The other options are those of `create`. A lifetime or a retention that they do not name is that of this stream.
         """
-        return await self._fork(name, before, self._entry_of_many(messages), closed, stream_headers(settings))
+        return await self._fork(name, before, self._entry_of_many(messages), closed, self._headers(settings))
 
     async def trim(self, before: Position) -> str:
         """Removes the events before an event, offset or time. Returns where the stream begins now."""
@@ -123,24 +126,52 @@ class AsyncStream(Generic[T]):
         *,
         limit: int | None = None,
         snapshots: bool = True,
+        last: int | None = None,
+        until: Position | None = None,
+        **filter: Unpack[Filter],
     ) -> AsyncGenerator[Event[T], None]:
-        """The events from `start` to `stop`, or up to the tail.
+        """The events from `start`, or the `last` ones, to `stop` or the tail. `until` is another name of `stop`.
 
         If `start` was trimmed, the newest snapshot comes first, as an event of the kind `snapshot`. Without a snapshot, or with
         `snapshots=False`, an offset is an error, and `start` is the earliest message, which has `after_trim` set.
+        With a filter, `last` and `limit` count matches.
         """
-        return flatten(self._read(start, stop, checked_limit(limit), snapshots), self._convert)
+        end, query = one_end("stop", stop, until), self._filter(filter)
+        return flatten(self._read(start, end, checked_limit(limit), snapshots, checked_last(last, start), query), self._convert)
 
-    def follow(self, start: Position = "start", *, snapshots: bool = True) -> AsyncGenerator[Event[T], None]:
-        """The events from `start`, and all that are stored later, until the stream is closed. Survives restarts of the server.
+    def follow(
+        self, start: Position = "start", *, snapshots: bool = True, last: int | None = None, **filter: Unpack[Filter]
+    ) -> AsyncGenerator[Event[T], None]:
+        """The events from `start`, or the `last` ones, and all that are stored later, until the stream is closed.
 
-        Waits for a stream that does not exist yet. Snapshots are those of `read`.
+        Survives restarts of the server, and waits for a stream that does not exist yet. Snapshots are those of `read`.
         """
-        return flatten(self._follow(start, snapshots), self._convert)
+        return flatten(self._follow(start, snapshots, checked_last(last, start), self._filter(filter)), self._convert)
+
+    async def last(
+        self, count: int, before: Position | None = None, *, until: Position | None = None, **filter: Unpack[Filter]
+    ) -> list[Event[T]]:
+        """The newest `count` events or matches, oldest first. There are fewer only if the stream has no more.
+
+        The first event is the `before` of the page before. `until` is another name of `before`.
+        """
+        end, query = one_end("before", before, until), self._filter(filter)
+        found, _ = await self._last(checked_count("count", count), end, query)
+        return list(map(convert, found)) if (convert := self._convert) else found
 
     async def info(self) -> StreamInfo:
-        """The type of the stream, its ends, its settings, and whether it is closed."""
+        """The type of the stream, its ends, its settings, its history, and whether it is closed."""
         return descriptions.stream_info(await self._session.ask("HEAD", self._path))
+
+    # Attributes
+
+    async def attributes(self) -> Attributes:
+        """The attributes of the stream, and their `etag`."""
+        return await attributes.read(self._target)
+
+    async def update_attributes(self, patch: Mapping[str, Any], *, if_match: str | None = None) -> str:
+        """Merges fields into the attributes; None removes one. Returns the new `etag`. With `if_match`, they must still have that one."""
+        return await attributes.update(self._target, self._shared.encoder.encode_attributes(patch), condition(if_match))
 
     # States and snapshots
 
@@ -181,6 +212,12 @@ class AsyncStream(Generic[T]):
     @property
     def _path(self) -> str:
         return self._target.path
+
+    def _headers(self, settings: Mapping[str, Any]) -> dict[str, str]:
+        return stream_headers(settings, self._shared.encoder)
+
+    def _filter(self, options: Mapping[str, Any]) -> str:
+        return filter_query(options, self._shared.encoder)
 
     def _entry(self, data: Any) -> Entry:
         if self._is_json:
@@ -225,13 +262,15 @@ class AsyncStream(Generic[T]):
             headers["content-type"] = self.content_type
         fork = AsyncStream(self._shared, replace(self._target, name=name), {}, self._decode)
         await fork._put(headers, first, closed)
-        fork._settings = override(self._settings, settings)
+        inherited = {header: value for header, value in self._settings.items() if header != "stream-attributes"}
+        fork._settings = override(inherited, settings)
         return fork
 
     async def _put(self, headers: Mapping[str, str], first: Entry, closed: bool) -> Answer:
         headers = {**headers, "stream-closed": "true"} if closed else headers
         answer = await self._session.ask("PUT", self._path, headers, body_of(self._is_json, [first.body] if first.body else []))
         answer.header("stream-next-offset")
+        check_creation(headers, answer, may_be_applied=True)
         return answer
 
     @property
@@ -248,18 +287,38 @@ class AsyncStream(Generic[T]):
 
         return decoded
 
-    async def _read(self, start: Position, stop: Position | None, limit: int | None, snapshots: bool) -> AsyncGenerator[list[Event], None]:
+    async def _read(
+        self, start: Position, stop: Position | None, limit: int | None, snapshots: bool, last: int | None = None, filter: str = ""
+    ) -> AsyncGenerator[list[Event], None]:
+        if last is not None:
+            found, _ = await self._last(last, stop, filter)
+            yield found[:limit]
+            return
         end = None if stop is None else await self._offset(stop)
-        reader = Reader(self._session, self._path, self.name, await self._start(start), snapshots)
+        reader = Reader(self._session, self._path, self.name, await self._start(start), snapshots, filter)
         async with aclosing(reader.read(None if end == NOW else end, limit)) as batches:
             async for batch in batches:
                 yield batch
 
-    async def _follow(self, start: Position, snapshots: bool) -> AsyncGenerator[list[Event], None]:
-        reader = Reader(self._session, self._path, self.name, await or_start(self._start(start)), snapshots)
+    async def _follow(self, start: Position, snapshots: bool, last: int | None, filter: str) -> AsyncGenerator[list[Event], None]:
+        found: list[Event] = []
+
+        async def position() -> str:
+            if last is None:
+                return await self._start(start)
+            # One response has a limited size and budget, so `last` in the live request could return too few.
+            found[:], reached = await self._last(last, None, filter)
+            return reached
+
+        reader = Reader(self._session, self._path, self.name, await or_start(position()), snapshots, filter)
+        if found:
+            yield found
         async with aclosing(reader.follow()) as batches:
             async for batch in batches:
                 yield batch
+
+    async def _last(self, count: int, end: Position | None, filter: str) -> tuple[list[Event], str]:
+        return await finding.last(self._session, self._path, self.name, count, end, filter)
 
     async def _start(self, position: Position) -> str:
         return position.next if isinstance(position, Event) else await self._offset(position)
@@ -373,8 +432,20 @@ async def flatten(batches: AsyncGenerator[list[S], None], convert: Callable[[S],
 
 def checked_limit(limit: int | None) -> int | None:
     if limit is not None and limit < 0:
-        raise ValueError(f"limit counts events from the start of the read, so it cannot be {limit}")
+        raise ValueError(f"limit counts from the start of the result, so it cannot be {limit}")
     return limit
+
+
+def checked_last(last: int | None, start: Position) -> int | None:
+    if last is not None and start != "start":
+        raise TypeError("a read begins at start or with the last events, not both")
+    return None if last is None else checked_count("last", last)
+
+
+def one_end(name: str, end: Position | None, until: Position | None) -> Position | None:
+    if end is not None and until is not None:
+        raise TypeError(f"until is another name of {name}, which is given already")
+    return until if end is None else end
 
 
 def with_content(entry: Entry) -> Entry:

@@ -9,6 +9,7 @@ from typing import Any
 
 from . import events
 from .errors import parsing
+from .filters import unsupported
 from .session import Answer
 
 
@@ -31,6 +32,32 @@ class StreamInfo:
     max_snapshots: int | None = None
     trims_at_snapshot: bool = False
     fold: str | None = None
+    created_at: datetime | None = None
+    """None if an earlier release has stored the stream."""
+    appended_at: datetime | None = None
+    """The time of the last append with content, or else of the creation."""
+    forked_from: str | None = None
+    """The path of the source of a fork, if the token may read it."""
+    fork_offset: str | None = None
+    """Where the records of a fork itself begin."""
+
+
+@dataclass(slots=True)
+class StreamDetails:
+    """A stream in a list. The fields that `StreamInfo` has, too, mean the same."""
+
+    name: str
+    content_type: str
+    bytes: int
+    """The size of what can be read, with what a fork has inherited."""
+    tail: str
+    is_closed: bool
+    earliest: str
+    created_at: datetime | None
+    appended_at: datetime | None
+    forked_from: str | None
+    fork_offset: str | None
+    attributes: dict[str, Any]
 
 
 @dataclass(slots=True)
@@ -94,7 +121,29 @@ def stream_info(answer: Answer) -> StreamInfo:
             number(headers, "stream-retention-max-snapshots"),
             headers.get("stream-retention-snapshot") == "true",
             headers.get("stream-fold"),
+            events.from_text(headers.get("stream-created-at")),
+            events.from_text(headers.get("stream-appended-at")),
+            headers.get("stream-forked-from"),
+            headers.get("stream-fork-offset"),
         )
+
+
+def stream_details(entry: Mapping[str, Any]) -> StreamDetails:
+    if entry.keys() == {"name"}:
+        raise unsupported("details in lists")
+    return StreamDetails(
+        entry["name"],
+        entry["content_type"],
+        entry["bytes"],
+        entry["tail"],
+        entry["closed"],
+        entry.get("earliest", events.ZERO),
+        events.from_text(entry.get("created_at")),
+        events.from_text(entry.get("appended_at")),
+        entry.get("forked_from"),
+        entry.get("fork_offset"),
+        entry["attributes"],
+    )
 
 
 def snapshot_infos(answer: Answer) -> list[SnapshotInfo]:

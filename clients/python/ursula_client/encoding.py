@@ -47,6 +47,12 @@ class Encoder:
             return bytes(data)
         raise TypeError(f"a stream of the type {content_type} does not take {type(data).__name__}")
 
+    def encode_attributes(self, attributes: Mapping[str, Any]) -> str:
+        """Attributes or a patch of them, in ASCII, so that a header can have them."""
+        if not isinstance(attributes, Mapping):
+            raise TypeError(f"attributes are a mapping, not {type(attributes).__name__}")
+        return json.dumps(attributes, allow_nan=False, separators=(",", ":"), default=self._default)
+
     def encode_all(self, content_type: str, messages: Iterable[Any]) -> list[bytes]:
         """The messages of one append."""
         if isinstance(messages, (str, bytes, bytearray, memoryview, Mapping)):

@@ -98,6 +98,7 @@ class UnsupportedError(UrsulaError):
 
 
 KINDS: dict[str, type[UrsulaError]] = {
+    "attributes_mismatch": ConflictError,
     "body_too_large": TooLargeError,
     "bucket_not_found": NotFoundError,
     "deleted_stream_not_found": NotFoundError,

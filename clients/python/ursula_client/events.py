@@ -31,7 +31,7 @@ DATE = re.compile(r"\d{4}-\d\d-\d\d([T ].*)?")
 scan = json.JSONDecoder().raw_decode
 TIME_OF_DAY = re.compile(r"\d\d:\d\d(:\d\d)?")
 
-Kind = Literal["data", "snapshot", "created", "closed", "trimmed", "deleted", "skipped"]
+Kind = Literal["data", "snapshot", "created", "closed", "trimmed", "deleted", "skipped", "attributes"]
 
 
 @dataclass(slots=True)
@@ -49,8 +49,8 @@ class Event(Generic[T]):
     stream: str = ""
     """The name of the stream."""
     kind: Kind = "data"
-    """`snapshot`: `data` is the state that replaces all events before, because they were trimmed. The others have no data, and only
-    readers of several streams receive them. `skipped` has no stream: deletions and trims before it are unknown."""
+    """`snapshot`: `data` is the state that replaces all events before, because they were trimmed. Only readers of several streams receive
+    the others, of which only `attributes` has data. `skipped` has no stream: deletions and trims before it are unknown."""
     _place: Place | None = field(default=None, repr=False, compare=False)
     """Where the event is among those of several streams."""
     after_trim: bool = False

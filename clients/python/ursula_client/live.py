@@ -9,6 +9,7 @@ from collections.abc import AsyncGenerator, Callable
 from . import retries
 from .errors import UnsupportedError
 from .events import media_type
+from .filters import has_more
 from .http import Lost, Response
 from .session import Attempts, Session
 from .sse import Parser, ServerEvent
@@ -19,12 +20,14 @@ SILENCE_SECONDS = 45.0
 RECONNECT_MS = 150
 
 
-async def connections(session: Session, attempts: Attempts, target: Callable[[], str]) -> AsyncGenerator[list[ServerEvent], None]:
+async def connections(
+    session: Session, attempts: Attempts, target: Callable[[], str], is_filtered: bool
+) -> AsyncGenerator[list[ServerEvent], None]:
     """Events as they arrive. `target` leads to the next event when a connection has ended.
 
     Raises:
         UrsulaError: if the server refuses to go on.
-        UnsupportedError: if it answers with something else.
+        UnsupportedError: if it answers with something else, or ignores the filter.
     """
     while True:
         response = await session.attempt("GET", target(), {"accept": "text/event-stream"}, seconds=SILENCE_SECONDS)
@@ -35,6 +38,8 @@ async def connections(session: Session, attempts: Attempts, target: Callable[[],
         try:
             if media_type(response.headers.get("content-type", "")) != "text/event-stream":
                 raise UnsupportedError("the server does not offer this as an event stream")
+            if is_filtered:
+                has_more(response.headers)
             async for piece in response.pieces():
                 received = parser.feed(piece)
                 if not received:

@@ -32,15 +32,18 @@ Names = Callable[[str], AsyncGenerator[list[str], None]]
 
 
 class Selection:
-    """The streams to follow. Beside a list of names, an empty prefix selects nothing more."""
+    """The streams to follow, and which of their events. Beside a list of names, an empty prefix selects nothing more."""
 
-    def __init__(self, prefix: str, streams: Iterable[str] | None) -> None:
+    def __init__(self, prefix: str, streams: Iterable[str] | None, filter: str, attributes: bool) -> None:
         if not isinstance(prefix, str):
             raise TypeError(f"a prefix is a text, not {type(prefix).__name__}: pass a list of names as streams=")
         if isinstance(streams, str):
             raise TypeError("streams is a list of names, not one name")
         self.names = frozenset(streams or ())
         self.prefix = prefix if prefix or streams is None else None
+        self.is_filtered = bool(filter)
+        self.options = filter + ("&attributes=true" if attributes else "")
+        """The parameters that earlier servers ignore."""
 
     def has(self, stream: str) -> bool:
         """Whether a stream that the server has reported is selected. It reports others only for a list of names."""
@@ -54,13 +57,13 @@ class Selection:
         while too_long - fits > 1:
             middle = (fits + too_long) // 2
             fits, too_long = (middle, too_long) if self._cut(middle) else (fits, middle)
-        return self._cut(fits) or "prefix="
+        return self._cut(fits) or f"prefix={self.options}"
 
     def _cut(self, length: int) -> str | None:
         parameters = {("prefix", name[:length]) if len(name) > length else ("stream", name) for name in self.names}
         if self.prefix is not None:
             parameters.add(("prefix", self.prefix))
-        query = "&".join(f"{kind}={quote(value, safe='')}" for kind, value in sorted(parameters))
+        query = "&".join(f"{kind}={quote(value, safe='')}" for kind, value in sorted(parameters)) + self.options
         return query if len(parameters) <= PARAMETERS_MAX and len(query) <= QUERY_BYTES_MAX else None
 
 
@@ -79,8 +82,10 @@ async def follow(
                 async for batch in batches:
                     yield batch
         except UnsupportedError:
-            if feed.is_open:
+            if feed.is_open or selection.options:
                 raise
+    if selection.options:
+        raise UnsupportedError("this token is from an earlier server, and cannot continue with a filter or attributes")
     async with aclosing(Readers(session, bucket, selection, names).follow(start)) as batches:
         async for batch in batches:
             yield batch
@@ -101,7 +106,7 @@ class Feed:
         self._trimmed: dict[str, str] = {}
 
     async def follow(self) -> AsyncGenerator[list[Event], None]:
-        async with aclosing(connections(self.session, FeedAttempts(self), self._next)) as arriving:
+        async with aclosing(connections(self.session, FeedAttempts(self), self._next, bool(self._selection.options))) as arriving:
             async for received in arriving:
                 self.is_open = True
                 batch: list[Event] = []
@@ -118,7 +123,7 @@ class Feed:
     @property
     def has_position(self) -> bool:
         """Whether only this event stream can continue."""
-        return self.is_open or self._start not in (START, NOW)
+        return self.is_open or self._start not in (START, NOW) or bool(self._selection.options)
 
     def _next(self) -> str:
         if isinstance(self._start, datetime):
@@ -137,7 +142,8 @@ class Feed:
             found = events.from_record(json.loads(event.data), "")
             if not self._selection.has(found.stream) or self._is_repeated(found):
                 return None
-            found.after_trim = self._trimmed.pop(found.stream, None) == found.offset
+            earliest = self._trimmed.pop(found.stream, None)
+            found.after_trim = earliest is not None and (earliest == found.offset or self._selection.is_filtered)
             if not has_id:
                 self._ends.append((found.stream, found.next))
         elif event.event in CHANGES:
@@ -151,6 +157,11 @@ class Feed:
                 self._trimmed[found.stream] = found.offset
                 if len(self._trimmed) > RECEIVED_MAX:
                     del self._trimmed[next(iter(self._trimmed))]
+        elif event.event == "attributes":
+            changed = json.loads(event.data)
+            found = Event(changed["attributes"], "", "", None, changed["stream"], "attributes")
+            if not self._selection.has(found.stream):
+                return None
         elif event.event == "skipped":
             skipped = json.loads(event.data)
             if "stream" in skipped and not self._selection.has(skipped["stream"]):

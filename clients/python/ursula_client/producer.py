@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from urllib.parse import quote
 
-from .errors import FencedError, NotFoundError, UrsulaError
+from .errors import FencedError, NotFoundError, UnsupportedError, UrsulaError
 from .session import Answer, Attempts, Session
 
 NAME_MAX = 256
@@ -142,7 +142,15 @@ async def send(target: Target, append: Append, producer: tuple[str, int, int], c
         creations += 1
         settings = {"content-type": target.content_type, **append.settings}
         # Another program may be faster. An error says whether the append may be applied, not whether the creation may.
-        await session.ask("PUT", target.path, settings, expected=["stream_exists"], attempts=append.attempts.aside())
+        answer = await session.ask("PUT", target.path, settings, expected=["stream_exists"], attempts=append.attempts.aside())
+        check_creation(settings, answer, append.attempts.may_be_applied)
+
+
+def check_creation(settings: Mapping[str, str], answer: Answer, may_be_applied: bool) -> None:
+    """An earlier server creates the stream and drops its attributes."""
+    if "stream-attributes" in settings and "stream-attributes" not in answer.headers and answer.code is None:
+        message = "the stream exists, but without its attributes: the server is of an earlier version"
+        raise UnsupportedError(message, may_be_applied=may_be_applied)
 
 
 def random_id() -> str:

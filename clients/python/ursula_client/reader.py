@@ -12,6 +12,7 @@ from urllib.parse import quote
 from . import events, retries
 from .errors import NotFoundError, TrimmedError, UnsupportedError, UrsulaError, foreign, malformed, parsing
 from .events import NOW, RECORDS, START, ZERO, Event
+from .filters import has_more
 from .http import Lost, Response
 from .live import SILENCE_SECONDS, connections
 from .session import Attempts, Session
@@ -28,8 +29,8 @@ POLL_SECONDS = 0.5
 class Reader:
     """A position in a stream, which moves with what was read."""
 
-    def __init__(self, session: Session, path: str, name: str, start: str, has_snapshots: bool) -> None:
-        self._session, self._path, self._name = session, path, name
+    def __init__(self, session: Session, path: str, name: str, start: str, has_snapshots: bool, filter: str = "") -> None:
+        self._session, self._path, self._name, self._filter = session, path, name, filter
         # From "-1" the server would leave out a trimmed beginning without a word.
         self._position = ZERO if start == START else start
         self._is_at_start = start == START
@@ -45,7 +46,9 @@ class Reader:
         end = await self._comparable(end, self._position)
         while (limit is None or limit > 0) and (end is None or self._position < end):
             size = "live=long-poll" if is_live else f"limit={PAGE if limit is None else min(limit, PAGE)}"
-            target = f"{self._path}?format=records&{size}&offset={quote(self._position, safe='')}"
+            # Without matches, nothing in the response would show that the scan has passed the end.
+            until = f"&until={quote(end, safe='')}" if self._filter and end else ""
+            target = f"{self._path}?format=records&{size}&offset={quote(self._position, safe='')}{until}{self._filter}"
             response = await self._session.attempt("GET", target, {}, seconds=SILENCE_SECONDS)
             if not isinstance(response, Response):
                 try:
@@ -59,6 +62,7 @@ class Reader:
             try:
                 if "stream-next-offset" not in response.headers:
                     raise foreign(response.status)
+                is_scanned = bool(self._filter) and not has_more(response.headers)
                 async for batch in self._records(response, end):
                     self._attempts.succeeded()
                     end = await self._comparable(end, batch[0].offset)
@@ -78,10 +82,11 @@ class Reader:
             if limit == 0:
                 return
             self._position = response.headers["stream-next-offset"]
-            if response.headers.get("stream-closed" if is_live else "stream-up-to-date") == "true":
+            if is_scanned or response.headers.get("stream-closed" if is_live else "stream-up-to-date") == "true":
                 return
             if self._position <= start != NOW and response.status != 204:
                 raise malformed(f"the offset does not advance from {start}")
+            self._attempts.succeeded()
 
     async def _comparable(self, end: str | None, offset: str) -> str | None:
         """An end that can be compared with an offset. A restore gives a stream offsets that begin with another number."""
@@ -93,7 +98,7 @@ class Reader:
         """The events up to the end of a closed stream, in parts, as they are stored."""
         has_records = True
         while has_records:
-            arriving = connections(self._session, self._attempts, self._live_target)
+            arriving = connections(self._session, self._attempts, self._live_target, bool(self._filter))
             try:
                 async with aclosing(arriving):
                     async for received in arriving:
@@ -134,7 +139,7 @@ class Reader:
     def _live_target(self) -> str:
         # Only a stream that exists has a "now". After any other offset a missing stream was deleted, which the reader must learn at once.
         wait = "&missing=wait" if self._position == ZERO else ""
-        return f"{self._path}?format=records&live=sse{wait}&offset={quote(self._position, safe='')}"
+        return f"{self._path}?format=records&live=sse{wait}&offset={quote(self._position, safe='')}{self._filter}"
 
     async def _replace(self, trimmed: TrimmedError, end: str | None) -> Event | None:
         """Moves behind the events that were trimmed. Returns the snapshot that replaces them, if there is one."""

@@ -270,6 +270,8 @@ class Session:
 
 def is_foreign(response: Response) -> bool:
     """Whether a success has none of the forms that Ursula uses, like the page that a web server has for every path."""
-    if response.status == 204 or "stream-next-offset" in response.headers or "stream-snapshot-offset" in response.headers:
+    if response.status == 204 or not response.headers.keys().isdisjoint(
+        ("stream-next-offset", "stream-snapshot-offset", "stream-has-more")
+    ):
         return False
     return media_type(response.headers.get("content-type", "")) not in ("application/json", "text/event-stream")

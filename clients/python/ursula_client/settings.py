@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import Any, Literal, TypedDict
 
+from .encoding import Encoder
 from .events import to_text
 
 
@@ -26,6 +27,8 @@ class StreamOptions(TypedDict, total=False):
     """What is older than the oldest snapshot is trimmed."""
     fold: str | None
     """The fold of the bucket with which the server computes the state of the stream."""
+    attributes: Mapping[str, Any] | None
+    """The first attributes. A stream that exists keeps its own."""
     # Other names of the same settings.
     retention_max_age: int | None
     retention_max_bytes: int | None
@@ -56,6 +59,7 @@ STREAM_HEADERS = {
     "max_snapshots": "stream-retention-max-snapshots",
     "trims_at_snapshot": "stream-retention-snapshot",
     "fold": "stream-fold",
+    "attributes": "stream-attributes",
     "retention_max_age": "stream-retention-max-age",
     "retention_max_bytes": "stream-retention-max-bytes",
     "retention_max_snapshots": "stream-retention-max-snapshots",
@@ -65,7 +69,7 @@ STREAM_HEADERS = {
 LIFETIMES = {"stream-ttl", "stream-expires-at"}
 
 
-def stream_headers(options: Mapping[str, Any]) -> dict[str, str]:
+def stream_headers(options: Mapping[str, Any], encoder: Encoder) -> dict[str, str]:
     headers: dict[str, str] = {}
     for name, value in options.items():
         header = STREAM_HEADERS.get(name)
@@ -77,7 +81,7 @@ def stream_headers(options: Mapping[str, Any]) -> dict[str, str]:
             continue
         if header in headers:
             raise TypeError(f"{name} is another name of a setting that is given already")
-        headers[header] = header_text(name, value)
+        headers[header] = encoder.encode_attributes(value) if name == "attributes" else header_text(name, value)
     return headers
 
 

@@ -7,14 +7,19 @@ import inspect
 import ssl
 from collections.abc import Awaitable, Callable, Generator, Iterable
 from contextlib import closing
+from datetime import datetime
 from types import TracebackType
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, overload
 
+from . import finding
 from .aio import AsyncSubscription, AsyncUrsula
+from .aio_stream import checked_limit
 from .deletion import DeletedStream, Erasure, list_deleted
-from .descriptions import BucketSettings
+from .descriptions import BucketSettings, StreamDetails
 from .encoding import JSON, JsonDefault
 from .events import Event, Position, T
+from .filters import Filter, Where
+from .finding import Folder, Order
 from .many import Selection
 from .portal import portal
 from .settings import Ack, BucketOptions, StreamOptions
@@ -81,23 +86,76 @@ class Ursula:
         return Stream(self._client.stream(name, content_type, decode=decode, **settings))
 
     def follow(
-        self, prefix: str = "", start: Position = "now", *, changes: bool = False, streams: Iterable[str] | None = None
+        self,
+        prefix: str = "",
+        start: Position = "now",
+        *,
+        changes: bool = False,
+        streams: Iterable[str] | None = None,
+        attributes: bool = False,
+        **filter: Unpack[Filter],
     ) -> Generator[Event, None, None]:
         """The events of many streams on one connection: those whose names begin with `prefix`, also new ones, and those in `streams`.
 
         With `streams` and no prefix, only these are followed. To continue after a restart, pass the `token` of the last event, or the
         event, as `start`. With `changes`, there are also events of the kinds `created`, `closed`, `trimmed` and `deleted`, and
-        `skipped` if the reader was away for so long that some are unknown.
+        `skipped` if the reader was away for so long that some are unknown. With `attributes`, events of that kind have all attributes
+        of a stream after a change. A filter selects among the messages only.
         """
-        return portal.iterate(self._client._follow(Selection(prefix, streams), start, changes))
+        return portal.iterate(self._client._follow(Selection(prefix, streams, self._client._filter(filter), attributes), start, changes))
 
     def list(self, prefix: str = "") -> Generator[str, None, None]:
         """The names of the streams that begin with `prefix`, in order."""
-        return portal.iterate(self._client._streams(prefix))
+        return portal.iterate(self._client._names(prefix))
 
-    def streams(self, prefix: str = "") -> Generator[str, None, None]:
-        """Another name of `list`."""
-        return self.list(prefix)
+    @overload
+    def streams(self, prefix: str = "") -> Generator[str, None, None]: ...
+
+    @overload
+    def streams(
+        self, prefix: str = "", *, order: Order, where: Where = None, limit: int | None = None
+    ) -> Generator[StreamDetails, None, None]: ...
+
+    @overload
+    def streams(self, prefix: str = "", *, where: Where, limit: int | None = None) -> Generator[StreamDetails, None, None]: ...
+
+    @overload
+    def streams(self, prefix: str = "", *, limit: int | None) -> Generator[StreamDetails, None, None]: ...
+
+    def streams(self, prefix: str = "", **options: Any) -> Generator[Any, None, None]:
+        """The details of the streams that begin with `prefix`, each once. Without any of the options, only the names, as from `list`.
+
+        Args:
+            order: `name`, or `recent` to begin with the stream that has the latest append.
+            where: conditions on the attributes, in the forms that a `Filter` takes.
+            limit: at most this many streams.
+        """
+        return portal.iterate(self._client._details(prefix, **options)) if options else self.list(prefix)
+
+    def folders(self, prefix: str = "") -> Folder:
+        """The folders and the streams directly below `prefix`, which normally ends with `/`."""
+        return portal.call(self._client.folders(prefix))
+
+    def search(
+        self,
+        prefix: str = "",
+        *,
+        at: str | datetime | None = None,
+        until: str | datetime | None = None,
+        last: int | None = None,
+        limit: int | None = None,
+        **filter: Unpack[Filter],
+    ) -> Generator[Event, None, None]:
+        """The messages that match a filter in the streams that begin with `prefix`. The stream with the latest append comes first.
+
+        Args:
+            at: only messages of this time or later.
+            until: only messages before this time.
+            last: only this many matches of each stream, newest first. 1 finds the streams that have a match.
+            limit: at most this many matches in all.
+        """
+        query = finding.search_query(prefix, self._client._filter(filter), at, until, last)
+        return portal.iterate(finding.search(self._client._session, self._client._bucket_path(), query, checked_limit(limit)))
 
     def subscription(self, name: str) -> Subscription:
         """A subscription that exists, for its workers."""

@@ -5,18 +5,22 @@ Messages are encoded and decoded in the thread of the caller, so that the thread
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterable
+from collections.abc import Callable, Generator, Iterable, Mapping
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from .aio_stream import AsyncStream, AsyncWriter, checked_limit
+from . import attributes
+from .aio_stream import AsyncStream, AsyncWriter, checked_last, checked_limit, condition, one_end
+from .attributes import Attributes
 from .descriptions import Folded, SnapshotInfo, StreamInfo
 from .encoding import JSON
 from .events import Event, Position, T
+from .filters import Filter
+from .finding import checked_count
 from .folding import Folding
 from .outbox import BUFFER_BYTES, Entry
 from .portal import portal
-from .settings import StreamOptions, stream_headers
+from .settings import StreamOptions
 from .state import MISSING, Missing
 from .sync_state import Blocking, State
 
@@ -55,7 +59,7 @@ class Stream(Generic[T]):
 
         Returns False if it existed: then `messages`, the first ones of a new stream, were not stored by this request.
         """
-        return portal.call(self._stream._create(self._stream._entry_of_many(messages), closed, stream_headers(settings)))
+        return portal.call(self._stream._create(self._stream._entry_of_many(messages), closed, self._stream._headers(settings)))
 
     def finish(self, data: T | Missing = MISSING) -> None:
         """Closes the stream, after a last message if there is one. Readers then end."""
@@ -79,7 +83,7 @@ class Stream(Generic[T]):
         The other options are those of `create`. A lifetime or a retention that they do not name is that of this stream.
         """
         first = self._stream._entry_of_many(messages)
-        return Stream(portal.call(self._stream._fork(name, before, first, closed, stream_headers(settings))))
+        return Stream(portal.call(self._stream._fork(name, before, first, closed, self._stream._headers(settings))))
 
     def trim(self, before: Position) -> str:
         """Removes the events before an event, offset or time. Returns where the stream begins now."""
@@ -98,24 +102,58 @@ class Stream(Generic[T]):
         *,
         limit: int | None = None,
         snapshots: bool = True,
+        last: int | None = None,
+        until: Position | None = None,
+        **filter: Unpack[Filter],
     ) -> Generator[Event[T], None, None]:
-        """The events from `start` to `stop`, or up to the tail.
+        """The events from `start`, or the `last` ones, to `stop` or the tail. `until` is another name of `stop`.
 
         If `start` was trimmed, the newest snapshot comes first, as an event of the kind `snapshot`. Without a snapshot, or with
         `snapshots=False`, an offset is an error, and `start` is the earliest message, which has `after_trim` set.
+        With a filter, `last` and `limit` count matches.
         """
-        return portal.iterate(self._stream._read(start, stop, checked_limit(limit), snapshots), self._stream._convert)
+        end, query = one_end("stop", stop, until), self._stream._filter(filter)
+        return portal.iterate(
+            self._stream._read(start, end, checked_limit(limit), snapshots, checked_last(last, start), query), self._stream._convert
+        )
 
-    def follow(self, start: Position = "start", *, snapshots: bool = True) -> Generator[Event[T], None, None]:
-        """The events from `start`, and all that are stored later, until the stream is closed. Survives restarts of the server.
+    def follow(
+        self, start: Position = "start", *, snapshots: bool = True, last: int | None = None, **filter: Unpack[Filter]
+    ) -> Generator[Event[T], None, None]:
+        """The events from `start`, or the `last` ones, and all that are stored later, until the stream is closed.
 
-        Waits for a stream that does not exist yet. Snapshots are those of `read`.
+        Survives restarts of the server, and waits for a stream that does not exist yet. Snapshots are those of `read`.
         """
-        return portal.iterate(self._stream._follow(start, snapshots), self._stream._convert)
+        return portal.iterate(
+            self._stream._follow(start, snapshots, checked_last(last, start), self._stream._filter(filter)), self._stream._convert
+        )
+
+    def last(
+        self, count: int, before: Position | None = None, *, until: Position | None = None, **filter: Unpack[Filter]
+    ) -> list[Event[T]]:
+        """The newest `count` events or matches, oldest first. There are fewer only if the stream has no more.
+
+        The first event is the `before` of the page before. `until` is another name of `before`.
+        """
+        end, query = one_end("before", before, until), self._stream._filter(filter)
+        found, _ = portal.call(self._stream._last(checked_count("count", count), end, query))
+        return list(map(convert, found)) if (convert := self._stream._convert) else found
 
     def info(self) -> StreamInfo:
-        """The type of the stream, its ends, its settings, and whether it is closed."""
+        """The type of the stream, its ends, its settings, its history, and whether it is closed."""
         return portal.call(self._stream.info())
+
+    # Attributes
+
+    def attributes(self) -> Attributes:
+        """The attributes of the stream, and their `etag`."""
+        return portal.call(self._stream.attributes())
+
+    def update_attributes(self, patch: Mapping[str, Any], *, if_match: str | None = None) -> str:
+        """Merges fields into the attributes; None removes one. Returns the new `etag`. With `if_match`, they must still have that one."""
+        return portal.call(
+            attributes.update(self._stream._target, self._stream._shared.encoder.encode_attributes(patch), condition(if_match))
+        )
 
     # States and snapshots
 

@@ -1,0 +1,48 @@
+"""Requests about the attributes of a stream."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from .errors import ConflictError, UnavailableError, malformed
+from .filters import unsupported
+from .producer import Target, stream_path
+from .session import Answer
+
+
+@dataclass(slots=True)
+class Attributes:
+    """The attributes of a stream."""
+
+    data: dict[str, Any]
+    etag: str
+    """Their value for `if_match`."""
+
+
+async def read(target: Target) -> Attributes:
+    answer = await ask(target, "GET", {}, b"")
+    if not isinstance(data := answer.json(), dict):
+        raise malformed("the attributes are no object")
+    return Attributes(data, answer.header("etag"))
+
+
+async def update(target: Target, patch: str, condition: Mapping[str, str]) -> str:
+    headers = {"content-type": "application/merge-patch+json", **condition}
+    try:
+        return (await ask(target, "PATCH", headers, patch.encode())).header("etag")
+    except ConflictError as error:
+        if not error.may_be_applied:
+            raise
+        # A program that repeats its change after a conflict would apply it twice.
+        message = "the attributes have changed, possibly by an attempt whose response was lost: check before you repeat it"
+        raise UnavailableError(f"{message} (outcome_unknown)", code="outcome_unknown", may_be_applied=True) from error
+
+
+async def ask(target: Target, method: str, headers: Mapping[str, str], body: bytes) -> Answer:
+    path = stream_path(f"{target.bucket}/__ds/attributes", target.name)
+    answer = await target.session.ask(method, path, headers, body, expected=["not_found"])
+    if answer.code:
+        raise unsupported("attributes")
+    return answer
