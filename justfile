@@ -128,6 +128,11 @@ bench-times *flags:
     cargo build --release -p ursula
     python3 -B bench/times.py {{ flags }}
 
+# The last events, the latest streams, filters, and appends beside a search. Goal: 2 ms, 20 ms among a million, 300 MB/s on one core
+bench-finding *flags:
+    cargo build --release -p ursula
+    python3 -B bench/finding.py {{ flags }}
+
 # Events per second of built-in folds and these modules, reads of states, appends beside harmful modules, a Yjs document in a browser
 bench-folds *modules:
     cargo build --release -p ursula

@@ -18,6 +18,8 @@ URSULA = TARGET / os.environ.get("PROFILE", "release") / "ursula"
 JSON = {"Content-Type": "application/json"}
 ANY_PORT = "127.0.0.1:0"
 WAIT_SECONDS = 180
+SEGMENT_BYTES = 24 << 20
+LOG_BYTES = 4 * SEGMENT_BYTES
 
 
 @dataclasses.dataclass(frozen=True)
@@ -50,7 +52,7 @@ class Client:
 
 @dataclasses.dataclass(frozen=True)
 class Server:
-    """Addresses, as host:port."""
+    """Addresses, as host:port. The node within a single process has none."""
 
     gateway: str
     node: str
@@ -74,9 +76,9 @@ def wait_for(what: str, condition: Callable[[], object]) -> None:
         time.sleep(0.05)
 
 
-def ursula(*arguments: str) -> str:
+def ursula(*arguments: str, program: Path = URSULA) -> str:
     """Runs a command, and returns its output."""
-    done = subprocess.run([URSULA, *arguments], capture_output=True, text=True)
+    done = subprocess.run([program, *arguments], capture_output=True, text=True)
     if done.returncode:
         raise SystemExit(done.stdout + done.stderr)
     return done.stdout
@@ -110,6 +112,43 @@ def serve(folder: Path, *node_flags: str) -> Iterator[Server]:
         with process(ANY_PORT, "gateway", "--node", node) as (gateway, _):
             wait_for("the gateway", lambda: Client(gateway).attempt("GET", "/ready").status == 200)
             yield Server(gateway, node, operations)
+
+
+@contextlib.contextmanager
+def serve_alone(program: Path, *flags: str) -> Iterator[Server]:
+    """Runs `ursula dev`: only a single process can have a directory as its store. Its log is short enough for `evict`."""
+    listen = [word for flag in ("listen", "operations-listen", "node-operations-listen") for word in (f"--{flag}", ANY_PORT)]
+    command, env = [str(program), "dev", *listen, *flags], {**os.environ, "URSULA_DEV_NODE": f"{{segment_bytes={SEGMENT_BYTES}}}"}
+    with tempfile.NamedTemporaryFile() as log, subprocess.Popen(command, stdout=log, stderr=log, env=env) as child:
+        try:
+            output = Path(log.name).read_text
+            banner = lambda: re.search(r"streams on http://(\S+).*http://(\S+)/metrics \(storage", output(), re.S)
+            wait_for(str(program), lambda: banner() or child.poll() is not None)
+            if not (found := banner()):
+                raise SystemExit(output())
+            wait_for("the server", lambda: Client(found[1]).attempt("GET", "/ready").status == 200)
+            yield Server(found[1], "", found[2])
+        finally:
+            child.terminate()
+
+
+def evict(server: Server) -> None:
+    """Fills the log with another stream, so that only the object store has the earlier ones."""
+    client = Client(server.gateway)
+    client.send("PUT", "/v1/stream/filler")
+    for _ in range(3):
+        for _ in range(LOG_BYTES >> 20):
+            client.send("POST", "/v1/stream/filler", bytes(1 << 20), {"Content-Type": "application/octet-stream"})
+        wait_for("the offload", lambda: server.node_metric("ursula_node_offload_lag_bytes") == 0)
+
+
+def server_seconds() -> float:
+    """The CPU time of the storage node and the gateway, which are the only children of this process."""
+    ticks = 0
+    for child in Path(f"/proc/self/task/{os.getpid()}/children").read_text().split():
+        fields = Path(f"/proc/{child}/stat").read_text().rpartition(")")[2].split()
+        ticks += int(fields[11]) + int(fields[12])
+    return ticks / os.sysconf("SC_CLK_TCK")
 
 
 def report(name: str, times_ms: list[float], goal_ms: float) -> bool:

@@ -4,13 +4,12 @@ server for each message at the beginning and at the end. Fails if a message is l
 
 import argparse
 import json
-import os
 import sys
 import tempfile
 import threading
 from pathlib import Path
 
-from server import JSON, ROOT, WAIT_SECONDS, Client, serve
+from server import JSON, ROOT, WAIT_SECONDS, Client, serve, server_seconds
 
 sys.path.insert(0, str(ROOT / "clients/python"))
 from ursula_client import Event, Ursula  # noqa: E402
@@ -18,15 +17,6 @@ from ursula_client import Event, Ursula  # noqa: E402
 SUBSCRIPTION = "/default/__ds/subscriptions/runs"
 PARTS = 10
 GROWTH_MAX = 1.5
-
-
-def server_seconds() -> float:
-    """The CPU time of the storage node and the gateway, which are the only children of this process."""
-    ticks = 0
-    for child in Path(f"/proc/self/task/{os.getpid()}/children").read_text().split():
-        fields = Path(f"/proc/{child}/stat").read_text().rpartition(")")[2].split()
-        ticks += int(fields[11]) + int(fields[12])
-    return ticks / os.sysconf("SC_CLK_TCK")
 
 
 class Runs:

@@ -16,15 +16,13 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any
 
-from server import JSON, TARGET, Client, Server, report, serve, ursula, wait_for
+from server import JSON, LOG_BYTES, SEGMENT_BYTES, TARGET, Client, Server, evict, report, serve, ursula, wait_for
 
 STREAM = "/v1/stream/events"
 EVENTS = 100_000
 READS = 100
 # The server is restarted after this many reads from the object store, which empties its cache.
 READS_PER_START = 10
-SEGMENT_BYTES = 24 << 20
-LOG_BYTES = 4 * SEGMENT_BYTES
 
 # A time in milliseconds, and the first record at or after it.
 Search = tuple[int, dict[str, Any]]
@@ -53,14 +51,8 @@ def read(client: Client, search: Search) -> float:
     return response.ms
 
 
-def evict(server: Server) -> None:
-    """Fills the log with another stream, so that only the object store has the events."""
-    client = Client(server.gateway)
-    client.send("PUT", "/v1/stream/filler")
-    for _ in range(3):
-        for _ in range(LOG_BYTES >> 20):
-            client.send("POST", "/v1/stream/filler", bytes(1 << 20), {"Content-Type": "application/octet-stream"})
-        wait_for("the offload", lambda: server.node_metric("ursula_node_offload_lag_bytes") == 0)
+def compact(server: Server) -> None:
+    evict(server)
     wait_for("a compaction", lambda: server.node_metric("ursula_node_store_merged_total") > 0)
     print(f"compaction replaced {server.node_metric('ursula_node_store_merged_total'):g} objects", flush=True)
 
@@ -90,7 +82,7 @@ def run(folder: Path, minutes: float, store: str, store_flags: list[str]) -> boo
         write(client, minutes * 60)
         searches = scan(client)
         passed = report("memory", [read(client, search) for search in searches], 20)
-        evict(server)
+        compact(server)
     passed &= read_from_store("object store", lambda: start("old", 1), searches)
     with start("new", 3) as server:
         ursula("restore", "--from", f"{store}/old", "--store", f"{store}/new", "--address", server.node, *store_flags)
