@@ -1,3 +1,5 @@
+//! Patches, the canonical text, and limits.
+
 use super::*;
 
 fn patched(texts: &[&str]) -> Result<Attributes, Error> {

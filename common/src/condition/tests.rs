@@ -1,3 +1,5 @@
+//! What conditions match, and their mistakes.
+
 use super::*;
 
 fn matches(condition: &str, value: &str) -> bool {

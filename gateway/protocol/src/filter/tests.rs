@@ -1,3 +1,5 @@
+//! Texts in all forms, and conditions compared with a JSON parser.
+
 use proptest::prelude::*;
 use serde_json::{Value, json};
 

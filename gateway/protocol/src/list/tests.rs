@@ -1,3 +1,5 @@
+//! Cursors.
+
 use std::cmp::Reverse;
 
 use ursula_common::verb::ListPosition;

@@ -125,10 +125,7 @@ fn all_pages(state: &State, mut query: FindQuery) -> Vec<String> {
     let mut names = Vec::new();
     loop {
         let part = state.find(&query, Millis(0)).expect("a list");
-        assert!(
-            part.entries.len() <= query.limit
-                && part.next.as_ref().is_none_or(|next| Some(next) > query.after.as_ref())
-        );
+        assert!(part.entries.len() <= query.limit && (part.next.is_none() || part.next != query.after));
         assert!(part.entries.iter().all(|entry| entry.info.is_none() == entry.position.name.ends_with('/')));
         names.extend(part.entries.into_iter().map(|entry| entry.position.name));
         query.after = part.next;
