@@ -31,7 +31,7 @@ export class UrsulaError extends Error {
   readonly forks: string[]
 
   constructor(code: string, message: string, details: Details = {}) {
-    super(message, details.cause === undefined ? undefined : { cause: details.cause })
+    super(message, details.cause === undefined ? undefined : details)
     this.code = code
     this.status = details.status ?? 0
     this.retry = details.retry ?? "no"
@@ -59,8 +59,7 @@ function errorOf(code: string, message: string, details: Details): UrsulaError {
 
 /** The same error with another message, or with other details. */
 export function amended(error: UrsulaError, changes: Details & { message?: string }): UrsulaError {
-  const { code, message, status, retry, mayBeApplied, headers, forks, cause } = error
-  return errorOf(code, changes.message ?? message, { status, retry, mayBeApplied, headers, forks, cause, ...changes })
+  return errorOf(error.code, changes.message ?? error.message, { ...error, cause: error.cause, ...changes })
 }
 
 export function isOneOf(error: unknown, codes: string[]): error is UrsulaError {

@@ -149,8 +149,7 @@ export class Http {
     const headers = headersOf(request.headers)
     const token = request.token ?? (await connection.during((connection.token = this.#tokens.get())))
     if (token) headers.set("authorization", `Bearer ${token}`)
-    const init: RequestInit = { method, headers, signal: connection.signal }
-    if (body !== undefined) init.body = body as BodyInit
+    const init: RequestInit = { method, headers, body: body as BodyInit, signal: connection.signal }
     if (isLive) init.cache = "no-store"
     if (method === "POST" && (body?.length ?? 0) < KEEP_ALIVE_LENGTH) init.keepalive = true
     const limit = RESPONSE_MS + (body?.length ?? 0) / BYTES_PER_MS

@@ -35,7 +35,7 @@ const IN_FLIGHT_MAX = 4
 /** How long a message waits for others while a batch is in flight. */
 const LINGER_MS = 5
 
-const NUMBER_MAX = Number.MAX_SAFE_INTEGER
+const NUMBER_MAX = 2 ** 53 - 1
 /** A writer draws its epoch from so many, so that two that start together have different ones. */
 const EPOCHS = 2 ** 24
 /** Other programs use the time in milliseconds as epoch. They can take over again after a minute. */
@@ -290,7 +290,7 @@ export class Producer {
   #fail(error: unknown, batch?: Batch): void {
     this.#failure ??= { error }
     // A later batch can fail first, and its error says nothing about the outcome of this one.
-    batch?.reject(mayBeApplied(error) ? error : this.#failure.error)
+    batch?.reject(error instanceof UrsulaError && error.mayBeApplied ? error : this.#failure.error)
     for (let unsent = this.#unsent; unsent; unsent = unsent.next) unsent.reject(this.#failure.error)
     this.#unsent = undefined
     this.#room?.resolve()
@@ -397,10 +397,6 @@ export class Producer {
 }
 
 const READY = Promise.resolve()
-
-function mayBeApplied(error: unknown): boolean {
-  return error instanceof UrsulaError && error.mayBeApplied
-}
 
 /** Not `randomUUID`, which browsers offer to pages over HTTPS only. */
 export function randomName(): string {
