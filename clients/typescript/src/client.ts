@@ -4,12 +4,13 @@ import { Address } from "./address.js"
 import { erase, erasure, listDeleted, undelete, waitForErasure } from "./deletion.js"
 import type { DeletedStream, EraseOptions, Erasure, UndeleteOptions } from "./deletion.js"
 import { isOneOf, malformed } from "./errors.js"
-import { Http } from "./http.js"
+import { Http, sources } from "./http.js"
 import type { ClientOptions, Request } from "./http.js"
 import { Content, Events } from "./iterable.js"
 import { parseObject } from "./json.js"
 import { followMany, list } from "./many.js"
 import type { FollowManyOptions, StreamEvent, StreamMessage } from "./many.js"
+import { checked } from "./reader.js"
 import { bucketHeaders, bucketSettings } from "./settings.js"
 import type { BucketOptions, BucketSettings, StreamOptions } from "./settings.js"
 import { Stream } from "./stream.js"
@@ -29,6 +30,7 @@ export class Ursula {
 
   constructor(url: URL, options: ClientOptions) {
     this.#http = new Http(new Address(url), options)
+    sources.set(this, { http: this.#http, path: "" })
   }
 
   /** A stream. It is created by the first message, with these options. */
@@ -40,7 +42,7 @@ export class Ursula {
   follow<T = unknown>(options: FollowManyOptions & { changes: true }): Events<StreamEvent<T>>
   follow<T = unknown>(options?: FollowManyOptions): Events<StreamMessage<T>>
   follow<T = unknown>(options: FollowManyOptions = {}): Events<StreamEvent<T>> {
-    return new Events(options.signal, (signal) => followMany<T>(this.#http, { ...options, signal }))
+    return new Events(options.signal, (signal) => followMany<T>(this.#http, checked(options, signal)))
   }
 
   /** A subscription that exists, for its workers. */

@@ -51,9 +51,10 @@ const POLL_MIN_MS = 100
 const POLL_MAX_MS = 5000
 
 export async function* listDeleted(http: Http, prefix: string, signal: AbortSignal): AsyncGenerator<DeletedStream, void> {
-  for await (const found of pages(http, "/__ds/deleted?", prefix, signal)) {
-    const { name, id, content_type: type, bytes } = found
-    yield { name, id, type, bytes, deletedAt: new Date(found.deleted_at), keptUntil: new Date(found.kept_until) }
+  for await (const page of pages(http, "/__ds/deleted?", prefix, signal)) {
+    for (const { name, id, content_type: type, bytes, deleted_at, kept_until } of page.streams) {
+      yield { name, id, type, bytes, deletedAt: new Date(deleted_at), keptUntil: new Date(kept_until) }
+    }
   }
 }
 

@@ -1,5 +1,6 @@
 // What readers return, and how it arrives.
 
+import { malformed } from "./errors.js"
 import { parseJson } from "./json.js"
 
 /** A message of a JSON stream, or a record of another stream. */
@@ -49,6 +50,13 @@ export function parseRecord(json: string, bigInts?: boolean): RecordJson | undef
   } catch {
     return undefined
   }
+}
+
+/** Parses what must be a message. @throws UrsulaError `malformed_response` */
+export function recordOf(json: string, bigInts?: boolean): RecordJson {
+  const record = parseRecord(json, bigInts)
+  if (!record) throw malformed(`${json.slice(0, 100)} instead of a message`)
+  return record
 }
 
 export function message<T>({ offset, next, time, data, base64 }: RecordJson): Message<T> {

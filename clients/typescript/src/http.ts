@@ -24,12 +24,18 @@ export interface ClientOptions {
   bigInts?: boolean
 }
 
+/** What readers need of a client. They ask for messages with `open`, and for everything else with `send`. */
+export type Requests = Pick<Http, "options" | "send" | "open" | "retries" | "forget">
+
 /** Where a stream is. */
-export interface Source {
-  http: Http
+export interface Source<H = Requests> {
+  http: H
   /** Below the bucket. */
   path: string
 }
+
+/** The source of each stream handle and each client, for `ursula-client/find`. The path of a client is empty. */
+export const sources = new WeakMap<object, Source>()
 
 export interface Request {
   method?: string
@@ -108,7 +114,7 @@ export class Http {
     const { status, headers } = response
     // A web server can have a page for every path.
     const isKnown = headers.has("stream-next-offset") || headers.has("stream-snapshot-offset") || status === 204
-    if (isKnown || /^(application\/json|text\/event-stream)/.test(headers.get("content-type") ?? "")) return response
+    if (isKnown || /^(application\/(x-nd)?json|text\/event-stream)/.test(headers.get("content-type") ?? "")) return response
     throw foreign(status, headers)
   }
 

@@ -23,8 +23,8 @@ export function parseJson(json: string | Uint8Array, bigInts = false): any {
 }
 
 /** Parses what must be an object. @throws UrsulaError `malformed_response` */
-export function parseObject(json: string | Uint8Array): any {
-  const value = parseJson(json)
+export function parseObject(json: string | Uint8Array, bigInts?: boolean): any {
+  const value = parseJson(json, bigInts)
   if (typeof value !== "object" || value === null) throw malformed(`${value} instead of an object`)
   return value
 }

@@ -1,11 +1,11 @@
 // Follows many streams of a bucket on one connection.
 
 import { Connection } from "./connection.js"
-import { UrsulaError, isOneOf, malformed } from "./errors.js"
-import { message, parseRecord } from "./events.js"
+import { UrsulaError, isOneOf } from "./errors.js"
+import { message, recordOf } from "./events.js"
 import type { Message, RecordJson } from "./events.js"
 import { pause } from "./http.js"
-import type { Http } from "./http.js"
+import type { Requests } from "./http.js"
 import { parseObject } from "./json.js"
 import { EventParser } from "./lines.js"
 import { sourceOf } from "./names.js"
@@ -58,7 +58,7 @@ const SELECTION_BYTES_MAX = 60 << 10
 /** How often streams are read on a server that cannot follow many of them. */
 const POLL_MS = 1000
 
-export async function* followMany<T>(http: Http, options: FollowManyOptions): AsyncGenerator<StreamEvent<T>, void> {
+export async function* followMany<T>(http: Requests, options: FollowManyOptions): AsyncGenerator<StreamEvent<T>, void> {
   const { signal, prefix = "", from = "now" } = options
   const streams = options.streams?.filter((name) => name.startsWith(prefix))
   const selection = streams ? select(streams) : `&prefix=${encodeURIComponent(prefix)}`
@@ -90,8 +90,7 @@ export async function* followMany<T>(http: Http, options: FollowManyOptions): As
             after = begin(id)
           }
           if (event === "data") {
-            const record = parseRecord(data, http.options.bigInts)
-            if (!record) throw malformed(`${data.slice(0, 100)} instead of a message`)
+            const record = recordOf(data, http.options.bigInts)
             const stream = record.stream ?? ""
             if (wanted?.has(stream) === false || !received.add(stream, record)) continue
             if (!isLast) passed.push([stream, record.next])
@@ -102,7 +101,7 @@ export async function* followMany<T>(http: Http, options: FollowManyOptions): As
             if (parseObject(data).upToDate) options.onUpToDate?.()
           } else if (isChange(event)) {
             if (event === "skipped") checkSkipped(data)
-            const change = event === "skipped" ? { stream: "", offset: "" } : parseObject(data)
+            const change = event === "skipped" ? { stream: "", offset: "" } : parseObject(data, http.options.bigInts)
             if (event === "deleted") received.delete(change.stream)
             if (event === "trimmed") received.trim(change.stream, change.offset)
             if (event === "skipped") received.skip()
@@ -228,13 +227,14 @@ function checkSkipped(data: string): void {
   if (code !== "old_position") throw new UrsulaError(code, message)
 }
 
+/** The server sends `attributes` only to readers of `ursula-client/find` that ask for them. */
 function isChange(event: string): event is StreamChange["kind"] {
-  return ["created", "closed", "trimmed", "deleted", "skipped"].includes(event)
+  return ["created", "closed", "trimmed", "deleted", "skipped", "attributes"].includes(event)
 }
 
 /** The names of streams, in order. */
-export async function* list(http: Http, prefix: string, signal?: AbortSignal): AsyncGenerator<string, void> {
-  for await (const { name } of pages(http, "?list&", prefix, signal)) yield name
+export async function* list(http: Requests, prefix: string, signal?: AbortSignal): AsyncGenerator<string, void> {
+  for await (const page of pages(http, "?list&", prefix, signal)) for (const { name } of page.streams) yield name
 }
 
 /** Whether this is the `resume` of `poll`: a list of streams with their positions. */
@@ -244,7 +244,7 @@ function isList(from: string | Date): from is string {
 
 /** Reads all streams again and again, and returns no changes of them. */
 async function* poll<T>(
-  http: Http,
+  http: Requests,
   options: FollowManyOptions,
   start: string | Date,
 ): AsyncGenerator<StreamMessage<T>, void> {

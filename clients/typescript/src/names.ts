@@ -1,9 +1,9 @@
 // Names of streams in URLs.
 
-import type { Http, Source } from "./http.js"
+import type { Source } from "./http.js"
 
 /** Where the stream of this name is. @throws RangeError for names that a URL cannot contain */
-export function sourceOf(http: Http, name: string): Source {
+export function sourceOf<H>(http: H, name: string): Source<H> {
   // For a missing stream, the server takes a plain `/state` at the end for a request for a folded state.
   return { http, path: `/${encodeName(name).replace(/\/state$/, "/%73tate")}` }
 }

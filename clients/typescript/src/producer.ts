@@ -6,7 +6,7 @@
 import type { Encoder, Part } from "./encode.js"
 import { UrsulaError, amended, malformed } from "./errors.js"
 import { nextOffset } from "./http.js"
-import type { Source } from "./http.js"
+import type { Http, Source } from "./http.js"
 import { Watched, hold, release, report } from "./unstored.js"
 
 export interface WriterOptions {
@@ -21,7 +21,7 @@ export interface WriterOptions {
 }
 
 /** The stream of a writer. */
-export interface Target extends Source {
+export interface Target extends Source<Http> {
   encoder: Encoder
   url(): string
   /** Creates the stream, if it does not exist. */

@@ -2,10 +2,10 @@
 
 import { Connection } from "./connection.js"
 import { UrsulaError, foreign, isOneOf, malformed, refusal } from "./errors.js"
-import { content, isJson, isText, message, parseRecord } from "./events.js"
+import { content, isJson, isText, message, parseRecord, recordOf } from "./events.js"
 import type { Event, RecordJson } from "./events.js"
 import { nextOffset, pause } from "./http.js"
-import type { Answer, Http, Retries, Source } from "./http.js"
+import type { Answer, Requests, Retries, Source } from "./http.js"
 import { parseObject } from "./json.js"
 import { EventParser, Lines } from "./lines.js"
 import { START, begin, end, place, plus, query, text } from "./position.js"
@@ -64,6 +64,16 @@ class Cursor {
   }
 }
 
+/** The options of a program with the signal of its reader. Throws for those of `ursula-client/find`, which must not be ignored. */
+export function checked<O extends object>(options: O, signal: AbortSignal): O {
+  for (const [name, value] of Object.entries(options)) {
+    if (value !== undefined && ["last", "until", "where", "contains"].includes(name)) {
+      throw new TypeError(`${name} needs ursula-client/find`)
+    }
+  }
+  return { ...options, signal }
+}
+
 /** The messages between two positions. */
 export async function* read<T, S>(
   source: Source,
@@ -117,7 +127,7 @@ export async function* read<T, S>(
         }
       }
       cursor.at = { offset: next, skip: Math.max(skip, 0) }
-      if (headers.has("stream-up-to-date")) return { next, isClosed: headers.has("stream-closed") }
+      if (isComplete(headers)) return { next, isClosed: headers.has("stream-closed") }
     } catch (error) {
       // No snapshot replaces an end that is gone.
       if (isTranslating) throw error
@@ -160,8 +170,13 @@ function checkPage(response: Response, cursor: Cursor): string {
   if (cursor.isAt("-1") && (headers.get("stream-earliest-offset") ?? START) !== START) {
     throw new UrsulaError("offset_gone", "the beginning of the stream was trimmed", { status: 410, headers })
   }
-  if (cursor.isAt(next) && !headers.has("stream-up-to-date")) throw malformed("an offset that does not advance")
+  if (cursor.isAt(next) && !isComplete(headers)) throw malformed("an offset that does not advance")
   return next
+}
+
+/** Whether a page reaches the tail, or the end that its request has named. */
+function isComplete(headers: Headers): boolean {
+  return headers.has("stream-up-to-date") || headers.get("stream-has-more") === "false"
 }
 
 /** The next offset of a response. Throws unless the response comes from a stream. */
@@ -194,14 +209,10 @@ function isBefore(record: RecordJson, until: Place): boolean {
   return "at" in until ? !(Date.parse(record.time ?? "") > until.at) : record.offset < until.offset
 }
 
-async function* records(http: Http, connection: Connection, response: Response): AsyncGenerator<RecordJson[], void> {
+async function* records(http: Requests, connection: Connection, response: Response): AsyncGenerator<RecordJson[], void> {
   const lines = new Lines()
   for await (const chunk of connection.body(response)) {
-    yield lines.push(chunk).map((line) => {
-      const record = parseRecord(line, http.options.bigInts)
-      if (!record) throw malformed(`${line.slice(0, 100)} instead of a message`)
-      return record
-    })
+    yield lines.push(chunk).map((line) => recordOf(line, http.options.bigInts))
   }
 }
 
@@ -213,7 +224,7 @@ function needsRecords(headers: Headers, until: Place | undefined, next: string):
 
 /** A page of a server without `format=records`. Positions of messages are counted from its start. */
 async function* plain(
-  http: Http,
+  http: Requests,
   connection: Connection,
   response: Response,
   from: string,
@@ -328,7 +339,7 @@ export function isEventStream({ headers }: Response): boolean {
 }
 
 /** The error in the last event of a response. */
-export function reported(http: Http, connection: Connection, data: string): UrsulaError {
+export function reported(http: Requests, connection: Connection, data: string): UrsulaError {
   const error = refusal(0, new Headers(), data)
   if (error.code.startsWith("token_")) http.forget(connection)
   return error

@@ -1,5 +1,7 @@
 // The settings of streams and buckets, and their headers.
 
+import { toJson } from "./json.js"
+
 /** The settings with which a stream is created. They have no effect on a stream that exists. */
 export interface StreamOptions {
   /** The media type: `application/json` by default. Streams of `text/...` contain strings, all others bytes. */
@@ -18,10 +20,12 @@ export interface StreamOptions {
   trimsAtSnapshot?: boolean
   /** The fold of the bucket with which the server computes the state of the stream. */
   fold?: string
+  /** The first attributes: a JSON object, such as a title and a user. `ursula-client/find` reads and changes them. */
+  attributes?: object
 }
 
 /** What the server says about a stream. Settings that are not set are absent. */
-export interface StreamInfo extends StreamOptions {
+export interface StreamInfo extends Omit<StreamOptions, "attributes"> {
   type: string
   /** The end of the stream. */
   next: string
@@ -30,6 +34,14 @@ export interface StreamInfo extends StreamOptions {
   earliest: string | undefined
   /** The offset of the newest snapshot. */
   snapshot: string | undefined
+  /** When the stream was created, if the server knows. */
+  createdAt?: Date
+  /** The time of the last append with content, or else of the creation. */
+  appendedAt?: Date
+  /** The path of the source of a fork, if the token may read that. */
+  forkedFrom?: string
+  /** Where the own messages of a fork begin. */
+  forkOffset?: string
 }
 
 /** The settings of a bucket. A quota of `null` is removed. */
@@ -62,6 +74,9 @@ const NUMBERS = {
   maxSnapshots: "stream-retention-max-snapshots",
 } as const
 
+const TIMES = { expiresAt: "stream-expires-at", createdAt: "stream-created-at", appendedAt: "stream-appended-at" } as const
+const TEXTS = { fold: "stream-fold", forkedFrom: "stream-forked-from", forkOffset: "stream-fork-offset" } as const
+
 /** The settings of a bucket that are numbers, with their names in JSON. Those of the headers follow from them. */
 const BUCKET_NUMBERS = {
   keepDeletedSeconds: "keep_deleted",
@@ -75,14 +90,21 @@ const BUCKET_NUMBERS = {
 export const JSON_TYPE = "application/json"
 
 /** The headers that create a stream. */
-export function streamHeaders(options: StreamOptions): Record<string, string> {
+export function streamHeaders(options: StreamOptions & { closed?: boolean }, bigInts?: boolean): Record<string, string> {
   return defined({
     "content-type": options.type,
     ...Object.fromEntries(entries(NUMBERS).map(([name, header]) => [header, options[name]])),
     "stream-expires-at": options.expiresAt?.toISOString(),
     "stream-retention-snapshot": options.trimsAtSnapshot || undefined,
+    "stream-closed": options.closed || undefined,
     "stream-fold": options.fold,
+    "stream-attributes": options.attributes && toAscii(toJson(options.attributes, bigInts)),
   })
+}
+
+/** JSON that a header can contain. */
+function toAscii(json: string): string {
+  return json.replace(/[^ -~]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`)
 }
 
 export function streamInfo(headers: Headers, next: string): StreamInfo {
@@ -94,10 +116,9 @@ export function streamInfo(headers: Headers, next: string): StreamInfo {
     earliest: get("stream-earliest-offset"),
     snapshot: get("stream-snapshot-offset"),
   }
-  for (const [name, header] of entries(NUMBERS)) if (headers.has(header)) info[name] = Number(get(header))
-  const [expiresAt, fold] = [get("stream-expires-at"), get("stream-fold")]
-  if (expiresAt) info.expiresAt = new Date(expiresAt)
-  if (fold) info.fold = fold
+  for (const [name, header] of entries(NUMBERS)) if (get(header)) info[name] = Number(get(header))
+  for (const [name, header] of entries(TIMES)) if (get(header)) info[name] = new Date(get(header)!)
+  for (const [name, header] of entries(TEXTS)) if (get(header)) info[name] = get(header)
   if (get("stream-retention-snapshot") === "true") info.trimsAtSnapshot = true
   return info
 }

@@ -3,7 +3,7 @@
 import { UrsulaError, foreign, isOneOf, malformed } from "./errors.js"
 import { content } from "./events.js"
 import type { Snapshot } from "./events.js"
-import type { Answer, Http, Source } from "./http.js"
+import type { Answer, Requests, Source } from "./http.js"
 import { parseObject } from "./json.js"
 import type { Place } from "./position.js"
 
@@ -79,7 +79,7 @@ export async function readState<S>({ http, path }: Source, signal?: AbortSignal)
   }
 }
 
-function snapshotOf<S>(http: Http, { status, headers, body }: Answer, offsetHeader: string): Snapshot<S> {
+function snapshotOf<S>(http: Requests, { status, headers, body }: Answer, offsetHeader: string): Snapshot<S> {
   const type = headers.get("content-type") ?? ""
   const offset = headers.get(offsetHeader)
   if (offset === null) throw foreign(status, headers)

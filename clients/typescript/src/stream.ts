@@ -6,7 +6,7 @@ import { Encoder } from "./encode.js"
 import { UrsulaError, foreign, isOneOf } from "./errors.js"
 import { isText } from "./events.js"
 import type { Event } from "./events.js"
-import { nextOffset } from "./http.js"
+import { nextOffset, sources } from "./http.js"
 import type { Http } from "./http.js"
 import { Content, Events } from "./iterable.js"
 import { parseJson, toJson } from "./json.js"
@@ -14,7 +14,7 @@ import { encodeName, sourceOf } from "./names.js"
 import { START, end } from "./position.js"
 import type { Place, Position } from "./position.js"
 import type { Target, WriterOptions } from "./producer.js"
-import { checkStream, describe, follow, read } from "./reader.js"
+import { checkStream, checked, describe, follow, read } from "./reader.js"
 import type { FollowOptions, ReadOptions } from "./reader.js"
 import { JSON_TYPE, defined, streamHeaders, streamInfo } from "./settings.js"
 import type { StreamInfo, StreamOptions } from "./settings.js"
@@ -60,6 +60,7 @@ export class Stream<T = unknown, S = never> {
     const encoder = new Encoder(options.type ?? JSON_TYPE, http.options.bigInts)
     this.#target = { ...sourceOf(http, name), encoder, url: () => this.url, create: (signal) => this.#ensure(signal) }
     this.#appender = new Appender(this.#target)
+    sources.set(this, this.#target)
   }
 
   /** The URL of the stream. If the address of the client is the prefix of a proxy, it is right only after the first request. */
@@ -92,12 +93,12 @@ export class Stream<T = unknown, S = never> {
 
   /** The messages up to the tail: an array if you await it, or one after the other in a `for await` loop. */
   read(options: ReadOptions = {}): Content<Event<T, S>> {
-    return new Content(options.signal, (signal) => read<T, S>(this.#target, { ...options, signal }))
+    return new Content(options.signal, (signal) => read<T, S>(this.#target, checked(options, signal)))
   }
 
   /** The messages as they are stored, until the stream is closed. Waits for a stream that does not exist yet. */
   follow(options: FollowOptions = {}): Events<Event<T, S>> {
-    return new Events(options.signal, (signal) => follow<T, S>(this.#target, { ...options, signal }))
+    return new Events(options.signal, (signal) => follow<T, S>(this.#target, checked(options, signal)))
   }
 
   /** The state that `fold` computes from the messages, now and at any position. */
@@ -139,12 +140,12 @@ export class Stream<T = unknown, S = never> {
 
   /**
    * Creates another stream that begins with the messages before an offset or an event, with those up to a time, or with all.
-   * It has the settings of this stream, unless `options` names others. Returns its handle.
+   * It has the settings of this stream, unless `options` names others, but not its attributes. Returns its handle.
    */
   async fork(name: string, at?: Position, options: CreateOptions<T> = {}): Promise<Stream<T, S>> {
     const { http, encoder } = this.#target
     const { messages, closed, ...settings } = options
-    const fork = new Stream<T, S>(http, name, { ...this.options, ...settings })
+    const fork = new Stream<T, S>(http, name, { ...this.options, attributes: undefined, ...settings })
     const place = at === undefined ? undefined : await this.#locate(end(at))
     const source = defined({
       "stream-forked-from": `${(await http.paths()).streams}/${encodeName(this.name)}`,
@@ -185,14 +186,17 @@ export class Stream<T = unknown, S = never> {
     signal?: AbortSignal,
   ): Promise<boolean> {
     const { http, path, encoder } = this.#target
-    const headers = { ...streamHeaders(options), ...defined({ "stream-closed": options.closed || undefined }), ...more }
+    const headers = { ...streamHeaders(options, http.options.bigInts), ...more }
     const body = encoder.body([encoder.many(options.messages ?? []).content])
     const answer = await http.send(path, { method: "PUT", headers, body, signal })
     nextOffset(answer)
+    if (options.attributes && !answer.headers.has("stream-attributes")) {
+      throw new UrsulaError("unsupported", "this server does not know attributes", { mayBeApplied: true })
+    }
     return answer.status === 201
   }
 
-  /** The tail, the settings, and whether the stream is closed. */
+  /** The tail, the settings, the times, and whether the stream is closed. */
   async info({ signal }: RequestOptions = {}): Promise<StreamInfo> {
     const answer = await describe(this.#target, signal)
     return streamInfo(answer.headers, checkStream(answer))

@@ -7,11 +7,12 @@ import { setTimeout as sleep } from "node:timers/promises"
 
 import { ConflictError, UrsulaError } from "ursula-client"
 import type { Stream, Ursula, Writer } from "ursula-client"
+import { follow, last, read } from "ursula-client/find"
 
+import { FAULTS, generator, seedsOf } from "./lib/chance.js"
 import { History } from "./lib/history.js"
 import type { Call, Trace } from "./lib/history.js"
 import { Proxy, Server, clientOf, eventually, freshName } from "./lib/processes.js"
-import type { Fault } from "./lib/processes.js"
 
 const STEPS = 60
 /** Seeds that run at the same time, each behind a proxy of its own. */
@@ -19,18 +20,6 @@ const LANES = 4
 const CANCELLED = new Error("cancelled")
 /** The stream expired before its content was captured, so the seed runs again with a longer life. */
 const TOO_SLOW = new Error("too slow")
-
-const refusal = (code: string, retry: string) => ({ error: { code, message: code, retry } })
-const FAULTS: Fault[] = [
-  { fault: "delay", delay_ms: 40 },
-  { fault: "drop-before" },
-  { fault: "drop-after" },
-  { fault: "duplicate" },
-  { fault: "cut", bytes: 250 },
-  { fault: "status", status: 503, body: refusal("unavailable", "later") },
-  { fault: "status", status: 401, body: refusal("token_expired", "no") },
-  { fault: "status-after", status: 502, body: "<html>" },
-]
 
 /** The codes with which each kind of operation may fail. */
 const CODES = {
@@ -42,14 +31,10 @@ const CODES = {
 
 interface Reader {
   trace: Trace
+  /** The filter. The last message of the stream, -1, must pass it. */
+  contains?: string
   stop: AbortController
   running?: Promise<boolean>
-}
-
-/** Whole numbers below a limit, from a linear congruential generator. */
-function generator(seed: number): (limit: number) => number {
-  let state = Math.imul(seed, 0x9e3779b1)
-  return (limit) => Math.floor((((state = Math.imul(state, 1664525) + 1013904223) >>> 0) / 2 ** 32) * limit)
 }
 
 class World {
@@ -62,7 +47,7 @@ class World {
   readonly #pending: Promise<unknown>[] = []
   readonly #unexpected: unknown[] = []
   readonly #writers = new Map<number, { source: string; writer: Writer<number>; stop: AbortController }>()
-  readonly #readers: Reader[] = [0, 1, 2].map(() => ({ trace: [], stop: new AbortController() }))
+  readonly #readers: Reader[] = [undefined, undefined, undefined, "1"].map((contains) => ({ contains, trace: [], stop: new AbortController() }))
   /** Requests that can change the stream, and what holds back further ones. */
   readonly #changes = new Set<Promise<unknown>>()
   #gate: Promise<unknown> | undefined
@@ -92,8 +77,9 @@ class World {
       [10, () => this.#append()],
       [8, () => this.#appendIf()],
       [14, () => this.#write()],
-      [8, () => void this.#read(this.#readers[this.#random(3)]!, this.#random(2) === 0, 1 + this.#random(9))],
-      [3, () => this.#readers[this.#random(3)]!.stop.abort(CANCELLED)],
+      [10, () => void this.#read(this.#readers[this.#random(4)]!, this.#random(2) === 0, 1 + this.#random(9))],
+      [4, () => this.#readers[this.#random(4)]!.stop.abort(CANCELLED)],
+      [3, () => this.#last(1 + this.#random(9), ["", "1", "2"][this.#random(3)]!)],
       [1, () => this.#writers.get(this.#random(2))?.stop.abort(CANCELLED)],
       [10, () => this.#addFaults()],
       [1, () => (this.#tokenFailures = 2)],
@@ -117,7 +103,7 @@ class World {
     for (const reader of this.#readers) await eventually(() => this.#read(reader, true, 0), "the end of a reader")
     assert.deepEqual(this.#unexpected, [])
     this.#history.checkCalls(this.#calls)
-    for (const { trace } of this.#readers) this.#history.checkReader(trace)
+    for (const { trace, contains } of this.#readers) this.#history.checkReader(trace, contains)
   }
 
   async #fetch(url: Parameters<typeof fetch>[0], init: RequestInit = {}): Promise<Response> {
@@ -190,14 +176,15 @@ class World {
 
   /** Continues a reader after its last event, unless it runs. The result says whether it has ended without an error. */
   #read(reader: Reader, isLive: boolean, limit: number): Promise<boolean> {
-    const { trace } = reader
+    const { trace, contains } = reader
     const consume = async () => {
       const last = trace.at(-1)
       const options = { from: last === "restart" ? undefined : last, signal: (reader.stop = new AbortController()).signal }
       try {
-        for await (const event of isLive ? this.#stream.follow(options) : this.#stream.read({ ...options, limit })) {
-          trace.push(event)
-        }
+        const stream = this.#stream
+        const all = () => (isLive ? stream.follow(options) : stream.read({ ...options, limit }))
+        const matches = () => (isLive ? follow(stream, { ...options, contains }) : read(stream, { ...options, contains, limit }))
+        for await (const event of contains ? matches() : all()) trace.push(event)
         return true
       } catch (error) {
         this.#expect("reader", error)
@@ -206,6 +193,20 @@ class World {
       }
     }
     return (reader.running ??= consume().finally(() => (reader.running = undefined)))
+  }
+
+  /** Compares the last messages with the history, while nothing changes. */
+  #last(count: number, text: string): Promise<void> {
+    return this.#alone(async () => {
+      const { earliest = "" } = await this.#direct.info().catch(() => ({ earliest: undefined }))
+      const kept = this.#history.current.filter(({ offset, data }) => offset >= earliest && `${data}`.includes(text))
+      const found = await last(this.#stream, count, { contains: text || undefined }).catch((error) => {
+        if (error.code === "stream_not_found") return []
+        return this.#expect("handle", error)
+      })
+      const places = (messages: { offset: string; data: number }[]) => messages.map(({ offset, data }) => [offset, data])
+      if (found) assert.deepEqual(places(found), places(kept.slice(-count)), `the last ${count} with "${text}"`)
+    })
   }
 
   #addFaults(): Promise<void> {
@@ -255,8 +256,7 @@ class World {
 }
 
 test("writers and readers lose nothing without saying so", async (t) => {
-  const { URSULA_SEED: only, URSULA_SEEDS: count = "12" } = process.env
-  const seeds = only ? [Number(only)] : Array.from({ length: Number(count) }, (_, n) => n + 1)
+  const seeds = seedsOf(12)
   const server = await Server.start(t)
   const lane = async () => {
     const proxy = await Proxy.start(t, server.url)

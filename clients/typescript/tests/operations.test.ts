@@ -26,7 +26,10 @@ suite("operations", () => {
     assert.deepEqual([await run.create(options), await run.create(options)], [true, false])
     const next = (await run.read())[1]?.next
     const basics = { type: "application/json", next, isClosed: true, earliest: undefined, snapshot: undefined }
-    assert.deepEqual(await run.info(), { ...basics, ...retention, ttlSeconds: 600 })
+    const { createdAt, appendedAt, ...settings } = await run.info()
+    assert.deepEqual(settings, { ...basics, ...retention, ttlSeconds: 600 })
+    const time = (await run.read())[1]?.time
+    assert.deepEqual([createdAt, appendedAt], [time, time])
     await assert.rejects(run.create({ maxBytes: 1 }), { code: "stream_exists" })
     await run.create()
     const expiresAt = new Date(Math.ceil(Date.now() / 1000) * 1000 + 600_000)

@@ -16,6 +16,9 @@ import { Server, clientOf, freshName } from "./lib/processes.js"
 const folder = fileURLToPath(new URL("..", import.meta.url))
 const MAIN_BYTES_MAX = 18_000
 const BUNDLE_BYTES_MAX = 12_000
+/** Alone, with the readers that it shares with the main entry; and what it adds to a program that has these. */
+const FIND_BYTES_MAX = 10_000
+const FIND_ADDED_BYTES_MAX = 3000
 
 function temporary(t: TestContext): string {
   const path = mkdtempSync(join(tmpdir(), "ursula-package-"))
@@ -34,6 +37,20 @@ suite("package", () => {
     assert.equal(JSON.parse(readFileSync(join(folder, "package.json"), "utf8")).dependencies, undefined)
   })
 
+  /** A program with the main entry and `ursula-client/find`. */
+  const bundleWithFind = (t: TestContext) => {
+    const entry = join(app(t), "both.js")
+    writeFileSync(entry, `export * from "ursula-client"\nexport * as find from "ursula-client/find"`)
+    return bundle(entry)
+  }
+
+  test("the entry for finding is small", (t) => {
+    const alone = gzipSync(bundle("ursula-client/find")).length
+    const added = gzipSync(bundleWithFind(t)).length - gzipSync(bundle("ursula-client")).length
+    assert.ok(alone < FIND_BYTES_MAX, `ursula-client/find has ${alone} bytes`)
+    assert.ok(added < FIND_ADDED_BYTES_MAX, `ursula-client/find adds ${added} bytes`)
+  })
+
   /** An empty folder with the files of the installed package. */
   const app = (t: TestContext) => {
     const path = temporary(t)
@@ -48,15 +65,16 @@ suite("package", () => {
     writeFileSync(
       join(path, "main.cts"),
       `import { ursula } from "ursula-client"
+      import { last } from "ursula-client/find"
       const run = ursula("${server.url}").stream<number>("a")
-      run.writer().append(7).catch(console.error).then(() => run.read())
-        .then(([event]) => console.log(event.data))`,
+      run.writer().append(7).catch(console.error).then(() => Promise.all([run.read(), last(run, 1)]))
+        .then(([[first], [newest]]) => console.log(first.data, newest.data.toFixed(1)))`,
     )
     const flags = ["--module", "node16", "--target", "es2022", "--strict", "main.cts"]
     execFileSync(join(folder, "node_modules/.bin/tsc"), flags, { cwd: path, encoding: "utf8" })
     const hasFlag = process.allowedNodeEnvironmentFlags.has("--experimental-require-module")
-    assert.equal(node(path, ...(hasFlag ? ["--no-experimental-require-module"] : []), "main.cjs"), "7\n")
-    assert.equal(node(path, "main.cjs"), "7\n")
+    assert.equal(node(path, ...(hasFlag ? ["--no-experimental-require-module"] : []), "main.cjs"), "7 7.0\n")
+    assert.equal(node(path, "main.cjs"), "7 7.0\n")
   })
 
   test("a package that was not built names the cause", (t) => {
@@ -98,5 +116,32 @@ suite("package", () => {
     })()`)
     assert.deepEqual(result, [20002, true, [{ text: "gr\u00fc\u00df \u{1f600}" }, { end: true }], 20002, [0, 255]])
     assert.equal((await clientOf(server).stream(name).read()).length, 20002)
+  })
+
+  test("a page of another origin finds things", { skip: chromium() ? false : "there is no Chromium on PATH" }, async (t) => {
+    const [server, pages] = [await Server.start(t), temporary(t)]
+    writeFileSync(join(pages, "ursula.js"), bundleWithFind(t))
+    writeFileSync(join(pages, "page.html"), `<script type="module">import * as all from "./ursula.js"; window.all = all</script>`)
+    const browser = await Browser.start(t, chromium() ?? "")
+    const page = await browser.open(`${await serve(t, pages)}/page.html`)
+    await page.until("window.all")
+    const result = await page.evaluate(`(async () => {
+      const { find, ursula } = all
+      const u = ursula("${server.url}")
+      const run = u.stream("run", { attributes: { user: "\u00fc" } })
+      await run.appendMany([1, 2, 3])
+      await find.updateAttributes(run, { done: true }, { ifMatch: (await find.attributes(run)).etag })
+      const first = async (events) => { for await (const event of events) return [event] }
+      const found = await Promise.all([
+        find.last(run, 2),
+        find.read(run, { where: "<2" }),
+        find.search(u, { where: ">1", limit: 1 }),
+        first(find.follow(run, { where: "=3" })),
+        first(find.follow(u, { where: "=2", from: "start" })),
+      ])
+      const [{ attributes }] = await find.streams(u, { order: "recent" })
+      return [found.map((events) => events.map(({ data }) => data)), attributes, (await run.info()).createdAt > 0]
+    })()`)
+    assert.deepEqual(result, [[[2, 3], [1], [2], [3], [2]], { done: true, user: "\u00fc" }, true])
   })
 })

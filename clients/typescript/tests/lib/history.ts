@@ -90,8 +90,8 @@ export class History {
     assert.ok(isRight, `the wrong offset: ${what}`)
   }
 
-  /** The reader has read to the end of the closed stream. A snapshot has its own offset as data. */
-  checkReader(trace: Trace): void {
+  /** The reader has read the messages with a text up to the end of the closed stream. A snapshot has its own offset as data. */
+  checkReader(trace: Trace, text = ""): void {
     let position: string | undefined
     for (const event of trace) {
       const what = `${JSON.stringify(event)} after ${position}`
@@ -103,9 +103,12 @@ export class History {
         assert.ok(event.data === event.next && event.next > (position ?? ""), `a wrong snapshot: ${what}`)
       } else {
         const isIt = ({ offset, next, data }: Stored) => offset === event.offset && next === event.next && data === event.data
-        const at = this.#lives.map((life) => life.findIndex(isIt)).find((index) => index >= 0)
-        assert.notEqual(at, undefined, `never stored: ${what}`)
-        assert.ok(position ? event.offset === position : at === 0 || event.afterTrim, `a gap or a repeat: ${what}`)
+        const matches = ({ data }: Stored) => `${data}`.includes(text)
+        const life = this.#lives.find((life) => life.some(isIt))
+        assert.ok(life, `never stored: ${what}`)
+        const from = position ? life.findIndex(({ offset }) => offset === position) : 0
+        const isNext = from >= 0 && life.slice(from).filter(matches).findIndex(isIt) === 0
+        assert.ok(matches(event) && (isNext || (!position && event.afterTrim)), `a gap or a repeat: ${what}`)
       }
       position = event.next
     }

@@ -72,11 +72,12 @@ export class Server {
     private readonly owner: Owner,
     private readonly flags: string[],
     private readonly isCluster = false,
+    private readonly settings = {},
   ) {}
 
-  /** A server in memory. */
-  static async start(owner: Owner): Promise<Server> {
-    const server = new Server(owner, [])
+  /** A server in memory, with settings as variables of its environment. */
+  static async start(owner: Owner, settings: Record<string, string> = {}): Promise<Server> {
+    const server = new Server(owner, [], false, settings)
     await server.restart()
     return server
   }
@@ -116,7 +117,7 @@ export class Server {
     const operations = ["--operations-listen", free, "--node-operations-listen", free]
     const command = this.isCluster ? ["cluster", "local"] : ["dev", ...operations]
     const flags = [...command, "--listen", listen, ...this.flags]
-    const { url, child } = await start(this.owner, program, flags, { RUST_LOG: "warn", NO_COLOR: "1" })
+    const { url, child } = await start(this.owner, program, flags, { RUST_LOG: "warn", NO_COLOR: "1", ...this.settings })
     this.url = url
     this.#child = child
   }

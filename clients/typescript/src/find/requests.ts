@@ -1,0 +1,54 @@
+// What the requests of `ursula-client/find` share: their arguments, and the proof that the server has understood them.
+
+import { UrsulaError } from "../errors.js"
+import { sources } from "../http.js"
+import type { Source } from "../http.js"
+import { Lines } from "../lines.js"
+import { START, end, place } from "../position.js"
+import type { Position } from "../position.js"
+
+/** The greatest `last` of a request, and the greatest `limit` of a search. */
+export const COUNT_MAX = 100_000
+
+/** Where a stream or the bucket of a client is. */
+export function sourceFor(handle: object, kind: "stream" | "client"): Source {
+  const source = sources.get(handle)
+  if (source && (kind === "client") === (source.path === "")) return source
+  throw new TypeError(`the first argument must be a ${kind} of the same copy of ursula-client`)
+}
+
+export function checkCount(name: string, count: number, least: number): void {
+  if (count >= least && Math.floor(count) === count) return
+  throw new RangeError(`\`${name}\` is a whole number from ${least}, not ${count}`)
+}
+
+/** An end as the server takes it: an offset, or a time in milliseconds. Nothing for the tail. */
+export function boundOf(position: Position | undefined): string | number | undefined {
+  if (position === undefined || position === "now") return undefined
+  const bound = end(position)
+  if ("at" in bound) return bound.at
+  if (bound.skip > 0) throw new RangeError("this position is of a server that did not know the offset of each message")
+  return bound.offset === "-1" ? START : bound.offset
+}
+
+/** A time in milliseconds. */
+export function timeOf(name: string, time: string | Date | undefined): number | undefined {
+  if (time === undefined) return undefined
+  const found = place(time)
+  if ("at" in found) return found.at
+  throw new RangeError(`\`${name}\` is a time, not ${JSON.stringify(time)}`)
+}
+
+/** Whether another request may find more. Throws if the server has ignored the parameters, as earlier versions do. */
+export function hasMore({ headers }: { headers: Headers }): boolean {
+  if (!headers.has("stream-has-more")) throw tooOld("last, until, filters and searches")
+  return headers.get("stream-has-more") === "true"
+}
+
+export function tooOld(what: string): UrsulaError {
+  return new UrsulaError("unsupported", `this server is too old for ${what}`)
+}
+
+export function linesOf(body: Uint8Array): string[] {
+  return new Lines().push(body)
+}

@@ -1,0 +1,114 @@
+// `ursula-client/find` with invalid arguments, and with responses that a current server rarely or never sends.
+import assert from "node:assert/strict"
+import { suite, test } from "node:test"
+
+import { ursula } from "ursula-client"
+import type { Ursula } from "ursula-client"
+import { attributes, folders, follow, last, read, search, streams, updateAttributes } from "ursula-client/find"
+
+type Scripted = [headers: Record<string, string>, body: string, status?: number]
+
+const OFFSET = "0000000000000000_0000000000000009"
+const JSON_TYPE = { "content-type": "application/json" }
+const EVENTS = { "content-type": "text/event-stream" }
+const RECORDS = { "content-type": "application/x-ndjson" }
+
+const line = (fields: object) => `${JSON.stringify({ offset: "0", next: OFFSET, ...fields })}\n`
+const refusal = (status: number, code: string, retry: string): Scripted => [JSON_TYPE, JSON.stringify({ error: { code, retry } }), status]
+
+/** A client that gets these responses, and then errors. */
+function scripted(...responses: Scripted[]): Ursula {
+  const fetch = async () => {
+    const [headers, body, status] = responses.shift() ?? refusal(400, "unexpected_request", "no")
+    return new Response(body, { headers, status })
+  }
+  return ursula("http://host", { fetch })
+}
+
+suite("a server that ignores the parameters is an error", () => {
+  const all: Scripted = [{ ...RECORDS, "stream-next-offset": OFFSET, "stream-up-to-date": "true" }, line({ data: 1 })]
+  const live: Scripted = [EVENTS, `event: data\ndata:${line({ stream: "a", data: 1 })}id:${OFFSET}\n\n`]
+  const names: Scripted = [JSON_TYPE, '{"bucket":"default","streams":[{"name":"a/b"}]}']
+  const cases: [string, Scripted, (u: Ursula) => PromiseLike<unknown>][] = [
+    ["last", all, (u) => last(u.stream("a"), 1)],
+    ["read with a filter", all, (u) => read(u.stream("a"), { contains: "x" })],
+    ["read with an end", all, (u) => read(u.stream("a"), { until: OFFSET })],
+    ["follow with last", all, (u) => follow(u.stream("a"), { last: 1 }).next()],
+    ["follow with a filter", live, (u) => follow(u.stream("a"), { where: "/a" }).next()],
+    ["many with a filter", live, (u) => follow(u, { where: "/a" }).next()],
+    ["many with attributes", live, (u) => follow(u, { attributes: true }).next()],
+    ["search", [JSON_TYPE, '{"bucket":"default","ack":"quorum"}'], (u) => search(u, { contains: "x" })],
+    ["streams", names, (u) => streams(u)],
+    ["folders", names, (u) => folders(u)],
+    ["create with attributes", [{ "stream-next-offset": OFFSET }, "", 201], (u) => u.stream("a", { attributes: { b: 1 } }).create()],
+    ["attributes", refusal(404, "not_found", "no"), (u) => attributes(u.stream("a"))],
+    ["updateAttributes", refusal(404, "not_found", "no"), (u) => updateAttributes(u.stream("a"), {})],
+  ]
+  for (const [name, response, call] of cases) {
+    test(name, () => assert.rejects(async () => call(scripted(response)), { code: "unsupported" }))
+  }
+})
+
+test("a reader of attributes waits for the end of an upgrade", async () => {
+  const change = 'event: attributes\ndata:{"stream":"a","attributes":{"b":1}}\nid:7\n\n'
+  const u = scripted(refusal(503, "upgrade_pending", "later"), [{ ...EVENTS, "stream-has-more": "true" }, change])
+  const events = follow(u, { attributes: true })
+  assert.deepEqual({ ...(await events.next()).value }, { kind: "attributes", stream: "a", attributes: { b: 1 }, resume: "7" })
+  await events.return()
+})
+
+test("a search continues after an empty page, and fails at damaged records", async () => {
+  const u = scripted(
+    [{ ...RECORDS, "stream-has-more": "true", "stream-next-page": "1" }, ""],
+    [{ ...RECORDS, "stream-has-more": "false" }, line({ stream: "a", data: 1 }) + line({ stream: "b", error: "history_damaged" })],
+  )
+  const matches = search(u, { contains: "1" })
+  assert.equal((await matches.next()).value?.stream, "a")
+  await assert.rejects(matches.next(), { code: "history_damaged", message: /"b"/ })
+})
+
+test("pages that do not advance are an error", async () => {
+  const more = { ...RECORDS, "stream-has-more": "true", "stream-next-offset": OFFSET }
+  for (const headers of [more, { ...more, "stream-start-offset": OFFSET, "stream-next-page": "1" }]) {
+    const client = () => scripted([headers, ""], [headers, ""])
+    await assert.rejects(last(client().stream("a"), 1), { code: "malformed_response" })
+    await assert.rejects(async () => read(client().stream("a"), { contains: "x" }), { code: "malformed_response" })
+    await assert.rejects(async () => search(client(), { contains: "x" }), { code: "malformed_response" })
+  }
+})
+
+test("the methods of the main entry refuse options that they would ignore", async () => {
+  const u = scripted()
+  const error = { name: "TypeError", message: /ursula-client\/find/ }
+  for (const options of [{ last: 1 }, { until: OFFSET }, { where: "/a" }, { contains: "x" }] as never[]) {
+    for (const start of [() => u.stream("a").read(options), () => u.stream("a").follow(options), () => u.follow(options)]) {
+      assert.throws(start, error)
+    }
+  }
+})
+
+test("invalid arguments send nothing", async () => {
+  const u = scripted()
+  const stream = u.stream("a")
+  const fails = (type: ErrorConstructor, call: () => unknown) => assert.rejects(async () => call(), type, String(call))
+  for (const count of [0, -1, 1.5, NaN, "2" as never]) {
+    await fails(RangeError, () => last(stream, count))
+    await fails(RangeError, () => follow(stream, { last: count }).next())
+    await fails(RangeError, () => search(u, { contains: "x", last: count }))
+  }
+  for (const where of [{ "/a": undefined }, { "/a": NaN }, { "/a": [1] }, new Map([["/a", 1]]), [1], null] as never[]) {
+    await fails(TypeError, () => read(stream, { where }))
+    await fails(TypeError, () => streams(u, { where }))
+  }
+  await fails(RangeError, () => streams(u, { limit: -1 }))
+  await fails(RangeError, () => search(u, { contains: "x", until: OFFSET }))
+  await fails(RangeError, () => last(stream, 1, { until: "25:00" }))
+  await fails(TypeError, () => search(u, { where: {} }))
+  await fails(TypeError, () => last(stream, 1, { before: OFFSET, until: OFFSET }))
+  await fails(TypeError, () => read(stream, { last: 1, from: OFFSET }))
+  await fails(TypeError, () => read(stream, { last: 1, limit: 1 }))
+  await fails(TypeError, () => read(stream, { to: OFFSET } as never))
+  await fails(TypeError, () => last(u as never, 1))
+  await fails(TypeError, () => streams(stream as never))
+  assert.deepEqual([await streams(u, { limit: 0 }), await search(u, { contains: "x", limit: 0 })], [[], []])
+})
