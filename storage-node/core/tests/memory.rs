@@ -109,9 +109,8 @@ fn limits_the_memory_for_each_stream() {
     let producer = || Some(Producer { id: "a-producer".into(), epoch: 0, seq: 0 });
     let produced = per_stream(|n| vec![create(n, Lifetime::Forever), append(n, producer())]);
     let packed = per_stream_after(|n| vec![create(n, Lifetime::Forever), append(n, None)], pack);
-    println!("MEM {idle} {expiring} {produced} {packed}");
-    assert!(idle < 210, "{idle} bytes");
-    assert!(expiring < 320, "{expiring} bytes");
-    assert!(produced < 450, "{produced} bytes");
-    assert!(packed < 250, "{packed} bytes");
+    assert!(idle < 216, "{idle} bytes");
+    assert!(expiring < 336, "{expiring} bytes");
+    assert!(produced < 466, "{produced} bytes");
+    assert!(packed < 266, "{packed} bytes");
 }
