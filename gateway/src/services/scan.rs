@@ -120,55 +120,57 @@ impl Scanner {
     /// Those of reading the first page. A later one ends the scan, and the next request reports its error.
     pub(crate) async fn scan(
         &self,
-        whole: &Span,
+        span: &Span,
         filter: &Filter,
         direction: Direction,
         count: u64,
         budget: &mut ScanBudget,
     ) -> Result<Matches, Error> {
-        let (mut span, mut room) = (whole.clone(), Room::of_response(count));
+        let (mut span, mut room) = (span.clone(), Room::of_response(count));
         let (mut items, mut reserved) = (Vec::<Item>::new(), self.pages.reservation());
-        let mut position = direction.first(&span);
+        let mut origin = direction.first(&span);
         while !span.is_empty() && !room.is_full() {
-            let is_first = position == direction.first(whole);
+            let position = direction.first(&span);
+            let is_first = position == origin;
             if !is_first && budget.is_spent() {
                 break;
             }
             // Without a filter, the messages so far tell how much the others need.
-            let average = position.0.abs_diff(direction.first(whole).0).checked_div(items.len() as u64);
+            let average = position.0.abs_diff(origin.0).checked_div(items.len() as u64);
             let needed = room.count.saturating_mul(average.map_or(ITEM_BYTES, |average| average + average / 4));
             let bytes = if filter.is_empty() { needed.max(LAST_BYTES_MIN) } else { u64::MAX };
             let step = match self.step(&span, filter, direction, room, bytes.min(budget.page_bytes())).await {
                 Ok(step) => step,
-                // A read from the end needs only what is left.
-                Err(Error::OffsetGone { earliest, .. }) if direction == Direction::Backward && span.trim(earliest) => {
+                // A trim may move the start, unless the scan has come from there.
+                Err(Error::OffsetGone { earliest, .. })
+                    if span.follows_trims && (is_first || direction == Direction::Backward) && span.trim(earliest) =>
+                {
+                    origin = if is_first { direction.first(&span) } else { origin };
                     continue;
                 }
                 Err(error) if is_first => return Err(error),
                 Err(_) => break,
             };
             budget.spend(step.bytes);
-            let has_progress = step.position != position;
-            position = step.position;
-            direction.advance(&mut span, position);
+            direction.advance(&mut span, step.position);
             for item in step.items {
                 reserved.force_grow(room.take(&item));
                 items.push(item);
             }
-            if !has_progress {
+            if step.position == position {
                 break;
             }
         }
-        let has_more = !span.is_empty();
+        let (position, has_more) = (direction.first(&span), !span.is_empty());
         let coverage = match direction {
             Direction::Forward => Coverage {
-                start: items.first().map_or(whole.start, |first| first.offset.min(whole.start)),
+                start: items.first().map_or(origin, |first| first.offset.min(origin)),
                 next: position,
                 has_more,
             },
             Direction::Backward => {
                 items.reverse();
-                Coverage { start: position, next: whole.end, has_more }
+                Coverage { start: position, next: origin, has_more }
             }
         };
         Ok(Matches { items, coverage, reserved })

@@ -112,7 +112,7 @@ impl<'a> Search<'a> {
     async fn begin(&self, Listed { entry, maybe_repeated }: &Listed) -> Result<Option<StreamScan>, Error> {
         let SearchParts { filter, at, until, last, .. } = self.parts;
         let (Some(info), Some(key)) = (&entry.info, self.key(&entry.position)) else { return Ok(None) };
-        let mut span = Span { key, info: info.clone(), start: info.earliest, end: info.tail };
+        let mut span = Span { key, info: info.clone(), start: info.earliest, end: info.tail, follows_trims: true };
         // Inherited records have the times of another group.
         let is_too_old = info.fork.is_none() && at.is_some_and(|at| info.appended.time() < at);
         if span.is_empty() || !filter.applies_to(span.kind()) || is_too_old {
@@ -148,7 +148,7 @@ impl<'a> Search<'a> {
             Ok(_) | Err(_) => return Ok(None),
         };
         let [start, end] = [rest.start, rest.end].map(|at| at.max(info.earliest).min(info.tail));
-        let span = Span { key, info, start, end: end.max(start) };
+        let span = Span { key, info, start, end: end.max(start), follows_trims: true };
         Ok(Some(StreamScan { span, wanted: rest.wanted, maybe_repeated: rest.maybe_repeated, ahead: None }))
     }
 

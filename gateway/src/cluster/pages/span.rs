@@ -18,6 +18,8 @@ pub(crate) struct Span {
     pub(crate) start: Offset,
     /// Not before `start`.
     pub(crate) end: Offset,
+    /// Whether the client has named no offset for the start, so that a trim moves it instead of failing the read.
+    pub(crate) follows_trims: bool,
 }
 
 /// Why a request has no span.
@@ -83,7 +85,7 @@ impl PageReader {
             Some(Until::Offset(name, at)) => self.check_end(key, &info, name, at).await?,
             Some(Until::Time(_)) | None => end.unwrap_or(info.tail).min(info.tail),
         };
-        Ok(Span { key: key.clone(), info, start, end: end.max(start) })
+        Ok(Span { key: key.clone(), info, start, end: end.max(start), follows_trims: !matches!(from, ReadFrom::At(_)) })
     }
 
     /// What the offset in a parameter means, if a read can end there.
@@ -126,12 +128,15 @@ impl PageReader {
     ///
     /// # Errors
     /// Those of [`PageReader::read`].
-    pub(crate) async fn read_span(&self, span: &Span, extent: Extent) -> Result<Page, Error> {
-        if span.is_empty() {
-            return Ok(self.empty_page(self.cluster.group_of(&span.key).await?, span, extent.format));
-        }
+    pub(crate) async fn read_span(&self, span: &mut Span, extent: Extent) -> Result<Page, Error> {
         let extent = Extent { until: Some(span.end), ..extent };
-        same_stream(span, self.read_within(&span.key, ReadFrom::At(span.start), false, extent).await?)
+        while !span.is_empty() {
+            match self.read_within(&span.key, ReadFrom::At(span.start), false, extent).await {
+                Err(Error::OffsetGone { earliest, .. }) if span.follows_trims && span.trim(earliest) => {}
+                page => return same_stream(span, page?),
+            }
+        }
+        Ok(self.empty_page(self.cluster.group_of(&span.key).await?, span, extent.format))
     }
 
     /// About `bytes` of the first records of a span that is not empty, and perhaps less. Except in text, the page begins with a whole

@@ -102,7 +102,7 @@ async fn send_changes(sink: &mut EventSink, reader: &mut Reader, opening: Events
         match events {
             Some(events) => sink.send(events).await?,
             // With its position, the client need not repeat much after a reconnect.
-            None => sink.keep_alive(reader.up_to_date()).await?,
+            None => sink.keep_alive(reader.progress()).await?,
         }
     }
 }

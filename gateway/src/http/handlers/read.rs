@@ -97,8 +97,8 @@ async fn catch_up(gateway: &Arc<App>, parts: &ReadParts) -> Answer<Body> {
 }
 
 async fn read_until(gateway: &Arc<App>, parts: &ReadParts) -> Answer<Body> {
-    let span = gateway.pages.span(&parts.key, parts.from, parts.until, true).await?;
-    let page = gateway.pages.read_span(&span, Extent::within(parts.limit, parts.format)).await?;
+    let mut span = gateway.pages.span(&parts.key, parts.from, parts.until, true).await?;
+    let page = gateway.pages.read_span(&mut span, Extent::within(parts.limit, parts.format)).await?;
     let has_more = parts.limit.is_some() && page.next < span.end;
     let mut response = pages_until(gateway, parts, page, span.end);
     respond::has_more(response.headers_mut(), has_more);

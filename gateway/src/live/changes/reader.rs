@@ -184,6 +184,14 @@ impl Reader {
         Some(events.finish(self.token().as_deref()))
     }
 
+    /// What replaces a heartbeat: [`Reader::up_to_date`], or while a filter passes over changes, only the position.
+    pub(crate) fn progress(&mut self) -> Option<Bytes> {
+        self.up_to_date().or_else(|| {
+            let has_filter = !self.changes.choice.filter.is_empty();
+            self.token().filter(|_| has_filter).map(|token| Events::default().finish(Some(&token)))
+        })
+    }
+
     /// The resume token of the client. `None` if the position in some group is not known yet.
     pub(crate) fn token(&mut self) -> Option<String> {
         self.meet_new_feeds();

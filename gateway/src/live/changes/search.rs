@@ -73,7 +73,8 @@ impl StreamSearch {
                     self.pass(format!("{}\0", key.name));
                 }
             }
-            if !events.is_empty() {
+            // A filter may find nothing for longer than a response lasts, so the reader must learn the progress.
+            if !events.is_empty() || !choice.filter.is_empty() {
                 return Ok(Some(events));
             }
         }

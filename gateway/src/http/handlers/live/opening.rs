@@ -43,20 +43,15 @@ pub(super) async fn first_page(gateway: &App, parts: &ReadParts) -> Result<Openi
 }
 
 async fn first_page_of_span(gateway: &App, parts: &ReadParts) -> Result<Opening, SpanError> {
-    loop {
-        let (span, coverage) = match parts.last {
-            Some(_) => {
-                let Scanned { span, matches } = scan(gateway, parts, true, &mut gateway.scanner.budget()).await?;
-                (Span { start: matches.coverage.start, ..span }, Some(matches.coverage))
-            }
-            None => (gateway.pages.span(&parts.key, parts.from, parts.until, true).await?, None),
-        };
-        match gateway.pages.read_span(&span, event_page(parts.format, parts.limit)).await {
-            // The stream was trimmed just now, and the client has named no offset that could be gone.
-            Err(Error::OffsetGone { .. }) if !matches!(parts.from, ReadFrom::At(_)) => {}
-            page => return Ok(Opening { page: page?, coverage, end: parts.until.map(|_| span.end) }),
+    let (mut span, coverage) = match parts.last {
+        Some(_) => {
+            let Scanned { span, matches } = scan(gateway, parts, true, &mut gateway.scanner.budget()).await?;
+            (Span { start: matches.coverage.start, ..span }, Some(matches.coverage))
         }
-    }
+        None => (gateway.pages.span(&parts.key, parts.from, parts.until, true).await?, None),
+    };
+    let page = gateway.pages.read_span(&mut span, event_page(parts.format, parts.limit)).await?;
+    Ok(Opening { page, coverage, end: parts.until.map(|_| span.end) })
 }
 
 /// Whether the error of the first attempt becomes the status of the response. An `EventSource` gives up after any status but 200.
