@@ -3,6 +3,7 @@
 mod command_line;
 mod deletion;
 mod documents;
+mod finding;
 mod losses;
 mod model;
 mod operations;

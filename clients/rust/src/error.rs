@@ -28,12 +28,16 @@ pub(crate) mod code {
     pub(crate) const FOLD_FAILED: &str = "fold_failed";
     pub(crate) const DELETED_STREAM_NOT_FOUND: &str = "deleted_stream_not_found";
     pub(crate) const STREAM_HAS_FORKS: &str = "stream_has_forks";
+    pub(crate) const INVALID_ATTRIBUTES: &str = "invalid_attributes";
+    pub(crate) const ATTRIBUTES_MISMATCH: &str = "attributes_mismatch";
+    pub(crate) const OUTCOME_UNKNOWN: &str = "outcome_unknown";
 
     // The library itself reports these.
     pub(crate) const FOREIGN_RESPONSE: &str = "foreign_response";
     pub(crate) const MALFORMED_RESPONSE: &str = "malformed_response";
     pub(crate) const INVALID_ADDRESS: &str = "invalid_address";
     pub(crate) const TOKEN_UNAVAILABLE: &str = "token_unavailable";
+    pub(crate) const UNSUPPORTED: &str = "unsupported";
 }
 
 /// Why an operation failed. Cheap to clone.
@@ -72,6 +76,8 @@ pub enum ErrorKind {
     Malformed,
     /// The caller passed something that cannot be sent or used.
     Invalid,
+    /// The server is of an earlier version, and has ignored a part of the request.
+    Unsupported,
 }
 
 impl Error {
@@ -97,6 +103,11 @@ impl Error {
 
     pub(crate) fn malformed(message: impl Into<String>) -> Error {
         Error::new(ErrorKind::Malformed, message).with_code(code::MALFORMED_RESPONSE)
+    }
+
+    pub(crate) fn unsupported(what: &str) -> Error {
+        let message = format!("the server is of an earlier version without {what}: upgrade it");
+        Error::new(ErrorKind::Unsupported, message).with_code(code::UNSUPPORTED)
     }
 
     /// A response that no gateway would send.
@@ -313,6 +324,7 @@ impl Refusal {
             code::STREAM_GONE,
             code::DELETED_STREAM_NOT_FOUND,
             code::STREAM_HAS_FORKS,
+            code::ATTRIBUTES_MISMATCH,
             "snapshot_mismatch",
             "snapshot_stale",
         ];

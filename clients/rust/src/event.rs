@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
-use crate::{Error, Offset, Snapshot, time};
+use crate::{Attributes, Error, Offset, Snapshot, time};
 
 /// An event of a stream.
 #[derive(Debug, Clone)]
@@ -53,6 +53,8 @@ pub enum EventData {
     /// The reader was away for so long that deletions and trims of that time are unknown. No message of an existing stream is
     /// missing. The event has no stream and no offset.
     Skipped,
+    /// All attributes of the stream, after its creation or a change. The event has no offset.
+    Attributes(Attributes),
 }
 
 impl Event {
@@ -99,6 +101,7 @@ impl Event {
             EventData::Trimmed => "a trim",
             EventData::Deleted => "a deletion",
             EventData::Skipped => "a notice of skipped changes",
+            EventData::Attributes(_) => "a change of attributes",
         };
         Error::invalid(format!("the event at {} of {} has {what}: it is {kind}", self.offset, self.stream))
     }
@@ -117,6 +120,11 @@ struct Record<'a> {
     #[serde(borrow)]
     data: Option<&'a RawValue>,
     base64: Option<Cow<'a, str>>,
+}
+
+/// The lines of a body that are not empty.
+pub(crate) fn lines(body: &Bytes) -> impl Iterator<Item = Bytes> {
+    body.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()).map(|line| body.slice_ref(line))
 }
 
 /// Parses a record. `None` if this is something else: a server without `format=records` ignores the parameter.

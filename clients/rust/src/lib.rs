@@ -5,18 +5,22 @@
 //! - [`Writer`] stores each message once, in order, or returns an error.
 //! - [`Events`] reads a stream, and follows it through lost connections, restarts and trimmed history.
 //! - [`ManyEvents`] follows many streams on one connection.
+//! - [`Stream::last`], [`Client::streams`], [`Client::search`] and a [`Filter`] find messages and streams.
 //! - [`Subscription`] hands each new message of many streams to one of several workers.
 //! - [`State`] folds the messages of a stream into a value, at any position.
 //!
 //! Depends on the protocol only, not on code of the server.
 
 mod address;
+mod attributes;
 mod bucket;
 mod client;
 mod deleted;
 mod erasure;
 mod error;
 mod event;
+mod filter;
+mod find;
 mod many;
 mod message;
 mod offset;
@@ -34,12 +38,15 @@ mod token;
 mod transport;
 mod writer;
 
+pub use attributes::{Attributes, TaggedAttributes};
 pub use bucket::{Ack, BucketOptions, BucketSettings};
 pub use client::{Client, ClientBuilder, Names, base_url};
 pub use deleted::{DeletedPage, DeletedStream, UndeleteOptions};
 pub use erasure::{Erase, Erasure};
 pub use error::{ConflictError, Error, ErrorKind};
 pub use event::{Event, EventData};
+pub use filter::Filter;
+pub use find::{Folder, Found, Last, LastOptions, List, Search, StreamDetails};
 pub use many::{Follow, ManyEvents};
 pub use offset::{Offset, Position};
 pub use reader::{Content, ContentKind, Contents, Events};

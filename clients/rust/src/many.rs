@@ -20,7 +20,7 @@ use self::separate::Separate;
 use crate::event::record;
 use crate::reader::{Batches, Live, LiveEvent, PAUSE, parsed};
 use crate::request::encoded;
-use crate::{Client, Error, Event, EventData, Offset, Position};
+use crate::{Attributes, Client, Error, Event, EventData, Filter, Offset, Position};
 
 /// Which streams of a bucket to follow, and from where.
 #[derive(Debug, Clone)]
@@ -29,6 +29,8 @@ pub struct Follow {
     streams: Selection,
     from: Begin,
     with_changes: bool,
+    with_attributes: bool,
+    filter: Filter,
 }
 
 #[derive(Debug, Clone)]
@@ -54,15 +56,13 @@ enum Begin {
 impl Follow {
     /// All streams whose names begin with `prefix`, also those that are created later.
     pub fn prefix(prefix: impl Into<String>) -> Follow {
-        let streams = Selection { prefix: Some(prefix.into()), names: BTreeSet::new() };
-        Follow { streams, from: Begin::At(Position::Now), with_changes: false }
+        Follow::new(Some(prefix.into()))
     }
 
     /// These streams, which may not exist yet. If their names do not fit into a URL, the reader follows prefixes of them and leaves
     /// out the other streams.
     pub fn streams<N: Into<String>>(names: impl IntoIterator<Item = N>) -> Follow {
-        let streams = Selection { prefix: None, names: BTreeSet::new() };
-        Follow { streams, from: Begin::At(Position::Now), with_changes: false }.and_streams(names)
+        Follow::new(None).and_streams(names)
     }
 
     /// Also follows these streams.
@@ -84,6 +84,32 @@ impl Follow {
     /// Also returns events about streams that were created, closed, trimmed or deleted, and [`EventData::Skipped`].
     pub fn with_changes(self) -> Follow {
         Follow { with_changes: true, ..self }
+    }
+
+    /// Also returns [`EventData::Attributes`] after a stream with attributes was created, and after they have changed.
+    pub fn with_attributes(self) -> Follow {
+        Follow { with_attributes: true, ..self }
+    }
+
+    /// Returns only messages that match. Other events are not filtered.
+    pub fn matching(self, filter: Filter) -> Follow {
+        Follow { filter, ..self }
+    }
+
+    fn new(prefix: Option<String>) -> Follow {
+        let (streams, from) = (Selection { prefix, names: BTreeSet::new() }, Begin::At(Position::Now));
+        Follow { streams, from, with_changes: false, with_attributes: false, filter: Filter::default() }
+    }
+
+    /// The parameters that choose events, which the server must confirm.
+    fn choice(&self) -> String {
+        self.filter.query() + if self.with_attributes { "&attributes=true" } else { "" }
+    }
+
+    /// Whether the caller wants an event that is no message.
+    fn wants(&self, change: &Event) -> bool {
+        let is_attributes = matches!(change.data, EventData::Attributes(_));
+        self.streams.contains(change) && if is_attributes { self.with_attributes } else { self.with_changes }
     }
 }
 
@@ -210,12 +236,12 @@ impl Reader {
                     let event = record(&data.into(), &"".into());
                     let event = event.ok_or_else(|| Error::malformed("the server sent an invalid record"))?;
                     (self.streams.streams.contains(&event) && self.received.add(&event))
-                        .then(|| self.received.marked(event))
+                        .then(|| self.received.marked(event, !self.streams.filter.is_empty()))
                 }
                 LiveEvent::Other(kind, data) => {
                     let change = change(&kind, &data)?;
                     change.iter().for_each(|change| self.received.change(change));
-                    change.filter(|change| self.streams.with_changes && self.streams.streams.contains(change))
+                    change.filter(|change| self.streams.wants(change))
                 }
                 LiveEvent::Control(_) => None,
                 // The response to the next request has the reason.
@@ -239,7 +265,13 @@ impl Reader {
         if self.attempts > 1 {
             sleep(PAUSE).await;
         }
+        let choice = self.streams.choice();
         let from = match &self.streams.from {
+            Begin::After(resume) if Resume::is_separate(resume) && !choice.is_empty() => {
+                return Err(Error::invalid(
+                    "this position is of an earlier server, and cannot continue with a filter or attributes",
+                ));
+            }
             Begin::After(resume) if Resume::is_separate(resume) => {
                 return Separate::new(self.client.clone(), &self.streams).await.map(Connection::Separate);
             }
@@ -253,16 +285,22 @@ impl Reader {
                 ));
             }
         };
-        let streams = names::query(&self.streams.streams);
-        let path = format!("{}?live=sse{streams}{from}", self.client.bucket_path().await?);
+        let streams = names::query(&self.streams.streams, choice.len());
+        let path = format!("{}?live=sse{streams}{from}{choice}", self.client.bucket_path().await?);
         let transport = self.client.transport();
-        let live = Live::open(transport, path).await?;
+        let live = Live::open(transport, path).await?.confirming(!choice.is_empty())?;
         if live.is_event_stream() {
             self.client = self.client.patient();
             return Ok(Connection::Live(live));
         }
         Separate::new(self.client.clone(), &self.streams).await.map(Connection::Separate)
     }
+}
+
+#[derive(Deserialize)]
+struct AttributesBody {
+    stream: String,
+    attributes: Attributes,
 }
 
 #[derive(Deserialize)]
@@ -278,6 +316,10 @@ fn change(kind: &[u8], data: &[u8]) -> Result<Option<Event>, Error> {
         b"closed" => EventData::Closed,
         b"trimmed" => EventData::Trimmed,
         b"deleted" => EventData::Deleted,
+        b"attributes" => {
+            let AttributesBody { stream, attributes } = parsed(data)?;
+            return Ok(Some(event_of(ChangeBody { stream, offset: String::new() }, EventData::Attributes(attributes))));
+        }
         b"skipped" => match parsed::<SkippedBody>(data)? {
             SkippedBody { code, .. } if code == "old_position" => EventData::Skipped,
             // No program may miss messages without knowing.
@@ -285,9 +327,12 @@ fn change(kind: &[u8], data: &[u8]) -> Result<Option<Event>, Error> {
         },
         _ => return Ok(None),
     };
-    let ChangeBody { stream, offset } = if kind == b"skipped" { ChangeBody::default() } else { parsed(data)? };
+    Ok(Some(event_of(if kind == b"skipped" { ChangeBody::default() } else { parsed(data)? }, change)))
+}
+
+fn event_of(ChangeBody { stream, offset }: ChangeBody, data: EventData) -> Event {
     let offset = Offset::from(&*offset);
-    Ok(Some(Event { stream: stream.into(), next: offset.clone(), offset, time: None, data: change, after_trim: false }))
+    Event { stream: stream.into(), next: offset.clone(), offset, time: None, data, after_trim: false }
 }
 
 #[cfg(test)]

@@ -78,6 +78,11 @@ impl Stream {
         Events::new(self.transport().clone(), self.path(), self.name.clone(), from.into(), true)
     }
 
+    /// The last `count` events, and then all that are stored later, until the stream is closed. Waits for a missing stream.
+    pub fn follow_last(&self, count: u64) -> Events {
+        self.follow(Position::Start).newest(count)
+    }
+
     /// The stored content from a position on, without the boundaries of records, until the stream is closed.
     pub fn contents(&self, from: impl Into<Position>) -> Contents {
         Contents::new(self.transport().clone(), self.path(), from.into(), true)
@@ -149,6 +154,14 @@ impl Stream {
             return Err(Error::reported(code::INVALID_NAME, message));
         }
         Ok(self.path())
+    }
+
+    /// The path of the attributes.
+    pub(crate) async fn attributes_path(&self) -> Result<String, Error> {
+        // A proxy may resolve `..`, and so change the name.
+        self.own_path()?;
+        let segments: Vec<String> = self.name.split('/').map(encoded).collect();
+        Ok(format!("{}/__ds/attributes/{}", self.client.bucket_path().await?, segments.join("/")))
     }
 
     pub(crate) fn transport(&self) -> &Transport {

@@ -33,6 +33,11 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(field: D) -> Result<SystemT
     parse(&String::deserialize(field)?).ok_or_else(|| D::Error::custom("invalid time"))
 }
 
+/// Parses a field that a response may leave out.
+pub(crate) fn deserialize_some<'de, D: Deserializer<'de>>(field: D) -> Result<Option<SystemTime>, D::Error> {
+    deserialize(field).map(Some)
+}
+
 /// The last time before `now` at which it was this time of the day (UTC), such as `14:32` or `14:32:05`.
 pub(crate) fn last(text: &str, now: SystemTime) -> Option<SystemTime> {
     let clock = if text.len() == 5 { format!("{text}:00") } else { text.to_owned() };

@@ -1,6 +1,7 @@
 //! Appends, writers and readers in a random order behind faults, while their stream is trimmed, deleted and expires.
 //! `URSULA_SEEDS` is the number of seeds, and `URSULA_SEED` picks one. A seed decides the steps and the faults, not their timing.
 
+mod finding;
 mod ledger;
 
 use std::time::Duration;
@@ -18,15 +19,24 @@ const STEPS: u32 = 40;
 /// Seeds that run at the same time. They mostly wait for backoffs.
 const LANES: u64 = 8;
 
+fn seeds() -> std::ops::Range<u64> {
+    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
+    number("URSULA_SEED").map_or(0..number("URSULA_SEEDS").unwrap_or(SEEDS), |seed| seed..seed + 1)
+}
+
+/// The next random number.
+fn below(random: &mut u64, end: usize) -> usize {
+    *random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+    (*random >> 33) as usize % end
+}
+
 #[test]
 fn nothing_is_lost_repeated_or_reordered_silently() {
-    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
-    let seeds = number("URSULA_SEED").map_or(0..number("URSULA_SEEDS").unwrap_or(SEEDS), |seed| seed..seed + 1);
     let server = Server::dev();
     block(async {
         let mut lanes = tokio::task::JoinSet::new();
         for lane in 0..LANES {
-            let (seeds, url) = (seeds.clone().filter(move |seed| seed % LANES == lane), server.base_url.clone());
+            let (seeds, url) = (seeds().filter(move |seed| seed % LANES == lane), server.base_url.clone());
             let proxy = Arc::new(FaultyProxy::start(&server));
             lanes.spawn(async move {
                 for seed in seeds {
@@ -86,8 +96,7 @@ impl World {
     }
 
     fn below(&mut self, end: usize) -> usize {
-        self.random = self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.random >> 33) as usize % end
+        below(&mut self.random, end)
     }
 
     async fn run(mut self) {

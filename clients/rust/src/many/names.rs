@@ -9,18 +9,19 @@ const SELECTED_MAX: usize = 4096;
 const QUERY_BYTES_MAX: usize = 60 << 10;
 
 /// The parameters that select these streams. If they do not fit into a request, long names are cut to prefixes, which select
-/// other streams too.
-pub(super) fn query(streams: &Selection) -> String {
+/// other streams too. The other parameters have `other_bytes`.
+pub(super) fn query(streams: &Selection, other_bytes: usize) -> String {
+    let cut = |length| cut_after(streams, length, QUERY_BYTES_MAX.saturating_sub(other_bytes));
     let longest = streams.names.iter().map(|name| name.chars().count()).max().unwrap_or_default();
-    cut_after(streams, longest).unwrap_or_else(|| {
+    cut(longest).unwrap_or_else(|| {
         let lengths: Vec<usize> = (1..longest).collect();
-        let greatest = lengths.partition_point(|length| cut_after(streams, *length).is_some());
-        cut_after(streams, greatest).unwrap_or_default()
+        let greatest = lengths.partition_point(|length| cut(*length).is_some());
+        cut(greatest).unwrap_or_default()
     })
 }
 
 /// The parameters with at most `length` characters of each name; `None` if they do not fit.
-fn cut_after(streams: &Selection, length: usize) -> Option<String> {
+fn cut_after(streams: &Selection, length: usize, bytes_max: usize) -> Option<String> {
     let part = |name: &String| match name.char_indices().nth(length) {
         Some((end, _)) => format!("&prefix={}", encoded(&name[..end])),
         None => format!("&stream={}", encoded(name)),
@@ -29,5 +30,5 @@ fn cut_after(streams: &Selection, length: usize) -> Option<String> {
     let mut parts: Vec<String> = prefix.chain(streams.names.iter().map(part)).collect();
     parts.dedup();
     let query = parts.concat();
-    (parts.len() <= SELECTED_MAX && query.len() <= QUERY_BYTES_MAX).then_some(query)
+    (parts.len() <= SELECTED_MAX && query.len() <= bytes_max).then_some(query)
 }

@@ -36,8 +36,9 @@ impl Received {
     }
 
     /// Marks a new message if it is the first one after messages that were trimmed before they arrived.
-    pub(super) fn marked(&mut self, message: Event) -> Event {
-        let after_trim = self.gaps.remove(&*message.stream).is_some_and(|begins| begins == message.offset);
+    pub(super) fn marked(&mut self, message: Event, is_filtered: bool) -> Event {
+        let after_trim =
+            self.gaps.remove(&*message.stream).is_some_and(|begins| is_filtered || begins == message.offset);
         Event { after_trim, ..message }
     }
 

@@ -40,7 +40,7 @@ impl Resume {
                 self.streams.clear();
                 return;
             }
-            Place::AfterId if matches!(event.data, EventData::Skipped) => return,
+            Place::AfterId if matches!(event.data, EventData::Skipped | EventData::Attributes(_)) => return,
             Place::AfterId => {}
             Place::Separate(positions) => {
                 self.is_separate = true;

@@ -25,6 +25,11 @@ impl<P, T> Batches<P, T> {
         Batches { source: Source::Planned(plan), ready: VecDeque::new() }
     }
 
+    /// Batches that need no plan.
+    pub(crate) fn reading(batches: BoxStream<'static, Result<Vec<T>, Error>>) -> Batches<P, T> {
+        Batches { source: Source::Reading(batches), ready: VecDeque::new() }
+    }
+
     /// The plan, until the first request.
     pub(crate) fn plan(&mut self) -> Option<&mut P> {
         if let Source::Planned(plan) = &mut self.source { Some(plan) } else { None }

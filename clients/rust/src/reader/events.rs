@@ -1,6 +1,9 @@
 //! Events of one stream, with their positions and times. Continues after lost connections where it was, and after trimmed messages
 //! at the newest snapshot.
 
+mod filtered;
+mod unrecorded;
+
 use std::fmt::{self, Debug, Formatter};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -8,12 +11,11 @@ use std::task::{Context, Poll};
 
 use futures_util::stream::{StreamExt, try_unfold};
 use http::Method;
-use serde_json::Value;
-use serde_json::value::RawValue;
 use tokio::time::sleep;
 
+use self::unrecorded::ends_within;
 use super::batches::Batches;
-use super::contents::{Content, ContentKind, Contents};
+use super::contents::{ContentKind, Contents};
 use super::live::{EVENT_STREAM, Live, LiveEvent, PAUSE};
 use super::records::Records;
 use crate::error::code;
@@ -21,7 +23,7 @@ use crate::event::record;
 use crate::request::{Repeat, Request, text};
 use crate::stream::{may_be_state, properties, refuse_state};
 use crate::transport::Transport;
-use crate::{Error, ErrorKind, Event, EventData, Offset, Position, Snapshot, snapshot};
+use crate::{Error, ErrorKind, Event, EventData, Filter, Offset, Position, Snapshot, snapshot};
 
 /// The type of a response with records. Servers without them ignore the parameter, and respond with the type of the stream.
 const RECORDS: &str = "application/x-ndjson";
@@ -39,6 +41,9 @@ struct Plan {
     /// The largest number of events.
     limit: Option<u64>,
     follows: bool,
+    filter: Filter,
+    /// The number of last events to begin with, until they are read.
+    newest: Option<u64>,
 }
 
 /// The events of one stream: a [`futures::Stream`](futures_util::Stream) that ends after the first error.
@@ -48,7 +53,7 @@ pub struct Events {
 
 impl Events {
     pub(crate) fn new(transport: Transport, path: String, stream: Arc<str>, from: Position, follows: bool) -> Events {
-        let plan = Plan { path, stream, from, to: None, limit: None, follows };
+        let plan = Plan { path, stream, from, to: None, limit: None, follows, filter: Filter::default(), newest: None };
         Events { batches: Batches::new((transport, plan)) }
     }
 
@@ -62,6 +67,16 @@ impl Events {
     #[must_use]
     pub fn to(self, end: impl Into<Position>) -> Events {
         self.with(|plan| plan.to = Some(end.into()))
+    }
+
+    /// Returns only messages that match. The server scans the stream, and [`Events::limit`] counts matches.
+    #[must_use]
+    pub fn matching(self, filter: Filter) -> Events {
+        self.with(|plan| plan.filter = filter)
+    }
+
+    pub(crate) fn newest(self, events: u64) -> Events {
+        self.with(|plan| plan.newest = Some(events))
     }
 
     /// The next event; `None` at the end.
@@ -168,6 +183,9 @@ impl Reader {
 
     /// The next events; `None` at the end.
     async fn next(&mut self) -> Result<Option<Vec<Event>>, Error> {
+        if let Some(count) = self.plan.newest.take() {
+            return self.last_events(count).await.map(Some);
+        }
         while self.plan.limit != Some(0) {
             let read = match &mut self.connection {
                 Connection::End => return Ok(None),
@@ -231,12 +249,17 @@ impl Reader {
             return Err(Error::stuck(repeated.next.known()));
         }
         if let Some(first) = events.first_mut() {
-            first.after_trim = self.gap.take().is_some_and(|earliest| first.offset <= earliest);
+            first.after_trim = self.gap.take().is_some_and(|earliest| self.is_filtered() || first.offset <= earliest);
         }
         if let Some(last) = events.last() {
-            self.position = (&last.next).into();
+            // A scan may have passed over later messages that do not match.
+            let is_further = |at: &Offset| at.is_comparable(&last.next) && *at > last.next;
+            if !(self.is_filtered() && matches!(&self.position, Position::Offset(at) if is_further(at))) {
+                self.position = (&last.next).into();
+            }
             (self.attempts, self.snapshots) = (0, 0);
         }
+        self.end_if_passed();
         let skipped = events.len().min(self.skipped as usize);
         events.drain(..skipped);
         self.skipped -= skipped as u32;
@@ -285,7 +308,8 @@ impl Reader {
         // Only a stream that exists has a "now". Every record of one that is missing is new.
         let is_now = at == Position::Now;
         let wait = if self.waits_for_stream && !is_now { "&missing=wait" } else { "" };
-        let path = format!("{}?{}&live=sse&format=records{wait}", self.plan.path, at.query());
+        let path =
+            format!("{}?{}&live=sse&format=records{wait}{}", self.plan.path, at.query(), self.plan.filter.query());
         match Live::open(&self.transport, path).await {
             Err(error) if is_now && (error.has_code(code::STREAM_NOT_FOUND) || error.has_code("bucket_not_found")) => {
                 (self.attempts, self.position) = (0, Position::Start);
@@ -294,7 +318,7 @@ impl Reader {
                 (self.attempts, self.is_live) = (0, false);
             }
             live => {
-                self.connection = Connection::Live(live?.checked()?);
+                self.connection = Connection::Live(live?.checked()?.confirming(self.is_filtered())?);
                 // The address is right, so a reader that follows a stream waits for the server however long it is away.
                 self.transport = self.transport.patient();
             }
@@ -305,7 +329,8 @@ impl Reader {
     async fn connect_records(&mut self) -> Result<Option<Event>, Error> {
         // The limit spares the server work. This library counts, too.
         let limit = self.plan.limit.map(|limit| format!("&limit={}", limit.saturating_add(self.skipped.into())));
-        let path = format!("{}?{}&format=records{}", self.plan.path, self.position.query(), limit.unwrap_or_default());
+        let (limit, scan) = (limit.unwrap_or_default(), self.scan_query());
+        let path = format!("{}?{}&format=records{limit}{scan}", self.plan.path, self.position.query());
         let response = match self.transport.open(&Request::new(Method::GET, path, Repeat::Read)).await {
             Err(error) if error.has_code(code::STREAM_NOT_FOUND) && self.waits_for_stream => {
                 // Every record of a stream that does not exist yet is a new one.
@@ -319,6 +344,7 @@ impl Reader {
         if matches!(self.position, Position::Start | Position::Time(_)) {
             self.gap = text(response.headers(), "stream-earliest-offset").map(Offset::from);
         }
+        let is_scanned = self.completes_scan(response.headers())?;
         if self.position == Position::Start
             && let Some(earliest) = self.gap.clone()
             && let Some(snapshot) = self.snapshot(Some(earliest)).await?
@@ -326,7 +352,7 @@ impl Reader {
             return Ok(Some(snapshot));
         }
         self.connection = match text(response.headers(), "content-type") {
-            Some(media) if media.starts_with(RECORDS) => Connection::Records(Records::new(response)?),
+            Some(media) if media.starts_with(RECORDS) => Connection::Records(Records::new(response, is_scanned)?),
             Some(media) if media.starts_with(EVENT_STREAM) => {
                 return Err(Error::malformed("the server sent an event stream instead of records"));
             }
@@ -350,11 +376,13 @@ impl Reader {
             None if !records.is_complete => self.connection = Connection::None,
             None => {
                 let (next, is_tail, is_closed) = (records.next.clone(), records.is_tail, records.is_closed);
-                if !is_tail && self.requested.as_ref().is_some_and(|begin| begin.known() == next.known()) {
+                // The scan has reached the end of the read, which lies before the tail.
+                let is_cut = records.is_scanned && !is_tail;
+                if !is_tail && !is_cut && self.requested.as_ref().is_some_and(|begin| begin.known() == next.known()) {
                     return Err(Error::stuck(next.known()));
                 }
                 (self.position, self.attempts) = (next.into(), 0);
-                let is_end = is_tail && (is_closed || !self.plan.follows);
+                let is_end = is_cut || is_tail && (is_closed || !self.plan.follows);
                 self.is_live = is_tail;
                 self.connection = if is_end { Connection::End } else { Connection::None };
             }
@@ -399,47 +427,6 @@ impl Reader {
         Ok(events)
     }
 
-    /// Reads the content of a server without records.
-    fn contents(&self, by_record: bool) -> Result<Connection, Error> {
-        if matches!((&self.position, &self.plan.to), (Position::Time(_), _) | (_, Some(Position::Time(_)))) {
-            return Err(Error::malformed("the server does not know the times of records: use an offset"));
-        }
-        let transport = if self.plan.follows { self.transport.patient() } else { self.transport.clone() };
-        let path = self.plan.path.clone();
-        let contents = Contents::new(transport, path, self.position.clone(), self.plan.follows);
-        Ok(Connection::Contents(if by_record { contents.by_record() } else { contents }))
-    }
-
-    /// The events in a part of the stream. Only the last one ends at an offset that the server knows.
-    fn events_of(&mut self, content: &Content) -> Result<Vec<Event>, Error> {
-        let begin = Offset::from(content.offset.known());
-        self.position = (&content.next).into();
-        let messages: Vec<EventData> = match content.kind {
-            _ if content.bytes.is_empty() => Vec::new(),
-            ContentKind::Json => {
-                let messages: Vec<&RawValue> = serde_json::from_slice(&content.bytes)
-                    .map_err(|error| Error::malformed(format!("the server did not send a JSON array: {error}")))?;
-                let data = |message: &&RawValue| EventData::Json(content.bytes.slice_ref(message.get().as_bytes()));
-                messages.iter().map(data).collect()
-            }
-            ContentKind::Text => match str::from_utf8(&content.bytes) {
-                Ok(text) => vec![EventData::Json(Value::from(text).to_string().into())],
-                Err(_) => vec![EventData::Binary(content.bytes.clone())],
-            },
-            ContentKind::Binary => vec![EventData::Binary(content.bytes.clone())],
-        };
-        let count = messages.len();
-        let event = |(index, data): (usize, EventData)| Event {
-            stream: self.plan.stream.clone(),
-            offset: begin.plus(index as u32),
-            next: if index + 1 == count { content.next.clone() } else { begin.plus(index as u32 + 1) },
-            time: None,
-            data,
-            after_trim: false,
-        };
-        Ok(messages.into_iter().enumerate().map(event).collect())
-    }
-
     /// Continues at the newest snapshot, if it replaces all messages that were trimmed: those before `earliest`.
     async fn snapshot(&mut self, earliest: Option<Offset>) -> Result<Option<Event>, Error> {
         self.snapshots += 1;
@@ -462,12 +449,6 @@ impl Reader {
         let (stream, data) = (self.plan.stream.clone(), EventData::Snapshot(snapshot));
         Ok(Some(Event { stream, offset, next, time: None, data, after_trim: false }))
     }
-}
-
-/// Whether the end is between two messages of a part whose messages have no offsets.
-fn ends_within(plan: &Plan, content: &Content) -> bool {
-    let Some(Position::Offset(end)) = &plan.to else { return false };
-    content.offset.known() < end.known() && end.known() < content.next.known()
 }
 
 #[cfg(test)]

@@ -10,9 +10,9 @@ use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
 use super::sse::{Parser, ServerEvent};
-use crate::Error;
 use crate::request::{Repeat, Request, text};
 use crate::transport::Transport;
+use crate::{Error, filter};
 
 /// The type of a response with server-sent events.
 pub(crate) const EVENT_STREAM: &str = "text/event-stream";
@@ -48,6 +48,8 @@ pub(crate) struct Live {
     parser: Parser,
     content_type: Option<String>,
     in_base64: bool,
+    /// Whether the server has applied the parameters that choose events.
+    is_confirmed: bool,
     /// Whether an event has arrived.
     pub(crate) has_delivered: bool,
 }
@@ -57,11 +59,13 @@ impl Live {
         let response = transport.open(&Request::new(Method::GET, path, Repeat::Read)).await?;
         let in_base64 = text(response.headers(), "stream-sse-data-encoding") == Some("base64");
         let content_type = text(response.headers(), "content-type").map(str::to_owned);
+        let is_confirmed = filter::has_more(response.headers()).is_ok();
         Ok(Live {
             body: response.into_body(),
             parser: Parser::default(),
             content_type,
             in_base64,
+            is_confirmed,
             has_delivered: false,
         })
     }
@@ -74,6 +78,11 @@ impl Live {
     /// Fails unless the response is an event stream.
     pub(crate) fn checked(self) -> Result<Live, Error> {
         if self.is_event_stream() { Ok(self) } else { Err(Error::foreign(StatusCode::OK)) }
+    }
+
+    /// Fails if the request `chooses` events, and the server has ignored that.
+    pub(crate) fn confirming(self, chooses: bool) -> Result<Live, Error> {
+        if self.is_confirmed || !chooses { Ok(self) } else { Err(filter::unconfirmed()) }
     }
 
     /// Whether the data of events is encoded.

@@ -8,7 +8,7 @@ use hyper::body::Incoming;
 use tokio::time::timeout;
 
 use super::live::SILENCE;
-use crate::event::record;
+use crate::event::{lines, record};
 use crate::request::{is, next_offset};
 use crate::{APPEND_BYTES_MAX, Error, Event, Offset};
 
@@ -25,14 +25,16 @@ pub(super) struct Records {
     pub(super) next: Offset,
     pub(super) is_tail: bool,
     pub(super) is_closed: bool,
+    /// Whether the response covers the rest of a filtered read.
+    pub(super) is_scanned: bool,
 }
 
 impl Records {
-    pub(super) fn new(response: http::Response<Incoming>) -> Result<Records, Error> {
+    pub(super) fn new(response: http::Response<Incoming>, is_scanned: bool) -> Result<Records, Error> {
         let (head, body) = response.into_parts();
         let (is_tail, is_closed) = (is(&head.headers, "stream-up-to-date"), is(&head.headers, "stream-closed"));
         let next = next_offset(&head.headers)?;
-        Ok(Records { body, buffer: BytesMut::new(), is_complete: false, next, is_tail, is_closed })
+        Ok(Records { body, buffer: BytesMut::new(), is_complete: false, next, is_tail, is_closed, is_scanned })
     }
 
     /// The next events; `None` at the end of the response, or of the connection.
@@ -54,10 +56,8 @@ impl Records {
             }
             self.buffer.extend_from_slice(&bytes);
             let Some(end) = bytes.iter().rposition(|byte| *byte == b'\n') else { continue };
-            let lines = self.buffer.split_to(self.buffer.len() - bytes.len() + end + 1).freeze();
-            let lines =
-                lines.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()).map(|line| lines.slice_ref(line));
-            let events: Option<Vec<Event>> = lines.map(|line| record(&line, stream)).collect();
+            let whole = self.buffer.split_to(self.buffer.len() - bytes.len() + end + 1).freeze();
+            let events: Option<Vec<Event>> = lines(&whole).map(|line| record(&line, stream)).collect();
             return events.map(Some).ok_or_else(|| Error::malformed("the server sent an invalid record"));
         }
     }

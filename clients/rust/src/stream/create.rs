@@ -9,7 +9,7 @@ use serde::Serialize;
 use crate::error::code;
 use crate::message::{Encoded, JSON};
 use crate::request::{Repeat, Request, path_of, present};
-use crate::{ContentKind, Error, Offset, Position, Stream};
+use crate::{ContentKind, Error, Offset, Position, Stream, attributes};
 
 /// Settings of a new stream. What is `None` is left to the server.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -43,6 +43,8 @@ pub struct CreateOptions {
     settings: Settings,
     body: Bytes,
     closed: bool,
+    /// The value of their header.
+    attributes: Option<String>,
 }
 
 impl CreateOptions {
@@ -63,6 +65,14 @@ impl CreateOptions {
     /// The first content as it is. In a JSON stream, the elements of an array become messages.
     pub fn bytes(self, content: impl Into<Bytes>) -> CreateOptions {
         CreateOptions { body: content.into(), ..self }
+    }
+
+    /// The first attributes. Like the content, they are stored only if the stream is new.
+    ///
+    /// # Errors
+    /// They are no JSON object.
+    pub fn attributes<T: Serialize + ?Sized>(self, attributes: &T) -> Result<CreateOptions, Error> {
+        Ok(CreateOptions { attributes: Some(attributes::in_ascii(&attributes::object(attributes)?)), ..self })
     }
 
     /// Whether the stream is created closed.
@@ -90,7 +100,7 @@ impl Stream {
         self.create_with(&CreateOptions::new(settings.clone())).await
     }
 
-    /// Creates the stream with content, or closed.
+    /// Creates the stream with content or attributes, or closed.
     ///
     /// # Errors
     /// Those of [`Stream::create`].
@@ -98,9 +108,15 @@ impl Stream {
         let mut request = Request::new(Method::PUT, self.own_path()?, Repeat::Idempotent);
         request.headers = options.settings.headers(self.client.bucket_name().await?.as_deref());
         request.headers.extend(options.closed.then(|| ("stream-closed", "true".to_owned())));
+        request.headers.extend(options.attributes.clone().map(|attributes| ("stream-attributes", attributes)));
         request.body = options.body.clone();
         let response = self.transport().send(&request).await?;
-        Ok(Created { is_new: response.header("location").is_some(), next: response.next_offset()? })
+        let created = Created { is_new: response.header("location").is_some(), next: response.next_offset()? };
+        if options.attributes.is_some() && response.header("stream-attributes").is_none() {
+            // The stream exists now, but without them.
+            return Err(Error::unsupported("attributes").uncertain());
+        }
+        Ok(created)
     }
 
     /// Creates a stream in the same bucket that begins with the messages of this one before an offset, up to a time, or up to now.

@@ -1,14 +1,14 @@
 //! Describes a stream, and tells a stream from the state that the server returns for the name of a missing one.
 
 use std::str::FromStr;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use http::{HeaderMap, Method};
 
 use crate::error::code;
 use crate::request::{self, Repeat, Request};
 use crate::transport::Transport;
-use crate::{Error, ErrorKind, Offset, Position, Settings, Stream};
+use crate::{Error, ErrorKind, Offset, Position, Settings, Stream, time};
 
 /// A stream as it is now.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,8 +22,16 @@ pub struct Info {
     pub snapshot_offset: Option<Offset>,
     /// Whether the stream accepts no more appends.
     pub is_closed: bool,
-    /// The settings. The server does not say whether the stream is a fork.
+    /// The settings, without the source of a fork.
     pub settings: Settings,
+    /// When the stream was created; `None` if the server does not know.
+    pub created_at: Option<SystemTime>,
+    /// The time of the last append, or else of the creation.
+    pub appended_at: Option<SystemTime>,
+    /// The path of the source of a fork, if the token may read that stream.
+    pub forked_from: Option<String>,
+    /// Where the own records of a fork begin.
+    pub fork_offset: Option<Offset>,
 }
 
 /// Properties of a stream.
@@ -92,6 +100,10 @@ impl Stream {
             snapshot_offset: found.snapshot_offset(),
             is_closed: found.is_closed(),
             settings,
+            created_at: found.header("stream-created-at").and_then(time::parse),
+            appended_at: found.header("stream-appended-at").and_then(time::parse),
+            forked_from: found.parsed("stream-source")?,
+            fork_offset: found.header("stream-source-offset").map(Offset::from),
         })
     }
 
