@@ -53,6 +53,21 @@ enum Begin {
     After(String),
 }
 
+/// Begins a position that is a time. Ids of servers have no `=`.
+const AT: &str = "at=";
+
+impl Begin {
+    /// The text with which another reader begins here; `None` for now.
+    fn text(&self) -> Option<String> {
+        match self {
+            Begin::After(id) => Some(id.clone()),
+            Begin::At(Position::Start) => Some("start".to_owned()),
+            Begin::At(time @ Position::Time(_)) => Some(time.query()),
+            Begin::At(Position::Now | Position::Offset(_)) => None,
+        }
+    }
+}
+
 impl Follow {
     /// All streams whose names begin with `prefix`, also those that are created later.
     pub fn prefix(prefix: impl Into<String>) -> Follow {
@@ -123,8 +138,9 @@ pub struct ManyEvents {
 enum Place {
     /// The server can continue after this event.
     Id(String),
-    /// The server can continue after an earlier event. Events that are stored together have one id, at the last of them.
-    AfterId,
+    /// The server can continue after an earlier event, which the caller may not have received. Events that are stored together have
+    /// one id, at the last of them.
+    AfterId(Option<String>),
     /// Each stream has a connection of its own. Contains positions of other streams that became known.
     Separate(Vec<(String, Offset)>),
 }
@@ -252,7 +268,9 @@ impl Reader {
             };
             self.attempts = 0;
             let is_new = !id.is_empty() && !matches!(&self.streams.from, Begin::After(last) if *last == id);
-            events.extend(event.map(|event| (event, if is_new { Place::Id(id.clone()) } else { Place::AfterId })));
+            events.extend(event.map(|event| {
+                (event, if is_new { Place::Id(id.clone()) } else { Place::AfterId(self.streams.from.text()) })
+            }));
             if is_new {
                 self.streams.from = Begin::After(id);
             }
@@ -275,7 +293,10 @@ impl Reader {
             Begin::After(resume) if Resume::is_separate(resume) => {
                 return Separate::new(self.client.clone(), &self.streams).await.map(Connection::Separate);
             }
-            Begin::After(resume) => format!("&after={}", encoded(resume)),
+            Begin::After(resume) => match resume.strip_prefix(AT) {
+                Some(time) => format!("&{AT}{}", encoded(time)),
+                None => format!("&after={}", encoded(resume)),
+            },
             Begin::At(Position::Start) => "&after=start".to_owned(),
             Begin::At(Position::Now) => String::new(),
             Begin::At(time @ Position::Time(_)) => format!("&{}", time.query()),

@@ -210,3 +210,27 @@ fn invalid_requests_name_their_cause() {
         assert_eq!(refused.map(|error| error.map(|error| error.kind())), [Some(ErrorKind::Invalid); 3]);
     });
 }
+
+#[test]
+fn a_follower_of_many_streams_continues_within_any_append() {
+    let server = Server::dev();
+    block(async {
+        let client = client(&server.base_url);
+        let stream = client.stream("a");
+        stream.append_many(0..3).await.expect("they are stored");
+        for (number, from) in [Position::Start, std::time::UNIX_EPOCH.into()].into_iter().enumerate() {
+            let mut events = client.follow(Follow::prefix("a").from(from));
+            let end = 6 + 3 * number;
+            for taken in 0..end - 1 {
+                if taken == end - 3 {
+                    stream.append_many(taken..end).await.expect("they are stored");
+                }
+                assert_eq!(next(&mut events).await.json::<usize>().expect("a number"), taken);
+                if taken % 3 < 2 {
+                    let mut later = client.follow(Follow::prefix("a").after(&events.resume().expect("a position")));
+                    assert_eq!(next(&mut later).await.json::<usize>().expect("a number"), taken + 1);
+                }
+            }
+        }
+    });
+}

@@ -10,7 +10,7 @@ use crate::{Event, EventData, Offset};
 /// Where to continue.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Resume {
-    /// The last id of the server; `None` if each stream has a connection of its own.
+    /// The last id of the server, or the beginning before the first id; `None` if each stream has a connection of its own.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) after: Option<String>,
     /// The ends of the events after that id, or of all events.
@@ -40,8 +40,16 @@ impl Resume {
                 self.streams.clear();
                 return;
             }
-            Place::AfterId if matches!(event.data, EventData::Skipped | EventData::Attributes(_)) => return,
-            Place::AfterId => {}
+            Place::AfterId(id) => {
+                if id.is_some() && id != self.after {
+                    self.after = id;
+                    self.streams.clear();
+                }
+                // The offset of a change, such as a trim, can lie before messages that were received.
+                if !matches!(event.data, EventData::Json(_) | EventData::Binary(_)) {
+                    return;
+                }
+            }
             Place::Separate(positions) => {
                 self.is_separate = true;
                 self.streams.extend(positions);

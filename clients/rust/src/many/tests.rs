@@ -34,6 +34,46 @@ async fn follows_many_streams_on_one_connection() {
     assert_eq!(server.requests(), ["GET /default?live=sse&stream=a%2F1&stream=b&after=69"]);
 }
 
+/// Messages of the stream `a` that were stored together. Only the last has an id.
+fn append(offsets: std::ops::Range<u32>, id: u32) -> String {
+    let events: Vec<String> = offsets.map(|at| format!("event: data\ndata: {}\n", of("a", &record(at, "1")))).collect();
+    format!("{}id: {id}\n\n", events.join("\n"))
+}
+
+#[tokio::test]
+async fn continues_within_any_append_of_a_connection() {
+    let (control, time) =
+        ("event: control\ndata: {}\nid: 71\n\n", std::time::UNIX_EPOCH + std::time::Duration::from_millis(5));
+    let live = |body: String| response(200, &["content-type: text/event-stream"], &body);
+    for (from, before, messages, query) in [
+        (Position::Start, String::new(), 2, "after=start"),
+        (Position::Time(time), String::new(), 2, "at=5"),
+        (Position::Now, control.to_owned(), 2, "after=71"),
+        (Position::Start, append(0..1, 70), 3, "after=70"),
+        (Position::Start, append(0..1, 70) + control, 3, "after=71"),
+    ] {
+        let server = Scripted::start([live(before + &append(1..4, 72)), live(append(1..4, 72))]).await;
+        let mut events = server.client.follow(Follow::prefix("a").from(from));
+        for _ in 0..messages {
+            next(&mut events).await;
+        }
+        let resume = events.resume().expect("a position");
+        assert_eq!(next(&mut server.client.follow(Follow::prefix("a").after(&resume))).await, r#"a 4 Json(b"1")"#);
+        assert_eq!(server.requests()[1], format!("GET /default?live=sse&prefix=a&{query}"));
+    }
+}
+
+#[tokio::test]
+async fn a_change_does_not_move_the_position_back() {
+    let data = format!("event: data\ndata: {}\n\n", of("a", &record(3, "1")));
+    let body = data + "event: trimmed\ndata: {\"stream\":\"a\",\"offset\":\"1\"}\n\n";
+    let server = Scripted::start([response(200, &["content-type: text/event-stream"], &body)]).await;
+    let mut events = server.client.follow(Follow::prefix("a").after("70").with_changes());
+    next(&mut events).await;
+    assert_eq!(next(&mut events).await, "a 1 Trimmed");
+    assert_eq!(events.resume().as_deref(), Some(r#"{"after":"70","streams":{"a":"4"}}"#));
+}
+
 #[tokio::test]
 async fn marks_the_first_message_after_trimmed_ones() {
     let trimmed = |offset: u32| ("trimmed", format!(r#"{{"stream":"a","offset":"{offset}"}}"#));
