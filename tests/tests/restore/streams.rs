@@ -13,10 +13,12 @@ fn deleted_streams_return_under_new_names() {
         ("Stream-Fork-Offset", "0000000000000000_0000000000000000"),
         ("Stream-Fork-Sub-Offset", "1"),
     ];
+    let attributes = r#"{"cost":0.10,"user":"Zoë"}"#;
     let offloaded = [("Bucket-Ack", "offloaded")];
     eventually("a bucket", || (http.request("PUT", "/safe", &offloaded, "").status == 201).then_some(()));
     for (method, name, headers, body) in [
-        ("PUT", "run/a", vec![JSON], "[[1],2]"),
+        ("PUT", "run/a", vec![JSON, ("Stream-Attributes", r#"{"cost":0.10}"#)], "[[1],2]"),
+        ("PATCH", "__ds/attributes/run/a", vec![], r#"{"user":"Zoë"}"#),
         ("POST", "run/a", vec![JSON], "3"),
         ("PUT", "run/b", cut.to_vec(), ""),
         ("POST", "run/b", vec![JSON], "4"),
@@ -49,6 +51,9 @@ fn deleted_streams_return_under_new_names() {
     assert!(restored && report["streams"][0]["records"] == 2, "{report}");
     for (name, content) in [("back/a", "[[1],2,3]"), ("back/b", "[[1],4]"), ("back/c", "text,"), ("taken/c", "mine")] {
         assert_eq!(read(&mut http, &format!("/safe/{name}")), content);
+    }
+    for (name, expected) in [("a", attributes), ("b", "{}")] {
+        assert_eq!(http.request("GET", &format!("/safe/__ds/attributes/back/{name}"), &[], "").text(), expected);
     }
     assert_eq!(http.request("POST", "/safe/back/c", &[TEXT], "more").status, 409, "it is closed");
 }

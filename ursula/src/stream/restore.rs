@@ -4,10 +4,11 @@
 use bytes::Bytes;
 use clap::Args;
 use http::Method;
+use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use ursula_client::request::{Repeat, Request};
-use ursula_client::{Client, Settings};
-use ursula_common::{BucketName, StreamKey, StreamName};
+use ursula_client::{Client, CreateOptions, Settings};
+use ursula_common::{Attributes, BucketName, StreamKey, StreamName};
 use ursula_storage_node::restore::{ExtractError, Extraction};
 
 use super::ServerFlags;
@@ -37,6 +38,7 @@ struct Target {
     from: String,
     name: String,
     content_type: String,
+    attributes: Option<Attributes>,
     is_json: bool,
     is_closed: bool,
     is_trimmed: bool,
@@ -96,6 +98,7 @@ fn targets(extraction: &Extraction<'_>, flags: &RestoreFlags) -> Vec<Target> {
             name: from.replacen(&flags.name, &flags.new_name, 1),
             from,
             content_type: stream.content_type().to_string(),
+            attributes: stream.attributes().cloned(),
             is_json: stream.content_type().is_json(),
             is_closed: stream.is_closed(),
             is_trimmed: stream.earliest().bytes() > 0,
@@ -127,8 +130,7 @@ async fn copy(
     created: &mut usize,
 ) -> Result<(), Failure> {
     for target in &*targets {
-        let settings = Settings { content_type: Some(target.content_type.clone()), ..Settings::default() };
-        let reply = client.stream(&target.name).create(&settings).await?;
+        let reply = client.stream(&target.name).create_with(&target.options()?).await?;
         // A repeated request finds the stream that it has created, and that is empty.
         if !reply.is_new && reply.next.to_string().parse().is_ok_and(|next: ursula_common::Offset| next.bytes() > 0) {
             return Err(taken(&target.name));
@@ -143,6 +145,15 @@ async fn copy(
 }
 
 impl Target {
+    /// What the copy is created with.
+    fn options(&self) -> Result<CreateOptions, Failure> {
+        let options =
+            CreateOptions::new(Settings { content_type: Some(self.content_type.clone()), ..Settings::default() });
+        let Some(attributes) = &self.attributes else { return Ok(options) };
+        let damaged = |error| Failure::refused(format!("the attributes of {} are damaged: {error}", self.from));
+        Ok(options.attributes(serde_json::from_str::<&RawValue>(attributes.as_str()).map_err(damaged)?)?)
+    }
+
     /// Appends a record in its stored form, exactly once.
     async fn append(&mut self, client: &Client, record: Bytes) -> Result<(), Failure> {
         let mut request = Request::new(Method::POST, client.stream(&self.name).path(), Repeat::Idempotent);
