@@ -1,6 +1,8 @@
 //! `ursula stream`: content is unchanged, nothing is stored or printed twice despite broken connections, and exit
 //! codes are those of docs/cli.md.
 
+mod finding;
+
 use std::io::{Read, Write};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::Arc;

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 use ursula_common::clock::{Clock as _, SystemClock};
 use ursula_common::{GroupId, Millis, StreamId};
 use ursula_storage_node::restore::{
@@ -47,8 +46,8 @@ pub(crate) struct Source {
     /// Object store to read: s3://BUCKET, s3://BUCKET/PREFIX or file:///DIRECTORY, like the setting `store` of the nodes.
     #[arg(long, value_name = "URL")]
     from: String,
-    /// Use only packs that were written until this time, such as 2030-01-31T12:00:00Z or 14:32 (UTC).
-    #[arg(long, value_name = "TIME", value_parser = time_of)]
+    /// Use only packs that were written until this time, such as 2030-01-31T12:00:00Z, 14:32 (UTC) or 10m (ago).
+    #[arg(long, value_name = "TIME", value_parser = crate::time_flag::past)]
     at: Option<Millis>,
     #[command(flatten)]
     pub(crate) options: StoreFlags,
@@ -268,16 +267,6 @@ pub(crate) fn lost_json(lost: &MissingBytes) -> Value {
         |range: &std::ops::Range<ursula_common::Offset>| json!([range.start.to_string(), range.end.to_string()]);
     let ranges: Vec<Value> = lost.ranges.iter().map(range).collect();
     json!({ "group": lost.group.0, "stream": lost.key.label(), "ranges": ranges })
-}
-
-fn time_of(text: &str) -> Result<Millis, String> {
-    if let Some(millis) = crate::time_flag::time_of_day(text) {
-        return Ok(Millis(millis));
-    }
-    let time =
-        OffsetDateTime::parse(text, &Rfc3339).map_err(|error| format!("{error}: such as 2030-01-31T12:00:00Z"))?;
-    let millis = u64::try_from(time.unix_timestamp_nanos() / 1_000_000);
-    millis.map(Millis).map_err(|_| "the time must be after 1970".to_owned())
 }
 
 /// The age of a pack.

@@ -122,6 +122,7 @@ fn hint(error: &Error) -> String {
         "history_damaged" => {
             error.next_offset().map(|at| format!("; continue after the damage with --offset {at}")).unwrap_or_default()
         }
+        "attributes_mismatch" => "; `ursula stream attributes` shows them with their etag".to_owned(),
         "SUBSCRIPTION_NOT_FOUND" => "; `ursula subscription ls` shows those that exist".to_owned(),
         "stream_closed" => error.next_offset().map(|at| format!("; the stream ends at {at}")).unwrap_or_default(),
         _ => String::new(),

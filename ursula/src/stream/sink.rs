@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::io::ErrorKind;
 
+use serde::Serialize;
 use serde_json::value::RawValue;
 use tokio::io::{AsyncWriteExt, Stdout, stdout};
 
@@ -37,6 +38,11 @@ impl Sink {
             _ => Failure::refused(format!("cannot write to standard output: {error}")),
         })
     }
+}
+
+/// An object on a line of its own.
+pub(super) fn json_line(object: &impl Serialize) -> String {
+    serde_json::to_string(object).expect("objects with texts as keys are valid in JSON") + "\n"
 }
 
 /// Prints the messages of a JSON array one per line, otherwise unchanged.

@@ -16,7 +16,7 @@ pub(super) struct WantedFlags {
     /// The state at this offset; -1 is the beginning.
     #[arg(long, value_name = "OFFSET", conflicts_with = "at", allow_hyphen_values = true)]
     offset: Option<String>,
-    /// The state at this time, such as 2030-01-31T12:00:00Z, 14:32 (UTC), or milliseconds since 1970.
+    /// The state at this time, such as 2030-01-31T12:00:00Z, 14:32 (UTC), 10m (ago), or milliseconds since 1970.
     #[arg(long, value_name = "TIME", value_parser = time_flag::for_server)]
     at: Option<String>,
 }

@@ -1,0 +1,145 @@
+//! `ursula stream ls`: prints the names of streams, or their details.
+
+use clap::Args;
+use serde::Serialize;
+use serde_json::json;
+use serde_json::value::RawValue;
+use ursula_client::{Client, List, Offset, StreamDetails};
+
+use super::deleted;
+use super::filter::filter_of;
+use super::sink::{Sink, json_line};
+use super::terminal::printable;
+use crate::cluster::failure::Failure;
+use crate::cluster::paint::size;
+use crate::format::Format;
+use crate::time_flag::rfc3339;
+
+/// Flags of `ursula stream ls`.
+#[derive(Debug, Args)]
+pub(super) struct ListFlags {
+    /// Only names with this prefix.
+    #[arg(long, default_value = "")]
+    prefix: String,
+    /// List the deleted streams that the bucket keeps: id, when deleted, until when kept, bytes and name.
+    #[arg(long, conflicts_with_all = ["recent", "long", "conditions", "folders", "limit"])]
+    deleted: bool,
+    /// Begin with the stream that has the latest append.
+    #[arg(long)]
+    recent: bool,
+    /// Show the time of the last append, the size, whether the stream is closed, the name and the attributes.
+    #[arg(long, short)]
+    long: bool,
+    /// Only streams whose attributes match this condition, such as /status=failed. Repeatable.
+    #[arg(long = "where", value_name = "CONDITION")]
+    conditions: Vec<String>,
+    /// Join the names that have a / after the prefix to folders.
+    #[arg(long, conflicts_with = "recent")]
+    folders: bool,
+    /// Stop after this many streams and folders.
+    #[arg(long, short = 'n', value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    limit: Option<u64>,
+}
+
+/// A stream with the fields of a list of the API.
+#[derive(Serialize)]
+struct Details<'a> {
+    name: &'a str,
+    content_type: &'a str,
+    bytes: u64,
+    tail: &'a Offset,
+    earliest: Option<&'a Offset>,
+    closed: bool,
+    created_at: Option<String>,
+    appended_at: Option<String>,
+    forked_from: Option<&'a str>,
+    fork_offset: Option<&'a Offset>,
+    attributes: Option<&'a RawValue>,
+}
+
+/// Prints a line for each stream and folder.
+pub(super) async fn list(client: &Client, flags: &ListFlags, format: Format) -> Result<(), Failure> {
+    if flags.deleted {
+        return deleted::list(client, &flags.prefix, format).await;
+    }
+    if !(flags.recent || flags.long || flags.folders) && flags.conditions.is_empty() {
+        return names(client, flags, format).await;
+    }
+    let list = List::prefix(&flags.prefix).matching(filter_of(&flags.conditions, &[]));
+    let list = flags.limit.into_iter().fold(if flags.recent { list.recent() } else { list }, List::limit);
+    let sink = Sink::new();
+    if flags.folders {
+        let found = client.folders(list).await?;
+        let folders = found.folders.iter().map(|folder| (folder, folder_line(folder, flags.long, format)));
+        let streams = found.streams.iter().map(|stream| (&stream.name, line(stream, flags.long, format)));
+        let mut lines: Vec<(&String, String)> = folders.chain(streams).collect();
+        lines.sort();
+        return sink.write(lines.into_iter().map(|(_, line)| line).collect::<String>().as_bytes()).await;
+    }
+    let mut streams = client.streams(list);
+    while let Some(stream) = streams.next().await {
+        sink.write(line(&stream?, flags.long, format).as_bytes()).await?;
+    }
+    Ok(())
+}
+
+/// Prints names alone, which every server can list.
+async fn names(client: &Client, flags: &ListFlags, format: Format) -> Result<(), Failure> {
+    let (sink, mut after) = (Sink::new(), String::new());
+    let mut left = flags.limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX);
+    loop {
+        let page = client.names(&flags.prefix, &after).await?;
+        let lines: String = page.names.iter().take(left).map(|name| name_line(name, format)).collect();
+        sink.write(lines.as_bytes()).await?;
+        left = left.saturating_sub(page.names.len());
+        match page.next {
+            Some(next) if left > 0 => after = next,
+            _ => return Ok(()),
+        }
+    }
+}
+
+fn name_line(name: &str, format: Format) -> String {
+    match format {
+        Format::Text => format!("{name}\n"),
+        Format::Json => json_line(&json!({ "name": name })),
+    }
+}
+
+fn folder_line(folder: &str, is_long: bool, format: Format) -> String {
+    match format {
+        Format::Text if is_long => row("-", "-", "folder", folder),
+        Format::Text => format!("{folder}\n"),
+        Format::Json => json_line(&json!({ "folder": folder })),
+    }
+}
+
+fn line(stream: &StreamDetails, is_long: bool, format: Format) -> String {
+    let (appended_at, attributes) = (stream.appended_at.map(rfc3339), stream.attributes.text());
+    match format {
+        _ if !is_long => name_line(&stream.name, format),
+        Format::Text => {
+            let state = if stream.is_closed { "closed" } else { "open" };
+            let rest = if attributes == "{}" { stream.name.clone() } else { format!("{}  {attributes}", stream.name) };
+            row(appended_at.as_deref().unwrap_or("-"), &size(stream.bytes), state, &rest)
+        }
+        Format::Json => json_line(&Details {
+            name: &stream.name,
+            content_type: &stream.content_type,
+            bytes: stream.bytes,
+            tail: &stream.tail,
+            earliest: stream.earliest_offset.as_ref(),
+            closed: stream.is_closed,
+            created_at: stream.created_at.map(rfc3339),
+            appended_at,
+            forked_from: stream.forked_from.as_deref(),
+            fork_offset: stream.fork_offset.as_ref(),
+            attributes: serde_json::from_str(attributes).ok(),
+        }),
+    }
+}
+
+/// The columns have fixed widths, because rows are printed as they arrive.
+fn row(time: &str, size: &str, state: &str, rest: &str) -> String {
+    format!("{time:<24}  {size:>8}  {state:<6}  {}\n", printable(rest))
+}
