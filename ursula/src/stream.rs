@@ -2,13 +2,16 @@
 //! error.
 
 mod append;
+mod archive;
 mod attributes;
 mod command;
 mod deleted;
 mod erase;
+mod export;
 mod filter;
 mod grep;
 mod http;
+mod import;
 mod input;
 mod lines;
 mod list;
@@ -69,6 +72,14 @@ async fn dispatch(arguments: &StreamArguments, output: &Output) -> Result<(), Fa
         }
         StreamCommand::Grep { flags, report } => {
             return until_stopped(grep::grep(client, flags, report.output), async || "interrupted".to_owned()).await;
+        }
+        StreamCommand::Export { prefix } => {
+            let stopped = async || "interrupted: the export is incomplete".to_owned();
+            return until_stopped(export::export(client, prefix), stopped).await;
+        }
+        StreamCommand::Import { flags, .. } => {
+            let stopped = async || "interrupted: run the import again to continue".to_owned();
+            until_stopped(Box::pin(import::import(client, flags)), stopped).await?
         }
         StreamCommand::Attributes { name, flags, report } => match flags.patch().await? {
             Some(patch) => attributes::change(&client.stream(name), &patch, flags).await?,

@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use serde_json::value::RawValue;
 use ursula_client::{CreateOptions, Error, Offset};
 
-use super::{append, attributes, deleted, erase, grep, list, read, restore, snapshot, state};
+use super::{append, attributes, deleted, erase, grep, import, list, read, restore, snapshot, state};
 use crate::format::Format;
 use crate::time_flag;
 
@@ -72,6 +72,19 @@ pub(super) enum StreamCommand {
         name: String,
         #[command(flatten)]
         flags: attributes::AttributeFlags,
+        #[command(flatten)]
+        report: Report,
+    },
+    /// Print streams with their offsets, times and attributes, as one JSON object per line.
+    Export {
+        /// Only streams with this prefix. The default is the whole bucket.
+        #[arg(long, default_value = "")]
+        prefix: String,
+    },
+    /// Create the streams of an export. Can be repeated: it stores only what is missing.
+    Import {
+        #[command(flatten)]
+        flags: import::ImportFlags,
         #[command(flatten)]
         report: Report,
     },
@@ -235,11 +248,13 @@ impl StreamCommand {
         match self {
             StreamCommand::Read { .. }
             | StreamCommand::Tail { .. }
+            | StreamCommand::Export { .. }
             | StreamCommand::Snapshot { .. }
             | StreamCommand::State { .. } => None,
             StreamCommand::Ls { report, .. }
             | StreamCommand::Grep { report, .. }
             | StreamCommand::Attributes { report, .. }
+            | StreamCommand::Import { report, .. }
             | StreamCommand::Snapshots { report, .. }
             | StreamCommand::Create { report, .. }
             | StreamCommand::Append { report, .. }

@@ -1,0 +1,291 @@
+//! Reads an export line by line. Refuses what the server would refuse, and lines that are missing, repeated or out of order.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+use ursula_client::{ContentKind, Settings};
+use ursula_common::clock::SystemClock;
+use ursula_common::limits::{
+    APPEND_BYTES_MAX, CONTENT_TYPE_BYTES_MAX, RETENTION_BYTES_MAX, SNAPSHOTS_MAX, TTL_SECONDS_MAX,
+};
+use ursula_common::{AttributePatch, Attributes, Clock, ContentType, StreamName};
+
+use crate::cluster::failure::Failure;
+use crate::cluster::paint::size;
+use crate::stream::archive::{Beginning, Description, Kind, Record, Totals, VERSION, beginning, position};
+use crate::stream::input::Input;
+use crate::stream::messages::MESSAGE_BYTES_MAX;
+use crate::time_flag::date_of;
+
+/// The longest line: a record with an escape of JSON for each byte, and its other fields.
+const LINE_BYTES_MAX: usize = 7 * APPEND_BYTES_MAX;
+/// The deepest nesting of a message that servers accept.
+const LEVELS_MAX: usize = 126;
+const NO_EXPORT: &str = "the input is no export: `ursula stream export` begins with a line of the kind \"export\"";
+const CUT_OFF: &str = "the export is cut off";
+
+/// What an export contains.
+pub(super) enum Item {
+    Stream(Box<Wanted>),
+    /// The stored form of a record of the last stream: a message of JSON has no white space, and a comma after it.
+    Record(Vec<u8>),
+}
+
+/// A stream as it is to be created.
+pub(super) struct Wanted {
+    pub(super) name: String,
+    pub(super) content_type: ContentType,
+    pub(super) settings: Settings,
+    /// In their stored form.
+    pub(super) attributes: Box<RawValue>,
+    pub(super) is_closed: bool,
+}
+
+pub(super) struct Parser {
+    input: Input,
+    new_prefix: Option<String>,
+    keeps_settings: bool,
+    /// The number of the last line.
+    line: u64,
+    /// The prefix of the export; `None` before its first line.
+    prefix: Option<String>,
+    current: Option<Current>,
+    totals: Totals,
+    has_ended: bool,
+}
+
+/// The stream whose records follow.
+struct Current {
+    name: String,
+    kind: ContentKind,
+    /// The positions of the next record and of the end, in the exported stream.
+    at: u64,
+    tail: u64,
+}
+
+impl Parser {
+    pub(super) fn new(input: Input, new_prefix: Option<String>, keeps_settings: bool) -> Parser {
+        let totals = Totals::default();
+        Parser { input, new_prefix, keeps_settings, line: 0, prefix: None, current: None, totals, has_ended: false }
+    }
+
+    /// The number of the line of the last item.
+    pub(super) fn line(&self) -> u64 {
+        self.line
+    }
+
+    /// The next item; `None` after the last line of a complete export.
+    pub(super) async fn next(&mut self) -> Result<Option<Item>, Failure> {
+        loop {
+            let number = self.line + 1;
+            let line = match self.input.line(LINE_BYTES_MAX).await {
+                Ok(Some(line)) => line,
+                Ok(None) if self.has_ended => return Ok(None),
+                Ok(None) if self.prefix.is_none() => return Err(Failure::refused("the input is empty")),
+                Ok(None) => {
+                    let text = format!("{CUT_OFF} after line {}: its last line must be of the kind \"end\"", self.line);
+                    return Err(Failure::refused(text));
+                }
+                Err(_) if self.input.buffer().0.len() > LINE_BYTES_MAX => {
+                    return Err(Failure::refused(format!(
+                        "line {number} is longer than {}",
+                        size(LINE_BYTES_MAX as u64)
+                    )));
+                }
+                Err(failure) => {
+                    return Err(Failure { text: format!("line {number} or later: {}", failure.text), ..failure });
+                }
+            };
+            self.line = number;
+            if let Some(item) = self.item(&line).map_err(|why| Failure::refused(format!("line {number}: {why}")))? {
+                return Ok(Some(item));
+            }
+        }
+    }
+
+    /// `None` for an empty line, the first and the last one.
+    fn item(&mut self, line: &[u8]) -> Result<Option<Item>, String> {
+        if line.trim_ascii().is_empty() {
+            return Ok(None);
+        }
+        if self.has_ended {
+            return Err("the export has ended before this line: import one export at a time".to_owned());
+        }
+        if self.prefix.is_none() {
+            return self.begin(line).map(|()| None);
+        }
+        let kind = match parsed::<Kind<'_>>(line) {
+            Err(why) if !line.ends_with(b"\n") => return Err(format!("{CUT_OFF} within this line ({why})")),
+            kind => kind?.kind,
+        };
+        match &*kind {
+            "stream" => self.stream(parsed(line)?).map(|wanted| Some(Item::Stream(Box::new(wanted)))),
+            "record" => self.record(&parsed(line)?).map(|stored| Some(Item::Record(stored))),
+            "end" => self.end(parsed(line)?).map(|()| None),
+            "export" => Err(format!("{CUT_OFF}, and another one begins")),
+            other => Err(format!("the kind {other:?} is unknown")),
+        }
+    }
+
+    fn begin(&mut self, line: &[u8]) -> Result<(), String> {
+        if !parsed::<Kind<'_>>(line).is_ok_and(|first| first.kind == "export") {
+            return Err(NO_EXPORT.to_owned());
+        }
+        let Beginning { version, prefix, .. } = parsed(line)?;
+        if version != VERSION {
+            return Err(format!("the export has version {version}, and this program reads version {VERSION}"));
+        }
+        self.prefix = Some(prefix);
+        Ok(())
+    }
+
+    fn stream(&mut self, found: Description) -> Result<Wanted, String> {
+        self.check_complete()?;
+        // The order shows without a list of all names that no stream is there twice.
+        if let Some(before) = self.current.as_ref().filter(|before| before.name >= found.stream) {
+            return Err(format!("{} follows {}, but streams must be sorted by name", found.stream, before.name));
+        }
+        let prefix = self.prefix.as_deref().unwrap_or_default();
+        let rest = found.stream.strip_prefix(prefix);
+        let rest = rest.ok_or_else(|| format!("{} lacks the prefix of the export, {prefix}", found.stream))?;
+        let name = format!("{}{rest}", self.new_prefix.as_deref().unwrap_or(prefix));
+        StreamName::parse(&name).map_err(|error| format!("{name}: {error}"))?;
+        let content_type = content_type_of(&found.content_type)?;
+        let settings = if self.keeps_settings { found.settings.settings() } else { Settings::default() };
+        check_settings(&settings)
+            .map_err(|why| format!("{name}: {why}; --no-settings imports streams without them"))?;
+        let attributes =
+            attributes_of(&found.attributes).map_err(|why| format!("the attributes are refused: {why}"))?;
+        let (at, tail) = (beginning(found.earliest.as_ref())?, position(&found.tail.to_string())?);
+        self.current = Some(Current { name: found.stream, kind: ContentKind::of(&found.content_type), at, tail });
+        self.totals.streams += 1;
+        let settings = Settings { content_type: Some(found.content_type), ..settings };
+        Ok(Wanted { name, content_type, settings, attributes, is_closed: found.closed })
+    }
+
+    fn record(&mut self, record: &Record<'_>) -> Result<Vec<u8>, String> {
+        let Some(current) = self.current.as_mut().filter(|current| current.name == record.stream) else {
+            return Err(format!("the record does not follow the line of its stream {:?}", record.stream));
+        };
+        let (offset, next) = (position(&record.offset)?, position(&record.next)?);
+        if offset != current.at {
+            return Err(format!(
+                "the record at {} does not continue its stream: lines are missing, repeated or out of order",
+                record.offset
+            ));
+        }
+        if next <= offset || next > current.tail {
+            return Err(format!(
+                "the end of the record, {}, is not between its offset and the tail of its stream",
+                record.next
+            ));
+        }
+        current.at = next;
+        self.totals.records += 1;
+        let stored = match (current.kind, record.data, &record.base64) {
+            (ContentKind::Json, Some(message), None) => return stored_message(message.get()),
+            (ContentKind::Json, ..) => return Err("a record of a JSON stream needs `data`, and no `base64`".to_owned()),
+            (_, Some(text), None) => serde_json::from_str::<String>(text.get())
+                .map_err(|_| "`data` must be a string of Unicode, because the stream is not JSON")?
+                .into_bytes(),
+            (_, None, Some(bytes)) => {
+                STANDARD.decode(bytes).map_err(|error| format!("`base64` is not valid: {error}"))?
+            }
+            _ => return Err("a record needs either `data` or `base64`".to_owned()),
+        };
+        match stored.len() {
+            0 => Err("the record is empty".to_owned()),
+            1..=APPEND_BYTES_MAX => Ok(stored),
+            _ => Err(too_long()),
+        }
+    }
+
+    fn end(&mut self, totals: Totals) -> Result<(), String> {
+        self.check_complete()?;
+        if totals != self.totals {
+            let [named, found] =
+                [totals, self.totals].map(|all| format!("{} streams with {} records", all.streams, all.records));
+            return Err(format!("the export should have {named}, but has {found}"));
+        }
+        self.has_ended = true;
+        Ok(())
+    }
+
+    fn check_complete(&self) -> Result<(), String> {
+        match self.current.as_ref().filter(|current| current.at != current.tail) {
+            Some(current) => Err(format!("the last records of {} are missing before this line", current.name)),
+            None => Ok(()),
+        }
+    }
+}
+
+fn parsed<'a, T: Deserialize<'a>>(line: &'a [u8]) -> Result<T, String> {
+    let text = str::from_utf8(line).map_err(|_| "not UTF-8")?;
+    if !text.trim_ascii_start().starts_with('{') {
+        return Err("not a JSON object".to_owned());
+    }
+    serde_json::from_str(text.trim_ascii_end()).map_err(|error| {
+        let what = if error.is_data() { "" } else { "not JSON: " };
+        format!("{what}{}", error.to_string().replace(" at line 1 column ", " at column "))
+    })
+}
+
+fn content_type_of(text: &str) -> Result<ContentType, String> {
+    let parsed = ContentType::parse(text);
+    let fits = text.len() <= CONTENT_TYPE_BYTES_MAX && text.bytes().all(|byte| matches!(byte, b'\t' | b' '..=b'~'));
+    if fits && parsed.as_str() == text { Ok(parsed) } else { Err(format!("{text:?} is no content type")) }
+}
+
+fn attributes_of(found: &RawValue) -> Result<Box<RawValue>, Box<dyn std::error::Error>> {
+    let stored = Attributes::default().patched(&AttributePatch::parse(found.get().as_bytes())?)?;
+    Ok(RawValue::from_string(stored.as_str().to_owned())?)
+}
+
+fn check_settings(settings: &Settings) -> Result<(), String> {
+    let is_out_of_range =
+        [settings.ttl, settings.max_age].iter().flatten().any(|time| time.as_secs() > TTL_SECONDS_MAX)
+            || settings.max_bytes.is_some_and(|bytes| bytes > RETENTION_BYTES_MAX)
+            || settings.max_snapshots.is_some_and(|count| !(1..=SNAPSHOTS_MAX.into()).contains(&count));
+    if is_out_of_range {
+        return Err("one of its settings is out of range".to_owned());
+    }
+    let Some(end) = &settings.expires_at else { return Ok(()) };
+    match OffsetDateTime::parse(end, &Rfc3339) {
+        Err(_) => Err(format!("{end:?} in its settings is no time")),
+        Ok(_) if settings.ttl.is_some() => Err("its settings have two lifetimes".to_owned()),
+        Ok(time) if time <= date_of(SystemClock.now()) => Err(format!("by its settings it has expired at {end}")),
+        Ok(_) => Ok(()),
+    }
+}
+
+/// Valid JSON as the server stores it.
+fn stored_message(json: &str) -> Result<Vec<u8>, String> {
+    let (mut stored, mut depth, mut in_string, mut is_escaped) = (Vec::with_capacity(json.len() + 1), 0, false, false);
+    for byte in json.bytes() {
+        match byte {
+            _ if is_escaped => is_escaped = false,
+            b'\\' => is_escaped = true,
+            b'"' => in_string = !in_string,
+            _ if in_string => {}
+            b' ' | b'\t' | b'\r' | b'\n' => continue,
+            b'[' | b'{' if depth == LEVELS_MAX => return Err(format!("the message has more than {LEVELS_MAX} levels")),
+            b'[' | b'{' => depth += 1,
+            b']' | b'}' => depth -= 1,
+            _ => {}
+        }
+        stored.push(byte);
+    }
+    // An array needs brackets around it to stay one message. Any other message can be sent alone.
+    if stored.len() > MESSAGE_BYTES_MAX + usize::from(!json.starts_with('[')) {
+        return Err(too_long());
+    }
+    stored.push(b',');
+    Ok(stored)
+}
+
+fn too_long() -> String {
+    format!("the record is longer than {}", size(APPEND_BYTES_MAX as u64))
+}
