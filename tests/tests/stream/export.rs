@@ -177,28 +177,32 @@ fn faulty(server: &Server, faults: &Value) -> (String, Process) {
     command.args(["--server", &server.base_url]);
     let process = Process::spawn("the faulty proxy", command);
     let url = process.line_with("http://");
-    assert!(ursula_tests::Http::connect(&url).request("PUT", "/_faults", &[], faults.to_string()).status < 300);
+    script(&url, faults);
     (url, process)
+}
+
+fn script(proxy: &str, faults: &Value) {
+    assert!(ursula_tests::Http::connect(proxy).request("PUT", "/_faults", &[], faults.to_string()).status < 300);
 }
 
 #[test]
 fn an_import_that_fails_at_any_request_can_be_repeated() {
     let server = Server::dev();
     let export = exported(&server);
+    let (url, _proxy) = faulty(&server, &serde_json::json!([]));
     for (method, requests) in [("PUT", 9), ("POST", 13)] {
         for skip in 0..requests {
-            let (url, _proxy) =
-                faulty(&server, &serde_json::json!([{ "method": method, "fault": "drop-after", "skip": skip }]));
+            script(&url, &serde_json::json!([{ "method": method, "fault": "drop-after", "skip": skip }]));
             let prefix = format!("{method}-{skip}/");
             let (code, _, err) = import(&url, &["--as", &prefix, "--patience", "0"], &export);
             assert!(code == 3 && err.contains("run it again"), "{prefix} {code} {err}");
-            assert_eq!(import(&url, &["--as", &prefix], &export).0, 0);
+            assert_eq!(import(&server.base_url, &["--as", &prefix], &export).0, 0);
             assert_copied(&server, &prefix);
         }
     }
     let faults =
         ["PUT", "POST"].map(|method| serde_json::json!({ "method": method, "fault": "duplicate", "times": 99 }));
-    let (url, _proxy) = faulty(&server, &faults.into());
+    script(&url, &faults.into());
     assert_eq!(import(&url, &["--as", "doubled/"], &export).0, 0);
     assert_copied(&server, "doubled/");
 }
