@@ -316,8 +316,8 @@ paths:
             Stream-Snapshot-Offset: { $ref: "#/components/headers/Stream-Snapshot-Offset" }
             Stream-Created-At: { description: Absent if an earlier release stored the stream, schema: { type: string, format: date-time } }
             Stream-Appended-At: { description: "The last append with content, or else the creation", schema: { type: string, format: date-time } }
-            Stream-Forked-From: { description: "The path of the source, if the client may read it", schema: { type: string } }
-            Stream-Fork-Offset: { description: Where the own records of a fork begin, schema: { $ref: "#/components/schemas/Offset" } }
+            Stream-Source: { description: "The path of the source, if the client may read it", schema: { type: string } }
+            Stream-Source-Offset: { description: Where the own records of a fork begin, schema: { $ref: "#/components/schemas/Offset" } }
             Stream-TTL: { schema: { type: integer } }
             Stream-Expires-At: { schema: { type: string, format: date-time } }
             Stream-Retention-Max-Age: { schema: { type: integer } }

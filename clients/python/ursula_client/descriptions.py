@@ -123,8 +123,8 @@ def stream_info(answer: Answer) -> StreamInfo:
             headers.get("stream-fold"),
             events.from_text(headers.get("stream-created-at")),
             events.from_text(headers.get("stream-appended-at")),
-            headers.get("stream-forked-from"),
-            headers.get("stream-fork-offset"),
+            headers.get("stream-source"),
+            headers.get("stream-source-offset"),
         )
 
 

@@ -75,7 +75,7 @@ const NUMBERS = {
 } as const
 
 const TIMES = { expiresAt: "stream-expires-at", createdAt: "stream-created-at", appendedAt: "stream-appended-at" } as const
-const TEXTS = { fold: "stream-fold", forkedFrom: "stream-forked-from", forkOffset: "stream-fork-offset" } as const
+const TEXTS = { fold: "stream-fold", forkedFrom: "stream-source", forkOffset: "stream-source-offset" } as const
 
 /** The settings of a bucket that are numbers, with their names in JSON. Those of the headers follow from them. */
 const BUCKET_NUMBERS = {

@@ -38,6 +38,8 @@ names! {
         ORIGIN = "origin";
         PRODUCER_ID = "producer-id";
         STREAM_EXPECTED_OFFSET = "stream-expected-offset";
+        STREAM_FORKED_FROM = "stream-forked-from";
+        STREAM_FORK_OFFSET = "stream-fork-offset";
         STREAM_FORK_SUB_OFFSET = "stream-fork-sub-offset";
         STREAM_SEQ = "stream-seq";
         TRACEPARENT = "traceparent";
@@ -78,6 +80,8 @@ names! {
         STREAM_NEXT_OFFSET = "stream-next-offset";
         STREAM_NEXT_PAGE = "stream-next-page";
         STREAM_SNAPSHOT_OFFSET = "stream-snapshot-offset";
+        STREAM_SOURCE = "stream-source";
+        STREAM_SOURCE_OFFSET = "stream-source-offset";
         STREAM_SSE_DATA_ENCODING = "stream-sse-data-encoding";
         STREAM_START_OFFSET = "stream-start-offset";
         STREAM_UP_TO_DATE = "stream-up-to-date";
@@ -106,8 +110,6 @@ names! {
         STREAM_CLOSED = "stream-closed";
         STREAM_EXPIRES_AT = "stream-expires-at";
         STREAM_FOLD = "stream-fold";
-        STREAM_FORKED_FROM = "stream-forked-from";
-        STREAM_FORK_OFFSET = "stream-fork-offset";
         STREAM_RETENTION_MAX_AGE = "stream-retention-max-age";
         STREAM_RETENTION_MAX_BYTES = "stream-retention-max-bytes";
         STREAM_RETENTION_MAX_SNAPSHOTS = "stream-retention-max-snapshots";

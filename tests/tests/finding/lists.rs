@@ -85,7 +85,7 @@ fn the_source_of_a_fork_is_named_only_to_a_client_that_may_read_it() {
     must(&mut http, "PUT", "/shop/open/fork", &[all, ("Stream-Forked-From", "/shop/secret/%C3%BC%20a")], "");
     for (headers, source) in [(&[all][..], Some("/shop/secret/%C3%BC%20a")), (&[some], None), (&[], None)] {
         let head = must(&mut http, "HEAD", "/shop/open/fork", headers, "");
-        assert!(head.header("stream-forked-from") == source && head.header("stream-fork-offset").is_some());
+        assert!(head.header("stream-source") == source && head.header("stream-source-offset").is_some());
         let listed = http.request("GET", "/shop?list&order=name&prefix=open/", headers, "");
         assert_eq!(values(&listed)[0]["streams"][0]["forked_from"].as_str(), source);
     }

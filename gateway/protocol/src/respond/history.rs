@@ -5,7 +5,7 @@ use ursula_common::StreamKey;
 use ursula_common::verb::StreamInfo;
 
 use super::expose;
-use crate::headers::{STREAM_APPENDED_AT, STREAM_CREATED_AT, STREAM_FORK_OFFSET, STREAM_FORKED_FROM};
+use crate::headers::{STREAM_APPENDED_AT, STREAM_CREATED_AT, STREAM_SOURCE, STREAM_SOURCE_OFFSET};
 use crate::path;
 use crate::records::date;
 
@@ -15,9 +15,10 @@ pub fn add_history(headers: &mut HeaderMap, info: &StreamInfo, may_name: impl Fn
     let values = [
         (STREAM_CREATED_AT, date(info.created.time())),
         (STREAM_APPENDED_AT, date(info.appended.time())),
-        (STREAM_FORKED_FROM, fork.filter(|fork| may_name(&fork.source)).map(|fork| path::of(&fork.source))),
-        (STREAM_FORK_OFFSET, fork.map(|fork| fork.at.to_string())),
+        // The protocol forbids the headers of a request for a fork in responses.
+        (STREAM_SOURCE, fork.filter(|fork| may_name(&fork.source)).map(|fork| path::of(&fork.source))),
+        (STREAM_SOURCE_OFFSET, fork.map(|fork| fork.at.to_string())),
     ];
     headers.extend(values.into_iter().filter_map(|(name, text)| Some((name, HeaderValue::try_from(text?).ok()?))));
-    expose(headers, "stream-created-at, stream-appended-at, stream-forked-from, stream-fork-offset");
+    expose(headers, "stream-created-at, stream-appended-at, stream-source, stream-source-offset");
 }
