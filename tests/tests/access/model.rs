@@ -12,7 +12,8 @@ use super::*;
 
 const STEPS: usize = 400;
 /// Members of responses that are random, or depend on when wakes are delivered.
-const VOLATILE: [&str; 16] = [
+const VOLATILE: [&str; 17] = [
+    "appended_at",
     "created_at",
     "deadline",
     "deleted_at",
@@ -86,6 +87,7 @@ fn run(seeds: std::ops::Range<u64>) {
 /// A server, and what is known about it.
 struct World {
     server: Guarded,
+    tenants: [Tenant; 2],
     model: Model,
     /// For each tenant, the token of its last claim, and the body that ends that lease.
     claims: [(String, String); 2],
@@ -106,7 +108,7 @@ impl World {
             .flat_map(|tenant| tenant.streams().into_iter().map(|name| format!("/{}/{name}", tenant.bucket)));
         let contents = names.map(|name| (name, BTreeSet::new())).collect();
         let claims = [0, 1].map(|_| ("Bearer none".to_owned(), String::new()));
-        World { server, model: Model { contents, links: BTreeMap::new() }, claims }
+        World { server, tenants, model: Model { contents, links: BTreeMap::new() }, claims }
     }
 
     /// The status and the text of a response, without what differs between servers.
@@ -135,10 +137,25 @@ impl World {
         if matches!(step.effect, Effect::Claims(_)) && response.status == 200 {
             self.claims[actor] = done(&response);
         }
-        let line = |line: &str| serde_json::from_str(line).map_or(line.to_owned(), |value| steady(value).to_string());
-        let text: String = response.text().lines().map(line).collect();
+        let mut lines: Vec<String> = response.text().lines().filter_map(|line| self.steady_line(actor, line)).collect();
+        if path.contains("contains=") || path.contains("where=") {
+            lines.sort();
+        }
+        let text = lines.concat();
         let headers = ["content-type", "stream-next-offset", "stream-fold"].map(|name| response.header(name));
         (response.status, without_numbers(&format!("{headers:?} {text}")))
+    }
+
+    /// Leaves out the content and the details of the tenant's wake stream, which depend on when wakes are delivered. Lists are sorted
+    /// by name, because appends to two groups can have the same time.
+    fn steady_line(&self, actor: usize, line: &str) -> Option<String> {
+        let Ok(mut value) = serde_json::from_str::<Value>(line) else { return Some(line.to_owned()) };
+        let wakes = self.tenants[actor].wake_stream();
+        if let Some(entries) = value.get_mut("streams").and_then(Value::as_array_mut) {
+            entries.sort_by_key(|entry| entry["name"].to_string());
+            entries.iter_mut().filter(|entry| entry["name"] == wakes).for_each(|entry| *entry = json!(wakes));
+        }
+        (value["stream"] != wakes).then(|| steady(value).to_string())
     }
 
     /// The events up to the present, without those of wake streams. They are sorted, because groups have no common order.
