@@ -233,7 +233,8 @@ async fn a_new_leader_holds_replies_until_the_offload() {
     let gate = Gate::new();
     let mut cluster = Cluster::three(Some(gate.clone())).await;
     let new = Op::CreateBucket(bucket(), Ack::Offloaded);
-    while cluster.submit(new.clone()).await != Ok(Reply::Bucket(true)) {}
+    // An attempt with an unknown outcome may have created it.
+    eventually("the bucket", async || matches!(cluster.submit(new.clone()).await, Ok(Reply::Bucket(_)))).await;
     let stream = cluster.key_in("safe", 1, "s");
     created(cluster.submit(create(&stream, BINARY)).await);
     let group = GroupId(1);
