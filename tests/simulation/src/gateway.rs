@@ -31,6 +31,7 @@ pub(crate) async fn run(nodes: Vec<String>, plan: Plan, clock: Arc<SimulatedCloc
     let has_features = plan.load.features.is_some();
     let config = GatewayConfig {
         op_timeout_ms: plan.op_timeout_ms,
+        scan_bytes_max: plan.scan_bytes_max,
         fold_threads: 1,
         fold_snapshot_after_bytes: FOLD_SNAPSHOT_AFTER_BYTES,
         webhook_loopback: has_features,

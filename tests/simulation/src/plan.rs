@@ -29,6 +29,9 @@ pub(crate) const ZONES: [&str; 3] = ["a", "b", "c"];
 /// Seeds with these last two digits have the load of deletions and erasures. If they end with a restore, they have a subscription.
 const ERASURE_DIGITS: Range<u64> = 65..95;
 
+/// Seeds with these last two digits have the load of last messages, filters, searches and lists.
+const FINDING_DIGITS: Range<u64> = 35..50;
+
 /// The plan of a simulation.
 #[derive(Debug, Clone)]
 pub struct Plan {
@@ -64,6 +67,8 @@ pub struct Plan {
     pub disk_max: Duration,
     /// Timeout of an op in a gateway.
     pub op_timeout_ms: u64,
+    /// The budget of a scan in a gateway.
+    pub scan_bytes_max: usize,
     /// An accident before the other faults.
     pub accident: Option<Accident>,
     /// Duration of the faults.
@@ -171,6 +176,7 @@ impl Plan {
             lives: choose(&[0, 1, 1]) as usize,
             keepers: 0,
             lifetimes: 0,
+            seekers: 0,
             time_of_day: clock::time_of_day,
             offloaded: false,
             records_max: choose(&[40, 100, 1000]) as usize,
@@ -200,6 +206,7 @@ impl Plan {
             latency_max: latency_min + Duration::from_millis(choose(&[2, 6, 20])),
             disk_max: Duration::from_micros(choose(&[500, 2000, 8000])),
             op_timeout_ms: choose(&[1500, 4000, 10_000]),
+            scan_bytes_max: 64 << 20,
             accident: None,
             time: Duration::from_secs(choose(&[3, 3, 4, 4, 5, 6, 6, 10])),
             load,
@@ -274,6 +281,12 @@ impl Plan {
             // The other load makes room, so that these seeds do not take much longer.
             let (rate, followers) = (plan.load.rate.map(|rate| rate.min(20.0)), plan.load.followers.min(1));
             plan.load = LoadOptions { rate, followers, probes: 0, ..plan.load };
+        }
+        if FINDING_DIGITS.contains(&(seed % 100)) {
+            plan.scan_bytes_max = choose(&[1 << 10, 8 << 10, 64 << 20]) as usize;
+            // The other load makes room, so that these seeds do not take much longer.
+            let (rate, followers) = (plan.load.rate.map(|rate| rate.min(30.0)), plan.load.followers.min(1));
+            plan.load = LoadOptions { seekers: 2, rate, followers, probes: 0, ..plan.load };
         }
         plan
     }

@@ -80,6 +80,14 @@ fn reports_what_the_models_have_checked() {
 }
 
 #[test]
+fn compares_each_way_to_find_things_with_a_full_scan() {
+    let output = trace(36);
+    for what in ["attributes", "pages_backwards", "ranges", "live_filters", "searches", "lists", "folders"] {
+        assert!(output.lines().any(|line| line.starts_with("checked: ") && line.contains(what)), "{output}");
+    }
+}
+
+#[test]
 fn checks_erasures_and_subscriptions_through_a_restore() {
     let output = trace(78);
     for what in ["erasures", "undeletes", "former_offsets", "restored_subscriptions"] {

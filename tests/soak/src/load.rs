@@ -8,6 +8,7 @@ mod caller;
 mod deletions;
 mod features;
 mod finale;
+mod finding;
 mod follow;
 mod found;
 mod keep;
@@ -36,6 +37,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::acks::Acks;
 use crate::client::{Client, Gateways, Request};
 use crate::ledger::{Ledger, Limits, Since};
+use crate::model::Runs;
 use crate::record::{Format, Record, Tag, offset};
 use crate::violation::{Findings, Violation, ViolationKind};
 use crate::{answer::Answer, answer::Done};
@@ -141,6 +143,8 @@ pub(crate) struct Shared {
     census: Mutex<loss::Census>,
     mail: Mutex<loss::Mail>,
     persons: Mutex<deletions::Persons>,
+    /// The prefix and the streams that each seeker had at the end of the load.
+    sought: Mutex<Vec<(String, Runs)>>,
     /// Closed streams that are read again at the end of the run.
     kept: Mutex<Vec<Arc<Stream>>>,
     retiring: Mutex<JoinSet<()>>,
@@ -346,6 +350,7 @@ impl Tasks {
             census: Mutex::default(),
             mail: Mutex::default(),
             persons: Mutex::default(),
+            sought: Mutex::default(),
             kept: Mutex::default(),
             retiring: Mutex::default(),
             ending: Mutex::default(),
@@ -397,6 +402,9 @@ async fn start_tasks(shared: &Arc<Shared>, listener: Listener) -> (JoinSet<()>, 
     }
     if shared.options.deletions.is_some() {
         writers.spawn(shared.clone().run_deletions());
+    }
+    for index in 0..shared.options.seekers {
+        writers.spawn(shared.clone().run_finding(index));
     }
     if shared.options.mail {
         writers.spawn(shared.clone().run_mail());

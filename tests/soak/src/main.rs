@@ -68,7 +68,7 @@ struct Cli {
     /// Live readers.
     #[arg(long, default_value_t = LoadOptions::default().followers)]
     followers: usize,
-    /// Leave out the load of many-stream reads, states, subscriptions and quotas.
+    /// Leave out the load of many-stream reads, states, subscriptions, quotas and finding.
     #[arg(long)]
     no_features: bool,
     /// Program of a client library that writes and follows streams meanwhile, and checks them: see
@@ -150,6 +150,7 @@ fn main() -> ExitCode {
             lives: cli.lives,
             keepers: cli.keepers,
             lifetimes: cli.lifetimes,
+            seekers: if cli.no_features { 0 } else { 2 },
             records_max: cli.records,
             rate: cli.rate,
             features: (!cli.no_features).then_some(FeatureOptions { calm, steady_clocks: true }),

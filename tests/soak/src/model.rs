@@ -1,8 +1,10 @@
-//! The models of many-stream reads, states, subscriptions, quotas and deletions. They get what clients sent and received, and do no I/O.
+//! The models of many-stream reads, states, subscriptions, quotas, deletions and finding. They get what clients sent and received, and do
+//! no I/O.
 //!
 //! The first three compare responses with one [`History`].
 
 mod deletion;
+mod finding;
 mod history;
 mod lease;
 mod quota;
@@ -12,6 +14,7 @@ mod subscription;
 
 pub(crate) use deletion::{Owned, Person, Step};
 pub use deletion::{PERSON, PERSON_DIGITS};
+pub(crate) use finding::{Bound, Entry, Filter, Hit, Question, Run, Runs, check_list, check_search, compare};
 pub(crate) use history::{History, MESSAGE_BYTES, NewStream, Position, Record, Retention, StreamId, Tick};
 pub(crate) use lease::Leases;
 pub(crate) use quota::{Change, Decision, Quota, Usage};

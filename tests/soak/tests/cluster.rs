@@ -11,7 +11,7 @@ use ursula_tests::{Options, TypeScriptClient, program};
 const DISK_BYTES: u64 = 2 << 30;
 
 fn options(kinds: &[Kind], faults: usize, appends: u64) -> RunOptions {
-    let gateway_flags = ["--long-poll-timeout-ms", "1000"].map(str::to_owned).into();
+    let gateway_flags = ["--long-poll-timeout-ms", "1000", "--scan-bytes-max", "8192"].map(str::to_owned).into();
     let features = Some(FeatureOptions { calm: Duration::ZERO, steady_clocks: true });
     RunOptions {
         cluster: Options { gateway_flags, ..Options::default() },
@@ -20,6 +20,7 @@ fn options(kinds: &[Kind], faults: usize, appends: u64) -> RunOptions {
             writers: 24,
             followers: 20,
             records_max: 2000,
+            seekers: 1,
             features,
             ..LoadOptions::default()
         },
@@ -90,6 +91,7 @@ fn serves(command: String) {
         followers: 2,
         auditors: 0,
         lives: 0,
+        seekers: 0,
         features: None,
         ..options.load.clone()
     };

@@ -15,6 +15,7 @@ fn options(nodes: u32, kinds: &[Kind]) -> RunOptions {
             followers: 8,
             auditors: 1,
             lives: 2,
+            seekers: 1,
             // Streams are replaced while the test runs.
             records_max: 50,
             ..LoadOptions::default()
@@ -36,6 +37,7 @@ fn reports_nothing_for_one_process() {
     let report = run(options(0, &[]), &mut |line| told += &format!("{line}\n")).expect("it runs");
     assert!(report.good, "{told}{}", report.text());
     assert!(report.json()["counts"]["streams_read_whole"].as_u64() > Some(20), "streams have their end too");
+    assert!(report.json()["counts"]["searches"].as_u64() > Some(0), "{}", report.text());
 }
 
 #[test]

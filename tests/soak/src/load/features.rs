@@ -14,6 +14,7 @@ mod states;
 mod worker;
 
 pub(crate) use checked::Checked;
+pub(super) use live::{Live, Next, Opened};
 pub use receiver::Listener;
 pub(super) use round::{JSON, expect, parse};
 

@@ -32,7 +32,7 @@ impl Found {
         self.0.acks.have_come()
     }
 
-    /// How often the models of features, deletions and restores have checked each kind of response.
+    /// How often the models of features, deletions, finding and restores have checked each kind of response.
     pub fn checked(&self) -> BTreeMap<&'static str, u64> {
         self.0.checked.counts()
     }

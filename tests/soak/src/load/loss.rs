@@ -274,6 +274,9 @@ impl Ended {
         if shared.options.mail {
             shared.findings.check("mail after the loss", shared.judge_mail(packed.is_none()).await);
         }
+        if packed.is_none() {
+            shared.findings.check("finding after the loss", shared.judge_finding().await);
+        }
         if shared.options.deletions.is_some() {
             shared.findings.check("deletions after the loss", shared.judge_deletions().await);
         }

@@ -29,6 +29,8 @@ pub struct LoadOptions {
     /// Connections that create streams with a time to live, an expiry or a retention by age. They require that at
     /// most one clock is wrong at a time; otherwise the right time is unknown.
     pub lifetimes: usize,
+    /// Connections that write streams of their own, and ask for last messages, filters, searches and lists.
+    pub seekers: usize,
     /// The clock of the clients.
     pub time_of_day: fn() -> OffsetDateTime,
     /// Whether some streams are in a bucket with `Bucket-Ack: offloaded`.
@@ -77,6 +79,7 @@ impl Default for LoadOptions {
             lives: 4,
             keepers: 1,
             lifetimes: 0,
+            seekers: 0,
             time_of_day: OffsetDateTime::now_utc,
             offloaded: false,
             records_max: 10_000,

@@ -1,6 +1,7 @@
 //! Correct responses pass the models, and planted errors do not.
 
 mod deletion;
+mod finding;
 mod quota;
 mod selection;
 mod state;

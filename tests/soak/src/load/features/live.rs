@@ -14,14 +14,14 @@ const SILENCE_MAX: Duration = Duration::from_secs(20);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 /// A response with status 200.
-pub(super) struct Live {
+pub(crate) struct Live {
     client: Client,
     parser: EventParser,
     silence: Duration,
 }
 
 /// What a response does next.
-pub(super) enum Next {
+pub(crate) enum Next {
     Event(Event),
     /// Nothing for a moment.
     Silent,
@@ -29,7 +29,7 @@ pub(super) enum Next {
 }
 
 /// The answer to a request for events.
-pub(super) enum Opened {
+pub(crate) enum Opened {
     Live(Box<Live>),
     /// A status that a new request would get again, and the body.
     Refused(u16, String),
@@ -37,7 +37,7 @@ pub(super) enum Opened {
 }
 
 impl Live {
-    pub(super) async fn open(mut client: Client, path: &str, last_id: Option<&str>) -> Opened {
+    pub(crate) async fn open(mut client: Client, path: &str, last_id: Option<&str>) -> Opened {
         let headers = last_id.map(|id| ("Last-Event-ID", id));
         match client.open(&Request { headers: headers.as_slice(), ..Request::new("GET", path) }, PATIENCE).await {
             Ok(head) if head.status == 200 => {
@@ -53,7 +53,7 @@ impl Live {
         }
     }
 
-    pub(super) async fn next(&mut self) -> Next {
+    pub(crate) async fn next(&mut self) -> Next {
         loop {
             match self.parser.next_event() {
                 // It has only the field `retry`.
