@@ -77,10 +77,14 @@ impl RecordIndex {
 
     /// Records the position of a stream's next record. The record is normally part of the entry. If it arrived with
     /// an earlier entry, it is written to the log again.
+    ///
+    /// Lookups need the records of a stream in the order of their segments. A copy goes to the newest segment, which can be later
+    /// than the entries that are applied next, above all after a restart. Then their records are copied, too.
     pub(crate) fn add(&self, group: GroupId, stream: StreamId, offset: Offset, record: &Record, entry: &LoggedEntry) {
         let Record { time, data } = record;
         let inside = (data.as_ptr() as usize).checked_sub(entry.bytes.as_ptr() as usize);
-        let Some(inside) = inside.filter(|inside| inside + data.len() <= entry.bytes.len()) else {
+        let is_in_order = !self.0.table.borrow().has_records_after(group, stream, entry.segment);
+        let Some(inside) = inside.filter(|inside| is_in_order && inside + data.len() <= entry.bytes.len()) else {
             return self.copy(group, stream, offset, std::slice::from_ref(record));
         };
         let at = entry.at + inside as u32;

@@ -149,6 +149,27 @@ fn times_survive_a_restart() {
     }
 }
 
+/// A restart writes the body of a fork to the log again, after the entries of its later records.
+#[test]
+fn a_fork_with_a_body_is_read_from_the_log_after_restarts() {
+    let dir = TempDir::new().expect("a directory");
+    let flags = ["--data-dir", dir.path().to_str().expect("a path of text"), "--hot-bytes", "16384"];
+    let (path, mut expected) = ("/v1/stream/fork", "ab".to_owned());
+    for life in 0..3 {
+        let server = Server::dev_with(&flags);
+        if life == 0 {
+            put(&server, "/v1/stream/source", &[TEXT], "a");
+            put(&server, path, &[TEXT, ("Stream-Forked-From", "/v1/stream/source")], "b");
+        }
+        let record = life.to_string().repeat(100_000);
+        post(&server, path, TEXT, &record);
+        expected += &record;
+        assert!(server.request("GET", path, &[], "").text() == expected, "in life {life}");
+        assert!(get(&server, path, 1).text() == expected, "by time, in life {life}");
+        server.gateway().kill();
+    }
+}
+
 #[test]
 fn the_command_line_reads_from_a_time() {
     let server = Server::dev();

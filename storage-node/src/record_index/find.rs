@@ -43,7 +43,9 @@ impl Plan {
             let first = extents.partition_point(|extent| extent.end() <= from.0);
             extents[first..].iter().map(move |extent| (segment, *extent))
         };
-        let unindexed = unindexed.flat_map(of_segment).take(RECORDS_MAX).collect();
+        let mut unindexed: Vec<_> = unindexed.flat_map(of_segment).take(RECORDS_MAX).collect();
+        // Only a displaced record is out of order: see `docs/formats/index.md`.
+        unindexed.sort_by_key(|(_, extent)| extent.offset);
         Plan { dir, group, stream, newest, unindexed, from }
     }
 
@@ -59,16 +61,12 @@ impl Plan {
     /// If the log cannot be read, or is damaged.
     pub(crate) fn read(self, until: Offset, bytes_max: usize) -> io::Result<Found> {
         let end = until.0.min(self.from.0.saturating_add(bytes_max as u64));
-        let mut places: Vec<(SegmentId, Extent)> = Vec::new();
-        if self.unindexed.first().is_none_or(|(_, extent)| extent.offset > self.from.0) {
-            for (at, row) in self.rows()? {
-                let wanted = RECORDS_MAX - places.len();
-                let extents = self.dir.extents(at, &row, self.from.0, end, wanted)?;
-                places.extend(extents.into_iter().map(|extent| (at.segment, extent)));
-                if places.len() >= RECORDS_MAX || row.end >= end {
-                    break;
-                }
-            }
+        let is_before = |(_, extent): &(SegmentId, Extent)| extent.offset <= self.from.0;
+        let mut places = Vec::new();
+        let mut next = self.newest.filter(|_| !self.unindexed.first().is_some_and(is_before));
+        // The row of a displaced record begins before the offset, although older rows have it.
+        while next.is_some() && !places.first().is_some_and(is_before) {
+            places = self.indexed(&self.rows(&mut next)?, end)?;
         }
         places.extend(self.unindexed.iter().take_while(|(_, extent)| extent.offset < end));
         for places in places.chunk_by_mut(|(one, _), (other, _)| one == other) {
@@ -78,14 +76,27 @@ impl Plan {
         self.records(&places)
     }
 
-    /// The index rows with bytes from the offset on, the oldest first.
-    fn rows(&self) -> io::Result<Vec<(RowRef, Row)>> {
+    /// The records of these rows from the offset to `end`.
+    fn indexed(&self, rows: &[(RowRef, Row)], end: u64) -> io::Result<Vec<(SegmentId, Extent)>> {
+        let mut places = Vec::new();
+        for (at, row) in rows {
+            let extents = self.dir.extents(*at, row, self.from.0, end, RECORDS_MAX - places.len())?;
+            places.extend(extents.into_iter().map(|extent| (at.segment, extent)));
+            if places.len() >= RECORDS_MAX || row.end >= end {
+                break;
+            }
+        }
+        Ok(places)
+    }
+
+    /// The index rows with bytes from the offset on, the oldest first. Follows the references from `next`, and leaves the one
+    /// after these rows there.
+    fn rows(&self, next: &mut Option<RowRef>) -> io::Result<Vec<(RowRef, Row)>> {
         let mut rows = Vec::new();
-        let mut next = self.newest;
-        while let Some(at) = next {
+        while let Some(at) = next.take() {
             // A removed segment had no bytes that are still needed.
             let Some(row) = self.dir.index_row(at, self.group, self.stream)? else { break };
-            next = row.prev;
+            *next = row.prev;
             let found = row.first <= self.from.0;
             if row.end > self.from.0 {
                 rows.push((at, row));

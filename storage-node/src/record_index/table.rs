@@ -83,6 +83,13 @@ impl Table {
         self.unindexed.entry(segment).or_default().entry((group, stream)).or_default().push(extent);
     }
 
+    /// Whether a stream has records in a later segment than this one.
+    pub(super) fn has_records_after(&self, group: GroupId, stream: StreamId, segment: SegmentId) -> bool {
+        let key = (group, stream);
+        self.unindexed.range(SegmentId(segment.0 + 1)..).any(|(_, streams)| streams.contains_key(&key))
+            || self.indexed_stream(&key).and_then(|ends| ends.newest).is_some_and(|newest| newest.segment > segment)
+    }
+
     pub(super) fn remove(&mut self, group: GroupId, stream: StreamId) {
         if self.groups.get_mut(&group).is_some_and(|indexed| indexed.remove(stream)) {
             self.forget_unindexed(|streams| drop(streams.remove(&(group, stream))));

@@ -157,3 +157,64 @@ async fn release_frees_old_segments_and_keeps_newer_ones() {
     })
     .await;
 }
+
+/// The body of a fork is copied when its source has answered. By then, the entries with its next records can be in older segments.
+#[tokio::test]
+async fn keeps_records_in_order_after_a_copy_to_a_later_segment() {
+    run(async {
+        let (record_index, stream) = (record_index(), StreamId(1));
+        let bytes = Bytes::from_static(b"second");
+        let logged = record_index.journal().slice(G, stream, Offset(5000), &bytes);
+        for other in 2..40 {
+            add(&record_index, G, other, 0);
+        }
+        let at = add(&record_index, G, 1, 0);
+        let entry = LoggedEntry { index: 1, segment: logged.segment, at: logged.at, bytes: bytes.clone() };
+        record_index.add(G, stream, Offset(at), &Record { time: Millis(1_000_001), data: bytes }, &entry);
+        let end = add(&record_index, G, 1, at + 6);
+        for is_indexed in [false, true] {
+            let found = record_index.read(G, stream, Offset(0), Offset(end), usize::MAX).await.expect("the records");
+            let sizes: Vec<usize> = found.records.iter().map(|record| record.data.len()).collect();
+            assert_eq!(sizes, [5000, 6, 5000], "indexed: {is_indexed}");
+            let hit = record_index.find_time(G, stream, Offset(0), Millis(1)).await.expect("a search");
+            assert_eq!(hit.and_then(|hit| hit.at), Some(Offset(0)));
+            (40..80).for_each(|other| _ = add(&record_index, H, other + 100 * u64::from(is_indexed), 0));
+            index(&record_index).await;
+        }
+    })
+    .await;
+}
+
+/// Earlier releases left the first record of a stream in a later segment than its second one.
+#[tokio::test]
+async fn reads_a_displaced_record_and_those_after_it() {
+    for (segments_indexed, has_gap) in [(0, false), (0, true), (1, true), (10, false), (10, true)] {
+        run(async {
+            let record_index = record_index();
+            let roll = |first: u64| (first..first + 20).for_each(|other| _ = add(&record_index, H, other, 0));
+            add(&record_index, G, 1, 5000);
+            roll(0);
+            add(&record_index, G, 1, 0);
+            if !has_gap {
+                roll(20);
+            }
+            add(&record_index, G, 1, 10_000);
+            roll(40);
+            let journal = record_index.journal();
+            journal.sync().await.expect("a disk");
+            for _ in 0..segments_indexed {
+                record_index.index_oldest(|segment| journal.dir().is_complete(segment)).await.expect("an index");
+            }
+            for from in [0, 5000, 10_000] {
+                let found = record_index.read(G, StreamId(1), Offset(from), Offset(15_000), 1).await.expect("a record");
+                let times: Vec<Millis> = found.records.iter().map(|record| record.time).collect();
+                assert_eq!(
+                    (found.start, times),
+                    (Offset(from), vec![Millis(1_000_000 + from)]),
+                    "{segments_indexed} {has_gap}"
+                );
+            }
+        })
+        .await;
+    }
+}
