@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
-use ursula_client::{Offset, Settings};
+use ursula_client::{ContentKind, Offset, Settings};
 
 /// The version of the format.
 pub(super) const VERSION: u64 = 1;
@@ -143,4 +143,13 @@ pub(super) fn position(offset: &str) -> Result<u64, String> {
 /// The position where a stream begins.
 pub(super) fn beginning(earliest: Option<&Offset>) -> Result<u64, String> {
     earliest.map_or(Ok(0), |earliest| position(&earliest.to_string()))
+}
+
+/// The charset of text, in lower case, unless it is UTF-8. The server converts the records of such a stream.
+pub(super) fn other_charset(content_type: &str) -> Option<String> {
+    let parameters = content_type.to_ascii_lowercase();
+    let charset =
+        parameters.split(';').find_map(|part| part.trim().strip_prefix("charset"))?.trim_matches(['=', '"', ' ']);
+    (ContentKind::of(content_type) == ContentKind::Text && !matches!(charset, "utf-8" | "utf8"))
+        .then(|| charset.to_owned())
 }

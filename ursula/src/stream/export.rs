@@ -13,7 +13,7 @@ use ursula_client::{Client, ContentKind, Error, Info, Offset, Stream, StreamDeta
 use ursula_common::Clock;
 use ursula_common::clock::SystemClock;
 
-use super::archive::{Beginning, Description, Kept, Line, Record, Totals, VERSION, beginning, position};
+use super::archive::{Beginning, Description, Kept, Line, Record, Totals, VERSION, beginning, other_charset, position};
 use super::filter::unconfirmed;
 use super::http::reworded;
 use super::sink::{Sink, json_line};
@@ -73,7 +73,7 @@ impl Exporter<'_> {
     /// Prints a stream up to the tail that it has now.
     async fn stream(&mut self, listed: &StreamDetails) -> Result<(), Failure> {
         let stream = self.client.stream(&listed.name);
-        let (info, mut page) = match self.begin(&stream).await {
+        let (info, page) = match self.begin(&stream).await {
             Err(error) if matches!(error.code(), Some("stream_not_found" | "stream_gone")) => {
                 self.meter.say(&format!("{} was deleted during the export, and is left out", listed.name));
                 return Ok(());
@@ -81,17 +81,27 @@ impl Exporter<'_> {
             begun => begun.map_err(lost)?,
         };
         let description = description(listed, &info)?;
-        let mut at = beginning(info.earliest_offset.as_ref()).map_err(invalid)?;
-        let end = position(&info.tail.to_string()).map_err(invalid)?;
         self.totals.streams += 1;
         self.with_snapshots += u64::from(info.snapshot_offset.is_some());
         self.write(json_line(&Line::Stream(Box::new(description)))).await?;
+        let printed = self.records(&stream, &info, page).await;
+        // Forks of one source have the same offsets, so the server cannot tell that a page is meant to be of another one.
+        if info.fork_offset.is_some() && stream.info().await.map_err(lost)?.created_at != info.created_at {
+            return Err(Failure::refused("the stream was deleted and created again while it was read: export again"));
+        }
+        printed
+    }
+
+    /// Prints the records from the first page to the tail.
+    async fn records(&mut self, stream: &Stream, info: &Info, mut page: Option<Response>) -> Result<(), Failure> {
+        let mut at = beginning(info.earliest_offset.as_ref()).map_err(invalid)?;
+        let end = position(&info.tail.to_string()).map_err(invalid)?;
         while let Some(response) = page {
             if response.header("stream-has-more").is_none() {
                 return Err(unconfirmed());
             }
             let began = at;
-            let lines = self.lines(&stream, &info, &response.body, &mut at).await?;
+            let lines = self.lines(stream, info, &response.body, &mut at).await?;
             self.write(lines).await?;
             let next = response.next_offset()?.to_string();
             page = match at {
@@ -99,7 +109,7 @@ impl Exporter<'_> {
                 _ if at == began || at > end => {
                     return Err(invalid(format!("the records do not end at {}", info.tail)));
                 }
-                _ => Some(self.page(&stream, &next, &info.tail).await.map_err(lost)?),
+                _ => Some(self.page(stream, &next, &info.tail).await.map_err(lost)?),
             };
         }
         Ok(())
@@ -130,7 +140,7 @@ impl Exporter<'_> {
     async fn lines(&mut self, stream: &Stream, info: &Info, page: &Bytes, at: &mut u64) -> Result<String, Failure> {
         let content_type = info.settings.content_type.as_deref().unwrap_or_default();
         let is_json = ContentKind::of(content_type) == ContentKind::Json;
-        let (mut records, mut is_stored_form) = (Vec::new(), !is_converted(content_type));
+        let (mut records, mut is_stored_form) = (Vec::new(), other_charset(content_type).is_none());
         for line in page.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
             let record: Record<'_> = serde_json::from_slice(line).map_err(invalid)?;
             let (offset, next) = (position(&record.offset).map_err(invalid)?, position(&record.next).map_err(invalid)?);
@@ -178,14 +188,6 @@ fn description(listed: &StreamDetails, info: &Info) -> Result<Description, Failu
         settings: Kept::of(&info.settings),
         attributes: RawValue::from_string(listed.attributes.text().to_owned()).map_err(invalid)?,
     })
-}
-
-/// Whether the server converts the text of records from another encoding.
-fn is_converted(content_type: &str) -> bool {
-    let parameters = content_type.to_ascii_lowercase();
-    let charset = parameters.split(';').find_map(|part| part.trim().strip_prefix("charset")).unwrap_or("utf-8");
-    ContentKind::of(content_type) == ContentKind::Text
-        && !matches!(charset.trim_matches(['=', '"', ' ']), "utf-8" | "utf8")
 }
 
 /// Replaces the values of records, which have these stored lengths, by the parts of their `content`. `None` if it has another size.
