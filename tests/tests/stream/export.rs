@@ -128,6 +128,8 @@ fn invalid_input_names_its_line_and_changes_nothing() {
         (r#""base64":"AA==""#, r#""base64":"A""#, "`base64` is not valid"),
         (r#""stream":"old/utf16""#, r#""stream":"old/utf16/../a""#, "new/utf16/../a"),
         (r#""stream":"old/utf16""#, r#""stream":"other""#, "lacks the prefix"),
+        (r#""stream":"old/utf16""#, r#""stream":"old/utf16/bootstrap""#, "cannot end in"),
+        (r#""max_bytes":9000"#, r#""max_bytes":0"#, "out of range"),
         ("image/png", "png", "no content type"),
         (r#""closed":true,"#, "", "missing field `closed`"),
         (r#""attributes":{}"#, r#""attributes":[]"#, "must be a JSON object"),
@@ -155,6 +157,8 @@ fn an_import_continues_a_copy_and_refuses_other_streams() {
         assert!(code == 1 && err.contains(why) && err.contains("nothing was imported"), "{err}");
         assert_eq!(done(url, &["ls", "--prefix", prefix]), format!("{prefix}trimmed\n"));
     }
+    fill(&server, "f/text", &[("Content-Type", "text/plain; charset=iso-8859-1")], &[""; 0]);
+    assert!(import(url, &["--as", "f/"], &export).2.contains("it has the type text/plain; charset=iso-8859-1"));
     fill(&server, "e/json", &[JSON], &["1.0e5"]);
     let (code, out, err) = import(url, &["--as", "e/"], &export);
     assert!(code == 0 && out.ends_with("of which 1 stream and 1 record existed already\n"), "{out}{err}");
@@ -165,6 +169,7 @@ fn an_import_continues_a_copy_and_refuses_other_streams() {
     done(url, &["attributes", "e/json", r#"{"cost":2}"#]);
     let (code, _, err) = import(url, &["--as", "e/"], &export);
     assert!(code == 0 && err.contains("e/json keeps its attributes"), "{err}");
+    assert!(err.contains("e/trimmed exists, and was trimmed before this export"), "{err}");
     assert_eq!(done(url, &["read", "e/trimmed"]), "2\n3\n4\n");
     done(url, &["trim", "e/trimmed", "--before", &end]);
     assert!(import(url, &["--as", "e/"], &export).2.contains("cannot be compared"));
@@ -221,6 +226,24 @@ fn a_failed_export_has_no_last_line() {
     assert!(import(&url, &["--as", "a/"], out).2.contains("cut off after line 10002"));
     assert_eq!(import(&url, &["--as", "a/"], done(&url, &["export"])).0, 0);
     assert!(server.request("GET", "/v1/stream/a/long", &[], "").text() == numbers.replace(' ', ""));
+}
+
+#[test]
+fn an_export_does_not_join_two_forks_of_one_name() {
+    let server = Server::dev();
+    let fork = |message: u32| {
+        let messages = format!("{:?}", vec![message; 25_000]);
+        fill(&server, "forks/a", &[JSON, ("Stream-Forked-From", "/v1/stream/source")], &[&messages]);
+    };
+    fill(&server, "source", &[JSON], &["0"]);
+    fork(1);
+    let mut export = Shell::start(&server.base_url, &["export", "--prefix", "forks/"]);
+    // The pipe does not hold the first page, so the export waits within it.
+    export.written(1000);
+    done(&server.base_url, &["delete", "forks/a"]);
+    fork(2);
+    let (code, out, err) = export.end();
+    assert!(code == 1 && err.contains("deleted and created again") && !out.contains(r#""kind":"end""#), "{err}");
 }
 
 #[test]

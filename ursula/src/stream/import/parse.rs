@@ -42,6 +42,7 @@ pub(super) struct Wanted {
     /// In their stored form.
     pub(super) attributes: Box<RawValue>,
     pub(super) is_closed: bool,
+    pub(super) is_trimmed: bool,
 }
 
 pub(super) struct Parser {
@@ -152,7 +153,7 @@ impl Parser {
         let rest = found.stream.strip_prefix(prefix);
         let rest = rest.ok_or_else(|| format!("{} lacks the prefix of the export, {prefix}", found.stream))?;
         let name = format!("{}{rest}", self.new_prefix.as_deref().unwrap_or(prefix));
-        StreamName::parse(&name).map_err(|error| format!("{name}: {error}"))?;
+        check_name(&name).map_err(|why| format!("{name}: {why}"))?;
         let content_type = content_type_of(&found.content_type)?;
         let settings = if self.keeps_settings { found.settings.settings() } else { Settings::default() };
         check_settings(&settings)
@@ -163,7 +164,7 @@ impl Parser {
         self.current = Some(Current { name: found.stream, kind: ContentKind::of(&found.content_type), at, tail });
         self.totals.streams += 1;
         let settings = Settings { content_type: Some(found.content_type), ..settings };
-        Ok(Wanted { name, content_type, settings, attributes, is_closed: found.closed })
+        Ok(Wanted { name, content_type, settings, attributes, is_closed: found.closed, is_trimmed: at > 0 })
     }
 
     fn record(&mut self, record: &Record<'_>) -> Result<Vec<u8>, String> {
@@ -233,6 +234,16 @@ fn parsed<'a, T: Deserialize<'a>>(line: &'a [u8]) -> Result<T, String> {
     })
 }
 
+fn check_name(name: &str) -> Result<(), String> {
+    StreamName::parse(name).map_err(|error| error.to_string())?;
+    match name.split('/').collect::<Vec<_>>()[..] {
+        [_, .., "snapshot" | "bootstrap"] | [_, .., "snapshot", _] => {
+            Err("a name cannot end in `/snapshot`, `/snapshot/<x>` or `/bootstrap`".to_owned())
+        }
+        _ => Ok(()),
+    }
+}
+
 fn content_type_of(text: &str) -> Result<ContentType, String> {
     let parsed = ContentType::parse(text);
     let fits = text.len() <= CONTENT_TYPE_BYTES_MAX && text.bytes().all(|byte| matches!(byte, b'\t' | b' '..=b'~'));
@@ -246,8 +257,8 @@ fn attributes_of(found: &RawValue) -> Result<Box<RawValue>, Box<dyn std::error::
 
 fn check_settings(settings: &Settings) -> Result<(), String> {
     let is_out_of_range =
-        [settings.ttl, settings.max_age].iter().flatten().any(|time| time.as_secs() > TTL_SECONDS_MAX)
-            || settings.max_bytes.is_some_and(|bytes| bytes > RETENTION_BYTES_MAX)
+        [settings.ttl, settings.max_age].iter().flatten().any(|time| !(1..=TTL_SECONDS_MAX).contains(&time.as_secs()))
+            || settings.max_bytes.is_some_and(|bytes| !(1..=RETENTION_BYTES_MAX).contains(&bytes))
             || settings.max_snapshots.is_some_and(|count| !(1..=SNAPSHOTS_MAX.into()).contains(&count));
     if is_out_of_range {
         return Err("one of its settings is out of range".to_owned());

@@ -82,6 +82,8 @@ impl Present {
 
 /// The failure for a stream that exists, and is not a copy from this export.
 pub(super) fn conflict(why: &str) -> Failure {
-    let text = format!("the stream exists, and {why}: delete it, or import under another prefix with --as");
+    let text = format!(
+        "the stream exists, and {why}: import under another prefix with --as, or delete it if it is not needed"
+    );
     Failure { code: Some("stream_exists".to_owned()), ..Failure::refused(text) }
 }

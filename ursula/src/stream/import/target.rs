@@ -12,7 +12,7 @@ use ursula_common::{Attributes, ContentType};
 use super::parse::Wanted;
 use super::present::{Present, conflict};
 use crate::cluster::failure::Failure;
-use crate::stream::archive::position;
+use crate::stream::archive::{other_charset, position};
 use crate::stream::http::reworded;
 use crate::stream::terminal::Meter;
 
@@ -137,12 +137,20 @@ impl<'a> Target<'a> {
     /// Continues a stream that exists. Its settings stay, and so do attributes that it has.
     async fn adopt(&mut self, info: Info, meter: &mut Meter) -> Result<(), Failure> {
         let content_type = ContentType::parse(info.settings.content_type.as_deref().unwrap_or_default());
-        if !content_type.same_media_type(&self.wanted.content_type) {
+        let [found, wanted] = [&content_type, &self.wanted.content_type].map(|it| other_charset(it.as_str()));
+        if !content_type.same_media_type(&self.wanted.content_type) || found != wanted {
             return Err(conflict(&format!("it has the type {content_type}")));
         }
         (self.present, self.is_closed, self.tail) = (Some(Present::new(&info)?), info.is_closed, info.tail);
         if self.pass == Pass::Check {
             return Ok(());
+        }
+        if self.wanted.is_trimmed && position(&self.tail.to_string()) != Ok(0) {
+            let name = self.name();
+            meter.say(&format!(
+                "{name} exists, and was trimmed before this export: if its records are from an earlier export, new ones with the \
+                 same content are left out"
+            ));
         }
         let found = self.stream.attributes().await.map_err(changed)?;
         match found.data.text() {
