@@ -122,6 +122,9 @@ fn hint(error: &Error) -> String {
         "history_damaged" => {
             error.next_offset().map(|at| format!("; continue after the damage with --offset {at}")).unwrap_or_default()
         }
+        "invalid_query" if error.message().contains("RFC 3339") => {
+            "; flags also take 14:32 (UTC) and 10m (ago)".to_owned()
+        }
         "attributes_mismatch" => "; `ursula stream attributes` shows them with their etag".to_owned(),
         "SUBSCRIPTION_NOT_FOUND" => "; `ursula subscription ls` shows those that exist".to_owned(),
         "stream_closed" => error.next_offset().map(|at| format!("; the stream ends at {at}")).unwrap_or_default(),

@@ -126,8 +126,10 @@ impl Reader<'_> {
         let next = self.next();
         match failure.end {
             End::Refused | End::Late if next != self.began => {
-                let text =
-                    format!("{}; everything before {next} is printed: continue with --offset {next}", failure.text);
+                // The failure names another offset if this one is gone.
+                let is_gone = failure.code.as_deref() == Some("offset_gone");
+                let advice = if is_gone { String::new() } else { format!(": continue with --offset {next}") };
+                let text = format!("{}; everything before {next} is printed{advice}", failure.text);
                 Failure { text, ..failure }
             }
             End::Refused | End::Late | End::Unknown | End::Interrupted | End::Unread => failure,
