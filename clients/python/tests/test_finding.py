@@ -67,6 +67,7 @@ class OneStream(ServerTest):
         self.assertEqual([found({"/a": ODD}), found({f"/{ODD}": None})], [[{"a": ODD}], [{ODD: None}]])
         self.assertEqual([found({"/a": id}), found({"/a": True}), found({"": "whole"})], [[{"a": str(id)}], [{"a": True}], ["whole"]])
         self.assertEqual([len(found({})), found(iter(["/a", "/a!=42", "/a=true"]))], [7, [{"a": True}]])
+        self.assertEqual(found({"/a ": 42}), [])
         self.assertEqual(data_of(stream.read(contains=[ODD.upper(), '{"A":'], ignore_case=True)), [{"a": ODD}])
 
     def test_invalid_input_names_its_cause(self) -> None:
@@ -85,6 +86,7 @@ class OneStream(ServerTest):
             (TypeError, "no option 'until'", lambda: stream.follow(until="now")),
             (TypeError, "not bytes", lambda: stream.read(contains=b"a")),
             (TypeError, "not with list", lambda: stream.read(where={"/a": [1]})),
+            (ValueError, "not '10m'", lambda: list(stream.read(until="10m"))),
             (ValueError, "JSON pointer", lambda: stream.read(where={"type": 1})),
             (TypeError, "mapping", lambda: stream.create(attributes="{}")),
             (TypeError, "mapping", lambda: stream.update_attributes([])),

@@ -295,6 +295,9 @@ class AsyncStream(Generic[T]):
             yield found[:limit]
             return
         end = None if stop is None else await self._offset(stop)
+        # The reader compares offsets with the end, which the server may never see.
+        if end is not None and end not in (START, NOW) and "_" not in end:
+            raise ValueError(f"the end of a read is an event, an offset, or a time such as 2030-01-31T12:00:00Z, not {end!r}")
         reader = Reader(self._session, self._path, self.name, await self._start(start), snapshots, filter)
         async with aclosing(reader.read(None if end == NOW else end, limit)) as batches:
             async for batch in batches:

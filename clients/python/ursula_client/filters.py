@@ -13,8 +13,8 @@ from .errors import UnsupportedError
 
 Where = str | Iterable[str] | Mapping[str, Any] | None
 
-# A pointer with one of these is written as a JSON string.
-OPERATOR = re.compile("[=!<>]")
+# A pointer with an operator, or with a space at its end, is written as a JSON string.
+NEEDS_QUOTES = re.compile(r"[=!<>]|\s$")
 
 
 class Filter(TypedDict, total=False):
@@ -58,7 +58,7 @@ def equality(pointer: object, value: object, encoder: Encoder) -> str:
     text = encoder.to_json(value)
     if text[0] in "[{":
         raise TypeError(f"where compares {pointer} with a text, a number, a bool or None, not with {type(value).__name__}")
-    return f"{json.dumps(pointer, ensure_ascii=False) if OPERATOR.search(pointer) else pointer}={text}"
+    return f"{json.dumps(pointer, ensure_ascii=False) if NEEDS_QUOTES.search(pointer) else pointer}={text}"
 
 
 def has_more(headers: Mapping[str, str]) -> bool:
