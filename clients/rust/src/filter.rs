@@ -25,7 +25,9 @@ impl Filter {
     /// Adds the condition that a JSON pointer has this text, number, bool or null. Neither side can be taken for an operator, and a
     /// text matches only texts.
     pub fn equals(self, pointer: &str, value: impl Into<Value>) -> Filter {
-        let is_plain = !pointer.contains(['=', '!', '<', '>']) && !pointer.starts_with('"');
+        let is_plain = !pointer.contains(['=', '!', '<', '>'])
+            && !pointer.starts_with('"')
+            && !pointer.ends_with(char::is_whitespace);
         let pointer = if is_plain { pointer.to_owned() } else { Value::from(pointer).to_string() };
         self.condition(format!("{pointer}={}", value.into()))
     }

@@ -83,6 +83,7 @@ suite("find", () => {
     for (const value of [true, 1e21]) assert.deepEqual(await data(read(stream, { where: { "/value": value } })), [{ value }])
     assert.deepEqual(await data(read(stream, { where: { "/value": null } })), [{ value: "null" }, { value: null }])
     assert.deepEqual(await data(read(stream, { where: { "/a=b!": 1 } })), [{ "a=b!": 1 }])
+    assert.deepEqual(await data(read(stream, { where: { "/value ": 42 } })), [])
     assert.deepEqual(await data(read(stream, { contains: ["ü😀", "+%2F&where=/b#"] })), [{ value: ODD }])
   })
 

@@ -25,6 +25,7 @@ fn matches(lines: &[(&str, &str)], next: Option<&str>) -> String {
 
 #[test]
 fn a_filter_quotes_what_could_be_an_operator() {
+    assert_eq!(Filter::default().equals("/a ", 1), Filter::default().condition(r#""/a "=1"#));
     let filter = Filter::default().equals("/a=b", "42").equals("/n", 42).contains("x&y").ignore_case(true);
     assert_eq!(filter.query(), "&where=%22%2Fa%3Db%22%3D%2242%22&where=%2Fn%3D42&contains=x%26y&ignore-case=true");
     assert_eq!(Filter::default().ignore_case(true).query(), "");

@@ -34,7 +34,7 @@ function conditions(where: Conditions): readonly unknown[] {
   // A `Map` has no fields, so as an object it would select everything.
   if (Object.prototype.toString.call(where) !== "[object Object]") return [where].flat()
   return Object.entries(where).map(([pointer, value]) => {
-    const key = /[=!<>"]/.test(pointer) ? JSON.stringify(pointer) : pointer
+    const key = /[=!<>"]|\s$/.test(pointer) ? JSON.stringify(pointer) : pointer
     if (typeof value === "string") return `${key}=${JSON.stringify(value)}`
     if (value === null || ["bigint", "boolean"].includes(typeof value) || Number.isFinite(value)) return `${key}=${value}`
     throw new TypeError(`\`where\` compares ${pointer} with a text, a number, a boolean or null, not with ${String(value)}`)
