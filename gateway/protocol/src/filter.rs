@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use memchr::memmem::Finder;
+use memchr::memmem::{self, Finder};
 use ursula_common::limits::{FILTER_TERM_BYTES_MAX, FILTER_TERMS_MAX};
 use ursula_common::{Condition, json};
 
@@ -69,9 +69,38 @@ impl Filter {
             && terms.conditions.iter().all(|condition| condition.matches(stored))
             && (terms.texts.is_empty() || terms.has_texts(kind, stored))
     }
+
+    /// `false` if none of these stored messages or records can match. Much faster than a look at each of them.
+    pub fn may_match(&self, kind: DataKind, stored: &[u8]) -> bool {
+        let Some(terms) = self.0.as_ref().filter(|terms| !terms.texts.is_empty()) else { return true };
+        let lower = terms.ignores_case.then(|| stored.to_ascii_lowercase());
+        let stored = lower.as_deref().unwrap_or(stored);
+        terms
+            .texts
+            .iter()
+            .all(|Text(finder)| finder.find(stored).is_some() || terms.may_hide(kind, stored, finder.needle()))
+    }
 }
 
 impl Terms {
+    /// Whether stored bytes may have a text in another spelling than its own, apart from the case of ASCII letters.
+    fn may_hide(&self, kind: DataKind, stored: &[u8], text: &[u8]) -> bool {
+        let has = |part: &&str| memmem::find(stored, part.as_bytes()).is_some();
+        // These two become ASCII letters in lower case.
+        if self.ignores_case && (!text.is_ascii() || ["\u{130}", "\u{212a}", "\\u0130", "\\u212a"].iter().any(has)) {
+            return true;
+        }
+        let is_ascii_escape = |at: usize| matches!(stored[at + 2..], [b'0', b'0', b'0'..=b'7', ..]);
+        match kind {
+            DataKind::Converted(_) => true,
+            DataKind::Text | DataKind::Base64 => false,
+            DataKind::Json => {
+                text.iter().any(|byte| matches!(byte, b'"' | b'\\' | b'/' | ..b' '))
+                    || memmem::find_iter(stored, b"\\u").any(|at| !text.is_ascii() || is_ascii_escape(at))
+            }
+        }
+    }
+
     fn has_texts(&self, kind: DataKind, stored: &[u8]) -> bool {
         let mut decoded = match kind {
             DataKind::Json if memchr::memchr(b'\\', stored).is_some() => json::unescaped(stored),

@@ -69,6 +69,11 @@ impl Items {
         self.next
     }
 
+    /// The stored bytes of the items that are left.
+    pub fn stored(&self) -> &[u8] {
+        &self.stored
+    }
+
     /// Whether no item is left.
     pub fn is_done(&self) -> bool {
         self.stored.is_empty()

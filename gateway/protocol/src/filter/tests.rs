@@ -88,3 +88,25 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn the_quick_check_rejects_nothing_that_matches() {
+    let spellings = [
+        "k", "K", "\u{212a}", "\\u212A", "\\u004b", "i", "\u{130}", "\\u0130", "ü", "Ü", "\\u00fc", "\\n", "n", "\\\"",
+        "\\\\", "\\/", "\\ud800",
+    ];
+    let texts = ["k", "ki", "%C3%BC", "%0A", "n", "%22%22", "%5C", "/", "%EF%BF%BD"];
+    let queries =
+        texts.into_iter().flat_map(|text| ["", "&ignore-case=true"].map(|case| format!("contains={text}{case}")));
+    for query in queries {
+        let (filter, mut outcomes) = (Filter::parse(Some(&query)).expect("a filter"), [0; 2]);
+        for message in spellings.iter().flat_map(|one| spellings.map(|other| format!("\"{one}{other}\""))) {
+            for kind in [DataKind::Json, DataKind::Text] {
+                let may_match = filter.may_match(kind, message.as_bytes());
+                assert!(may_match || !filter.matches(kind, message.as_bytes()), "{query} in {message} of {kind:?}");
+                outcomes[usize::from(may_match)] += 1;
+            }
+        }
+        assert!(outcomes[0] > 0 || (query.contains("ignore") && query.contains(['C', 'E'])), "{query} rejects nothing");
+    }
+}

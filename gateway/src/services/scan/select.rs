@@ -7,7 +7,7 @@ use bytes::Bytes;
 use ursula_common::Offset;
 use ursula_common::limits::PAGE_BYTES_MAX;
 use ursula_protocol::Filter;
-use ursula_protocol::records::Item;
+use ursula_protocol::records::{Item, Items};
 use ursula_protocol::sse::DataKind;
 
 use crate::cluster::pages::Span;
@@ -86,7 +86,8 @@ pub(super) struct Selected {
 }
 
 impl Selector {
-    pub(super) fn select(&self, items: impl Iterator<Item = Item>) -> Selected {
+    pub(super) fn select(&self, items: Items) -> Selected {
+        let items = self.filter.may_match(self.kind, items.stored()).then_some(items).into_iter().flatten();
         let matches = items.filter(|item| item.next > self.range.start && self.filter.matches(self.kind, &item.data));
         let Range { start, end } = self.range;
         match self.direction {
