@@ -3,7 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use tempfile::TempDir;
-use ursula_tests::{Events, Response, Server, run};
+use ursula_tests::{Events, Response, Server, eventually, run};
 
 const TEXT: (&str, &str) = ("Content-Type", "text/plain");
 const JSON: (&str, &str) = ("Content-Type", "application/json");
@@ -149,25 +149,26 @@ fn times_survive_a_restart() {
     }
 }
 
-/// A restart writes the body of a fork to the log again, after the entries of its later records.
+/// A restart writes the body of a fork to the log again, in a later segment than the entries of its next records.
 #[test]
-fn a_fork_with_a_body_is_read_from_the_log_after_restarts() {
+fn a_fork_with_a_body_is_read_from_the_log_after_a_restart() {
     let dir = TempDir::new().expect("a directory");
-    let flags = ["--data-dir", dir.path().to_str().expect("a path of text"), "--hot-bytes", "16384"];
-    let (path, mut expected) = ("/v1/stream/fork", "ab".to_owned());
-    for life in 0..3 {
-        let server = Server::dev_with(&flags);
-        if life == 0 {
-            put(&server, "/v1/stream/source", &[TEXT], "a");
-            put(&server, path, &[TEXT, ("Stream-Forked-From", "/v1/stream/source")], "b");
-        }
-        let record = life.to_string().repeat(100_000);
-        post(&server, path, TEXT, &record);
-        expected += &record;
-        assert!(server.request("GET", path, &[], "").text() == expected, "in life {life}");
-        assert!(get(&server, path, 1).text() == expected, "by time, in life {life}");
-        server.gateway().kill();
-    }
+    let sizes = ["--cores", "1", "--hot-bytes", "16384", "--segment-bytes", "25165824", "--disk-reserve-bytes", "0"];
+    let flags = [&sizes[..], &["--data-dir", dir.path().to_str().expect("a path of text"), "--store", "none"]].concat();
+    let (mut server, path) = (Server::tiers_with(&[], &flags), "/v1/stream/fork");
+    put(&server, "/v1/stream/source", &[TEXT], "a");
+    put(&server, path, &[TEXT, ("Stream-Forked-From", "/v1/stream/source")], "b");
+    let append_and_fill_the_segment = |server: &Server, record: &str| {
+        post(server, path, TEXT, record);
+        (0..2).for_each(|_| post(server, "/v1/stream/source", TEXT, &"x".repeat(14_000_000)));
+    };
+    append_and_fill_the_segment(&server, "c");
+    server.restart_node(&flags);
+    append_and_fill_the_segment(&server, "d");
+    let unindexed = || server.node_metrics().value("ursula_node_log_unindexed_records");
+    eventually("an index of each full segment", || (unindexed() <= 1.0).then_some(()));
+    assert_eq!(server.request("GET", path, &[], "").text(), "abcd");
+    assert_eq!(get(&server, path, 1).text(), "abcd");
 }
 
 #[test]
