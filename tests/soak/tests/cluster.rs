@@ -14,7 +14,11 @@ fn options(kinds: &[Kind], faults: usize, appends: u64) -> RunOptions {
     let gateway_flags = ["--long-poll-timeout-ms", "1000"].map(str::to_owned).into();
     let features = Some(FeatureOptions { calm: Duration::ZERO, steady_clocks: true });
     RunOptions {
-        cluster: Options { gateway_flags, gateway_settings: "scan_bytes_max = 8192".to_owned(), ..Options::default() },
+        cluster: Options {
+            gateway_flags,
+            gateway_settings: "scan_bytes_max = 8192\n".to_owned(),
+            ..Options::default()
+        },
         load: LoadOptions {
             slots: 60,
             writers: 24,
