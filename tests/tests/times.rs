@@ -153,9 +153,10 @@ fn times_survive_a_restart() {
 #[test]
 fn a_fork_with_a_body_is_read_from_the_log_after_a_restart() {
     let dir = TempDir::new().expect("a directory");
-    let sizes = ["--cores", "1", "--hot-bytes", "16384", "--segment-bytes", "25165824", "--disk-reserve-bytes", "0"];
-    let flags = [&sizes[..], &["--data-dir", dir.path().to_str().expect("a path of text"), "--store", "none"]].concat();
-    let (mut server, path) = (Server::tiers_with(&[], &flags), "/v1/stream/fork");
+    let [data, config] = ["data", "config.toml"].map(|name| dir.path().join(name).display().to_string());
+    std::fs::write(&config, "[node]\ncores = 1\nsegment_bytes = 25165824\n").expect("a file");
+    let flags = ["--config", &config, "--data-dir", &data, "--store", "none", "--hot-bytes", "16384"];
+    let (server, path) = (Server::dev_with(&flags), "/v1/stream/fork");
     put(&server, "/v1/stream/source", &[TEXT], "a");
     put(&server, path, &[TEXT, ("Stream-Forked-From", "/v1/stream/source")], "b");
     let append_and_fill_the_segment = |server: &Server, record: &str| {
@@ -163,7 +164,8 @@ fn a_fork_with_a_body_is_read_from_the_log_after_a_restart() {
         (0..2).for_each(|_| post(server, "/v1/stream/source", TEXT, &"x".repeat(14_000_000)));
     };
     append_and_fill_the_segment(&server, "c");
-    server.restart_node(&flags);
+    server.gateway().kill();
+    let server = Server::dev_with(&flags);
     append_and_fill_the_segment(&server, "d");
     let unindexed = || server.node_metrics().value("ursula_node_log_unindexed_records");
     eventually("an index of each full segment", || (unindexed() <= 1.0).then_some(()));
