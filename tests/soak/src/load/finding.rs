@@ -126,7 +126,7 @@ impl Seeker {
     async fn scan(&mut self, name: &str) -> Result<(), Violation> {
         let path = format!("{BUCKET}/{name}?format=records");
         let response = self.caller.get(&path, &[200]).await?;
-        let (entries, tail) = (entries(&response)?, header(&response, "stream-next-offset")?);
+        let (entries, tail) = (entries(&response.text())?, header(&response, "stream-next-offset")?);
         let run = self.runs.get_mut(name).expect("only known streams are scanned");
         run.scanned(entries, tail).map_err(|violation| violation.seen(path))
     }
@@ -153,8 +153,8 @@ fn header(response: &Response, name: &str) -> Result<String, Violation> {
     response.header(name).map_or_else(missing, |value| Ok(value.to_owned()))
 }
 
-fn entries(response: &Response) -> Result<Vec<Entry>, Violation> {
-    response.text().lines().map(|line| entry(&parse(line)?)).collect()
+fn entries(lines: &str) -> Result<Vec<Entry>, Violation> {
+    lines.lines().map(|line| entry(&parse(line)?)).collect()
 }
 
 fn entry(line: &Value) -> Result<Entry, Violation> {

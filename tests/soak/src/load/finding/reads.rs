@@ -1,12 +1,11 @@
 //! The questions of a seeker about one stream: pages backwards, ranges, and live reads with a filter.
 
 use rand::Rng as _;
-use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use super::{BUCKET, PAGES_MAX, PAUSE, Seeker, endless, entries, header};
-use crate::load::features::{Live, Next, Opened, parse};
-use crate::model::{Bound, Entry, Filter, Question, Run, compare, fail};
+use crate::load::features::{Live, Next, Opened};
+use crate::model::{Bound, Filter, Question, Run, compare, fail};
 use crate::violation::{Violation, ViolationKind};
 
 impl Seeker {
@@ -20,7 +19,7 @@ impl Seeker {
         let place = format!("{path}{before}");
         for _ in 0..PAGES_MAX {
             let response = self.caller.get(&format!("{path}{before}"), &[200]).await?;
-            found.splice(..0, at_most(last, entries(&response)?)?);
+            found.splice(..0, at_most(last, entries(&response.text())?)?);
             if header(&response, "stream-has-more")? == "false" {
                 return compare(&run.answer(&question), &found).map_err(|violation| violation.seen(place));
             }
@@ -45,7 +44,7 @@ impl Seeker {
         let place = format!("{path}{from}");
         for _ in 0..PAGES_MAX {
             let response = self.caller.get(&format!("{path}{from}"), &[200]).await?;
-            found.extend(at_most(limit, entries(&response)?)?);
+            found.extend(at_most(limit, entries(&response.text())?)?);
             if header(&response, "stream-has-more")? == "false" {
                 return compare(&run.answer(&question), &found).map_err(|violation| violation.seen(place));
             }
@@ -73,7 +72,7 @@ impl Seeker {
             match open.next().await {
                 Next::Event(event) => {
                     if event.kind == "data" {
-                        found.extend(lines(&event.data)?);
+                        found.extend(entries(&event.data)?);
                     } else if event.next_offset() == Some(&self.runs[name].tail) {
                         let question = Question { filter, from: Bound::Offset(from), until: Bound::Open };
                         return compare(&self.runs[name].answer(&question), &found).map_err(|found| found.seen(path));
@@ -135,8 +134,4 @@ pub(super) fn at_most<T>(count: usize, page: Vec<T>) -> Result<Vec<T>, Violation
         true => Ok(page),
         false => fail(ViolationKind::Unexpected, format!("a page has {} results instead of {count}", page.len())),
     }
-}
-
-fn lines(data: &str) -> Result<Vec<Entry>, Violation> {
-    data.lines().map(|line| parse(line).and_then(|line: Value| super::entry(&line))).collect()
 }
