@@ -12,7 +12,7 @@ use crate::stream::{may_be_state, properties, refuse_state};
 use crate::transport::Transport;
 use crate::{Error, Event, Filter, Offset, Position, Stream, time};
 
-/// The most events that one request can ask for.
+/// The limit of the parameter `last`.
 const LAST_MAX: u64 = 100_000;
 
 /// Which events count as the last ones.

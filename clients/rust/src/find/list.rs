@@ -12,7 +12,7 @@ use super::{Found, take_within};
 use crate::request::{Repeat, Request, encoded};
 use crate::{Attributes, Client, Error, Filter, Offset, time};
 
-/// The most entries that one request can ask for.
+/// The maximum page size of a list.
 const LISTED_MAX: u64 = 1000;
 
 /// Which streams of a bucket to list, and in which order.

@@ -15,7 +15,7 @@ use crate::filter::has_more;
 use crate::request::{Repeat, Request, encoded};
 use crate::{Client, Error, Event, Filter, time};
 
-/// The most matches that one request can ask for.
+/// The maximum page size of a search.
 const MATCHES_MAX: u64 = 100_000;
 
 /// What to find, and in which streams of a bucket.
