@@ -12,7 +12,7 @@ info:
     - Every request can have `X-Request-Id`, which the response returns, and `traceparent` of W3C Trace Context.
     - These headers work as in any server and are not listed: `Host`, `Accept`, `Content-Type`, `Content-Length`, `Transfer-Encoding`, `Connection`;
       of proxies `X-Forwarded-For` and `X-Forwarded-Proto`; `X-Content-Type-Options`, `Content-Security-Policy` and `Cross-Origin-Resource-Policy`.
-    - Every path answers the `OPTIONS` requests of browsers: `Origin`, `Access-Control-Request-Headers`, `Access-Control-Request-Private-Network`,
+    - Every path answers the `OPTIONS` requests of browsers: `Origin`, `Sec-Fetch-Site`, `Access-Control-Request-Headers`, `Access-Control-Request-Private-Network`,
       `Access-Control-Allow-Origin`, `Access-Control-Allow-Methods`, `Access-Control-Allow-Headers`, `Access-Control-Allow-Credentials`,
       `Access-Control-Allow-Private-Network`, `Access-Control-Expose-Headers`, `Access-Control-Max-Age`.
     - `Content-Range` is refused: a body is always whole.
@@ -42,6 +42,8 @@ tags:
     description: Groups of streams. The bucket `default` always exists.
   - name: Health
     description: For load balancers.
+  - name: Console
+    description: The web console.
 
 paths:
   /{bucket}/{stream}:
@@ -1308,6 +1310,42 @@ paths:
       tags: [Health]
       summary: The same without a body
       responses: *ready
+  /console/{file}:
+    parameters:
+      - name: file
+        in: path
+        required: true
+        description: "`/console/` is `index.html`. `/console` redirects there, and so does `/` in a browser."
+        schema: { type: string }
+    get:
+      operationId: readConsoleFile
+      tags: [Console]
+      summary: Read a file of the web console
+      security: []
+      parameters: &console-parameters
+        - $ref: "#/components/parameters/If-None-Match"
+      responses: &console
+        "200":
+          description: The file.
+          headers: &console-headers
+            Cache-Control: { $ref: "#/components/headers/Cache-Control" }
+            Content-Security-Policy: { schema: { type: string } }
+            Cross-Origin-Opener-Policy: { schema: { type: string, enum: [same-origin] } }
+            ETag: { $ref: "#/components/headers/ETag" }
+            Referrer-Policy: { schema: { type: string, enum: [no-referrer] } }
+            Vary: { schema: { type: string } }
+            X-Frame-Options: { schema: { type: string, enum: [DENY] } }
+          content: { "*/*": { schema: { type: string, format: binary } } }
+        "304":
+          description: The client has this file.
+          headers: *console-headers
+        "404": { $ref: "#/components/responses/NotFound" }
+    head:
+      operationId: checkConsoleFile
+      tags: [Console]
+      summary: The same without a body
+      parameters: *console-parameters
+      responses: *console
 
 components:
   securitySchemes:

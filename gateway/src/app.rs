@@ -133,6 +133,8 @@ impl Gateway {
         let traces = Traces::start("ursula-gateway", config.otlp_endpoint.as_deref(), config.trace_ratio)?;
         let trusted = TrustedProxies::parse(&config.trusted_proxies).map_err(io::Error::other)?;
         let cors = Cors::parse(&config.allowed_origins).map_err(io::Error::other)?;
+        // With the sandbox, the console is the only page that has the origin of the gateway.
+        let cors = cors.with_own_pages(config.console && config.has_sandbox());
         Ok(Gateway(Arc::new(App {
             config,
             cluster,

@@ -102,6 +102,10 @@ cluster_settings! {
         /// `*` allows all, without credentials; `https://example.com` and `https://*.example.com` are allowed with credentials.
         /// Changes from other origins are refused.
         allowed_origins: Vec<String> = vec!["*".to_owned()];
+        /// Whether the gateway serves the web console at `/console/`.
+        ///
+        /// The console uses only the public API, with the token of its user.
+        console: bool = true;
     }
 
     "Access" {

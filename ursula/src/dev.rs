@@ -150,7 +150,7 @@ async fn serve(settings: DevConfig, is_encrypted: bool) -> Result<(), Failure> {
         gateway_settings.tls_certificate = Some(certificate.clone());
         gateway_settings.tls_key = Some(key.clone());
     }
-    let openness = openness(&gateway_settings);
+    let (openness, has_console) = (openness(&gateway_settings), gateway_settings.console);
     let seed = Seed { name: "this process".to_owned(), channel: node.channel() };
     let workers = node.workers();
     // The first worker shares its thread with the first core, so with one core no op changes threads.
@@ -160,7 +160,9 @@ async fn serve(settings: DevConfig, is_encrypted: bool) -> Result<(), Failure> {
         Some(certificate) => format!("curl --cacert '{}'", certificate.ca.display()),
         None => "curl".to_owned(),
     };
-    say(&banner(addresses, gateway.has_tls(), &curl, openness, &node_settings));
+    let base = format!("{}://{}", if gateway.has_tls() { "https" } else { "http" }, addresses[0]);
+    let console = if has_console { format!("Console: {base}/console/\n") } else { String::new() };
+    say(&(banner(&base, [addresses[1], addresses[2]], &curl, openness, &node_settings) + &console));
     let node_operations = tokio::spawn(ursula_storage_node::serve_operations(node.clone(), node_operations));
     let shutdown = async {
         tokio::select! { () = stop => {}, () = node.log_failed() => {} }
@@ -182,13 +184,7 @@ fn openness(settings: &GatewayConfig) -> &'static str {
 }
 
 /// `curl` is the command that trusts the certificate.
-fn banner(
-    [public, gateway, node]: [SocketAddr; 3],
-    has_tls: bool,
-    curl: &str,
-    openness: &str,
-    settings: &NodeConfig,
-) -> String {
+fn banner(base: &str, [gateway, node]: [SocketAddr; 2], curl: &str, openness: &str, settings: &NodeConfig) -> String {
     let durability = match &settings.data_dir {
         Some(dir) => {
             let dir = dir.display();
@@ -201,7 +197,6 @@ fn banner(
         }
         None => "All data is in memory and lost at exit (--data-dir DIRECTORY keeps it)".to_owned(),
     };
-    let base = format!("{}://{public}", if has_tls { "https" } else { "http" });
     let stream = format!("{base}/v1/stream/hello");
     format!(
         "\

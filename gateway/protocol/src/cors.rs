@@ -6,7 +6,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Response};
 use crate::headers::{
     ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
     ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_ALLOW_PRIVATE_NETWORK, ACCESS_CONTROL_MAX_AGE,
-    ACCESS_CONTROL_REQUEST_HEADERS, ACCESS_CONTROL_REQUEST_PRIVATE_NETWORK, ORIGIN, VARY,
+    ACCESS_CONTROL_REQUEST_HEADERS, ACCESS_CONTROL_REQUEST_PRIVATE_NETWORK, ORIGIN, SEC_FETCH_SITE, VARY,
 };
 use crate::respond::{TRUE, response};
 use crate::{ProtocolError, status};
@@ -30,11 +30,13 @@ pub struct Cors {
     is_open: bool,
     /// The text before and after the `*` of each listed origin, or the whole origin and `None`.
     named: Vec<(String, Option<String>)>,
+    /// See [`Cors::with_own_pages`].
+    allows_own: bool,
 }
 
 impl Default for Cors {
     fn default() -> Self {
-        Cors { is_open: true, named: Vec::new() }
+        Cors { is_open: true, named: Vec::new(), allows_own: false }
     }
 }
 
@@ -43,6 +45,8 @@ impl Default for Cors {
 pub struct RequestOrigin {
     origin: Option<HeaderValue>,
     is_named: bool,
+    /// Whether it comes from an allowed page of the server itself.
+    is_own: bool,
     asks_for_private_network: bool,
 }
 
@@ -53,7 +57,7 @@ impl Cors {
     /// # Errors
     /// Names the first invalid entry.
     pub fn parse(origins: &[String]) -> Result<Cors, String> {
-        let mut cors = Cors { is_open: false, named: Vec::new() };
+        let mut cors = Cors { is_open: false, named: Vec::new(), allows_own: false };
         for origin in origins {
             if origin == "*" {
                 cors.is_open = true;
@@ -75,6 +79,15 @@ impl Cors {
         Ok(cors)
     }
 
+    /// Sets whether pages of the server's own origin may make changes, which is safe only if no stream can be such a page.
+    ///
+    /// The browser says so in `Sec-Fetch-Site`, which it sends only over HTTPS and to loopback hosts. A comparison of `Origin`
+    /// with `Host` would also admit a foreign name that resolves to this server (DNS rebinding).
+    #[must_use]
+    pub fn with_own_pages(self, allows_own: bool) -> Cors {
+        Cors { allows_own, ..self }
+    }
+
     /// Reads the origin of a request; `None` if responses do not depend on the origin.
     pub fn origin(&self, request: &HeaderMap) -> Option<RequestOrigin> {
         if self.is_open && self.named.is_empty() {
@@ -82,7 +95,9 @@ impl Cors {
         }
         let origin = request.get(ORIGIN).cloned();
         let is_named = origin.as_ref().and_then(|origin| origin.to_str().ok()).is_some_and(|origin| self.names(origin));
+        let is_same = || request.get(SEC_FETCH_SITE).is_some_and(|site| site == "same-origin");
         Some(RequestOrigin {
+            is_own: self.allows_own && origin.is_some() && is_same(),
             origin,
             is_named,
             asks_for_private_network: request.contains_key(ACCESS_CONTROL_REQUEST_PRIVATE_NETWORK),
@@ -94,7 +109,8 @@ impl Cors {
     /// # Errors
     /// [`ProtocolError::OriginNotAllowed`].
     pub fn check(&self, method: &Method, request: &RequestOrigin) -> Result<(), ProtocolError> {
-        let is_allowed = self.is_open || request.is_named || request.origin.is_none() || method.is_safe();
+        let is_allowed =
+            self.is_open || request.is_named || request.is_own || request.origin.is_none() || method.is_safe();
         if is_allowed { Ok(()) } else { Err(ProtocolError::OriginNotAllowed) }
     }
 

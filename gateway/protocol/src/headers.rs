@@ -37,6 +37,7 @@ names! {
         LAST_EVENT_ID = "last-event-id";
         ORIGIN = "origin";
         PRODUCER_ID = "producer-id";
+        SEC_FETCH_SITE = "sec-fetch-site";
         STREAM_EXPECTED_OFFSET = "stream-expected-offset";
         STREAM_FORKED_FROM = "stream-forked-from";
         STREAM_FORK_OFFSET = "stream-fork-offset";
@@ -60,6 +61,7 @@ names! {
         CONNECTION = "connection";
         CONTENT_LOCATION = "content-location";
         CONTENT_SECURITY_POLICY = "content-security-policy";
+        CROSS_ORIGIN_OPENER_POLICY = "cross-origin-opener-policy";
         CROSS_ORIGIN_RESOURCE_POLICY = "cross-origin-resource-policy";
         ETAG = "etag";
         LOCATION = "location";
@@ -67,6 +69,7 @@ names! {
         PRODUCER_RECEIVED_SEQ = "producer-received-seq";
         RATELIMIT = "ratelimit";
         RATELIMIT_POLICY = "ratelimit-policy";
+        REFERRER_POLICY = "referrer-policy";
         RETRY_AFTER = "retry-after";
         STREAM_APPENDED_AT = "stream-appended-at";
         STREAM_CREATED_AT = "stream-created-at";
@@ -89,6 +92,7 @@ names! {
         WWW_AUTHENTICATE = "www-authenticate";
         X_ACCEL_BUFFERING = "x-accel-buffering";
         X_CONTENT_TYPE_OPTIONS = "x-content-type-options";
+        X_FRAME_OPTIONS = "x-frame-options";
     }
     both {
         ACCEPT_ENCODING = "accept-encoding";

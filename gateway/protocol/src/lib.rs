@@ -15,6 +15,7 @@ pub mod attributes;
 pub mod body;
 mod bootstrap;
 mod bucket;
+pub mod console;
 pub mod control;
 mod cors;
 mod create;

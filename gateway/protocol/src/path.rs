@@ -42,7 +42,7 @@ pub enum Route {
 }
 
 /// The paths of the server, and the methods that each supports, as in `Allow`.
-pub const ROUTES: [(&str, &str); 25] = [
+pub const ROUTES: [(&str, &str); 26] = [
     ("/health", "GET, HEAD, OPTIONS"),
     ("/ready", "GET, HEAD, OPTIONS"),
     ("/{bucket}", "GET, HEAD, PUT, PATCH, DELETE, OPTIONS"),
@@ -68,6 +68,7 @@ pub const ROUTES: [(&str, &str); 25] = [
     ("/{bucket}/__ds/subscriptions/{id}/ack", "POST, OPTIONS"),
     ("/{bucket}/__ds/subscriptions/{id}/release", "POST, OPTIONS"),
     ("/{bucket}/__ds/subscriptions/{id}/callback", "POST, OPTIONS"),
+    ("/console/{file}", "GET, HEAD, OPTIONS"),
 ];
 
 impl Route {

@@ -6,6 +6,7 @@ use ursula_common::verb::{BucketChange, RemoveSnapshot, Trim};
 use ursula_common::{BucketName, StreamKey};
 
 use crate::attributes::PatchParts;
+use crate::console::ConsoleParts;
 use crate::deletion::{self, DeletedParts, DeletionRoute, EraseParts, ErasureId, UndeleteParts};
 use crate::fold::{FoldName, PushFoldParts, StateParts};
 use crate::follow::events::EventChoice;
@@ -27,6 +28,8 @@ pub enum Request {
     Ready,
     /// The CORS preflight of a browser.
     Preflight,
+    /// A file of the web console, or the way to it.
+    Console(ConsoleParts),
     /// Create a bucket.
     CreateBucket(CreateBucketParts),
     /// Change settings of a bucket.
@@ -136,6 +139,10 @@ pub fn parse(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Request,
         // The streams of the default bucket can be followed, listed and searched at the address under which they are read.
         Err(_) if method == Method::GET && path::is_mount(uri.path()) && is_about_streams() => {
             Route::Bucket(BucketName::default_bucket())
+        }
+        // The paths of the console name nothing else, so other requests pay nothing for them.
+        Err(rejection) if matches!(*method, Method::GET | Method::HEAD) => {
+            return ConsoleParts::parse(uri.path(), headers).map(Request::Console).ok_or(rejection);
         }
         route => route?,
     };

@@ -10,6 +10,7 @@ use crate::{Context, ProtocolError};
 pub(crate) const OK: StatusCode = StatusCode::OK;
 pub(crate) const ACCEPTED: StatusCode = StatusCode::ACCEPTED;
 pub(crate) const NO_CONTENT: StatusCode = StatusCode::NO_CONTENT;
+pub(crate) const FOUND: StatusCode = StatusCode::FOUND;
 pub(crate) const NOT_MODIFIED: StatusCode = StatusCode::NOT_MODIFIED;
 
 /// A status as a number, for metrics and logs.

@@ -32,6 +32,7 @@ fn routes_support_exactly_the_methods_in_the_table() {
             ("{bucket}", "logs"),
             ("{stream}", "a/b"),
             ("{id}", "s"),
+            ("{file}", "index.html"),
             ("{path}", "a"),
             ("{fold}", "usage?prefix="),
             ("/{erasure}", "/00000001-5"),

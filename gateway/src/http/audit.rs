@@ -222,6 +222,7 @@ impl Change {
             Request::Health
             | Request::Ready
             | Request::Preflight
+            | Request::Console(_)
             | Request::DescribeBucket(_)
             | Request::List(_)
             | Request::ListDetails(_)

@@ -3,6 +3,7 @@
 
 mod attributes;
 mod buckets;
+mod console;
 mod deletions;
 mod encoding;
 mod event_stream;
@@ -101,17 +102,21 @@ pub(crate) async fn serve(gateway: &Arc<App>, peer: Option<Peer>, request: HttpR
     let (mut head, body) = request.into_parts();
     let in_query = protocol::take_query_token(&mut head.uri);
     let is_private = !matches!(in_query, Ok(None)) || head.headers.contains_key(AUTHORIZATION);
-    let needs_sandbox = head.method.is_safe() && gateway.config.has_sandbox();
     let info = RequestInfo::new(&gateway.trusted, peer, &head);
     let origin = gateway.cors.origin(&head.headers);
     let host = if head.version == Version::HTTP_11 { protocol::check_host(&head.headers) } else { Ok(()) };
     let allowed = host.and_then(|()| origin.as_ref().map_or(Ok(()), |origin| gateway.cors.check(&head.method, origin)));
     let parsed = allowed.and_then(|()| protocol::parse(&head.method, &head.uri, &head.headers));
     let parsed = match state::may_be_state(&head) {
+        _ if !gateway.config.console && matches!(parsed, Ok(Request::Console(_))) => {
+            Err(console::refusal(head.uri.path()))
+        }
         true => Box::pin(state::resolve(gateway, parsed, &head, in_query.as_ref().ok().cloned().flatten())).await,
         false => parsed,
     };
     let (operation, chooses_events) = (Operation::of(&parsed), parsed.as_ref().is_ok_and(Request::chooses_events));
+    // The console has a policy of its own.
+    let needs_sandbox = head.method.is_safe() && gateway.config.has_sandbox() && operation != Operation::Console;
     let (parsed, caller) = match (parsed, in_query) {
         (parsed, Ok(_)) if gateway.access.is_open() => (parsed, Caller::Anybody),
         (Ok(request), Ok(in_query)) => match admit(gateway, &request, &head.headers, in_query).await {
@@ -249,6 +254,7 @@ async fn handle_any(
         Ok(Request::Health) => respond::health().map(Body::from),
         Ok(Request::Ready) => ready(gateway).map(Body::from),
         Ok(Request::Preflight) => protocol::preflight(&head.headers).map(Body::from),
+        Ok(Request::Console(parts)) => respond_with(console::serve(&parts).map_err(Into::into)),
         Ok(Request::CreateBucket(parts)) => respond_with(buckets::create(gateway, parts, &head).await),
         Ok(Request::ChangeBucket(bucket, change)) => respond_with(buckets::change(gateway, bucket, change).await),
         Ok(Request::DescribeBucket(bucket)) => respond_with(buckets::describe(gateway, bucket).await),

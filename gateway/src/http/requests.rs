@@ -36,11 +36,12 @@ pub(crate) enum Operation {
     Subscription,
     Fold,
     State,
+    Console,
     /// The request was not understood.
     Unknown,
 }
 
-const OPERATIONS: [(Operation, &str); 25] = [
+const OPERATIONS: [(Operation, &str); 26] = [
     (Operation::Probe, "probe"),
     (Operation::Preflight, "preflight"),
     (Operation::Bucket, "bucket"),
@@ -65,6 +66,7 @@ const OPERATIONS: [(Operation, &str); 25] = [
     (Operation::Subscription, "subscription"),
     (Operation::Fold, "fold"),
     (Operation::State, "state"),
+    (Operation::Console, "console"),
     (Operation::Unknown, "unknown"),
 ];
 
@@ -87,6 +89,7 @@ impl Operation {
             Err(_) => Operation::Unknown,
             Ok(Request::Health | Request::Ready) => Operation::Probe,
             Ok(Request::Preflight) => Operation::Preflight,
+            Ok(Request::Console(_)) => Operation::Console,
             Ok(
                 Request::CreateBucket(_)
                 | Request::ChangeBucket(..)

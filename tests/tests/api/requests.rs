@@ -71,8 +71,19 @@ const TEXT: &str = "Content-Type: text/plain";
 const JSON: &str = "Content-Type: application/json";
 
 pub(super) fn all() -> Vec<Request> {
-    let of_streams = [health(), buckets(), creates(), appends(), reads(), finds()];
+    let of_streams = [health(), console(), buckets(), creates(), appends(), reads(), finds()];
     of_streams.into_iter().chain([snapshots(), subscriptions(), folds(), deletes(), deletions()]).flatten().collect()
+}
+
+fn console() -> Vec<Request> {
+    let requests = |operation| {
+        [
+            request(operation, "/console/index.html", 200),
+            request(operation, "/console/index.html", 304).with("If-None-Match: <etag>"),
+            request(operation, "/console/missing.js", 404),
+        ]
+    };
+    ["readConsoleFile", "checkConsoleFile"].into_iter().flat_map(requests).collect()
 }
 
 fn health() -> Vec<Request> {

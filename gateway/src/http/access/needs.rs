@@ -20,7 +20,7 @@ pub(super) struct Need<'a> {
 /// What a request needs; nothing if both are `None`.
 pub(super) fn needs(request: &Request) -> [Option<Need<'_>>; 2] {
     match request {
-        Request::Health | Request::Ready | Request::Preflight => [None, None],
+        Request::Health | Request::Ready | Request::Preflight | Request::Console(_) => [None, None],
         Request::CreateBucket(CreateBucketParts { bucket, .. })
         | Request::ChangeBucket(bucket, _)
         | Request::DeleteBucket(bucket) => [on_bucket(Permission::Manage, bucket), None],

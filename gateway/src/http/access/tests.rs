@@ -27,6 +27,8 @@ const RULES: &[(&str, &str, &str)] = &[
     ("HEAD", "/health", "none"),
     ("GET", "/ready", "none"),
     ("HEAD", "/ready", "none"),
+    ("GET", "/console/{file}", "none"),
+    ("HEAD", "/console/{file}", "none"),
     ("GET", "/{bucket}", "any"),
     ("HEAD", "/{bucket}", "any"),
     ("PUT", "/{bucket}", "manage"),
@@ -139,7 +141,7 @@ async fn every_route_needs_its_permission() {
                 None if method == "OPTIONS" => "none",
                 None => panic!("{method} {path} has no rule"),
             };
-            let at = path.replace("{bucket}", "default").replace("{stream}", STREAM);
+            let at = path.replace("{bucket}", "default").replace("{stream}", STREAM).replace("{file}", "index.html");
             let at = at.replace("{offset}", &ursula_common::Offset(4).to_string()).replace("{fold}", "usage?prefix=");
             let at = if at.ends_with("/erasures") { at + "?all=true" } else { at.replace("{erasure}", "00000001-5") };
             let is_bucket = !path.contains("{stream}");

@@ -36,7 +36,7 @@ pub(super) async fn quotas(gateway: &App, request: &Request, caller: &Caller) ->
 /// changed, nor those for the keys of webhooks, which need no token.
 fn counted_bucket(request: &Request) -> Option<&BucketName> {
     match request {
-        Request::Health | Request::Ready | Request::Preflight => None,
+        Request::Health | Request::Ready | Request::Preflight | Request::Console(_) => None,
         Request::CreateBucket(_)
         | Request::ChangeBucket(..)
         | Request::DescribeBucket(_)
