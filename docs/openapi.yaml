@@ -1037,6 +1037,38 @@ paths:
         4XX: { $ref: "#/components/responses/InvalidRequest" }
         5XX: { $ref: "#/components/responses/Failure" }
 
+  /v1/buckets:
+    get:
+      operationId: listBuckets
+      tags: [Buckets]
+      summary: List the buckets in which the client has a permission
+      parameters: &buckets-parameters
+        - name: prefix
+          in: query
+          description: Only names that begin with this text.
+          schema: { type: string }
+        - name: after
+          in: query
+          description: Only names after this one. Send `next` of the last response.
+          schema: { type: string }
+        - name: limit
+          in: query
+          description: At most this many buckets, up to 1,000.
+          schema: { type: integer, minimum: 1 }
+      responses: &buckets
+        "200":
+          description: A page of buckets, ordered by name.
+          headers:
+            Cache-Control: { $ref: "#/components/headers/Cache-Control" }
+          content: { application/json: { schema: { $ref: "#/components/schemas/BucketList" } } }
+        4XX: { $ref: "#/components/responses/InvalidRequest" }
+        5XX: { $ref: "#/components/responses/Failure" }
+    head:
+      operationId: checkBuckets
+      tags: [Buckets]
+      summary: The same without a body
+      parameters: *buckets-parameters
+      responses: *buckets
   /{bucket}/__ds/subscriptions:
     parameters:
       - $ref: "#/components/parameters/bucket"
@@ -1589,6 +1621,39 @@ components:
         max_requests_per_second: { type: integer }
         max_bytes_per_second: { type: integer }
         max_readers: { type: integer }
+    BucketList:
+      type: object
+      required: [buckets]
+      properties:
+        buckets:
+          type: array
+          items:
+            type: object
+            description: The members of `Bucket`, and `access`.
+            required: [bucket, ack, access]
+            properties:
+              bucket: { type: string }
+              ack: { enum: [quorum, offloaded] }
+              public: { type: boolean }
+              keep_deleted: { type: integer }
+              max_streams: { type: integer }
+              max_bytes: { type: integer }
+              max_requests_per_second: { type: integer }
+              max_bytes_per_second: { type: integer }
+              max_readers: { type: integer }
+              access:
+                type: array
+                description: What the client may do. Each entry has either `prefix` or `stream`.
+                items:
+                  type: object
+                  required: [permissions]
+                  properties:
+                    prefix: { type: string, description: The empty prefix includes the bucket itself. }
+                    stream: { type: string }
+                    permissions:
+                      type: array
+                      items: { enum: [read, append, create, delete, erase, snapshot, fold, subscribe, manage] }
+        next: { type: string, description: The value of `after` for the next page. Absent on the last page. }
     StreamList:
       type: object
       required: [bucket, streams]

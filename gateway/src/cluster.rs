@@ -33,6 +33,7 @@ use ursula_common::{BucketName, Error, FeatureLevel, GroupId, NodeId, Offset, St
 use ursula_proto::admin::v1::FoldReport;
 use ursula_proto::in_process::Messages;
 use ursula_proto::{NodeChannel, TargetRef, v1};
+use ursula_protocol::BucketsParts;
 
 use crate::metrics::Metrics;
 use bucket_settings::SettingsCache;
@@ -363,6 +364,20 @@ impl Cluster {
     /// The current settings of a bucket.
     pub(crate) async fn describe_bucket(&self, bucket: &BucketName) -> Result<BucketSettings, Error> {
         self.ask_about_bucket(bucket, None).await.map(|(settings, _)| settings)
+    }
+
+    /// A page of the buckets with these names, or without names of all buckets. Also whether more follow.
+    pub(crate) async fn list_buckets(
+        &self,
+        page: &BucketsParts,
+        names: &[BucketName],
+    ) -> Result<(Vec<(BucketName, BucketSettings)>, bool), Error> {
+        self.view(self.deadline()).await?;
+        let BucketsParts { prefix, after, limit } = page.clone();
+        let request =
+            &v1::ListBucketsRequest { prefix, after, limit, names: names.iter().map(ToString::to_string).collect() };
+        let ask = |candidate: ReadCandidate| async move { candidate.link.list_buckets(request.clone()).await };
+        self.ask(GroupId::META, ask).await
     }
 
     /// See [`NodeLink::describe_bucket`].

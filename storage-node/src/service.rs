@@ -1,5 +1,6 @@
 //! The gRPC services: decode requests, run them on the core of the group, and encode replies.
 
+mod buckets;
 mod exchange;
 mod follow;
 mod lane;
@@ -264,6 +265,14 @@ impl v1::node_server::Node for NodeService {
         let (settings, can_configure, can_set_max_snapshots) = self.ask(GroupId::META, describe).await?;
         let (ack, settings) = (encode_ack(settings.ack), encode_settings(settings).into());
         Ok(Response::new(v1::DescribeBucketReply { ack, settings, can_configure, can_set_max_snapshots }))
+    }
+
+    async fn list_buckets(
+        &self,
+        request: Request<v1::ListBucketsRequest>,
+    ) -> Result<Response<v1::ListBucketsReply>, Status> {
+        let request = request.into_inner();
+        self.ask(GroupId::META, async move |meta| buckets::list(&meta, request).await).await.map(Response::new)
     }
 
     async fn watch_topology(

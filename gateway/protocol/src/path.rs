@@ -17,6 +17,8 @@ pub enum Route {
     Health,
     /// The readiness probe.
     Ready,
+    /// The list of buckets.
+    Buckets,
     /// A bucket.
     Bucket(BucketName),
     /// A stream.
@@ -42,7 +44,7 @@ pub enum Route {
 }
 
 /// The paths of the server, and the methods that each supports, as in `Allow`.
-pub const ROUTES: [(&str, &str); 26] = [
+pub const ROUTES: [(&str, &str); 27] = [
     ("/health", "GET, HEAD, OPTIONS"),
     ("/ready", "GET, HEAD, OPTIONS"),
     ("/{bucket}", "GET, HEAD, PUT, PATCH, DELETE, OPTIONS"),
@@ -69,6 +71,7 @@ pub const ROUTES: [(&str, &str); 26] = [
     ("/{bucket}/__ds/subscriptions/{id}/release", "POST, OPTIONS"),
     ("/{bucket}/__ds/subscriptions/{id}/callback", "POST, OPTIONS"),
     ("/console/{file}", "GET, HEAD, OPTIONS"),
+    ("/v1/buckets", "GET, HEAD, OPTIONS"),
 ];
 
 impl Route {
@@ -90,6 +93,7 @@ impl Route {
             Route::Deletion(_, DeletionRoute::Erasures) => ROUTES[13],
             Route::Deletion(_, DeletionRoute::Erasure(_)) => ROUTES[14],
             Route::Attributes(_) => ROUTES[15],
+            Route::Buckets => ROUTES[26],
             Route::Control(_, route) => return route.allow(),
         };
         methods
@@ -118,6 +122,7 @@ pub fn route(path: &str) -> Result<Route, ProtocolError> {
         "" | "v1" => return Err(ProtocolError::NotFound),
         "health" => return Ok(Route::Health),
         "ready" => return Ok(Route::Ready),
+        "v1/buckets" => return Ok(Route::Buckets),
         _ => {}
     }
     let (bucket, name) = match path.strip_prefix(MOUNT) {

@@ -30,6 +30,8 @@ pub enum Request {
     Preflight,
     /// A file of the web console, or the way to it.
     Console(ConsoleParts),
+    /// List the buckets.
+    ListBuckets(BucketsParts),
     /// Create a bucket.
     CreateBucket(CreateBucketParts),
     /// Change settings of a bucket.
@@ -122,6 +124,17 @@ pub struct ListParts {
     pub limit: u32,
 }
 
+/// A page of the list of buckets.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BucketsParts {
+    /// Only names with this prefix.
+    pub prefix: String,
+    /// Only names after this one.
+    pub after: String,
+    /// The most buckets to return, 1 to [`LIST_ITEMS_MAX`].
+    pub limit: u32,
+}
+
 /// Parses the head of a request.
 ///
 /// # Errors
@@ -154,7 +167,8 @@ pub fn parse(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Request,
     match route {
         Route::Health if is_read => Ok(Request::Health),
         Route::Ready if is_read => Ok(Request::Ready),
-        Route::Health | Route::Ready => unsupported,
+        Route::Buckets if is_read => list_buckets(uri.query()),
+        Route::Health | Route::Ready | Route::Buckets => unsupported,
         Route::Bucket(name) => match *method {
             Method::PUT => CreateBucketParts::parse(name, headers).map(Request::CreateBucket),
             Method::PATCH => Ok(Request::ChangeBucket(name, bucket::change(headers)?)),
@@ -278,6 +292,12 @@ fn delete_or_trim(key: StreamKey, text: Option<&str>) -> Result<Request, Protoco
             Err(_) => wrong("must be an offset that the stream returned"),
         },
     }
+}
+
+fn list_buckets(text: Option<&str>) -> Result<Request, ProtocolError> {
+    let (prefix, after) =
+        (query::text(text, "prefix")?.unwrap_or_default(), query::text(text, "after")?.unwrap_or_default());
+    Ok(Request::ListBuckets(BucketsParts { prefix, after, limit: list_limit(text)? }))
 }
 
 fn describe_or_list(bucket: BucketName, text: Option<&str>) -> Result<Request, ProtocolError> {

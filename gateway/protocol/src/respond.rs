@@ -24,7 +24,7 @@ use crate::headers::{
 };
 use crate::{Context, Format, IfNoneMatch, body, etag, read, status};
 
-pub use bucket::{bucket, bucket_created, list};
+pub use bucket::{Permitted, PermittedStreams, bucket, bucket_created, buckets, list};
 pub use caching::keep_private;
 pub use fold::{StateHead, fold, folds, state};
 pub use history::add_history;

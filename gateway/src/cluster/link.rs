@@ -253,6 +253,18 @@ impl NodeLink {
         Ok((settings, can_configure || can_set_max_snapshots))
     }
 
+    /// A page of buckets, and whether more follow.
+    pub(crate) async fn list_buckets(
+        &self,
+        request: v1::ListBucketsRequest,
+    ) -> Result<(Vec<(BucketName, BucketSettings)>, bool), Error> {
+        let listed = self.client().list_buckets(traced(request)).await.map_err(unless_unknown)?.into_inner();
+        let bucket = |v1::ListedBucket { name, settings }| {
+            Ok((BucketName::parse(&name).map_err(|_| Error::Malformed)?, wire::decode_settings(&settings)?))
+        };
+        Ok((listed.buckets.into_iter().map(bucket).collect::<Result<_, Error>>()?, listed.has_more))
+    }
+
     pub(crate) async fn watch_topology(&self, have_version: u64) -> Result<Streaming<v1::Topology>, Status> {
         let request = v1::WatchTopologyRequest { have_version };
         Ok(self.client().watch_topology(request).await?.into_inner())

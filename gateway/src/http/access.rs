@@ -3,6 +3,7 @@
 
 pub(crate) mod address;
 mod admission;
+mod buckets;
 mod keys;
 mod needs;
 mod streams;
@@ -24,7 +25,7 @@ use crate::metrics::Metrics;
 use admission::PublicBuckets;
 pub(crate) use admission::{Admission, Ended};
 use keys::KeyRing;
-use needs::{Need, needs};
+use needs::{Need, ServerNeed, needs, server_need};
 
 /// The client of a request, as far as the gateway knows it.
 #[derive(Debug, Clone, Default)]
@@ -140,7 +141,8 @@ impl Access {
             (None, token) => token.map(Cow::Owned),
         };
         let needs = needs(request);
-        if needs.iter().all(Option::is_none) {
+        let server_need = server_need(request);
+        if needs.iter().all(Option::is_none) && server_need.is_none() {
             return Ok(Caller::Anybody);
         }
         let token = match sent.as_deref().map(|sent| (sent, keys.verify(sent, now))) {
@@ -148,6 +150,9 @@ impl Access {
             Some((_, Ok(token))) => Some(token),
             Some((sent, Err(error))) => Some(Box::pin(verify_again(keys, sent, error, now)).await?),
         };
+        if let Some(need) = server_need {
+            permit_on_server(token.as_deref().ok_or(ProtocolError::TokenMissing)?, need)?;
+        }
         for need in needs.iter().flatten() {
             let Err(refusal) = token.as_ref().map_or(Err(ProtocolError::TokenMissing), |token| permit(token, need))
             else {
@@ -237,6 +242,12 @@ fn permit(token: &Token, need: &Need<'_>) -> Result<(), ProtocolError> {
         _ if need.is_source => Err(ProtocolError::Hidden(Error::ForkSourceNotFound)),
         _ if stream.is_some() && token.knows(need.bucket, None) => Err(ProtocolError::Hidden(Error::StreamNotFound)),
         _ => Err(ProtocolError::Hidden(Error::BucketNotFound)),
+    }
+}
+
+fn permit_on_server(_: &Token, need: ServerNeed) -> Result<(), ProtocolError> {
+    match need {
+        ServerNeed::Token => Ok(()),
     }
 }
 

@@ -223,6 +223,7 @@ impl Change {
             | Request::Ready
             | Request::Preflight
             | Request::Console(_)
+            | Request::ListBuckets(_)
             | Request::DescribeBucket(_)
             | Request::List(_)
             | Request::ListDetails(_)

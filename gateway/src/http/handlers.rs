@@ -255,6 +255,7 @@ async fn handle_any(
         Ok(Request::Ready) => ready(gateway).map(Body::from),
         Ok(Request::Preflight) => protocol::preflight(&head.headers).map(Body::from),
         Ok(Request::Console(parts)) => respond_with(console::serve(&parts).map_err(Into::into)),
+        Ok(Request::ListBuckets(parts)) => respond_with(buckets::list_buckets(gateway, &parts, caller).await),
         Ok(Request::CreateBucket(parts)) => respond_with(buckets::create(gateway, parts, &head).await),
         Ok(Request::ChangeBucket(bucket, change)) => respond_with(buckets::change(gateway, bucket, change).await),
         Ok(Request::DescribeBucket(bucket)) => respond_with(buckets::describe(gateway, bucket).await),

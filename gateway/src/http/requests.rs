@@ -92,6 +92,7 @@ impl Operation {
             Ok(Request::Console(_)) => Operation::Console,
             Ok(
                 Request::CreateBucket(_)
+                | Request::ListBuckets(_)
                 | Request::ChangeBucket(..)
                 | Request::DescribeBucket(_)
                 | Request::DeleteBucket(_),

@@ -411,6 +411,10 @@ impl v1::node_server::Node for Service {
         Err(Status::unimplemented("a node of an earlier version"))
     }
 
+    async fn list_buckets(&self, _: Request<v1::ListBucketsRequest>) -> Result<Response<v1::ListBucketsReply>, Status> {
+        Err(Status::unimplemented("a node of an earlier version"))
+    }
+
     async fn describe_purges(
         &self,
         _: Request<v1::DescribePurgesRequest>,

@@ -133,6 +133,11 @@ impl State {
         }
     }
 
+    /// The buckets in the order of their names, without those that a saga creates or removes.
+    pub fn settled_buckets(&self) -> impl Iterator<Item = (&BucketName, BucketSettings)> {
+        self.buckets.iter().filter(|(_, bucket)| !bucket.busy).map(|(name, bucket)| (name, bucket.settings))
+    }
+
     /// When ops in a bucket are acknowledged, and whether this group has an allotment of its quotas.
     pub fn bucket_rules(&self, name: &BucketName) -> (Ack, bool) {
         let Some(Bucket { settings, shares, .. }) = self.buckets.get(name) else { return Default::default() };

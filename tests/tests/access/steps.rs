@@ -175,7 +175,9 @@ impl Tenant {
                     "/__ds/subscriptions",
                     "/__ds/jwks.json",
                 ];
-                Step { path: format!("/{bucket}{}", dice.pick(&lists)), needs: Vec::new(), ..get }
+                let mut paths: Vec<String> = lists.iter().map(|list| format!("/{bucket}{list}")).collect();
+                paths.push("/v1/buckets".to_owned());
+                Step { path: dice.pick(&paths), needs: Vec::new(), ..get }
             }
             23 => Step { path: format!("/{bucket}?live=sse&after=start&stream={name}"), ..get },
             24 => Step { path: format!("/{bucket}?live=sse&after=start&prefix="), needs: Vec::new(), ..get },

@@ -71,7 +71,7 @@ const TEXT: &str = "Content-Type: text/plain";
 const JSON: &str = "Content-Type: application/json";
 
 pub(super) fn all() -> Vec<Request> {
-    let of_streams = [health(), console(), buckets(), creates(), appends(), reads(), finds()];
+    let of_streams = [health(), console(), buckets(), bucket_lists(), creates(), appends(), reads(), finds()];
     of_streams.into_iter().chain([snapshots(), subscriptions(), folds(), deletes(), deletions()]).flatten().collect()
 }
 
@@ -84,6 +84,13 @@ fn console() -> Vec<Request> {
         ]
     };
     ["readConsoleFile", "checkConsoleFile"].into_iter().flat_map(requests).collect()
+}
+
+fn bucket_lists() -> Vec<Request> {
+    let queries = [("", 200), ("?limit=1", 200), ("?prefix=s&after=a", 200), ("?limit=0", 400)];
+    let requests =
+        |operation| queries.map(|(query, status)| request(operation, &format!("/v1/buckets{query}"), status));
+    ["listBuckets", "checkBuckets"].into_iter().flat_map(requests).collect()
 }
 
 fn health() -> Vec<Request> {

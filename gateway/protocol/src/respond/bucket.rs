@@ -40,6 +40,58 @@ struct Bucket<'a> {
     keep_deleted: Option<u32>,
 }
 
+impl Bucket<'_> {
+    fn new(bucket: &BucketName, settings: BucketSettings) -> Bucket<'_> {
+        let BucketSettings { ack, is_public, limits, keep_deleted } = settings;
+        let BucketLimits { streams, bytes, requests_per_second, bytes_per_second, readers } = limits;
+        Bucket {
+            bucket: bucket.as_str(),
+            ack: ack.as_str(),
+            public: is_public,
+            max_streams: streams,
+            max_bytes: bytes,
+            max_requests_per_second: requests_per_second,
+            max_bytes_per_second: bytes_per_second,
+            max_readers: readers,
+            keep_deleted,
+        }
+    }
+}
+
+/// What a client may do with some streams of a bucket.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Permitted<'a> {
+    /// The streams.
+    #[serde(flatten)]
+    pub streams: PermittedStreams<'a>,
+    /// The names of the permissions.
+    pub permissions: Vec<&'static str>,
+}
+
+/// The streams of a [`Permitted`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum PermittedStreams<'a> {
+    /// Names with this prefix. The empty prefix includes the bucket itself.
+    Prefix(&'a str),
+    /// One name.
+    Stream(&'a str),
+}
+
+#[derive(Serialize)]
+struct Buckets<'a> {
+    buckets: Vec<ListedBucket<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next: Option<&'a str>,
+}
+
+#[derive(Serialize)]
+struct ListedBucket<'a> {
+    #[serde(flatten)]
+    bucket: Bucket<'a>,
+    access: Vec<Permitted<'a>>,
+}
+
 #[derive(Serialize)]
 struct Names<'a> {
     bucket: &'a str,
@@ -75,18 +127,7 @@ pub fn bucket(bucket: &BucketName, settings: BucketSettings) -> Response<Bytes> 
 fn configured(status: StatusCode, bucket: &BucketName, settings: BucketSettings) -> Response<Bytes> {
     let BucketSettings { ack, is_public, limits, keep_deleted } = settings;
     let BucketLimits { streams, bytes, requests_per_second, bytes_per_second, readers } = limits;
-    let body = Bucket {
-        bucket: bucket.as_str(),
-        ack: ack.as_str(),
-        public: is_public,
-        max_streams: streams,
-        max_bytes: bytes,
-        max_requests_per_second: requests_per_second,
-        max_bytes_per_second: bytes_per_second,
-        max_readers: readers,
-        keep_deleted,
-    };
-    let mut response = json(status, &body);
+    let mut response = json(status, &Bucket::new(bucket, settings));
     let headers = response.headers_mut();
     headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, EXPOSED);
     headers.insert(BUCKET_ACK, HeaderValue::from_static(ack.as_str()));
@@ -110,4 +151,16 @@ pub fn list(bucket: &BucketName, names: &[StreamName], more: bool) -> Response<B
     let streams = names.iter().map(|name| Name { name: name.as_str() }).collect();
     let next = names.last().filter(|_| more).map(StreamName::as_str);
     json(status::OK, &Names { bucket: bucket.as_str(), streams, next })
+}
+
+/// A page of buckets, each with what the client may do there. `more` is as in [`list`].
+pub fn buckets<'a>(
+    page: &'a [(BucketName, BucketSettings)],
+    more: bool,
+    access: impl Fn(&BucketName) -> Vec<Permitted<'a>>,
+) -> Response<Bytes> {
+    let buckets =
+        page.iter().map(|(name, settings)| ListedBucket { bucket: Bucket::new(name, *settings), access: access(name) });
+    let next = page.last().filter(|_| more).map(|(name, _)| name.as_str());
+    json(status::OK, &Buckets { buckets: buckets.collect(), next })
 }

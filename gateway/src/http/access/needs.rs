@@ -17,10 +17,28 @@ pub(super) struct Need<'a> {
     pub(super) is_source: bool,
 }
 
-/// What a request needs; nothing if both are `None`.
+/// What a request needs that concerns no single bucket.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ServerNeed {
+    /// Any valid token.
+    Token,
+}
+
+/// What a request needs besides its [`needs`].
+pub(super) fn server_need(request: &Request) -> Option<ServerNeed> {
+    match request {
+        // The list has only the buckets that the token knows.
+        Request::ListBuckets(_) => Some(ServerNeed::Token),
+        _ => None,
+    }
+}
+
+/// What a request needs in buckets; nothing if both are `None`.
 pub(super) fn needs(request: &Request) -> [Option<Need<'_>>; 2] {
     match request {
         Request::Health | Request::Ready | Request::Preflight | Request::Console(_) => [None, None],
+        // See `server_need`.
+        Request::ListBuckets(_) => [None, None],
         Request::CreateBucket(CreateBucketParts { bucket, .. })
         | Request::ChangeBucket(bucket, _)
         | Request::DeleteBucket(bucket) => [on_bucket(Permission::Manage, bucket), None],

@@ -21,7 +21,7 @@ use crate::tests::{FakeNode, within};
 use crate::{Gateway, GatewayConfig};
 
 /// The permission that each request needs. `any` is any permission in the bucket, `none` also works without a token, and
-/// `+` joins permissions that are all needed.
+/// `+` joins permissions that are all needed. `token` is any valid token, and `administrator` is `manage` for every bucket.
 const RULES: &[(&str, &str, &str)] = &[
     ("GET", "/health", "none"),
     ("HEAD", "/health", "none"),
@@ -29,6 +29,8 @@ const RULES: &[(&str, &str, &str)] = &[
     ("HEAD", "/ready", "none"),
     ("GET", "/console/{file}", "none"),
     ("HEAD", "/console/{file}", "none"),
+    ("GET", "/v1/buckets", "token"),
+    ("HEAD", "/v1/buckets", "token"),
     ("GET", "/{bucket}", "any"),
     ("HEAD", "/{bucket}", "any"),
     ("PUT", "/{bucket}", "manage"),
@@ -156,6 +158,20 @@ async fn every_route_needs_its_permission() {
                 _ => assert_eq!(outcome, (401, "token_missing".to_owned()), "{what}"),
             }
             if permission == "none" {
+                continue;
+            }
+            if matches!(permission, "token" | "administrator") {
+                let lesser = [
+                    json!({ "bucket": "default", "permissions": PERMISSIONS }),
+                    json!({ "bucket": "*", "prefix": "a", "permissions": PERMISSIONS }),
+                    json!({ "bucket": "*", "permissions": PERMISSIONS[..8] }),
+                ];
+                for claims in lesser {
+                    let (outcome, what) = ask(Some(claims.clone())).await;
+                    assert_eq!(is_admitted(&outcome), permission == "token", "{what} with {claims}: {outcome:?}");
+                }
+                assert!(is_admitted(&ask(Some(json!({ "bucket": "*", "permissions": ["manage"] }))).await.0), "{what}");
+                assert_eq!(world.outcome(method, &at, Some("x")).await, (401, "token_malformed".to_owned()), "{what}");
                 continue;
             }
             for allowed in

@@ -1,11 +1,11 @@
-//! Handlers of buckets: create, change, describe, delete, and list streams.
+//! Handlers of buckets: create, change, describe, delete, list them, and list their streams.
 
 use std::time::Duration;
 
 use tokio::time::sleep;
 use ursula_common::verb::{BucketChange, BucketSettings, ConfigureBucket, Op, Reply};
 use ursula_common::{BucketName, Error};
-use ursula_protocol::{CreateBucketParts, ListParts, respond};
+use ursula_protocol::{BucketsParts, CreateBucketParts, ListParts, respond};
 
 use super::{Answer, HandlerError, location};
 use crate::app::App;
@@ -78,6 +78,15 @@ pub(super) async fn delete(gateway: &App, bucket: BucketName) -> Answer {
         sleep(WITHDRAWAL_TIME).await;
     }
     Ok(respond::deleted())
+}
+
+/// Lists the buckets in which the caller has a permission. Any permission also lets it describe the bucket.
+pub(super) async fn list_buckets(gateway: &App, parts: &BucketsParts, caller: &Caller) -> Answer {
+    let (page, has_more) = match caller.known_buckets() {
+        Some(names) if names.is_empty() => (Vec::new(), false),
+        names => gateway.cluster.list_buckets(parts, &names.unwrap_or_default()).await?,
+    };
+    Ok(respond::buckets(&page, has_more, |bucket| caller.permitted(bucket)))
 }
 
 /// Lists the streams that the caller can read.

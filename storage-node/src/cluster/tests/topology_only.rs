@@ -66,6 +66,9 @@ impl v1::node_server::Node for TopologyOnly {
     async fn list_stored(&self, _: Request<v1::ListStoredRequest>) -> Result<Response<v1::ListStoredReply>, Status> {
         no()
     }
+    async fn list_buckets(&self, _: Request<v1::ListBucketsRequest>) -> Result<Response<v1::ListBucketsReply>, Status> {
+        no()
+    }
     async fn describe_purges(
         &self,
         _: Request<v1::DescribePurgesRequest>,
