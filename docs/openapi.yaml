@@ -669,6 +669,42 @@ paths:
       parameters: *state-parameters
       responses: *state
 
+  /{bucket}/__ds/preview/{stream}:
+    parameters:
+      - $ref: "#/components/parameters/bucket"
+      - $ref: "#/components/parameters/stream"
+    get:
+      operationId: previewFold
+      tags: [Folds]
+      summary: Read the state that a built-in fold would compute from a stream
+      description: Stores nothing. Needs a token also in a public bucket.
+      parameters: &preview-parameters
+        - $ref: "#/components/parameters/If-None-Match"
+        - name: fold
+          in: query
+          required: true
+          description: The text of a built-in fold.
+          schema: { type: string, examples: [sum /amount by /customer] }
+        - name: offset
+          in: query
+          description: The state at this offset. `-1` is the beginning, `now` the tail.
+          schema: { type: string, default: now }
+        - name: at
+          in: query
+          description: The state at this time, as a date or in milliseconds since 1970.
+          schema: { type: string }
+        - name: skip-refused
+          in: query
+          description: The fold skips an event that it refuses, instead of stopping there.
+          schema: { type: boolean, default: false }
+      responses: *state
+    head:
+      operationId: describePreview
+      tags: [Folds]
+      summary: The same without a body
+      parameters: *preview-parameters
+      responses: *state
+
   /{bucket}/__ds/attributes/{stream}:
     parameters:
       - $ref: "#/components/parameters/bucket"

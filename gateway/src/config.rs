@@ -175,7 +175,7 @@ cluster_settings! {
     "Folds" {
         /// Threads that compute [states of streams](folds.md) and apply filters, 1 to 256. They have a lower priority than those that serve connections.
         fold_threads: usize = (workers::count() / 3).max(1), default "a quarter of the processors, at least 1";
-        /// Memory for states that were computed recently.
+        /// Memory for states that were computed recently. Previews of folds get half as much in addition.
         fold_cache_bytes: usize = 64 << 20;
         /// Memory for programs that keep a large state loaded, so that they can fold the next append at once.
         fold_instance_bytes: usize = 128 << 20;

@@ -80,6 +80,8 @@ pub(crate) struct Metrics {
     pub(crate) subscriptions: SubscriptionMetrics,
     pub(crate) fold_computations: Gauge,
     pub(crate) fold_state_bytes: Gauge,
+    pub(crate) preview_computations: Gauge,
+    pub(crate) preview_state_bytes: Gauge,
     pub(crate) fold_instance_bytes: Gauge,
     pub(crate) fold_fork_copies: Gauge,
     pub(crate) fold_deferred_snapshots: Gauge,
@@ -227,6 +229,14 @@ impl Metrics {
             fold_state_bytes: gauge(
                 "ursula_gateway_fold_state_bytes",
                 "Memory used by cached states of streams; limit ursula_gateway_fold_cache_budget_bytes",
+            ),
+            preview_computations: gauge(
+                "ursula_gateway_fold_preview_computations",
+                "Pairs of a stream and a fold whose previews are being computed or wait, at most 1024",
+            ),
+            preview_state_bytes: gauge(
+                "ursula_gateway_fold_preview_bytes",
+                "Memory used by cached previews of folds, at most half of the setting fold_cache_bytes",
             ),
             fold_instance_bytes: gauge(
                 "ursula_gateway_fold_instance_bytes",

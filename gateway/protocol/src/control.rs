@@ -108,7 +108,9 @@ impl ControlRoute {
                 }
             }
             // The names of folds and streams that follow are parsed like those of other paths.
-            ("folds" | "deleted" | "undelete" | "erasures", _) | ("state" | "attributes", Some(_)) => return Ok(None),
+            ("folds" | "deleted" | "undelete" | "erasures", _) | ("state" | "preview" | "attributes", Some(_)) => {
+                return Ok(None);
+            }
             _ => return Err(ProtocolError::NotFound),
         };
         Ok(Some(route))

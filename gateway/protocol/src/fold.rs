@@ -2,6 +2,7 @@
 //! bucket keeps them.
 
 mod choice;
+mod preview;
 mod state;
 
 use serde::{Deserialize, Serialize};
@@ -13,6 +14,7 @@ use crate::headers::{self, STREAM_FOLD};
 use crate::{ProtocolError, query};
 pub use choice::chosen;
 pub(crate) use choice::{plain_type, stored_type};
+pub use preview::PreviewParts;
 pub use state::{StateId, StateParts};
 
 /// The most folds of a bucket.
@@ -60,13 +62,7 @@ impl PushFoldParts {
     pub(crate) fn parse(bucket: BucketName, name: FoldName, text: Option<&str>) -> Result<Self, ProtocolError> {
         let wrong = |problem| ProtocolError::InvalidQuery { name: "prefix", problem };
         let prefix = query::text(text, "prefix")?;
-        let skip_refused = match query::text(text, "skip-refused")?.as_deref() {
-            None | Some("false") => false,
-            Some("true") => true,
-            Some(_) => {
-                return Err(ProtocolError::InvalidQuery { name: "skip-refused", problem: "must be true or false" });
-            }
-        };
+        let skip_refused = skip_refused(text)?;
         match (&prefix, query::text(text, "opt-in")?.as_deref()) {
             // With a default, a new version that is pushed without its prefix would apply to other streams.
             (None, None) => Err(wrong(
@@ -81,6 +77,14 @@ impl PushFoldParts {
                 Err(ProtocolError::InvalidQuery { name: "opt-in", problem: "must be true, and excludes prefix" })
             }
         }
+    }
+}
+
+fn skip_refused(text: Option<&str>) -> Result<bool, ProtocolError> {
+    match query::text(text, "skip-refused")?.as_deref() {
+        None | Some("false") => Ok(false),
+        Some("true") => Ok(true),
+        Some(_) => Err(ProtocolError::InvalidQuery { name: "skip-refused", problem: "must be true or false" }),
     }
 }
 

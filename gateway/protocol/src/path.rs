@@ -35,6 +35,8 @@ pub enum Route {
     Fold(BucketName, FoldName),
     /// The state that a fold computes from a stream.
     State(StreamKey),
+    /// The state that a built-in fold would compute from a stream.
+    Preview(StreamKey),
     /// The attributes of a stream.
     Attributes(StreamKey),
     /// The deleted streams of a bucket, or its erasures.
@@ -44,7 +46,7 @@ pub enum Route {
 }
 
 /// The paths of the server, and the methods that each supports, as in `Allow`.
-pub const ROUTES: [(&str, &str); 27] = [
+pub const ROUTES: [(&str, &str); 28] = [
     ("/health", "GET, HEAD, OPTIONS"),
     ("/ready", "GET, HEAD, OPTIONS"),
     ("/{bucket}", "GET, HEAD, PUT, PATCH, DELETE, OPTIONS"),
@@ -72,6 +74,7 @@ pub const ROUTES: [(&str, &str); 27] = [
     ("/{bucket}/__ds/subscriptions/{id}/callback", "POST, OPTIONS"),
     ("/console/{file}", "GET, HEAD, OPTIONS"),
     ("/v1/buckets", "GET, HEAD, OPTIONS"),
+    ("/{bucket}/__ds/preview/{stream}", "GET, HEAD, OPTIONS"),
 ];
 
 impl Route {
@@ -94,6 +97,7 @@ impl Route {
             Route::Deletion(_, DeletionRoute::Erasure(_)) => ROUTES[14],
             Route::Attributes(_) => ROUTES[15],
             Route::Buckets => ROUTES[26],
+            Route::Preview(_) => ROUTES[27],
             Route::Control(_, route) => return route.allow(),
         };
         methods
@@ -108,6 +112,7 @@ const BOOTSTRAP: &str = "/bootstrap";
 /// Paths of folds, states and attributes, within a bucket. No stream can have a name that begins with `__ds`.
 const FOLDS: &str = "__ds/folds";
 const STATE: &str = "__ds/state/";
+const PREVIEW: &str = "__ds/preview/";
 const ATTRIBUTES: &str = "__ds/attributes/";
 /// What is percent-encoded in a path.
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
@@ -166,6 +171,9 @@ fn within(bucket: &str, name: &str) -> Result<Route, ProtocolError> {
     }
     if let Some(stream) = name.strip_prefix(ATTRIBUTES) {
         return stream_key(&BucketName::parse(bucket)?, stream).map(Route::Attributes);
+    }
+    if let Some(stream) = name.strip_prefix(PREVIEW) {
+        return stream_key(&BucketName::parse(bucket)?, stream).map(Route::Preview);
     }
     if let Some(stream) = name.strip_prefix(STATE) {
         return match of_stream(bucket, stream)? {

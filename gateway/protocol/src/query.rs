@@ -7,7 +7,7 @@ use percent_encoding::percent_decode_str;
 use crate::{ProtocolError, headers, path};
 
 /// The query parameters that the server reads. It ignores all others.
-pub const PARAMETERS: [&str; 30] = [
+pub const PARAMETERS: [&str; 31] = [
     ACCESS_TOKEN,
     "after",
     "all",
@@ -18,6 +18,7 @@ pub const PARAMETERS: [&str; 30] = [
     "contains",
     "cursor",
     "delimiter",
+    "fold",
     "forks",
     "format",
     "id",

@@ -8,7 +8,7 @@ use ursula_common::{BucketName, StreamKey};
 use crate::attributes::PatchParts;
 use crate::console::ConsoleParts;
 use crate::deletion::{self, DeletedParts, DeletionRoute, EraseParts, ErasureId, UndeleteParts};
-use crate::fold::{FoldName, PushFoldParts, StateParts};
+use crate::fold::{FoldName, PreviewParts, PushFoldParts, StateParts};
 use crate::follow::events::EventChoice;
 use crate::headers::{CONTENT_LENGTH, CONTENT_RANGE, HOST, IF_MATCH, IF_NONE_MATCH, TRANSFER_ENCODING};
 use crate::list::DetailsParts;
@@ -96,6 +96,8 @@ pub enum Request {
     RemoveFold(BucketName, FoldName),
     /// Read the state that a fold computes from a stream.
     State(StateParts),
+    /// Read the state that a built-in fold would compute from a stream.
+    Preview(PreviewParts),
 }
 
 impl Request {
@@ -231,11 +233,12 @@ pub fn parse(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Request,
             _ => unsupported,
         },
         Route::State(key) if is_read => StateParts::parse(key, uri.query(), headers).map(Request::State),
+        Route::Preview(key) if is_read => PreviewParts::parse(key, uri.query(), headers).map(Request::Preview),
         Route::Attributes(key) if is_read => Ok(Request::Attributes(key)),
         Route::Attributes(key) if method == Method::PATCH => {
             PatchParts::parse(key, headers).map(Request::PatchAttributes)
         }
-        Route::Folds(_) | Route::State(_) | Route::Attributes(_) => unsupported,
+        Route::Folds(_) | Route::State(_) | Route::Preview(_) | Route::Attributes(_) => unsupported,
     }
 }
 

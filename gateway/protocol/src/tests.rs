@@ -39,6 +39,7 @@ fn routes_support_exactly_the_methods_in_the_table() {
         ];
         let path = names.iter().fold(path.to_owned(), |path, (name, value)| path.replace(name, value));
         let path = if path.ends_with("/erasures") { path + "?all=true" } else { path };
+        let path = if path.contains("/preview/") { path + "?fold=count" } else { path };
         let uri = path.replace("{offset}", &ursula_common::Offset(4).to_string()).parse().expect("a path");
         let headers = [(headers::CONTENT_TYPE, "text/plain"), (headers::BUCKET_PUBLIC, "true")];
         let headers = HeaderMap::from_iter(headers.map(|(name, value)| (name, value.parse().expect("a value"))));

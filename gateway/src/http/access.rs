@@ -160,7 +160,9 @@ impl Access {
             };
             let is_by_name = matches!(request, Request::Follow(parts) if parts.is_by_name());
             let only_reads = is_by_name || need.permission == Some(Permission::Read);
-            if !only_reads || !Box::pin(self.cluster.is_public(need.bucket)).await {
+            // A preview lets the client choose the work of the gateway, so a public bucket does not permit it.
+            let is_preview = matches!(request, Request::Preview(_));
+            if !only_reads || is_preview || !Box::pin(self.cluster.is_public(need.bucket)).await {
                 return Err(refusal);
             }
             if !need.is_source {

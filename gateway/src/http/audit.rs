@@ -242,6 +242,7 @@ impl Change {
             | Request::ListFolds(_)
             | Request::DescribeFold(..)
             | Request::State(_)
+            | Request::Preview(_)
             | Request::Bootstrap(..) => return None,
         })
     }

@@ -290,6 +290,7 @@ async fn handle_any(
         Ok(Request::DescribeFold(bucket, fold)) => respond_with(folds::describe(gateway, &bucket, &fold, caller).await),
         Ok(Request::RemoveFold(bucket, fold)) => respond_with(folds::remove(gateway, &bucket, &fold).await),
         Ok(Request::State(parts)) => respond_with(state::read(gateway, parts, caller, &head).await),
+        Ok(Request::Preview(parts)) => respond_with(Box::pin(state::preview(gateway, &parts)).await),
         Ok(Request::Control(parts)) => respond_with(subscriptions::serve(gateway, parts, caller, &head, body).await),
     };
     if is_reusable { response } else { upload::closing(response) }

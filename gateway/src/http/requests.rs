@@ -36,12 +36,13 @@ pub(crate) enum Operation {
     Subscription,
     Fold,
     State,
+    Preview,
     Console,
     /// The request was not understood.
     Unknown,
 }
 
-const OPERATIONS: [(Operation, &str); 26] = [
+const OPERATIONS: [(Operation, &str); 27] = [
     (Operation::Probe, "probe"),
     (Operation::Preflight, "preflight"),
     (Operation::Bucket, "bucket"),
@@ -66,6 +67,7 @@ const OPERATIONS: [(Operation, &str); 26] = [
     (Operation::Subscription, "subscription"),
     (Operation::Fold, "fold"),
     (Operation::State, "state"),
+    (Operation::Preview, "preview"),
     (Operation::Console, "console"),
     (Operation::Unknown, "unknown"),
 ];
@@ -125,6 +127,7 @@ impl Operation {
                 Operation::Fold
             }
             Ok(Request::State(_)) => Operation::State,
+            Ok(Request::Preview(_)) => Operation::Preview,
         }
     }
 }

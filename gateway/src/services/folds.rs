@@ -15,6 +15,7 @@ mod mark;
 mod modules;
 mod patches;
 mod preserve;
+mod preview;
 mod programs;
 mod publisher;
 mod push;
@@ -41,6 +42,7 @@ use bases::Bases;
 use compute::Computer;
 pub(crate) use error::FoldRequestError;
 use modules::Modules;
+use preview::Previews;
 use programs::Programs;
 pub(crate) use read::StreamState;
 use snapshots::Snapshots;
@@ -64,6 +66,7 @@ struct Inner {
     snapshots: Snapshots,
     computer: Computer,
     bases: Bases,
+    previews: Arc<Previews>,
     /// A permit for each state that is being copied to a fork.
     fork_copies: Shares,
     /// How long a request waits for a state.
@@ -87,10 +90,13 @@ impl Folds {
         let modules = Modules::new(cluster.clone(), pages.clone(), clock.clone());
         let snapshots = Snapshots::new(cluster.clone(), pages.clone(), metrics.fold_snapshots.clone());
         let bases = Bases::new(cluster.clone(), snapshots.clone(), states.clone());
+        let computer =
+            Computer::new(config, pages.clone(), bases.clone(), threads.clone(), activity.clone(), metrics.clone());
         let folds = Folds(Arc::new(Inner {
             tables: Tables::new(cluster.clone()),
-            programs: Programs::new(config, modules.clone(), threads.clone()),
-            computer: Computer::new(config, pages.clone(), bases.clone(), threads, activity.clone(), metrics.clone()),
+            programs: Programs::new(config, modules.clone(), threads),
+            previews: Arc::new(Previews::new(config, &computer, &bases)),
+            computer,
             cluster,
             pages,
             clock,
@@ -111,11 +117,13 @@ impl Folds {
 
     /// Updates the metrics of states.
     pub(crate) fn report(&self) {
-        let Inner { activity, metrics, states, computer, fork_copies, .. } = &*self.0;
+        let Inner { activity, metrics, states, computer, previews, fork_copies, .. } = &*self.0;
         activity.report();
         metrics.fold_state_bytes.set(states.bytes() as f64);
         metrics.fold_computations.set(states.computations() as f64);
         metrics.fold_instance_bytes.set(computer.instance_bytes() as f64);
+        metrics.preview_state_bytes.set(previews.states.bytes() as f64);
+        metrics.preview_computations.set(previews.states.computations() as f64);
         metrics.fold_fork_copies.set(fork_copies.in_flight() as f64);
     }
 

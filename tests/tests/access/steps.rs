@@ -158,7 +158,11 @@ impl Tenant {
                     ["", "?format=records", "/state", "/snapshot", "/snapshot/{tail}", "/bootstrap?format=json"];
                 Step { path: at(dice.pick(&reads)), ..get }
             }
-            17 => Step { path: format!("/{bucket}/__ds/state/{name}"), ..get },
+            17 => {
+                let paths =
+                    [format!("/{bucket}/__ds/state/{name}"), format!("/{bucket}/__ds/preview/{name}?fold=text+/m")];
+                Step { path: dice.pick(&paths), ..get }
+            }
             18 => {
                 let (method, path) = (dice.pick(&["PUT", "PUT", "DELETE"]), at("/snapshot/{tail}"));
                 Step { method, path, body: message, needs: on(&["snapshot", "manage"]), effect: writes, ..get }

@@ -337,6 +337,18 @@ fn folds() -> Vec<Request> {
         requests.push(request(operation, "/shop/__ds/state/kept?at=2100-01-31T12:00:00Z", 200));
         requests.push(request(operation, "/shop/__ds/state/missing", 404));
     }
+    for operation in ["previewFold", "describePreview"] {
+        let preview = |rest: &str, status| request(operation, &format!("/shop/__ds/preview/{rest}"), status);
+        requests.extend([
+            preview("kept-closed?fold=count", 200),
+            preview("kept?fold=count", 200),
+            preview("kept?fold=count", 304).with("If-None-Match: <etag>"),
+            preview("kept-wrong?fold=sum&offset=now", 200),
+            preview("kept-wrong?fold=sum&skip-refused=true&at=2100-01-31T12:00:00Z", 200),
+            preview("kept?fold=average", 400),
+            preview("missing?fold=count", 404),
+        ]);
+    }
     requests.push(request("removeFold", "/shop/__ds/folds/sum", 204));
     requests.push(request("removeFold", "/shop/__ds/folds/sum", 404));
     requests

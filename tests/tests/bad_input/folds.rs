@@ -7,6 +7,7 @@ pub(crate) fn rows() -> Vec<Row> {
     let mut rows = pushes();
     rows.extend(others());
     rows.extend(states());
+    rows.extend(previews());
     rows
 }
 
@@ -66,6 +67,30 @@ fn others() -> Vec<Row> {
 
 fn state(query: &str) -> String {
     format!("{}{query}", FOLDED.replacen("/bad-folds/", "/bad-folds/__ds/state/", 1))
+}
+
+fn previews() -> Vec<Row> {
+    let path = state("").replace("/state/", "/preview/");
+    let queries = [
+        (String::new(), "invalid_query"),
+        ("?fold=%ff".to_owned(), "invalid_query"),
+        ("?fold=count&live=sse".to_owned(), "invalid_query"),
+        ("?fold=count&skip-refused=yes".to_owned(), "invalid_query"),
+        ("?fold=count&at=1&offset=-1".to_owned(), "invalid_query"),
+        ("?fold=".to_owned(), "invalid_fold"),
+        ("?fold=sum+amount".to_owned(), "invalid_fold"),
+        ("?fold=%00asm%01%00%00%00".to_owned(), "invalid_fold"),
+        (format!("?fold=sum+/{}", "a".repeat(1024)), "invalid_fold"),
+        (format!("?fold=count&offset={}", offset(1)), "offset_invalid"),
+        (format!("?fold=count&offset={}", offset(FOLDED_BYTES + 1)), "offset_invalid"),
+    ];
+    let refused =
+        |(query, code)| row(format!("a preview with {query:.60}"), ask("GET", format!("{path}{query}")), 400, code);
+    let mut rows: Vec<Row> = queries.map(refused).into();
+    let missing = ask("GET", "/bad-folds/__ds/preview/missing?fold=count");
+    rows.push(row("the preview of a missing stream", missing, 404, "stream_not_found"));
+    rows.push(row("a change of a preview", ask("PUT", &path), 405, "method_not_allowed"));
+    rows
 }
 
 fn states() -> Vec<Row> {

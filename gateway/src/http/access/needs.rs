@@ -85,6 +85,7 @@ pub(super) fn needs(request: &Request) -> [Option<Need<'_>>; 2] {
             [on_bucket(Permission::Fold, bucket), None]
         }
         Request::State(parts) => [Some(on_stream(Permission::Read, &parts.key)), None],
+        Request::Preview(parts) => [Some(on_stream(Permission::Read, &parts.key)), None],
     }
 }
 

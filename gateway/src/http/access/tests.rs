@@ -62,6 +62,8 @@ const RULES: &[(&str, &str, &str)] = &[
     ("DELETE", "/{bucket}/__ds/folds/{fold}", "fold manage"),
     ("GET", "/{bucket}/__ds/state/{stream}", "read"),
     ("HEAD", "/{bucket}/__ds/state/{stream}", "read"),
+    ("GET", "/{bucket}/__ds/preview/{stream}", "read"),
+    ("HEAD", "/{bucket}/__ds/preview/{stream}", "read"),
     ("GET", "/{bucket}/__ds/attributes/{stream}", "read"),
     ("HEAD", "/{bucket}/__ds/attributes/{stream}", "read"),
     ("PATCH", "/{bucket}/__ds/attributes/{stream}", "append"),
@@ -146,6 +148,7 @@ async fn every_route_needs_its_permission() {
             let at = path.replace("{bucket}", "default").replace("{stream}", STREAM).replace("{file}", "index.html");
             let at = at.replace("{offset}", &ursula_common::Offset(4).to_string()).replace("{fold}", "usage?prefix=");
             let at = if at.ends_with("/erasures") { at + "?all=true" } else { at.replace("{erasure}", "00000001-5") };
+            let at = if at.contains("/preview/") { at + "?fold=count" } else { at };
             let is_bucket = !path.contains("{stream}");
             let ask = async |claims: Option<Value>| {
                 let token = claims.map(|claims| world.token(claims));

@@ -64,6 +64,7 @@ fn counted_bucket(request: &Request) -> Option<&BucketName> {
         Request::ListFolds(bucket) | Request::DescribeFold(bucket, _) | Request::RemoveFold(bucket, _) => Some(bucket),
         Request::PushFold(parts) => Some(&parts.bucket),
         Request::State(parts) => Some(&parts.key.bucket),
+        Request::Preview(parts) => Some(&parts.key.bucket),
     }
 }
 

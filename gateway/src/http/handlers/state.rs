@@ -1,4 +1,4 @@
-//! Reads the state that a fold computes from a stream, once or live.
+//! Reads the state that a fold computes from a stream, once or live, and previews of built-in folds.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,9 +10,11 @@ use http::{Method, Response};
 use tokio::time::{Instant, sleep_until};
 use ursula_common::verb::ReadFrom;
 use ursula_common::{Error, StreamKey, StreamName};
-use ursula_protocol::fold::{StateId, StateParts};
+use ursula_protocol::fold::{PreviewParts, StateId, StateParts};
 use ursula_protocol::sse::{self, DataKind};
-use ursula_protocol::{self as protocol, ErrorCode, Format, ProtocolError, Reconnect, Request, Route, respond};
+use ursula_protocol::{
+    self as protocol, ErrorCode, Format, IfNoneMatch, ProtocolError, Reconnect, Request, Route, respond,
+};
 
 use super::Answer;
 use super::event_stream::{self, End, EventSink};
@@ -70,9 +72,16 @@ pub(super) async fn read(gateway: &Arc<App>, parts: StateParts, caller: &Caller,
     if parts.is_live && head.method == Method::GET {
         return follow(gateway, parts, caller).await;
     }
-    let read = gateway.folds.read(&parts.key, parts.at, true).await?;
-    let response = respond::state(&read.head(), &parts.if_none_match);
-    Ok(response.map(|is_wanted| if is_wanted { read.state.content.clone().into() } else { Body::empty() }))
+    Ok(response(&gateway.folds.read(&parts.key, parts.at, true).await?, &parts.if_none_match))
+}
+
+pub(super) async fn preview(gateway: &App, parts: &PreviewParts) -> Answer<Body> {
+    Ok(response(&gateway.folds.preview(parts).await?, &parts.if_none_match))
+}
+
+fn response(read: &StreamState, if_none_match: &IfNoneMatch) -> Response<Body> {
+    let response = respond::state(&read.head(), if_none_match);
+    response.map(|is_wanted| if is_wanted { read.state.content.clone().into() } else { Body::empty() })
 }
 
 /// Sends the state, and again after each change.

@@ -62,11 +62,19 @@ pub(super) struct Bases {
     cluster: Cluster,
     snapshots: Snapshots,
     states: Arc<States>,
+    /// Whether a state of another program can be a base.
+    takes_others: bool,
 }
 
 impl Bases {
     pub(super) fn new(cluster: Cluster, snapshots: Snapshots, states: Arc<States>) -> Bases {
-        Bases { cluster, snapshots, states }
+        Bases { cluster, snapshots, states, takes_others: true }
+    }
+
+    /// The bases of previews, which have a cache of their own. A preview is no new version of the stream's fold, so it has no use
+    /// for the states of that fold.
+    pub(super) fn for_previews(&self, states: Arc<States>) -> Bases {
+        Bases { states, takes_others: false, ..self.clone() }
     }
 
     /// The best base. It is a state of another program only if there is no other base, and the beginning of the stream is gone.
@@ -81,7 +89,7 @@ impl Bases {
         if is_worthwhile && !has_complete(&candidates) {
             candidates.extend(self.inherited(wanted).await?);
         }
-        if candidates.is_empty() && is_trimmed(info) {
+        if self.takes_others && candidates.is_empty() && is_trimmed(info) {
             let others = published.into_iter().filter(|other| wanted.fits(other.info.at, &other.mark));
             candidates.extend(others.map(|other| Candidate::Snapshot(key.stream.clone(), other)));
         }
@@ -92,13 +100,16 @@ impl Bases {
         }
     }
 
-    /// The acceptable states of one stream. The cached one comes first, so that it wins a tie.
+    /// The acceptable states of one stream. The cached ones come first, so that they win a tie.
     fn candidates(&self, wanted: Wanted<'_>, published: &[Published]) -> Vec<Candidate> {
         let cached = self.states.get(&StateKey { at: None, ..wanted.key.clone() });
-        let cached = cached.filter(|state| wanted.accepts(state.at, &state.mark)).map(Candidate::Cached);
+        let accepts = |state: &Arc<State>| wanted.accepts(state.at, &state.mark);
+        // A client that steps through a stream continues from its last step.
+        let earlier = wanted.key.at.and_then(|_| self.states.earlier(wanted.key, wanted.until).find(accepts));
+        let cached = cached.filter(accepts).into_iter().chain(earlier).map(Candidate::Cached);
         let published = published.iter().filter(|snapshot| wanted.accepts(snapshot.info.at, &snapshot.mark));
         let published = published.map(|snapshot| Candidate::Snapshot(wanted.key.stream.clone(), snapshot.clone()));
-        cached.into_iter().chain(published).collect()
+        cached.chain(published).collect()
     }
 
     /// The acceptable states of the sources of a fork that cover only inherited records.

@@ -25,7 +25,7 @@ use crate::cluster::pages::{Extent, PageReader};
 use crate::config::GatewayConfig;
 use crate::metrics::Metrics;
 use crate::platform::Executor;
-use crate::services::shares::{Places, Shares};
+use crate::services::shares::{Place, Places, Shares};
 
 /// A call of a program gets about this much, so that other computations have their turn.
 const PAGE_BYTES: usize = 1 << 20;
@@ -33,6 +33,8 @@ const PAGE_BYTES: usize = 1 << 20;
 const RETRY_TIME: Duration = Duration::from_secs(10);
 /// Smaller states load so quickly that their instances are not worth their memory.
 const KEPT_STATE_BYTES_MIN: usize = 16 << 10;
+/// A preview folds for about this long. Then its state is cached, and others have their turn.
+const SLICE_TIME: Duration = Duration::from_millis(250);
 
 /// A state to compute.
 #[derive(Clone)]
@@ -61,8 +63,16 @@ pub(super) struct Computer {
     running: Shares,
     limits: Limits,
     instances: StateCache<Kept>,
-    activity: Arc<Activity>,
+    purpose: Purpose,
     metrics: Arc<Metrics>,
+}
+
+/// What a [`Computer`] works for.
+enum Purpose {
+    /// The folds of buckets, whose work and failures operators see.
+    Folds(Arc<Activity>),
+    /// Previews, which are computed in slices. Their failures concern only their clients.
+    Previews,
 }
 
 /// A program that has folded a part of a stream.
@@ -106,7 +116,36 @@ impl Computer {
         let part = config.fold_threads;
         let running = Shares::new(Places { part, bucket: 2 * part, all: 3 * part });
         let instances = state_cache(config.fold_instance_bytes);
-        Computer { pages, bases, threads, running, limits: config.fold_limits(), instances, activity, metrics }
+        Computer {
+            pages,
+            bases,
+            threads,
+            running,
+            limits: config.fold_limits(),
+            instances,
+            purpose: Purpose::Folds(activity),
+            metrics,
+        }
+    }
+
+    /// A computer with places of its own, so that previews take none from folds, and one bucket not all of them.
+    pub(super) fn for_previews(&self, config: &GatewayConfig, bases: Bases) -> Computer {
+        Computer {
+            pages: self.pages.clone(),
+            bases,
+            threads: self.threads.clone(),
+            running: Shares::new(Places { part: 1, bucket: 1, all: config.fold_threads.max(2) }),
+            limits: self.limits,
+            // Only instances of newest states are kept, and each preview has a position.
+            instances: state_cache(1),
+            purpose: Purpose::Previews,
+            metrics: self.metrics.clone(),
+        }
+    }
+
+    /// Waits until a job may run.
+    pub(super) async fn place(&self, job: &Job) -> Place {
+        self.running.acquire(&job.key.stream.bucket, &job.fold.version).await
     }
 
     /// Memory of the kept instances.
@@ -117,16 +156,9 @@ impl Computer {
     /// Computes the state of a stream up to `until`, or to the event that stops the fold. Live readers get a patch from `previous`
     /// to it, if they want one.
     pub(super) async fn compute(&self, job: &Job, previous: Option<Arc<State>>) -> Result<State, FoldRequestError> {
-        let _place = self.running.acquire(&job.key.stream.bucket, &job.fold.version).await;
+        let _place = self.place(job).await;
         let since = Instant::now();
-        let base = self.bases.find(job.wanted()).await?;
-        let mut state = match self.begin(job, base.clone()).await? {
-            Ok(run) => {
-                let (run, problem) = self.fold(job, run).await?;
-                self.save(job, run, problem, base.filter(|base| base.mark.digest == job.key.digest)).await?
-            }
-            Err(stopped) => stopped,
-        };
+        let mut state = self.advance(job, None).await?;
         if let Some(previous) = previous.filter(|previous| previous.patches.are_wanted()) {
             let (old, new) = (previous.content.clone(), state.content.clone());
             let are_json = previous.content_type.is_json() && state.content_type.is_json();
@@ -135,6 +167,22 @@ impl Computer {
         }
         self.metrics.fold_seconds.record(since.elapsed().as_secs_f64());
         Ok(state)
+    }
+
+    /// Folds on from `base`, or from the best base that is known. A preview may end before `until` without a problem. The caller
+    /// has a [`Computer::place`].
+    pub(super) async fn advance(&self, job: &Job, base: Option<Arc<State>>) -> Result<State, FoldRequestError> {
+        let base = match base {
+            Some(base) => Some(base),
+            None => self.bases.find(job.wanted()).await?,
+        };
+        match self.begin(job, base.clone()).await? {
+            Ok(run) => {
+                let (run, problem) = self.fold(job, run).await?;
+                self.save(job, run, problem, base.filter(|base| base.mark.digest == job.key.digest)).await
+            }
+            Err(stopped) => Ok(stopped),
+        }
     }
 
     /// An instance with the state of the base. A program that cannot load it begins at the start of the stream. If that is gone,
@@ -181,6 +229,7 @@ impl Computer {
     /// Folds the stream up to `until`. Also returns the problem that stopped the fold before that.
     async fn fold(&self, job: &Job, run: Run) -> Result<(Run, Option<Arc<str>>), Error> {
         let Run { mut instance, mut reached, mark } = run;
+        let (first, since) = (reached, Instant::now());
         let mut next = self.range(job, reached).await?;
         while let Some(Range { next: end, pieces }) = next.take() {
             let page = respond::part(&job.info.content_type, pieces, Part { is_first: true, is_last: true });
@@ -204,6 +253,11 @@ impl Computer {
                 }
                 Err(error) => return Ok((Run { instance, reached, mark }, Some(self.problem(&error)))),
             };
+            // A slice completes at least one event, since the next one gets the pending bytes again.
+            let is_over = || since.elapsed() >= SLICE_TIME && reached.0 - instance.pending() > first.0;
+            if matches!(self.purpose, Purpose::Previews) && is_over() {
+                break;
+            }
         }
         Ok((Run { instance, reached, mark }, None))
     }
@@ -249,7 +303,9 @@ impl Computer {
             (call(), since.elapsed())
         });
         let (result, time) = timed.await.ok_or(Error::Unavailable)?;
-        self.activity.ran(&job.key.stream.bucket, &job.fold, time);
+        if let Purpose::Folds(activity) = &self.purpose {
+            activity.ran(&job.key.stream.bucket, &job.fold, time);
+        }
         Ok(result)
     }
 
@@ -285,7 +341,9 @@ impl Computer {
 
     /// Counts an error of a program, and describes it for clients.
     fn problem(&self, error: &FoldError) -> Arc<str> {
-        self.metrics.fold_failed(error.cause.name());
+        if matches!(self.purpose, Purpose::Folds(_)) {
+            self.metrics.fold_failed(error.cause.name());
+        }
         format!("{}: {error}", error.cause.name()).into()
     }
 

@@ -23,7 +23,7 @@ use crate::cluster::pages::Extent;
 /// A state that ends before a problem is computed again after this time: the problem may be gone.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 /// Pauses before a read begins again because the stream changed under it.
-const RESTART_BACKOFF: Backoff = Backoff::from_millis(1, 200);
+pub(super) const RESTART_BACKOFF: Backoff = Backoff::from_millis(1, 200);
 
 /// The state of a stream at a position.
 #[derive(Debug, Clone)]
@@ -124,7 +124,7 @@ impl Folds {
     }
 
     /// Up to where the requested state covers the stream.
-    async fn position(&self, key: &StreamKey, info: &StreamInfo, from: ReadFrom) -> Result<Offset, Error> {
+    pub(super) async fn position(&self, key: &StreamKey, info: &StreamInfo, from: ReadFrom) -> Result<Offset, Error> {
         match from {
             ReadFrom::Now => Ok(info.tail),
             ReadFrom::Start => Ok(info.earliest),
@@ -212,7 +212,7 @@ impl Folds {
 }
 
 /// Whether a cached state answers a job.
-fn is_current(job: &Job, state: &State) -> bool {
+pub(super) fn is_current(job: &Job, state: &State) -> bool {
     let is_better = |newest: Published| {
         let is_more_complete = newest.mark.start < state.mark.start || state.mark.digest != job.key.digest;
         is_more_complete && job.wanted().accepts(newest.info.at, &newest.mark)

@@ -19,6 +19,10 @@ use super::patches::Patches;
 const STATES: usize = 4096;
 /// States that are being computed or wait for that.
 const COMPUTATIONS_MAX: usize = 1024;
+/// Earlier states of one stream and program that can be found as bases.
+const POSITIONS_MAX: usize = 128;
+/// Memory for the positions of all streams.
+const POSITIONS_BYTES_MAX: usize = 1 << 20;
 
 /// Identifies a state.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -86,6 +90,30 @@ impl Memory for State {
     }
 }
 
+/// The offsets at which earlier states of a stream were cached, in ascending order. The states may be evicted since.
+#[derive(Clone, Default)]
+struct Positions(Vec<Offset>);
+
+impl Positions {
+    /// Adds an offset. If there are too many, the one that is closest to its predecessor goes, so that the rest stay spread out.
+    fn add(&mut self, new: Offset) {
+        let Positions(all) = self;
+        let Err(place) = all.binary_search(&new) else { return };
+        all.insert(place, new);
+        if all.len() > POSITIONS_MAX {
+            let others = (1..all.len()).filter(|index| *index != place);
+            let closest = others.min_by_key(|index| all[*index].0 - all[index - 1].0).unwrap_or_default();
+            all.remove(closest);
+        }
+    }
+}
+
+impl Memory for Positions {
+    fn memory(&self) -> usize {
+        size_of_val(&*self.0)
+    }
+}
+
 #[derive(Clone)]
 pub(super) struct Weight;
 
@@ -112,6 +140,8 @@ pub(super) fn state_cache<T: Memory>(bytes_max: usize) -> StateCache<T> {
 /// The computed states of a gateway, and the computations under way.
 pub(super) struct States {
     cache: StateCache<State>,
+    /// By the key of the newest state.
+    positions: StateCache<Positions>,
     computations: Arc<Mutex<Computations>>,
 }
 
@@ -119,7 +149,11 @@ type Computations = HashMap<StateKey, Arc<tokio::sync::Mutex<()>>>;
 
 impl States {
     pub(super) fn new(bytes_max: usize) -> States {
-        States { cache: state_cache(bytes_max), computations: Arc::default() }
+        States {
+            cache: state_cache(bytes_max),
+            positions: state_cache(POSITIONS_BYTES_MAX),
+            computations: Arc::default(),
+        }
     }
 
     pub(super) fn get(&self, key: &StateKey) -> Option<Arc<State>> {
@@ -127,7 +161,21 @@ impl States {
     }
 
     pub(super) fn insert(&self, key: StateKey, state: Arc<State>) {
+        if let Some(at) = key.at {
+            // Of two concurrent changes one may be lost, which only costs a base.
+            let newest = StateKey { at: None, ..key.clone() };
+            let mut positions = self.positions.get(&newest).map(Arc::unwrap_or_clone).unwrap_or_default();
+            positions.add(at);
+            self.positions.insert(newest, Arc::new(positions));
+        }
         self.cache.insert(key, state);
+    }
+
+    /// The cached earlier states of the stream and program of `key` up to an offset, the latest first.
+    pub(super) fn earlier(&self, key: &StateKey, until: Offset) -> impl Iterator<Item = Arc<State>> {
+        let positions = self.positions.get(&StateKey { at: None, ..key.clone() }).map(Arc::unwrap_or_clone);
+        let positions = positions.unwrap_or_default().0.into_iter().rev().filter(move |at| *at <= until);
+        positions.filter_map(move |at| self.get(&StateKey { at: Some(at), ..key.clone() }))
     }
 
     /// Memory of the cached states.

@@ -1,0 +1,33 @@
+//! Requests for the preview of a built-in fold.
+
+use http::HeaderMap;
+use ursula_common::StreamKey;
+use ursula_common::verb::ReadFrom;
+
+use super::{StateParts, skip_refused};
+use crate::{IfNoneMatch, ProtocolError, query};
+
+/// The head of a request for the state that a built-in fold would compute from a stream.
+#[derive(Debug, Clone, PartialEq)]
+pub struct PreviewParts {
+    /// The stream.
+    pub key: StreamKey,
+    /// The text of the fold, which is not checked yet.
+    pub fold: String,
+    /// Whether the fold skips an event that it refuses, instead of stopping there.
+    pub skip_refused: bool,
+    /// See [`StateParts::at`].
+    pub at: ReadFrom,
+    /// The versions that the client has.
+    pub if_none_match: IfNoneMatch,
+}
+
+impl PreviewParts {
+    pub(crate) fn parse(key: StreamKey, text: Option<&str>, headers: &HeaderMap) -> Result<Self, ProtocolError> {
+        query::refuse(text, &["live", "patch"], "is not supported for a preview: push the fold to follow its state")?;
+        let problem = "is missing: send the text of a built-in fold, such as fold=merge";
+        let fold = query::text(text, "fold")?.ok_or(ProtocolError::InvalidQuery { name: "fold", problem })?;
+        let StateParts { key, at, if_none_match, .. } = StateParts::parse(key, text, headers)?;
+        Ok(PreviewParts { key, fold, skip_refused: skip_refused(text)?, at, if_none_match })
+    }
+}
