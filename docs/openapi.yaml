@@ -41,7 +41,7 @@ tags:
   - name: Buckets
     description: Groups of streams. The bucket `default` always exists.
   - name: Health
-    description: For load balancers.
+    description: For load balancers and operators.
   - name: Console
     description: The web console.
 
@@ -1378,6 +1378,24 @@ paths:
       tags: [Health]
       summary: The same without a body
       responses: *ready
+  /v1/cluster:
+    get:
+      operationId: describeCluster
+      tags: [Health]
+      summary: Describe the health of the cluster
+      description: With tokens it needs `manage` for every bucket.
+      responses: &cluster
+        "200":
+          description: The health, also if nodes are down.
+          headers:
+            Cache-Control: { $ref: "#/components/headers/Cache-Control" }
+          content: { application/json: { schema: { $ref: "#/components/schemas/ClusterHealth" } } }
+        4XX: { $ref: "#/components/responses/InvalidRequest" }
+    head:
+      operationId: checkCluster
+      tags: [Health]
+      summary: The same without a body
+      responses: *cluster
   /console/{file}:
     parameters:
       - name: file
@@ -1690,6 +1708,49 @@ components:
                       type: array
                       items: { enum: [read, append, create, delete, erase, snapshot, fold, subscribe, manage] }
         next: { type: string, description: The value of `after` for the next page. Absent on the last page. }
+    ClusterHealth:
+      type: object
+      required: [status, summary, problems, nodes, groups]
+      properties:
+        status: { enum: [healthy, degraded, unavailable] }
+        summary: { type: string, description: One sentence. }
+        problems:
+          type: array
+          items:
+            type: object
+            required: [message, runbook]
+            properties:
+              message: { type: string }
+              runbook: { type: string, description: The anchor of a heading in `docs/runbook.md`. }
+        nodes:
+          type: array
+          items:
+            type: object
+            required: [id, address, up, state]
+            properties:
+              id: { type: integer }
+              address: { type: string }
+              zone: { type: string }
+              up: { type: boolean }
+              state: { enum: [active, draining, unknown] }
+              version: { type: string, description: Absent if the node does not answer. }
+        groups:
+          type: array
+          items:
+            type: object
+            required: [id, leader, replicas]
+            properties:
+              id: { type: integer, description: 0 is the meta group. }
+              leader: { type: [integer, "null"] }
+              replicas:
+                type: array
+                items:
+                  type: object
+                  required: [node, role, lag]
+                  properties:
+                    node: { type: integer }
+                    role: { enum: [leader, follower, learner] }
+                    lag: { type: [integer, "null"], description: The replication lag in entries. }
     StreamList:
       type: object
       required: [bucket, streams]

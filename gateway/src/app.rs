@@ -30,6 +30,7 @@ use crate::live::hub::Hub;
 use crate::metrics::Metrics;
 use crate::platform::{Executor, Platform};
 use crate::services::folds::Folds;
+use crate::services::health::Health;
 use crate::services::scan::Scanner;
 use crate::services::subscriptions::{SignedWebhooks, Subscriptions, Webhooks, WebhooksOff};
 
@@ -44,6 +45,7 @@ pub(crate) struct App {
     pub(crate) hub: Hub,
     pub(crate) changes: ChangeHub,
     pub(crate) folds: Folds,
+    pub(crate) health: Health,
     /// Memory for the bodies of all requests.
     pub(crate) uploads: Budget,
     pub(crate) linger_pool: LingerPool,
@@ -136,6 +138,7 @@ impl Gateway {
         // With the sandbox, the console is the only page that has the origin of the gateway.
         let cors = cors.with_own_pages(config.console && config.has_sandbox());
         Ok(Gateway(Arc::new(App {
+            health: Health::new(cluster.clone()),
             config,
             cluster,
             hub,

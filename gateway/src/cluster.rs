@@ -406,6 +406,11 @@ impl Cluster {
         drop(join_all(view.links().map(|(_, link)| link.report_folds(report.clone()))).await);
     }
 
+    /// The nodes and groups that this gateway knows now.
+    pub(crate) fn known(&self) -> Arc<View> {
+        self.0.views.get()
+    }
+
     fn deadline(&self) -> Instant {
         Instant::now() + self.0.op_timeout
     }

@@ -2,6 +2,7 @@
 
 pub(crate) mod erasure;
 pub(crate) mod folds;
+pub(crate) mod health;
 pub(crate) mod internal_log;
 pub(crate) mod lease;
 pub(crate) mod register;

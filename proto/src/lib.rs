@@ -1,6 +1,6 @@
 //! The gRPC services of storage nodes, for gateways, operators and other nodes, and the channel to them.
 //!
-//! Only converts and transports: has no HTTP dialect, Raft or stream state.
+//! Converts, transports, and judges what nodes report about themselves. Has no HTTP dialect, Raft or stream state.
 
 mod calls;
 mod channel;
@@ -11,6 +11,7 @@ mod handshake;
 pub mod in_process;
 mod starts;
 mod status;
+pub mod survey;
 
 pub use calls::{
     AdminClient, PROTOCOL, PROTOCOL_MIN, admin_client, admin_server, cluster_id, cluster_id_bytes, import, propose,

@@ -28,6 +28,7 @@ mod filter;
 pub mod fold;
 pub mod follow;
 pub mod headers;
+pub mod health;
 mod json_check;
 pub mod list;
 pub mod multipart;

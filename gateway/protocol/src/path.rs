@@ -19,6 +19,8 @@ pub enum Route {
     Ready,
     /// The list of buckets.
     Buckets,
+    /// The health of the cluster.
+    Cluster,
     /// A bucket.
     Bucket(BucketName),
     /// A stream.
@@ -46,7 +48,7 @@ pub enum Route {
 }
 
 /// The paths of the server, and the methods that each supports, as in `Allow`.
-pub const ROUTES: [(&str, &str); 28] = [
+pub const ROUTES: [(&str, &str); 29] = [
     ("/health", "GET, HEAD, OPTIONS"),
     ("/ready", "GET, HEAD, OPTIONS"),
     ("/{bucket}", "GET, HEAD, PUT, PATCH, DELETE, OPTIONS"),
@@ -75,6 +77,7 @@ pub const ROUTES: [(&str, &str); 28] = [
     ("/console/{file}", "GET, HEAD, OPTIONS"),
     ("/v1/buckets", "GET, HEAD, OPTIONS"),
     ("/{bucket}/__ds/preview/{stream}", "GET, HEAD, OPTIONS"),
+    ("/v1/cluster", "GET, HEAD, OPTIONS"),
 ];
 
 impl Route {
@@ -98,6 +101,7 @@ impl Route {
             Route::Attributes(_) => ROUTES[15],
             Route::Buckets => ROUTES[26],
             Route::Preview(_) => ROUTES[27],
+            Route::Cluster => ROUTES[28],
             Route::Control(_, route) => return route.allow(),
         };
         methods
@@ -128,6 +132,7 @@ pub fn route(path: &str) -> Result<Route, ProtocolError> {
         "health" => return Ok(Route::Health),
         "ready" => return Ok(Route::Ready),
         "v1/buckets" => return Ok(Route::Buckets),
+        "v1/cluster" => return Ok(Route::Cluster),
         _ => {}
     }
     let (bucket, name) = match path.strip_prefix(MOUNT) {

@@ -30,6 +30,8 @@ pub enum Request {
     Preflight,
     /// A file of the web console, or the way to it.
     Console(ConsoleParts),
+    /// Describe the health of the cluster.
+    DescribeCluster,
     /// List the buckets.
     ListBuckets(BucketsParts),
     /// Create a bucket.
@@ -170,7 +172,8 @@ pub fn parse(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Request,
         Route::Health if is_read => Ok(Request::Health),
         Route::Ready if is_read => Ok(Request::Ready),
         Route::Buckets if is_read => list_buckets(uri.query()),
-        Route::Health | Route::Ready | Route::Buckets => unsupported,
+        Route::Cluster if is_read => Ok(Request::DescribeCluster),
+        Route::Health | Route::Ready | Route::Buckets | Route::Cluster => unsupported,
         Route::Bucket(name) => match *method {
             Method::PUT => CreateBucketParts::parse(name, headers).map(Request::CreateBucket),
             Method::PATCH => Ok(Request::ChangeBucket(name, bucket::change(headers)?)),

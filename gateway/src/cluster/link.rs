@@ -11,7 +11,7 @@ use ursula_common::{
     BucketName, ClusterId, ContentType, Error, GroupId, Millis, NodeId, Offset, RecordEnd, StreamId, StreamKey,
     StreamName, wire,
 };
-use ursula_proto::admin::v1::FoldReport;
+use ursula_proto::admin::v1::{DescribeRequest, FoldReport, NodeStatus};
 use ursula_proto::in_process::{self, Messages};
 use ursula_proto::{NodeChannel, NodeClient, TargetRef, admin_client, from_status, is_unknown_call, node_client, v1};
 
@@ -212,6 +212,11 @@ impl NodeLink {
     /// Leaves the activity of this gateway's folds at the node.
     pub(crate) async fn report_folds(&self, report: FoldReport) -> Result<(), Error> {
         admin_client(self.0.channel.clone()).report_folds(report).await.map(drop).map_err(unless_unknown)
+    }
+
+    /// The status of the node. Only reads.
+    pub(crate) async fn status(&self) -> Result<NodeStatus, Status> {
+        Ok(admin_client(self.0.channel.clone()).describe(DescribeRequest {}).await?.into_inner())
     }
 
     /// The first forks of a stream.

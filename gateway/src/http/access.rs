@@ -247,9 +247,12 @@ fn permit(token: &Token, need: &Need<'_>) -> Result<(), ProtocolError> {
     }
 }
 
-fn permit_on_server(_: &Token, need: ServerNeed) -> Result<(), ProtocolError> {
+fn permit_on_server(token: &Token, need: ServerNeed) -> Result<(), ProtocolError> {
+    let mut everywhere = token.grants.iter().filter(|grant| grant.bucket.is_none() && grant.scope == Scope::Bucket);
     match need {
         ServerNeed::Token => Ok(()),
+        ServerNeed::Administrator if everywhere.any(|grant| grant.permissions.contains(&Permission::Manage)) => Ok(()),
+        ServerNeed::Administrator => Err(ProtocolError::Forbidden { permission: Permission::Manage.name() }),
     }
 }
 

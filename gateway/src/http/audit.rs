@@ -224,6 +224,7 @@ impl Change {
             | Request::Preflight
             | Request::Console(_)
             | Request::ListBuckets(_)
+            | Request::DescribeCluster
             | Request::DescribeBucket(_)
             | Request::List(_)
             | Request::ListDetails(_)

@@ -255,6 +255,7 @@ async fn handle_any(
         Ok(Request::Ready) => ready(gateway).map(Body::from),
         Ok(Request::Preflight) => protocol::preflight(&head.headers).map(Body::from),
         Ok(Request::Console(parts)) => respond_with(console::serve(&parts).map_err(Into::into)),
+        Ok(Request::DescribeCluster) => respond_with(describe_cluster(gateway).await),
         Ok(Request::ListBuckets(parts)) => respond_with(buckets::list_buckets(gateway, &parts, caller).await),
         Ok(Request::CreateBucket(parts)) => respond_with(buckets::create(gateway, parts, &head).await),
         Ok(Request::ChangeBucket(bucket, change)) => respond_with(buckets::change(gateway, bucket, change).await),
@@ -328,6 +329,10 @@ pub(crate) async fn serve_probe(State(gateway): State<Arc<App>>, request: HttpRe
 
 fn ready(gateway: &App) -> Response<Bytes> {
     respond::ready(gateway.cluster.is_ready() && gateway.access.is_ready() && !gateway.is_leaving())
+}
+
+async fn describe_cluster(gateway: &App) -> Answer {
+    Ok(gateway.health.get().await?.response())
 }
 
 /// The URL of a created resource.

@@ -38,11 +38,12 @@ pub(crate) enum Operation {
     State,
     Preview,
     Console,
+    Cluster,
     /// The request was not understood.
     Unknown,
 }
 
-const OPERATIONS: [(Operation, &str); 27] = [
+const OPERATIONS: [(Operation, &str); 28] = [
     (Operation::Probe, "probe"),
     (Operation::Preflight, "preflight"),
     (Operation::Bucket, "bucket"),
@@ -69,6 +70,7 @@ const OPERATIONS: [(Operation, &str); 27] = [
     (Operation::State, "state"),
     (Operation::Preview, "preview"),
     (Operation::Console, "console"),
+    (Operation::Cluster, "cluster"),
     (Operation::Unknown, "unknown"),
 ];
 
@@ -92,6 +94,7 @@ impl Operation {
             Ok(Request::Health | Request::Ready) => Operation::Probe,
             Ok(Request::Preflight) => Operation::Preflight,
             Ok(Request::Console(_)) => Operation::Console,
+            Ok(Request::DescribeCluster) => Operation::Cluster,
             Ok(
                 Request::CreateBucket(_)
                 | Request::ListBuckets(_)

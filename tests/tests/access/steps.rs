@@ -152,6 +152,11 @@ impl Tenant {
             9 | 10 => {
                 Step { method: "DELETE", path: at(dice.pick(&["", "?before={tail}"])), needs: on(&["delete"]), ..get }
             }
+            // No tenant has a grant for every bucket.
+            11 if dice.below(4) == 0 => {
+                let needs = vec![Need(&["manage"], "*", Scope::Prefix(String::new()))];
+                Step { path: "/v1/cluster".to_owned(), needs, ..get }
+            }
             11 => Step { method: "HEAD", path: at(dice.pick(&["", "/snapshot/{tail}"])), ..get },
             12..17 => {
                 let reads =

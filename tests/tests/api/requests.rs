@@ -98,6 +98,7 @@ fn health() -> Vec<Request> {
         .map(|operation| request(operation, "/health", 200))
         .into_iter()
         .chain(["ready", "checkReady"].map(|operation| request(operation, "/ready", 200)))
+        .chain(["describeCluster", "checkCluster"].map(|operation| request(operation, "/v1/cluster", 200)))
         .collect()
 }
 

@@ -23,6 +23,7 @@ pub(crate) fn rows() -> Vec<Row> {
         row("a list of no buckets", ask("GET", "/v1/buckets?limit=0"), 400, "invalid_query"),
         row("a damaged prefix of buckets", ask("GET", "/v1/buckets?prefix=%ff"), 400, "invalid_query"),
         row("a change of the list of buckets", ask("PUT", "/v1/buckets"), 405, "method_not_allowed"),
+        row("a change of the cluster", ask("POST", "/v1/cluster"), 405, "method_not_allowed"),
         row("a bucket name of 65 characters", ask("PUT", format!("/{}", "b".repeat(65))), 400, "invalid_name"),
         row("a stream name of 1025 bytes", create(&name(1025)), 400, "invalid_name"),
         row(

@@ -1,6 +1,5 @@
 //! `ursula cluster status`: prints the state of a cluster once, or repeatedly.
 
-mod catching_up;
 mod erasures;
 mod folds;
 
@@ -13,7 +12,7 @@ use serde_json::{Value, json};
 use ursula_common::cluster::{GroupRecord, NodeRecord, NodeState};
 use ursula_common::{GroupId, NodeId, Zone};
 use ursula_proto::Dialer;
-use ursula_proto::admin::v1::{NodeStatus, Progress, RefusedGroup};
+use ursula_proto::admin::v1::{NodeStatus, Progress};
 
 use super::failure::Failure;
 use super::output::Output;
@@ -89,7 +88,7 @@ pub(crate) fn text(view: &View, paint: Paint) -> String {
         let (replicas, leads) = (cluster.groups_of(*id).count(), view.led_by(*id).len());
         let state = format!("{:<10}", node.state.name());
         let state = if node.state == NodeState::Active { state } else { paint.busy(state) };
-        let disk = answer(view, *id).and_then(|status| status.disk);
+        let disk = view.status(*id).and_then(|status| status.disk);
         let [log, free] = [disk.map(|disk| disk.log_bytes), disk.map(|disk| disk.free_bytes)].map(bytes);
         let zone = zone_cell(zones.get(id).map_or("-", Zone::as_str));
         line(format!(
@@ -122,7 +121,7 @@ pub(crate) fn text(view: &View, paint: Paint) -> String {
         line(String::new());
         line(paint.busy(risk));
     }
-    for report in findings.problems().into_iter().chain(reports(view)) {
+    for report in findings.problems().into_iter().chain(view.reports().into_iter().map(|report| report.message)) {
         line(String::new());
         line(paint.bad(report));
     }
@@ -138,10 +137,6 @@ fn change_in_progress(view: &View, group: GroupId, paint: Paint) -> String {
             None => paint.bad(what),
         },
     }
-}
-
-fn answer(view: &View, node: NodeId) -> Option<&NodeStatus> {
-    view.nodes.get(&node)?.as_ref().ok()
 }
 
 fn bytes(bytes: Option<u64>) -> String {
@@ -162,43 +157,7 @@ fn offload_lag(view: &View, group: GroupId) -> Option<u64> {
 
 /// Everything that is wrong, in sentences.
 pub(crate) fn problems(view: &View) -> Vec<String> {
-    let down = |(node, answer): (&NodeId, &Result<NodeStatus, String>)| {
-        answer.as_ref().err().map(|reason| format!("node {node} does not answer: {reason}"))
-    };
-    let group = |group: &GroupId| view.in_place(*group).err().map(|what| format!("group {group}: {what}"));
-    let (down, groups) = (view.nodes.iter().filter_map(down), view.cluster.groups.keys().filter_map(group));
-    down.chain(groups).chain(Findings::of(view).problems()).chain(reports(view)).collect()
-}
-
-/// Problems that nodes report about themselves, in sentences.
-fn reports(view: &View) -> Vec<String> {
-    let mut reports = Vec::from_iter(super::writes::report(view));
-    reports.extend(erasures::pending(view).filter(|pending| erasures::is_overdue(pending)).map(erasures::sentence));
-    for (node, status) in view.nodes.iter().filter_map(|(node, answer)| Some((node, answer.as_ref().ok()?))) {
-        // Nodes of earlier versions do not give reasons in `unfit`.
-        if status.disk.is_some_and(|disk| disk.full) && status.unfit.is_empty() {
-            reports.push(format!(
-                "node {node} refuses appends: the disk of its `data_dir` has less than `disk_reserve_bytes` free. Free some \
-                 space"
-            ));
-        }
-        if !status.unfit.is_empty() {
-            let reasons = status.unfit.join(", ");
-            reports.push(format!("node {node} gives up leadership where another node can lead: {reasons}"));
-        }
-        if status.store_failing == Some(true) {
-            reports.push(format!("node {node} cannot use the object store: its log has the reason"));
-        }
-        let certificate = |warning| format!("the `cluster_certificate` of node {node} {warning}");
-        reports.extend(status.certificate_warning.as_ref().map(certificate));
-        for hosted in &status.hosted {
-            reports.extend(hosted.damaged_objects.iter().map(|what| format!("group {}: {what}", hosted.group)));
-        }
-        let damaged = |refused: &RefusedGroup| format!("node {node} is damaged: {}", refused.reason);
-        reports.extend(status.refused.iter().map(damaged));
-        reports.extend(catching_up::report(view, *node));
-    }
-    reports
+    view.problems().into_iter().map(|problem| problem.message).collect()
 }
 
 fn members(view: &View) -> impl Iterator<Item = (&NodeId, &NodeRecord)> {
@@ -213,7 +172,7 @@ pub(crate) fn value(view: &View) -> Value {
     let (zones, findings) = (zones::of(view, None), Findings::of(view));
     let node = |(id, node): (&NodeId, &NodeRecord)| {
         let answer = view.nodes.get(id);
-        let disk = self::answer(view, *id).and_then(|status| status.disk);
+        let disk = view.status(*id).and_then(|status| status.disk);
         json!({
             "id": id.0,
             "address": &*node.address,
@@ -228,9 +187,9 @@ pub(crate) fn value(view: &View) -> Value {
             "log_bytes": disk.map(|disk| disk.log_bytes),
             "disk_free_bytes": disk.map(|disk| disk.free_bytes),
             "disk_full": disk.map(|disk| disk.full),
-            "store_failing": self::answer(view, *id).and_then(|status| status.store_failing),
-            "unfit_to_lead": self::answer(view, *id).map(|status| status.unfit.clone()),
-            "clock_ahead_ms": self::answer(view, *id).map(|status| status.clock_ahead_ms),
+            "store_failing": view.status(*id).and_then(|status| status.store_failing),
+            "unfit_to_lead": view.status(*id).map(|status| status.unfit.clone()),
+            "clock_ahead_ms": view.status(*id).map(|status| status.clock_ahead_ms),
             "refused": answer.and_then(|answer| answer.as_ref().ok()).map(refused),
         })
     };

@@ -9,6 +9,7 @@ use ursula_common::cluster::{Cluster, GroupRecord, NodeRecord, NodeState};
 use ursula_common::placement::{SlotTable, plan::plan};
 use ursula_common::{ClusterId, GroupId, Zones};
 use ursula_proto::admin::v1::{Disk, FoldReport, FoldStatus, GroupStatus, NodeStatus, Progress, Role, Voters};
+use ursula_proto::survey::Survey;
 use ursula_proto::{Dialer, PROTOCOL, PROTOCOL_MIN};
 
 use super::paint::{Color, Paint, size};
@@ -41,7 +42,7 @@ fn view(nodes: u64, groups: u32) -> View {
         groups: placement.into_iter().map(|(id, replicas)| (id, GroupRecord { replicas, begun: true })).collect(),
     };
     let nodes = ids.map(|id| (id, Ok(status(&cluster, id)))).collect();
-    View { dialer: Dialer::default(), cluster, nodes }
+    View { dialer: Dialer::default(), survey: Survey { cluster, nodes } }
 }
 
 fn status(cluster: &Cluster, id: NodeId) -> NodeStatus {

@@ -1,14 +1,17 @@
-//! The state of a cluster at one moment, as its nodes report it.
+//! Asks the nodes of a cluster for its state.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use ursula_common::cluster::{Cluster, GroupRecord};
+use ursula_common::cluster::Cluster;
 use ursula_common::{GroupId, NodeId};
-use ursula_proto::admin::v1::{DescribeRequest, GroupStatus, NodeStatus, Role};
+use ursula_proto::admin::v1::{DescribeRequest, NodeStatus};
+use ursula_proto::survey::Survey;
+pub(crate) use ursula_proto::survey::voters;
 use ursula_proto::{AdminClient, Dialer, admin_client, explain, needs_tls};
 use ursula_tls::WITHOUT_TLS;
 
@@ -21,14 +24,26 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Why a node refuses commands without a certificate.
 const NEEDS_TLS: &str = "it accepts only TLS: add --cluster-certificate, --cluster-key and --cluster-ca";
 
-/// The cluster, and the status of each node.
+/// The state of a cluster at one moment, and the means to call its nodes.
 #[derive(Debug, Clone)]
 pub(crate) struct View {
     /// Calls the nodes.
     pub(crate) dialer: Dialer,
-    pub(crate) cluster: Cluster,
-    /// The members, each with its status or the reason why it does not answer.
-    pub(crate) nodes: BTreeMap<NodeId, Result<NodeStatus, String>>,
+    pub(crate) survey: Survey,
+}
+
+impl Deref for View {
+    type Target = Survey;
+
+    fn deref(&self) -> &Survey {
+        &self.survey
+    }
+}
+
+impl DerefMut for View {
+    fn deref_mut(&mut self) -> &mut Survey {
+        &mut self.survey
+    }
 }
 
 /// A client for the node at an address.
@@ -123,7 +138,7 @@ impl View {
         View::of(self.dialer.clone(), self.cluster.clone()).await
     }
 
-    async fn of(dialer: Dialer, mut cluster: Cluster) -> Result<View, Failure> {
+    async fn of(dialer: Dialer, cluster: Cluster) -> Result<View, Failure> {
         let mut calls = tokio::task::JoinSet::new();
         for (id, node) in &cluster.nodes {
             let (dialer, id, address) = (dialer.clone(), *id, node.address.clone());
@@ -131,86 +146,10 @@ impl View {
                 calls.spawn(async move { (id, describe(&dialer, &address).await) });
             }
         }
-        let mut nodes = BTreeMap::new();
+        let mut answers = BTreeMap::new();
         while let Some(answer) = calls.join_next().await {
-            let Ok((id, answer)) = answer else { continue };
-            let answer = answer.and_then(|status| {
-                let same = status.node == id.0 && Some(status.incarnation) == incarnation(&cluster, id);
-                if same {
-                    Ok(status)
-                } else {
-                    Err("another node, or one with an emptied data directory, is at its address".to_owned())
-                }
-            });
-            nodes.insert(id, answer);
+            answers.extend(answer.ok());
         }
-        for status in nodes.values().flatten() {
-            if let Some(newer) = status.known_cluster()?
-                && newer.id == cluster.id
-                && newer.version > cluster.version
-            {
-                cluster = newer;
-            }
-        }
-        Ok(View { dialer, cluster, nodes })
+        Ok(View { dialer, survey: Survey::new(cluster, answers)? })
     }
-
-    /// The status of a replica.
-    pub(crate) fn replica(&self, node: NodeId, group: GroupId) -> Option<&GroupStatus> {
-        let status = self.nodes.get(&node)?.as_ref().ok()?;
-        status.hosted.iter().find(|hosted| hosted.group == group.0)
-    }
-
-    /// The leader of a group, if it has a quorum, and the status of its replica.
-    pub(crate) fn leader(&self, group: GroupId) -> Option<(NodeId, &GroupStatus)> {
-        let replicas = self.nodes.keys().filter_map(|node| Some((*node, self.replica(*node, group)?)));
-        let leads = |status: &GroupStatus| status.role() == Role::Leader && !status.lost;
-        replicas.filter(|(_, status)| leads(status)).max_by_key(|(_, status)| status.term)
-    }
-
-    /// A group without a leader whose majority answers, so that an election will succeed soon.
-    pub(crate) fn electing(&self) -> Option<GroupId> {
-        let elects = |(group, record): (&GroupId, &GroupRecord)| {
-            let up = record.replicas.iter().filter(|node| self.replica(**node, *group).is_some()).count();
-            (self.leader(*group).is_none() && up > record.replicas.len() / 2).then_some(*group)
-        };
-        self.cluster.groups.iter().find_map(elects)
-    }
-
-    /// Why a node refuses to serve a replica, if it does.
-    pub(crate) fn refusal(&self, node: NodeId, group: GroupId) -> Option<&str> {
-        let status = self.nodes.get(&node)?.as_ref().ok()?;
-        status.refused.iter().find(|refused| refused.group == group.0).map(|refused| refused.reason.as_str())
-    }
-
-    pub(crate) fn answers(&self, node: NodeId) -> bool {
-        self.nodes.get(&node).is_some_and(Result::is_ok)
-    }
-
-    /// `Ok` if a group has its desired members; otherwise the change in progress.
-    pub(crate) fn in_place(&self, group: GroupId) -> Result<(), String> {
-        let Some((_, leader)) = self.leader(group) else { return Err("it has no leader".to_owned()) };
-        let goal = self.cluster.groups.get(&group).map(|record| record.replicas.iter().copied().collect());
-        let voters = voters(leader);
-        let learners: BTreeSet<NodeId> = leader.learners.iter().map(|node| NodeId(*node)).collect();
-        if leader.voters.len() == 1 && goal == Some(voters) && learners == self.cluster.learners(group) {
-            return Ok(());
-        }
-        Err(if leader.task.is_empty() { "its members are changing".to_owned() } else { leader.task.clone() })
-    }
-
-    /// The groups that a node leads.
-    pub(crate) fn led_by(&self, node: NodeId) -> Vec<GroupId> {
-        let leads = |group: &GroupId| self.leader(*group).is_some_and(|(leader, _)| leader == node);
-        self.cluster.groups.keys().copied().filter(leads).collect()
-    }
-}
-
-/// The voters of a group; during a change, the old and the new ones.
-pub(crate) fn voters(status: &GroupStatus) -> BTreeSet<NodeId> {
-    status.voters.iter().flat_map(|voters| &voters.nodes).map(|node| NodeId(*node)).collect()
-}
-
-fn incarnation(cluster: &Cluster, node: NodeId) -> Option<u64> {
-    cluster.nodes.get(&node).map(|known| known.incarnation)
 }

@@ -7,7 +7,7 @@ use serde_json::json;
 use tokio::time::timeout;
 use ursula_common::error::Retry;
 use ursula_common::verb::Op;
-use ursula_common::{Error, FeatureLevel, GroupId};
+use ursula_common::{Error, FeatureLevel};
 
 use super::change::Worker;
 use super::checks;
@@ -43,14 +43,6 @@ pub(super) async fn resume(worker: &Worker<'_>, address: &str) -> Result<(), Fai
     let text = if worker.dry_run { "would resume writes" } else { "the cluster accepts writes" };
     worker.output.result(text, &json!({ "writes_stopped": false, "dry_run": worker.dry_run }));
     Ok(())
-}
-
-/// A sentence for the status, if writes are stopped.
-pub(super) fn report(view: &View) -> Option<String> {
-    let is_stopped = |group: &&GroupId| view.leader(**group).is_some_and(|(_, leader)| leader.writes_stopped);
-    let (stopped, all) = (view.cluster.groups.keys().filter(is_stopped).count(), view.cluster.groups.len());
-    (stopped > 0)
-        .then(|| format!("writes are stopped in {stopped} of {all} groups: `ursula cluster resume-writes` undoes that"))
 }
 
 /// The cluster, if all its groups can take the steps.

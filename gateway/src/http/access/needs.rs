@@ -22,6 +22,8 @@ pub(super) struct Need<'a> {
 pub(super) enum ServerNeed {
     /// Any valid token.
     Token,
+    /// `manage` for the whole of every bucket.
+    Administrator,
 }
 
 /// What a request needs besides its [`needs`].
@@ -29,6 +31,7 @@ pub(super) fn server_need(request: &Request) -> Option<ServerNeed> {
     match request {
         // The list has only the buckets that the token knows.
         Request::ListBuckets(_) => Some(ServerNeed::Token),
+        Request::DescribeCluster => Some(ServerNeed::Administrator),
         _ => None,
     }
 }
@@ -38,7 +41,7 @@ pub(super) fn needs(request: &Request) -> [Option<Need<'_>>; 2] {
     match request {
         Request::Health | Request::Ready | Request::Preflight | Request::Console(_) => [None, None],
         // See `server_need`.
-        Request::ListBuckets(_) => [None, None],
+        Request::ListBuckets(_) | Request::DescribeCluster => [None, None],
         Request::CreateBucket(CreateBucketParts { bucket, .. })
         | Request::ChangeBucket(bucket, _)
         | Request::DeleteBucket(bucket) => [on_bucket(Permission::Manage, bucket), None],

@@ -31,6 +31,8 @@ const RULES: &[(&str, &str, &str)] = &[
     ("HEAD", "/console/{file}", "none"),
     ("GET", "/v1/buckets", "token"),
     ("HEAD", "/v1/buckets", "token"),
+    ("GET", "/v1/cluster", "administrator"),
+    ("HEAD", "/v1/cluster", "administrator"),
     ("GET", "/{bucket}", "any"),
     ("HEAD", "/{bucket}", "any"),
     ("PUT", "/{bucket}", "manage"),

@@ -37,7 +37,7 @@ pub(super) async fn quotas(gateway: &App, request: &Request, caller: &Caller) ->
 fn counted_bucket(request: &Request) -> Option<&BucketName> {
     match request {
         Request::Health | Request::Ready | Request::Preflight | Request::Console(_) => None,
-        Request::ListBuckets(_) => None,
+        Request::ListBuckets(_) | Request::DescribeCluster => None,
         Request::CreateBucket(_)
         | Request::ChangeBucket(..)
         | Request::DescribeBucket(_)

@@ -1,0 +1,103 @@
+//! The response that describes the health of the cluster.
+
+use bytes::Bytes;
+use http::Response;
+use serde::Serialize;
+
+use crate::{respond, status};
+
+/// The health of a cluster at one moment.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct ClusterHealth {
+    /// The verdict.
+    pub status: Verdict,
+    /// One sentence for people.
+    pub summary: String,
+    /// Everything that is wrong.
+    pub problems: Vec<HealthProblem>,
+    /// The storage nodes, by id.
+    pub nodes: Vec<NodeHealth>,
+    /// The groups, by id.
+    pub groups: Vec<GroupHealth>,
+}
+
+impl ClusterHealth {
+    /// The status is 200 whatever the verdict: the request has succeeded.
+    pub fn response(&self) -> Response<Bytes> {
+        respond::json(status::OK, self)
+    }
+}
+
+/// How well a cluster is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Verdict {
+    /// There is no problem.
+    Healthy,
+    /// There is a problem, but every group has a leader.
+    Degraded,
+    /// A group has no leader.
+    Unavailable,
+}
+
+/// Something that is wrong.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct HealthProblem {
+    /// As `ursula cluster status --check` prints it.
+    pub message: String,
+    /// The anchor of an entry of the runbook.
+    pub runbook: String,
+}
+
+/// A storage node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct NodeHealth {
+    /// Its id.
+    pub id: u64,
+    /// The address of its gRPC listener.
+    pub address: String,
+    /// Its zone.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub zone: Option<String>,
+    /// Whether it answers this gateway.
+    pub up: bool,
+    /// Its state in the cluster, or `unknown`.
+    pub state: &'static str,
+    /// The version of its program, if it answers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
+}
+
+/// A group.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct GroupHealth {
+    /// Its id; 0 is the meta group.
+    pub id: u32,
+    /// The node that leads it with a quorum.
+    pub leader: Option<u64>,
+    /// Its current and its desired members, by node.
+    pub replicas: Vec<ReplicaHealth>,
+}
+
+/// A replica of a group.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct ReplicaHealth {
+    /// Its node.
+    pub node: u64,
+    /// Its role.
+    pub role: ReplicaRole,
+    /// Its replication lag in entries, if a leader knows it.
+    pub lag: Option<u64>,
+}
+
+/// The role of a replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ReplicaRole {
+    /// It leads.
+    Leader,
+    /// It votes.
+    Follower,
+    /// It has no vote.
+    Learner,
+}

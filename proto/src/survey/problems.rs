@@ -1,0 +1,135 @@
+//! Everything that is wrong with a cluster, in sentences.
+
+use ursula_common::{GroupId, NodeId};
+
+use super::zones::Findings;
+use super::{Survey, erasures};
+use crate::admin::v1::NodeStatus;
+
+/// Something that is wrong.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Problem {
+    /// What it is, as a sentence without a capital and a full stop.
+    pub message: String,
+    /// Where operators read what to do.
+    pub runbook: Runbook,
+}
+
+/// An entry of `docs/runbook.md`. Each variant is named like its heading.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum Runbook {
+    TargetDown,
+    NotReady,
+    NodeNotReady,
+    NoLeader,
+    WeakPlacement,
+    CertificateExpires,
+    ReplicaDamaged,
+    ReplicaLags,
+    UnfitToLead,
+    DiskNearlyFull,
+    StoreFailing,
+    BackupDamaged,
+    ErasureOverdue,
+    WritesStopped,
+}
+
+impl Runbook {
+    /// The anchor of the heading.
+    pub fn anchor(self) -> String {
+        format!("{self:?}").to_lowercase()
+    }
+
+    /// A problem that this entry explains.
+    pub fn problem(self, message: String) -> Problem {
+        Problem { message, runbook: self }
+    }
+}
+
+impl Problem {
+    /// A node gave no status.
+    pub fn no_answer(node: NodeId, reason: &str) -> Problem {
+        Runbook::TargetDown.problem(format!("node {node} does not answer: {reason}"))
+    }
+}
+
+impl Survey {
+    /// Everything that is wrong: with nodes, with groups, with the placement, and then the [`Survey::reports`].
+    pub fn problems(&self) -> Vec<Problem> {
+        let down =
+            self.nodes.iter().filter_map(|(node, answer)| Some(Problem::no_answer(*node, answer.as_ref().err()?)));
+        let groups = self.cluster.groups.keys().filter_map(|group| {
+            let runbook = if self.leader(*group).is_some() { Runbook::ReplicaLags } else { Runbook::NoLeader };
+            self.in_place(*group).err().map(|what| runbook.problem(format!("group {group}: {what}")))
+        });
+        let placement = Findings::of(self).problems().into_iter().map(|what| Runbook::WeakPlacement.problem(what));
+        down.chain(groups).chain(placement).chain(self.reports()).collect()
+    }
+
+    /// The problems that nodes report about themselves.
+    pub fn reports(&self) -> Vec<Problem> {
+        let mut reports = Vec::from_iter(self.stopped_writes());
+        let overdue = erasures::pending(self).filter(|pending| erasures::is_overdue(pending));
+        reports.extend(overdue.map(|pending| Runbook::ErasureOverdue.problem(erasures::sentence(pending))));
+        for (node, status) in self.nodes.iter().filter_map(|(node, answer)| Some((node, answer.as_ref().ok()?))) {
+            reports.extend(of_node(*node, status));
+            reports.extend(self.catching_up(*node));
+        }
+        reports
+    }
+
+    fn stopped_writes(&self) -> Option<Problem> {
+        let is_stopped = |group: &&GroupId| self.leader(**group).is_some_and(|(_, leader)| leader.writes_stopped);
+        let (stopped, all) = (self.cluster.groups.keys().filter(is_stopped).count(), self.cluster.groups.len());
+        let message =
+            format!("writes are stopped in {stopped} of {all} groups: `ursula cluster resume-writes` undoes that");
+        (stopped > 0).then(|| Runbook::WritesStopped.problem(message))
+    }
+
+    /// Names the groups that a restarted node still replays, or whose leader is ahead of it. Groups without a leader, with changing
+    /// members or with a refused replica have reports of their own.
+    fn catching_up(&self, node: NodeId) -> Option<Problem> {
+        let is_behind = |group: &&GroupId| {
+            self.cluster.hosts(node, **group)
+                && self.in_place(**group).is_ok()
+                && self.refusal(node, **group).is_none()
+                && self.replica(node, **group).is_none_or(|replica| replica.catching_up)
+        };
+        let groups: Vec<String> = self.cluster.groups.keys().filter(is_behind).map(GroupId::to_string).collect();
+        let groups = (!groups.is_empty()).then(|| groups.join(", "))?;
+        let message = format!("node {node} is catching up in group {groups}: wait before you stop another node");
+        Some(Runbook::NodeNotReady.problem(message))
+    }
+}
+
+fn of_node(node: NodeId, status: &NodeStatus) -> Vec<Problem> {
+    let mut reports = Vec::new();
+    let mut report = |runbook: Runbook, message| reports.push(runbook.problem(message));
+    let is_full = status.disk.is_some_and(|disk| disk.full);
+    // Nodes of earlier versions do not give reasons in `unfit`.
+    if is_full && status.unfit.is_empty() {
+        let reason = "the disk of its `data_dir` has less than `disk_reserve_bytes` free. Free some space";
+        report(Runbook::DiskNearlyFull, format!("node {node} refuses appends: {reason}"));
+    }
+    if !status.unfit.is_empty() {
+        let runbook = if is_full { Runbook::DiskNearlyFull } else { Runbook::UnfitToLead };
+        let reasons = status.unfit.join(", ");
+        report(runbook, format!("node {node} gives up leadership where another node can lead: {reasons}"));
+    }
+    if status.store_failing == Some(true) {
+        report(Runbook::StoreFailing, format!("node {node} cannot use the object store: its log has the reason"));
+    }
+    if let Some(warning) = &status.certificate_warning {
+        report(Runbook::CertificateExpires, format!("the `cluster_certificate` of node {node} {warning}"));
+    }
+    for hosted in &status.hosted {
+        for what in &hosted.damaged_objects {
+            report(Runbook::BackupDamaged, format!("group {}: {what}", hosted.group));
+        }
+    }
+    for refused in &status.refused {
+        report(Runbook::ReplicaDamaged, format!("node {node} is damaged: {}", refused.reason));
+    }
+    reports
+}
