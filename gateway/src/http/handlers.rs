@@ -106,11 +106,8 @@ pub(crate) async fn serve(gateway: &Arc<App>, peer: Option<Peer>, request: HttpR
     let origin = gateway.cors.origin(&head.headers);
     let host = if head.version == Version::HTTP_11 { protocol::check_host(&head.headers) } else { Ok(()) };
     let allowed = host.and_then(|()| origin.as_ref().map_or(Ok(()), |origin| gateway.cors.check(&head.method, origin)));
-    let parsed = allowed.and_then(|()| protocol::parse(&head.method, &head.uri, &head.headers));
+    let parsed = allowed.and_then(|()| parse(gateway, &head));
     let parsed = match state::may_be_state(&head) {
-        _ if !gateway.config.console && matches!(parsed, Ok(Request::Console(_))) => {
-            Err(console::refusal(head.uri.path()))
-        }
         true => Box::pin(state::resolve(gateway, parsed, &head, in_query.as_ref().ok().cloned().flatten())).await,
         false => parsed,
     };
@@ -160,6 +157,14 @@ pub(crate) async fn serve(gateway: &Arc<App>, peer: Option<Peer>, request: HttpR
     gateway.metrics.answered(operation, response.status(), since);
     // A failed readiness probe is not an error, and probes repeat.
     if operation == Operation::Probe { response } else { gateway.failures.note(info, since, response) }
+}
+
+/// Parses a request. Without the console, its paths name nothing.
+fn parse(gateway: &App, head: &http::request::Parts) -> Result<Request, ProtocolError> {
+    match protocol::parse(&head.method, &head.uri, &head.headers) {
+        Ok(Request::Console(_)) if !gateway.config.console => Err(console::refusal(head.uri.path())),
+        parsed => parsed,
+    }
 }
 
 /// Authenticates a request on a server with tokens, and checks the permissions that its head needs.

@@ -221,7 +221,9 @@ impl Model {
         let may_read = |path: &str| may(&["read"], path);
         let readable: BTreeSet<&String> =
             self.contents.iter().filter(|(path, _)| may_read(path)).flat_map(|(_, texts)| texts).collect();
-        let request = format!("{} {:?} {}", step.path, step.header, step.body);
+        // The list of buckets repeats the names in the token.
+        let repeated = (step.path == "/v1/buckets").then_some(&step.grants);
+        let request = format!("{} {:?} {} {repeated:?}", step.path, step.header, step.body);
         for (path, texts) in self.contents.iter().filter(|(path, _)| !may_read(path)) {
             let name = path.rsplit('/').next().filter(|name| !request.contains(name));
             // A refused erasure names the forks that the token may erase.

@@ -152,22 +152,21 @@ impl Tenant {
             9 | 10 => {
                 Step { method: "DELETE", path: at(dice.pick(&["", "?before={tail}"])), needs: on(&["delete"]), ..get }
             }
-            // No tenant has a grant for every bucket.
-            11 if dice.below(4) == 0 => {
-                let needs = vec![Need(&["manage"], "*", Scope::Prefix(String::new()))];
-                Step { path: "/v1/cluster".to_owned(), needs, ..get }
-            }
             11 => Step { method: "HEAD", path: at(dice.pick(&["", "/snapshot/{tail}"])), ..get },
             12..17 => {
                 let reads =
                     ["", "?format=records", "/state", "/snapshot", "/snapshot/{tail}", "/bootstrap?format=json"];
                 Step { path: at(dice.pick(&reads)), ..get }
             }
-            17 => {
-                let paths =
-                    [format!("/{bucket}/__ds/state/{name}"), format!("/{bucket}/__ds/preview/{name}?fold=text+/m")];
-                Step { path: dice.pick(&paths), ..get }
+            // No tenant has a grant for every bucket.
+            17 if text.ends_with("0x") => {
+                let needs = vec![Need(&["manage"], "*", Scope::Prefix(String::new()))];
+                Step { path: "/v1/cluster".to_owned(), needs, ..get }
             }
+            17 if text.contains(['1', '5']) => {
+                Step { path: format!("/{bucket}/__ds/preview/{name}?fold=text+/m"), ..get }
+            }
+            17 => Step { path: format!("/{bucket}/__ds/state/{name}"), ..get },
             18 => {
                 let (method, path) = (dice.pick(&["PUT", "PUT", "DELETE"]), at("/snapshot/{tail}"));
                 Step { method, path, body: message, needs: on(&["snapshot", "manage"]), effect: writes, ..get }
