@@ -1,0 +1,209 @@
+// The only code that sends requests. It owns the token and the two connections of a tab, and repeats what may be repeated.
+
+import { shellWord } from "../lib/format.js"
+import { nextEvent, sleep } from "../lib/tasks.js"
+import { EventParser } from "./events.js"
+
+/**
+ * @typedef {Record<string, string | number | string[] | undefined>} Query
+ * @typedef {object} Request
+ * @property {string} path Relative to the server, percent-encoded.
+ * @property {Query} [query]
+ * @property {string} [method]
+ * @property {Record<string, string>} [headers]
+ * @property {string} [body]
+ * @property {boolean} [isRepeatable] A change that can be sent twice.
+ * @property {boolean} [isOptional] Fails without a token, instead of asking for one.
+ * @typedef {{ status: number, headers: Headers, bytes: Uint8Array<ArrayBuffer>, text: string }} Reply
+ */
+
+const CONNECTIONS_MAX = 2
+/** A connection without a byte for this time is taken for dead. Event streams have heartbeats. */
+const SILENCE_MAX_MS = 45_000
+const BACKOFF_MS = { first: 100, max: 2000 }
+const TEMPORARY = new Set([429, 502, 503, 504])
+
+/** The server has refused a request, or could not be reached (status 0). */
+export class ApiError extends Error {
+  /** @param {number} status @param {string} code @param {string} message @param {number} retryAfterMs */
+  constructor(status, code, message, retryAfterMs = 0) {
+    super(message)
+    this.status = status
+    this.code = code
+    this.retryAfterMs = retryAfterMs
+  }
+
+  /** @param {number} status @param {string} body @param {Headers} [headers] */
+  static of(status, body, headers) {
+    let error
+    try {
+      error = JSON.parse(body).error
+    } catch {
+      // A response to HEAD, or the page of a proxy.
+    }
+    const reason = /error_description="([^"]*)"/.exec(headers?.get("www-authenticate") ?? "")?.[1]
+    const message = error?.message ?? reason ?? `the server answered with status ${status}`
+    return new ApiError(status, error?.code ?? "", message, Number(headers?.get("retry-after")) * 1000 || 0)
+  }
+}
+
+/** Whether an error is a response with one of these statuses. @param {unknown} error @param {number[]} statuses */
+export const hasStatus = (error, ...statuses) => error instanceof ApiError && statuses.includes(error.status)
+
+/** A server. It emits `status` when `trouble` or `tokenProblem` changes, and `token` when there is another token. */
+export class Server extends EventTarget {
+  /** Why requests are being repeated. @type {string | undefined} */
+  trouble
+  /** Why requests wait for a token. @type {string | undefined} */
+  tokenProblem
+  /** Only in memory: a stream of type `text/html` may share the origin, and could read any storage. */
+  #token = ""
+  #connections = 0
+  #clockAheadMs = 0
+
+  /** @param {URL} base Ends with a slash. */
+  constructor(base) {
+    super()
+    this.base = base
+  }
+
+  get hasToken() {
+    return this.#token !== ""
+  }
+
+  /** @param {string} token Empty to forget it. */
+  setToken(token) {
+    this.#token = token
+    this.#report("tokenProblem", undefined)
+    this.dispatchEvent(new Event("token"))
+  }
+
+  /** The time by the clock of the server, to a second. */
+  now() {
+    return Date.now() + this.#clockAheadMs
+  }
+
+  /** @param {Request} request */
+  url({ path, query = {} }) {
+    const pairs = Object.entries(query).flatMap(([name, values]) =>
+      [values ?? []].flat().map((value) => `${name}=${encodeURIComponent(String(value).toWellFormed())}`),
+    )
+    return `${this.base}${path}${pairs.length > 0 ? `?${pairs.join("&")}` : ""}`
+  }
+
+  /** The same request as a command. It names the token, but does not contain it. @param {Request} request */
+  curl(request) {
+    const { method, headers = {}, body, query } = request
+    const words = ["curl", ...(query?.["live"] ? ["-N"] : []), ...(method ? ["-X", method] : []), shellWord(this.url(request))]
+    if (this.hasToken) words.push("-H", '"Authorization: Bearer $URSULA_TOKEN"')
+    for (const [name, value] of Object.entries(headers)) words.push("-H", shellWord(`${name}: ${value}`))
+    if (body) words.push("--data-raw", shellWord(body))
+    return words.join(" ")
+  }
+
+  /** Sends a request until it succeeds or is refused for good. @param {Request} request @param {AbortSignal} signal @returns {Promise<Reply>} */
+  async send(request, signal) {
+    const isRepeatable = request.isRepeatable ?? (request.method === undefined || request.method === "HEAD")
+    for (let attempt = 0; ; attempt++) {
+      const token = this.#token
+      try {
+        /** @type {Uint8Array[]} */
+        const chunks = []
+        const { status, headers } = await this.#exchange(request, signal, (chunk) => chunks.push(chunk))
+        const bytes = join(chunks)
+        return { status, headers, bytes, text: new TextDecoder("utf-8", { ignoreBOM: true }).decode(bytes) }
+      } catch (error) {
+        if (!(error instanceof ApiError)) throw error
+        if (error.status === 401 && !request.isOptional) await this.#waitForToken(token, error, signal)
+        else if (isRepeatable && (error.status === 0 || TEMPORARY.has(error.status))) await this.#backOff(error, attempt, signal)
+        else throw error
+      }
+    }
+  }
+
+  /** For responses without user data, whose numbers are small. @param {Request} request @param {AbortSignal} signal @returns {Promise<any>} */
+  async json(request, signal) {
+    return JSON.parse((await this.send(request, signal)).text)
+  }
+
+  /**
+   * Reads server-sent events until the response ends, for whatever reason. The caller decides where to continue.
+   * @param {Request} request @param {AbortSignal} signal @param {(events: import("./events.js").ServerEvent[]) => void} receive
+   */
+  async listen(request, signal, receive) {
+    const parser = new EventParser()
+    await this.#exchange(request, signal, (chunk) => receive(parser.push(chunk)))
+  }
+
+  /** @param {Request} request @param {AbortSignal} signal @param {(chunk: Uint8Array) => void} receive */
+  async #exchange(request, signal, receive) {
+    while (this.#connections >= CONNECTIONS_MAX) await nextEvent(this, "released", signal)
+    signal.throwIfAborted()
+    const headers = new Headers(request.headers)
+    if (this.hasToken) headers.set("Authorization", `Bearer ${this.#token}`)
+    const exchange = new AbortController()
+    const abort = () => exchange.abort()
+    /** @returns {never} */
+    const fail = () => {
+      signal.throwIfAborted()
+      throw new ApiError(0, "offline", "the server cannot be reached")
+    }
+    let timer = setTimeout(abort, SILENCE_MAX_MS)
+    signal.addEventListener("abort", abort)
+    this.#connections += 1
+    try {
+      const init = { method: request.method ?? "GET", headers, body: request.body ?? null, signal: exchange.signal }
+      const response = await fetch(this.url(request), { ...init, cache: "no-store" }).catch(fail)
+      const aheadMs = Date.parse(response.headers.get("date") ?? "") - Date.now()
+      this.#clockAheadMs = Math.abs(aheadMs) > 3000 ? aheadMs : 0
+      if (!TEMPORARY.has(response.status)) this.#report("trouble", undefined)
+      if (!response.ok) throw ApiError.of(response.status, await response.text().catch(fail), response.headers)
+      const reader = response.body?.getReader()
+      for (;;) {
+        const chunk = (await reader?.read().catch(fail))?.value
+        signal.throwIfAborted()
+        if (!chunk) return response
+        clearTimeout(timer)
+        timer = setTimeout(abort, SILENCE_MAX_MS)
+        receive(chunk)
+      }
+    } finally {
+      clearTimeout(timer)
+      signal.removeEventListener("abort", abort)
+      abort()
+      this.#connections -= 1
+      this.dispatchEvent(new Event("released"))
+    }
+  }
+
+  /** @param {string} refused @param {ApiError} error @param {AbortSignal} signal */
+  async #waitForToken(refused, error, signal) {
+    if (refused !== this.#token) return
+    this.#report("tokenProblem", refused ? `The token was refused: ${error.message}.` : "This server needs a token.")
+    await nextEvent(this, "token", signal)
+  }
+
+  /** @param {ApiError} error @param {number} attempt @param {AbortSignal} signal */
+  async #backOff(error, attempt, signal) {
+    if (error.code !== "state_pending") this.#report("trouble", error.message)
+    await sleep(Math.max(error.retryAfterMs, Math.min(BACKOFF_MS.max, BACKOFF_MS.first * 2 ** attempt)), signal)
+  }
+
+  /** @param {"trouble" | "tokenProblem"} field @param {string | undefined} text */
+  #report(field, text) {
+    if (this[field] === text) return
+    this[field] = text
+    this.dispatchEvent(new Event("status"))
+  }
+}
+
+/** @param {Uint8Array[]} chunks */
+function join(chunks) {
+  const bytes = new Uint8Array(chunks.reduce((sum, chunk) => sum + chunk.length, 0))
+  let at = 0
+  for (const chunk of chunks) {
+    bytes.set(chunk, at)
+    at += chunk.length
+  }
+  return bytes
+}

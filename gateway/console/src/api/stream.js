@@ -1,0 +1,210 @@
+// The requests for one stream, and what their responses mean.
+
+import { fields, stringOf } from "../lib/json.js"
+import { offsetAt } from "../lib/offsets.js"
+import { ApiError } from "./server.js"
+
+/**
+ * @typedef {object} Entry A message of a JSON stream, or a record of another. The console calls both events.
+ * @property {string} offset
+ * @property {string} next
+ * @property {number | undefined} time
+ * @property {"json" | "text" | "binary"} kind
+ * @property {string} text The stored JSON, the text, or base64.
+ *
+ * @typedef {object} Info
+ * @property {string} type
+ * @property {string} start Where the stream begins, also if it was trimmed.
+ * @property {string} tail
+ * @property {boolean} isClosed
+ * @property {number | undefined} createdAt
+ * @property {number | undefined} appendedAt
+ * @property {string | undefined} source The path of the source of a fork, without the first slash.
+ * @property {string | undefined} forkOffset
+ * @property {string | undefined} snapshotOffset
+ *
+ * @typedef {object} State
+ * @property {"json" | "text" | "binary"} kind
+ * @property {string} text
+ * @property {Uint8Array<ArrayBuffer>} bytes
+ * @property {string} at The offset that the state covers.
+ * @property {string} fold
+ * @property {string} version
+ * @property {string | undefined} problem
+ * @property {number} skipped
+ *
+ * @typedef {{ where: string[], contains: string[] }} Filter
+ * @typedef {{ entries: Entry[], start: string, end: string, hasMore: boolean }} Page
+ * @typedef {import("./server.js").Server} Server
+ * @typedef {import("./server.js").Query} Query
+ */
+
+/** @param {string} name */
+export const encodeName = (name) => name.toWellFormed().split("/").map(encodeURIComponent).join("/")
+
+/** @param {string} type */
+export const isJsonType = (type) => /^application\/json\s*(;|$)/i.test(type)
+
+/** @param {string | null | undefined} text */
+export const timeOf = (text) => (text ? Date.parse(text) : undefined)
+
+/** Text is searched whatever its case. @param {Filter} [filter] @returns {Query} */
+export const filterQuery = (filter) => ({ ...filter, "ignore-case": filter?.contains.length ? "true" : undefined })
+
+/** An object of `format=records`. @param {Map<string, string>} record @param {boolean} isJson @returns {Entry} */
+export function entryOf(record, isJson) {
+  const data = record.get("data")
+  const kind = data === undefined ? "binary" : isJson ? "json" : "text"
+  const text = kind === "json" ? data : stringOf(data ?? record.get("base64"))
+  const [offset = "", next = "", time] = ["offset", "next", "time"].map((name) => record.get(name)?.slice(1, -1))
+  return { offset, next, time: timeOf(time), kind, text: text ?? "" }
+}
+
+export class Stream {
+  /** Known after `describe`. */
+  isJson = true
+
+  /** @param {Server} server @param {string} bucket @param {string} name */
+  constructor(server, bucket, name) {
+    this.server = server
+    this.bucket = bucket
+    this.name = name
+    this.path = this.#pathBelow("")
+  }
+
+  /** @param {string} route */
+  #pathBelow(route) {
+    // A browser would resolve these segments, and send the request to another stream.
+    if (`${this.bucket}/${this.name}`.split("/").some((segment) => /^\.{0,2}$/.test(segment))) {
+      throw new ApiError(400, "invalid_name", 'a name cannot be empty, or have an empty, "." or ".." segment')
+    }
+    return `${encodeURIComponent(this.bucket)}/${route}${encodeName(this.name)}`
+  }
+
+  /** @param {AbortSignal} signal @returns {Promise<Info>} */
+  async describe(signal) {
+    const { headers } = await this.server.send({ path: this.path, method: "HEAD" }, signal).catch(async (error) => {
+      // Only a response with a body says why a name is invalid.
+      if (error instanceof ApiError && error.status === 400) await this.attributes(signal)
+      throw error
+    })
+    /** @param {string} name */
+    const header = (name) => headers.get(`stream-${name}`) ?? undefined
+    const [type, tail] = [headers.get("content-type") ?? "", header("next-offset")]
+    if (tail === undefined) throw new ApiError(400, "invalid_name", "this is not the name of a stream")
+    this.isJson = isJsonType(type)
+    return {
+      type,
+      start: header("earliest-offset") ?? offsetAt(0, tail),
+      tail,
+      isClosed: header("closed") === "true",
+      createdAt: timeOf(header("created-at")),
+      appendedAt: timeOf(header("appended-at")),
+      source: header("source")?.slice(1),
+      forkOffset: header("source-offset"),
+      snapshotOffset: header("snapshot-offset"),
+    }
+  }
+
+  /** A JSON object. @param {AbortSignal} signal */
+  async attributes(signal) {
+    return (await this.server.send({ path: this.#pathBelow("__ds/attributes/") }, signal)).text
+  }
+
+  /** The offsets of all snapshots. @param {AbortSignal} signal @returns {Promise<string[]>} */
+  async snapshots(signal) {
+    /** @type {{ snapshots: { offset: string }[] }} */
+    const { snapshots } = await this.server.json({ path: `${this.path}/snapshot`, query: { list: "" } }, signal)
+    return snapshots.map(({ offset }) => offset)
+  }
+
+  /** The last events before an offset, or before the tail. `hasMore` means earlier ones. @param {string | undefined} before @param {number} last @param {AbortSignal} signal @param {Filter} [filter] */
+  backwards(before, last, signal, filter) {
+    return this.read({ last, before, ...filterQuery(filter) }, signal)
+  }
+
+  /** The first events after an offset. `hasMore` means later ones. @param {string} offset @param {number} limit @param {AbortSignal} signal @param {Filter} [filter] */
+  forwards(offset, limit, signal, filter) {
+    return this.read({ offset, limit, ...filterQuery(filter) }, signal)
+  }
+
+  /** @param {Query} query Has `last` or `limit`, which bound the response. @param {AbortSignal} signal @returns {Promise<Page>} */
+  async read(query, signal) {
+    const { headers, text } = await this.server.send({ path: this.path, query: { format: "records", ...query } }, signal)
+    const entries = text.split("\n").flatMap((line) => (line ? [entryOf(fields(line), this.isJson)] : []))
+    const end = headers.get("stream-next-offset") ?? ""
+    const start = headers.get("stream-start-offset") ?? entries[0]?.offset ?? end
+    const hasMore = (headers.get("stream-has-more") ?? String(!headers.has("stream-up-to-date"))) === "true"
+    return { entries, start, end, hasMore }
+  }
+
+  /** The event that ends at an offset. @param {string} offset @param {AbortSignal} signal */
+  async entryBefore(offset, signal) {
+    return (await this.backwards(offset, 1, signal)).entries[0]
+  }
+
+  /** The end of the event that contains a position, or the tail. @param {string} position @param {AbortSignal} signal */
+  async boundaryAfter(position, signal) {
+    return (await this.forwards(position, 1, signal)).end
+  }
+
+  /** The stored bytes of an event. @param {Entry} entry @param {AbortSignal} signal */
+  async bytesOf({ kind, text, offset, next }, signal) {
+    if (kind === "json") return new TextEncoder().encode(text)
+    return (await this.server.send({ path: this.path, query: { offset, until: next } }, signal)).bytes
+  }
+
+  /**
+   * Receives events from an offset on, until the response ends.
+   * @param {string} offset @param {Filter} filter @param {AbortSignal} signal
+   * @param {(entries: Entry[], end: string) => void} receive `end` also passes over what the filter left out.
+   */
+  follow(offset, filter, signal, receive) {
+    const query = { format: "records", live: "sse", offset, ...filterQuery(filter) }
+    return this.server.listen({ path: this.path, query }, signal, (events) => {
+      const entries = []
+      let end
+      for (const { type, data } of events) {
+        if (type === "data") entries.push(entryOf(fields(data), this.isJson))
+        end = type === "control" ? JSON.parse(data).streamNextOffset : type === "data" ? entries.at(-1)?.next : end
+      }
+      if (end !== undefined) receive(entries, end)
+    })
+  }
+
+  /** @param {string | undefined} offset @param {string | undefined} preview The text of a built-in fold, instead of the stream's own. */
+  stateRequest(offset, preview) {
+    return { path: this.#pathBelow(preview ? "__ds/preview/" : "__ds/state/"), query: { fold: preview, offset } }
+  }
+
+  /** @param {string | undefined} offset @param {string | undefined} preview @param {AbortSignal} signal @returns {Promise<State>} */
+  async state(offset, preview, signal) {
+    const { headers, bytes, text } = await this.server.send(this.stateRequest(offset, preview), signal)
+    const type = headers.get("content-type") ?? ""
+    const kind = isJsonType(type) && text.trim() !== "" ? "json" : type.startsWith("text/") ? "text" : "binary"
+    return { kind, text: kind === "json" ? text.trim() : text, bytes, ...foldHeaders(headers) }
+  }
+
+  /** How far the fold has come, without the state. @param {AbortSignal} signal */
+  async foldProgress(signal) {
+    const request = { ...this.stateRequest(undefined, undefined), method: "HEAD", isRepeatable: false }
+    return foldHeaders((await this.server.send(request, signal)).headers)
+  }
+}
+
+/** @param {Headers} headers */
+function foldHeaders(headers) {
+  return {
+    at: headers.get("stream-next-offset") ?? "",
+    fold: headers.get("stream-fold") ?? "",
+    version: headers.get("stream-fold-version") ?? "",
+    problem: headers.get("stream-fold-error") ?? undefined,
+    skipped: Number(headers.get("stream-fold-skipped")),
+  }
+}
+
+/** The stream at a path as the server writes it: `bucket/name`, percent-encoded. @param {Server} server @param {string} path */
+export function streamAt(server, path) {
+  const [bucket = "", ...segments] = path.replace(/^\//, "").split("/").map(decodeURIComponent)
+  return new Stream(server, bucket, segments.join("/"))
+}

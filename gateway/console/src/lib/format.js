@@ -1,0 +1,92 @@
+// Sizes, times and text for people, and times that people type.
+
+/** Characters that would be invisible, or would reverse the text around them. Tabs and line feeds are not among them. */
+const HIDDEN = /[^\P{Cc}\t\n]|[\p{Bidi_Control}\p{Cs}\u200b\ufeff]/gu
+/** @type {Record<string, number>} */
+const UNIT_MS = { s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 }
+
+/** The text with hidden characters as escapes. @param {string} text */
+export const visible = (text) =>
+  text.replace(HIDDEN, (hidden) => (hidden === "\r" ? "\\r" : `\\u${hidden.charCodeAt(0).toString(16).padStart(4, "0")}`))
+
+/** The first characters, without half of a surrogate pair. @param {string} text @param {number} length */
+export function cut(text, length) {
+  if (text.length <= length) return text
+  return `${text.slice(0, (text.codePointAt(length - 1) ?? 0) > 0xffff ? length - 1 : length)}…`
+}
+
+/** The beginning of a text, for one line. @param {string} text @param {number} length */
+export const oneLine = (text, length) => visible(cut(text, length)).replaceAll("\n", "↵")
+
+/** @param {number} value */
+export const number = (value) => value.toLocaleString("en-US")
+
+/** @param {number} value @param {string} noun */
+export const count = (value, noun) => `${number(value)} ${noun}${value === 1 ? "" : "s"}`
+
+/** @param {number} bytes */
+export function size(bytes) {
+  const power = Math.min(4, Math.floor(Math.log2(Math.max(1, bytes)) / 10))
+  const value = bytes / 1024 ** power
+  return `${value.toFixed(power > 0 && value < 100 ? 1 : 0)} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}`
+}
+
+/** @param {number} ms */
+export function duration(ms) {
+  if (ms < 1000) return `${Math.round(ms)} ms`
+  if (ms < 10_000) return `${(ms / 1000).toFixed(1)} s`
+  if (ms < 60_000) return `${Math.floor(ms / 1000)} s`
+  if (ms < 3_600_000) return `${Math.floor(ms / 60_000)} min`
+  return ms < 172_800_000 ? `${Math.floor(ms / 3_600_000)} h` : `${Math.floor(ms / 86_400_000)} days`
+}
+
+/** @param {number} value @param {number} digits */
+const pad = (value, digits = 2) => String(value).padStart(digits, "0")
+
+/** The local time of day. @param {number | undefined} ms */
+export function clock(ms) {
+  if (ms === undefined) return ""
+  const time = new Date(ms)
+  return `${pad(time.getHours())}:${pad(time.getMinutes())}:${pad(time.getSeconds())}.${pad(time.getMilliseconds(), 3)}`
+}
+
+/** The local date and time. @param {number | undefined} ms */
+export function dateTime(ms) {
+  if (ms === undefined) return ""
+  const time = new Date(ms)
+  return `${time.getFullYear()}-${pad(time.getMonth() + 1)}-${pad(time.getDate())} ${clock(ms)}`
+}
+
+/**
+ * Parses `10m` (ago), `14:32` or `14:32:05.120` (local, on the day of `day`), or a date with a time.
+ * @param {string} text @param {number} now @param {number} day @returns {number | undefined}
+ */
+export function parseTime(text, now, day) {
+  const [, amount, unit = ""] = /^(\d+)\s*([smhd])$/.exec(text) ?? []
+  if (amount) return Math.max(0, now - Number(amount) * (UNIT_MS[unit] ?? 0))
+  const dated = /^\d\d?:/.test(text) ? `${dateTime(day).slice(0, 10)} ${text.replace(/^\d:/, "0$&")}` : text
+  if (!/^\d{4}-\d\d-\d\d([ T]\d\d:\d\d.*)?$/.test(dated)) return undefined
+  const ms = Date.parse(dated.length === 10 ? `${dated}T00:00` : dated.replace(" ", "T"))
+  return Number.isNaN(ms) ? undefined : Math.max(0, ms)
+}
+
+/** Sixteen bytes on each line, with their position and their ASCII characters. @param {Uint8Array} bytes */
+export function hexDump(bytes) {
+  const lines = []
+  for (let at = 0; at < bytes.length; at += 16) {
+    const row = [...bytes.subarray(at, at + 16)]
+    const digits = row.map((byte) => byte.toString(16).padStart(2, "0")).join(" ")
+    const letters = row.map((byte) => (byte >= 32 && byte < 127 ? String.fromCharCode(byte) : ".")).join("")
+    lines.push(`${at.toString(16).padStart(6, "0")}  ${digits.padEnd(47)}  ${letters}`)
+  }
+  return lines.join("\n")
+}
+
+/** The first bytes of base64. @param {string} text @param {number} limit */
+export function fromBase64(text, limit) {
+  const decoded = atob(text.slice(0, Math.ceil(limit / 3) * 4)).slice(0, limit)
+  return Uint8Array.from(decoded, (letter) => letter.charCodeAt(0))
+}
+
+/** One word for a POSIX shell. @param {string} text */
+export const shellWord = (text) => (/^[\w./:-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`)

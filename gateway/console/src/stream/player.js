@@ -1,0 +1,237 @@
+// The playhead of a stream: following, stepping, playing and seeking. It knows no page elements.
+//
+// The playhead is the offset after the current event, so the state at the playhead includes that event.
+
+import { hasStatus } from "../api/server.js"
+import { areRelated, bytesAt, isOffset, offsetAt } from "../lib/offsets.js"
+import { Latest, detach, sleep } from "../lib/tasks.js"
+import { Log } from "./log.js"
+import { ERROR_WORD, isError } from "./meaning.js"
+
+/** @typedef {import("../api/stream.js").Entry} Entry */
+
+/** Playing keeps the pauses between events within these bounds, so that idle time collapses. */
+const PLAY_PAUSE_MS = { min: 40, same: 350, max: 900 }
+
+/** Emits `change`, and `moved` when the playhead was set. */
+export class Player extends EventTarget {
+  /** The playhead, or `undefined` while it follows the tail. @type {string | undefined} */
+  at
+  isPlaying = false
+  /** What the user should know about the last move. @type {unknown} */
+  notice
+  /** The event at the playhead, which a filter may hide. @type {Entry | undefined} */
+  #entry
+  #moves
+
+  /** @param {import("../api/stream.js").Stream} stream @param {import("../api/stream.js").Filter} filter @param {AbortSignal} signal */
+  constructor(stream, filter, signal) {
+    super()
+    this.stream = stream
+    this.filter = filter
+    this.log = new Log(stream, filter, signal)
+    this.#moves = new Latest(signal)
+    this.log.addEventListener("change", () => this.#changed())
+    this.log.addEventListener("replaced", () => this.follow("The stream was replaced. This is the one that has the name now."))
+    this.log.addEventListener("trimmed", () => {
+      if (this.at === undefined || this.at > (this.log.info?.start ?? "")) return
+      this.#move(async (signal) => {
+        await this.#toStart(signal)
+        this.notice = "The stream was trimmed. The playhead moved to the first event that is left."
+      })
+    })
+  }
+
+  /** The current event. */
+  get entry() {
+    return this.at === undefined ? this.log.window?.entries.at(-1) : this.#entry
+  }
+
+  /** The offset whose state is shown. */
+  get position() {
+    return this.at ?? this.entry?.next ?? this.log.info?.start
+  }
+
+  /** Opens the stream at the position of a link, or at its tail. @param {string | undefined} at */
+  start(at) {
+    if (at === undefined) return this.log.start(undefined)
+    this.at = at
+    const open = async () => {
+      const signal = this.#moves.parent
+      try {
+        const info = await this.stream.describe(signal)
+        if (isOffset(at) && areRelated(at, info.tail) && at >= info.start) this.#entry = await this.stream.entryBefore(at, signal)
+        else this.notice = "The position in the link is not in this stream: it was trimmed, or belongs to an earlier stream of this name."
+      } catch (error) {
+        if (!hasStatus(error, 400, 403, 404, 410)) throw error
+        this.notice = hasStatus(error, 400) ? "The position in the link is not the end of an event of this stream." : ""
+      }
+      this.#set(this.notice === undefined ? at : undefined, this.#entry)
+      this.log.start(this.at)
+    }
+    detach(open(), (error) => {
+      this.#set(undefined, undefined)
+      this.log.start(undefined)
+      this.tell(error)
+    })
+  }
+
+  /** @param {string} [notice] */
+  follow(notice) {
+    this.#move(async () => {
+      this.#set(undefined, undefined)
+      this.notice = notice
+      if (!this.log.isLive) await this.log.show(undefined)
+    })
+  }
+
+  /** Stops following and playing at the current event. */
+  pause() {
+    const { position, entry } = this
+    this.#move(async () => this.#set(position, entry))
+  }
+
+  /** @param {Entry} entry */
+  select(entry) {
+    this.#move(() => this.#reveal(entry.next, entry))
+  }
+
+  /** @param {number} distance How many events; negative for earlier ones. */
+  step(distance) {
+    this.#move((signal) => this.#step(distance, signal))
+  }
+
+  toStart() {
+    this.#move((signal) => this.#toStart(signal))
+  }
+
+  /** @param {number} fraction Of the stored bytes. */
+  seek(fraction) {
+    const { info, window } = this.log
+    if (!info || info.start === info.tail) return
+    const [start, tail] = [bytesAt(info.start), bytesAt(info.tail)]
+    const position = offsetAt(Math.min(tail - 1, start + (tail - start) * fraction), info.tail)
+    const known = window?.entries[window.countUntil(position)]
+    if (known && known.offset <= position) return this.select(known)
+    this.#move(async (signal) => this.#jump(await this.stream.boundaryAfter(position, signal), signal))
+  }
+
+  /** To the first event of a time or later, or else to the last one. @param {number} ms */
+  seekTime(ms) {
+    this.#move(async (signal) => this.#jump((await this.stream.read({ at: ms, limit: 1 }, signal)).end, signal))
+  }
+
+  /** To the next error, or the first one if none follows. The server finds the candidates. */
+  nextError() {
+    const { position: from, log } = this
+    this.#move(async (signal) => {
+      if (from === undefined || !log.info) return
+      this.tell("Looking for an error…")
+      for (const [start, until] of [[from], [log.info.start, from]]) {
+        for (let [offset, hasMore] = [start, true]; hasMore; ) {
+          const page = await this.stream.read({ offset, until, limit: 200, contains: ERROR_WORD, "ignore-case": "true" }, signal)
+          const found = page.entries.find(isError)
+          if (found) {
+            this.notice = undefined
+            return this.#reveal(found.next, found)
+          }
+          ;[offset, hasMore] = [page.end, page.hasMore]
+        }
+      }
+      this.notice = "No event of this stream reports an error."
+    })
+  }
+
+  /** Steps forwards at the pace of the events. At the tail, it begins again at the start. */
+  play() {
+    this.#move(async (signal) => {
+      this.isPlaying = true
+      if (this.at === undefined || this.at >= (this.log.info?.tail ?? "")) await this.#toStart(signal)
+      for (let at; at !== this.at; ) {
+        at = this.at
+        const next = this.log.window?.entries[this.log.window.countUntil(at ?? "")]
+        const gapMs = (next?.time ?? 0) - (this.entry?.time ?? 0)
+        // Events of one batch have no pace of their own.
+        await sleep(gapMs < 10 ? PLAY_PAUSE_MS.same : Math.min(PLAY_PAUSE_MS.max, Math.max(PLAY_PAUSE_MS.min, gapMs)), signal)
+        await this.#step(1, signal)
+      }
+      this.follow()
+    })
+  }
+
+  /** @param {unknown} notice */
+  tell(notice) {
+    this.notice = notice
+    this.#changed()
+  }
+
+  /** Each move ends the one before it. @param {(signal: AbortSignal) => Promise<void>} move */
+  #move(move) {
+    const signal = this.#moves.begin()
+    this.isPlaying = false
+    this.notice = undefined
+    const work = move(signal).finally(() => this.#changed())
+    detach(work, (error) => {
+      this.isPlaying = false
+      this.tell(error)
+    })
+  }
+
+  /** @param {number} distance @param {AbortSignal} signal */
+  async #step(distance, signal) {
+    const { log, position } = this
+    if (position === undefined) return
+    for (let window = log.window; window; window = log.window) {
+      const count = window.countUntil(position)
+      const isOnEntry = window.entries[count - 1]?.next === position
+      const index = count - 1 + distance + (distance < 0 && !isOnEntry ? 1 : 0)
+      const isInside = window.start <= position && position <= window.end
+      if (log.error) return
+      if (!isInside) await log.show(position)
+      else if (index < 0 && log.hasEarlier) await log.earlier()
+      else if (index >= window.entries.length && log.hasLater) await log.later()
+      else {
+        const entry = window.entries[Math.max(0, Math.min(index, window.entries.length - 1))]
+        if (entry && (distance < 0 ? entry.next <= position : entry.next > position)) this.#set(entry.next, entry)
+        return
+      }
+      signal.throwIfAborted()
+    }
+  }
+
+  /** @param {AbortSignal} signal */
+  async #toStart(signal) {
+    const start = this.log.info?.start
+    if (start === undefined) return
+    await this.#reveal(start, undefined)
+    signal.throwIfAborted()
+    await this.#step(1, signal)
+  }
+
+  /** @param {string} at @param {AbortSignal} signal */
+  async #jump(at, signal) {
+    await this.#reveal(at, await this.stream.entryBefore(at, signal))
+  }
+
+  /** Sets the playhead, and moves the window there. @param {string} at @param {Entry | undefined} entry */
+  async #reveal(at, entry) {
+    const window = this.log.window
+    this.#set(at, entry)
+    if (window && window.start <= (entry?.offset ?? at) && at <= window.end) return
+    await this.log.show(at)
+    this.dispatchEvent(new Event("moved"))
+  }
+
+  /** @param {string | undefined} at @param {Entry | undefined} entry */
+  #set(at, entry) {
+    this.at = at
+    this.#entry = entry
+    this.log.isFollowing = at === undefined
+    this.dispatchEvent(new Event("moved"))
+    this.#changed()
+  }
+
+  #changed() {
+    this.dispatchEvent(new Event("change"))
+  }
+}

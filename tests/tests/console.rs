@@ -1,0 +1,1 @@
+//! The tests of the console in Chromium: see `gateway/console/README.md`.

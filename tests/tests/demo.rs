@@ -1,0 +1,1 @@
+//! `ursula demo` writes the sample streams.
