@@ -143,7 +143,7 @@ async fn a_more_complete_snapshot_replaces_a_cached_state() {
     assert_eq!(world.read_with_start().await, ("105".to_owned(), None));
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn a_replaced_snapshot_is_looked_up_again() {
     let world = World::new("sum");
     let marked = format!("application/json; fold={}", mark::digest("sum"));
@@ -152,10 +152,16 @@ async fn a_replaced_snapshot_is_looked_up_again() {
     world.stream.publish(v1::Snapshot { at: 2, upload: 1, content_type: marked.clone(), bytes: 3, digest });
     world.stream.trim(2);
     let replace = async {
-        tokio::time::sleep(Duration::from_secs(1)).await;
+        // With `touch`, the node counts each lookup. The second one shows that the first snapshot was not found.
+        while world.stream.visits.load(Ordering::Relaxed) < 2 {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
         world.publish(2, 6, marked, "105");
     };
-    assert_eq!(tokio::join!(world.read_with_start(), replace).0, ("105".to_owned(), None));
+    let read = world.gateway.app().folds.read(&world.key, ReadFrom::Now, true);
+    let both = tokio::time::timeout(Duration::from_secs(60), async { tokio::join!(read, replace) });
+    let read = both.await.expect("a second lookup").0.expect("a state");
+    assert_eq!((&*read.state.content, read.head().start), (&b"105"[..], None));
 }
 
 #[tokio::test]
