@@ -94,6 +94,8 @@ struct Hosted {
     outbox: Rc<OutboxDispatcher>,
     tasks: Rc<Vec<AbortHandle>>,
     gauges: Rc<ReplicaGauges>,
+    /// When the group was last seen with a leader, or else when the replica started.
+    led_at: Rc<Cell<Instant>>,
 }
 
 /// The log of this core on disk.

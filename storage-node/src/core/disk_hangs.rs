@@ -21,6 +21,9 @@ const SLOW_SYNC_FOR_VOTE: Duration = Duration::from_secs(1);
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 /// For this time after a hang the node does not lead: the disk may hang again.
 const PROBATION: Duration = Duration::from_secs(30);
+/// After this time without a leader, a replica of an unfit node starts elections, too. The fit voters have had many
+/// election timeouts by then. They may be unable to elect: a fit node can have lost its replica of the group.
+const LEADERLESS_MAX: Duration = Duration::from_secs(10);
 
 impl Core {
     /// Checks the age of the running sync and mutes or unmutes the replicas.
@@ -41,10 +44,14 @@ impl Core {
             let why = || "the disk of its `data_dir` has less than `disk_reserve_bytes` free".into();
             fitness.set_reason(Reason::DiskFull, 0, dir.is_disk_full().then(why));
         }
-        for Hosted { group, .. } in hosted {
+        for Hosted { group, led_at, .. } in hosted {
             let replica = &group.replica;
+            if replica.is_led() {
+                led_at.set(Instant::now());
+            }
+            let leaderless = led_at.get().elapsed();
             let can_be_spared = || fitness.can_spare(self.peers.node(), &replica.voters());
-            replica.mute(should_mute(replica.leads(), sync_age, fitness.is_fit(), can_be_spared));
+            replica.mute(should_mute(replica.leads(), sync_age, leaderless, fitness.is_fit(), can_be_spared));
         }
         if sync_age >= SYNC_MAX {
             self.signals.must_exit.send_if_modified(|must_exit| !std::mem::replace(must_exit, true));
@@ -52,11 +59,19 @@ impl Core {
     }
 }
 
-/// Whether a replica must send neither heartbeats nor vote requests.
-fn should_mute(leads: bool, sync_age: Duration, is_fit: bool, can_be_spared: impl FnOnce() -> bool) -> bool {
+/// Whether a replica must send neither heartbeats nor vote requests. `leaderless` is how long its group has had no
+/// leader.
+fn should_mute(
+    leads: bool,
+    sync_age: Duration,
+    leaderless: Duration,
+    is_fit: bool,
+    can_be_spared: impl FnOnce() -> bool,
+) -> bool {
     match leads {
         true => sync_age >= SLOW_SYNC + TRANSFER_TIMEOUT && can_be_spared(),
         false if sync_age >= SLOW_SYNC_FOR_VOTE => true,
+        false if leaderless >= LEADERLESS_MAX => false,
         false => !is_fit && can_be_spared(),
     }
 }

@@ -1,6 +1,6 @@
 //! Starts and removes the replicas of a core, and publishes their state to the rest of the node.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::rc::Rc;
@@ -239,7 +239,8 @@ impl Core {
         let tasks = Rc::new(tasks.into_iter().flatten().collect());
         let gauges = Rc::new(self.metrics.replica(id));
         self.signals.set_caught_up(id, group.replica.has_caught_up());
-        self.groups.borrow_mut().insert(id, Hosted { group, outbox, tasks, gauges });
+        let led_at = Rc::new(Cell::new(Instant::now()));
+        self.groups.borrow_mut().insert(id, Hosted { group, outbox, tasks, gauges, led_at });
         self.found.borrow_mut().remove(&id);
         self.signals.add(id);
         Ok(())

@@ -62,6 +62,11 @@ fn passes_when_a_reader_catches_up_at_a_replica_that_lags() {
 }
 
 #[test]
+fn passes_when_a_group_needs_an_unfit_node_as_its_leader() {
+    assert_eq!(failures(645, 1), [0; 0]);
+}
+
+#[test]
 fn nightly_passes_when_all_disks_hang_for_two_minutes() {
     assert_eq!(failures(1_798_257_900, 1), [0; 0]);
 }
