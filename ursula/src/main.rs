@@ -4,6 +4,7 @@ mod backup;
 mod certificate;
 mod cluster;
 mod debug;
+mod demo;
 mod dev;
 mod fold;
 mod format;
@@ -43,6 +44,8 @@ struct Arguments {
 enum Command {
     /// Run a gateway and a storage node in one process. This is the default command.
     Dev(dev::DevFlags),
+    /// Write generated sample streams to a running server, and print their links in the console.
+    Demo(demo::DemoFlags),
     /// Create, inspect and change a cluster.
     Cluster(cluster::ClusterArguments),
     /// Create, write, read and follow streams.
@@ -82,6 +85,7 @@ fn main() -> ExitCode {
         return ExitCode::FAILURE;
     }
     match command.unwrap_or_else(|| Command::Dev(dev::DevFlags::default())) {
+        Command::Demo(flags) => demo::run(&flags),
         Command::Cluster(arguments) => cluster::run(&arguments),
         Command::Stream(arguments) => stream::run(&arguments),
         Command::Subscription(arguments) => subscription::run(&arguments),

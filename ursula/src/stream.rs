@@ -167,7 +167,7 @@ async fn dispatch(arguments: &StreamArguments, output: &Output) -> Result<(), Fa
 }
 
 /// Completes `work`, or fails with the text of `stopped` when a signal stops the process. The work continues while `stopped` waits.
-async fn until_stopped<T>(
+pub(crate) async fn until_stopped<T>(
     work: impl Future<Output = Result<T, Failure>>,
     stopped: impl AsyncFnOnce() -> String,
 ) -> Result<T, Failure> {

@@ -20,7 +20,7 @@ pub(crate) struct Address {
 /// Where the server is.
 #[derive(Debug)]
 pub(crate) struct Root {
-    url: String,
+    pub(crate) url: String,
     /// The bucket that the address names.
     pub(crate) bucket: Option<Arc<str>>,
 }

@@ -161,6 +161,16 @@ impl Client {
         self.transport.base()
     }
 
+    /// The URL of the server without a bucket, and the name of the bucket of this client. Asks the server if the URL has a path,
+    /// which can be a bucket or the prefix of a proxy.
+    ///
+    /// # Errors
+    /// The server does not answer, or the URL is neither that of a server nor that of a bucket.
+    pub async fn server_and_bucket(&self) -> Result<(String, String), Error> {
+        let bucket = self.bucket_name().await?;
+        Ok((self.transport.server().await?.to_owned(), bucket.as_deref().unwrap_or(DEFAULT_BUCKET).to_owned()))
+    }
+
     pub(crate) fn transport(&self) -> &Transport {
         &self.transport
     }

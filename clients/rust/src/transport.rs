@@ -148,6 +148,11 @@ impl Transport {
         Ok(self.root().await?.bucket.clone())
     }
 
+    /// The URL of the gateway without the bucket that the address names. May ask the server.
+    pub(crate) async fn server(&self) -> Result<&str, Error> {
+        Ok(&self.root().await?.url)
+    }
+
     async fn root(&self) -> Result<&Root, Error> {
         if let Some(root) = self.shared.root.get() {
             return Ok(root);
