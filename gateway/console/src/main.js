@@ -1,0 +1,191 @@
+// The shell: navigation, the token, the theme, and the screen that the URL names.
+
+import { listBuckets, permits } from "./api/bucket.js"
+import { Server, hasStatus } from "./api/server.js"
+import { Latest, detach, isAbort } from "./lib/tasks.js"
+import { streamScreen } from "./screens/stream.js"
+import { div, h, onSubmit, render, span } from "./ui/dom.js"
+import { go, link, parseRoute, streamLink } from "./ui/links.js"
+import { button, codeBlock, emptyState, failure, icon, iconButton, input, loading, messageOf, note, openDialog, submitButton } from "./ui/parts.js"
+
+/** @typedef {import("./ui/links.js").Context} Context @typedef {import("./ui/links.js").Screen} Screen */
+
+/** @type {Map<string, () => Promise<(context: Context) => Screen>>} */
+const SCREENS = new Map([
+  ["", async () => (await import("./screens/streams.js")).streamsScreen],
+  ["stream", async () => streamScreen],
+  ["compare", async () => (await import("./screens/compare.js")).compareScreen],
+  ["folds", async () => (await import("./screens/folds.js")).foldsScreen],
+  ["workers", async () => (await import("./screens/workers.js")).workersScreen],
+  ["cluster", async () => (await import("./screens/cluster.js")).clusterScreen],
+])
+const TABS = { "": "Streams", compare: "Compare", folds: "Folds", workers: "Workers", cluster: "Cluster" }
+const KEYS = [
+  ["← → ↑ ↓", "Step by one event"],
+  ["Page Up, Page Down", "Step by twenty events"],
+  ["Home, End", "Go to the first event; follow the tail"],
+  ["Space", "Play or pause"],
+  ["1 2 3", "Show the event, the state or the change"],
+  ["C", "Switch between events and conversation"],
+  ["E", "Go to the next error"],
+  ["F", "Fork here"],
+  ["/", "Search or filter"],
+  ["?", "Show these keys"],
+]
+const THEME_KEY = "ursula-console-theme"
+
+const server = new Server(new URL("../", import.meta.url))
+const forever = new AbortController().signal
+const visits = new Latest(forever)
+const [header, banners, main] = [h("header", { class: "top" }), h("aside", { "aria-label": "Connection" }), h("main")]
+/** Unknown without a token, on a server that needs one. @type {import("./api/bucket.js").Bucket[] | undefined} */
+let buckets
+/** @type {Screen | undefined} */
+let screen
+let isEnteringToken = false
+/** @type {unknown} */
+let problem
+
+async function visit() {
+  const signal = visits.begin()
+  const route = parseRoute(location.hash)
+  screen = undefined
+  drawShell()
+  main.replaceChildren(loading())
+  const listing = listBuckets(server, signal).then(
+    (listed) => void (buckets = listed),
+    (error) => void (isAbort(error) || (buckets = hasStatus(error, 401) ? undefined : buckets)),
+  )
+  void listing.then(drawShell)
+  if (!route.bucket) {
+    await listing
+    if (signal.aborted) return
+    if (buckets?.length === 0) return main.replaceChildren(page("No bucket", "The token permits nothing in any bucket that exists."))
+    route.bucket = buckets?.find(({ bucket }) => bucket === "default")?.bucket ?? buckets?.[0]?.bucket ?? "default"
+    // Without a token, the choice is made again when there is one.
+    if (buckets) history.replaceState(null, "", link(route.bucket))
+  }
+  try {
+    const build = await SCREENS.get(route.screen)?.()
+    if (signal.aborted) return
+    if (!build) return main.replaceChildren(page("No such page", "The address names no screen of the console."))
+    /** @type {Context["may"]} */
+    const may = (permission, name) => buckets?.some((bucket) => bucket.bucket === route.bucket && permits(bucket, permission, name)) ?? false
+    screen = build({ server, route, signal, may, startDemo: () => detach(startDemo(route.bucket), report) })
+    main.replaceChildren(screen.element)
+    document.title = `${screen.title} · Ursula`
+    drawShell()
+  } catch (error) {
+    main.replaceChildren(div("page", h("h1", {}, "This page cannot be shown"), failure(error)))
+  }
+}
+
+/** @param {string} title @param {string} text */
+const page = (title, text) => div("page", emptyState(title, note(text)))
+
+/** The live run goes on while the user looks around. @param {string} bucket */
+async function startDemo(bucket) {
+  const { writeDemo } = await import("./api/demo.js")
+  await writeDemo(server, bucket, forever, (name) => go(streamLink({ bucket, name }, { view: "conversation" })))
+}
+
+/** @param {unknown} error */
+function report(error) {
+  problem = error
+  drawShell()
+}
+
+function drawShell() {
+  const route = parseRoute(location.hash)
+  const bucket = route.bucket || "default"
+  const current = route.screen === "stream" ? "" : route.screen
+  const names = [...new Set([...(buckets ?? []).map((listed) => listed.bucket), bucket])]
+  const options = names.map((name) => h("option", { value: name }, name))
+  /** @param {{ currentTarget: HTMLSelectElement }} event */
+  const onchange = (event) => go(link(event.currentTarget.value, current === "compare" ? "" : current))
+  const tabs = Object.entries(TABS).map(([name, label]) => h("a", { href: link(bucket, name), "aria-current": name === current ? "page" : undefined }, label))
+  const enterToken = () => {
+    isEnteringToken = !isEnteringToken
+    drawShell()
+    banners.querySelector("input")?.focus()
+  }
+  render(
+    header,
+    h("a", { class: "brand", href: link(bucket) }, h("img", { src: "logo.svg", alt: "", width: 24, height: 24 }), "Ursula"),
+    h("select", { "aria-label": "Bucket", onchange }, options),
+    h("nav", { "aria-label": "Screens" }, tabs),
+    button([icon("terminal"), "Copy as curl"], showCurl, { class: "button quiet", disabled: !screen }),
+    iconButton("key", server.hasToken ? "Change the token" : "Use a token", enterToken),
+    iconButton("theme", "Switch between light and dark", switchTheme),
+    iconButton("keyboard", "Keyboard shortcuts", showKeys),
+  )
+  const select = header.querySelector("select")
+  if (select) select.value = bucket
+  const trouble = server.trouble && div("callout warn", span("spinner"), `${messageOf(server.trouble)} Reconnecting…`)
+  render(
+    banners,
+    div("", (isEnteringToken || server.tokenProblem !== undefined) && tokenForm()),
+    h("div", { role: "status" }, trouble),
+    problem !== undefined && failure(problem, iconButton("close", "Dismiss", () => report(undefined))),
+  )
+}
+
+function tokenForm() {
+  const onsubmit = onSubmit((value, form) => {
+    const token = value("token").trim().replace(/^Bearer\s+/i, "")
+    if (!/^[\x21-\x7e]*$/.test(token)) return report("A token has only letters, digits and punctuation of ASCII.")
+    form.reset()
+    ;[isEnteringToken, problem, buckets] = [false, undefined, undefined]
+    server.setToken(token)
+    // Nothing that another token has read stays on the screen. The URL has the position.
+    void visit()
+  })
+  return h(
+    "form",
+    { class: "callout token", onsubmit },
+    icon("key"),
+    h("span", { class: "grow", role: "alert" }, server.tokenProblem ?? "Paste a token, or nothing to forget the present one.", span("muted", " It stays in the memory of this tab.")),
+    input({ type: "password", name: "token", "aria-label": "Token", placeholder: "Token" }),
+    submitButton("Use token"),
+  )
+}
+
+function showCurl() {
+  const blocks = (screen?.requests() ?? []).map((request) => codeBlock(server.curl(request)))
+  openDialog("Copy as curl", visits.signal).show(note("The console uses only the public HTTP API. These requests return what this screen shows."), blocks)
+}
+
+function showKeys() {
+  const rows = KEYS.flatMap(([keys, effect]) => [h("dt", {}, h("kbd", {}, keys)), h("dd", {}, effect)])
+  openDialog("Keyboard shortcuts", visits.signal).show(h("dl", { class: "facts" }, rows))
+}
+
+/** Browsers can refuse storage; the theme then lasts for this page. @param {string} [theme] */
+function applyTheme(theme) {
+  if (theme) document.documentElement.dataset["theme"] = theme
+  try {
+    if (theme) localStorage.setItem(THEME_KEY, theme)
+    else document.documentElement.dataset["theme"] = localStorage.getItem(THEME_KEY) ?? ""
+  } catch {
+    // The theme of the system applies.
+  }
+}
+
+function switchTheme() {
+  const theme = document.documentElement.dataset["theme"] || (matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light")
+  applyTheme(theme === "dark" ? "light" : "dark")
+}
+
+document.addEventListener("keydown", (event) => {
+  if (!(event.target instanceof Element) || event.target.closest("input:not([type=range]), textarea, select, dialog") || event.ctrlKey || event.metaKey) return
+  const search = main.querySelector(".search input")
+  if (event.key === "?") showKeys()
+  else if (event.key === "/" && search instanceof HTMLElement) search.focus()
+  else return
+  event.preventDefault()
+})
+server.addEventListener("status", drawShell)
+addEventListener("hashchange", visit)
+applyTheme()
+document.body.append(header, banners, main)
+void visit()

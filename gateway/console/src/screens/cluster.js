@@ -1,0 +1,60 @@
+// The health of the cluster, and its groups by nodes. It changes nothing.
+
+import { hasStatus } from "../api/server.js"
+import { number } from "../lib/format.js"
+import { poll } from "../lib/tasks.js"
+import { div, h, render, span } from "../ui/dom.js"
+import { badge, emptyState, failure, icon, loading, messageOf, note, table, userText } from "../ui/parts.js"
+
+/**
+ * @typedef {{ node: number, role: string, lag: number | null }} Replica
+ * @typedef {object} Health
+ * @property {"healthy" | "degraded" | "unavailable"} status
+ * @property {string} summary
+ * @property {{ message: string, runbook: string }[]} problems
+ * @property {{ id: number, address: string, zone?: string, up: boolean, state: string, version?: string }[]} nodes
+ * @property {{ id: number, leader: number | null, replicas: Replica[] }[]} groups
+ */
+
+const REFRESH_MS = 3000
+const TONES = { healthy: "good", degraded: "warn", unavailable: "bad" }
+
+/** @param {import("../ui/links.js").Context} context @returns {import("../ui/links.js").Screen} */
+export function clusterScreen({ server, signal }) {
+  const request = { path: "v1/cluster" }
+  const content = div("stack", loading())
+  const forbidden = () => emptyState("This token cannot see the cluster", note("It needs the permission ", h("code", {}, "manage"), " on all buckets."))
+  const refresh = async () => render(content, view(await server.json(request, signal)))
+  poll(REFRESH_MS, signal, refresh, (error) => render(content, hasStatus(error, 403, 404) ? forbidden() : failure(error)))
+  return { element: div("page", h("h1", {}, "Cluster"), content), title: "Cluster", requests: () => [request] }
+}
+
+/** @param {Health} health */
+function view({ status, summary, problems, nodes, groups }) {
+  const causes = problems.map(({ message, runbook }) => h("li", {}, messageOf(message), " ", h("code", {}, `docs/runbook.md#${runbook}`)))
+  const nodeRows = nodes.map(({ id, address, zone, up, state, version }) => [
+    span("name", `Node ${id}`),
+    !up ? badge("bad", "down") : state === "active" ? badge("good", "up") : badge("warn", state),
+    userText(address),
+    zone ? userText(zone) : span("muted", "none"),
+    version ?? "",
+    span("figure", `${groups.filter(({ leader }) => leader === id).length} of ${groups.length}`),
+  ])
+  const groupRows = groups.map(({ id, leader, replicas }) => [
+    span("line", span("name", `Group ${id}`), id === 0 && span("muted", "meta"), leader === null && badge("bad", "no leader")),
+    ...nodes.map((node) => cell(replicas.find((replica) => replica.node === node.id), node.up)),
+  ])
+  return [
+    h("div", { class: `callout large ${TONES[status]}`, role: "status" }, icon(status === "healthy" ? "check" : "alert"), div("grow", h("strong", {}, summary), causes.length > 0 && h("ul", {}, causes))),
+    table("Nodes", ["Node", "State", "Address", "Zone", "Version", "Leads"], nodeRows),
+    table("Groups by nodes", ["Group", ...nodes.map(({ id, zone }) => `Node ${id}${zone ? ` · ${zone}` : ""}`)], groupRows),
+  ]
+}
+
+/** @param {Replica | undefined} replica @param {boolean} isUp */
+function cell(replica, isUp) {
+  if (!replica) return ""
+  if (!isUp) return badge("bad", "down")
+  if (replica.role === "leader") return badge("good", "leader")
+  return span("line", badge("plain", replica.role), replica.lag !== 0 && span("muted", replica.lag === null ? "lag unknown" : `lag ${number(replica.lag)}`))
+}

@@ -1,0 +1,75 @@
+// The controls of the playhead, and the bar of the whole stream. The bar measures bytes, so idle time takes no room.
+
+import { clock, dateTime, parseTime } from "../lib/format.js"
+import { bytesAt } from "../lib/offsets.js"
+import { div, h, onSubmit, render, span, svg } from "../ui/dom.js"
+import { button, icon, iconButton, input } from "../ui/parts.js"
+import { meaningOf } from "./meaning.js"
+
+const STEPS = 1000
+/** More loaded events than this are drawn as one block. */
+const TICKS_MAX = 600
+
+/** @param {import("./player.js").Player} player @param {() => string[]} snapshots */
+export function timelineBar(player, snapshots) {
+  const [controls, picture, end] = [div("controls"), div("picture"), div("controls")]
+  const range = h("input", { type: "range", min: 0, max: STEPS, "aria-label": "Position in the stream" })
+  let isDragging = false
+  range.addEventListener("input", () => player.seek(range.valueAsNumber / STEPS))
+  range.addEventListener("pointerdown", () => (isDragging = true))
+  for (const type of ["pointerup", "pointercancel", "blur"]) range.addEventListener(type, () => (isDragging = false))
+  const onsubmit = onSubmit((value, form) => {
+    const now = player.stream.server.now()
+    const time = parseTime(value("time").trim(), now, player.entry?.time ?? now)
+    if (time === undefined) return player.tell("Type a time such as 14:32, 10m or 2030-01-31 14:32:05.")
+    form.reset()
+    form.querySelector("input")?.blur()
+    player.seekTime(time)
+  })
+
+  function draw() {
+    const { info, window } = player.log
+    if (!info || !window) return
+    const [start, bytes] = [bytesAt(info.start), bytesAt(info.tail) - bytesAt(info.start)]
+    /** @param {string} offset */
+    const x = (offset) => Math.max(0, Math.min(STEPS, ((bytesAt(offset) - start) / Math.max(1, bytes)) * STEPS))
+    /** @param {number} from @param {number} width */
+    const box = (from, width) => `M${from.toFixed(1)} 0h${width.toFixed(1)}v1h-${width.toFixed(1)}z`
+    const isDense = window.entries.length > TICKS_MAX || x(window.end) - x(window.start) < 20
+    const paths = new Map(isDense ? [["hue-0", box(Math.min(STEPS - 3, x(window.start)), Math.max(3, x(window.end) - x(window.start)))]] : [])
+    for (const entry of isDense ? [] : window.entries) {
+      const { hue, isError } = meaningOf(entry)
+      const [name, width] = [isError ? "bad" : `hue-${hue}`, x(entry.next) - x(entry.offset)]
+      paths.set(name, (paths.get(name) ?? "") + box(x(entry.offset), Math.max(0.8, width - Math.min(2.5, width / 4))))
+    }
+    const at = player.at === undefined ? STEPS : x(player.at)
+    /** @param {string} kind @param {string} offset @param {string} label */
+    const mark = (kind, offset, label) => h("span", { class: `mark ${kind}`, style: `left: ${x(offset) / 10}%;`, title: label })
+    render(
+      picture,
+      svg("svg", { viewBox: `0 0 ${STEPS} 1`, preserveAspectRatio: "none", "aria-hidden": true }, [...paths].map(([name, d]) => svg("path", { class: name, d }))),
+      h("span", { class: "future", style: `left: ${at / 10}%;` }),
+      snapshots().map((offset) => mark("snapshot", offset, "Snapshot")),
+      info.forkOffset !== undefined && info.forkOffset >= info.start && mark("forked", info.forkOffset, "The fork leaves its source here"),
+    )
+    if (!isDragging) range.value = String(at)
+    range.setAttribute("aria-valuetext", dateTime(player.entry?.time) || "the start")
+    const isFollowing = player.at === undefined
+    const isRunning = player.isPlaying || (isFollowing && !info.isClosed)
+    render(
+      controls,
+      iconButton("first", "First event", () => player.toStart()),
+      iconButton("back", "Previous event", () => player.step(-1)),
+      iconButton(isRunning ? "pause" : "play", isRunning ? "Pause" : "Play", () => (isRunning ? player.pause() : player.play()), { class: "button square" }),
+      iconButton("forward", "Next event", () => player.step(1)),
+    )
+    const label = info.isClosed ? [icon("last"), "End"] : [span("dot"), isFollowing ? "Live" : "Go live"]
+    render(
+      end,
+      h("form", { onsubmit }, input({ name: "time", class: "time-input", "aria-label": "Go to a time", title: "Go to a time: 14:32, 10m", placeholder: clock(player.entry?.time) || "Time" })),
+      button(label, () => player.follow(), { class: "button follow", "aria-pressed": isFollowing }),
+    )
+  }
+
+  return { element: div("bar", controls, div("track", picture, range), end), draw }
+}

@@ -1,0 +1,19 @@
+// The dialog that deletes a stream, once the user has typed its name.
+
+import { detach } from "../lib/tasks.js"
+import { div, h, onSubmit, render } from "../ui/dom.js"
+import { go, link } from "../ui/links.js"
+import { failure, field, input, note, openDialog, submitButton, userText } from "../ui/parts.js"
+
+/** @param {import("../api/stream.js").Stream} stream @param {AbortSignal} screen */
+export function askToDelete({ server, bucket, name, path }, screen) {
+  const { show, signal } = openDialog("Delete the stream", screen)
+  const [status, submit] = [div(""), submitButton("Delete", { class: "button danger", disabled: true })]
+  const typed = input({ oninput: () => (submit.disabled = typed.value !== name) })
+  const onsubmit = onSubmit(() => {
+    const deletion = server.send({ path, method: "DELETE" }, signal).then(() => go(link(bucket)))
+    detach(deletion, (error) => render(status, failure(error)))
+  })
+  const warning = note("This deletes ", h("strong", {}, userText(name)), " with its snapshots. It can be brought back only if its bucket keeps deleted streams.")
+  show(h("form", { class: "stack", onsubmit }, warning, field("Type the name to confirm", typed), status, div("line end", submit)))
+}

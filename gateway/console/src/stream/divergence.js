@@ -1,0 +1,51 @@
+// Finds where two streams, each up to a position, begin to differ. It knows no page elements.
+
+import { areRelated, earlier, later } from "../lib/offsets.js"
+
+/**
+ * @typedef {import("../api/stream.js").Entry} Entry
+ * @typedef {{ stream: import("../api/stream.js").Stream, info: import("../api/stream.js").Info, end: string }} Side
+ */
+
+const PAGE = 1000
+
+/** Up to where both sides have the same events by their origin, if that is known. @param {Side} a @param {Side} b */
+function sharedUntil(a, b) {
+  if (!areRelated(a.info.tail, b.info.tail)) return undefined
+  const end = earlier(a.end, b.end)
+  if (a.stream.path === b.stream.path) return end
+  /** @param {Side} side */
+  const source = ({ info }) => info.source && decodeURIComponent(info.source)
+  /** A stream that is younger than the fork only has the name of its source. @param {Side} fork @param {Side} other */
+  const isForkOf = (fork, other) => source(fork) === `${other.stream.bucket}/${other.stream.name}` && (other.info.createdAt ?? 0) <= (fork.info.createdAt ?? 0)
+  const offset = isForkOf(a, b) ? a.info.forkOffset : isForkOf(b, a) ? b.info.forkOffset : undefined
+  return offset && earlier(offset, end)
+}
+
+/**
+ * The offsets of the first difference on both sides. Events count as equal by their content, whatever their times.
+ * @param {Side} a @param {Side} b @param {AbortSignal} signal @param {(compared: number) => void} progress @returns {Promise<[string, string]>}
+ */
+export async function firstDifference(a, b, signal, progress) {
+  const shared = sharedUntil(a, b)
+  /** @param {Side} side */
+  const startOf = ({ info }) => (shared ? later(shared, later(a.info.start, b.info.start)) : info.start)
+  let [left, right, compared] = [earlier(startOf(a), a.end), earlier(startOf(b), b.end), 0]
+  while (left < a.end && right < b.end) {
+    const [these, those] = [await eventsOf(a, left, PAGE, signal), await eventsOf(b, right, PAGE, signal)]
+    if (these.length === 0 || those.length === 0) break
+    for (const [index, entry] of these.slice(0, those.length).entries()) {
+      const other = those[index]
+      if (entry.text !== other?.text || entry.kind !== other.kind) return [left, right]
+      ;[left, right] = [entry.next, other.next]
+      compared += 1
+    }
+    progress(compared)
+  }
+  return [left, right]
+}
+
+/** @param {Side} side @param {string} offset @param {number} limit @param {AbortSignal} signal @returns {Promise<Entry[]>} */
+export async function eventsOf({ stream, end }, offset, limit, signal) {
+  return offset < end ? (await stream.read({ offset, until: end, limit }, signal)).entries : []
+}

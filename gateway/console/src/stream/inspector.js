@@ -1,0 +1,212 @@
+// The right pane: the event at the playhead, the state after it, and what it changed.
+
+import { ApiError, hasStatus } from "../api/server.js"
+import { difference } from "../lib/diff.js"
+import { count, dateTime, oneLine, size } from "../lib/format.js"
+import { isContainer, isJson, pick, pointer } from "../lib/json.js"
+import { bytesAt } from "../lib/offsets.js"
+import { Latest, detach } from "../lib/tasks.js"
+import { div, h, onSubmit, render, span } from "../ui/dom.js"
+import { button, emptyState, failure, iconButton, input, loading, note, shortValue, submitButton, switcher } from "../ui/parts.js"
+import { ValueView, changeList, download } from "../ui/values.js"
+import { findChange } from "./bisect.js"
+import { meaningOf } from "./meaning.js"
+import { States } from "./states.js"
+
+/**
+ * @typedef {import("../api/stream.js").Entry} Entry
+ * @typedef {import("../api/stream.js").State} State
+ * @typedef {import("../ui/dom.js").Child} Child
+ * @typedef {keyof typeof TABS} Tab
+ */
+
+const TABS = { event: "Event", state: "State", change: "Change" }
+const FORMS = { tree: "Tree", raw: "Raw", hex: "Hex" }
+
+/** A state as JSON, for comparisons. @param {State} state */
+export const comparable = ({ kind, text, bytes }) =>
+  kind === "json" ? text : JSON.stringify(kind === "text" ? text : `${count(bytes.length, "byte")}, checksum ${bytes.reduce((sum, byte) => (sum * 31 + byte) >>> 0, 0)}`)
+
+export class Inspector {
+  #head = div("pane-head")
+  #body = h("div", { class: "inspector-body", tabindex: 0, role: "region", "aria-label": "Details" })
+  element = h("section", { class: "pane inspector", "aria-label": "Inspector" }, this.#head, this.#body)
+  /** @type {Tab} */
+  #tab
+  /** @type {keyof typeof FORMS} */
+  #form = "tree"
+  /** The stored bytes of one event, once they were asked for. @type {{ entry: Entry, bytes?: Uint8Array } | undefined} */
+  #stored
+  /** The question "When did this change?", and its answer. @type {{ path: string[], found?: import("./bisect.js").Found, error?: unknown } | undefined} */
+  #question
+  /** What the body shows, so that a large value is not drawn again without need. @type {unknown[]} */
+  #drawn = []
+  #player
+  #filterBy
+  #redraw
+  #states
+  #searches
+  #views
+
+  /**
+   * @param {import("./player.js").Player} player @param {URLSearchParams} query
+   * @param {(path: string[], value: string) => void} filterBy @param {() => void} redraw @param {AbortSignal} signal
+   */
+  constructor(player, query, filterBy, redraw, signal) {
+    const tab = query.get("tab")
+    this.#tab = tab === "state" || tab === "change" ? tab : "event"
+    this.#player = player
+    this.#filterBy = filterBy
+    this.#redraw = () => {
+      this.#drawn = []
+      redraw()
+    }
+    this.#states = new States(player, query.get("fold") ?? undefined, this.#redraw, signal)
+    this.#searches = new Latest(signal)
+    this.#views = { event: new ValueView(this.#redraw), state: new ValueView(this.#redraw) }
+  }
+
+  /** What the URL keeps. */
+  get query() {
+    return { tab: this.#tab === "event" ? undefined : this.#tab, fold: this.#states.preview }
+  }
+
+  /** @param {Tab} tab */
+  show(tab) {
+    this.#tab = tab
+    this.#redraw()
+  }
+
+  draw() {
+    const { entry, position } = this.#player
+    if (this.#tab !== "event") this.#states.update()
+    if (this.#drawn.length > 0 && this.#drawn[0] === entry && this.#drawn[1] === position) return
+    this.#drawn = [entry, position]
+    /** @param {keyof typeof FORMS} form */
+    const chooseForm = (form) => {
+      this.#form = form
+      this.#redraw()
+    }
+    render(this.#head, switcher("Details", TABS, this.#tab, (tab) => this.show(tab), "tabs"), this.#tab !== "change" && switcher("Form", FORMS, this.#form, chooseForm))
+    render(this.#body, this.#tab === "event" ? this.#event(entry) : this.#state())
+  }
+
+  /** @param {Entry | undefined} entry @returns {Child} */
+  #event(entry) {
+    if (!entry) return note("There is no event at the playhead.")
+    const view = this.#views.event
+    const json = entry.kind === "json" ? entry.text : entry.kind === "text" && isContainer(entry.text) && isJson(entry.text) ? entry.text.trim() : undefined
+    const action = entry.kind === "json" ? { title: "Show only events with this value", run: this.#filterBy } : undefined
+    const save = () => this.#withBytes(entry, (bytes) => download(bytes, `event-${bytesAt(entry.offset)}`))
+    const facts = [dateTime(entry.time), size(bytesAt(entry.next) - bytesAt(entry.offset) - Number(entry.kind === "json"))].map((fact) => span("", fact))
+    const content = this.#form === "hex" || entry.kind === "binary" ? this.#hex(entry) : this.#form === "tree" && json ? view.tree(json, action) : view.text(entry.text)
+    return [div("line meta", facts, span("grow"), button("Save", save, { class: "button small" })), content, div("offset", `offset ${entry.offset}`)]
+  }
+
+  /** @param {Entry} entry */
+  #hex(entry) {
+    if (this.#stored?.entry !== entry) {
+      /** @type {{ entry: Entry, bytes?: Uint8Array }} */
+      const stored = (this.#stored = { entry })
+      this.#withBytes(entry, (bytes) => {
+        stored.bytes = bytes
+        this.#redraw()
+      })
+    }
+    return this.#stored.bytes ? this.#views.event.hex(this.#stored.bytes) : loading()
+  }
+
+  /** @param {Entry} entry @param {(bytes: Uint8Array<ArrayBuffer>) => void} use */
+  #withBytes(entry, use) {
+    detach(this.#player.stream.bytesOf(entry, this.#searches.parent).then(use), (error) => this.#player.tell(error))
+  }
+
+  /** @returns {Child} */
+  #state() {
+    const { result, preview, isStale } = this.#states
+    if (!result) return loading("Computing the state…")
+    const { before, after, error } = result
+    if (error instanceof ApiError && error.code === "state_not_found") return this.#withoutFold()
+    const fold = this.#foldLine(after)
+    if (!after) return [fold, failure(error)]
+    const problem = after.problem && failure(`The fold reports: ${after.problem}`)
+    const view = this.#views.state
+    let content
+    if (this.#tab === "change") {
+      content = before ? changeList(comparable(before), comparable(after), "This event did not change the state.") : note("There is no earlier state to compare with.")
+    } else if (this.#form === "hex" || after.kind === "binary") content = view.hex(after.bytes)
+    else if (this.#form === "raw" || after.kind === "text") content = view.text(after.text)
+    else {
+      const changed = difference(before?.text ?? after.text, after.text).changes.map(({ path }) => path)
+      content = [view.tree(after.text, { title: "When did this change?", run: (path) => this.#ask(path, after.at, preview) }, changed), div("offset", "Click a value to find the event that set it.")]
+    }
+    return [fold, div("", problem, this.#answer()), h("div", { "aria-busy": isStale }, content)]
+  }
+
+  /** @param {State | undefined} state */
+  #foldLine(state) {
+    const { preview } = this.#states
+    const name = preview ? "Preview" : state && `Fold ${state.fold}`
+    return div(
+      "line meta",
+      span("", name),
+      h("code", {}, oneLine(preview ?? state?.version ?? "", 40)),
+      !!state?.skipped && span("", `${count(state.skipped, "event")} skipped`),
+      span("grow"),
+      preview && button("End preview", () => this.#states.choose(undefined), { class: "button small" }),
+    )
+  }
+
+  #withoutFold() {
+    const entry = this.#player.entry
+    const typeKey = entry && meaningOf(entry).typeKey
+    const examples = ["merge", "latest", typeKey ? `count by /${typeKey}` : "count"]
+    const onsubmit = onSubmit((value) => this.#states.choose(value("fold").trim() || undefined))
+    return emptyState(
+      "This stream has no fold",
+      note("A fold computes a state from the events. Preview a built-in one; nothing is stored."),
+      div("line", examples.map((text) => button(h("code", {}, text), () => this.#states.choose(text)))),
+      h("form", { class: "line", onsubmit }, input({ name: "fold", "aria-label": "Built-in fold", placeholder: "sum /amount by /customer" }), submitButton("Preview")),
+    )
+  }
+
+  /** @param {string[]} path @param {string} at @param {string | undefined} preview */
+  #ask(path, at, preview) {
+    const { stream, log } = this.#player
+    const signal = this.#searches.begin()
+    /** @type {{ path: string[], found?: import("./bisect.js").Found, error?: unknown }} */
+    const question = (this.#question = { path })
+    /** @type {import("./bisect.js").History} */
+    const history = {
+      start: log.info?.start ?? at,
+      valueAt: async (offset) => pick((await stream.state(offset, preview, signal)).text, path),
+      entriesBefore: async (before, last) => (await stream.backwards(before, last, signal)).entries,
+      boundaryAfter: (position) => stream.boundaryAfter(position, signal),
+    }
+    const search = async () => {
+      question.found = await findChange(history, at)
+      if (question.found.entry) this.#player.select(question.found.entry)
+    }
+    detach(search().finally(this.#redraw), (error) => (question.error = hasStatus(error, 410) ? "The stream was trimmed during the search." : error))
+    this.#redraw()
+  }
+
+  #answer() {
+    if (!this.#question) return undefined
+    const { path, found, error } = this.#question
+    const dismiss = iconButton("close", "Dismiss", () => {
+      this.#searches.cancel()
+      this.#question = undefined
+      this.#redraw()
+    })
+    const name = h("code", {}, oneLine(pointer(path), 100) || "The state")
+    if (error) return failure(error, dismiss)
+    if (!found) return h("div", { class: "callout", role: "status" }, span("spinner"), span("grow", "Looking for the change of ", name), dismiss)
+    const { entry, before, after = "", isLatest } = found
+    if (entry && entry.next !== this.#player.position) return undefined
+    const by = entry && h("strong", {}, oneLine(meaningOf(entry).type, 40) || "This event")
+    const text = !by ? [name, " had this value when the stream began."] : before === undefined ? [by, " set ", name, " to ", shortValue(after, 60)] : [by, " changed ", name, " from ", shortValue(before, 60), " to ", shortValue(after, 60)]
+    const caveat = !isLatest && span("muted", " Found by bisecting: a change that was undone later can be missed.")
+    return h("div", { class: "callout found", role: "status" }, span("grow", text, caveat), dismiss)
+  }
+}

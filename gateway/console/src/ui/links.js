@@ -1,0 +1,54 @@
+// The places of the console. They are in the fragment of the URL, so links work below any path and never reach a server's log.
+
+import { encodeName } from "../api/stream.js"
+
+/**
+ * @typedef {{ bucket: string, screen: string, name: string, query: URLSearchParams }} Route
+ * @typedef {object} Context What a screen gets from the shell.
+ * @property {import("../api/server.js").Server} server
+ * @property {Route} route
+ * @property {AbortSignal} signal Aborted when the user leaves the screen.
+ * @property {(permission: string, name?: string) => boolean} may Whether the token permits something in the bucket.
+ * @property {() => void} startDemo
+ * @typedef {object} Screen
+ * @property {HTMLElement} element
+ * @property {string} title
+ * @property {() => import("../api/server.js").Request[]} requests What "Copy as curl" shows.
+ */
+
+/** @param {string} hash @returns {Route} */
+export function parseRoute(hash) {
+  const [, path = "", query] = /^#?\/?([^?]*)\??(.*)$/s.exec(hash) ?? []
+  const [bucket = "", screen = "", ...name] = path.split("/").map((segment) => {
+    try {
+      return decodeURIComponent(segment)
+    } catch {
+      return segment
+    }
+  })
+  return { bucket, screen, name: name.join("/"), query: new URLSearchParams(query) }
+}
+
+/** @param {string} bucket @param {string} screen @param {import("../api/server.js").Query} query */
+export function link(bucket, screen = "", query = {}) {
+  const pairs = Object.entries(query).flatMap(([name, values]) => [values || []].flat().map((value) => [name, String(value)]))
+  const text = new URLSearchParams(pairs).toString().replaceAll("%2F", "/")
+  return `#/${encodeURIComponent(bucket)}${screen && `/${screen}`}${text && `?${text}`}`
+}
+
+/** @param {{ bucket: string, name: string }} stream @param {import("../api/server.js").Query} query */
+export const streamLink = ({ bucket, name }, query = {}) => link(bucket, `stream/${encodeName(name)}`, query)
+
+/** @param {string} target */
+export function go(target) {
+  location.hash = target
+}
+
+/** @param {URLSearchParams} query @returns {import("../api/stream.js").Filter} */
+export const filterOf = (query) => ({ where: query.getAll("where"), contains: query.getAll("contains") })
+
+/** Adds what a user typed: a condition if it begins like a JSON pointer, and otherwise text. @param {import("../api/stream.js").Filter} filter @param {string} typed */
+export function withTyped(filter, typed) {
+  const kind = /^(!?"?\/|=)/.test(typed) ? "where" : "contains"
+  return typed ? { ...filter, [kind]: [...new Set([...filter[kind], typed])] } : filter
+}
