@@ -56,7 +56,7 @@ async function check({ server, route: { bucket }, signal }, fold) {
     } catch (error) {
       if (!(error instanceof ApiError)) throw error
       // Other statuses mean that the stream is gone, has no fold, or is still being folded.
-      if (error.status === 409 && fold.prefix !== null) checks.push({ stream, problem: "the fold cannot compute any state of this stream", entry: undefined })
+      if (error.status === 409 && fold.prefix !== null) checks.push({ stream, problem: "it cannot compute any state of this stream", entry: undefined })
     }
   }
   return checks
@@ -74,7 +74,7 @@ function foldTable(bucket, folds, checks) {
   const problems = folds.flatMap(({ name }) => checks.get(name) ?? []).flatMap(({ stream, problem, entry }) => {
     if (!problem) return []
     const href = streamLink(stream, { at: entry?.next })
-    return div("card", div("card-head", h("h2", {}, h("a", { href }, userText(stream.name)))), div("card-body", failure(problem)), entry && h("a", { class: "row", href }, entrySummary(entry)))
+    return div("card", div("card-head", h("h2", {}, h("a", { href }, userText(stream.name)))), div("card-body", failure(`The fold reports: ${problem}`)), entry && h("a", { class: "row", href }, entrySummary(entry)))
   })
   return [table("Folds", ["Fold", "Applies to", "Version", "Refused events", "Latest streams"], rows), ...problems]
 }
@@ -95,7 +95,7 @@ function previewCard({ server, route, signal }) {
       const stream = new Stream(server, route.bucket, value("stream"))
       const { kind, text, bytes, problem } = await stream.state(undefined, fold, previews.begin())
       const open = h("a", { href: streamLink(stream, { tab: "state", fold }) }, "Step through the stream with this fold")
-      const draw = () => render(result, problem && failure(problem), kind === "json" ? view.tree(text) : kind === "text" ? view.text(text) : view.hex(bytes), note(open.cloneNode(true)))
+      const draw = () => render(result, problem && failure(`The fold reports: ${problem}`), kind === "json" ? view.tree(text) : kind === "text" ? view.text(text) : view.hex(bytes), note(open.cloneNode(true)))
       /** @type {ValueView} */
       const view = new ValueView(draw)
       draw()

@@ -85,12 +85,13 @@ async function createFork({ server, path }, fork, type, { offset, body, copy }, 
   let reply = await server.send({ path: fork.path, method: "PUT", headers, ...(body === undefined ? {} : { body }) }, signal)
   if (reply.status !== 201) throw new ApiError(409, "stream_exists", "a stream of this name exists: choose another name")
   const producer = { "Content-Type": type, "Producer-Id": "console", "Producer-Epoch": "0" }
+  let { from, until } = copy ?? { from: offset, until: offset }
   try {
-    for (let [from, sequence] = [copy?.from ?? "", 0]; copy && from < copy.until; sequence++) {
-      const page = await server.send({ path, query: { offset: from, until: copy.until, limit: COPY_PAGE } }, signal)
+    for (let sequence = 0; from < until; sequence++) {
+      const page = await server.send({ path, query: { offset: from, until, limit: COPY_PAGE } }, signal)
       const headers = { ...producer, "Producer-Seq": String(sequence) }
       reply = await server.send({ path: fork.path, method: "POST", headers, body: page.text, isRepeatable: true }, signal)
-      from = page.headers.get("stream-next-offset") ?? copy.until
+      from = page.headers.get("stream-next-offset") ?? until
     }
   } catch (error) {
     throw error instanceof ApiError ? new Error(`The fork exists, but lacks some of the later events: ${error.message}`) : error
@@ -104,8 +105,8 @@ function created(source, fork, tail, fold) {
   const [address, text] = [JSON.stringify(server.base.href.slice(0, -1)), JSON.stringify(name)]
   const snippets = {
     curl: server.curl({ path, query: { offset: tail, live: "sse" } }),
-    TypeScript: `const run = ursula(${address}, { bucket: "${bucket}" }).stream(${text})`,
-    Python: `run = Ursula(${address}, bucket="${bucket}").stream(${text})`,
+    TypeScript: `const u = ursula(${address}, { bucket: "${bucket}" })\nconst run = u.stream(${text})`,
+    Python: `u = Ursula(${address}, bucket="${bucket}")\nrun = u.stream(${text})`,
   }
   const code = div("stack")
   /** @param {keyof typeof snippets} language */

@@ -138,9 +138,9 @@ export class Inspector {
     else if (this.#form === "raw" || after.kind === "text") content = view.text(after.text)
     else {
       const changed = difference(before?.text ?? after.text, after.text).changes.map(({ path }) => path)
-      content = [view.tree(after.text, { title: "When did this change?", run: (path) => this.#ask(path, after.at, preview) }, changed), div("offset", "Click a value to find the event that set it.")]
+      content = [view.tree(after.text, { title: "When did this change?", run: (path) => this.#ask(path, after.at, preview) }, changed), note("Click a value to find the event that set it.")]
     }
-    return [fold, div("", problem, this.#answer()), h("div", { "aria-busy": isStale }, content)]
+    return [fold, div("findings", problem, this.#answer()), h("div", { "aria-busy": isStale }, content)]
   }
 
   /** @param {State | undefined} state */

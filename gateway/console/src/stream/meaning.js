@@ -44,7 +44,7 @@ function guess({ kind, text }) {
   const type = stringOf(fields.get(typeKey ?? "")) ?? ""
   // Types that begin with the same word have the same colour.
   const family = /^[A-Z]?[a-z\d]+|^[A-Z\d]+/.exec(type)?.[0] ?? type
-  const hue = [...family].reduce((sum, letter) => (sum * 31 + letter.charCodeAt(0)) % 9973, 7) % HUES
+  const hue = [...family].reduce((sum, letter) => (sum * 31 + letter.charCodeAt(0)) % 9973, 11) % HUES
   const isError =
     /error/i.test(type) ||
     ["level", "status", "severity"].some((key) => /^"error"$/i.test(fields.get(key) ?? "")) ||

@@ -19,6 +19,10 @@ export class EventWindow {
     this.end = offset
   }
 
+  get characters() {
+    return this.#characters
+  }
+
   get isFull() {
     return this.entries.length >= ENTRIES_MAX || this.#characters >= CHARACTERS_MAX
   }

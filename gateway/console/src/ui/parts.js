@@ -122,6 +122,7 @@ export function attributeChips(attributes, linkOf, max) {
 export function openDialog(title, parent) {
   const closed = new AbortController()
   const body = div("dialog-body")
+  /** @returns {void} */
   const close = () => dialog.close()
   const dialog = h("dialog", { "aria-label": title }, div("dialog-head", h("h2", {}, title), iconButton("close", "Close", close)), body)
   dialog.addEventListener("close", () => {
