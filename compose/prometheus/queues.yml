@@ -25,6 +25,9 @@ groups:
         labels: { queue: states that folds compute, setting: fold_threads }
         expr: ursula_gateway_fold_computations / 1024
       - record: ursula:queue_fill:ratio
+        labels: { queue: previews of folds, setting: fold_threads }
+        expr: ursula_gateway_fold_preview_computations / 1024
+      - record: ursula:queue_fill:ratio
         labels: { queue: mailbox, setting: cores }
         expr: max by (job, instance) (ursula_node_mailbox_requests) / 128
       - record: ursula:queue_fill:ratio
