@@ -41,6 +41,7 @@ fn nightly_online_the_server_and_the_rust_client_install_from_the_repository() {
     let server = Process::spawn("the installed server", server);
     let serving = server.line_with("serves streams on ");
     let url = serving.split(' ').find(|word| word.starts_with("http://")).expect("an address");
+    assert!(shell(folder, &format!("curl --silent --fail {url}/console/main.js")).contains("streamScreen"));
 
     let readme = "clients/rust/README.md";
     shell(folder, "cargo new --quiet app");
