@@ -1,23 +1,29 @@
 // The shell: navigation, the token, the theme, and the screen that the URL names.
 
 import { listBuckets, permits } from "./api/bucket.js"
+import { writeDemo } from "./api/demo.js"
 import { Server, hasStatus } from "./api/server.js"
 import { Latest, detach, isAbort } from "./lib/tasks.js"
+import { clusterScreen } from "./screens/cluster.js"
+import { compareScreen } from "./screens/compare.js"
+import { foldsScreen } from "./screens/folds.js"
 import { streamScreen } from "./screens/stream.js"
+import { streamsScreen } from "./screens/streams.js"
+import { workersScreen } from "./screens/workers.js"
 import { div, h, onSubmit, render, span } from "./ui/dom.js"
 import { go, link, parseRoute, streamLink } from "./ui/links.js"
 import { button, codeBlock, emptyState, failure, icon, iconButton, input, loading, messageOf, note, openDialog, submitButton } from "./ui/parts.js"
 
 /** @typedef {import("./ui/links.js").Context} Context @typedef {import("./ui/links.js").Screen} Screen */
 
-/** @type {Map<string, () => Promise<(context: Context) => Screen>>} */
+/** All modules load at once: a browser never repeats an import that failed while the server was away. */
 const SCREENS = new Map([
-  ["", async () => (await import("./screens/streams.js")).streamsScreen],
-  ["stream", async () => streamScreen],
-  ["compare", async () => (await import("./screens/compare.js")).compareScreen],
-  ["folds", async () => (await import("./screens/folds.js")).foldsScreen],
-  ["workers", async () => (await import("./screens/workers.js")).workersScreen],
-  ["cluster", async () => (await import("./screens/cluster.js")).clusterScreen],
+  ["", streamsScreen],
+  ["stream", streamScreen],
+  ["compare", compareScreen],
+  ["folds", foldsScreen],
+  ["workers", workersScreen],
+  ["cluster", clusterScreen],
 ])
 const TABS = { "": "Streams", compare: "Compare", folds: "Folds", workers: "Workers", cluster: "Cluster" }
 const KEYS = [
@@ -66,8 +72,7 @@ async function visit() {
     if (buckets) history.replaceState(null, "", link(route.bucket))
   }
   try {
-    const build = await SCREENS.get(route.screen)?.()
-    if (signal.aborted) return
+    const build = SCREENS.get(route.screen)
     if (!build) return main.replaceChildren(page("No such page", "The address names no screen of the console."))
     /** @type {Context["may"]} */
     const may = (permission, name) => buckets?.some((bucket) => bucket.bucket === route.bucket && permits(bucket, permission, name)) ?? false
@@ -85,7 +90,6 @@ const page = (title, text) => div("page", emptyState(title, note(text)))
 
 /** The live run goes on while the user looks around. @param {string} bucket */
 async function startDemo(bucket) {
-  const { writeDemo } = await import("./api/demo.js")
   await writeDemo(server, bucket, forever, (name) => go(streamLink({ bucket, name }, { view: "conversation" })))
 }
 
