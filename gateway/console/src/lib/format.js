@@ -67,7 +67,9 @@ export function parseTime(text, now, day) {
   const dated = /^\d\d?:/.test(text) ? `${dateTime(day).slice(0, 10)} ${text.replace(/^\d:/, "0$&")}` : text
   if (!/^\d{4}-\d\d-\d\d([ T]\d\d:\d\d.*)?$/.test(dated)) return undefined
   const ms = Date.parse(dated.length === 10 ? `${dated}T00:00` : dated.replace(" ", "T"))
-  return Number.isNaN(ms) ? undefined : Math.max(0, ms)
+  // Browsers take the 31st of February for a day of March.
+  const date = dated.slice(0, 10)
+  return Number.isNaN(ms) || !new Date(date).toISOString().startsWith(date) ? undefined : Math.max(0, ms)
 }
 
 /** Sixteen bytes on each line, with their position and their ASCII characters. @param {Uint8Array} bytes */
@@ -85,7 +87,19 @@ export function hexDump(bytes) {
 /** The first bytes of base64. @param {string} text @param {number} limit */
 export function fromBase64(text, limit) {
   const decoded = atob(text.slice(0, Math.ceil(limit / 3) * 4)).slice(0, limit)
-  return Uint8Array.from(decoded, (letter) => letter.charCodeAt(0))
+  const bytes = new Uint8Array(decoded.length)
+  for (let at = 0; at < bytes.length; at++) bytes[at] = decoded.charCodeAt(at)
+  return bytes
+}
+
+/** The text in base64, if it is UTF-8 that begins without control characters. @param {string} base64 */
+export function textIn(base64) {
+  if (fromBase64(base64, 256).some((byte) => byte < 32 && ![9, 10, 13].includes(byte))) return undefined
+  try {
+    return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(fromBase64(base64, base64.length))
+  } catch {
+    return undefined
+  }
 }
 
 /** One word for a POSIX shell. @param {string} text */

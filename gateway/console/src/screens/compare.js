@@ -4,7 +4,7 @@ import { ApiError, hasStatus } from "../api/server.js"
 import { Stream, streamAt } from "../api/stream.js"
 import { align } from "../lib/diff.js"
 import { count, parseTime } from "../lib/format.js"
-import { isOffset } from "../lib/offsets.js"
+import { bytesAt, isOffset } from "../lib/offsets.js"
 import { detach } from "../lib/tasks.js"
 import { eventsOf, firstDifference } from "../stream/divergence.js"
 import { comparable } from "../stream/inspector.js"
@@ -52,7 +52,9 @@ export function compareScreen({ server, route: { bucket, query }, signal }) {
     const [left, right] = [await eventsOf(a, from[0], EVENTS_MAX, signal), await eventsOf(b, from[1], EVENTS_MAX, signal)]
     const hasMore = (left.at(-1)?.next ?? a.end) < a.end || (right.at(-1)?.next ?? b.end) < b.end
     const rest = hasMore && note("More events follow. Open one of these to go on in its stream.")
-    render(events, left.length + right.length === 0 ? div("card", emptyState("The events are the same")) : sideBySide(a, b, left, right), rest)
+    const trimmed = new Set(sides.filter(({ info }) => bytesAt(info.start) > 0).map(({ stream }) => stream.name))
+    const warnings = [...trimmed].map((name) => div("callout warn", span("", userText(name), " was trimmed. The events that it has lost are not shown.")))
+    render(events, warnings, left.length + right.length === 0 ? div("card", emptyState("The events are the same")) : sideBySide(a, b, left, right), rest)
   }
   if (streams.every(Boolean)) detach(compare(), report)
   else render(events, emptyState("Choose two streams", note("Or name one stream twice, with two positions. A fork has a button that compares it with its source.")))
@@ -81,7 +83,7 @@ async function showStates(a, b, fold, target, signal) {
   try {
     const both = /** @type {const} */ ([await a.stream.state(a.end, fold, signal), await b.stream.state(b.end, fold, signal)])
     const problems = both.map(({ problem }, index) => problem && failure(`The fold of the ${SIDES[index]} stream reports: ${problem}`))
-    show(problems, changeList(comparable(both[0]), comparable(both[1]), "The states are equal."))
+    show(problems, changeList(comparable(both[0]), comparable(both[1]), problems.some(Boolean) ? "What the folds could compute is equal." : "The states are equal."))
   } catch (error) {
     if (!(error instanceof ApiError && error.code === "state_not_found")) throw error
     show(note("A stream has no fold, and so no state. Preview a built-in fold above, such as ", h("code", {}, "merge"), "."))

@@ -82,7 +82,7 @@ function foldTable(bucket, folds, checks) {
 /** @param {Context} context */
 function noFolds({ server, route }) {
   const push = server.curl({ path: `${route.bucket}/__ds/folds/totals`, method: "PUT", query: { prefix: "orders/" }, body: "sum /amount by /customer" })
-  return div("card welcome", emptyState("No folds", note("A fold computes the state of streams from their events. Try one below, then push it:"), codeBlock(push)))
+  return div("card welcome", emptyState(server.hasToken ? "No folds that this token can see" : "No folds", note("A fold computes the state of streams from their events. Try one below, then push it:"), codeBlock(push)))
 }
 
 /** @param {Context} context */

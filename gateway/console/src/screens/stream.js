@@ -5,9 +5,10 @@ import { conversationView } from "../conversation/view.js"
 import { oneLine, size } from "../lib/format.js"
 import { condition, isContainer, pick, plain } from "../lib/json.js"
 import { bytesAt } from "../lib/offsets.js"
-import { poll } from "../lib/tasks.js"
+import { Latest, poll } from "../lib/tasks.js"
 import { timelineBar } from "../stream/bar.js"
 import { askToDelete } from "../stream/delete.js"
+import { isSourceGone } from "../stream/divergence.js"
 import { askToFork } from "../stream/fork.js"
 import { Inspector } from "../stream/inspector.js"
 import { eventList } from "../stream/list.js"
@@ -34,8 +35,9 @@ export function streamScreen({ server, route, signal, may }) {
   const { log } = player
   /** @type {"events" | "conversation"} */
   let view = query.get("view") === "conversation" ? "conversation" : "events"
-  /** @type {{ attributes: string, snapshots: string[] }} */
-  const details = { attributes: "{}", snapshots: [] }
+  /** @type {{ attributes: string, snapshots: string[], isSourceGone: boolean }} */
+  const details = { attributes: "{}", snapshots: [], isSourceGone: false }
+  const forking = new Latest(signal)
   let shownLink = location.hash
 
   /** @param {Filter} wanted */
@@ -67,7 +69,7 @@ export function streamScreen({ server, route, signal, may }) {
   const fork = () => {
     if (!canFork()) return
     player.pause()
-    askToFork(player, inspector.query.fold, signal)
+    askToFork(player, inspector.query.fold, forking.begin())
   }
   /** @param {typeof view} wanted */
   const showView = (wanted) => {
@@ -89,25 +91,25 @@ export function streamScreen({ server, route, signal, may }) {
       span("", size(bytesAt(info.tail) - bytesAt(info.start))),
       span("", oneLine(info.type, 60)),
       bytesAt(info.start) > 0 && badge("warn", "trimmed"),
-      source && span("", "fork of ", h("a", { href: streamLink(source, { at: info.forkOffset }) }, userText(source.name))),
+      source && span("", "fork of ", details.isSourceGone ? [userText(source.name), ", which was deleted"] : h("a", { href: streamLink(source, { at: info.forkOffset }) }, userText(source.name))),
       attributeChips(details.attributes, (key, value) => link(bucket, "", { attribute: condition([key], value) }), 5),
     ]
-    const sides = source ? { left: source.path, right: stream.path } : { left: stream.path, leftAt: player.at, right: stream.path }
+    const sides = source && !details.isSourceGone ? { left: source.path, right: stream.path } : { left: stream.path, leftAt: player.at, right: stream.path }
     render(
       head,
       div("grow", div("line", h("h1", {}, folders, userText(segments.at(-1) ?? "")), title && h("bdi", { class: "subtitle" }, oneLine(plain(title), 120))), div("line meta", facts)),
       status === "ready" && h("a", { class: "button", href: link(bucket, "compare", { ...sides, fold: inspector.query.fold }) }, icon("compare"), "Compare"),
       canFork() && button([icon("fork"), "Fork here"], fork, { class: "button primary" }),
-      status === "ready" && may("delete", name) && iconButton("trash", "Delete the stream", () => askToDelete(stream, signal)),
+      status === "ready" && may("delete", name) && iconButton("trash", "Delete the stream", () => askToDelete(stream, info?.createdAt, signal)),
     )
   }
 
   function drawTools() {
-    const onsubmit = onSubmit((value) => go(linkWith(withTyped(filter, value("filter").trim()))))
+    const onsubmit = onSubmit((value) => go(linkWith(withTyped(filter, value("filter").trim(), stream.isJson))))
     render(
       tools,
       switcher("View", { events: "Events", conversation: "Conversation" }, view, showView),
-      h("form", { class: "grow", onsubmit }, searchBox("Filter: text, or /type=value", { name: "filter" })),
+      h("form", { class: "grow", onsubmit }, searchBox(stream.isJson ? "Filter: text, or /type=value" : "Filter: text", { name: "filter" })),
       button([icon("alert"), "Next error"], () => player.nextError(), { class: "button quiet" }),
       div("chips filters", filterChips(filter, linkWith)),
     )
@@ -169,6 +171,7 @@ export function streamScreen({ server, route, signal, may }) {
     if (log.status !== "ready") return
     details.attributes = await stream.attributes(signal)
     details.snapshots = log.info?.snapshotOffset ? await stream.snapshots(signal) : []
+    details.isSourceGone = !!log.info && (await isSourceGone(server, log.info, signal))
     redraw()
   }
   // The log reports what is wrong with the stream.
@@ -180,6 +183,7 @@ export function streamScreen({ server, route, signal, may }) {
   document.addEventListener("keydown", onKey, { signal })
   addEventListener("resize", redraw, { signal })
   log.addEventListener("change", watchDetails)
+  log.addEventListener("replaced", () => forking.cancel())
   player.addEventListener("change", redraw)
   player.addEventListener("moved", () => views[view].reveal())
   player.start(query.get("at") ?? undefined)

@@ -95,5 +95,5 @@ async function details({ server, route: { bucket }, signal }, subscription) {
 function noWorkers({ server, route }) {
   const body = '{"type":"webhook","pattern":"orders/*","webhook":{"url":"https://example.com/hook"}}'
   const create = server.curl({ path: `${route.bucket}/__ds/subscriptions/mail`, method: "PUT", body })
-  return div("card welcome", emptyState("No subscriptions", note("A subscription wakes a worker when its streams receive events. Its lag, lease and failures appear here."), codeBlock(create)))
+  return div("card welcome", emptyState(server.hasToken ? "No subscriptions that this token can see" : "No subscriptions", note("A subscription wakes a worker when its streams receive events. Its lag, lease and failures appear here."), codeBlock(create)))
 }

@@ -63,7 +63,8 @@ export function timelineBar(player, snapshots) {
       iconButton(isRunning ? "pause" : "play", isRunning ? "Pause" : "Play", () => (isRunning ? player.pause() : player.play()), { class: "button square" }),
       iconButton("forward", "Next event", () => player.step(1)),
     )
-    const label = info.isClosed ? [icon("last"), "End"] : [span("dot"), isFollowing ? "Live" : "Go live"]
+    const { trouble, tokenProblem } = player.stream.server
+    const label = info.isClosed ? [icon("last"), "End"] : [span("dot"), !isFollowing ? "Go live" : trouble || tokenProblem ? "Waiting" : "Live"]
     render(
       end,
       h("form", { onsubmit }, input({ name: "time", class: "time-input", "aria-label": "Go to a time", title: "Go to a time: 14:32, 10m", placeholder: clock(player.entry?.time) || "Time" })),

@@ -1,13 +1,30 @@
 // Finds where two streams, each up to a position, begin to differ. It knows no page elements.
 
+import { hasStatus } from "../api/server.js"
+import { streamAt } from "../api/stream.js"
 import { areRelated, earlier, later } from "../lib/offsets.js"
 
 /**
  * @typedef {import("../api/stream.js").Entry} Entry
- * @typedef {{ stream: import("../api/stream.js").Stream, info: import("../api/stream.js").Info, end: string }} Side
+ * @typedef {import("../api/stream.js").Info} Info
+ * @typedef {{ stream: import("../api/stream.js").Stream, info: Info, end: string }} Side
  */
 
 const PAGE = 1000
+
+/** A stream that is younger than a fork only has the name of its source. @param {Info} source @param {Info} fork */
+const canBeSource = (source, fork) => areRelated(source.tail, fork.tail) && (source.createdAt ?? 0) <= (fork.createdAt ?? 0)
+
+/** Whether a stream is a fork of a deleted one. @param {import("../api/server.js").Server} server @param {Info} fork @param {AbortSignal} signal */
+export async function isSourceGone(server, fork, signal) {
+  if (fork.source === undefined) return false
+  try {
+    return !canBeSource(await streamAt(server, fork.source).describe(signal), fork)
+  } catch (error) {
+    if (hasStatus(error, 404, 410)) return true
+    throw error
+  }
+}
 
 /** Up to where both sides have the same events by their origin, if that is known. @param {Side} a @param {Side} b */
 function sharedUntil(a, b) {
@@ -16,8 +33,8 @@ function sharedUntil(a, b) {
   if (a.stream.path === b.stream.path) return end
   /** @param {Side} side */
   const source = ({ info }) => info.source && decodeURIComponent(info.source)
-  /** A stream that is younger than the fork only has the name of its source. @param {Side} fork @param {Side} other */
-  const isForkOf = (fork, other) => source(fork) === `${other.stream.bucket}/${other.stream.name}` && (other.info.createdAt ?? 0) <= (fork.info.createdAt ?? 0)
+  /** @param {Side} fork @param {Side} other */
+  const isForkOf = (fork, other) => source(fork) === `${other.stream.bucket}/${other.stream.name}` && canBeSource(other.info, fork.info)
   const offset = isForkOf(a, b) ? a.info.forkOffset : isForkOf(b, a) ? b.info.forkOffset : undefined
   return offset && earlier(offset, end)
 }
@@ -29,7 +46,7 @@ function sharedUntil(a, b) {
 export async function firstDifference(a, b, signal, progress) {
   const shared = sharedUntil(a, b)
   /** @param {Side} side */
-  const startOf = ({ info }) => (shared ? later(shared, later(a.info.start, b.info.start)) : info.start)
+  const startOf = ({ info }) => later(shared ?? "", info.start)
   let [left, right, compared] = [earlier(startOf(a), a.end), earlier(startOf(b), b.end), 0]
   while (left < a.end && right < b.end) {
     const [these, those] = [await eventsOf(a, left, PAGE, signal), await eventsOf(b, right, PAGE, signal)]

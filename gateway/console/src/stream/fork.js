@@ -2,7 +2,7 @@
 
 import { ApiError } from "../api/server.js"
 import { Stream } from "../api/stream.js"
-import { size } from "../lib/format.js"
+import { clock, size } from "../lib/format.js"
 import { indent } from "../lib/json.js"
 import { bytesAt } from "../lib/offsets.js"
 import { detach } from "../lib/tasks.js"
@@ -21,7 +21,9 @@ const COPY_PAGE = 10_000
 export function askToFork({ stream, entry, position, log: { info } }, fold, screen) {
   if (!info || position === undefined) return
   const { show, signal } = openDialog("Fork here", screen)
-  const canEdit = !!entry && entry.kind !== "binary" && entry.text.length <= EDIT_LENGTH_MAX
+  // A text area turns every line break into a line feed. They can be restored only if all were of one kind.
+  const lineBreaks = [...new Set(entry?.kind === "text" ? entry.text.slice(0, EDIT_LENGTH_MAX).match(/\r\n?|\n/g) : [])]
+  const canEdit = !!entry && entry.kind !== "binary" && entry.text.length <= EDIT_LENGTH_MAX && lineBreaks.length <= 1
   const laterBytes = bytesAt(info.tail) - bytesAt(position)
   const canCopy = stream.isJson && laterBytes > 0 && laterBytes <= COPY_BYTES_MAX
   const editor = h("textarea", { name: "event", rows: 12, spellcheck: "false" })
@@ -39,7 +41,7 @@ export function askToFork({ stream, entry, position, log: { info } }, fold, scre
     const create = async () => {
       const fork = new Stream(stream.server, stream.bucket, value("name"))
       const place = value("place")
-      const body = place !== "edit" ? undefined : stream.isJson ? batchOf(editor.value) : editor.value
+      const body = place !== "edit" ? undefined : stream.isJson ? batchOf(editor.value) : editor.value.replaceAll("\n", lineBreaks[0] ?? "\n")
       const offset = place === "after" || !entry ? position : entry.offset
       const copy = value("copy") ? { from: position, until: info.tail } : undefined
       const tail = await createFork(stream, fork, info.type, { offset, body, copy }, signal)
@@ -61,7 +63,7 @@ export function askToFork({ stream, entry, position, log: { info } }, fold, scre
       field("Name", input({ name: "name", value: `${stream.name}-fork`, required: true })),
       entry && h("div", { class: "line", role: "radiogroup", "aria-label": "The event at the playhead" }, places),
       editing,
-      canCopy && h("label", { class: "choice" }, h("input", { type: "checkbox", name: "copy" }), `Append a copy of the later events (${size(laterBytes)})`),
+      canCopy && h("label", { class: "choice" }, h("input", { type: "checkbox", name: "copy" }), `Append a copy of the later events (${size(laterBytes)}, as of ${clock(stream.server.now()).slice(0, 8)})`),
       status,
       div("line end", submit),
     ),

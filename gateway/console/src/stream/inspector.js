@@ -18,6 +18,7 @@ import { States } from "./states.js"
  * @typedef {import("../api/stream.js").State} State
  * @typedef {import("../ui/dom.js").Child} Child
  * @typedef {keyof typeof TABS} Tab
+ * @typedef {{ path: string[], at: string, found?: import("./bisect.js").Found, error?: unknown }} Question
  */
 
 const TABS = { event: "Event", state: "State", change: "Change" }
@@ -37,7 +38,7 @@ export class Inspector {
   #form = "tree"
   /** The stored bytes of one event, once they were asked for. @type {{ entry: Entry, bytes?: Uint8Array } | undefined} */
   #stored
-  /** The question "When did this change?", and its answer. @type {{ path: string[], found?: import("./bisect.js").Found, error?: unknown } | undefined} */
+  /** The question "When did this change?", and its answer. @type {Question | undefined} */
   #question
   /** What the body shows, so that a large value is not drawn again without need. @type {unknown[]} */
   #drawn = []
@@ -63,6 +64,7 @@ export class Inspector {
     }
     this.#states = new States(player, query.get("fold") ?? undefined, this.#redraw, signal)
     this.#searches = new Latest(signal)
+    player.stream.server.addEventListener("status", this.#redraw, { signal })
     this.#views = { event: new ValueView(this.#redraw), state: new ValueView(this.#redraw) }
   }
 
@@ -124,15 +126,17 @@ export class Inspector {
   /** @returns {Child} */
   #state() {
     const { result, preview, isStale } = this.#states
-    if (!result) return loading("Computing the state…")
+    if (!result) return loading(this.#player.stream.server.tokenProblem ? "The state needs a token." : "Computing the state…")
     const { before, after, error } = result
     if (error instanceof ApiError && error.code === "state_not_found") return this.#withoutFold()
     const fold = this.#foldLine(after)
     if (!after) return [fold, failure(error)]
-    const problem = after.problem && failure(`The fold reports: ${after.problem}`)
+    const hasStopped = after.problem !== undefined && !after.problem.startsWith("incomplete") && after.at < result.position
+    const problem = hasStopped ? this.#stop(after) : after.problem && failure(`The fold reports: ${after.problem}`)
     const view = this.#views.state
     let content
     if (this.#tab === "change") {
+      if (hasStopped) return [fold, problem]
       content = before ? changeList(comparable(before), comparable(after), "This event did not change the state.") : note("There is no earlier state to compare with.")
     } else if (this.#form === "hex" || after.kind === "binary") content = view.hex(after.bytes)
     else if (this.#form === "raw" || after.kind === "text") content = view.text(after.text)
@@ -141,6 +145,13 @@ export class Inspector {
       content = [view.tree(after.text, { title: "When did this change?", run: (path) => this.#ask(path, after.at, preview) }, changed), note("Click a value to find the event that set it.")]
     }
     return [fold, div("findings", problem, this.#answer()), h("div", { "aria-busy": isStale }, content)]
+  }
+
+  /** @param {State} state Ends before the playhead. */
+  #stop({ at, problem }) {
+    if (at === this.#player.entry?.offset) return failure(`The fold stops at this event, so the state is the one before it: ${problem}`)
+    const show = button("Go there", () => this.#player.seekAfter(at), { class: "button small" })
+    return failure(`The fold stopped at an earlier event, and the state is the one before that: ${problem}`, show)
   }
 
   /** @param {State | undefined} state */
@@ -174,8 +185,8 @@ export class Inspector {
   #ask(path, at, preview) {
     const { stream, log } = this.#player
     const signal = this.#searches.begin()
-    /** @type {{ path: string[], found?: import("./bisect.js").Found, error?: unknown }} */
-    const question = (this.#question = { path })
+    /** @type {Question} */
+    const question = (this.#question = { path, at: this.#player.position ?? at })
     /** @type {import("./bisect.js").History} */
     const history = {
       start: log.info?.start ?? at,
@@ -193,7 +204,7 @@ export class Inspector {
 
   #answer() {
     if (!this.#question) return undefined
-    const { path, found, error } = this.#question
+    const { path, at, found, error } = this.#question
     const dismiss = iconButton("close", "Dismiss", () => {
       this.#searches.cancel()
       this.#question = undefined
@@ -203,9 +214,10 @@ export class Inspector {
     if (error) return failure(error, dismiss)
     if (!found) return h("div", { class: "callout", role: "status" }, span("spinner"), span("grow", "Looking for the change of ", name), dismiss)
     const { entry, before, after = "", isLatest } = found
-    if (entry && entry.next !== this.#player.position) return undefined
+    if ((entry?.next ?? at) !== this.#player.position && (entry || this.#player.at !== undefined)) return undefined
+    const origin = bytesAt(this.#player.log.info?.start ?? at) > 0 ? " was set before the first event that a trim has left." : " had this value when the stream began."
     const by = entry && h("strong", {}, oneLine(meaningOf(entry).type, 40) || "This event")
-    const text = !by ? [name, " had this value when the stream began."] : before === undefined ? [by, " set ", name, " to ", shortValue(after, 60)] : [by, " changed ", name, " from ", shortValue(before, 60), " to ", shortValue(after, 60)]
+    const text = !by ? [name, origin] : before === undefined ? [by, " set ", name, " to ", shortValue(after, 60)] : [by, " changed ", name, " from ", shortValue(before, 60), " to ", shortValue(after, 60)]
     const caveat = !isLatest && span("muted", " Found by bisecting: a change that was undone later can be missed.")
     return h("div", { class: "callout found", role: "status" }, span("grow", text, caveat), dismiss)
   }

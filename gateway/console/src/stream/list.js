@@ -54,7 +54,7 @@ export function eventList(player, filterBy, redraw) {
     const onclick = ({ target }) => {
       const key = target.closest("[data-key]")?.getAttribute("data-key") ?? undefined
       const value = key === undefined ? undefined : meaningOf(entry).fields.get(key)
-      if (isCurrent && player.at !== undefined && key !== undefined && value !== undefined) filterBy([key], value)
+      if (isCurrent && entry.kind === "json" && player.at !== undefined && key !== undefined && value !== undefined) filterBy([key], value)
       else player.select(entry)
     }
     const classes = ["row", meaningOf(entry).isError && "failed", entry.offset === log.info?.forkOffset && "forked"].filter(Boolean).join(" ")

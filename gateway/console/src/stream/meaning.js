@@ -11,9 +11,10 @@ import { firstMembers, isJson, pick, stringOf } from "../lib/json.js"
 export const ERROR_WORD = "error"
 export const HUES = 6
 const TYPE_KEYS = ["type", "event", "event_type", "eventType", "kind", "op", "action", "role", "level"]
+const ERROR_IN_TEXT = /\bERROR\b|"(level|status|severity)": ?"error"/
 const FIELDS_MAX = 64
-/** Longer results of tools are not searched for an error. */
-const RESULT_LENGTH_MAX = 1 << 16
+/** Longer texts are not parsed as JSON. */
+const TEXT_LENGTH_MAX = 1 << 16
 
 /** @type {WeakMap<Entry, Meaning>} */
 const known = new WeakMap()
@@ -34,12 +35,13 @@ export const isSet = (value) => value !== undefined && !["null", "false", '""', 
 /** AG-UI has no field for the failure of a tool: its result is a text that begins with "Error", or has a member `error`. @param {string} result */
 export function isFailedResult(result) {
   if (/^error\b/i.test(result)) return true
-  return result.length < RESULT_LENGTH_MAX && result.includes('"error"') && isJson(result) && isSet(pick(result.trim(), ["error"]))
+  return result.length < TEXT_LENGTH_MAX && result.includes('"error"') && isJson(result) && isSet(pick(result.trim(), ["error"]))
 }
 
 /** @param {Entry} entry @returns {Meaning} */
 function guess({ kind, text }) {
-  const fields = new Map(kind === "json" && text[0] === "{" ? firstMembers(text, FIELDS_MAX) : [])
+  const isObject = text[0] === "{" && (kind === "json" || (text.length < TEXT_LENGTH_MAX && isJson(text)))
+  const fields = new Map(isObject ? firstMembers(text, FIELDS_MAX) : [])
   const typeKey = TYPE_KEYS.find((key) => fields.get(key)?.[0] === '"' && (fields.get(key)?.length ?? 0) < 200)
   const type = stringOf(fields.get(typeKey ?? "")) ?? ""
   // Types that begin with the same word have the same colour.
@@ -51,6 +53,6 @@ function guess({ kind, text }) {
     ["error", "is_error", "isError"].some((key) => isSet(fields.get(key))) ||
     (type === "TOOL_CALL_RESULT" && isFailedResult(stringOf(fields.get("content")) ?? "")) ||
     (fields.get("message")?.includes('"is_error":true') ?? false) ||
-    (kind === "text" && /\bERROR\b/.test(text.slice(0, 200)))
+    (kind !== "json" && !isObject && ERROR_IN_TEXT.test(kind === "text" ? text : atob(text)))
   return { fields, typeKey, type, hue, isError }
 }

@@ -113,6 +113,11 @@ export class Player extends EventTarget {
     const position = offsetAt(Math.min(tail - 1, start + (tail - start) * fraction), info.tail)
     const known = window?.entries[window.countUntil(position)]
     if (known && known.offset <= position) return this.select(known)
+    this.seekAfter(position)
+  }
+
+  /** To the event that contains a position. @param {string} position */
+  seekAfter(position) {
     this.#move(async (signal) => this.#jump(await this.stream.boundaryAfter(position, signal), signal))
   }
 

@@ -39,16 +39,18 @@ export function link(bucket, screen = "", query = {}) {
 /** @param {{ bucket: string, name: string }} stream @param {import("../api/server.js").Query} query */
 export const streamLink = ({ bucket, name }, query = {}) => link(bucket, `stream/${encodeName(name)}`, query)
 
-/** @param {string} target */
+/** Opens a place; the present one is read again. @param {string} target */
 export function go(target) {
+  const before = location.hash
   location.hash = target
+  if (location.hash === before) dispatchEvent(new Event("hashchange"))
 }
 
 /** @param {URLSearchParams} query @returns {import("../api/stream.js").Filter} */
 export const filterOf = (query) => ({ where: query.getAll("where"), contains: query.getAll("contains") })
 
 /** Adds what a user typed: a condition if it begins like a JSON pointer, and otherwise text. @param {import("../api/stream.js").Filter} filter @param {string} typed */
-export function withTyped(filter, typed) {
-  const kind = /^(!?"?\/|=)/.test(typed) ? "where" : "contains"
+export function withTyped(filter, typed, isJson = true) {
+  const kind = isJson && /^(!?"?\/|=)/.test(typed) ? "where" : "contains"
   return typed ? { ...filter, [kind]: [...new Set([...filter[kind], typed])] } : filter
 }
