@@ -188,7 +188,11 @@ document.addEventListener("keydown", (event) => {
   else return
   event.preventDefault()
 })
-server.addEventListener("status", drawShell)
+server.addEventListener("status", () => {
+  // A dialog would cover the field for the token.
+  if (server.tokenProblem) document.querySelector("dialog")?.close()
+  drawShell()
+})
 addEventListener("hashchange", visit)
 applyTheme()
 document.body.append(header, banners, main)

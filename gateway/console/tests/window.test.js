@@ -43,7 +43,7 @@ test("a window has exactly the matching events between its ends, within its limi
       assert.ok(entries.length === expected.length && entries.every((entry, index) => entry === expected[index]), `step ${step}`)
       const characters = entries.reduce((sum, entry) => sum + entry.text.length, 0)
       assert.ok(entries.length <= ENTRIES_MAX && characters <= CHARACTERS_MAX)
-      assert.equal(window.isFull, entries.length === ENTRIES_MAX || characters === CHARACTERS_MAX)
+      assert.equal(window.hasRoomFor([{ text: "x" }]), entries.length < ENTRIES_MAX && characters < CHARACTERS_MAX)
       const position = chance.pick(boundaries)
       assert.equal(window.countUntil(position), entries.filter((entry) => entry.next <= position).length)
       // An event keeps its number, whatever is added or dropped.

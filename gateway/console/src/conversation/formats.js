@@ -32,6 +32,8 @@ function agUi(turns, entry, event) {
     const id = get(kind === "tool" ? "toolCallId" : "messageId") || turns.lastId(kind)
     const title = kind === "tool" ? get("toolCallName") || "tool" : get("role") || "assistant"
     const turn = phase === "START" ? turns.begin(entry, kind, id, title) : turns.extend(entry, kind, id, title)
+    // A chunk with a name or a role begins its turn.
+    if (phase === "CHUNK" && turn.first === entry) turn.isCut = !event.has("role") && !event.has("toolCallName") && !event.has("messageId")
     turns.messages.add(id)
     turn.text += get("delta")
     if (phase === "END" && kind !== "tool") turn.isOpen = false
@@ -64,7 +66,7 @@ function aiSdk(turns, entry, event) {
   else if (type === "tool-input-delta") tool().text += get("inputTextDelta")
   else if (type === "tool-input-available" || type === "tool-input-error") {
     const turn = tool().isOpen ? tool() : turns.begin(entry, "tool", callId, get("toolName"))
-    turn.text = event.get("input") ?? ""
+    Object.assign(turn, { text: event.get("input") ?? "", isCut: false })
     if (event.has("errorText")) turns.finishTool(entry, callId, get("errorText"), true)
   } else if (type === "tool-output-available") turns.finishTool(entry, callId, get("output"), false)
   else if (type === "tool-output-error") turns.finishTool(entry, callId, get("errorText"), true)
@@ -105,6 +107,9 @@ function addBlock(turns, entry, role, block) {
     turns.begin(entry, "tool", get("toolCallId"), get("toolName") || type.replace(/^tool-/, "")).text = block.get("input") ?? ""
     const isFailed = block.has("errorText")
     if (isFailed || block.has("output")) turns.finishTool(entry, get("toolCallId"), get(isFailed ? "errorText" : "output"), isFailed)
-  } else if (block.has("text")) turns.add(entry, type === "reasoning" ? "reasoning" : "message", role, get("text"))
+  } else if (type === "tool_use") turns.begin(entry, "tool", get("id"), get("name")).text = block.get("input") ?? ""
+  else if (type === "tool_result") turns.finishTool(entry, get("tool_use_id"), get("content"), isSet(block.get("is_error")))
+  else if (type === "thinking") turns.add(entry, "reasoning", role, get("thinking"))
+  else if (block.has("text")) turns.add(entry, type === "reasoning" ? "reasoning" : "message", role, get("text"))
   else if (type !== "step-start") turns.add(entry, "note", type || "content")
 }

@@ -9,6 +9,7 @@
  * @property {string | undefined} result
  * @property {boolean} isFailed
  * @property {boolean} isOpen More of it is expected.
+ * @property {boolean} isCut Its first events are not loaded.
  * @property {Entry} first
  * @property {Entry} last
  */
@@ -26,7 +27,7 @@ export class Turns {
   /** @param {Entry} entry @param {Turn["kind"]} kind @param {string} title @param {string} text */
   add(entry, kind, title, text = "") {
     /** @type {Turn} */
-    const turn = { kind, title, text, result: undefined, isFailed: kind === "error", isOpen: false, first: entry, last: entry }
+    const turn = { kind, title, text, result: undefined, isFailed: kind === "error", isOpen: false, isCut: false, first: entry, last: entry }
     this.list.push(turn)
     return turn
   }
@@ -42,7 +43,7 @@ export class Turns {
 
   /** The turn with an id. It begins here if its first events are not loaded. @param {Entry} entry @param {Turn["kind"]} kind @param {string} id @param {string} title */
   extend(entry, kind, id, title) {
-    const turn = this.#byId.get(`${kind} ${id}`) ?? this.begin(entry, kind, id, title)
+    const turn = this.#byId.get(`${kind} ${id}`) ?? Object.assign(this.begin(entry, kind, id, title), { isCut: true })
     turn.last = entry
     return turn
   }

@@ -29,16 +29,17 @@ export function conversationView(player, redraw) {
   })
 
   /** @param {Turn} turn @param {boolean} isCurrent */
-  function card({ kind, title, text, result, isFailed, isOpen, first, last }, isCurrent) {
+  function card({ kind, title, text, result, isFailed, isOpen, isCut, first, last }, isCurrent) {
     const isFuture = first.offset >= (player.position ?? "")
     const classes = ["turn", kind, kind === "message" && title === "user" && "user", isFailed && "failed", isFuture && "future", isCurrent && "current"]
     const isRunning = isOpen && !log.info?.isClosed && !log.hasLater
     const tookMs = (last.time ?? 0) - (first.time ?? 0)
-    const name = kind === "reasoning" ? "reasoning" : oneLine(title, 80)
+    const name = kind === "reasoning" ? "reasoning" : isCut && kind === "message" ? "message" : oneLine(title, 80)
     const head = div(
       "turn-head",
       button(h("bdi", {}, name || "step"), () => player.select(last), { class: "turn-title", title: "Move the playhead here" }),
       kind === "tool" && (isFailed ? badge("bad", "failed") : result !== undefined ? badge("good", "done") : isRunning && badge("live", "running")),
+      isCut && badge("plain", "began earlier"),
       span("grow"),
       span("time", tookMs >= 100 && `${duration(tookMs)} · `, clock(first.time).slice(0, 8)),
     )
@@ -52,6 +53,9 @@ export function conversationView(player, redraw) {
   function draw() {
     const { window } = log
     if (!window) return
+    if (player.filter.where.length + player.filter.contains.length > 0) {
+      return render(element, emptyState("Remove the filter to see the conversation", note("It would leave words out of the messages.")))
+    }
     if (!log.error && window.entries.length < ENTRIES_WANTED && window.characters < CHARACTERS_WANTED && (log.hasEarlier || log.hasLater)) {
       void log.earlier()
       void log.later()

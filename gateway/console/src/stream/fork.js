@@ -23,7 +23,8 @@ export function askToFork({ stream, entry, position, log: { info } }, fold, scre
   const { show, signal } = openDialog("Fork here", screen)
   // A text area turns every line break into a line feed. They can be restored only if all were of one kind.
   const lineBreaks = [...new Set(entry?.kind === "text" ? entry.text.slice(0, EDIT_LENGTH_MAX).match(/\r\n?|\n/g) : [])]
-  const canEdit = !!entry && entry.kind !== "binary" && entry.text.length <= EDIT_LENGTH_MAX && lineBreaks.length <= 1
+  const isUtf8 = !/charset="?(?!utf-?8)\w/i.test(info.type)
+  const canEdit = !!entry && isUtf8 && entry.kind !== "binary" && entry.text.length <= EDIT_LENGTH_MAX && lineBreaks.length <= 1
   const laterBytes = bytesAt(info.tail) - bytesAt(position)
   const canCopy = stream.isJson && laterBytes > 0 && laterBytes <= COPY_BYTES_MAX
   const editor = h("textarea", { name: "event", rows: 12, spellcheck: "false" })
@@ -82,7 +83,6 @@ function batchOf(text) {
 
 /** Returns the tail of the fork. @param {Stream} source @param {Stream} fork @param {string} type @param {Plan} plan @param {AbortSignal} signal */
 async function createFork({ server, path }, fork, type, { offset, body, copy }, signal) {
-  if (body !== undefined && /charset="?(?!utf-?8)\w/i.test(type)) throw new Error("Only events in UTF-8 can be edited here")
   const headers = { "Content-Type": type, "Stream-Forked-From": `/${path}`, "Stream-Fork-Offset": offset }
   let reply = await server.send({ path: fork.path, method: "PUT", headers, ...(body === undefined ? {} : { body }) }, signal)
   if (reply.status !== 201) throw new ApiError(409, "stream_exists", "a stream of this name exists: choose another name")

@@ -148,7 +148,7 @@ export class Log extends EventTarget {
     this.isLive = true
     /** @param {import("../api/stream.js").Entry[]} entries @param {string} end */
     const receive = (entries, end) => {
-      if (entries.length > 0 && window.isFull && !this.isFollowing) this.#leaveTail()
+      if (!this.isFollowing && !window.hasRoomFor(entries)) this.#leaveTail()
       else window.append(entries, end)
       this.#reached(end)
       if (isHidden()) connection.cancel()

@@ -52,7 +52,7 @@ function guess({ kind, text }) {
     ["level", "status", "severity"].some((key) => /^"error"$/i.test(fields.get(key) ?? "")) ||
     ["error", "is_error", "isError"].some((key) => isSet(fields.get(key))) ||
     (type === "TOOL_CALL_RESULT" && isFailedResult(stringOf(fields.get("content")) ?? "")) ||
-    (fields.get("message")?.includes('"is_error":true') ?? false) ||
+    ["content", "message"].some((key) => fields.get(key)?.includes('"is_error":true')) ||
     (kind !== "json" && !isObject && ERROR_IN_TEXT.test(kind === "text" ? text : atob(text)))
   return { fields, typeKey, type, hue, isError }
 }

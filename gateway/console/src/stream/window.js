@@ -23,8 +23,10 @@ export class EventWindow {
     return this.#characters
   }
 
-  get isFull() {
-    return this.entries.length >= ENTRIES_MAX || this.#characters >= CHARACTERS_MAX
+  /** Whether these entries can be added without dropping any. @param {Entry[]} entries */
+  hasRoomFor(entries) {
+    const characters = entries.reduce((sum, { text }) => sum + text.length, this.#characters)
+    return this.entries.length + entries.length <= ENTRIES_MAX && characters <= CHARACTERS_MAX
   }
 
   /** Adds what follows the window, and drops the oldest entries beyond the limits. @param {Entry[]} entries @param {string} end */
