@@ -173,6 +173,15 @@ const ACTIONS = {
     await model.append(1)
     await ACTIONS[model.chance.pick(["follow", "toStart"])](model)
   },
+  async regret(model) {
+    // A click on a row that is still shown, while the window for another place is being read.
+    const entry = model.log.window.entries.at(-1)
+    if (!entry) return
+    model.player.toStart()
+    model.player.select(entry)
+    await eventually(() => assert.ok(!model.log.isMoving))
+    await model.moved(entry.next)
+  },
   async link(model) {
     const at = model.chance.pick(model.records)?.next
     model.open(at)

@@ -48,6 +48,11 @@ export class Log extends EventTarget {
     this.#tailing = new Latest(signal)
   }
 
+  /** Whether another window is on its way. */
+  get isMoving() {
+    return this.#loading.has("window")
+  }
+
   get hasEarlier() {
     return !!this.window && !!this.info && this.window.start > this.info.start
   }

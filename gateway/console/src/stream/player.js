@@ -190,7 +190,7 @@ export class Player extends EventTarget {
       const count = window.countUntil(position)
       const isOnEntry = window.entries[count - 1]?.next === position
       const index = count - 1 + distance + (distance < 0 && !isOnEntry ? 1 : 0)
-      const isInside = window.start <= position && position <= window.end
+      const isInside = !log.isMoving && window.start <= position && position <= window.end
       if (log.error) return
       if (!isInside) await log.show(position)
       else if (index < 0 && log.hasEarlier) await log.earlier()
@@ -222,7 +222,7 @@ export class Player extends EventTarget {
   async #reveal(at, entry) {
     const window = this.log.window
     this.#set(at, entry)
-    if (window && window.start <= (entry?.offset ?? at) && at <= window.end) return
+    if (window && !this.log.isMoving && window.start <= (entry?.offset ?? at) && at <= window.end) return
     await this.log.show(at)
     this.dispatchEvent(new Event("moved"))
   }
