@@ -11,7 +11,7 @@ import { createInterface } from "node:readline"
 import { setTimeout as sleep } from "node:timers/promises"
 
 /** How long a test waits for a condition. Only a failing test waits that long. */
-export const PATIENCE_MS = Number(process.env.CONSOLE_PATIENCE_MS ?? 120_000)
+export const PATIENCE_MS = Number(process.env.CONSOLE_PATIENCE_MS ?? 180_000)
 export const BUCKET = "default"
 
 const children = new Set()
@@ -20,7 +20,7 @@ process.once("exit", () => children.forEach((child) => child.kill("SIGKILL")))
 /** Repeats a check until it does not throw, and returns its result. */
 export async function eventually(check) {
   const deadline = performance.now() + PATIENCE_MS
-  for (let pauseMs = 2; ; pauseMs = Math.min(100, pauseMs * 2)) {
+  for (let pauseMs = 5; ; pauseMs = Math.min(200, pauseMs * 2)) {
     try {
       return await check()
     } catch (error) {

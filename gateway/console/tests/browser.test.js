@@ -1,0 +1,32 @@
+// The console in one Chromium, against real servers. The tests are in `browser`, and are skipped if there is no browser on PATH.
+
+import { after, before, describe } from "node:test"
+
+import { accessTests } from "./browser/access.js"
+import { appearanceTests } from "./browser/appearance.js"
+import { contentTests } from "./browser/content.js"
+import { liveTests } from "./browser/live.js"
+import { workflowTests } from "./browser/workflow.js"
+import { CHROMIUM, launch, newPage } from "./lib/browser.js"
+import { Dev, Owner } from "./lib/server.js"
+import { Tab } from "./lib/tab.js"
+
+describe("in Chromium", { concurrency: 2, skip: !CHROMIUM && "there is no Chromium on PATH" }, () => {
+  const shared = new Owner()
+  let browser
+  before(async () => (browser = await launch(shared)))
+  after(() => shared.end())
+
+  /** What a test begins with: an owner, and a way to open tabs. */
+  const stage = (t) => {
+    const owner = Owner.of(t)
+    const openTab = async (base, options) => new Tab(await newPage(owner, browser, base, options), base)
+    const start = async (flags, options) => {
+      const dev = await Dev.start(owner, flags)
+      const tab = await openTab(dev.url, options)
+      return { dev, tab, page: tab.page }
+    }
+    return { owner, openTab, start }
+  }
+  for (const define of [workflowTests, liveTests, contentTests, accessTests, appearanceTests]) define(stage)
+})
