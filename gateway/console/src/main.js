@@ -115,7 +115,7 @@ function drawShell() {
   }
   render(
     header,
-    h("a", { class: "brand", href: link(bucket) }, h("img", { src: "logo.svg", alt: "", width: 24, height: 24 }), "Ursula"),
+    h("a", { class: "brand", href: link(bucket) }, "Ursula"),
     h("select", { "aria-label": "Bucket", onchange }, options),
     h("nav", { "aria-label": "Screens" }, tabs),
     button([icon("terminal"), "Copy as curl"], showCurl, { class: "button quiet", disabled: !screen }),

@@ -63,24 +63,9 @@ export function entryOf(record, isJson) {
   return { offset, next, time: timeOf(time), kind, text: text ?? base64 }
 }
 
-/** The same entry as text, if its bytes are UTF-8. @param {Entry} entry @returns {Entry} */
-function asText(entry) {
-  if (entry.kind !== "binary") return entry
-  const letters = atob(entry.text)
-  const bytes = new Uint8Array(letters.length)
-  for (let at = 0; at < bytes.length; at++) bytes[at] = letters.charCodeAt(at)
-  try {
-    return { ...entry, kind: "text", text: new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes) }
-  } catch {
-    return entry
-  }
-}
-
 export class Stream {
   /** Known after `describe`. */
   isJson = true
-  /** The server sends types such as `application/x-ndjson` in base64, although people read them. */
-  #isReadable = false
 
   /** @param {Server} server @param {string} bucket @param {string} name */
   constructor(server, bucket, name) {
@@ -99,12 +84,6 @@ export class Stream {
     return `${encodeURIComponent(this.bucket)}/${route}${encodeName(this.name)}`
   }
 
-  /** @param {string} record */
-  #entryOf(record) {
-    const entry = entryOf(fields(record), this.isJson)
-    return this.#isReadable ? asText(entry) : entry
-  }
-
   /** @param {AbortSignal} signal @returns {Promise<Info>} */
   async describe(signal) {
     const { headers } = await this.server.send({ path: this.path, method: "HEAD" }, signal).catch(async (error) => {
@@ -117,7 +96,6 @@ export class Stream {
     const [type, tail] = [headers.get("content-type") ?? "", header("next-offset")]
     if (tail === undefined) throw new ApiError(400, "invalid_name", "this is not the name of a stream")
     this.isJson = isJsonType(type)
-    this.#isReadable = /^[^;]*(json|jsonl|xml|yaml)\s*(;|$)/i.test(type)
     return {
       type,
       start: header("earliest-offset") ?? offsetAt(0, tail),
@@ -156,7 +134,7 @@ export class Stream {
   /** @param {Query} query Has `last` or `limit`, which bound the response. @param {AbortSignal} signal @returns {Promise<Page>} */
   async read(query, signal) {
     const { headers, text } = await this.server.send({ path: this.path, query: { format: "records", ...query } }, signal)
-    const entries = text.split("\n").flatMap((line) => (line ? [this.#entryOf(line)] : []))
+    const entries = text.split("\n").flatMap((line) => (line ? [entryOf(fields(line), this.isJson)] : []))
     const end = headers.get("stream-next-offset") ?? ""
     const start = headers.get("stream-start-offset") ?? entries[0]?.offset ?? end
     const hasMore = (headers.get("stream-has-more") ?? String(!headers.has("stream-up-to-date"))) === "true"
@@ -190,7 +168,7 @@ export class Stream {
       const entries = []
       let end
       for (const { type, data } of events) {
-        if (type === "data") entries.push(this.#entryOf(data))
+        if (type === "data") entries.push(entryOf(fields(data), this.isJson))
         end = type === "control" ? JSON.parse(data).streamNextOffset : type === "data" ? entries.at(-1)?.next : end
       }
       if (end !== undefined) receive(entries, end)
