@@ -15,7 +15,10 @@ const APPENDS_PER_SECOND = 50
 const SAMPLES = 10
 
 const eventsFrom = (first, count) =>
-  Array.from({ length: count }, (_, index) => `{"type":"measured","n":${first + index},"sensor":"hall-${index % 7}","value":${(index * 37) % 1000}}`)
+  Array.from(
+    { length: count },
+    (_, index) => `{"type":"measured","n":${first + index},"sensor":"hall-${index % 7}","value":${(index * 37) % 1000}}`,
+  )
 
 /** A page with an empty cache. It has none of the checks of the tests, which would slow it. */
 async function coldPage(browser) {

@@ -12,9 +12,25 @@ import { streamsScreen } from "./screens/streams.js"
 import { workersScreen } from "./screens/workers.js"
 import { div, h, onSubmit, render, span } from "./ui/dom.js"
 import { go, link, parseRoute, streamLink } from "./ui/links.js"
-import { button, codeBlock, emptyState, failure, icon, iconButton, input, loading, messageOf, note, openDialog, submitButton } from "./ui/parts.js"
+import {
+  button,
+  codeBlock,
+  emptyState,
+  failure,
+  icon,
+  iconButton,
+  input,
+  loading,
+  messageOf,
+  note,
+  openDialog,
+  submitButton,
+} from "./ui/parts.js"
 
-/** @typedef {import("./ui/links.js").Context} Context @typedef {import("./ui/links.js").Screen} Screen */
+/**
+ * @typedef {import("./ui/links.js").Context} Context
+ * @typedef {import("./ui/links.js").Screen} Screen
+ */
 
 /** All modules load at once: a browser never repeats an import that failed while the server was away. */
 const SCREENS = new Map([
@@ -44,7 +60,10 @@ const server = new Server(new URL("../", import.meta.url))
 const forever = new AbortController().signal
 const visits = new Latest(forever)
 const [header, banners, main] = [h("header", { class: "top" }), h("aside", { "aria-label": "Connection" }), h("main")]
-/** Unknown without a token, on a server that needs one. @type {import("./api/bucket.js").Bucket[] | undefined} */
+/**
+ * Unknown without a token, on a server that needs one.
+ * @type {import("./api/bucket.js").Bucket[] | undefined}
+ */
 let buckets
 /** @type {Screen | undefined} */
 let screen
@@ -75,7 +94,8 @@ async function visit() {
     const build = SCREENS.get(route.screen)
     if (!build) return main.replaceChildren(page("No such page", "The address names no screen of the console."))
     /** @type {Context["may"]} */
-    const may = (permission, name) => buckets?.some((bucket) => bucket.bucket === route.bucket && permits(bucket, permission, name)) ?? false
+    const may = (permission, name) =>
+      buckets?.some((bucket) => bucket.bucket === route.bucket && permits(bucket, permission, name)) ?? false
     screen = build({ server, route, signal, may, startDemo: () => detach(startDemo(route.bucket), report) })
     main.replaceChildren(screen.element)
     document.title = `${screen.title} · Ursula`
@@ -107,7 +127,9 @@ function drawShell() {
   const options = names.map((name) => h("option", { value: name }, name))
   /** @param {{ currentTarget: HTMLSelectElement }} event */
   const onchange = (event) => go(link(event.currentTarget.value, current === "compare" ? "" : current))
-  const tabs = Object.entries(TABS).map(([name, label]) => h("a", { href: link(bucket, name), "aria-current": name === current ? "page" : undefined }, label))
+  const tabs = Object.entries(TABS).map(([name, label]) =>
+    h("a", { href: link(bucket, name), "aria-current": name === current ? "page" : undefined }, label),
+  )
   const enterToken = () => {
     isEnteringToken = !isEnteringToken
     drawShell()
@@ -130,13 +152,19 @@ function drawShell() {
     banners,
     div("", (isEnteringToken || server.tokenProblem !== undefined) && tokenForm()),
     h("div", { role: "status" }, trouble),
-    problem !== undefined && failure(problem, iconButton("close", "Dismiss", () => report(undefined))),
+    problem !== undefined &&
+      failure(
+        problem,
+        iconButton("close", "Dismiss", () => report(undefined)),
+      ),
   )
 }
 
 function tokenForm() {
   const onsubmit = onSubmit((value, form) => {
-    const token = value("token").trim().replace(/^Bearer\s+/i, "")
+    const token = value("token")
+      .trim()
+      .replace(/^Bearer\s+/i, "")
     if (!/^[\x21-\x7e]*$/.test(token)) return report("A token has only letters, digits and punctuation of ASCII.")
     form.reset()
     ;[isEnteringToken, problem, buckets] = [false, undefined, undefined]
@@ -148,7 +176,12 @@ function tokenForm() {
     "form",
     { class: "callout token", onsubmit },
     icon("key"),
-    h("span", { class: "grow", role: "alert" }, server.tokenProblem ?? "Paste a token, or nothing to forget the present one.", span("muted", " It stays in the memory of this tab.")),
+    h(
+      "span",
+      { class: "grow", role: "alert" },
+      server.tokenProblem ?? "Paste a token, or nothing to forget the present one.",
+      span("muted", " It stays in the memory of this tab."),
+    ),
     input({ type: "password", name: "token", "aria-label": "Token", placeholder: "Token" }),
     submitButton("Use token"),
   )
@@ -156,7 +189,10 @@ function tokenForm() {
 
 function showCurl() {
   const blocks = (screen?.requests() ?? []).map((request) => codeBlock(server.curl(request)))
-  openDialog("Copy as curl", visits.signal).show(note("The console uses only the public HTTP API. These requests return what this screen shows."), blocks)
+  openDialog("Copy as curl", visits.signal).show(
+    note("The console uses only the public HTTP API. These requests return what this screen shows."),
+    blocks,
+  )
 }
 
 function showKeys() {
@@ -181,7 +217,13 @@ function switchTheme() {
 }
 
 document.addEventListener("keydown", (event) => {
-  if (!(event.target instanceof Element) || event.target.closest("input:not([type=range]), textarea, select, dialog") || event.ctrlKey || event.metaKey) return
+  if (
+    !(event.target instanceof Element) ||
+    event.target.closest("input:not([type=range]), textarea, select, dialog") ||
+    event.ctrlKey ||
+    event.metaKey
+  )
+    return
   const search = main.querySelector(".search input")
   if (event.key === "?") showKeys()
   else if (event.key === "/" && search instanceof HTMLElement) search.focus()

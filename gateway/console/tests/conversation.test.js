@@ -35,11 +35,17 @@ const WRITERS = {
         { type: "tool-input-start", toolCallId: id, toolName: title },
         ...deltas.map((inputTextDelta) => ({ type: "tool-input-delta", toolCallId: id, inputTextDelta })),
         `{"type":"tool-input-available","toolCallId":"${id}","toolName":"${title}","input":${text}}`,
-        isFailed ? { type: "tool-output-error", toolCallId: id, errorText: result } : { type: "tool-output-available", toolCallId: id, output: result },
+        isFailed
+          ? { type: "tool-output-error", toolCallId: id, errorText: result }
+          : { type: "tool-output-available", toolCallId: id, output: result },
       ]
     }
     const family = kind === "message" ? "text" : "reasoning"
-    return [{ type: `${family}-start`, id }, ...deltas.map((delta) => ({ type: `${family}-delta`, id, delta })), { type: `${family}-end`, id }]
+    return [
+      { type: `${family}-start`, id },
+      ...deltas.map((delta) => ({ type: `${family}-delta`, id, delta })),
+      { type: `${family}-end`, id },
+    ]
   },
 }
 
@@ -86,24 +92,52 @@ test("a snapshot of messages does not repeat what was streamed", () => {
     { type: "TOOL_CALL_RESULT", toolCallId: "c", messageId: "r", content: "found" },
     { type: "MESSAGES_SNAPSHOT", messages },
   ])
-  assert.deepEqual(turns.map(({ title, text, result }) => [title, text, result]), [["user", "Hello", undefined], ["find", "{}", "found"]])
+  assert.deepEqual(
+    turns.map(({ title, text, result }) => [title, text, result]),
+    [
+      ["user", "Hello", undefined],
+      ["find", "{}", "found"],
+    ],
+  )
 })
 
 test("a turn is open until it or its run ends", () => {
   const begun = [{ type: "TEXT_MESSAGE_START", messageId: "m" }]
   assert.equal(turnsOf(begun)[0].isOpen, true)
   const turns = turnsOf([...begun, { type: "RUN_ERROR", message: "out of tokens" }])
-  assert.deepEqual(turns.map(({ kind, text, isOpen }) => [kind, text, isOpen]), [["message", "", false], ["error", "out of tokens", false]])
+  assert.deepEqual(
+    turns.map(({ kind, text, isOpen }) => [kind, text, isOpen]),
+    [
+      ["message", "", false],
+      ["error", "out of tokens", false],
+    ],
+  )
 })
 
 test("the AI SDK may use an id again", () => {
-  const part = (delta) => [{ type: "text-start", id: "0" }, { type: "text-delta", id: "0", delta }, { type: "text-end", id: "0" }]
-  assert.deepEqual(turnsOf([...part("one"), ...part("two")]).map(({ text }) => text), ["one", "two"])
+  const part = (delta) => [
+    { type: "text-start", id: "0" },
+    { type: "text-delta", id: "0", delta },
+    { type: "text-end", id: "0" },
+  ]
+  assert.deepEqual(
+    turnsOf([...part("one"), ...part("two")]).map(({ text }) => text),
+    ["one", "two"],
+  )
 })
 
 test("fields of any type leave every turn with text", () =>
   forSeeds(500, (chance) => {
-    const types = ["TEXT_MESSAGE_CHUNK", "TOOL_CALL_RESULT", "RUN_STARTED", "MESSAGES_SNAPSHOT", "text-delta", "tool-input-available", "error", "x"]
+    const types = [
+      "TEXT_MESSAGE_CHUNK",
+      "TOOL_CALL_RESULT",
+      "RUN_STARTED",
+      "MESSAGES_SNAPSHOT",
+      "text-delta",
+      "tool-input-available",
+      "error",
+      "x",
+    ]
     const keys = ["role", "content", "parts", "messages", "input", "delta", "toolCalls", "toolCallId", "errorText", "id"]
     const member = () => `,"${chance.pick(keys)}":${chance.json(3).text}`
     for (const turn of turnsOf(chance.list(10, () => `{"type":"${chance.pick(types)}"${chance.list(6, member).join("")}}`))) {

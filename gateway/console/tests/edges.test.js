@@ -90,7 +90,10 @@ describe("at the edges", { skip: !CHROMIUM && "there is no Chromium on PATH" }, 
 
   test("a conversation shows neither a role nor a text that was not written", async (t) => {
     const tab = await newTab(t)
-    await dev.create("chat", ["do ", "NOT ", "do it"].map((delta) => ({ type: "TEXT_MESSAGE_CONTENT", messageId: "m", delta })))
+    await dev.create(
+      "chat",
+      ["do ", "NOT ", "do it"].map((delta) => ({ type: "TEXT_MESSAGE_CONTENT", messageId: "m", delta })),
+    )
     await tab.open("chat", { view: "conversation" })
     await tab.sees(/^message\s+began earlier.*do NOT do it$/s, tab.page.locator(".turn"))
     await tab.open("chat", { view: "conversation", contains: "do" })

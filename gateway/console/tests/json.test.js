@@ -81,8 +81,14 @@ test("aligned lists have each item once, and as many equal pairs as possible", (
       return left[i] === right[j] ? 1 + longest(i + 1, j + 1) : Math.max(longest(i + 1, j), longest(i, j + 1))
     }
     const pairs = align(left, right)
-    assert.deepEqual(pairs.flatMap(([i]) => i ?? []), [...left.keys()])
-    assert.deepEqual(pairs.flatMap(([, j]) => j ?? []), [...right.keys()])
+    assert.deepEqual(
+      pairs.flatMap(([i]) => i ?? []),
+      [...left.keys()],
+    )
+    assert.deepEqual(
+      pairs.flatMap(([, j]) => j ?? []),
+      [...right.keys()],
+    )
     assert.equal(pairs.filter(([i, j]) => left[i] === right[j]).length, longest(0, 0))
   }))
 
@@ -91,7 +97,7 @@ test("server-sent events are the same wherever their bytes are divided", () =>
     const events = chance.list(8, () => ({ type: chance.pick(["data", "control"]), data: JSON.stringify(chance.json(2).text) }))
     const bytes = Buffer.from(events.map(({ type, data }) => `: heartbeat\n\nevent: ${type}\ndata:${data}\n\n`).join(""))
     const [parser, parsed] = [new EventParser(), []]
-    for (let at = 0; at < bytes.length; ) parsed.push(...parser.push(bytes.subarray(at, (at += 1 + chance.below(20)))))
+    for (let at = 0; at < bytes.length;) parsed.push(...parser.push(bytes.subarray(at, (at += 1 + chance.below(20)))))
     assert.deepEqual(parsed, events)
   }))
 

@@ -92,7 +92,11 @@ class Model {
       assert.ok(this.start <= window.start && window.end <= this.tail)
       const expected = this.matching.filter(({ offset, next }) => offset >= window.start && next <= window.end)
       assert.equal(window.entries.length, expected.length)
-      assert.ok(expected.every(({ next, data }, index) => window.entries[index].next === next && window.entries[index].text === JSON.stringify(data)))
+      assert.ok(
+        expected.every(
+          ({ next, data }, index) => window.entries[index].next === next && window.entries[index].text === JSON.stringify(data),
+        ),
+      )
       if (at !== undefined) assert.equal(this.player.entry?.next, at === this.start ? undefined : at)
     })
     assert.equal(this.violation, undefined)

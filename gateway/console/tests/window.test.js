@@ -13,7 +13,11 @@ const LARGE = "x".repeat(16 << 20)
 
 function entriesOf(chance, count, textOf = () => "{}") {
   let at = chance.below(100)
-  return Array.from({ length: count }, () => ({ offset: offset(at), next: offset((at += 2 + chance.below(chance.pick([9, 900])))), text: textOf() }))
+  return Array.from({ length: count }, () => ({
+    offset: offset(at),
+    next: offset((at += 2 + chance.below(chance.pick([9, 900])))),
+    text: textOf(),
+  }))
 }
 
 test("a window has exactly the matching events between its ends, within its limits", () =>

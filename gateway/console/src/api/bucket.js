@@ -28,7 +28,9 @@ export async function listBuckets(server, signal) {
 
 /**
  * Whether the token has a permission on a stream, or without a name on any stream of the bucket.
- * @param {Bucket} bucket @param {string} permission @param {string} [name]
+ * @param {Bucket} bucket
+ * @param {string} permission
+ * @param {string} [name]
  */
 export function permits({ access }, permission, name) {
   return access.some(
@@ -61,16 +63,30 @@ export async function listStreams(server, request, signal) {
   return { streams, folders, next: stringOf(page.get("next")) }
 }
 
-/** @param {string} bucket @param {string} prefix @param {import("./stream.js").Filter} filter @returns {Request} */
+/**
+ * @param {string} bucket
+ * @param {string} prefix
+ * @param {import("./stream.js").Filter} filter
+ * @returns {Request}
+ */
 export const searchRequest = (bucket, prefix, filter) => ({
   path: encodeURIComponent(bucket),
   query: { prefix: prefix || undefined, ...filterQuery(filter) },
 })
 
-/** One page of matches. A record of text appears as a JSON string. @param {Server} server @param {Request} request @param {AbortSignal} signal */
+/**
+ * One page of matches. A record of text appears as a JSON string.
+ * @param {Server} server
+ * @param {Request} request
+ * @param {AbortSignal} signal
+ */
 export async function searchStreams(server, request, signal) {
   const { headers, text } = await server.send(request, signal)
   const lines = text.split("\n").flatMap((line) => (line ? [fields(line)] : []))
-  const matches = lines.map((line) => ({ name: stringOf(line.get("stream")) ?? "", entry: entryOf(line, true), isDamaged: line.has("error") }))
+  const matches = lines.map((line) => ({
+    name: stringOf(line.get("stream")) ?? "",
+    entry: entryOf(line, true),
+    isDamaged: line.has("error"),
+  }))
   return { matches, next: headers.get("stream-next-page") ?? undefined }
 }

@@ -14,7 +14,12 @@ import { Stream } from "./stream.js"
 const WORD_PAUSE_MS = 40
 const JSON_TYPE = { "Content-Type": "application/json" }
 
-/** @param {Server} server @param {string} bucket @param {AbortSignal} signal @param {(name: string) => void} onLive Called when a live stream begins. */
+/**
+ * @param {Server} server
+ * @param {string} bucket
+ * @param {AbortSignal} signal
+ * @param {(name: string) => void} onLive Called when a live stream begins.
+ */
 export async function writeDemo(server, bucket, signal, onLive) {
   /** @type {{ folds: Fold[], streams: Sample[] }} */
   const { folds, streams } = await server.json({ path: "console/demo.json" }, signal)
@@ -35,7 +40,13 @@ export async function writeDemo(server, bucket, signal, onLive) {
   }
 }
 
-/** Creates the stream under the first name that is free. @param {Server} server @param {string} bucket @param {Sample} sample @param {AbortSignal} signal */
+/**
+ * Creates the stream under the first name that is free.
+ * @param {Server} server
+ * @param {string} bucket
+ * @param {Sample} sample
+ * @param {AbortSignal} signal
+ */
 async function create(server, bucket, { name, attributes }, signal) {
   const headers = { ...JSON_TYPE, "Stream-Attributes": JSON.stringify(attributes) }
   for (let copy = 1; ; copy++) {

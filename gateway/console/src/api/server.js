@@ -47,7 +47,11 @@ export class ApiError extends Error {
   }
 }
 
-/** Whether an error is a response with one of these statuses. @param {unknown} error @param {number[]} statuses */
+/**
+ * Whether an error is a response with one of these statuses.
+ * @param {unknown} error
+ * @param {number[]} statuses
+ */
 export const hasStatus = (error, ...statuses) => error instanceof ApiError && statuses.includes(error.status)
 
 /** A server. It emits `status` when `trouble` or `tokenProblem` changes, and `token` when there is another token. */
@@ -101,7 +105,12 @@ export class Server extends EventTarget {
     return words.join(" ")
   }
 
-  /** Sends a request until it succeeds or is refused for good. @param {Request} request @param {AbortSignal} signal @returns {Promise<Reply>} */
+  /**
+   * Sends a request until it succeeds or is refused for good.
+   * @param {Request} request
+   * @param {AbortSignal} signal
+   * @returns {Promise<Reply>}
+   */
   async send(request, signal) {
     const isRepeatable = request.isRepeatable ?? (request.method === undefined || request.method === "HEAD")
     for (let attempt = 0; ; attempt++) {
@@ -121,14 +130,21 @@ export class Server extends EventTarget {
     }
   }
 
-  /** For responses without user data, whose numbers are small. @param {Request} request @param {AbortSignal} signal @returns {Promise<any>} */
+  /**
+   * For responses without user data, whose numbers are small.
+   * @param {Request} request
+   * @param {AbortSignal} signal
+   * @returns {Promise<any>}
+   */
   async json(request, signal) {
     return JSON.parse((await this.send(request, signal)).text)
   }
 
   /**
    * Reads server-sent events until the response ends, for whatever reason. The caller decides where to continue.
-   * @param {Request} request @param {AbortSignal} signal @param {(events: import("./events.js").ServerEvent[]) => void} receive
+   * @param {Request} request
+   * @param {AbortSignal} signal
+   * @param {(events: import("./events.js").ServerEvent[]) => void} receive
    */
   async listen(request, signal, receive) {
     const parser = new EventParser()

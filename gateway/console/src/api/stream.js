@@ -49,10 +49,19 @@ export const isJsonType = (type) => /^application\/json\s*(;|$)/i.test(type)
 /** @param {string | null | undefined} text */
 export const timeOf = (text) => (text ? Date.parse(text) : undefined)
 
-/** Text is searched whatever its case. @param {Filter} [filter] @returns {Query} */
+/**
+ * Text is searched whatever its case.
+ * @param {Filter} [filter]
+ * @returns {Query}
+ */
 export const filterQuery = (filter) => ({ ...filter, "ignore-case": filter?.contains.length ? "true" : undefined })
 
-/** An object of `format=records`. @param {Map<string, string>} record @param {boolean} isJson @returns {Entry} */
+/**
+ * An object of `format=records`.
+ * @param {Map<string, string>} record
+ * @param {boolean} isJson
+ * @returns {Entry}
+ */
 export function entryOf(record, isJson) {
   const data = record.get("data")
   // The server sends base64 for every type but JSON and text, also for NDJSON.
@@ -114,24 +123,44 @@ export class Stream {
     return (await this.server.send({ path: this.#pathBelow("__ds/attributes/") }, signal)).text
   }
 
-  /** The offsets of all snapshots. @param {AbortSignal} signal @returns {Promise<string[]>} */
+  /**
+   * The offsets of all snapshots.
+   * @param {AbortSignal} signal
+   * @returns {Promise<string[]>}
+   */
   async snapshots(signal) {
     /** @type {{ snapshots: { offset: string }[] }} */
     const { snapshots } = await this.server.json({ path: `${this.path}/snapshot`, query: { list: "" } }, signal)
     return snapshots.map(({ offset }) => offset)
   }
 
-  /** The last events before an offset, or before the tail. `hasMore` means earlier ones. @param {string | undefined} before @param {number} last @param {AbortSignal} signal @param {Filter} [filter] */
+  /**
+   * The last events before an offset, or before the tail. `hasMore` means earlier ones.
+   * @param {string | undefined} before
+   * @param {number} last
+   * @param {AbortSignal} signal
+   * @param {Filter} [filter]
+   */
   backwards(before, last, signal, filter) {
     return this.read({ last, before, ...filterQuery(filter) }, signal)
   }
 
-  /** The first events after an offset. `hasMore` means later ones. @param {string} offset @param {number} limit @param {AbortSignal} signal @param {Filter} [filter] */
+  /**
+   * The first events after an offset. `hasMore` means later ones.
+   * @param {string} offset
+   * @param {number} limit
+   * @param {AbortSignal} signal
+   * @param {Filter} [filter]
+   */
   forwards(offset, limit, signal, filter) {
     return this.read({ offset, limit, ...filterQuery(filter) }, signal)
   }
 
-  /** @param {Query} query Has `last` or `limit`, which bound the response. @param {AbortSignal} signal @returns {Promise<Page>} */
+  /**
+   * @param {Query} query Has `last` or `limit`, which bound the response.
+   * @param {AbortSignal} signal
+   * @returns {Promise<Page>}
+   */
   async read(query, signal) {
     const { headers, text } = await this.server.send({ path: this.path, query: { format: "records", ...query } }, signal)
     const entries = text.split("\n").flatMap((line) => (line ? [entryOf(fields(line), this.isJson)] : []))
@@ -141,17 +170,29 @@ export class Stream {
     return { entries, start, end, hasMore }
   }
 
-  /** The event that ends at an offset. @param {string} offset @param {AbortSignal} signal */
+  /**
+   * The event that ends at an offset.
+   * @param {string} offset
+   * @param {AbortSignal} signal
+   */
   async entryBefore(offset, signal) {
     return (await this.backwards(offset, 1, signal)).entries[0]
   }
 
-  /** The end of the event that contains a position, or the tail. @param {string} position @param {AbortSignal} signal */
+  /**
+   * The end of the event that contains a position, or the tail.
+   * @param {string} position
+   * @param {AbortSignal} signal
+   */
   async boundaryAfter(position, signal) {
     return (await this.forwards(position, 1, signal)).end
   }
 
-  /** The stored bytes of an event. @param {Entry} entry @param {AbortSignal} signal */
+  /**
+   * The stored bytes of an event.
+   * @param {Entry} entry
+   * @param {AbortSignal} signal
+   */
   async bytesOf({ kind, text, offset, next }, signal) {
     if (kind === "json") return new TextEncoder().encode(text)
     return (await this.server.send({ path: this.path, query: { offset, until: next } }, signal)).bytes
@@ -159,7 +200,9 @@ export class Stream {
 
   /**
    * Receives events from an offset on, until the response ends.
-   * @param {string} offset @param {Filter} filter @param {AbortSignal} signal
+   * @param {string} offset
+   * @param {Filter} filter
+   * @param {AbortSignal} signal
    * @param {(entries: Entry[], end: string) => void} receive `end` also passes over what the filter left out.
    */
   follow(offset, filter, signal, receive) {
@@ -175,12 +218,20 @@ export class Stream {
     })
   }
 
-  /** @param {string | undefined} offset @param {string | undefined} preview The text of a built-in fold, instead of the stream's own. */
+  /**
+   * @param {string | undefined} offset
+   * @param {string | undefined} preview The text of a built-in fold, instead of the stream's own.
+   */
   stateRequest(offset, preview) {
     return { path: this.#pathBelow(preview ? "__ds/preview/" : "__ds/state/"), query: { fold: preview, offset } }
   }
 
-  /** @param {string | undefined} offset @param {string | undefined} preview @param {AbortSignal} signal @returns {Promise<State>} */
+  /**
+   * @param {string | undefined} offset
+   * @param {string | undefined} preview
+   * @param {AbortSignal} signal
+   * @returns {Promise<State>}
+   */
   async state(offset, preview, signal) {
     const { headers, bytes, text } = await this.server.send(this.stateRequest(offset, preview), signal)
     const type = headers.get("content-type") ?? ""
@@ -206,7 +257,11 @@ function foldHeaders(headers) {
   }
 }
 
-/** The stream at a path as the server writes it: `bucket/name`, percent-encoded. @param {Server} server @param {string} path */
+/**
+ * The stream at a path as the server writes it: `bucket/name`, percent-encoded.
+ * @param {Server} server
+ * @param {string} path
+ */
 export function streamAt(server, path) {
   const [bucket = "", ...segments] = path.replace(/^\//, "").split("/").map(decodeURIComponent)
   return new Stream(server, bucket, segments.join("/"))

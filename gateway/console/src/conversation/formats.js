@@ -78,7 +78,10 @@ function aiSdk(turns, entry, event) {
   return true
 }
 
-/** A message with a `role`, whose `content` or `parts` are a text or a list of blocks, as most models and SDKs write it. @type {Format} */
+/**
+ * A message with a `role`, whose `content` or `parts` are a text or a list of blocks, as most models and SDKs write it.
+ * @type {Format}
+ */
 function wholeMessage(turns, entry, message) {
   const get = textsOf(message)
   const [role, content] = [stringOf(message.get("role")), message.get("content") ?? message.get("parts")]

@@ -27,12 +27,28 @@ export class Turns {
   /** @param {Entry} entry @param {Turn["kind"]} kind @param {string} title @param {string} text */
   add(entry, kind, title, text = "") {
     /** @type {Turn} */
-    const turn = { kind, title, text, result: undefined, isFailed: kind === "error", isOpen: false, isCut: false, first: entry, last: entry }
+    const turn = {
+      kind,
+      title,
+      text,
+      result: undefined,
+      isFailed: kind === "error",
+      isOpen: false,
+      isCut: false,
+      first: entry,
+      last: entry,
+    }
     this.list.push(turn)
     return turn
   }
 
-  /** Begins a turn that later events name by an id. Formats use ids again. @param {Entry} entry @param {Turn["kind"]} kind @param {string} id @param {string} title */
+  /**
+   * Begins a turn that later events name by an id. Formats use ids again.
+   * @param {Entry} entry
+   * @param {Turn["kind"]} kind
+   * @param {string} id
+   * @param {string} title
+   */
   begin(entry, kind, id, title) {
     const turn = this.add(entry, kind, title)
     turn.isOpen = true
@@ -41,7 +57,13 @@ export class Turns {
     return turn
   }
 
-  /** The turn with an id. It begins here if its first events are not loaded. @param {Entry} entry @param {Turn["kind"]} kind @param {string} id @param {string} title */
+  /**
+   * The turn with an id. It begins here if its first events are not loaded.
+   * @param {Entry} entry
+   * @param {Turn["kind"]} kind
+   * @param {string} id
+   * @param {string} title
+   */
   extend(entry, kind, id, title) {
     const turn = this.#byId.get(`${kind} ${id}`) ?? Object.assign(this.begin(entry, kind, id, title), { isCut: true })
     turn.last = entry

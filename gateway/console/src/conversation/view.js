@@ -31,21 +31,32 @@ export function conversationView(player, redraw) {
   /** @param {Turn} turn @param {boolean} isCurrent */
   function card({ kind, title, text, result, isFailed, isOpen, isCut, first, last }, isCurrent) {
     const isFuture = first.offset >= (player.position ?? "")
-    const classes = ["turn", kind, kind === "message" && title === "user" && "user", isFailed && "failed", isFuture && "future", isCurrent && "current"]
+    const classes = [
+      "turn",
+      kind,
+      kind === "message" && title === "user" && "user",
+      isFailed && "failed",
+      isFuture && "future",
+      isCurrent && "current",
+    ]
     const isRunning = isOpen && !log.info?.isClosed && !log.hasLater
     const tookMs = (last.time ?? 0) - (first.time ?? 0)
     const name = kind === "reasoning" ? "reasoning" : isCut && kind === "message" ? "message" : oneLine(title, 80)
     const head = div(
       "turn-head",
       button(h("bdi", {}, name || "step"), () => player.select(last), { class: "turn-title", title: "Move the playhead here" }),
-      kind === "tool" && (isFailed ? badge("bad", "failed") : result !== undefined ? badge("good", "done") : isRunning && badge("live", "running")),
+      kind === "tool" &&
+        (isFailed ? badge("bad", "failed") : result !== undefined ? badge("good", "done") : isRunning && badge("live", "running")),
       isCut && badge("plain", "began earlier"),
       span("grow"),
       span("time", tookMs >= 100 && `${duration(tookMs)} · `, clock(first.time).slice(0, 8)),
     )
     /** @param {string} label @param {string} content */
     const part = (label, content) => div("part", span("label", label), h("pre", {}, visible(cut(content, TOOL_TEXT_MAX))))
-    const body = kind === "tool" ? [text && part("input", text), result !== undefined && part("result", result)] : text && h("p", { dir: "auto" }, visible(cut(text, TEXT_MAX)), isRunning && span("caret"))
+    const body =
+      kind === "tool"
+        ? [text && part("input", text), result !== undefined && part("result", result)]
+        : text && h("p", { dir: "auto" }, visible(cut(text, TEXT_MAX)), isRunning && span("caret"))
     const onclick = () => getSelection()?.isCollapsed && player.select(last)
     return h("div", { class: classes.filter(Boolean).join(" "), onclick }, head, body)
   }
@@ -67,7 +78,11 @@ export function conversationView(player, redraw) {
     const current = exact >= 0 ? exact : turns.findLastIndex(({ first }) => first.offset < position)
     const from = Math.max(0, Math.min(current - TURNS_MAX / 2, turns.length - TURNS_MAX))
     const shown = turns.slice(from, from + TURNS_MAX)
-    /** @param {string} label @param {import("../api/stream.js").Entry | undefined} edge @param {() => Promise<void>} load */
+    /**
+     * @param {string} label
+     * @param {import("../api/stream.js").Entry | undefined} edge
+     * @param {() => Promise<void>} load
+     */
     const more = (label, edge, load) => {
       const move = () => {
         if (edge) player.select(edge)
@@ -81,7 +96,11 @@ export function conversationView(player, redraw) {
       div("line", (from > 0 || log.hasEarlier) && more("Show earlier", shown[0]?.first ?? window.entries[0], () => log.earlier())),
       turns.length === 0 && emptyState("No conversation in these events", unknown),
       shown.map((turn, index) => card(turn, from + index === current)),
-      div("line", (from + TURNS_MAX < turns.length || log.hasLater) && more("Show later", shown.at(-1)?.last ?? window.entries.at(-1), () => log.later())),
+      div(
+        "line",
+        (from + TURNS_MAX < turns.length || log.hasLater) &&
+          more("Show later", shown.at(-1)?.last ?? window.entries.at(-1), () => log.later()),
+      ),
     )
     if (player.at === undefined) element.scrollTop = element.scrollHeight
     else if (mustReveal) element.querySelector(".current")?.scrollIntoView({ block: "nearest" })

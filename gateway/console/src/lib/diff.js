@@ -10,7 +10,9 @@ const WORK_MAX = 16 << 20
 
 /**
  * The values that differ, in the order of the documents.
- * @param {string | undefined} before @param {string | undefined} after @returns {{ changes: Change[], hasMore: boolean }}
+ * @param {string | undefined} before
+ * @param {string | undefined} after
+ * @returns {{ changes: Change[], hasMore: boolean }}
  */
 export function difference(before, after) {
   /** @type {Change[]} */
@@ -35,7 +37,9 @@ export function difference(before, after) {
 
 /**
  * Pairs of indexes that put the longest common subsequence side by side. Items between equal ones are paired in their order.
- * @param {string[]} left @param {string[]} right @returns {[number | undefined, number | undefined][]}
+ * @param {string[]} left
+ * @param {string[]} right
+ * @returns {[number | undefined, number | undefined][]}
  */
 export function align(left, right) {
   const ids = new Map([...left, ...right].map((text, index) => [text, index]))
@@ -51,7 +55,7 @@ export function align(left, right) {
   }
   /** @type {[number | undefined, number | undefined][]} */
   const pairs = []
-  for (let [i, j] = [0, 0]; i < a.length || j < b.length; ) {
+  for (let [i, j] = [0, 0]; i < a.length || j < b.length;) {
     if (i < a.length && j < b.length && (a[i] === b[j] || common(i + 1, j + 1) === common(i, j))) pairs.push([i++, j++])
     else if (j === b.length || (i < a.length && common(i + 1, j) === common(i, j))) pairs.push([i++, undefined])
     else pairs.push([undefined, j++])

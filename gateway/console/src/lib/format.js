@@ -9,13 +9,21 @@ const UNIT_MS = { s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 }
 export const visible = (text) =>
   text.replace(HIDDEN, (hidden) => (hidden === "\r" ? "\\r" : `\\u${hidden.charCodeAt(0).toString(16).padStart(4, "0")}`))
 
-/** The first characters, without half of a surrogate pair. @param {string} text @param {number} length */
+/**
+ * The first characters, without half of a surrogate pair.
+ * @param {string} text
+ * @param {number} length
+ */
 export function cut(text, length) {
   if (text.length <= length) return text
   return `${text.slice(0, (text.codePointAt(length - 1) ?? 0) > 0xffff ? length - 1 : length)}…`
 }
 
-/** The beginning of a text, for one line. @param {string} text @param {number} length */
+/**
+ * The beginning of a text, for one line.
+ * @param {string} text
+ * @param {number} length
+ */
 export const oneLine = (text, length) => visible(cut(text, length)).replaceAll("\n", "↵")
 
 /** @param {number} value */
@@ -59,7 +67,10 @@ export function dateTime(ms) {
 
 /**
  * Parses `10m` (ago), `14:32` or `14:32:05.120` (local, on the day of `day`), or a date with a time.
- * @param {string} text @param {number} now @param {number} day @returns {number | undefined}
+ * @param {string} text
+ * @param {number} now
+ * @param {number} day
+ * @returns {number | undefined}
  */
 export function parseTime(text, now, day) {
   const [, amount, unit = ""] = /^(\d+)\s*([smhd])$/.exec(text) ?? []
@@ -84,7 +95,11 @@ export function hexDump(bytes) {
   return lines.join("\n")
 }
 
-/** The first bytes of base64. @param {string} text @param {number} limit */
+/**
+ * The first bytes of base64.
+ * @param {string} text
+ * @param {number} limit
+ */
 export function fromBase64(text, limit) {
   const decoded = atob(text.slice(0, Math.ceil(limit / 3) * 4)).slice(0, limit)
   const bytes = new Uint8Array(decoded.length)

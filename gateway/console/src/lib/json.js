@@ -62,7 +62,8 @@ function endOfValue(text, start) {
 
 /**
  * The members of an object, or the elements of an array with their indexes. Other values have none.
- * @param {string} text @returns {Generator<[string, string]>}
+ * @param {string} text
+ * @returns {Generator<[string, string]>}
  */
 export function* members(text) {
   if (!isContainer(text)) return
@@ -80,7 +81,11 @@ export function* members(text) {
   }
 }
 
-/** The first members of a value. @param {string} text @param {number} count */
+/**
+ * The first members of a value.
+ * @param {string} text
+ * @param {number} count
+ */
 export function firstMembers(text, count) {
   const found = []
   for (const member of members(text)) {
@@ -89,10 +94,17 @@ export function firstMembers(text, count) {
   return found
 }
 
-/** The members by their keys. Of a repeated key the last counts, as in the server. @param {string | undefined} text */
+/**
+ * The members by their keys. Of a repeated key the last counts, as in the server.
+ * @param {string | undefined} text
+ */
 export const fields = (text) => new Map(members(text ?? ""))
 
-/** The value at a path of keys. @param {string | undefined} text @param {string[]} path */
+/**
+ * The value at a path of keys.
+ * @param {string | undefined} text
+ * @param {string[]} path
+ */
 export function pick(text, path) {
   for (const wanted of path) {
     let found
@@ -102,7 +114,11 @@ export function pick(text, path) {
   return text
 }
 
-/** The content of a JSON string. @param {string | undefined} text @returns {string | undefined} */
+/**
+ * The content of a JSON string.
+ * @param {string | undefined} text
+ * @returns {string | undefined}
+ */
 export const stringOf = (text) => (text?.[0] === '"' ? JSON.parse(text) : undefined)
 
 /** A string without its quotes, and any other value as it is. @param {string} text */
@@ -111,7 +127,11 @@ export const plain = (text) => stringOf(text) ?? text
 /** A JSON pointer. @param {string[]} path */
 export const pointer = (path) => path.map((key) => `/${key.replaceAll("~", "~0").replaceAll("/", "~1")}`).join("")
 
-/** The condition for `where` that a value at a path fulfils. @param {string[]} path @param {string} value */
+/**
+ * The condition for `where` that a value at a path fulfils.
+ * @param {string[]} path
+ * @param {string} value
+ */
 export function condition(path, value) {
   const place = pointer(path)
   return `${/[=!<>]/.test(place) ? JSON.stringify(place) : place}=${value}`
@@ -121,7 +141,7 @@ export function condition(path, value) {
 export function indent(text) {
   let [result, depth] = ["", 0]
   const line = () => `\n${"  ".repeat(Math.min(depth, INDENT_MAX))}`
-  for (let at = 0; at < text.length; ) {
+  for (let at = 0; at < text.length;) {
     const first = text[at] ?? ""
     const isEmpty = text.startsWith("{}", at) || text.startsWith("[]", at)
     const end = !isEmpty && /[\s{}[\],:]/.test(first) ? at + 1 : endOfValue(text, at)

@@ -1,6 +1,11 @@
 // Waiting and repeating, until a signal ends it.
 
-/** Resolves after a time, and rejects when the signal is aborted. @param {number} ms @param {AbortSignal} signal @returns {Promise<void>} */
+/**
+ * Resolves after a time, and rejects when the signal is aborted.
+ * @param {number} ms
+ * @param {AbortSignal} signal
+ * @returns {Promise<void>}
+ */
 export function sleep(ms, signal) {
   return until(signal, (done) => {
     const timer = setTimeout(done, ms)
@@ -8,7 +13,12 @@ export function sleep(ms, signal) {
   })
 }
 
-/** Resolves at the next event of a type. @param {EventTarget} target @param {string} type @param {AbortSignal} signal */
+/**
+ * Resolves at the next event of a type.
+ * @param {EventTarget} target
+ * @param {string} type
+ * @param {AbortSignal} signal
+ */
 export function nextEvent(target, type, signal) {
   return until(signal, (done) => {
     target.addEventListener(type, done)
@@ -16,7 +26,11 @@ export function nextEvent(target, type, signal) {
   })
 }
 
-/** @param {AbortSignal} signal @param {(done: () => void) => () => void} start Returns its clean-up. @returns {Promise<void>} */
+/**
+ * @param {AbortSignal} signal
+ * @param {(done: () => void) => () => void} start Returns its clean-up.
+ * @returns {Promise<void>}
+ */
 function until(signal, start) {
   return new Promise((resolve, reject) => {
     signal.throwIfAborted()
@@ -42,14 +56,21 @@ export async function whenVisible(signal) {
 /** @param {unknown} error */
 export const isAbort = (error) => error instanceof DOMException && error.name === "AbortError"
 
-/** Reports the failure of work that no caller awaits, unless it was cancelled. @param {Promise<unknown>} work @param {(error: unknown) => void} report */
+/**
+ * Reports the failure of work that no caller awaits, unless it was cancelled.
+ * @param {Promise<unknown>} work
+ * @param {(error: unknown) => void} report
+ */
 export function detach(work, report) {
   work.catch((error) => isAbort(error) || report(error))
 }
 
 /**
  * Does some work now and after each pause, also after it has failed.
- * @param {number} pauseMs @param {AbortSignal} signal @param {() => Promise<void>} work @param {(error: unknown) => void} report
+ * @param {number} pauseMs
+ * @param {AbortSignal} signal
+ * @param {() => Promise<void>} work
+ * @param {(error: unknown) => void} report
  */
 export function poll(pauseMs, signal, work, report) {
   const repeat = async () => {

@@ -23,7 +23,8 @@ const TONES = { healthy: "good", degraded: "warn", unavailable: "bad" }
 export function clusterScreen({ server, signal }) {
   const request = { path: "v1/cluster" }
   const content = div("stack", loading())
-  const forbidden = () => emptyState("This token cannot see the cluster", note("It needs the permission ", h("code", {}, "manage"), " on all buckets."))
+  const forbidden = () =>
+    emptyState("This token cannot see the cluster", note("It needs the permission ", h("code", {}, "manage"), " on all buckets."))
   const refresh = async () => render(content, view(await server.json(request, signal)))
   poll(REFRESH_MS, signal, refresh, (error) => render(content, hasStatus(error, 403, 404) ? forbidden() : failure(error)))
   return { element: div("page", h("h1", {}, "Cluster"), content), title: "Cluster", requests: () => [request] }
@@ -42,10 +43,20 @@ function view({ status, summary, problems, nodes, groups }) {
   ])
   const groupRows = groups.map(({ id, leader, replicas }) => [
     span("line", span("name", `Group ${id}`), id === 0 && span("muted", "meta"), leader === null && badge("bad", "no leader")),
-    ...nodes.map((node) => cell(replicas.find((replica) => replica.node === node.id), node.up)),
+    ...nodes.map((node) =>
+      cell(
+        replicas.find((replica) => replica.node === node.id),
+        node.up,
+      ),
+    ),
   ])
   return [
-    h("div", { class: `callout large ${TONES[status]}`, role: "status" }, icon(status === "healthy" ? "check" : "alert"), div("grow", h("strong", {}, summary), causes.length > 0 && h("ul", {}, causes))),
+    h(
+      "div",
+      { class: `callout large ${TONES[status]}`, role: "status" },
+      icon(status === "healthy" ? "check" : "alert"),
+      div("grow", h("strong", {}, summary), causes.length > 0 && h("ul", {}, causes)),
+    ),
     table("Nodes", ["Node", "State", "Address", "Zone", "Version", "Leads"], nodeRows),
     table("Groups by nodes", ["Group", ...nodes.map(({ id, zone }) => `Node ${id}${zone ? ` · ${zone}` : ""}`)], groupRows),
   ]
@@ -56,5 +67,9 @@ function cell(replica, isUp) {
   if (!replica) return ""
   if (!isUp) return badge("bad", "down")
   if (replica.role === "leader") return badge("good", "leader")
-  return span("line", badge("plain", replica.role), replica.lag !== 0 && span("muted", replica.lag === null ? "lag unknown" : `lag ${number(replica.lag)}`))
+  return span(
+    "line",
+    badge("plain", replica.role),
+    replica.lag !== 0 && span("muted", replica.lag === null ? "lag unknown" : `lag ${number(replica.lag)}`),
+  )
 }

@@ -13,7 +13,10 @@ import { go, link, streamLink } from "../ui/links.js"
 import { emptyState, failure, field, input, loading, note, submitButton, userText } from "../ui/parts.js"
 import { changeList, entrySummary } from "../ui/values.js"
 
-/** @typedef {import("../stream/divergence.js").Side} Side @typedef {import("../api/stream.js").Entry} Entry */
+/**
+ * @typedef {import("../stream/divergence.js").Side} Side
+ * @typedef {import("../api/stream.js").Entry} Entry
+ */
 
 const SIDES = /** @type {const} */ (["left", "right"])
 const EVENTS_MAX = 300
@@ -28,8 +31,18 @@ export function compareScreen({ server, route: { bucket, query }, signal }) {
   const report = (error) => render(events, failure(error))
   const onsubmit = onSubmit((value) => {
     try {
-      const paths = SIDES.map((side, index) => (value(side) === streams[index]?.name ? streams[index] : new Stream(server, bucket, value(side)))?.path)
-      go(link(bucket, "compare", { left: paths[0], leftAt: value("leftAt").trim(), right: paths[1], rightAt: value("rightAt").trim(), fold: value("fold").trim() }))
+      const paths = SIDES.map(
+        (side, index) => (value(side) === streams[index]?.name ? streams[index] : new Stream(server, bucket, value(side)))?.path,
+      )
+      go(
+        link(bucket, "compare", {
+          left: paths[0],
+          leftAt: value("leftAt").trim(),
+          right: paths[1],
+          rightAt: value("rightAt").trim(),
+          fold: value("fold").trim(),
+        }),
+      )
     } catch (error) {
       report(error)
     }
@@ -38,7 +51,13 @@ export function compareScreen({ server, route: { bucket, query }, signal }) {
     field(index === 0 ? "Left stream" : "Right stream", input({ name: side, value: streams[index]?.name, required: true })),
     field("Up to", input({ name: `${side}At`, value: query.get(`${side}At`) ?? "", placeholder: "the end", title: "An offset or a time" })),
   ])
-  const form = h("form", { class: "card form", onsubmit }, fields, field("Preview a fold", input({ name: "fold", value: fold, placeholder: "their own" })), submitButton("Compare"))
+  const form = h(
+    "form",
+    { class: "card form", onsubmit },
+    fields,
+    field("Preview a fold", input({ name: "fold", value: fold, placeholder: "their own" })),
+    submitButton("Compare"),
+  )
   /** @type {Side[]} */
   const sides = []
 
@@ -53,18 +72,37 @@ export function compareScreen({ server, route: { bucket, query }, signal }) {
     const hasMore = (left.at(-1)?.next ?? a.end) < a.end || (right.at(-1)?.next ?? b.end) < b.end
     const rest = hasMore && note("More events follow. Open one of these to go on in its stream.")
     const trimmed = new Set(sides.filter(({ info }) => bytesAt(info.start) > 0).map(({ stream }) => stream.name))
-    const warnings = [...trimmed].map((name) => div("callout warn", span("", userText(name), " was trimmed. The events that it has lost are not shown.")))
-    render(events, warnings, left.length + right.length === 0 ? div("card", emptyState("The events are the same")) : sideBySide(a, b, left, right), rest)
+    const warnings = [...trimmed].map((name) =>
+      div("callout warn", span("", userText(name), " was trimmed. The events that it has lost are not shown.")),
+    )
+    render(
+      events,
+      warnings,
+      left.length + right.length === 0 ? div("card", emptyState("The events are the same")) : sideBySide(a, b, left, right),
+      rest,
+    )
   }
   if (streams.every(Boolean)) detach(compare(), report)
-  else render(events, emptyState("Choose two streams", note("Or name one stream twice, with two positions. A fork has a button that compares it with its source.")))
+  else
+    render(
+      events,
+      emptyState(
+        "Choose two streams",
+        note("Or name one stream twice, with two positions. A fork has a button that compares it with its source."),
+      ),
+    )
 
   const requests = () =>
     sides.flatMap(({ stream, end }) => [{ path: stream.path, query: { format: "records", until: end } }, stream.stateRequest(end, fold)])
   return { element: div("page", h("h1", {}, "Compare"), form, states, events), title: "Compare", requests }
 }
 
-/** @param {Stream} stream @param {string | null} at An offset or a time. @param {AbortSignal} signal @returns {Promise<Side>} */
+/**
+ * @param {Stream} stream
+ * @param {string | null} at An offset or a time.
+ * @param {AbortSignal} signal
+ * @returns {Promise<Side>}
+ */
 async function sideOf(stream, at, signal) {
   const info = await stream.describe(signal).catch((error) => {
     throw hasStatus(error, 404, 410) ? new Error(`There is no stream ${stream.name}`) : error
@@ -75,15 +113,29 @@ async function sideOf(stream, at, signal) {
   return { stream, info, end: (await stream.read({ last: 1, until }, signal)).end }
 }
 
-/** @param {Side} a @param {Side} b @param {string | undefined} fold @param {HTMLElement} target @param {AbortSignal} signal */
+/**
+ * @param {Side} a
+ * @param {Side} b
+ * @param {string | undefined} fold
+ * @param {HTMLElement} target
+ * @param {AbortSignal} signal
+ */
 async function showStates(a, b, fold, target, signal) {
   /** @param {import("../ui/dom.js").Child[]} content */
-  const show = (...content) => render(target, div("card", div("card-head", h("h2", {}, "Difference of the states")), div("card-body", ...content)))
+  const show = (...content) =>
+    render(target, div("card", div("card-head", h("h2", {}, "Difference of the states")), div("card-body", ...content)))
   show(loading("Computing the states…"))
   try {
     const both = /** @type {const} */ ([await a.stream.state(a.end, fold, signal), await b.stream.state(b.end, fold, signal)])
     const problems = both.map(({ problem }, index) => problem && failure(`The fold of the ${SIDES[index]} stream reports: ${problem}`))
-    show(problems, changeList(comparable(both[0]), comparable(both[1]), problems.some(Boolean) ? "What the folds could compute is equal." : "The states are equal."))
+    show(
+      problems,
+      changeList(
+        comparable(both[0]),
+        comparable(both[1]),
+        problems.some(Boolean) ? "What the folds could compute is equal." : "The states are equal.",
+      ),
+    )
   } catch (error) {
     if (!(error instanceof ApiError && error.code === "state_not_found")) throw error
     show(note("A stream has no fold, and so no state. Preview a built-in fold above, such as ", h("code", {}, "merge"), "."))
@@ -93,14 +145,24 @@ async function showStates(a, b, fold, target, signal) {
 /** @param {Side} a @param {Side} b @param {Entry[]} left @param {Entry[]} right */
 function sideBySide(a, b, left, right) {
   /** @param {Side} side @param {Entry | undefined} entry @param {string} tone */
-  const cell = ({ stream }, entry, tone) => (entry ? h("a", { class: `row ${tone}`, href: streamLink(stream, { at: entry.next }) }, entrySummary(entry)) : span("row"))
+  const cell = ({ stream }, entry, tone) =>
+    entry ? h("a", { class: `row ${tone}`, href: streamLink(stream, { at: entry.next }) }, entrySummary(entry)) : span("row")
   let detailed = 0
-  const rows = align(left.map(({ text }) => text), right.map(({ text }) => text)).flatMap(([i, j]) => {
+  const rows = align(
+    left.map(({ text }) => text),
+    right.map(({ text }) => text),
+  ).flatMap(([i, j]) => {
     const [one, other] = [left[i ?? -1], right[j ?? -1]]
     const isSame = one?.text === other?.text
     const hasDetails = !isSame && one?.kind === "json" && other?.kind === "json" && detailed++ < DETAILED_MAX
-    return [cell(a, one, isSame ? "" : "removed"), cell(b, other, isSame ? "" : "added"), hasDetails && div("across", changeList(one.text, other.text, ""))]
+    return [
+      cell(a, one, isSame ? "" : "removed"),
+      cell(b, other, isSame ? "" : "added"),
+      hasDetails && div("across", changeList(one.text, other.text, "")),
+    ]
   })
-  const names = [a, b].map(({ stream, end }) => h("a", { class: "side-name", href: streamLink(stream, { at: end }) }, userText(stream.name)))
+  const names = [a, b].map(({ stream, end }) =>
+    h("a", { class: "side-name", href: streamLink(stream, { at: end }) }, userText(stream.name)),
+  )
   return div("card", div("card-head", h("h2", {}, "Events from the first difference")), div("sides", names, rows))
 }

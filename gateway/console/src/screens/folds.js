@@ -43,7 +43,11 @@ export function foldsScreen(context) {
 
 /** @param {Context} context @param {Fold} fold */
 async function check({ server, route: { bucket }, signal }, fold) {
-  const { streams } = await listStreams(server, listRequest(bucket, { order: "recent", prefix: fold.prefix || undefined, limit: CHECKED }), signal)
+  const { streams } = await listStreams(
+    server,
+    listRequest(bucket, { order: "recent", prefix: fold.prefix || undefined, limit: CHECKED }),
+    signal,
+  )
   /** @type {Check[]} */
   const checks = []
   for (const { name, type } of streams) {
@@ -52,11 +56,13 @@ async function check({ server, route: { bucket }, signal }, fold) {
     try {
       const { fold: used, problem, at } = await stream.foldProgress(signal)
       const hasStopped = problem !== undefined && !problem.startsWith("incomplete")
-      if (used === fold.name) checks.push({ stream, problem, entry: hasStopped ? (await stream.forwards(at, 1, signal)).entries[0] : undefined })
+      if (used === fold.name)
+        checks.push({ stream, problem, entry: hasStopped ? (await stream.forwards(at, 1, signal)).entries[0] : undefined })
     } catch (error) {
       if (!(error instanceof ApiError)) throw error
       // Other statuses mean that the stream is gone, has no fold, or is still being folded.
-      if (error.status === 409 && fold.prefix !== null) checks.push({ stream, problem: "it cannot compute any state of this stream", entry: undefined })
+      if (error.status === 409 && fold.prefix !== null)
+        checks.push({ stream, problem: "it cannot compute any state of this stream", entry: undefined })
     }
   }
   return checks
@@ -67,27 +73,62 @@ function foldTable(bucket, folds, checks) {
   const rows = folds.map(({ name, prefix, version, skipRefused }) => {
     const checked = checks.get(name)
     const failing = checked?.filter(({ problem }) => problem).length
-    const health = !checked ? span("muted", "checking…") : failing ? badge("bad", `${failing} of ${checked.length} failing`) : checked.length === 0 ? span("muted", "none") : badge("good", `${count(checked.length, "stream")} fine`)
-    const scope = prefix === null ? "streams that choose it" : h("a", { href: link(bucket, "", { prefix }) }, prefix ? userText(prefix) : "all streams")
+    const health = !checked
+      ? span("muted", "checking…")
+      : failing
+        ? badge("bad", `${failing} of ${checked.length} failing`)
+        : checked.length === 0
+          ? span("muted", "none")
+          : badge("good", `${count(checked.length, "stream")} fine`)
+    const scope =
+      prefix === null ? "streams that choose it" : h("a", { href: link(bucket, "", { prefix }) }, prefix ? userText(prefix) : "all streams")
     return [span("name", name), scope, h("code", { title: version }, oneLine(version, 44)), skipRefused ? "are skipped" : "stop it", health]
   })
-  const problems = folds.flatMap(({ name }) => checks.get(name) ?? []).flatMap(({ stream, problem, entry }) => {
-    if (!problem) return []
-    const href = streamLink(stream, { at: entry?.next })
-    return div("card", div("card-head", h("h2", {}, h("a", { href }, userText(stream.name)))), div("card-body", failure(`The fold reports: ${problem}`)), entry && h("a", { class: "row", href }, entrySummary(entry)))
-  })
+  const problems = folds
+    .flatMap(({ name }) => checks.get(name) ?? [])
+    .flatMap(({ stream, problem, entry }) => {
+      if (!problem) return []
+      const href = streamLink(stream, { at: entry?.next })
+      return div(
+        "card",
+        div("card-head", h("h2", {}, h("a", { href }, userText(stream.name)))),
+        div("card-body", failure(`The fold reports: ${problem}`)),
+        entry && h("a", { class: "row", href }, entrySummary(entry)),
+      )
+    })
   return [table("Folds", ["Fold", "Applies to", "Version", "Refused events", "Latest streams"], rows), ...problems]
 }
 
 /** @param {Context} context */
 function noFolds({ server, route }) {
-  const push = server.curl({ path: `${route.bucket}/__ds/folds/totals`, method: "PUT", query: { prefix: "orders/" }, body: "sum /amount by /customer" })
-  return div("card welcome", emptyState(server.hasToken ? "No folds that this token can see" : "No folds", note("A fold computes the state of streams from their events. Try one below, then push it:"), codeBlock(push)))
+  const push = server.curl({
+    path: `${route.bucket}/__ds/folds/totals`,
+    method: "PUT",
+    query: { prefix: "orders/" },
+    body: "sum /amount by /customer",
+  })
+  return div(
+    "card welcome",
+    emptyState(
+      server.hasToken ? "No folds that this token can see" : "No folds",
+      note("A fold computes the state of streams from their events. Try one below, then push it:"),
+      codeBlock(push),
+    ),
+  )
 }
 
 /** @param {Context} context */
 function previewCard({ server, route, signal }) {
-  const result = div("card-body", note("Built-in folds: ", h("code", {}, "latest, merge, text, count, sum"), ", each with an optional value and ", h("code", {}, "by /key"), "."))
+  const result = div(
+    "card-body",
+    note(
+      "Built-in folds: ",
+      h("code", {}, "latest, merge, text, count, sum"),
+      ", each with an optional value and ",
+      h("code", {}, "by /key"),
+      ".",
+    ),
+  )
   const previews = new Latest(signal)
   const onsubmit = onSubmit((value) => {
     const fold = value("fold").trim()
@@ -95,7 +136,13 @@ function previewCard({ server, route, signal }) {
       const stream = new Stream(server, route.bucket, value("stream"))
       const { kind, text, bytes, problem } = await stream.state(undefined, fold, previews.begin())
       const open = h("a", { href: streamLink(stream, { tab: "state", fold }) }, "Step through the stream with this fold")
-      const draw = () => render(result, problem && failure(`The fold reports: ${problem}`), kind === "json" ? view.tree(text) : kind === "text" ? view.text(text) : view.hex(bytes), note(open.cloneNode(true)))
+      const draw = () =>
+        render(
+          result,
+          problem && failure(`The fold reports: ${problem}`),
+          kind === "json" ? view.tree(text) : kind === "text" ? view.text(text) : view.hex(bytes),
+          note(open.cloneNode(true)),
+        )
       /** @type {ValueView} */
       const view = new ValueView(draw)
       draw()
@@ -103,6 +150,14 @@ function previewCard({ server, route, signal }) {
     render(result, loading("Computing the state…"))
     detach(preview(), (error) => render(result, failure(error)))
   })
-  const fields = [field("Stream", input({ name: "stream", required: true })), field("Built-in fold", input({ name: "fold", required: true, pattern: ".*\\S.*", placeholder: "count by /type" }))]
-  return div("card", div("card-head", h("h2", { class: "grow" }, "Preview a fold"), span("muted", "Nothing is stored")), h("form", { class: "form", onsubmit }, fields, submitButton("Preview")), result)
+  const fields = [
+    field("Stream", input({ name: "stream", required: true })),
+    field("Built-in fold", input({ name: "fold", required: true, pattern: ".*\\S.*", placeholder: "count by /type" })),
+  ]
+  return div(
+    "card",
+    div("card-head", h("h2", { class: "grow" }, "Preview a fold"), span("muted", "Nothing is stored")),
+    h("form", { class: "form", onsubmit }, fields, submitButton("Preview")),
+    result,
+  )
 }

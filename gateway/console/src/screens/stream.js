@@ -15,7 +15,20 @@ import { eventList } from "../stream/list.js"
 import { Player } from "../stream/player.js"
 import { div, h, onSubmit, render, span, throttle } from "../ui/dom.js"
 import { filterOf, go, link, streamLink, withTyped } from "../ui/links.js"
-import { attributeChips, badge, button, emptyState, failure, icon, iconButton, loading, note, searchBox, switcher, userText } from "../ui/parts.js"
+import {
+  attributeChips,
+  badge,
+  button,
+  emptyState,
+  failure,
+  icon,
+  iconButton,
+  loading,
+  note,
+  searchBox,
+  switcher,
+  userText,
+} from "../ui/parts.js"
 import { filterChips } from "../ui/values.js"
 
 /** @typedef {import("../api/stream.js").Filter} Filter */
@@ -41,7 +54,8 @@ export function streamScreen({ server, route, signal, may }) {
   let shownLink = location.hash
 
   /** @param {Filter} wanted */
-  const linkWith = (wanted) => streamLink(stream, { at: player.at, ...wanted, view: view === "events" ? undefined : view, ...inspector.query })
+  const linkWith = (wanted) =>
+    streamLink(stream, { at: player.at, ...wanted, view: view === "events" ? undefined : view, ...inspector.query })
   /** @param {string[]} path @param {string} value */
   const filterBy = (path, value) => {
     const where = isContainer(value) ? condition(path, "").slice(0, -1) : condition(path, value)
@@ -62,7 +76,12 @@ export function streamScreen({ server, route, signal, may }) {
   const inspector = new Inspector(player, query, filterBy, redraw, signal)
   const views = { events: eventList(player, filterBy, redraw), conversation: conversationView(player, redraw) }
   const bar = timelineBar(player, () => details.snapshots)
-  const [head, notices, tools, absent] = [div("stream-head"), h("div", { class: "notices", role: "status" }), div("pane-head"), div("absent")]
+  const [head, notices, tools, absent] = [
+    div("stream-head"),
+    h("div", { class: "notices", role: "status" }),
+    div("pane-head"),
+    div("absent"),
+  ]
   const left = h("section", { class: "pane", "aria-label": "Events" }, tools, views.events.element, views.conversation.element)
   const body = div("stream-body", bar.element, div("panes", left, inspector.element))
   const canFork = () => log.status === "ready" && may("create")
@@ -82,25 +101,50 @@ export function streamScreen({ server, route, signal, may }) {
     const { info, status } = log
     const segments = name.split("/")
     const folders = segments.slice(0, -1).flatMap((segment, index) => {
-      return [h("a", { href: link(bucket, "", { prefix: `${segments.slice(0, index + 1).join("/")}/` }) }, userText(segment)), span("slash", "/")]
+      return [
+        h("a", { href: link(bucket, "", { prefix: `${segments.slice(0, index + 1).join("/")}/` }) }, userText(segment)),
+        span("slash", "/"),
+      ]
     })
     const title = pick(details.attributes, ["title"])
     const source = info?.source === undefined ? undefined : streamAt(server, info.source)
-    const facts = status === "ready" && info && [
-      info.isClosed ? badge("plain", "closed") : badge("live", "open"),
-      span("", size(bytesAt(info.tail) - bytesAt(info.start))),
-      span("", oneLine(info.type, 60)),
-      bytesAt(info.start) > 0 && badge("warn", "trimmed"),
-      source && span("", "fork of ", details.isSourceGone ? [userText(source.name), ", which was deleted"] : h("a", { href: streamLink(source, { at: info.forkOffset }) }, userText(source.name))),
-      attributeChips(details.attributes, (key, value) => link(bucket, "", { attribute: condition([key], value) }), 5),
-    ]
-    const sides = source && !details.isSourceGone ? { left: source.path, right: stream.path } : { left: stream.path, leftAt: player.at, right: stream.path }
+    const facts = status === "ready" &&
+      info && [
+        info.isClosed ? badge("plain", "closed") : badge("live", "open"),
+        span("", size(bytesAt(info.tail) - bytesAt(info.start))),
+        span("", oneLine(info.type, 60)),
+        bytesAt(info.start) > 0 && badge("warn", "trimmed"),
+        source &&
+          span(
+            "",
+            "fork of ",
+            details.isSourceGone
+              ? [userText(source.name), ", which was deleted"]
+              : h("a", { href: streamLink(source, { at: info.forkOffset }) }, userText(source.name)),
+          ),
+        attributeChips(details.attributes, (key, value) => link(bucket, "", { attribute: condition([key], value) }), 5),
+      ]
+    const sides =
+      source && !details.isSourceGone
+        ? { left: source.path, right: stream.path }
+        : { left: stream.path, leftAt: player.at, right: stream.path }
     render(
       head,
-      div("grow", div("line", h("h1", {}, folders, userText(segments.at(-1) ?? "")), title && h("bdi", { class: "subtitle" }, oneLine(plain(title), 120))), div("line meta", facts)),
-      status === "ready" && h("a", { class: "button", href: link(bucket, "compare", { ...sides, fold: inspector.query.fold }) }, icon("compare"), "Compare"),
+      div(
+        "grow",
+        div(
+          "line",
+          h("h1", {}, folders, userText(segments.at(-1) ?? "")),
+          title && h("bdi", { class: "subtitle" }, oneLine(plain(title), 120)),
+        ),
+        div("line meta", facts),
+      ),
+      status === "ready" &&
+        h("a", { class: "button", href: link(bucket, "compare", { ...sides, fold: inspector.query.fold }) }, icon("compare"), "Compare"),
       canFork() && button([icon("fork"), "Fork here"], fork, { class: "button primary" }),
-      status === "ready" && may("delete", name) && iconButton("trash", "Delete the stream", () => askToDelete(stream, info?.createdAt, signal)),
+      status === "ready" &&
+        may("delete", name) &&
+        iconButton("trash", "Delete the stream", () => askToDelete(stream, info?.createdAt, signal)),
     )
   }
 
@@ -109,7 +153,11 @@ export function streamScreen({ server, route, signal, may }) {
     render(
       tools,
       switcher("View", { events: "Events", conversation: "Conversation" }, view, showView),
-      h("form", { class: "grow", onsubmit }, searchBox(stream.isJson ? "Filter: text, or /type=value" : "Filter: text", { name: "filter" })),
+      h(
+        "form",
+        { class: "grow", onsubmit },
+        searchBox(stream.isJson ? "Filter: text, or /type=value" : "Filter: text", { name: "filter" }),
+      ),
       button([icon("alert"), "Next error"], () => player.nextError(), { class: "button quiet" }),
       div("chips filters", filterChips(filter, linkWith)),
     )
@@ -124,7 +172,8 @@ export function streamScreen({ server, route, signal, may }) {
     absent.hidden = !body.hidden
     const waiting = note("This page shows it as soon as a stream of this name exists.")
     if (status === "deleted") render(absent, emptyState("This stream was deleted", waiting))
-    else if (status === "missing") render(absent, emptyState("There is no such stream", server.hasToken && note("Or the token does not permit it."), waiting))
+    else if (status === "missing")
+      render(absent, emptyState("There is no such stream", server.hasToken && note("Or the token does not permit it."), waiting))
     else render(absent, !error && loading())
     if (body.hidden) return
     drawTools()
@@ -190,7 +239,10 @@ export function streamScreen({ server, route, signal, may }) {
   draw()
 
   const requests = () => [
-    { path: stream.path, query: { format: "records", last: 20, before: player.at, live: player.at ? undefined : "sse", ...filterQuery(filter) } },
+    {
+      path: stream.path,
+      query: { format: "records", last: 20, before: player.at, live: player.at ? undefined : "sse", ...filterQuery(filter) },
+    },
     stream.stateRequest(player.at, inspector.query.fold),
   ]
   return { element: div("stream", head, notices, absent, body), title: oneLine(name, 80), requests }

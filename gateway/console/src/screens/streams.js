@@ -6,10 +6,27 @@ import { condition, pick, plain } from "../lib/json.js"
 import { detach, poll } from "../lib/tasks.js"
 import { div, h, onSubmit, render, span } from "../ui/dom.js"
 import { filterOf, go, link, streamLink, withTyped } from "../ui/links.js"
-import { attributeChips, badge, button, codeBlock, emptyState, failure, icon, input, loading, note, searchBox, table, userText } from "../ui/parts.js"
+import {
+  attributeChips,
+  badge,
+  button,
+  codeBlock,
+  emptyState,
+  failure,
+  icon,
+  input,
+  loading,
+  note,
+  searchBox,
+  table,
+  userText,
+} from "../ui/parts.js"
 import { entrySummary, filterChips } from "../ui/values.js"
 
-/** @typedef {import("../ui/links.js").Context} Context @typedef {import("../api/server.js").Query} Query */
+/**
+ * @typedef {import("../ui/links.js").Context} Context
+ * @typedef {import("../api/server.js").Query} Query
+ */
 
 const PAGE = 50
 const FOLDERS_MAX = 24
@@ -47,7 +64,11 @@ export function streamsScreen(context) {
     div(
       "page-head",
       h("h1", { class: "grow" }, h("a", { href: link(bucket) }, "Streams"), crumbs),
-      h("form", { onsubmit: byName }, input({ name: "prefix", value: prefix, "aria-label": "Names begin with", placeholder: "Names begin with…" })),
+      h(
+        "form",
+        { onsubmit: byName },
+        input({ name: "prefix", value: prefix, "aria-label": "Names begin with", placeholder: "Names begin with…" }),
+      ),
       h("form", { class: "wide", onsubmit: byContent }, searchBox("Search all events: text, or /type=value", { name: "search" })),
     ),
     chips.length > 0 && div("chips", chips),
@@ -65,9 +86,18 @@ const withQuery = (request, query) => ({ ...request, query: { ...request.query, 
 
 /** @param {string | undefined} next @param {boolean} isLater @param {(changes: Query) => string} linkWith */
 const pager = (next, isLater, linkWith) =>
-  div("line end", isLater && h("a", { class: "button", href: linkWith({}) }, "Newest"), next && h("a", { class: "button", href: linkWith({ after: next }) }, "Older", icon("forward")))
+  div(
+    "line end",
+    isLater && h("a", { class: "button", href: linkWith({}) }, "Newest"),
+    next && h("a", { class: "button", href: linkWith({ after: next }) }, "Older", icon("forward")),
+  )
 
-/** @param {Context} context @param {import("../api/server.js").Request} request @param {HTMLElement} content @param {(changes: Query) => string} linkWith */
+/**
+ * @param {Context} context
+ * @param {import("../api/server.js").Request} request
+ * @param {HTMLElement} content
+ * @param {(changes: Query) => string} linkWith
+ */
 async function list(context, request, content, linkWith) {
   const { server, route, signal } = context
   const { bucket, query } = route
@@ -76,23 +106,42 @@ async function list(context, request, content, linkWith) {
   // The server looks at a limited number of streams for each page.
   while (page.streams.length === 0 && page.next) page = await listStreams(server, withQuery(request, { after: page.next }), signal)
   if (page.streams.length === 0) {
-    return render(content, query.size > 0 ? emptyState("No stream matches", h("a", { href: link(bucket) }, "Show all streams")) : welcome(context))
+    return render(
+      content,
+      query.size > 0 ? emptyState("No stream matches", h("a", { href: link(bucket) }, "Show all streams")) : welcome(context),
+    )
   }
   const { folders } = await listStreams(server, listRequest(bucket, { delimiter: "/", prefix: prefix || undefined, limit: 200 }), signal)
   const rows = page.streams.map(({ name, type, bytes, isClosed, isFork, appendedAt = 0, attributes }) => {
     const title = pick(attributes, ["title"])
     const silentMs = Math.max(0, server.now() - appendedAt)
-    const state = isClosed ? badge("plain", "closed") : silentMs < ACTIVE_MS ? badge("live", "active") : badge("plain", `silent for ${duration(silentMs)}`)
+    const state = isClosed
+      ? badge("plain", "closed")
+      : silentMs < ACTIVE_MS
+        ? badge("live", "active")
+        : badge("plain", `silent for ${duration(silentMs)}`)
     return [
-      [h("a", { class: "name", href: streamLink({ bucket, name }) }, userText(name), isFork && icon("fork")), h("bdi", { class: "subtitle" }, oneLine(title ? plain(title) : type, 100))],
-      attributeChips(attributes, (key, value) => linkWith({ attribute: [...new Set([...query.getAll("attribute"), condition([key], value)])] }), 3),
+      [
+        h("a", { class: "name", href: streamLink({ bucket, name }) }, userText(name), isFork && icon("fork")),
+        h("bdi", { class: "subtitle" }, oneLine(title ? plain(title) : type, 100)),
+      ],
+      attributeChips(
+        attributes,
+        (key, value) => linkWith({ attribute: [...new Set([...query.getAll("attribute"), condition([key], value)])] }),
+        3,
+      ),
       state,
       span("figure", size(bytes)),
       h("span", { class: "figure", title: dateTime(appendedAt) }, silentMs < ACTIVE_MS ? "just now" : `${duration(silentMs)} ago`),
     ]
   })
   const shown = folders.slice(0, FOLDERS_MAX).map((folder) => {
-    return h("a", { class: "button", href: linkWith({ prefix: folder }) }, icon("folder"), userText(folder.slice(prefix.lastIndexOf("/") + 1, -1)))
+    return h(
+      "a",
+      { class: "button", href: linkWith({ prefix: folder }) },
+      icon("folder"),
+      userText(folder.slice(prefix.lastIndexOf("/") + 1, -1)),
+    )
   })
   render(
     content,
@@ -124,24 +173,40 @@ function welcome({ server, route, may, startDemo }) {
   )
 }
 
-/** Shows matches as they are found, until a page is full. @param {Context} context @param {import("../api/server.js").Request} request @param {HTMLElement} content @param {(changes: Query) => string} linkWith */
+/**
+ * Shows matches as they are found, until a page is full.
+ * @param {Context} context
+ * @param {import("../api/server.js").Request} request
+ * @param {HTMLElement} content
+ * @param {(changes: Query) => string} linkWith
+ */
 async function search({ server, route, signal }, request, content, linkWith) {
   /** @type {Map<string, HTMLElement[]>} */
   const streams = new Map()
-  for (let [found, asked] = [0, request]; ; ) {
+  for (let [found, asked] = [0, request]; ;) {
     const { matches, next } = await searchStreams(server, asked, signal)
     for (const { name, entry, isDamaged } of matches) {
       const href = streamLink({ bucket: route.bucket, name }, { at: entry.next })
-      const row = h("a", { class: "row", href }, span("time", dateTime(entry.time)), isDamaged ? badge("bad", "damaged events were not searched") : entrySummary(entry))
+      const row = h(
+        "a",
+        { class: "row", href },
+        span("time", dateTime(entry.time)),
+        isDamaged ? badge("bad", "damaged events were not searched") : entrySummary(entry),
+      )
       streams.set(name, [...(streams.get(name) ?? []), row])
     }
     found += matches.length
     const isDone = !next || found >= PAGE
     const cards = [...streams].map(([name, rows]) => {
       const all = h("a", { href: streamLink({ bucket: route.bucket, name }, filterOf(route.query)) }, "All matches")
-      return div("card", div("card-head", h("h2", { class: "grow" }, userText(name)), all), rows.map((row) => row.cloneNode(true)))
+      return div(
+        "card",
+        div("card-head", h("h2", { class: "grow" }, userText(name)), all),
+        rows.map((row) => row.cloneNode(true)),
+      )
     })
-    const summary = found === 0 ? emptyState("No event matches") : note(`The last matches of ${count(streams.size, "stream")}, newest first.`)
+    const summary =
+      found === 0 ? emptyState("No event matches") : note(`The last matches of ${count(streams.size, "stream")}, newest first.`)
     render(content, isDone ? summary : loading("Searching…"), cards, isDone && pager(next, route.query.has("after"), linkWith))
     if (isDone) return
     asked = withQuery(request, { after: next })

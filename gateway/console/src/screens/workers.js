@@ -46,14 +46,22 @@ export function workersScreen(context) {
     if (!chosen) return render(content, noWorkers(context))
     const request = (requests[1] = { path: `${path}/${encodeURIComponent(chosen.id)}`, query: { pending_only: "true" } })
     const rows = subscriptions.map(({ id, type, pattern, status, holder, generation, description }) => [
-      [h("a", { class: "name", href: link(bucket, "workers", { after, id }) }, userText(id)), h("bdi", { class: "subtitle" }, oneLine(description ?? type, 100))],
+      [
+        h("a", { class: "name", href: link(bucket, "workers", { after, id }) }, userText(id)),
+        h("bdi", { class: "subtitle" }, oneLine(description ?? type, 100)),
+      ],
       pattern ? h("code", {}, oneLine(pattern, 60)) : span("muted", "by name"),
       status === "failed" ? badge("bad", "failed") : badge("good", status),
       holder ? badge("live", oneLine(holder, 40)) : span("muted", "free"),
       span("figure", number(generation)),
     ])
     const more = next && div("line end", h("a", { class: "button", href: link(bucket, "workers", { after: next }) }, "More"))
-    render(content, table("Subscriptions", ["Subscription", "Streams", "Status", "Lease", "Wakes"], rows), more, await details(context, await server.json(request, signal)))
+    render(
+      content,
+      table("Subscriptions", ["Subscription", "Streams", "Status", "Lease", "Wakes"], rows),
+      more,
+      await details(context, await server.json(request, signal)),
+    )
   }
   poll(REFRESH_MS, signal, refresh, (error) => render(content, failure(error)))
   return { element: div("page", h("h1", {}, "Workers"), content), title: "Workers", requests: () => requests }
@@ -70,7 +78,11 @@ async function details({ server, route: { bucket }, signal }, subscription) {
       const from = areRelated(acked, tail) ? later(acked, start) : start
       const [oldest] = (await stream.forwards(from, 1, signal)).entries
       const waited = oldest?.time === undefined ? "" : duration(Math.max(0, server.now() - oldest.time))
-      rows.push([h("a", { class: "name", href: streamLink(stream, { at: oldest?.next }) }, userText(path)), span("figure", size(bytesAt(tail) - bytesAt(from))), span("figure", waited)])
+      rows.push([
+        h("a", { class: "name", href: streamLink(stream, { at: oldest?.next }) }, userText(path)),
+        span("figure", size(bytesAt(tail) - bytesAt(from))),
+        span("figure", waited),
+      ])
     } catch (error) {
       if (!hasStatus(error, 403, 404, 410)) throw error
       rows.push([userText(path), span("muted", "cannot be read"), ""])
@@ -86,7 +98,9 @@ async function details({ server, route: { bucket }, signal }, subscription) {
   return [
     div("", h("h2", {}, userText(id)), div("line meta", facts)),
     subscription.failure && failure(subscription.failure),
-    rows.length === 0 ? note("Workers have processed every event.") : table("Streams with work", ["Stream with work", "Lag", "Oldest event has waited"], rows),
+    rows.length === 0
+      ? note("Workers have processed every event.")
+      : table("Streams with work", ["Stream with work", "Lag", "Oldest event has waited"], rows),
     streams.length > MEASURED_MAX && note(`The first ${MEASURED_MAX} are shown.`),
   ]
 }
@@ -95,5 +109,12 @@ async function details({ server, route: { bucket }, signal }, subscription) {
 function noWorkers({ server, route }) {
   const body = '{"type":"webhook","pattern":"orders/*","webhook":{"url":"https://example.com/hook"}}'
   const create = server.curl({ path: `${route.bucket}/__ds/subscriptions/mail`, method: "PUT", body })
-  return div("card welcome", emptyState(server.hasToken ? "No subscriptions that this token can see" : "No subscriptions", note("A subscription wakes a worker when its streams receive events. Its lag, lease and failures appear here."), codeBlock(create)))
+  return div(
+    "card welcome",
+    emptyState(
+      server.hasToken ? "No subscriptions that this token can see" : "No subscriptions",
+      note("A subscription wakes a worker when its streams receive events. Its lag, lease and failures appear here."),
+      codeBlock(create),
+    ),
+  )
 }

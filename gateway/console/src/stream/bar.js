@@ -36,7 +36,9 @@ export function timelineBar(player, snapshots) {
     /** @param {number} from @param {number} width */
     const box = (from, width) => `M${from.toFixed(1)} 0h${width.toFixed(1)}v1h-${width.toFixed(1)}z`
     const isDense = window.entries.length > TICKS_MAX || x(window.end) - x(window.start) < 20
-    const paths = new Map(isDense ? [["hue-0", box(Math.min(STEPS - 3, x(window.start)), Math.max(3, x(window.end) - x(window.start)))]] : [])
+    const paths = new Map(
+      isDense ? [["hue-0", box(Math.min(STEPS - 3, x(window.start)), Math.max(3, x(window.end) - x(window.start)))]] : [],
+    )
     for (const entry of isDense ? [] : window.entries) {
       const { hue, isError } = meaningOf(entry)
       const [name, width] = [isError ? "bad" : `hue-${hue}`, x(entry.next) - x(entry.offset)]
@@ -47,7 +49,11 @@ export function timelineBar(player, snapshots) {
     const mark = (kind, offset, label) => h("span", { class: `mark ${kind}`, style: `left: ${x(offset) / 10}%;`, title: label })
     render(
       picture,
-      svg("svg", { viewBox: `0 0 ${STEPS} 1`, preserveAspectRatio: "none", "aria-hidden": true }, [...paths].map(([name, d]) => svg("path", { class: name, d }))),
+      svg(
+        "svg",
+        { viewBox: `0 0 ${STEPS} 1`, preserveAspectRatio: "none", "aria-hidden": true },
+        [...paths].map(([name, d]) => svg("path", { class: name, d })),
+      ),
       h("span", { class: "future", style: `left: ${at / 10}%;` }),
       snapshots().map((offset) => mark("snapshot", offset, "Snapshot")),
       info.forkOffset !== undefined && info.forkOffset >= info.start && mark("forked", info.forkOffset, "The fork leaves its source here"),
@@ -60,14 +66,28 @@ export function timelineBar(player, snapshots) {
       controls,
       iconButton("first", "First event", () => player.toStart()),
       iconButton("back", "Previous event", () => player.step(-1)),
-      iconButton(isRunning ? "pause" : "play", isRunning ? "Pause" : "Play", () => (isRunning ? player.pause() : player.play()), { class: "button square" }),
+      iconButton(isRunning ? "pause" : "play", isRunning ? "Pause" : "Play", () => (isRunning ? player.pause() : player.play()), {
+        class: "button square",
+      }),
       iconButton("forward", "Next event", () => player.step(1)),
     )
     const { trouble, tokenProblem } = player.stream.server
-    const label = info.isClosed ? [icon("last"), "End"] : [span("dot"), !isFollowing ? "Go live" : trouble || tokenProblem ? "Waiting" : "Live"]
+    const label = info.isClosed
+      ? [icon("last"), "End"]
+      : [span("dot"), !isFollowing ? "Go live" : trouble || tokenProblem ? "Waiting" : "Live"]
     render(
       end,
-      h("form", { onsubmit }, input({ name: "time", class: "time-input", "aria-label": "Go to a time", title: "Go to a time: 14:32, 10m", placeholder: clock(player.entry?.time) || "Time" })),
+      h(
+        "form",
+        { onsubmit },
+        input({
+          name: "time",
+          class: "time-input",
+          "aria-label": "Go to a time",
+          title: "Go to a time: 14:32, 10m",
+          placeholder: clock(player.entry?.time) || "Time",
+        }),
+      ),
       button(label, () => player.follow(), { class: "button follow", "aria-pressed": isFollowing }),
     )
   }

@@ -19,7 +19,12 @@ import { bytesAt, offsetAt } from "../lib/offsets.js"
 /** So many events before the playhead are checked one by one. */
 const CHECKED_EACH = 48
 
-/** Goes back event by event, then in doubling strides, and bisects the last stride. @param {History} history @param {string} at @returns {Promise<Found>} */
+/**
+ * Goes back event by event, then in doubling strides, and bisects the last stride.
+ * @param {History} history
+ * @param {string} at
+ * @returns {Promise<Found>}
+ */
 export async function findChange({ start, valueAt, entriesBefore, boundaryAfter }, at) {
   const after = await valueAt(at)
   // The field has the value at `high`, and another one at `low`.

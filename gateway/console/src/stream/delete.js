@@ -5,7 +5,11 @@ import { div, h, onSubmit, render } from "../ui/dom.js"
 import { go, link } from "../ui/links.js"
 import { failure, field, input, note, openDialog, submitButton, userText } from "../ui/parts.js"
 
-/** @param {import("../api/stream.js").Stream} stream @param {number | undefined} createdAt Of the stream that the user sees. @param {AbortSignal} screen */
+/**
+ * @param {import("../api/stream.js").Stream} stream
+ * @param {number | undefined} createdAt Of the stream that the user sees.
+ * @param {AbortSignal} screen
+ */
 export function askToDelete(stream, createdAt, screen) {
   const { server, bucket, name, path } = stream
   const { show, signal } = openDialog("Delete the stream", screen)
@@ -17,6 +21,10 @@ export function askToDelete(stream, createdAt, screen) {
     go(link(bucket))
   }
   const onsubmit = onSubmit(() => detach(remove(), (error) => render(status, failure(error))))
-  const warning = note("This deletes ", h("strong", {}, userText(name)), " with its snapshots. It can be brought back only if its bucket keeps deleted streams.")
+  const warning = note(
+    "This deletes ",
+    h("strong", {}, userText(name)),
+    " with its snapshots. It can be brought back only if its bucket keeps deleted streams.",
+  )
   show(h("form", { class: "stack", onsubmit }, warning, field("Type the name to confirm", typed), status, div("line end", submit)))
 }

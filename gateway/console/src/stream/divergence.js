@@ -12,10 +12,19 @@ import { areRelated, earlier, later } from "../lib/offsets.js"
 
 const PAGE = 1000
 
-/** A stream that is younger than a fork only has the name of its source. @param {Info} source @param {Info} fork */
+/**
+ * A stream that is younger than a fork only has the name of its source.
+ * @param {Info} source
+ * @param {Info} fork
+ */
 const canBeSource = (source, fork) => areRelated(source.tail, fork.tail) && (source.createdAt ?? 0) <= (fork.createdAt ?? 0)
 
-/** Whether a stream is a fork of a deleted one. @param {import("../api/server.js").Server} server @param {Info} fork @param {AbortSignal} signal */
+/**
+ * Whether a stream is a fork of a deleted one.
+ * @param {import("../api/server.js").Server} server
+ * @param {Info} fork
+ * @param {AbortSignal} signal
+ */
 export async function isSourceGone(server, fork, signal) {
   if (fork.source === undefined) return false
   try {
@@ -26,7 +35,11 @@ export async function isSourceGone(server, fork, signal) {
   }
 }
 
-/** Up to where both sides have the same events by their origin, if that is known. @param {Side} a @param {Side} b */
+/**
+ * Up to where both sides have the same events by their origin, if that is known.
+ * @param {Side} a
+ * @param {Side} b
+ */
 function sharedUntil(a, b) {
   if (!areRelated(a.info.tail, b.info.tail)) return undefined
   const end = earlier(a.end, b.end)
@@ -41,7 +54,11 @@ function sharedUntil(a, b) {
 
 /**
  * The offsets of the first difference on both sides. Events count as equal by their content, whatever their times.
- * @param {Side} a @param {Side} b @param {AbortSignal} signal @param {(compared: number) => void} progress @returns {Promise<[string, string]>}
+ * @param {Side} a
+ * @param {Side} b
+ * @param {AbortSignal} signal
+ * @param {(compared: number) => void} progress
+ * @returns {Promise<[string, string]>}
  */
 export async function firstDifference(a, b, signal, progress) {
   const shared = sharedUntil(a, b)
@@ -62,7 +79,13 @@ export async function firstDifference(a, b, signal, progress) {
   return [left, right]
 }
 
-/** @param {Side} side @param {string} offset @param {number} limit @param {AbortSignal} signal @returns {Promise<Entry[]>} */
+/**
+ * @param {Side} side
+ * @param {string} offset
+ * @param {number} limit
+ * @param {AbortSignal} signal
+ * @returns {Promise<Entry[]>}
+ */
 export async function eventsOf({ stream, end }, offset, limit, signal) {
   return offset < end ? (await stream.read({ offset, until: end, limit }, signal)).entries : []
 }

@@ -17,7 +17,11 @@ const EDIT_LENGTH_MAX = 256 << 10
 const COPY_BYTES_MAX = 64 << 20
 const COPY_PAGE = 10_000
 
-/** @param {import("./player.js").Player} player @param {string | undefined} fold The preview that the user looks at. @param {AbortSignal} screen */
+/**
+ * @param {import("./player.js").Player} player
+ * @param {string | undefined} fold The preview that the user looks at.
+ * @param {AbortSignal} screen
+ */
 export function askToFork({ stream, entry, position, log: { info } }, fold, screen) {
   if (!info || position === undefined) return
   const { show, signal } = openDialog("Fork here", screen)
@@ -42,7 +46,8 @@ export function askToFork({ stream, entry, position, log: { info } }, fold, scre
     const create = async () => {
       const fork = new Stream(stream.server, stream.bucket, value("name"))
       const place = value("place")
-      const body = place !== "edit" ? undefined : stream.isJson ? batchOf(editor.value) : editor.value.replaceAll("\n", lineBreaks[0] ?? "\n")
+      const body =
+        place !== "edit" ? undefined : stream.isJson ? batchOf(editor.value) : editor.value.replaceAll("\n", lineBreaks[0] ?? "\n")
       const offset = place === "after" || !entry ? position : entry.offset
       const copy = value("copy") ? { from: position, until: info.tail } : undefined
       const tail = await createFork(stream, fork, info.type, { offset, body, copy }, signal)
@@ -64,7 +69,13 @@ export function askToFork({ stream, entry, position, log: { info } }, fold, scre
       field("Name", input({ name: "name", value: `${stream.name}-fork`, required: true })),
       entry && h("div", { class: "line", role: "radiogroup", "aria-label": "The event at the playhead" }, places),
       editing,
-      canCopy && h("label", { class: "choice" }, h("input", { type: "checkbox", name: "copy" }), `Append a copy of the later events (${size(laterBytes)}, as of ${clock(stream.server.now()).slice(0, 8)})`),
+      canCopy &&
+        h(
+          "label",
+          { class: "choice" },
+          h("input", { type: "checkbox", name: "copy" }),
+          `Append a copy of the later events (${size(laterBytes)}, as of ${clock(stream.server.now()).slice(0, 8)})`,
+        ),
       status,
       div("line end", submit),
     ),
@@ -81,7 +92,14 @@ function batchOf(text) {
   return `[${text}]`
 }
 
-/** Returns the tail of the fork. @param {Stream} source @param {Stream} fork @param {string} type @param {Plan} plan @param {AbortSignal} signal */
+/**
+ * Returns the tail of the fork.
+ * @param {Stream} source
+ * @param {Stream} fork
+ * @param {string} type
+ * @param {Plan} plan
+ * @param {AbortSignal} signal
+ */
 async function createFork({ server, path }, fork, type, { offset, body, copy }, signal) {
   const headers = { "Content-Type": type, "Stream-Forked-From": `/${path}`, "Stream-Fork-Offset": offset }
   let reply = await server.send({ path: fork.path, method: "PUT", headers, ...(body === undefined ? {} : { body }) }, signal)
@@ -112,7 +130,16 @@ function created(source, fork, tail, fold) {
   }
   const code = div("stack")
   /** @param {keyof typeof snippets} language */
-  const choose = (language) => render(code, div("line", span("label grow", "Resume there"), switcher("Language", { TypeScript: "TypeScript", Python: "Python", curl: "curl" }, language, choose)), codeBlock(snippets[language]))
+  const choose = (language) =>
+    render(
+      code,
+      div(
+        "line",
+        span("label grow", "Resume there"),
+        switcher("Language", { TypeScript: "TypeScript", Python: "Python", curl: "curl" }, language, choose),
+      ),
+      codeBlock(snippets[language]),
+    )
   choose("TypeScript")
   return [
     h("div", { class: "callout good", role: "status" }, icon("check"), span("", "Created ", h("strong", {}, userText(name)))),
@@ -120,7 +147,12 @@ function created(source, fork, tail, fold) {
     div(
       "line end",
       h("a", { class: "button", href: streamLink(fork, { fold }) }, "Open the fork"),
-      h("a", { class: "button primary", href: link(bucket, "compare", { left: source.path, right: path, fold }) }, icon("compare"), "Compare both"),
+      h(
+        "a",
+        { class: "button primary", href: link(bucket, "compare", { left: source.path, right: path, fold }) },
+        icon("compare"),
+        "Compare both",
+      ),
     ),
   ]
 }

@@ -26,7 +26,11 @@ const FORMS = { tree: "Tree", raw: "Raw", hex: "Hex" }
 
 /** A state as JSON, for comparisons. @param {State} state */
 export const comparable = ({ kind, text, bytes }) =>
-  kind === "json" ? text : JSON.stringify(kind === "text" ? text : `${count(bytes.length, "byte")}, checksum ${bytes.reduce((sum, byte) => (sum * 31 + byte) >>> 0, 0)}`)
+  kind === "json"
+    ? text
+    : JSON.stringify(
+        kind === "text" ? text : `${count(bytes.length, "byte")}, checksum ${bytes.reduce((sum, byte) => (sum * 31 + byte) >>> 0, 0)}`,
+      )
 
 export class Inspector {
   #head = div("pane-head")
@@ -36,7 +40,10 @@ export class Inspector {
   #tab
   /** @type {keyof typeof FORMS} */
   #form = "tree"
-  /** The stored bytes of one event, once they were asked for. @type {{ entry: Entry, bytes?: Uint8Array } | undefined} */
+  /**
+   * The stored bytes of one event, once they were asked for.
+   * @type {{ entry: Entry, bytes?: Uint8Array } | undefined}
+   */
   #stored
   /** The question "When did this change?", and its answer. @type {Question | undefined} */
   #question
@@ -50,8 +57,11 @@ export class Inspector {
   #views
 
   /**
-   * @param {import("./player.js").Player} player @param {URLSearchParams} query
-   * @param {(path: string[], value: string) => void} filterBy @param {() => void} redraw @param {AbortSignal} signal
+   * @param {import("./player.js").Player} player
+   * @param {URLSearchParams} query
+   * @param {(path: string[], value: string) => void} filterBy
+   * @param {() => void} redraw
+   * @param {AbortSignal} signal
    */
   constructor(player, query, filterBy, redraw, signal) {
     const tab = query.get("tab")
@@ -89,7 +99,11 @@ export class Inspector {
       this.#form = form
       this.#redraw()
     }
-    render(this.#head, switcher("Details", TABS, this.#tab, (tab) => this.show(tab), "tabs"), this.#tab !== "change" && switcher("Form", FORMS, this.#form, chooseForm))
+    render(
+      this.#head,
+      switcher("Details", TABS, this.#tab, (tab) => this.show(tab), "tabs"),
+      this.#tab !== "change" && switcher("Form", FORMS, this.#form, chooseForm),
+    )
     render(this.#body, this.#tab === "event" ? this.#event(entry) : this.#state())
   }
 
@@ -97,12 +111,28 @@ export class Inspector {
   #event(entry) {
     if (!entry) return note("There is no event at the playhead.")
     const view = this.#views.event
-    const json = entry.kind === "json" ? entry.text : entry.kind === "text" && isContainer(entry.text) && isJson(entry.text) ? entry.text.trim() : undefined
+    const json =
+      entry.kind === "json"
+        ? entry.text
+        : entry.kind === "text" && isContainer(entry.text) && isJson(entry.text)
+          ? entry.text.trim()
+          : undefined
     const action = entry.kind === "json" ? { title: "Show only events with this value", run: this.#filterBy } : undefined
     const save = () => this.#withBytes(entry, (bytes) => download(bytes, `event-${bytesAt(entry.offset)}`))
-    const facts = [dateTime(entry.time), size(bytesAt(entry.next) - bytesAt(entry.offset) - Number(entry.kind === "json"))].map((fact) => span("", fact))
-    const content = this.#form === "hex" || entry.kind === "binary" ? this.#hex(entry) : this.#form === "tree" && json ? view.tree(json, action) : view.text(entry.text)
-    return [div("line meta", facts, span("grow"), button("Save", save, { class: "button small" })), content, div("offset", `offset ${entry.offset}`)]
+    const facts = [dateTime(entry.time), size(bytesAt(entry.next) - bytesAt(entry.offset) - Number(entry.kind === "json"))].map((fact) =>
+      span("", fact),
+    )
+    const content =
+      this.#form === "hex" || entry.kind === "binary"
+        ? this.#hex(entry)
+        : this.#form === "tree" && json
+          ? view.tree(json, action)
+          : view.text(entry.text)
+    return [
+      div("line meta", facts, span("grow"), button("Save", save, { class: "button small" })),
+      content,
+      div("offset", `offset ${entry.offset}`),
+    ]
   }
 
   /** @param {Entry} entry */
@@ -137,12 +167,17 @@ export class Inspector {
     let content
     if (this.#tab === "change") {
       if (hasStopped) return [fold, problem]
-      content = before ? changeList(comparable(before), comparable(after), "This event did not change the state.") : note("There is no earlier state to compare with.")
+      content = before
+        ? changeList(comparable(before), comparable(after), "This event did not change the state.")
+        : note("There is no earlier state to compare with.")
     } else if (this.#form === "hex" || after.kind === "binary") content = view.hex(after.bytes)
     else if (this.#form === "raw" || after.kind === "text") content = view.text(after.text)
     else {
       const changed = difference(before?.text ?? after.text, after.text).changes.map(({ path }) => path)
-      content = [view.tree(after.text, { title: "When did this change?", run: (path) => this.#ask(path, after.at, preview) }, changed), note("Click a value to find the event that set it.")]
+      content = [
+        view.tree(after.text, { title: "When did this change?", run: (path) => this.#ask(path, after.at, preview) }, changed),
+        note("Click a value to find the event that set it."),
+      ]
     }
     return [fold, div("findings", problem, this.#answer()), h("div", { "aria-busy": isStale }, content)]
   }
@@ -176,8 +211,16 @@ export class Inspector {
     return emptyState(
       "This stream has no fold",
       note("A fold computes a state from the events. Preview a built-in one; nothing is stored."),
-      div("line", examples.map((text) => button(h("code", {}, text), () => this.#states.choose(text)))),
-      h("form", { class: "line", onsubmit }, input({ name: "fold", "aria-label": "Built-in fold", placeholder: "sum /amount by /customer" }), submitButton("Preview")),
+      div(
+        "line",
+        examples.map((text) => button(h("code", {}, text), () => this.#states.choose(text))),
+      ),
+      h(
+        "form",
+        { class: "line", onsubmit },
+        input({ name: "fold", "aria-label": "Built-in fold", placeholder: "sum /amount by /customer" }),
+        submitButton("Preview"),
+      ),
     )
   }
 
@@ -198,7 +241,10 @@ export class Inspector {
       question.found = await findChange(history, at)
       if (question.found.entry) this.#player.select(question.found.entry)
     }
-    detach(search().finally(this.#redraw), (error) => (question.error = hasStatus(error, 410) ? "The stream was trimmed during the search." : error))
+    detach(
+      search().finally(this.#redraw),
+      (error) => (question.error = hasStatus(error, 410) ? "The stream was trimmed during the search." : error),
+    )
     this.#redraw()
   }
 
@@ -212,12 +258,20 @@ export class Inspector {
     })
     const name = h("code", {}, oneLine(pointer(path), 100) || "The state")
     if (error) return failure(error, dismiss)
-    if (!found) return h("div", { class: "callout", role: "status" }, span("spinner"), span("grow", "Looking for the change of ", name), dismiss)
+    if (!found)
+      return h("div", { class: "callout", role: "status" }, span("spinner"), span("grow", "Looking for the change of ", name), dismiss)
     const { entry, before, after = "", isLatest } = found
     if ((entry?.next ?? at) !== this.#player.position && (entry || this.#player.at !== undefined)) return undefined
-    const origin = bytesAt(this.#player.log.info?.start ?? at) > 0 ? " was set before the first event that a trim has left." : " had this value when the stream began."
+    const origin =
+      bytesAt(this.#player.log.info?.start ?? at) > 0
+        ? " was set before the first event that a trim has left."
+        : " had this value when the stream began."
     const by = entry && h("strong", {}, oneLine(meaningOf(entry).type, 40) || "This event")
-    const text = !by ? [name, origin] : before === undefined ? [by, " set ", name, " to ", shortValue(after, 60)] : [by, " changed ", name, " from ", shortValue(before, 60), " to ", shortValue(after, 60)]
+    const text = !by
+      ? [name, origin]
+      : before === undefined
+        ? [by, " set ", name, " to ", shortValue(after, 60)]
+        : [by, " changed ", name, " from ", shortValue(before, 60), " to ", shortValue(after, 60)]
     const caveat = !isLatest && span("muted", " Found by bisecting: a change that was undone later can be missed.")
     return h("div", { class: "callout found", role: "status" }, span("grow", text, caveat), dismiss)
   }

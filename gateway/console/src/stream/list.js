@@ -14,7 +14,11 @@ const LOAD_CHARACTERS_MAX = 8 << 20
 /** Longer pauses between events are shown. */
 const IDLE_MS = 1000
 
-/** @param {import("./player.js").Player} player @param {(path: string[], value: string) => void} filterBy @param {() => void} redraw */
+/**
+ * @param {import("./player.js").Player} player
+ * @param {(path: string[], value: string) => void} filterBy
+ * @param {() => void} redraw
+ */
 export function eventList(player, filterBy, redraw) {
   const { log } = player
   const rows = div("rows")
@@ -46,7 +50,11 @@ export function eventList(player, filterBy, redraw) {
     drawn = { window, first: window.first, top: scroller.scrollTop }
   }
 
-  /** @param {import("../api/stream.js").Entry} entry @param {number} index @param {number | undefined} previousTime */
+  /**
+   * @param {import("../api/stream.js").Entry} entry
+   * @param {number} index
+   * @param {number | undefined} previousTime
+   */
   function row(entry, index, previousTime) {
     const isCurrent = entry.next === player.position
     const idleMs = (entry.time ?? 0) - (previousTime ?? Infinity)
@@ -57,10 +65,19 @@ export function eventList(player, filterBy, redraw) {
       if (isCurrent && entry.kind === "json" && player.at !== undefined && key !== undefined && value !== undefined) filterBy([key], value)
       else player.select(entry)
     }
-    const classes = ["row", meaningOf(entry).isError && "failed", entry.offset === log.info?.forkOffset && "forked"].filter(Boolean).join(" ")
+    const classes = ["row", meaningOf(entry).isError && "failed", entry.offset === log.info?.forkOffset && "forked"]
+      .filter(Boolean)
+      .join(" ")
     return h(
       "div",
-      { class: classes, role: "option", id: `event-${entry.next}`, "aria-selected": isCurrent, style: `top: ${index * ROW_PX}px;`, onclick },
+      {
+        class: classes,
+        role: "option",
+        id: `event-${entry.next}`,
+        "aria-selected": isCurrent,
+        style: `top: ${index * ROW_PX}px;`,
+        onclick,
+      },
       h("span", { class: "time", title: dateTime(entry.time) }, clock(entry.time)),
       entrySummary(entry),
       idleMs >= IDLE_MS && span("idle", `after ${duration(idleMs)}`),
@@ -76,7 +93,10 @@ export function eventList(player, filterBy, redraw) {
     scroll(window, current)
     const from = Math.max(0, Math.floor(scroller.scrollTop / ROW_PX) - SPARE_ROWS)
     const until = Math.min(entries.length, Math.ceil((scroller.scrollTop + scroller.clientHeight) / ROW_PX) + SPARE_ROWS)
-    render(rows, entries.slice(from, until).map((entry, index) => row(entry, from + index, entries[from + index - 1]?.time)))
+    render(
+      rows,
+      entries.slice(from, until).map((entry, index) => row(entry, from + index, entries[from + index - 1]?.time)),
+    )
     const active = rows.querySelector("[aria-selected=true]")
     if (active) scroller.setAttribute("aria-activedescendant", active.id)
     else scroller.removeAttribute("aria-activedescendant")
@@ -89,7 +109,11 @@ export function eventList(player, filterBy, redraw) {
     if (wantsLater) void log.later()
     const isFiltered = player.filter.where.length + player.filter.contains.length > 0
     if (wantsEarlier || wantsLater) render(hint, (isFiltered || entries.length === 0) && loading(isFiltered ? "Searching…" : "Loading…"))
-    else if (entries.length === 0) render(hint, note(isFiltered ? "No event matches the filter." : "The stream has no events.", !log.info?.isClosed && " New ones appear here."))
+    else if (entries.length === 0)
+      render(
+        hint,
+        note(isFiltered ? "No event matches the filter." : "The stream has no events.", !log.info?.isClosed && " New ones appear here."),
+      )
     else render(hint, !hasRoom && (log.hasEarlier || log.hasLater) && note("These events are large. The arrow keys load more."))
   }
 

@@ -39,7 +39,11 @@ export class Log extends EventTarget {
   /** @type {Map<string, Promise<void>>} */
   #loading = new Map()
 
-  /** @param {import("../api/stream.js").Stream} stream @param {import("../api/stream.js").Filter} filter @param {AbortSignal} signal */
+  /**
+   * @param {import("../api/stream.js").Stream} stream
+   * @param {import("../api/stream.js").Filter} filter
+   * @param {AbortSignal} signal
+   */
   constructor(stream, filter, signal) {
     super()
     this.#stream = stream
@@ -61,7 +65,10 @@ export class Log extends EventTarget {
     return !!this.window && !!this.info && !this.isLive && this.window.end < this.info.tail
   }
 
-  /** Opens the stream around an offset or at its tail, and watches it from then on. @param {string | undefined} at */
+  /**
+   * Opens the stream around an offset or at its tail, and watches it from then on.
+   * @param {string | undefined} at
+   */
   start(at) {
     this.#anchor = at
     const signal = this.#reads.parent
@@ -123,7 +130,11 @@ export class Log extends EventTarget {
     })
   }
 
-  /** Runs one read of each kind at a time, and none beside the read of a new window. @param {string} kind @param {(signal: AbortSignal) => Promise<void>} read */
+  /**
+   * Runs one read of each kind at a time, and none beside the read of a new window.
+   * @param {string} kind
+   * @param {(signal: AbortSignal) => Promise<void>} read
+   */
   #load(kind, read) {
     const [loading, signal] = [this.#loading, this.#reads.signal]
     const running = loading.get("window") ?? loading.get(kind)

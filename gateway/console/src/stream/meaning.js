@@ -32,7 +32,10 @@ export const isError = (entry) => meaningOf(entry).isError
 /** Whether a value says that something went wrong. @param {string | undefined} value */
 export const isSet = (value) => value !== undefined && !["null", "false", '""', "0", "[]", "{}"].includes(value)
 
-/** AG-UI has no field for the failure of a tool: its result is a text that begins with "Error", or has a member `error`. @param {string} result */
+/**
+ * AG-UI has no field for the failure of a tool: its result is a text that begins with "Error", or has a member `error`.
+ * @param {string} result
+ */
 export function isFailedResult(result) {
   if (/^error\b/i.test(result)) return true
   return result.length < TEXT_LENGTH_MAX && result.includes('"error"') && isJson(result) && isSet(pick(result.trim(), ["error"]))

@@ -24,7 +24,11 @@ export class Player extends EventTarget {
   #entry
   #moves
 
-  /** @param {import("../api/stream.js").Stream} stream @param {import("../api/stream.js").Filter} filter @param {AbortSignal} signal */
+  /**
+   * @param {import("../api/stream.js").Stream} stream
+   * @param {import("../api/stream.js").Filter} filter
+   * @param {AbortSignal} signal
+   */
   constructor(stream, filter, signal) {
     super()
     this.stream = stream
@@ -133,7 +137,7 @@ export class Player extends EventTarget {
       if (from === undefined || !log.info) return
       this.tell("Looking for an error…")
       for (const [start, until] of [[from], [log.info.start, from]]) {
-        for (let [offset, hasMore] = [start, true]; hasMore; ) {
+        for (let [offset, hasMore] = [start, true]; hasMore;) {
           const page = await this.stream.read({ offset, until, limit: 200, contains: ERROR_WORD, "ignore-case": "true" }, signal)
           const found = page.entries.find(isError)
           if (found) {
@@ -152,7 +156,7 @@ export class Player extends EventTarget {
     this.#move(async (signal) => {
       this.isPlaying = true
       if (this.at === undefined || this.at >= (this.log.info?.tail ?? "")) await this.#toStart(signal)
-      for (let at; at !== this.at; ) {
+      for (let at; at !== this.at;) {
         at = this.at
         const next = this.log.window?.entries[this.log.window.countUntil(at ?? "")]
         const gapMs = (next?.time ?? 0) - (this.entry?.time ?? 0)
@@ -218,7 +222,11 @@ export class Player extends EventTarget {
     await this.#reveal(at, await this.stream.entryBefore(at, signal))
   }
 
-  /** Sets the playhead, and moves the window there. @param {string} at @param {Entry | undefined} entry */
+  /**
+   * Sets the playhead, and moves the window there.
+   * @param {string} at
+   * @param {Entry | undefined} entry
+   */
   async #reveal(at, entry) {
     const window = this.log.window
     this.#set(at, entry)

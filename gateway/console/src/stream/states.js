@@ -23,7 +23,12 @@ export class States {
   #changed
   #reads
 
-  /** @param {import("./player.js").Player} player @param {string | undefined} preview A built-in fold, instead of the stream's own. @param {() => void} changed @param {AbortSignal} signal */
+  /**
+   * @param {import("./player.js").Player} player
+   * @param {string | undefined} preview A built-in fold, instead of the stream's own.
+   * @param {() => void} changed
+   * @param {AbortSignal} signal
+   */
   constructor(player, preview, changed, signal) {
     this.preview = preview
     this.#player = player

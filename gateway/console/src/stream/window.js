@@ -29,7 +29,11 @@ export class EventWindow {
     return this.entries.length + entries.length <= ENTRIES_MAX && characters <= CHARACTERS_MAX
   }
 
-  /** Adds what follows the window, and drops the oldest entries beyond the limits. @param {Entry[]} entries @param {string} end */
+  /**
+   * Adds what follows the window, and drops the oldest entries beyond the limits.
+   * @param {Entry[]} entries
+   * @param {string} end
+   */
   append(entries, end) {
     for (const entry of entries) {
       if (entry.offset < this.end) continue
@@ -40,7 +44,11 @@ export class EventWindow {
     this.#dropFirst(this.#excess(this.entries))
   }
 
-  /** Adds what precedes the window, and drops the newest entries beyond the limits. @param {Entry[]} entries @param {string} start */
+  /**
+   * Adds what precedes the window, and drops the newest entries beyond the limits.
+   * @param {Entry[]} entries
+   * @param {string} start
+   */
   prepend(entries, start) {
     const added = entries.filter((entry) => entry.next <= this.start)
     this.entries = [...added, ...this.entries]

@@ -7,7 +7,10 @@
  * @typedef {Record<string, string | number | boolean | undefined | Listener>} Attributes Names that begin with `on` are listeners.
  */
 
-/** Kept beside the elements, so that `render` can exchange them. @type {WeakMap<EventTarget, Map<string, Listener>>} */
+/**
+ * Kept beside the elements, so that `render` can exchange them.
+ * @type {WeakMap<EventTarget, Map<string, Listener>>}
+ */
 const listeners = new WeakMap()
 
 /** @param {Event} event */
@@ -22,7 +25,12 @@ function listen(element, wanted) {
   for (const type of wanted?.keys() ?? []) element.addEventListener(type, dispatch)
 }
 
-/** The content security policy refuses the attribute `style`, but not the property. @param {Element} element @param {string} name @param {string} value */
+/**
+ * The content security policy refuses the attribute `style`, but not the property.
+ * @param {Element} element
+ * @param {string} name
+ * @param {string} value
+ */
 function setAttribute(element, name, value) {
   if (name === "style" && element instanceof HTMLElement) element.style.cssText = value
   else element.setAttribute(name, value)
@@ -31,7 +39,12 @@ function setAttribute(element, name, value) {
 /** @param {Child[]} children @returns {Node[]} */
 const nodesOf = (children) => children.flat().flatMap((child) => (child ? [typeof child === "string" ? new Text(child) : child] : []))
 
-/** @template {Element} E @param {E} element @param {Attributes} attributes @param {Child[]} children */
+/**
+ * @template {Element} E
+ * @param {E} element
+ * @param {Attributes} attributes
+ * @param {Child[]} children
+ */
 function fill(element, attributes, children) {
   const wanted = new Map()
   for (const [name, value] of Object.entries(attributes)) {
@@ -45,7 +58,12 @@ function fill(element, attributes, children) {
   return element
 }
 
-/** @template {keyof HTMLElementTagNameMap} K @param {K} tag @param {Attributes} attributes @param {Child[]} children */
+/**
+ * @template {keyof HTMLElementTagNameMap} K
+ * @param {K} tag
+ * @param {Attributes} attributes
+ * @param {Child[]} children
+ */
 export const h = (tag, attributes = {}, ...children) => fill(document.createElement(tag), attributes, children)
 
 /** @param {string} tag @param {Attributes} attributes @param {Child[]} children */
@@ -60,7 +78,8 @@ export const span = (name, ...children) => h("span", { class: name || undefined 
 /**
  * Makes the children of an element like these new ones. It changes what is there, so focus, selection and typed text survive.
  * Hence a caller must not keep references to the new elements.
- * @param {Element} parent @param {Child[]} children
+ * @param {Element} parent
+ * @param {Child[]} children
  */
 export function render(parent, ...children) {
   const wanted = nodesOf(children)
@@ -78,7 +97,12 @@ export function render(parent, ...children) {
   })
 }
 
-/** A function that runs `work` soon, at most once in the time that `pauseMs` returns. @param {() => void} work @param {() => number} pauseMs @param {AbortSignal} signal */
+/**
+ * A function that runs `work` soon, at most once in the time that `pauseMs` returns.
+ * @param {() => void} work
+ * @param {() => number} pauseMs
+ * @param {AbortSignal} signal
+ */
 export function throttle(work, pauseMs, signal) {
   let [isDue, lastAt] = [false, -Infinity]
   const run = () => {
@@ -91,7 +115,11 @@ export function throttle(work, pauseMs, signal) {
   }
 }
 
-/** A listener for `submit` that receives the texts of the form by their names. @param {(value: (name: string) => string, form: HTMLFormElement) => unknown} submit @returns {Listener} */
+/**
+ * A listener for `submit` that receives the texts of the form by their names.
+ * @param {(value: (name: string) => string, form: HTMLFormElement) => unknown} submit
+ * @returns {Listener}
+ */
 export const onSubmit = (submit) => (event) => {
   event.preventDefault()
   const values = new FormData(event.currentTarget, event.submitter)

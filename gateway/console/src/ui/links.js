@@ -49,7 +49,11 @@ export function go(target) {
 /** @param {URLSearchParams} query @returns {import("../api/stream.js").Filter} */
 export const filterOf = (query) => ({ where: query.getAll("where"), contains: query.getAll("contains") })
 
-/** Adds what a user typed: a condition if it begins like a JSON pointer, and otherwise text. @param {import("../api/stream.js").Filter} filter @param {string} typed */
+/**
+ * Adds what a user typed: a condition if it begins like a JSON pointer, and otherwise text.
+ * @param {import("../api/stream.js").Filter} filter
+ * @param {string} typed
+ */
 export function withTyped(filter, typed, isJson = true) {
   const kind = isJson && /^(!?"?\/|=)/.test(typed) ? "where" : "contains"
   return typed ? { ...filter, [kind]: [...new Set([...filter[kind], typed])] } : filter

@@ -4,7 +4,10 @@ import { oneLine, visible } from "../lib/format.js"
 import { firstMembers, kindOf, plain } from "../lib/json.js"
 import { div, h, span, svg } from "./dom.js"
 
-/** @typedef {import("./dom.js").Child} Child @typedef {import("./dom.js").Attributes} Attributes */
+/**
+ * @typedef {import("./dom.js").Child} Child
+ * @typedef {import("./dom.js").Attributes} Attributes
+ */
 
 const ICONS = {
   back: "M10 3 5 8l5 5",
@@ -34,7 +37,8 @@ const ICONS = {
 export const icon = (name) => svg("svg", { class: "icon", viewBox: "0 0 16 16", "aria-hidden": true }, svg("path", { d: ICONS[name] }))
 
 /** @param {Child} label @param {() => unknown} onclick @param {Attributes} more */
-export const button = (label, onclick, more = {}) => h("button", { type: "button", class: "button", onclick: () => onclick(), ...more }, label)
+export const button = (label, onclick, more = {}) =>
+  h("button", { type: "button", class: "button", onclick: () => onclick(), ...more }, label)
 
 /** @param {Icon} name @param {string} label @param {() => unknown} onclick @param {Attributes} more */
 export const iconButton = (name, label, onclick, more = {}) =>
@@ -50,7 +54,8 @@ export const input = (attributes) => h("input", { type: "text", autocomplete: "o
 export const field = (label, ...controls) => h("label", { class: "field" }, span("label", label), ...controls)
 
 /** @param {string} label @param {Attributes} attributes */
-export const searchBox = (label, attributes) => div("search", icon("search"), input({ "aria-label": label, placeholder: label, ...attributes }))
+export const searchBox = (label, attributes) =>
+  div("search", icon("search"), input({ "aria-label": label, placeholder: label, ...attributes }))
 
 /** @param {"good" | "bad" | "warn" | "live" | "plain"} tone @param {Child[]} children */
 export const badge = (tone, ...children) => span(`badge ${tone}`, ...children)
@@ -58,7 +63,14 @@ export const badge = (tone, ...children) => span(`badge ${tone}`, ...children)
 /** A name or another short text of a user. @param {string} text */
 export const userText = (text) => h("bdi", {}, visible(text))
 
-/** One of several views. @template {string} T @param {string} label @param {Record<T, string>} choices @param {T} chosen @param {(choice: T) => void} choose */
+/**
+ * One of several views.
+ * @template {string} T
+ * @param {string} label
+ * @param {Record<T, string>} choices
+ * @param {T} chosen
+ * @param {(choice: T) => void} choose
+ */
 export function switcher(label, choices, chosen, choose, style = "segments") {
   const names = /** @type {T[]} */ (Object.keys(choices))
   const buttons = names.map((name) => button(choices[name], () => choose(name), { class: undefined, "aria-pressed": name === chosen }))
@@ -80,9 +92,13 @@ export function messageOf(problem) {
 }
 
 /** @param {unknown} problem @param {Child[]} children */
-export const failure = (problem, ...children) => h("div", { class: "callout bad", role: "alert" }, icon("alert"), span("grow", messageOf(problem)), ...children)
+export const failure = (problem, ...children) =>
+  h("div", { class: "callout bad", role: "alert" }, icon("alert"), span("grow", messageOf(problem)), ...children)
 
-/** Code with a button that copies it. Without HTTPS, browsers have no clipboard, so the button selects the code. @param {string} text */
+/**
+ * Code with a button that copies it. Without HTTPS, browsers have no clipboard, so the button selects the code.
+ * @param {string} text
+ */
 export function codeBlock(text) {
   /** @param {{ currentTarget: HTMLElement }} event */
   const onclick = async ({ currentTarget }) => {
@@ -97,17 +113,45 @@ export function codeBlock(text) {
   return div("code", h("pre", {}, text), h("button", { type: "button", class: "button small", onclick }, "Copy"))
 }
 
-/** @param {string} label @param {string[]} columns @param {Child[][]} rows The first cell of a row is its header. */
+/**
+ * @param {string} label
+ * @param {string[]} columns
+ * @param {Child[][]} rows The first cell of a row is its header.
+ */
 export function table(label, columns, rows) {
-  const head = h("tr", {}, columns.map((column) => h("th", { scope: "col" }, column)))
-  const body = rows.map(([first, ...cells]) => h("tr", {}, h("th", { scope: "row" }, first), cells.map((cell) => h("td", {}, cell))))
-  return h("div", { class: "card scrolls", tabindex: 0, role: "region", "aria-label": label }, h("table", {}, h("thead", {}, head), h("tbody", {}, body)))
+  const head = h(
+    "tr",
+    {},
+    columns.map((column) => h("th", { scope: "col" }, column)),
+  )
+  const body = rows.map(([first, ...cells]) =>
+    h(
+      "tr",
+      {},
+      h("th", { scope: "row" }, first),
+      cells.map((cell) => h("td", {}, cell)),
+    ),
+  )
+  return h(
+    "div",
+    { class: "card scrolls", tabindex: 0, role: "region", "aria-label": label },
+    h("table", {}, h("thead", {}, head), h("tbody", {}, body)),
+  )
 }
 
-/** The beginning of a JSON value, coloured by its kind. @param {string} text @param {number} length */
+/**
+ * The beginning of a JSON value, coloured by its kind.
+ * @param {string} text
+ * @param {number} length
+ */
 export const shortValue = (text, length = 120) => span(`json ${kindOf(text)}`, oneLine(text, length))
 
-/** The attributes of a stream, without its title. @param {string} attributes @param {(key: string, value: string) => string} linkOf @param {number} max */
+/**
+ * The attributes of a stream, without its title.
+ * @param {string} attributes
+ * @param {(key: string, value: string) => string} linkOf
+ * @param {number} max
+ */
 export function attributeChips(attributes, linkOf, max) {
   const all = firstMembers(attributes, 1000).filter(([key]) => key !== "title")
   const chips = all.slice(0, max).map(([key, value]) => {
@@ -118,7 +162,11 @@ export function attributeChips(attributes, linkOf, max) {
   return span("chips", chips, all.length > max && span("muted", `+${all.length - max}`))
 }
 
-/** Opens a modal dialog, which ends with its screen. Its signal is aborted when it closes. @param {string} title @param {AbortSignal} parent */
+/**
+ * Opens a modal dialog, which ends with its screen. Its signal is aborted when it closes.
+ * @param {string} title
+ * @param {AbortSignal} parent
+ */
 export function openDialog(title, parent) {
   const closed = new AbortController()
   const body = div("dialog-body")

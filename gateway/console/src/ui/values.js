@@ -8,7 +8,10 @@ import { meaningOf } from "../stream/meaning.js"
 import { div, h, span } from "./dom.js"
 import { button, icon, note, shortValue } from "./parts.js"
 
-/** @typedef {import("../api/stream.js").Entry} Entry @typedef {import("../api/stream.js").Filter} Filter */
+/**
+ * @typedef {import("../api/stream.js").Entry} Entry
+ * @typedef {import("../api/stream.js").Filter} Filter
+ */
 
 const ROW_FIELDS_MAX = 8
 const TEXT_STEP = 32_768
@@ -26,19 +29,30 @@ export function entrySummary(entry) {
     const digits = [...fromBase64(entry.text, 32)].map((byte) => byte.toString(16).padStart(2, "0")).join(" ")
     return span("summary", span("type hue-0", count(bytesAt(entry.next) - bytesAt(entry.offset), "byte")), span("json", digits))
   }
-  if (fields.size === 0) return span("summary", entry.kind === "json" ? shortValue(entry.text, 240) : span("json", oneLine(entry.text, 240)))
+  if (fields.size === 0)
+    return span("summary", entry.kind === "json" ? shortValue(entry.text, 240) : span("json", oneLine(entry.text, 240)))
   const shown = [...fields].filter(([key]) => key !== typeKey).slice(0, ROW_FIELDS_MAX)
   const label = typeKey && h("span", { class: `type ${isError ? "bad" : `hue-${hue}`}`, "data-key": typeKey }, oneLine(type, 40))
   const pairs = shown.map(([key, value]) => span("pair", span("key", oneLine(key, 40)), h("span", { "data-key": key }, shortValue(value))))
   return span("summary", label, pairs)
 }
 
-/** The parts of a filter, each a link to the view without it. @param {Filter} filter @param {(filter: Filter) => string} linkOf */
+/**
+ * The parts of a filter, each a link to the view without it.
+ * @param {Filter} filter
+ * @param {(filter: Filter) => string} linkOf
+ */
 export function filterChips(filter, linkOf) {
   return /** @type {const} */ (["where", "contains"]).flatMap((kind) =>
     filter[kind].map((text) => {
       const href = linkOf({ ...filter, [kind]: filter[kind].filter((other) => other !== text) })
-      return h("a", { class: "chip active", href, title: "Remove this filter" }, span("key", kind), h("bdi", {}, oneLine(text, 60)), icon("close"))
+      return h(
+        "a",
+        { class: "chip active", href, title: "Remove this filter" },
+        span("key", kind),
+        h("bdi", {}, oneLine(text, 60)),
+        icon("close"),
+      )
     }),
   )
 }
@@ -109,7 +123,10 @@ export class ValueView {
       const hasMembers = isContainer(text) && text.length > 2
       const isOpen = hasMembers && (this.#isOpen.get(id) ?? (path.length <= AUTO_OPEN.depth && rows.length < AUTO_OPEN.rows))
       const limit = this.#limits.get(id) ?? (isContainer(text) ? MEMBERS_STEP : STRING_STEP)
-      const row = (/** @type {number} */ depth) => ({ class: marks.has(id) ? "node marked" : "node", style: `--depth: ${Math.min(depth - 1, INDENT_MAX)};` })
+      const row = (/** @type {number} */ depth) => ({
+        class: marks.has(id) ? "node marked" : "node",
+        style: `--depth: ${Math.min(depth - 1, INDENT_MAX)};`,
+      })
       if (isOpen) {
         const found = firstMembers(text, limit + 1)
         if (found.length > limit) pending.push(h("div", row(path.length + 1), this.#moreButton(id, limit, "Show more")))
@@ -150,7 +167,11 @@ export class ValueView {
   }
 }
 
-/** Saves bytes as a file. The type keeps a browser from showing them as a page. @param {Uint8Array<ArrayBuffer>} bytes @param {string} name */
+/**
+ * Saves bytes as a file. The type keeps a browser from showing them as a page.
+ * @param {Uint8Array<ArrayBuffer>} bytes
+ * @param {string} name
+ */
 export function download(bytes, name) {
   const href = URL.createObjectURL(new Blob([bytes], { type: "application/octet-stream" }))
   h("a", { href, download: name }).click()

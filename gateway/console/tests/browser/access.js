@@ -45,7 +45,9 @@ export function accessTests(stage) {
     assert.equal(await tab.button("Fork here").or(tab.button("Delete the stream")).count(), 0)
     await tab.button("Copy as curl").click()
     await tab.sees("Bearer $URSULA_TOKEN", tab.dialog)
-    const kept = await page.evaluate(() => JSON.stringify([localStorage, sessionStorage, document.cookie, location.href, document.body.innerHTML]))
+    const kept = await page.evaluate(() =>
+      JSON.stringify([localStorage, sessionStorage, document.cookie, location.href, document.body.innerHTML]),
+    )
     assert.ok(![kept, ...urls].some((text) => text.includes(token)))
 
     await tab.open("theirs/diary")

@@ -107,7 +107,10 @@ export function contentTests(stage) {
     await tab.isAt({ next })
     for (const form of ["Tree", "Raw", "Hex"]) {
       await tab.button(form).click()
-      await tab.sees(form === "Hex" ? "7b 22 74 79 70 65" : form === "Raw" ? '{"type":"large"' : "Show more of 16,777,191 characters", tab.details)
+      await tab.sees(
+        form === "Hex" ? "7b 22 74 79 70 65" : form === "Raw" ? '{"type":"large"' : "Show more of 16,777,191 characters",
+        tab.details,
+      )
       assert.ok((await page.evaluate(() => document.body.textContent.length)) < 100_000)
       assert.ok((await overflow(page)) <= 0)
     }
@@ -123,14 +126,20 @@ export function contentTests(stage) {
     await dev.create("deep", [nested(126)])
     await assert.rejects(dev.append("deep", [nested(1000)]), /400 .*nested deeper than 126/)
     await dev.send("PUT", "deeper", `${nested(1000)}\n`, { "Content-Type": "application/x-ndjson" })
-    for (const [name, depth] of [["deeper", 1000], ["deep", 126]]) {
+    for (const [name, depth] of [
+      ["deeper", 1000],
+      ["deep", 126],
+    ]) {
       await tab.open(name)
       const closed = tab.details.getByRole("button", { expanded: false })
       await closed.waitFor()
       const levels = await page.locator(".node").count()
       for (let level = 1; level <= 15; level++) {
         await closed.click()
-        await page.locator(".node").nth(levels + level - 1).waitFor()
+        await page
+          .locator(".node")
+          .nth(levels + level - 1)
+          .waitFor()
       }
       assert.ok((await overflow(page)) <= 0)
       await tab.button("Raw").click()

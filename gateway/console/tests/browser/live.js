@@ -32,7 +32,10 @@ export function liveTests(stage) {
     }
     await tab.sees(/^closed/, page.locator(".stream-head .meta"))
     const records = await dev.records(RUN)
-    assert.deepEqual(records.map(({ data }) => data), eventsOf(RUN))
+    assert.deepEqual(
+      records.map(({ data }) => data),
+      eventsOf(RUN),
+    )
     await tab.isAt(records.at(-1))
     assert.deepEqual(await tab.allRows(), offsets(records))
     await page.getByText("Reconnecting…").waitFor({ state: "hidden" })

@@ -46,7 +46,10 @@ export function workflowTests(stage) {
     await tab.sees(/^\/set\/shipping\/country\s*"AU"\s*"AT"$/, page.locator(".sides .across"))
     await tab.sees("address_normalized", page.locator(".sides .row").first())
     assert.equal(await page.locator(".sides .row").count(), 2 * (records.length - culprit))
-    assert.deepEqual((await dev.records(`${ORDER}-fixed`)).map(({ data }) => data), eventsOf(ORDER).with(culprit, JSON.parse(corrected)))
+    assert.deepEqual(
+      (await dev.records(`${ORDER}-fixed`)).map(({ data }) => data),
+      eventsOf(ORDER).with(culprit, JSON.parse(corrected)),
+    )
     assert.deepEqual(await dev.records(ORDER), records)
   })
 
@@ -80,7 +83,10 @@ export function workflowTests(stage) {
     await other.page.keyboard.press(" ")
     await other.isAt(records[999])
     await other.hasInUrl("at", null)
-    for (const [key, name] of [["f", "Fork here"], ["?", "Keyboard shortcuts"]]) {
+    for (const [key, name] of [
+      ["f", "Fork here"],
+      ["?", "Keyboard shortcuts"],
+    ]) {
       await other.page.keyboard.press(key)
       await other.page.getByRole("dialog", { name }).waitFor()
       await other.page.keyboard.press("Escape")
@@ -92,12 +98,21 @@ export function workflowTests(stage) {
     const { dev, tab } = await stage(t).start()
     await dev.create("short", numbered(0, 3))
     const records = await dev.records("short")
-    for (const at of ["nonsense", `${records[0].next.slice(0, -2)}03`, `${records[0].next.slice(0, -4)}9999`, `${"9".repeat(16)}_${"0".repeat(16)}`]) {
+    for (const at of [
+      "nonsense",
+      `${records[0].next.slice(0, -2)}03`,
+      `${records[0].next.slice(0, -4)}9999`,
+      `${"9".repeat(16)}_${"0".repeat(16)}`,
+    ]) {
       await tab.open("short", { at })
       await tab.sees("The position in the link is not")
       await tab.isAt(records[2])
     }
-    for (const [place, text] of [["/nothing", "No such page"], ["/stream/a/../b", "A name cannot be empty"], ["/stream/%zz", "There is no such stream"]]) {
+    for (const [place, text] of [
+      ["/nothing", "No such page"],
+      ["/stream/a/../b", "A name cannot be empty"],
+      ["/stream/%zz", "There is no such stream"],
+    ]) {
       await tab.go(place)
       await tab.sees(text)
     }

@@ -31,7 +31,9 @@ export async function launch(owner) {
 
 /** Runs in each page before its scripts. A request counts until its signal is aborted, which the console does at its end. */
 function watch(connectionsMax) {
-  addEventListener("securitypolicyviolation", (event) => console.error(`violates ${event.violatedDirective}: ${event.blockedURI} ${event.sample}`))
+  addEventListener("securitypolicyviolation", (event) =>
+    console.error(`violates ${event.violatedDirective}: ${event.blockedURI} ${event.sample}`),
+  )
   const [send, open] = [fetch, new Set()]
   globalThis.fetch = (url, init) => {
     for (const request of open) if (request.signal?.aborted) open.delete(request)
@@ -92,4 +94,5 @@ export async function violations(page) {
 }
 
 /** By how many pixels the page is wider than its window. */
-export const overflow = (page) => page.evaluate(() => Math.max(document.documentElement.scrollWidth, document.body.scrollWidth) - innerWidth)
+export const overflow = (page) =>
+  page.evaluate(() => Math.max(document.documentElement.scrollWidth, document.body.scrollWidth) - innerWidth)

@@ -47,7 +47,9 @@ export class Chance {
   json(depth) {
     const space = () => this.pick(["", "", "", " ", "\n\t", "\r "])
     const string = () => `"${this.list(6, () => this.pick(LETTERS)).join("")}"`
-    const kind = this.pick(depth > 0 ? ["object", "object", "object", "array", "array", "string", "number"] : ["string", "number", "literal"])
+    const kind = this.pick(
+      depth > 0 ? ["object", "object", "object", "array", "array", "string", "number"] : ["string", "number", "literal"],
+    )
     if (kind === "string") return { kind, text: string(), members: [] }
     if (kind !== "object" && kind !== "array") {
       return { kind, text: this.pick(kind === "number" ? NUMBERS : ["true", "false", "null"]), members: [] }

@@ -9,9 +9,11 @@ export const RUN = "demo/runs/support"
 
 /** The events that the demo writes to a stream. */
 export function eventsOf(name) {
-  return streams.find((stream) => stream.name === name).steps.flatMap(({ event, split }) => {
-    return split ? event[split].match(/\S+\s*/g).map((word) => ({ ...event, [split]: word })) : (event ?? [])
-  })
+  return streams
+    .find((stream) => stream.name === name)
+    .steps.flatMap(({ event, split }) => {
+      return split ? event[split].match(/\S+\s*/g).map((word) => ({ ...event, [split]: word })) : (event ?? [])
+    })
 }
 
 export async function writeSamples(dev) {

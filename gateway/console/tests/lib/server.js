@@ -47,7 +47,10 @@ export class Owner {
 
   async end() {
     const errors = []
-    for (const end of this.#ends.splice(0).toReversed()) await Promise.resolve().then(end).catch((error) => errors.push(error))
+    for (const end of this.#ends.splice(0).toReversed())
+      await Promise.resolve()
+        .then(end)
+        .catch((error) => errors.push(error))
     if (errors.length > 0) throw errors[0]
   }
 
