@@ -3,7 +3,7 @@ import { chromium } from "playwright-core"
 
 const [server, folder] = process.argv.slice(2)
 const browser = await chromium.launch({ executablePath: "/usr/bin/chromium" })
-const page = await browser.newPage({ viewport: { width: 1360, height: 892 }, deviceScaleFactor: 1.5 })
+const page = await browser.newPage({ viewport: { width: 1440, height: 868 }, deviceScaleFactor: 1.5 })
 const open = (place) => page.goto(`${server}/console/#/default${place}`)
 const take = (name) => page.screenshot({ path: `${folder}/${name}.png`, caret: "hide" })
 
