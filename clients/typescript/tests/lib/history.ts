@@ -3,6 +3,8 @@ import assert from "node:assert/strict"
 
 import type { Event } from "ursula-client"
 
+const START = "0000000000000000_0000000000000000"
+
 /** A message as the server has it. Every message is another number. */
 interface Stored {
   offset: string
@@ -71,6 +73,8 @@ export class History {
   #checkCall(call: Call): void {
     const { messages, ifMatch, outcome, next = "" } = call
     const what = JSON.stringify(call)
+    // The first offset of a name's first stream also means the start of every later one.
+    const condition = ifMatch === "start" ? START : ifMatch
     const copies = this.#lives.flatMap((life) => {
       const at = life.findIndex(({ data }) => messages.includes(data))
       return at < 0 ? [] : [{ at, life, stored: life.slice(at, at + messages.length) }]
@@ -80,12 +84,11 @@ export class History {
     for (const { at, life, stored } of copies) {
       assert.deepEqual(stored.map(({ data }) => data), messages, `not one append: ${what}`)
       assert.ok(!life.some((message) => message.next === call.tail), `in conflict with itself: ${what}`)
-      if (ifMatch) assert.ok(ifMatch === "start" ? at === 0 : stored[0]?.offset === ifMatch, `against its condition: ${what}`)
+      if (ifMatch) assert.ok(condition === START ? at === 0 : stored[0]?.offset === ifMatch, `against its condition: ${what}`)
     }
     if (outcome !== "stored") return
     const ends = copies.map(({ stored }) => stored.at(-1)!.next)
     assert.ok(ends.length > 0, `reported as stored, but lost: ${what}`)
-    const condition = ifMatch === "start" ? "0000000000000000_0000000000000000" : ifMatch
     const isRight = ifMatch ? next === condition || ends.includes(next) : ends.some((end) => end <= next)
     assert.ok(isRight, `the wrong offset: ${what}`)
   }
