@@ -60,7 +60,9 @@ class Model:
             assert [event.data for event in events] == call.messages, f"divided: {call}"
             assert call.offset is None or call.offset >= events[-1].next, f"an offset before the messages: {call}"
             if call.condition is not None:
-                assert call.condition == events[0].offset, f"the condition did not hold: {call}"
+                # The zero offset means the start of every stream, also of a later one of this name.
+                is_start = call.condition == "0000000000000000_0000000000000000" and events[0].offset.endswith("_" + "0" * 16)
+                assert is_start or call.condition == events[0].offset, f"the condition did not hold: {call}"
                 assert call.offset in (None, events[-1].next), f"an offset after messages of others: {call}"
 
     def _check_reader(self, received: list[Event | None], everything: list[Event], beginnings: set[str]) -> None:
