@@ -232,7 +232,7 @@ impl Metrics {
             ),
             preview_computations: gauge(
                 "ursula_gateway_fold_preview_computations",
-                "Pairs of a stream and a fold whose previews are being computed or wait, at most 1024",
+                "Pairs of a stream and a fold whose previews are being computed or wait; limit 1024",
             ),
             preview_state_bytes: gauge(
                 "ursula_gateway_fold_preview_bytes",
