@@ -44,16 +44,28 @@ async function measureOpening(dev, browser) {
   await dev.create("long")
   let tail
   for (let count = 0; count < EVENTS; count += EVENTS_IN_APPEND) tail = await dev.append("long", eventsFrom(count, EVENTS_IN_APPEND))
-  const times = []
+  const times = { "a new page with an empty cache": [], "an open console": [] }
+  const [cold, open] = Object.values(times)
   for (let load = 0; load < LOADS; load++) {
     const page = await coldPage(browser)
     await page.addInitScript(timeRow, `event-${tail}`)
     await page.goto(`${dev.url}/console/#/${BUCKET}/stream/long`)
-    times.push(Math.round(await page.evaluate(() => globalThis.visibleAt)))
+    cold.push(Math.round(await page.evaluate(() => globalThis.visibleAt)))
+    await page.getByRole("link", { name: "Streams" }).click()
+    await page.getByRole("link", { name: "long" }).waitFor()
+    await page.evaluate(timeRow, `event-${tail}`)
+    const click = async () => {
+      const began = performance.now()
+      document.querySelector("a.name").click()
+      return (await globalThis.visibleAt) - began
+    }
+    open.push(Math.round(await page.evaluate(click)))
     await page.close()
   }
-  const median = times.toSorted((a, b) => a - b)[LOADS >> 1]
-  console.log(`the end of ${EVENTS.toLocaleString("en-US")} events is visible after ${median} ms (median of ${times.join(", ")})`)
+  for (const [place, all] of Object.entries(times)) {
+    const median = all.toSorted((a, b) => a - b)[LOADS >> 1]
+    console.log(`in ${place}, the end of ${EVENTS.toLocaleString("en-US")} events is visible after ${median} ms (of ${all.join(", ")})`)
+  }
 }
 
 /** Runs in the page: keeps the longest task. Browsers report only those of 50 ms or more. */
