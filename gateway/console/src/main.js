@@ -10,7 +10,7 @@ import { foldsScreen } from "./screens/folds.js"
 import { streamScreen } from "./screens/stream.js"
 import { streamsScreen } from "./screens/streams.js"
 import { workersScreen } from "./screens/workers.js"
-import { div, h, onSubmit, render, span } from "./ui/dom.js"
+import { div, h, onSubmit, render, span, takesKeys } from "./ui/dom.js"
 import { go, link, parseRoute, streamLink } from "./ui/links.js"
 import {
   button,
@@ -217,13 +217,7 @@ function switchTheme() {
 }
 
 document.addEventListener("keydown", (event) => {
-  if (
-    !(event.target instanceof Element) ||
-    event.target.closest("input:not([type=range]), textarea, select, dialog") ||
-    event.ctrlKey ||
-    event.metaKey
-  )
-    return
+  if (!(event.target instanceof Element) || takesKeys(event.target) || event.ctrlKey || event.metaKey) return
   const search = main.querySelector(".search input")
   if (event.key === "?") showKeys()
   else if (event.key === "/" && search instanceof HTMLElement) search.focus()

@@ -1,7 +1,7 @@
 // Lists and searches of a bucket, the list of buckets, and what the token permits in them.
 
 import { fields, members, stringOf } from "../lib/json.js"
-import { entryOf, filterQuery, timeOf } from "./stream.js"
+import { entryOf, filterQuery, recordsIn, timeOf } from "./stream.js"
 
 /**
  * @typedef {import("./server.js").Server} Server
@@ -82,8 +82,7 @@ export const searchRequest = (bucket, prefix, filter) => ({
  */
 export async function searchStreams(server, request, signal) {
   const { headers, text } = await server.send(request, signal)
-  const lines = text.split("\n").flatMap((line) => (line ? [fields(line)] : []))
-  const matches = lines.map((line) => ({
+  const matches = recordsIn(text).map((line) => ({
     name: stringOf(line.get("stream")) ?? "",
     entry: entryOf(line, true),
     isDamaged: line.has("error"),

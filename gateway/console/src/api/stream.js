@@ -40,6 +40,15 @@ import { ApiError } from "./server.js"
  * @typedef {import("./server.js").Query} Query
  */
 
+/** @param {Filter} filter */
+export const isFiltering = ({ where, contains }) => where.length + contains.length > 0
+
+/** Whether a fold has stopped. An incomplete state only lacks its beginning. @param {string | undefined} problem */
+export const isStop = (problem) => problem !== undefined && !problem.startsWith("incomplete")
+
+/** The objects of a response in NDJSON. @param {string} text */
+export const recordsIn = (text) => text.split("\n").flatMap((line) => (line ? [fields(line)] : []))
+
 /** @param {string} name */
 export const encodeName = (name) => name.toWellFormed().split("/").map(encodeURIComponent).join("/")
 
@@ -163,7 +172,7 @@ export class Stream {
    */
   async read(query, signal) {
     const { headers, text } = await this.server.send({ path: this.path, query: { format: "records", ...query } }, signal)
-    const entries = text.split("\n").flatMap((line) => (line ? [entryOf(fields(line), this.isJson)] : []))
+    const entries = recordsIn(text).map((record) => entryOf(record, this.isJson))
     const end = headers.get("stream-next-offset") ?? ""
     const start = headers.get("stream-start-offset") ?? entries[0]?.offset ?? end
     const hasMore = (headers.get("stream-has-more") ?? String(!headers.has("stream-up-to-date"))) === "true"

@@ -1,5 +1,6 @@
 // Shows the loaded events as a conversation. What lies after the playhead has a dashed border.
 
+import { isFiltering } from "../api/stream.js"
 import { clock, cut, duration, oneLine, visible } from "../lib/format.js"
 import { div, h, render, span } from "../ui/dom.js"
 import { badge, button, emptyState, note } from "../ui/parts.js"
@@ -64,7 +65,7 @@ export function conversationView(player, redraw) {
   function draw() {
     const { window } = log
     if (!window) return
-    if (player.filter.where.length + player.filter.contains.length > 0) {
+    if (isFiltering(player.filter)) {
       return render(element, emptyState("Remove the filter to see the conversation", note("It would leave words out of the messages.")))
     }
     if (!log.error && window.entries.length < ENTRIES_WANTED && window.characters < CHARACTERS_WANTED && (log.hasEarlier || log.hasLater)) {

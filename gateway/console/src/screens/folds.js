@@ -2,7 +2,7 @@
 
 import { listRequest, listStreams } from "../api/bucket.js"
 import { ApiError } from "../api/server.js"
-import { Stream } from "../api/stream.js"
+import { Stream, isJsonType, isStop } from "../api/stream.js"
 import { count, oneLine } from "../lib/format.js"
 import { Latest, detach, poll } from "../lib/tasks.js"
 import { div, h, onSubmit, render, span } from "../ui/dom.js"
@@ -52,10 +52,10 @@ async function check({ server, route: { bucket }, signal }, fold) {
   const checks = []
   for (const { name, type } of streams) {
     const stream = new Stream(server, bucket, name)
-    stream.isJson = type.startsWith("application/json")
+    stream.isJson = isJsonType(type)
     try {
       const { fold: used, problem, at } = await stream.foldProgress(signal)
-      const hasStopped = problem !== undefined && !problem.startsWith("incomplete")
+      const hasStopped = isStop(problem)
       if (used === fold.name)
         checks.push({ stream, problem, entry: hasStopped ? (await stream.forwards(at, 1, signal)).entries[0] : undefined })
     } catch (error) {

@@ -13,7 +13,7 @@ import { askToFork } from "../stream/fork.js"
 import { Inspector } from "../stream/inspector.js"
 import { eventList } from "../stream/list.js"
 import { Player } from "../stream/player.js"
-import { div, h, onSubmit, render, span, throttle } from "../ui/dom.js"
+import { div, h, onSubmit, render, span, takesKeys, throttle } from "../ui/dom.js"
 import { filterOf, go, link, streamLink, withTyped } from "../ui/links.js"
 import {
   attributeChips,
@@ -207,7 +207,7 @@ export function streamScreen({ server, route, signal, may }) {
   const onKey = (event) => {
     const { target, key } = event
     if (!(target instanceof Element) || event.ctrlKey || event.metaKey || event.altKey || log.status !== "ready") return
-    if (target.closest("input:not([type=range]), textarea, select, dialog") || (key === " " && target.closest("button"))) return
+    if (takesKeys(target) || (key === " " && target.closest("button"))) return
     // These keys scroll a long value.
     if (target.closest(".inspector-body") && /Up|Down/.test(key)) return
     const action = keys[key.length === 1 ? key.toLowerCase() : key]

@@ -1,5 +1,6 @@
 // The streams of a bucket by their latest append, their folders, and a search in their events.
 
+import { isFiltering } from "../api/stream.js"
 import { listRequest, listStreams, searchRequest, searchStreams } from "../api/bucket.js"
 import { count, dateTime, duration, oneLine, size } from "../lib/format.js"
 import { condition, pick, plain } from "../lib/json.js"
@@ -39,7 +40,7 @@ const MATCHES_OF_STREAM_MAX = 5
 export function streamsScreen(context) {
   const { bucket, query } = context.route
   const [prefix, filter, attribute] = [query.get("prefix") ?? "", filterOf(query), query.getAll("attribute")]
-  const isSearch = filter.where.length + filter.contains.length > 0
+  const isSearch = isFiltering(filter)
   /** @param {Query} changes */
   const linkWith = (changes) => link(bucket, "", { prefix, attribute, ...filter, ...changes })
   const after = query.get("after") ?? undefined

@@ -1,5 +1,6 @@
 // The right pane: the event at the playhead, the state after it, and what it changed.
 
+import { isStop } from "../api/stream.js"
 import { ApiError, hasStatus } from "../api/server.js"
 import { difference } from "../lib/diff.js"
 import { count, dateTime, oneLine, size } from "../lib/format.js"
@@ -161,7 +162,7 @@ export class Inspector {
     if (error instanceof ApiError && error.code === "state_not_found") return this.#withoutFold()
     const fold = this.#foldLine(after)
     if (!after) return [fold, failure(error)]
-    const hasStopped = after.problem !== undefined && !after.problem.startsWith("incomplete") && after.at < result.position
+    const hasStopped = isStop(after.problem) && after.at < result.position
     const problem = hasStopped ? this.#stop(after) : after.problem && failure(`The fold reports: ${after.problem}`)
     const view = this.#views.state
     let content

@@ -1,5 +1,6 @@
 // The list of events. Only the visible rows are elements, and scrolling to an end of the window loads the next page.
 
+import { isFiltering } from "../api/stream.js"
 import { clock, dateTime, duration } from "../lib/format.js"
 import { div, h, render, span } from "../ui/dom.js"
 import { loading, note } from "../ui/parts.js"
@@ -107,7 +108,7 @@ export function eventList(player, filterBy, redraw) {
     const [wantsEarlier, wantsLater] = [hasRoom && isNearStart && log.hasEarlier, hasRoom && isNearEnd && log.hasLater]
     if (wantsEarlier) void log.earlier()
     if (wantsLater) void log.later()
-    const isFiltered = player.filter.where.length + player.filter.contains.length > 0
+    const isFiltered = isFiltering(player.filter)
     if (wantsEarlier || wantsLater) render(hint, (isFiltered || entries.length === 0) && loading(isFiltered ? "Searching…" : "Loading…"))
     else if (entries.length === 0)
       render(

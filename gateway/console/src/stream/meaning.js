@@ -9,7 +9,7 @@ import { firstMembers, isJson, pick, stringOf } from "../lib/json.js"
 
 /** Every event that counts as an error has this text in some case, so the server can search for them. */
 export const ERROR_WORD = "error"
-export const HUES = 6
+const HUES = 6
 const TYPE_KEYS = ["type", "event", "event_type", "eventType", "kind", "op", "action", "role", "level"]
 const ERROR_IN_TEXT = /\bERROR\b|"(level|status|severity)": ?"error"/
 const FIELDS_MAX = 64

@@ -13,6 +13,9 @@
  */
 const listeners = new WeakMap()
 
+/** Whether keys in this element are not shortcuts. @param {Element} target */
+export const takesKeys = (target) => target.closest("input:not([type=range]), textarea, select, dialog") !== null
+
 /** @param {Event} event */
 function dispatch(event) {
   if (event.currentTarget) listeners.get(event.currentTarget)?.get(event.type)?.(event)
