@@ -83,8 +83,18 @@ fn a_long_preview_is_continued_without_folding_anything_twice() {
     let batch = format!("[{}1]", "1,".repeat(499_999));
     write(&server, "long", &[&*batch; 6]);
     let hasty = server.another_gateway_with(&["--op-timeout-ms", "400"]);
-    let total =
-        eventually("the preview", || Some(preview(&hasty, "long", "sum")).filter(|response| response.status != 503));
+    // A busy machine needs long for the whole stream, so each wait is for progress.
+    let total = loop {
+        let before = folded_bytes(&hasty);
+        assert!(before <= 6_000_000.0, "{before} bytes were folded");
+        let response = eventually("progress of the preview", || {
+            let response = preview(&hasty, "long", "sum");
+            (response.status != 503 || folded_bytes(&hasty) > before).then_some(response)
+        });
+        if response.status != 503 {
+            break response;
+        }
+    };
     assert_eq!(body(&total), 3_000_000);
     assert_eq!(folded_bytes(&hasty), 6_000_000.0);
 }
