@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import copy
 import ipaddress
 import os
 import socket
@@ -207,6 +208,12 @@ class Http:
         self._proxy = proxies.choose(parts.scheme, self._host, self._port, proxy)
         self._idle: list[Connection] = []
         self._idle_max = IDLE_MAX
+
+    def without_connections(self) -> Http:
+        """A copy for another event loop."""
+        other = copy.copy(self)
+        other._idle, other._idle_max = [], IDLE_MAX
+        return other
 
     async def send(self, method: str, target: str, headers: Mapping[str, str], body: bytes = b"", seconds: float = 30.0) -> Response:
         """Sends a request, and returns when the response begins. `seconds` limit each wait for a part of it."""

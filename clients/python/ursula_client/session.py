@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import copy
 import json
 import random
 import ssl
@@ -139,6 +140,14 @@ class Session:
     @property
     def has_own_loop(self) -> bool:
         return self.start_in_own_loop is not None
+
+    def for_other_loop(self, start: Callable[[Coroutine[Any, Any, None]], None]) -> Session:
+        """A session with the same settings and tokens for the event loop in which `start` runs coroutines."""
+        other = copy.copy(self)
+        other.http, other.address = self.http.without_connections(), copy.copy(self.address)
+        other.start_in_own_loop = start
+        other.unnoticed, other._tasks, other._resolving = {}, set(), SingleFlight()
+        return other
 
     def start(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None] | None:
         """Runs something in the background. Returns its task, if that is in the event loop of the program."""

@@ -1,0 +1,134 @@
+"""What the modules for agent frameworks share: names, attributes, and the way to a client. It imports no framework.
+
+clients/testing/vectors/run_names.json tests the names and titles, which are the same in TypeScript.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+import functools
+import hashlib
+import re
+import weakref
+from collections.abc import Coroutine, Mapping
+from typing import Any, Literal, TypeVar
+
+from .aio import AsyncUrsula
+from .aio_stream import Shared
+from .appends import Appends
+from .portal import portal
+from .sync import Ursula
+
+T = TypeVar("T")
+
+Client = str | Ursula | AsyncUrsula
+"""The URL of a server or of a bucket, or a client."""
+Status = Literal["running", "done", "failed", "stopped"]
+
+# Three segments and a prefix fit into the 1,024 bytes of a name.
+SEGMENT_BYTES_MAX = 255
+SHORTENED_BYTES = 128
+TITLE_LENGTH_MAX = 80
+RESERVED = frozenset((".", "..", "__ds", "bootstrap", "snapshot", "state"))
+ESCAPED = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff/\\%~]")
+BLANKS = re.compile(r"[\x00-\x20\x7f-\xa0\u2028\u2029]+")
+
+
+def segment(id: str) -> str:
+    """One segment of a stream name for any id. Different ids have different segments, and a plain id is its own."""
+    if id in RESERVED:
+        return _escape(id[0]) + id[1:]
+    escaped = ESCAPED.sub(lambda found: _escape(found[0]), id) or "~"
+    encoded = escaped.encode()
+    if len(encoded) <= SEGMENT_BYTES_MAX:
+        return escaped
+    return f"{encoded[:SHORTENED_BYTES].decode(errors='ignore')}~~{hashlib.sha256(encoded).hexdigest()}"
+
+
+def id_of(name: str) -> str | None:
+    """The id that has this segment. `None` if there is none, or if the segment is shortened: store such an id in the stream."""
+    try:
+        encoded = re.sub(rb"~([0-9A-F]{2})", lambda found: bytes([int(found[1], 16)]), name.encode())
+        id = "" if name == "~" else encoded.decode(errors="surrogatepass")
+    except UnicodeError:
+        return None
+    return id if segment(id) == name else None
+
+
+def _escape(character: str) -> str:
+    return "".join(f"~{byte:02X}" for byte in character.encode(errors="surrogatepass"))
+
+
+def title(text: str) -> str:
+    """The start of a text as one line."""
+    line = BLANKS.sub(" ", text).strip(" ")
+    if len(line) > TITLE_LENGTH_MAX:
+        line = line[: TITLE_LENGTH_MAX - 1].rstrip(" ") + "…"
+    return re.sub(r"[\ud800-\udfff]", "\ufffd", line)
+
+
+def text_of(content: object) -> str:
+    """The text in the content of a message, which is a text or a list of parts."""
+    if isinstance(content, (list, tuple)):
+        texts = (part.get("text") if isinstance(part, Mapping) else part for part in content)
+        return " ".join(text for text in texts if isinstance(text, str))
+    return content if isinstance(content, str) else ""
+
+
+def attributes(framework: str, own: Mapping[str, Any] | None = None, *, text: str = "", status: Status | None = None) -> dict[str, Any]:
+    """The attributes of a run, with a title from `text`. The user's `own` can replace the title, but not the framework or the status."""
+    line = title(text)
+    return {**({"title": line} if line else {}), **(own or {}), "framework": framework, **({"status": status} if status else {})}
+
+
+def missing(package: str, extra: str) -> ImportError:
+    """The error of a module whose framework is not installed."""
+    return ImportError(f"ursula_client.{extra} needs the package {package}: pip install 'ursula-client[{extra.replace('_', '-')}]'")
+
+
+class Connection:
+    """A client that any thread and any event loop can use.
+
+    All coroutines run in the event loop of the library's thread. So they can share state and `asyncio` locks, and they outlive the
+    event loop of their caller. They must not block, and must not use `call`.
+    """
+
+    def __init__(self, client: Client) -> None:
+        if not isinstance(client, (str, Ursula, AsyncUrsula)):
+            raise TypeError(f"expected a URL, an Ursula or an AsyncUrsula, not {type(client).__name__}")
+        client = _client_of(client) if isinstance(client, str) else client
+        self.client: AsyncUrsula = client._client if isinstance(client, Ursula) else _twin(client)
+        """Only for the coroutines that are passed to the methods below."""
+
+    def call(self, work: Coroutine[Any, Any, T]) -> T:
+        """Blocks the thread until the result is there."""
+        return portal.call(work)
+
+    async def run(self, work: Coroutine[Any, Any, T]) -> T:
+        """Waits for the result in any event loop. A cancellation reaches the coroutine."""
+        return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(work, portal._running()))
+
+    def start(self, work: Coroutine[Any, Any, None]) -> None:
+        """Returns at once. The coroutine reports its own errors."""
+        portal.start(work)
+
+
+@functools.lru_cache(maxsize=16)
+def _client_of(url: str) -> Ursula:
+    """A program may make a store for each request. Those with the same URL share their connections."""
+    return Ursula(url)
+
+
+_twins: weakref.WeakKeyDictionary[AsyncUrsula, AsyncUrsula] = weakref.WeakKeyDictionary()
+
+
+def _twin(client: AsyncUrsula) -> AsyncUrsula:
+    """The same settings and tokens for the library's thread. Connections and appends belong to one event loop, so it has its own."""
+    if (twin := _twins.get(client)) is None:
+        twin = _twins[client] = copy.copy(client)
+        twin._session = client._session.for_other_loop(portal.start)
+        twin._shared = Shared(Appends(), client._shared.encoder)
+    twin = copy.copy(twin)
+    twin._other_bucket = client._other_bucket
+    return twin
