@@ -12,7 +12,7 @@ import { pack } from "./lib/guides.js"
 import { Server } from "./lib/processes.js"
 
 const folder = fileURLToPath(new URL("..", import.meta.url))
-const NOT_IN_REPOSITORY = ["node_modules", "target", "dist", "guides"]
+const NOT_IN_REPOSITORY = ["node_modules", "target", "dist", "guides", "frameworks"]
 
 function temporary(t: TestContext): string {
   const path = mkdtempSync(join(tmpdir(), "ursula-install-"))

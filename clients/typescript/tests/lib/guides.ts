@@ -68,9 +68,9 @@ export async function pages(t: TestContext, folder: string): Promise<string> {
 }
 
 /** Writes the files of a guide into a folder of its own. `addresses` replaces those of the guide. */
-export function extract(guide: string, addresses: Record<string, string>): string {
+export function extract(guide: string, addresses: Record<string, string>, parent = join(guides, "target")): string {
   const text = readFileSync(join(documents, `${guide}.md`), "utf8")
-  const folder = isFresh ? fresh(text) : join(guides, "target", guide)
+  const folder = isFresh ? fresh(text) : join(parent, guide)
   if (!isFresh) rmSync(folder, { recursive: true, force: true })
   const files = [...text.matchAll(BLOCK)]
   assert.ok(files.length > 0, `${guide} has files`)

@@ -1,0 +1,2 @@
+// The types of `compile.mjs`.
+export function compile(name: string): string

@@ -1,0 +1,3 @@
+// The entry of `ursula-client/ai-sdk`. `index.ts` explains the name of the folder.
+
+export * from "../ai-sdk.js"

@@ -1,0 +1,3 @@
+// The entry of `ursula-client/claude`. `index.ts` explains the name of the folder.
+
+export * from "../claude.js"

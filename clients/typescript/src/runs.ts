@@ -1,0 +1,77 @@
+// What the modules for agent frameworks share: names, attributes, and the way to a client. It imports no framework.
+// clients/testing/vectors/run_names.json tests the names and titles, which are the same in Python.
+
+import { ursula } from "./client.js"
+import type { Ursula } from "./client.js"
+import { sha256 } from "./sha256.js"
+
+/** The URL of a server or of a bucket, or a client. */
+export type Client = string | URL | Ursula
+export type Status = "running" | "done" | "failed" | "stopped"
+
+/** Three segments and a prefix fit into the 1,024 bytes of a name. */
+const SEGMENT_BYTES_MAX = 255
+const SHORTENED_BYTES = 128
+const TITLE_LENGTH_MAX = 80
+const RESERVED = [".", "..", "__ds", "bootstrap", "snapshot", "state"]
+
+export function clientOf(client: Client): Ursula {
+  if (typeof client === "string" || client instanceof URL) return ursula(client)
+  if (typeof client?.stream !== "function") throw new TypeError("expected the URL of a server, or a client from `ursula()`")
+  return client
+}
+
+/** One segment of a stream name for any id. Different ids have different segments, and a plain id is its own. */
+export function segment(id: string): string {
+  if (RESERVED.includes(id)) return escape(id.charAt(0)) + id.slice(1)
+  const escaped = id.replace(/[\p{Cc}\p{Cs}/\\%~]/gu, escape) || "~"
+  const bytes = new TextEncoder().encode(escaped)
+  if (bytes.length <= SEGMENT_BYTES_MAX) return escaped
+  const { read } = new TextEncoder().encodeInto(escaped, new Uint8Array(SHORTENED_BYTES))
+  return `${escaped.slice(0, read)}~~${sha256(bytes)}`
+}
+
+/** The id that has this segment. Nothing if there is none, or if the segment is shortened: store such an id in the stream. */
+export function idOf(name: string): string | undefined {
+  const id = name === "~" ? "" : name.replace(/~ED~[AB][\dA-F]~[\dA-F]{2}|~C2~[\dA-F]{2}|~[0-7][\dA-F]/g, unescape)
+  return segment(id) === name ? id : undefined
+}
+
+/** The UTF-8 of one code unit, which can be a lone surrogate. */
+function escape(character: string): string {
+  const unit = character.charCodeAt(0)
+  const bytes = unit < 0x80 ? [unit] : unit < 0xc0 ? [0xc2, unit] : [0xed, 0x80 | ((unit >> 6) & 63), 0x80 | (unit & 63)]
+  return bytes.map((byte) => `~${byte.toString(16).toUpperCase().padStart(2, "0")}`).join("")
+}
+
+function unescape(escaped: string): string {
+  const [first = 0, second, third] = escaped.slice(1).split("~").map((digits) => parseInt(digits, 16))
+  if (second === undefined || third === undefined) return String.fromCharCode(second ?? first)
+  return String.fromCharCode(0xd000 | ((second & 63) << 6) | (third & 63))
+}
+
+/** The start of a text as one line. */
+export function title(text: string): string {
+  const line = text.replace(/[\p{Cc} \xa0\u2028\u2029]+/gu, " ").replace(/^ | $/g, "")
+  // A code point has at most two code units.
+  const points = Array.from(line.slice(0, 2 * TITLE_LENGTH_MAX + 1))
+  const start = points.length > TITLE_LENGTH_MAX ? `${points.slice(0, TITLE_LENGTH_MAX - 1).join("").replace(/ $/, "")}…` : line
+  return start.replace(/\p{Cs}/gu, "\ufffd")
+}
+
+/** The text in the content of a message, which is a text or a list of parts. */
+export function textOf(content: unknown): string {
+  if (!Array.isArray(content)) return typeof content === "string" ? content : ""
+  const texts = content.map((part) => (typeof part === "string" ? part : part?.text))
+  return texts.filter((text) => typeof text === "string").join(" ")
+}
+
+/** The attributes of a run, with a title from `text`. The user's `own` can replace the title, but not the framework or the status. */
+export function attributes(
+  framework: string,
+  own: object = {},
+  { text = "", status }: { text?: string; status?: Status } = {},
+): Record<string, unknown> {
+  const line = title(text)
+  return { ...(line ? { title: line } : {}), ...own, framework, ...(status ? { status } : {}) }
+}

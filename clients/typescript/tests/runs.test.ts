@@ -1,0 +1,40 @@
+// The names and titles that the modules for agent frameworks share with those of Python.
+import assert from "node:assert/strict"
+import { createHash } from "node:crypto"
+import { test } from "node:test"
+
+import { attributes, clientOf, idOf, segment, textOf, title } from "../dist/runs.js"
+import { sha256 } from "../dist/sha256.js"
+import { vectors } from "./lib/processes.js"
+
+const cases = vectors("run_names")
+
+test("ids become segments and back", () => {
+  for (const { id, segment: name } of cases.segments) assert.deepEqual([segment(id), idOf(name)], [name, id])
+  for (const { id, segment: name } of cases.shortened) assert.deepEqual([segment(id), idOf(name)], [name, undefined])
+  for (const name of cases.foreign) assert.equal(idOf(name), undefined, name)
+})
+
+test("titles are one short line", () => {
+  for (const { text, title: expected } of cases.titles) assert.equal(title(text), expected)
+})
+
+test("own attributes replace the title, but not the framework or the status", () => {
+  const text = textOf([{ text: "a" }, { image: "x" }, null, "b"])
+  assert.deepEqual(attributes("f", undefined, { text }), { title: "a b", framework: "f" })
+  const own = { title: "t", framework: "g", status: "x" }
+  assert.deepEqual(attributes("f", own, { text, status: "done" }), { title: "t", framework: "f", status: "done" })
+})
+
+test("a client is a URL or a client", () => {
+  const client = clientOf("http://127.0.0.1:4437")
+  assert.equal(clientOf(client), client)
+  assert.throws(() => clientOf(undefined as never), /URL of a server/)
+})
+
+test("SHA-256 agrees with Node for every length of the padding", () => {
+  for (let length = 0; length < 200; length++) {
+    const bytes = Uint8Array.from({ length }, (_, n) => n * 37 + length)
+    assert.equal(sha256(bytes), createHash("sha256").update(bytes).digest("hex"))
+  }
+})
