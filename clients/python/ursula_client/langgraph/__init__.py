@@ -1,0 +1,15 @@
+"""LangGraph: a checkpointer, and a graph that records its runs as AG-UI events. docs/guides/langgraph.md is the reference."""
+
+from .. import runs
+
+try:
+    import langgraph.graph  # noqa: F401
+except ModuleNotFoundError as error:
+    if not (error.name or "").startswith("langgraph"):
+        raise
+    raise runs.missing("langgraph", "langgraph") from error
+
+from .recorder import RecordedGraph
+from .saver import UrsulaSaver
+
+__all__ = ["RecordedGraph", "UrsulaSaver"]

@@ -1,0 +1,133 @@
+"""Translates what a graph streams in the modes `tasks`, `messages` and `updates` into the events of AG-UI 1.0. No I/O."""
+
+from __future__ import annotations
+
+import itertools
+import uuid
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from langchain_core.messages import AIMessage, AIMessageChunk, BaseMessage, ToolMessage
+
+from ..runs import Status
+from .messages import arguments_of, clean, role_of, text_of
+from .values import Json
+
+MODES = ("tasks", "messages", "updates")
+TEXT_ROLES = ("user", "assistant", "system", "developer")
+
+
+@dataclass
+class Answer:
+    """A message that a model is writing."""
+
+    task: str
+    has_text: bool = False
+    calls: list[str] = field(default_factory=list)
+    call_at: dict[int | None, str] = field(default_factory=dict)
+    """Later chunks of a tool call have only its index."""
+
+
+class Translator:
+    """One run. Whatever it has begun, it ends before the end of the run, as AG-UI requires."""
+
+    def __init__(self, thread_id: str, run_id: str) -> None:
+        self._ids = {"threadId": clean(thread_id), "runId": clean(run_id)}
+        self._steps: dict[str, str] = {}
+        self._answers: dict[str, Answer] = {}
+        self.interrupts: list[Any] | None = None
+        """Those of LangGraph. A breakpoint gives an empty list."""
+
+    def begin(self, messages: Iterable[BaseMessage]) -> list[Json]:
+        return [{"type": "RUN_STARTED", **self._ids}, *(event for message in messages for event in self._message(message, ""))]
+
+    def translate(self, ns: tuple[str, ...], mode: str, data: Any) -> list[Json]:
+        if mode == "tasks":
+            return [*(self._step_ended(data["id"]) if "result" in data else self._step_began(ns, data))]
+        if mode == "messages" and isinstance(data[0], BaseMessage):
+            return [*self._message(data[0], data[1].get("langgraph_checkpoint_ns", "").rpartition(":")[2])]
+        if mode == "updates" and not ns and isinstance(data, Mapping) and "__interrupt__" in data:
+            self.interrupts = [*(self.interrupts or ()), *data["__interrupt__"]]
+        return []
+
+    def end(self, error: BaseException | None) -> tuple[list[Json], Status]:
+        """The last events, and the status. An error that is no `Exception` means that the caller has stopped the run."""
+        events = [event for id in [*self._answers] for event in self._answer_ended(id)]
+        events += [event for id in reversed([*self._steps]) for event in self._step_ended(id)]
+        if isinstance(error, Exception):
+            return [*events, {"type": "RUN_ERROR", "message": clean(str(error) or repr(error)), "code": type(error).__name__}], "failed"
+        outcome: Json = {"type": "success" if error is None else "cancelled"}
+        if error is None and self.interrupts is not None:
+            waiting = [{"id": item.id, "reason": "interrupt", "message": question_of(item.value)} for item in self.interrupts]
+            outcome = {"type": "interrupt", "interrupts": waiting or [{"id": self._ids["runId"], "reason": "breakpoint"}]}
+        return [*events, {"type": "RUN_FINISHED", **self._ids, "outcome": outcome}], "done" if outcome["type"] == "success" else "stopped"
+
+    def _step_began(self, ns: tuple[str, ...], task: Json) -> Iterator[Json]:
+        if task["id"] in self._steps:
+            return
+        path = "/".join([*(part.partition(":")[0] for part in ns), task["name"]])
+        # Steps that run at the same time need different names.
+        names, running = itertools.chain([path], (f"{path} ({number})" for number in itertools.count(2))), set(self._steps.values())
+        self._steps[task["id"]] = name = next(name for name in names if name not in running)
+        yield {"type": "STEP_STARTED", "stepName": name}
+
+    def _step_ended(self, task: str) -> Iterator[Json]:
+        for id in [id for id, answer in self._answers.items() if answer.task == task]:
+            yield from self._answer_ended(id)
+        if task in self._steps:
+            yield {"type": "STEP_FINISHED", "stepName": self._steps.pop(task)}
+
+    def _message(self, message: BaseMessage, task: str) -> Iterator[Json]:
+        id, role, text = message.id or str(uuid.uuid4()), role_of(message), text_of(message)
+        if isinstance(message, ToolMessage):
+            yield {"type": "TOOL_CALL_RESULT", "messageId": id, "toolCallId": message.tool_call_id, "content": text, "role": "tool"}
+            return
+        if role not in TEXT_ROLES:
+            return
+        is_chunk = isinstance(message, AIMessageChunk)
+        if not is_chunk and id in self._answers:
+            # The whole of a message whose chunks were recorded.
+            yield from self._answer_ended(id)
+            return
+        answer = self._answers.setdefault(id, Answer(task))
+        if text and not answer.has_text:
+            answer.has_text = True
+            yield {"type": "TEXT_MESSAGE_START", "messageId": id, "role": role}
+        if text:
+            yield {"type": "TEXT_MESSAGE_CONTENT", "messageId": id, "delta": text}
+        if isinstance(message, AIMessageChunk):
+            for chunk in message.tool_call_chunks:
+                yield from self._call(id, chunk.get("index"), chunk.get("id"), chunk.get("name"), clean(chunk.get("args") or ""))
+        elif isinstance(message, AIMessage):
+            for index, call in enumerate(message.tool_calls):
+                yield from self._call(id, index, call["id"], call["name"], arguments_of(call["args"]))
+        if not is_chunk or getattr(message, "chunk_position", None) == "last":
+            yield from self._answer_ended(id)
+
+    def _call(self, message: str, index: int | None, id: str | None, name: str | None, arguments: str) -> Iterator[Json]:
+        answer = self._answers[message]
+        answer.call_at[index] = id = id or answer.call_at.get(index) or str(uuid.uuid4())
+        # Models that run at the same time can choose the same id, which AG-UI allows only once.
+        if not any(id in other.calls for other in self._answers.values()):
+            answer.calls.append(id)
+            yield {"type": "TOOL_CALL_START", "toolCallId": id, "toolCallName": name or "tool", "parentMessageId": message}
+        if arguments and id in answer.calls:
+            yield {"type": "TOOL_CALL_ARGS", "toolCallId": id, "delta": arguments}
+
+    def _answer_ended(self, id: str) -> Iterator[Json]:
+        answer = self._answers.pop(id)
+        if answer.has_text:
+            yield {"type": "TEXT_MESSAGE_END", "messageId": id}
+        for call in answer.calls:
+            yield {"type": "TOOL_CALL_END", "toolCallId": call}
+
+
+def question_of(value: object) -> str:
+    if isinstance(value, str):
+        return clean(value)
+    try:
+        return arguments_of(value)
+    except (TypeError, ValueError):
+        # JSON has no keys such as tuples, and no cycles.
+        return clean(repr(value))

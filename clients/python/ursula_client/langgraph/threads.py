@@ -1,0 +1,99 @@
+"""Finds the threads below a prefix, keeps the recently used ones in memory within a limit, and runs blocking calls for asyncio."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import functools
+import threading
+from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from typing import TypeVar
+
+from .. import generation, runs
+from .thread import Thread
+from .values import Codec
+
+T = TypeVar("T")
+
+THREADS_MAX = 1000
+# Calls that wait for the server at the same time. They have their own workers, so that an outage does not occupy those of the program.
+WORKERS_MAX = 64
+
+
+class Threads:
+    def __init__(self, connection: runs.Connection, prefix: str, cache_bytes: int) -> None:
+        self._connection, self._prefix, self._cache_bytes = connection, prefix, cache_bytes
+        self._reset()
+
+    def _reset(self) -> None:
+        self._generation = generation.current
+        self._lock = threading.Lock()
+        self._cached: dict[str, tuple[Thread, int]] = {}
+        """Each with its size, the least recently used first."""
+        self.cached_bytes = 0
+
+    def name_of(self, thread_id: object) -> str:
+        return self._prefix + runs.segment(str(thread_id))
+
+    @contextmanager
+    def use(self, name: str, codec: Codec, thread_id: object = None) -> Iterator[Thread]:
+        """A thread, locked. One that is evicted while it is in use does no harm: it acts like that of another process."""
+        # In a forked process, no thread would release the locks of the parent.
+        if self._generation != generation.current:
+            self._reset()
+        with self._lock:
+            if name not in self._cached:
+                self._cached[name] = Thread(self._connection, name, runs.id_of(name.removeprefix(self._prefix))), 0
+            thread, _ = self._cached[name]
+        with thread.lock:
+            thread.id = thread.id if thread_id is None else str(thread_id)
+            try:
+                yield thread
+                if thread.cached_bytes > self._cache_bytes:
+                    thread.shrink(codec)
+            finally:
+                self._account(thread)
+
+    def _account(self, thread: Thread) -> None:
+        with self._lock:
+            _, before = self._cached.pop(thread.name, (thread, 0))
+            self._cached[thread.name] = thread, thread.cached_bytes
+            self.cached_bytes += thread.cached_bytes - before
+            # The last one stays, or else each step of a large thread would read it again.
+            while len(self._cached) > THREADS_MAX or (self.cached_bytes > self._cache_bytes and len(self._cached) > 1):
+                self.cached_bytes -= self._cached.pop(next(iter(self._cached)))[1]
+
+    def names(self) -> list[str]:
+        """The streams of all threads."""
+
+        async def fetch() -> list[str]:
+            return [name async for name in self._connection.client.list(self._prefix) if self._is_thread(name)]
+
+        return self._connection.call(fetch())
+
+    def containing(self, texts: Iterable[str]) -> list[str]:
+        """The streams of the threads that have a record with one of these texts. The server searches them."""
+
+        async def fetch() -> list[str]:
+            search = self._connection.client.search
+            names = {event.stream for text in texts async for event in search(self._prefix, contains=text, last=1)}
+            return sorted(filter(self._is_thread, names))
+
+        return self._connection.call(fetch())
+
+    def _is_thread(self, name: str) -> bool:
+        """A stream further below belongs to a saver with a longer prefix."""
+        return "/" not in name.removeprefix(self._prefix)
+
+
+@functools.lru_cache(maxsize=1)
+def workers(process: int) -> ThreadPoolExecutor:
+    """The workers of a generation, because a forked process has none of its parent."""
+    return ThreadPoolExecutor(WORKERS_MAX, "ursula_client.langgraph")
+
+
+async def in_worker(call: Callable[[], T]) -> T:
+    """A cancellation ends the wait, but not the call."""
+    return await asyncio.get_running_loop().run_in_executor(workers(generation.current), contextvars.copy_context().run, call)
