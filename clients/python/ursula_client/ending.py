@@ -6,7 +6,7 @@ import asyncio
 import atexit
 import sys
 import threading
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 
 from . import generation
 from .outbox import LAST_ATTEMPT_SECONDS, Outbox, busy
@@ -16,6 +16,8 @@ from .session import Session
 EXIT_SECONDS = 60.0
 GUARD = "ursula_client exit"
 
+before_exit: list[Callable[[], None]] = []
+"""Functions that wait for queues of their own, which feed the outboxes."""
 _guarded_generation = -1
 
 
@@ -70,6 +72,8 @@ def at_exit() -> None:
         else:
             await settle(outboxes, EXIT_SECONDS)
 
+    for function in before_exit:
+        function()
     if unfinished():
         asyncio.run(finish())
 

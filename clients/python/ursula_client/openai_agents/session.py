@@ -1,0 +1,139 @@
+"""A session of the OpenAI Agents SDK as a stream of the records `add`, `pop` and `clear`."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Coroutine, Mapping
+from contextlib import suppress
+from typing import Any, TypeVar
+
+from agents import TResponseInputItem
+from agents.memory import SessionABC, SessionSettings, coerce_session_settings, resolve_session_limit
+from agents.memory.session import await_session_mutation
+
+from .. import runs
+from ..errors import ConflictError, NotFoundError, TrimmedError, log
+from .history import History
+from .items import FRAMEWORK, first_user_text
+
+T = TypeVar("T")
+
+
+class UrsulaSession(SessionABC):
+    """The history of one conversation, for `Runner.run(..., session=...)`. Any number of processes and event loops can share it.
+
+    Args:
+        client: the URL of a server or a bucket, or a client.
+        session_id: any text that names the conversation.
+        prefix: what the name of the stream begins with.
+        attributes: further attributes of the stream.
+        session_settings: those of the SDK, with the default `limit` of `get_items`.
+    """
+
+    def __init__(
+        self,
+        client: runs.Client,
+        session_id: str,
+        *,
+        prefix: str = "openai/",
+        attributes: Mapping[str, Any] | None = None,
+        session_settings: SessionSettings | dict[str, Any] | None = None,
+    ) -> None:
+        self.session_id = session_id
+        self.session_settings = SessionSettings() if session_settings is None else coerce_session_settings(session_settings)
+        self.stream_name = prefix + runs.segment(session_id)
+        self._connection = runs.Connection(client)
+        self._attributes = dict(attributes or {})
+        self._stream = self._connection.client.stream(self.stream_name)
+        # Only the event loop of the connection uses what follows.
+        self._lock = asyncio.Lock()
+        self._history = History(self._stream)
+        self._described: int | None = None
+        """The `beginnings` of the history when the stream got its attributes."""
+
+    async def get_items(self, limit: int | None = None) -> list[TResponseInputItem]:
+        """The newest `limit` items, or all, oldest first."""
+        limit = resolve_session_limit(limit, self.session_settings)
+        if limit is not None and limit <= 0:
+            return []
+        return await self._connection.run(self._get(limit))
+
+    async def add_items(self, items: list[TResponseInputItem]) -> None:
+        """Returns when the items are stored: all of them or none, and nothing between them."""
+        if items:
+            await self._change(self._add(list(items)))
+
+    async def pop_item(self) -> TResponseInputItem | None:
+        """Removes the newest item and returns it. No other caller gets the same one."""
+        return await self._change(self._pop())
+
+    async def clear_session(self) -> None:
+        """Removes all items, and frees their space. The session can be continued."""
+        await self._change(self._clear())
+
+    async def _change(self, work: Coroutine[Any, Any, T]) -> T:
+        """The SDK expects that a change has ended when a cancellation reaches its caller."""
+        task = asyncio.ensure_future(self._connection.run(work))
+        try:
+            return await await_session_mutation(task)
+        except asyncio.CancelledError:
+            if task.done() and not task.cancelled() and (error := task.exception()):
+                log.error("a cancelled change of the session %s has failed: %s", self.stream_name, error)
+            raise
+
+    async def _get(self, limit: int | None) -> list[TResponseInputItem]:
+        async with self._lock:
+            return [json.loads(item) for item in await self._history.newest(limit)]
+
+    async def _add(self, items: list[TResponseInputItem]) -> None:
+        attributes = runs.attributes(FRAMEWORK, self._attributes, text=first_user_text(items))
+        async with self._lock:
+            # The attributes come first: after an error, a caller may add the same items again.
+            if self._described != self._history.beginnings:
+                await self._describe(attributes)
+            await self._connection.client.stream(self.stream_name, attributes=attributes).append({"type": "add", "items": items})
+
+    async def _describe(self, attributes: dict[str, Any]) -> None:
+        """Sets what a stream lacks, such as a fork or a cleared session. The append creates a missing stream with all attributes."""
+        with suppress(NotFoundError):
+            present = (await self._stream.attributes()).data
+            if "title" in present and "title" not in self._attributes:
+                attributes = {**attributes, "title": present["title"]}
+            if patch := {key: value for key, value in attributes.items() if present.get(key) != value}:
+                await self._stream.update_attributes(patch)
+        if "title" in attributes:
+            self._described = self._history.beginnings
+
+    async def _pop(self) -> TResponseInputItem | None:
+        async with self._lock:
+            while newest := await self._history.newest(1):
+                if await self._append_at(self._history.tail, {"type": "pop"}):
+                    item: TResponseInputItem = json.loads(newest[0])
+                    return item
+            return None
+
+    async def _clear(self) -> None:
+        # A trim keeps the name usable, which a deleted stream with forks would block.
+        async with self._lock:
+            self._described = None
+            try:
+                while not await self._append_at(tail := (await self._stream.info()).tail, {"type": "clear"}):
+                    pass
+                # The stream may have been replaced since.
+                with suppress(TrimmedError):
+                    await self._stream.trim(tail)
+                await self._stream.update_attributes({"title": self._attributes.get("title")})
+            except NotFoundError as error:
+                if error.code == "bucket_not_found":
+                    raise
+
+    async def _append_at(self, tail: str, record: dict[str, Any]) -> bool:
+        """Whether the stream still ended there, and has the record now."""
+        try:
+            await self._stream.append(record, if_match=tail)
+        except (ConflictError, NotFoundError) as error:
+            if error.may_be_applied:
+                raise
+            return False
+        return True

@@ -1,0 +1,204 @@
+"""Stores records and attributes of many streams for callers that cannot wait. What it cannot store is logged, and raised by a flush."""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import sys
+import threading
+import weakref
+from collections import deque
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Any
+
+from .. import ending, generation, runs
+from ..errors import UnavailableError, UrsulaError, log
+from ..outbox import BATCH_BYTES, LAST_ATTEMPT_SECONDS, Outbox
+
+# Streams with something to store, and how many of them have a request in flight.
+STREAMS_MAX = 10_000
+SENDERS_MAX = 32
+
+
+@dataclass(slots=True, eq=False)
+class Batch:
+    """One append, and the change of attributes after it."""
+
+    records: list[bytes] = field(default_factory=list)
+    size: int = 0
+    attributes: Mapping[str, Any] = field(default_factory=dict)
+    """The append creates a missing stream with them."""
+    patch: dict[str, Any] = field(default_factory=dict)
+    is_in_flight: bool = False
+    outbox: Outbox | None = None
+    done: concurrent.futures.Future[None] = field(default_factory=concurrent.futures.Future)
+
+
+class Spool:
+    """Any thread can call it. The requests of one stream are sent one after the other."""
+
+    def __init__(self, connection: runs.Connection, buffer_bytes: int) -> None:
+        self._connection, self._buffer_bytes = connection, buffer_bytes
+        self._reset()
+        _spools.add(self)
+
+    def _reset(self) -> None:
+        self._generation = generation.current
+        # The garbage collector can end a span, which takes the lock, while the same thread has it.
+        self._lock = threading.RLock()
+        self._batches: dict[str, deque[Batch]] = {}
+        self._ready: deque[str] = deque()
+        """The streams with batches that no sender has taken."""
+        self._bytes = self._senders = 0
+        self._is_overflowing = False
+        self._error: Exception | None = None
+        """The first one since the last flush."""
+        self._lost = 0
+
+    def _locked(self) -> threading.RLock:
+        # The parent process sends what it had buffered.
+        if self._generation != generation.current:
+            self._reset()
+        return self._lock
+
+    def put(self, name: str, records: list[bytes], attributes: Mapping[str, Any], patch: Mapping[str, Any]) -> None:
+        """Returns at once. A full buffer drops the records, but keeps the patch, so that the status is right in the end."""
+        ending.guard_child_process()
+        size = sum(map(len, records))
+        with self._locked():
+            has_queue = name in self._batches or len(self._batches) < STREAMS_MAX
+            fits = has_queue and (self._bytes == 0 or self._bytes + size <= self._buffer_bytes)
+            if fits or (has_queue and patch):
+                batch = self._open_batch(name, size if fits else 0)
+                batch.attributes = attributes
+                batch.patch.update(patch)
+                if fits:
+                    batch.records += records
+                    batch.size += size
+                    self._bytes += size
+            if fits:
+                return
+            is_news, self._is_overflowing = not self._is_overflowing, True
+        advice = "the server is too slow or cannot be reached, so records are dropped until it has room"
+        self.report(name, len(records), UnavailableError(f"the buffer is full: {advice}", code="abandoned"), logs=is_news)
+
+    def report(self, name: str, records: int, error: Exception, logs: bool = True) -> None:
+        """Counts records that are lost."""
+        with self._locked():
+            self._error = self._error or error
+            self._lost += records
+        if logs:
+            log.error("the trace %s is incomplete: %s", name, error)
+
+    def flush(self, seconds: float | None = None) -> None:
+        """Waits for what was put before. Raises if anything was lost since the last flush, or if the time is over."""
+        _, late = concurrent.futures.wait([batch.done for batch in self._unfinished()], seconds)
+        self._raise(bool(late))
+
+    async def flush_async(self) -> None:
+        if waiting := [asyncio.wrap_future(batch.done) for batch in self._unfinished()]:
+            await asyncio.wait(waiting)
+        self._raise(False)
+
+    def finish(self) -> None:
+        """Like `flush`, but gives up what is left after the time that the end of a program allows."""
+        is_interrupted = isinstance(getattr(sys, "last_value", None), KeyboardInterrupt)
+        batches = self._unfinished()
+        concurrent.futures.wait([batch.done for batch in batches], LAST_ATTEMPT_SECONDS if is_interrupted else ending.EXIT_SECONDS)
+        for batch in batches:
+            if self._settle(batch):
+                self.report("", len(batch.records), UnavailableError("the server has not answered in time", code="abandoned"), logs=False)
+                if batch.outbox:
+                    batch.outbox.abandon()
+        try:
+            self._raise(False)
+        except UrsulaError as error:
+            # The SDK catches the error, and by default logs it without its text.
+            log.error("%s", error)
+            raise
+
+    def _unfinished(self) -> list[Batch]:
+        with self._locked():
+            return [batch for batches in list(self._batches.values()) for batch in list(batches) if not batch.done.done()]
+
+    def _raise(self, is_late: bool) -> None:
+        with self._locked():
+            error, lost, self._error, self._lost = self._error, self._lost, None, 0
+        if error:
+            message = f"traces are incomplete, up to {lost} records are not stored: {error}"
+            raise (error.again(message) if isinstance(error, UrsulaError) else UrsulaError(message)) from error
+        if is_late:
+            raise UnavailableError("the server has not taken all traces in time; they are still being sent", may_be_applied=True)
+
+    def _open_batch(self, name: str, size: int) -> Batch:
+        if name not in self._batches:
+            self._batches[name] = deque()
+            self._ready.append(name)
+            if self._senders < SENDERS_MAX:
+                self._senders += 1
+                self._connection.start(self._send())
+        batches = self._batches[name]
+        if not batches or batches[-1].is_in_flight or batches[-1].done.done() or (size and batches[-1].size + size > BATCH_BYTES):
+            batches.append(Batch())
+        return batches[-1]
+
+    def _settle(self, batch: Batch) -> bool:
+        """False if it was settled before."""
+        with self._lock:
+            if batch.done.done():
+                return False
+            self._bytes -= batch.size
+            self._is_overflowing &= self._bytes > 0
+            batch.done.set_result(None)
+            return True
+
+    async def _send(self) -> None:
+        while True:
+            with self._lock:
+                if not self._ready:
+                    self._senders -= 1
+                    return
+                name = self._ready.popleft()
+                batch = self._batches[name][0]
+                batch.is_in_flight = True
+            await self._store(name, batch)
+            with self._lock:
+                self._settle(batch)
+                self._batches[name].popleft()
+                if self._batches[name]:
+                    self._ready.append(name)
+                else:
+                    del self._batches[name]
+
+    async def _store(self, name: str, batch: Batch) -> None:
+        """Does nothing more for a batch that `finish` has given up."""
+        client = self._connection.client
+        try:
+            stream = client.stream(name, attributes=batch.attributes)
+            if batch.records and not batch.done.done():
+                batch.outbox, stored = stream._enqueue(stream._entry_of(batch.records))
+                await batch.outbox.wait(stored)
+        except Exception as error:
+            if not batch.done.done():
+                self.report(name, len(batch.records), error)
+        try:
+            if batch.patch and not batch.done.done():
+                await client.stream(name).update_attributes(batch.patch)
+        except Exception as error:
+            self.report(name, 0, error)
+
+
+_spools: weakref.WeakSet[Spool] = weakref.WeakSet()
+
+
+def _finish_all() -> None:
+    """The SDK shuts down neither a processor that was replaced, nor one in a child of `multiprocessing`."""
+    for spool in list(_spools):
+        # It is in the log.
+        with suppress(UrsulaError):
+            spool.finish()
+
+
+ending.before_exit.append(_finish_all)
