@@ -43,6 +43,12 @@ class Step(TypedDict):
 
 
 class Values(ServerTest):
+    def test_a_lone_surrogate_is_stored_as_its_escape(self) -> None:
+        stream, text = self.stream(), "cut \\\ud83d"
+        stream.append(text)
+        stream.append_many([{text: text}])
+        self.assertEqual(data_of(stream.read()), [text, {text: text}])
+
     def test_converts_common_types(self) -> None:
         pairs = [
             (Order(1, NOON), {"id": 1, "at": "2030-01-31T12:00:00.000005+00:00"}),

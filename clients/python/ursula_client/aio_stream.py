@@ -222,7 +222,7 @@ class AsyncStream(Generic[T]):
     def _entry(self, data: Any) -> Entry:
         if self._is_json:
             # The path of nearly every message.
-            return Entry(within_limit(self._shared.encoder.to_json(data).encode()), 1, self._settings)
+            return Entry(within_limit(self._shared.encoder.to_json(data).encode("utf-8", "backslashreplace")), 1, self._settings)
         return self._entry_of([self._shared.encoder.encode(self.content_type, data)])
 
     def _entry_of_many(self, messages: Iterable[Any]) -> Entry:

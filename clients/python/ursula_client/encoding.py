@@ -40,7 +40,8 @@ class Encoder:
     def encode(self, content_type: str, data: Any) -> bytes:
         """The bytes of a message or a snapshot. Text streams take `str`, others also bytes."""
         if events.is_json(content_type):
-            return self.to_json(data).encode()
+            # UTF-8 has no lone surrogates, which JavaScript leaves when it cuts a text. The replacement is their escape in JSON.
+            return self.to_json(data).encode(errors="backslashreplace")
         if isinstance(data, str) and events.is_text(content_type):
             return data.encode(events.charset(content_type))
         if isinstance(data, (bytes, bytearray, memoryview)):
