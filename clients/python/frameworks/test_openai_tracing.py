@@ -222,6 +222,14 @@ class Delivery(TracingTest):
         self.assertIn(f"up to {202 - len(stored)} records", str(raised.exception))
         self.assertEqual((len(logs.output), self.attributes("full")["status"]), (1, "done"))
 
+    def test_a_full_buffer_keeps_the_last_status(self) -> None:
+        gate = self.gated(buffer_bytes=1)
+        with self.assertLogs("ursula_client", "ERROR"):
+            self.count("full", 1)
+        gate.set()
+        self.assertRaises(UnavailableError, self.processor.force_flush)
+        self.assertEqual((len(self.records("full")), self.attributes("full")["status"]), (1, "done"))
+
     def test_a_refusal_is_logged_and_raised_once(self) -> None:
         proxy = self.proxy()
         self.install(self.connect(proxy.url))
