@@ -1,12 +1,15 @@
-//! Built-in folds. This module enforces the limit; each fold is a [`Reduce`].
+//! Built-in folds. This module enforces the limits; each fold is a [`Reduce`].
 
+mod ag_ui;
 mod count;
 mod entities;
 mod grouped;
+mod json_patch;
 mod latest;
 mod merge;
 mod sum;
 mod text;
+mod value;
 
 use bytes::Bytes;
 use serde_json::value::RawValue;
@@ -19,9 +22,11 @@ use crate::limits::Limits;
 use crate::spec::{Kind, Spec};
 use crate::{Input, State, yjs};
 
+use ag_ui::Thread;
 use count::Count;
 use entities::Entities;
 use grouped::{Alone, Grouped};
+use json_patch::Patched;
 use latest::Latest;
 use merge::Document;
 use sum::Sum;
@@ -45,6 +50,11 @@ pub(crate) trait Reduce: Send {
 
     /// Lowers `bytes`, if it is an upper bound and that is likely to help.
     fn compact(&mut self) {}
+
+    /// The bytes of memory that events have copied or searched since the last call, where that does not follow their size.
+    fn take_work(&mut self) -> usize {
+        0
+    }
 }
 
 /// One value that grows with events: the whole state, or one of several.
@@ -88,9 +98,11 @@ pub(crate) fn start(spec: &Spec, input: Input, limits: &Limits) -> Result<Builti
         Kind::Count => reducer::<Count>(spec),
         Kind::Sum => reducer::<Sum>(spec),
         Kind::State | Kind::PartialState => Box::new(Entities::new(spec.kind == Kind::PartialState)),
+        Kind::JsonPatch => Box::new(Patched::new(spec.value.clone(), limits.state_bytes)),
+        Kind::AgUi => Box::new(Thread::new(spec.value.clone(), limits.state_bytes)),
         Kind::Yjs => Box::new(yjs::Document::new(spec.value.clone())),
     };
-    Ok(Builtin { reduce, bytes_max: limits.state_bytes })
+    Ok(Builtin { reduce, bytes_max: limits.state_bytes, fuel: limits.fuel })
 }
 
 fn reducer<A: Accumulate + 'static>(spec: &Spec) -> Box<dyn Reduce> {
@@ -130,6 +142,8 @@ fn write_object<V>(members: &mut Members<V>, out: &mut Vec<u8>, mut write: impl 
 pub(crate) struct Builtin {
     reduce: Box<dyn Reduce>,
     bytes_max: usize,
+    /// The work that one page may cause, in bytes.
+    fuel: u64,
 }
 
 impl Builtin {
@@ -165,8 +179,15 @@ impl Builtin {
 
 impl State for Builtin {
     fn fold(&mut self, events: &[Event<'_>], skips: &mut Skips) -> Result<(), (usize, FoldError)> {
+        let mut work = 0;
         for (index, event) in events.iter().enumerate() {
-            self.add(&event.content).or_else(|error| skips.skip(error)).map_err(|error| (index, error))?;
+            if work > self.fuel {
+                let message = format!("the events of one page copy or search more than {} bytes", self.fuel);
+                return Err((index, FoldError::new(Cause::Fuel, message)));
+            }
+            let added = self.add(&event.content);
+            work += self.reduce.take_work() as u64;
+            added.or_else(|error| skips.skip(error)).map_err(|error| (index, error))?;
         }
         Ok(())
     }

@@ -78,7 +78,7 @@ pub enum Cause {
     StateSize,
     /// The module needs more memory than it may use.
     Memory,
-    /// The module uses too many instructions.
+    /// The module uses too many instructions, or a built-in fold too much work.
     Fuel,
     /// The module takes too long. On a machine with less load it may succeed.
     Time,

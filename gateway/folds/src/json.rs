@@ -64,6 +64,11 @@ impl<'a> Scanner<'a> {
         !matches!(self.peek(), None | Some(b']'))
     }
 
+    /// Passes the end of an array, after `has_element` has found it.
+    pub(crate) fn leave_array(&mut self) {
+        self.at += 1;
+    }
+
     fn pass_string(&mut self) {
         let bytes = self.text.as_bytes();
         self.at += 1;
@@ -230,6 +235,12 @@ impl Pointer {
         }
         Some(scanner.value())
     }
+}
+
+/// The member of a valid JSON text, if that is an object.
+pub(crate) fn member<'a>(text: &'a str, name: &str) -> Option<&'a str> {
+    let mut scanner = Scanner::new(text);
+    (scanner.peek()? == b'{' && enter_member(&mut scanner, name)).then(|| scanner.value())
 }
 
 /// Moves to the value with this name. Of equal names the last one counts, as in JavaScript and Python.

@@ -28,10 +28,22 @@ pub(crate) enum Kind {
     State,
     /// `state partial`: an update keeps the members that it lacks.
     PartialState,
+    JsonPatch,
+    AgUi,
     Yjs,
 }
 
-const KINDS: [Kind; 7] = [Kind::State, Kind::Latest, Kind::Merge, Kind::Text, Kind::Count, Kind::Sum, Kind::Yjs];
+const KINDS: [Kind; 9] = [
+    Kind::State,
+    Kind::Latest,
+    Kind::Merge,
+    Kind::Text,
+    Kind::Count,
+    Kind::Sum,
+    Kind::JsonPatch,
+    Kind::AgUi,
+    Kind::Yjs,
+];
 
 impl Kind {
     fn name(self) -> &'static str {
@@ -43,6 +55,8 @@ impl Kind {
             Kind::Sum => "sum",
             Kind::State => "state",
             Kind::PartialState => "state partial",
+            Kind::JsonPatch => "json-patch",
+            Kind::AgUi => "ag-ui",
             Kind::Yjs => "yjs",
         }
     }
@@ -51,7 +65,7 @@ impl Kind {
     fn accepts(self) -> (bool, bool) {
         match self {
             Kind::Latest | Kind::Merge | Kind::Text | Kind::Count | Kind::Sum => (true, true),
-            Kind::Yjs => (true, false),
+            Kind::JsonPatch | Kind::AgUi | Kind::Yjs => (true, false),
             Kind::State | Kind::PartialState => (false, false),
         }
     }
@@ -60,7 +74,15 @@ impl Kind {
     fn value(self) -> &'static str {
         match self {
             Kind::Yjs => "/update",
-            Kind::Latest | Kind::Merge | Kind::Text | Kind::Count | Kind::Sum | Kind::State | Kind::PartialState => "",
+            Kind::Latest
+            | Kind::Merge
+            | Kind::Text
+            | Kind::Count
+            | Kind::Sum
+            | Kind::State
+            | Kind::PartialState
+            | Kind::JsonPatch
+            | Kind::AgUi => "",
         }
     }
 }

@@ -15,6 +15,13 @@ pub(crate) const BUILT_IN: Target = Target {
         b"merge by /k\n[{\"k\":1,\"a\":{\"b\":1}}]\n[{\"k\":1,\"a\":{\"b\":null,\"c\":[1]}}]",
         b"sum /n by /a~1b\n[{\"n\":1.5e3,\"a/b\":true}]\n[{\"n\":-9007199254740993}]",
         b"text /t\n[{\"t\":\"a\\n\"}]\n[{\"t\":\"\\ud83d\\ude00\"}]",
+        br#"json-patch
+[{"op":"add","path":"/a~0","value":[1.0e1]},[{"op":"copy","from":"","path":"/a~0/-"},{"op":"move","from":"/a~0/0","path":"/b"}]]
+[[{"op":"remove","path":"/a~0/0"},{"op":"test","path":"/b","value":10}]]"#,
+        br#"ag-ui
+[{"type":"RUN_STARTED","input":{"messages":[{"id":"a","role":"assistant"}]}},{"type":"TEXT_MESSAGE_CHUNK","messageId":"a","delta":"x"}]
+[{"type":"TOOL_CALL_CHUNK","toolCallId":"c","delta":"{"},{"type":"TOOL_CALL_RESULT","messageId":"t","toolCallId":"c","content":""}]
+[{"type":"STATE_DELTA","delta":[{"op":"add","path":"/a","value":1}]},{"type":"MESSAGES_SNAPSHOT","messages":[{"id":"t"}]}]"#,
         b"state partial\n[{\"type\":\"u\",\"key\":\"1\",\"value\":{\"a\":1},\"headers\":{\"operation\":\"insert\"}}]\n\
           [{\"type\":\"u\",\"key\":\"1\",\"headers\":{\"operation\":\"delete\"}},{\"headers\":{\"control\":\"reset\"}}]",
     ],

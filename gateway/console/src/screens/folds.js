@@ -126,6 +126,8 @@ function previewCard({ server, route, signal }) {
       h("code", {}, "latest, merge, text, count, sum"),
       ", each with an optional value and ",
       h("code", {}, "by /key"),
+      "; also ",
+      h("code", {}, "json-patch, ag-ui, state"),
       ".",
     ),
   )

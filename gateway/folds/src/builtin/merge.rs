@@ -1,13 +1,10 @@
 //! [`Document`]: a JSON document to which events are merged (RFC 7396).
 
 use std::borrow::Cow;
-use std::ops::{Add, Sub};
 
+use super::value::{DEPTH_MAX, Size};
 use super::{Accumulate, Members, member_overhead, object_overhead, write_object};
 use crate::json::{Scanner, wtf8};
-
-/// The deepest nesting of objects.
-const DEPTH_MAX: usize = 128;
 
 /// A JSON document to which events are merged: objects member by member, where `null` removes a member, and other values
 /// as a whole.
@@ -16,30 +13,7 @@ pub(super) struct Document {
     size: Size,
 }
 
-/// The size of a value, roughly as written, and the memory that it needs beside that.
-#[derive(Clone, Copy)]
-struct Size {
-    bytes: usize,
-    overhead: usize,
-}
-
 const EMPTY_OBJECT: Size = Size { bytes: 2, overhead: object_overhead::<Node>() };
-
-impl Add for Size {
-    type Output = Size;
-
-    fn add(self, other: Size) -> Size {
-        Size { bytes: self.bytes + other.bytes, overhead: self.overhead + other.overhead }
-    }
-}
-
-impl Sub for Size {
-    type Output = Size;
-
-    fn sub(self, other: Size) -> Size {
-        Size { bytes: self.bytes - other.bytes, overhead: self.overhead - other.overhead }
-    }
-}
 
 enum Node {
     Object(Members<Node>),
@@ -166,7 +140,7 @@ impl Node {
         match self {
             Node::Value(value) => Size { bytes: value.len(), overhead: 0 },
             Node::Object(members) => {
-                members.iter().map(|(name, member)| member_size(name, member)).fold(EMPTY_OBJECT, Size::add)
+                EMPTY_OBJECT + members.iter().map(|(name, member)| member_size(name, member)).sum()
             }
         }
     }

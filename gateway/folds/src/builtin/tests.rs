@@ -4,19 +4,19 @@ use super::*;
 use crate::tests::Random;
 use crate::{Fold, Instance};
 
-fn start(spec: &str) -> Instance {
+pub(super) fn start(spec: &str) -> Instance {
     let fold = Fold::parse(spec).unwrap_or_else(|error| panic!("{spec}: {error}"));
     assert_eq!(fold.id(), spec);
     fold.start(Input::Json, &Limits::default()).expect("JSON is supported")
 }
 
-fn saved(instance: &mut Instance) -> String {
+pub(super) fn saved(instance: &mut Instance) -> String {
     String::from_utf8(instance.save().expect("a state").to_vec()).expect("text")
 }
 
 /// The states after each event. Each event goes to a new instance that loads the state before it.
 #[track_caller]
-fn check(spec: &str, initial: &str, steps: &[(&str, &str)]) {
+pub(super) fn check(spec: &str, initial: &str, steps: &[(&str, &str)]) {
     let mut state = saved(&mut start(spec));
     assert_eq!(state, initial, "{spec}");
     let mut whole = start(spec);
