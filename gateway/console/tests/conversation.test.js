@@ -144,3 +144,34 @@ test("fields of any type leave every turn with text", () =>
       assert.deepEqual([typeof turn.title, typeof turn.text], ["string", "string"])
     }
   }))
+
+test("records of agent frameworks show the messages that they hold", () => {
+  const block = (uuid, content) => ({ type: "assistant", uuid, message: { id: "m", role: "assistant", content: [content] } })
+  const turns = turnsOf([
+    block("1", { type: "text", text: "One moment" }),
+    block("2", { type: "tool_use", id: "a", name: "read", input: {} }),
+    { type: "user", uuid: "3", message: { role: "user", content: [{ type: "tool_result", tool_use_id: "a", content: "empty" }] } },
+    { message: "a line of a log", items: [1, { price: 2 }] },
+    { item: { type: "reasoning", summary: [{ type: "summary_text", text: "Look it up" }] } },
+    {
+      items: [
+        { type: "function_call", call_id: "b", name: "search", arguments: "{}" },
+        { type: "function_call_output", call_id: "b", output: "found" },
+        ...["Here", "Again"].map((text) => ({ type: "message", id: "same", role: "assistant", content: [{ type: "output_text", text }] })),
+      ],
+    },
+    { type: "pop" },
+  ])
+  assert.deepEqual(
+    turns.map(({ kind, title, text, result }) => [kind, title, text, result]),
+    [
+      ["message", "assistant", "One moment", undefined],
+      ["tool", "read", "{}", "empty"],
+      ["reasoning", "assistant", "Look it up", undefined],
+      ["tool", "search", "{}", "found"],
+      ["message", "assistant", "Here", undefined],
+      ["message", "assistant", "Again", undefined],
+      ["note", "the newest item was removed", "", undefined],
+    ],
+  )
+})

@@ -10,7 +10,7 @@ import { Turns } from "./turns.js"
  */
 
 /** @type {Format[]} */
-const FORMATS = [agUi, aiSdk, wholeMessage]
+const FORMATS = [agUi, aiSdk, openAiItem, wholeMessage, wrapped, removal]
 
 /** @param {Entry[]} entries */
 export function conversationOf(entries) {
@@ -76,6 +76,36 @@ function aiSdk(turns, entry, event) {
   else if (type === "finish" || type === "abort") turns.closeAll()
   else return false
   return true
+}
+
+/** The items of OpenAI's Responses API that have no role. @type {Format} */
+function openAiItem(turns, entry, item) {
+  const get = textsOf(item)
+  const type = get("type")
+  if (type === "function_call" && item.has("call_id")) turns.begin(entry, "tool", get("call_id"), get("name")).text = get("arguments")
+  else if (type === "function_call_output") turns.finishTool(entry, get("call_id"), get("output"), isFailedResult(get("output")))
+  else if (type === "reasoning" && item.has("summary")) {
+    const parts = [...members(item.get("summary") ?? ""), ...members(item.get("content") ?? "")]
+    if (parts.length) turns.add(entry, "reasoning", "assistant", parts.map(([, part]) => plain(pick(part, ["text"]) ?? "")).join("\n\n"))
+  } else return false
+  return true
+}
+
+/** What a session of OpenAI Agents stores when it removes items. @type {Format} */
+function removal(turns, entry, record) {
+  const type = record.size === 1 && stringOf(record.get("type"))
+  if (type !== "pop" && type !== "clear") return false
+  turns.add(entry, "note", type === "pop" ? "the newest item was removed" : "cleared")
+  return true
+}
+
+/** A record with messages in a member, such as an entry of the Claude Agent SDK. @type {Format} */
+function wrapped(turns, entry, record) {
+  const lists = [...members(record.get("messages") ?? ""), ...members(record.get("items") ?? "")].map(([, text]) => text)
+  const messages = [record.get("message"), record.get("item"), ...lists].filter((text) => text?.[0] === "{").map(fields)
+  // Ids repeat here: the Claude Agent SDK stores each block of a message as an entry, and OpenAI Agents invents one id for all.
+  for (const message of messages) if (record.has("uuid") || message.get("type") === '"message"') message.delete("id")
+  return messages.filter((message) => openAiItem(turns, entry, message) || wholeMessage(turns, entry, message)).length > 0
 }
 
 /**
