@@ -1,0 +1,15 @@
+"""A session store for the Claude Agent SDK: `ClaudeAgentOptions(session_store=UrsulaSessionStore(url))`.
+
+docs/guides/claude-agent-sdk.md is the reference. `ursula-client/claude` stores the same format from TypeScript.
+"""
+
+from .. import runs
+
+try:
+    import claude_agent_sdk  # noqa: F401
+except ImportError as error:
+    raise runs.missing("claude-agent-sdk", "claude") from error
+
+from .store import UrsulaSessionStore
+
+__all__ = ["UrsulaSessionStore"]

@@ -1,0 +1,76 @@
+"""What the store knows about the entries of a stream up to an offset. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from typing import Any
+
+from claude_agent_sdk import SessionKey, SessionSummaryEntry, fold_session_summary
+
+from .. import runs
+
+Entry = Any
+
+
+@dataclass
+class Digest:
+    key: SessionKey
+    tail: str = "start"
+    uuids: set[str] = field(default_factory=set)
+    title: str = ""
+    status: runs.Status | None = None
+    summary: SessionSummaryEntry | None = None
+
+    def add(self, entry: Entry, tail: str) -> None:
+        self.tail = tail
+        if not isinstance(entry, dict):
+            return
+        if uuid := uuid_of(entry):
+            self.uuids.add(uuid)
+        self.title = self.title or runs.title(prompt_of(entry))
+        self.status = status_after(entry) or self.status
+        if "subpath" not in self.key:
+            self.summary = fold_session_summary(self.summary, self.key, [entry])  # type: ignore[list-item]
+
+    def unseen(self, entries: Iterable[Entry]) -> list[Entry]:
+        """The entries without a `uuid`, and the first with each new one."""
+        seen: set[str | None] = set()
+        result = []
+        for entry in entries:
+            uuid = uuid_of(entry)
+            if uuid is None or not (uuid in self.uuids or uuid in seen):
+                seen.add(uuid)
+                result.append(entry)
+        return result
+
+
+def uuid_of(entry: Entry) -> str | None:
+    uuid = entry.get("uuid")
+    return uuid if uuid and isinstance(uuid, str) else None
+
+
+def _field(entry: Entry, outer: str, inner: str) -> Any:
+    return entry[outer].get(inner) if isinstance(entry.get(outer), dict) else None
+
+
+def _user_text(entry: Entry) -> str:
+    is_typed = entry.get("type") == "user" and not entry.get("isMeta") and not entry.get("isCompactSummary")
+    return runs.text_of(_field(entry, "message", "content")) if is_typed else ""
+
+
+def prompt_of(entry: Entry) -> str:
+    """The text that a user has sent to the model. The SDK also writes commands and notes as messages of the user."""
+    text = _user_text(entry)
+    return "" if text.startswith(("<command-", "<local-command-", "[Request interrupted")) else text
+
+
+def status_after(entry: Entry) -> runs.Status | None:
+    """`None` if the entry does not tell."""
+    if entry.get("type") == "assistant":
+        if entry.get("isApiErrorMessage"):
+            return "failed"
+        return "done" if _field(entry, "message", "stop_reason") in ("end_turn", "stop_sequence", "refusal") else "running"
+    if _user_text(entry).startswith("[Request interrupted") or _field(entry, "attachment", "type") == "max_turns_reached":
+        return "stopped"
+    return "running" if prompt_of(entry) else None

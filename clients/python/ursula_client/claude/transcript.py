@@ -1,0 +1,189 @@
+"""The stream of one key, and the entries that wait for it.
+
+Each append has the condition that the stream ends where the digest does, so no two processes store the same `uuid`.
+
+The SDK drops a batch after three failures and continues with the next. The session would then resume without those messages, and
+without an error. Therefore a failed batch stays in a backlog, and no later entry overtakes it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+from collections import deque
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from claude_agent_sdk import SessionKey
+
+from .. import runs
+from ..aio import AsyncStream
+from ..errors import ConflictError, UrsulaError
+from . import summaries
+from .digest import Digest, Entry
+from .summaries import STALE_OFFSET
+
+FRAMEWORK = "claude-agent-sdk"
+# A batch is split into appends of this size. A larger entry has an append of its own.
+CHUNK_BYTES = 4 << 20
+MISSING_STREAM = ("stream_not_found", "stream_gone")
+
+log = logging.getLogger("ursula_client")
+
+
+@dataclass(eq=False)
+class Chunk:
+    """The entries of one append."""
+
+    entries: list[Entry] = field(default_factory=list)
+    bytes: int = 0
+    in_doubt: tuple[str, list[Entry]] | None = None
+    """The condition and the entries of an attempt whose outcome is unknown."""
+
+
+class Transcript:
+    """All methods but `enqueue` need the `lock`."""
+
+    def __init__(self, stream: AsyncStream[Any], key: SessionKey, attributes: Mapping[str, Any]) -> None:
+        self.stream, self.key = stream, key
+        self.lock = asyncio.Lock()
+        self.users = 0
+        self.digest = Digest(key)
+        self.backlog: deque[Chunk] = deque()
+        self.failed_batch: list[Entry] | None = None
+        """The batch of the last append, if that has failed. The SDK sends it again."""
+        self.loss: UrsulaError | None = None
+        """Set if the backlog was dropped. Later entries would follow a gap."""
+        self._attributes = attributes
+        self._labelled: dict[str, Any] | None = None
+
+    def enqueue(self, batch: list[Entry]) -> None:
+        if self.loss:
+            raise self.loss.again()
+        if batch != self.failed_batch:
+            self.backlog.extend(list(chunks_of(batch)))
+        self.failed_batch = None
+
+    async def drain(self) -> None:
+        if self.loss:
+            raise self.loss.again()
+        if self.backlog:
+            while self.backlog:
+                await self._store(self.backlog[0])
+                self.backlog.popleft()
+            await self._label()
+
+    async def load(self) -> list[Entry] | None:
+        self.loss = None
+        await self.drain()
+        self._forget()
+        entries: list[Entry] = []
+        await self._catch_up(entries)
+        return entries or None
+
+    async def delete(self, earlier: list[Chunk]) -> None:
+        """Also drops the chunks that were in the backlog when the caller asked."""
+        try:
+            await self.stream.delete()
+        except UrsulaError as error:
+            if error.code not in MISSING_STREAM:
+                raise
+        self.backlog = deque(chunk for chunk in self.backlog if chunk not in earlier)
+        self.failed_batch = self.loss = None
+        self._forget()
+
+    def _forget(self) -> None:
+        self.digest, self._labelled = Digest(self.key), None
+
+    async def _store(self, chunk: Chunk) -> None:
+        is_current = False
+        while not (chunk.in_doubt and await self._has_landed(*chunk.in_doubt)):
+            if entries := self.digest.unseen(chunk.entries):
+                if await self._try_append(chunk, entries):
+                    return
+            elif is_current:
+                return
+            # Another process has appended or deleted. A chunk of known entries also comes here, because the latter makes them new.
+            await self._catch_up()
+            is_current = True
+        await self._catch_up()
+
+    async def _try_append(self, chunk: Chunk, entries: list[Entry]) -> bool:
+        condition, earlier = self.digest.tail, chunk.in_doubt
+        chunk.in_doubt = condition, entries
+        try:
+            tail = await self.stream.append_many(entries, if_match=condition)
+        except UrsulaError as error:
+            if not error.may_be_applied:
+                chunk.in_doubt = earlier
+            if isinstance(error, ConflictError) or (error.code == "stream_not_found" and condition != "start"):
+                return False
+            raise
+        for entry in entries:
+            self.digest.add(entry, tail)
+        return True
+
+    async def _has_landed(self, offset: str, entries: list[Entry]) -> bool:
+        try:
+            return [event.data async for event in self.stream.read(offset, limit=len(entries), snapshots=False)] == entries
+        except UrsulaError as error:
+            if error.code in MISSING_STREAM + STALE_OFFSET:
+                return False
+            raise
+
+    async def _catch_up(self, entries: list[Entry] | None = None) -> None:
+        """Reads what follows the digest, or all of a stream that was trimmed or replaced."""
+        while True:
+            try:
+                return await self._read(entries)
+            except UrsulaError as error:
+                if error.code not in MISSING_STREAM + STALE_OFFSET:
+                    raise
+                self._forget()
+                if entries:
+                    entries.clear()
+                if error.code in MISSING_STREAM:
+                    return None
+
+    async def _read(self, entries: list[Entry] | None) -> None:
+        async for event in self.stream.read(self.digest.tail, snapshots=False):
+            if event.after_trim and entries is not None:
+                log.warning("%s was trimmed: the session continues without its beginning", self.stream.name)
+            self.digest.add(event.data, event.next)
+            if entries is not None:
+                entries.append(event.data)
+        if self.digest.tail == "start":
+            # A stream that was trimmed completely has no event that tells its tail.
+            self.digest.tail = (await self.stream.info()).earliest
+
+    async def _label(self) -> None:
+        """Updates the attributes. The entries are stored, so a failure is a warning, and the next append tries again."""
+        patch: dict[str, Any] = {"status": self.digest.status} if self.digest.status else {}
+        patch |= summaries.patch_of(self.digest)
+        wanted = runs.attributes(FRAMEWORK, self._attributes, text=self.digest.title)
+        try:
+            if wanted != self._labelled:
+                # A fork has no attributes, and a title that a user has changed stays.
+                present = (await self.stream.attributes()).data
+                patch = {name: value for name, value in wanted.items() if name not in present} | patch
+            if patch:
+                await self.stream.update_attributes(patch)
+            self._labelled = wanted
+        except UrsulaError as error:
+            log.warning("the entries of %s are stored, but not its attributes: %s", self.stream.name, error)
+
+
+def chunks_of(batch: list[Entry]) -> Iterator[Chunk]:
+    chunk = Chunk()
+    for entry in batch:
+        if not isinstance(entry, dict):
+            raise TypeError(f"an entry is a dict, not {type(entry).__name__}")
+        size = len(json.dumps(entry, allow_nan=False))
+        if chunk.entries and chunk.bytes + size > CHUNK_BYTES:
+            yield chunk
+            chunk = Chunk()
+        chunk.entries.append(entry)
+        chunk.bytes += size
+    yield chunk
