@@ -1,0 +1,69 @@
+// What the store knows about the entries of a stream up to an offset. No I/O.
+
+import { textOf, title } from "../runs.js"
+import type { Status } from "../runs.js"
+import type { Entry, FoldSummary, SessionKey, Summary } from "./sdk.js"
+
+export class Digest {
+  tail = "start"
+  readonly uuids = new Set<string>()
+  title = ""
+  status: Status | undefined
+  summary: Summary | undefined
+
+  constructor(
+    readonly key: SessionKey,
+    readonly fold: FoldSummary,
+  ) {}
+
+  add(entry: Entry, tail: string): void {
+    this.tail = tail
+    if (!isObject(entry)) return
+    const uuid = uuidOf(entry)
+    if (uuid) this.uuids.add(uuid)
+    this.title ||= title(promptOf(entry))
+    this.status = statusAfter(entry) ?? this.status
+    if (this.key.subpath === undefined) this.summary = this.fold(this.summary, this.key, [entry])
+  }
+
+  /** The entries without a `uuid`, and the first with each new one. */
+  unseen(entries: Entry[]): Entry[] {
+    const seen = new Set<string>()
+    return entries.filter((entry) => {
+      const uuid = uuidOf(entry)
+      return !uuid || (!this.uuids.has(uuid) && !seen.has(uuid) && seen.add(uuid))
+    })
+  }
+}
+
+export function isObject(value: unknown): value is Record<string, unknown> {
+  return typeof value === "object" && value !== null && !Array.isArray(value)
+}
+
+function uuidOf({ uuid }: Entry): string {
+  return typeof uuid === "string" ? uuid : ""
+}
+
+function field(outer: unknown, inner: string): unknown {
+  return isObject(outer) ? outer[inner] : undefined
+}
+
+function userText(entry: Entry): string {
+  return entry.type === "user" && !entry.isMeta && !entry.isCompactSummary ? textOf(field(entry.message, "content")) : ""
+}
+
+/** The text that a user has sent to the model. The SDK also writes commands and notes as messages of the user. */
+function promptOf(entry: Entry): string {
+  const text = userText(entry)
+  return /^(<command-|<local-command-|\[Request interrupted)/.test(text) ? "" : text
+}
+
+/** Nothing if the entry does not tell. */
+function statusAfter(entry: Entry): Status | undefined {
+  if (entry.type === "assistant") {
+    if (entry.isApiErrorMessage) return "failed"
+    return ["end_turn", "stop_sequence", "refusal"].includes(String(field(entry.message, "stop_reason"))) ? "done" : "running"
+  }
+  if (userText(entry).startsWith("[Request interrupted") || field(entry.attachment, "type") === "max_turns_reached") return "stopped"
+  return promptOf(entry) ? "running" : undefined
+}

@@ -1,0 +1,193 @@
+// The stream of one key, and the entries that wait for it.
+//
+// Each append has the condition that the stream ends where the digest does, so no two processes store the same `uuid`.
+//
+// The SDK drops a batch after three failures and continues with the next. The session would then resume without those messages, and
+// without an error. Therefore a failed batch stays in a backlog, and no later entry overtakes it.
+
+import { UrsulaError, isOneOf } from "../errors.js"
+import { attributes as readAttributes, updateAttributes } from "../find/attributes.js"
+import { attributes } from "../runs.js"
+import type { Stream } from "../stream.js"
+import { Digest, isObject } from "./digest.js"
+import type { Entry, FoldSummary, SessionKey } from "./sdk.js"
+import { STALE_OFFSET, patchOf } from "./summaries.js"
+
+export const FRAMEWORK = "claude-agent-sdk"
+export const MISSING_STREAM = ["stream_not_found", "stream_gone"]
+/** A batch is split into appends of this length, which UTF-8 can triple. A longer entry has an append of its own. */
+const CHUNK_LENGTH = 4 << 20
+
+/** The entries of one append. */
+interface Chunk {
+  entries: Entry[]
+  length: number
+  /** An attempt whose outcome is unknown. */
+  inDoubt?: { condition: string; entries: Entry[] }
+}
+
+/** `drain`, `load` and `delete` run inside `exclusively`. */
+export class Transcript {
+  /** How many calls of `exclusively` run or wait. */
+  users = 0
+  digest: Digest
+  backlog: Chunk[] = []
+  /** The JSON of the batch of the last append, if that has failed. The SDK sends it again. */
+  failedBatch: string | undefined
+  /** Set if the backlog was dropped. Later entries would follow a gap. */
+  loss: UrsulaError | undefined
+  #labelled: string | undefined
+  #last: Promise<unknown> = Promise.resolve()
+
+  constructor(
+    readonly stream: Stream<Entry, unknown>,
+    readonly key: SessionKey,
+    readonly own: object,
+    fold: FoldSummary,
+  ) {
+    this.digest = new Digest(key, fold)
+  }
+
+  /** Runs work after the work of earlier calls. */
+  exclusively<T>(work: () => Promise<T>): Promise<T> {
+    this.users++
+    const result = this.#last.then(work).finally(() => this.users--)
+    this.#last = result.catch(() => {}).then(() => {})
+    return result
+  }
+
+  /** Returns false for the retry of a batch, which the backlog has already. */
+  enqueue(batch: Entry[]): boolean {
+    if (this.loss) throw this.loss
+    const isNew = this.failedBatch === undefined || this.failedBatch !== JSON.stringify(batch)
+    if (isNew) this.backlog.push(...chunksOf(batch))
+    this.failedBatch = undefined
+    return isNew
+  }
+
+  async drain(): Promise<void> {
+    if (this.loss) throw this.loss
+    if (this.backlog.length === 0) return
+    for (let chunk; (chunk = this.backlog[0]); this.backlog.shift()) await this.#store(chunk)
+    await this.#label()
+  }
+
+  async load(): Promise<Entry[] | null> {
+    this.loss = undefined
+    await this.drain()
+    this.#forget()
+    const entries: Entry[] = []
+    await this.#catchUp(entries)
+    return entries.length > 0 ? entries : null
+  }
+
+  /** Also drops the chunks that were in the backlog when the caller asked. */
+  async delete(earlier: Chunk[]): Promise<void> {
+    await this.stream.delete()
+    this.backlog = this.backlog.filter((chunk) => !earlier.includes(chunk))
+    this.failedBatch = this.loss = undefined
+    this.#forget()
+  }
+
+  #forget(): void {
+    this.digest = new Digest(this.key, this.digest.fold)
+    this.#labelled = undefined
+  }
+
+  async #store(chunk: Chunk): Promise<void> {
+    for (let isCurrent = false; !(await this.#hasLanded(chunk)); isCurrent = true) {
+      const entries = this.digest.unseen(chunk.entries)
+      if (entries.length > 0 ? await this.#tryAppend(chunk, entries) : isCurrent) return
+      // Another process has appended or deleted. A chunk of known entries also comes here, because the latter makes them new.
+      await this.#catchUp()
+    }
+    await this.#catchUp()
+  }
+
+  async #tryAppend(chunk: Chunk, entries: Entry[]): Promise<boolean> {
+    const condition = this.digest.tail
+    let tail: string
+    try {
+      tail = await this.stream.appendMany(entries, { ifMatch: condition })
+    } catch (error) {
+      if (!(error instanceof UrsulaError) || error.mayBeApplied) chunk.inDoubt = { condition, entries }
+      if (isOneOf(error, condition === "start" ? ["offset_mismatch"] : ["offset_mismatch", "stream_not_found"])) return false
+      throw error
+    }
+    for (const entry of entries) this.digest.add(entry, tail)
+    return true
+  }
+
+  async #hasLanded({ inDoubt }: Chunk): Promise<boolean> {
+    if (!inDoubt) return false
+    try {
+      const events = await this.stream.read({ from: inDoubt.condition, limit: inDoubt.entries.length })
+      return JSON.stringify(events.map((event) => event.data)) === JSON.stringify(inDoubt.entries)
+    } catch (error) {
+      if (isOneOf(error, [...MISSING_STREAM, ...STALE_OFFSET])) return false
+      throw error
+    }
+  }
+
+  /** Reads what follows the digest, or all of a stream that was trimmed or replaced. */
+  async #catchUp(entries?: Entry[]): Promise<void> {
+    for (;;) {
+      try {
+        return await this.#read(entries)
+      } catch (error) {
+        if (!isOneOf(error, [...MISSING_STREAM, ...STALE_OFFSET])) throw error
+        this.#forget()
+        entries?.splice(0)
+        if (MISSING_STREAM.includes(error.code)) return
+      }
+    }
+  }
+
+  async #read(entries: Entry[] | undefined): Promise<void> {
+    for await (const event of this.stream.read({ from: this.digest.tail })) {
+      if (entries && (event.kind === "snapshot" || event.afterTrim)) {
+        console.warn(`ursula: ${this.stream.name} was trimmed: the session continues without its beginning`)
+      }
+      if (event.kind === "data") {
+        this.digest.add(event.data, event.next)
+        entries?.push(event.data)
+      } else {
+        this.#forget()
+        this.digest.tail = event.next
+      }
+    }
+    // A stream that was trimmed completely has no event that tells its tail.
+    if (this.digest.tail === "start") this.digest.tail = (await this.stream.info()).earliest ?? "start"
+  }
+
+  /** Updates the attributes. The entries are stored, so a failure is a warning, and the next append tries again. */
+  async #label(): Promise<void> {
+    const { status, title } = this.digest
+    let patch: Record<string, unknown> = { ...(status && { status }), ...patchOf(this.digest) }
+    const wanted = attributes(FRAMEWORK, this.own, { text: title })
+    try {
+      if (JSON.stringify(wanted) !== this.#labelled) {
+        // A fork has no attributes, and a title that a user has changed stays.
+        const present = (await readAttributes(this.stream)).attributes
+        patch = { ...Object.fromEntries(Object.entries(wanted).filter(([name]) => !Object.hasOwn(present, name))), ...patch }
+      }
+      if (Object.keys(patch).length > 0) await updateAttributes(this.stream, patch)
+      this.#labelled = JSON.stringify(wanted)
+    } catch (error) {
+      console.warn(`ursula: the entries of ${this.stream.name} are stored, but not its attributes: ${error}`)
+    }
+  }
+}
+
+function chunksOf(batch: Entry[]): Chunk[] {
+  const chunks: Chunk[] = []
+  for (const entry of batch) {
+    if (!isObject(entry)) throw new TypeError("an entry must be an object")
+    const { length } = JSON.stringify(entry)
+    let chunk = chunks.at(-1)
+    if (!chunk || chunk.length + length > CHUNK_LENGTH) chunks.push((chunk = { entries: [], length: 0 }))
+    chunk.entries.push(entry)
+    chunk.length += length
+  }
+  return chunks
+}
