@@ -11,7 +11,7 @@ from typing import Any
 from langchain_core.messages import AIMessage, AIMessageChunk, BaseMessage, ToolMessage
 
 from ..runs import Status
-from .messages import arguments_of, clean, role_of, text_of
+from .messages import clean, json_of, role_of, text_of
 from .values import Json
 
 MODES = ("tasks", "messages", "updates")
@@ -101,7 +101,7 @@ class Translator:
                 yield from self._call(id, chunk.get("index"), chunk.get("id"), chunk.get("name"), clean(chunk.get("args") or ""))
         elif isinstance(message, AIMessage):
             for index, call in enumerate(message.tool_calls):
-                yield from self._call(id, index, call["id"], call["name"], arguments_of(call["args"]))
+                yield from self._call(id, index, call["id"], call["name"], json_of(call["args"]))
         if not is_chunk or getattr(message, "chunk_position", None) == "last":
             yield from self._answer_ended(id)
 
@@ -124,10 +124,4 @@ class Translator:
 
 
 def question_of(value: object) -> str:
-    if isinstance(value, str):
-        return clean(value)
-    try:
-        return arguments_of(value)
-    except (TypeError, ValueError):
-        # JSON has no keys such as tuples, and no cycles.
-        return clean(repr(value))
+    return clean(value) if isinstance(value, str) else json_of(value)

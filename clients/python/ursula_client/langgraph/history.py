@@ -133,7 +133,7 @@ class History:
             else:
                 values[channel] = self._store(codec, changed.get(channel) or codec.serialise(value), inherited, channel, blobs)
         rest = {field: value for field, value in checkpoint.items() if field != "channel_values"}
-        record = {"type": "checkpoint", "ns": ns, "id": checkpoint["id"], "parent": parent_id, "values": values, "blobs": blobs}
+        record: Json = {"type": "checkpoint", "ns": ns, "id": checkpoint["id"], "parent": parent_id, "values": values, "blobs": blobs}
         record |= {"checkpoint": codec.pack(rest), "metadata": codec.pack(metadata)}
         deltas = {*(metadata.get("counters_since_delta_snapshot") or ()), *parent.get("replays", ())}
         if replays := sorted(channel for channel in deltas if channel in versions and channel not in given):

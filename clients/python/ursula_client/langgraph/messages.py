@@ -32,11 +32,15 @@ def text_of(message: BaseMessage) -> str:
     return clean(str(message.text))
 
 
-def arguments_of(arguments: object) -> str:
-    return clean(json.dumps(arguments, ensure_ascii=False, default=str))
+def json_of(value: object) -> str:
+    try:
+        return clean(json.dumps(value, ensure_ascii=False, default=str))
+    except (TypeError, ValueError):
+        # JSON has no keys such as tuples, and no cycles.
+        return json.dumps(repr(value))
 
 
-def as_messages(value: object) -> list[BaseMessage]:
+def as_messages(value: Any) -> list[BaseMessage]:
     """The messages in a value that `add_messages` would take. A channel of that name can hold anything, so the rest is left out."""
     found: list[BaseMessage] = []
     for item in value if isinstance(value, list) else [value]:
@@ -73,7 +77,7 @@ def shown(value: object) -> list[Json]:
             entry["toolCallId"] = message.tool_call_id
         elif isinstance(message, AIMessage) and message.tool_calls:
             entry["toolCalls"] = [
-                {"id": call["id"] or "", "type": "function", "function": {"name": call["name"], "arguments": arguments_of(call["args"])}}
+                {"id": call["id"] or "", "type": "function", "function": {"name": call["name"], "arguments": json_of(call["args"])}}
                 for call in message.tool_calls
             ]
         result.append(entry)

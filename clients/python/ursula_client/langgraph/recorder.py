@@ -15,7 +15,7 @@ from langgraph.types import Command
 
 from .. import runs
 from ..aio_stream import AsyncStream
-from ..errors import ConflictError, UrsulaError, log
+from ..errors import ClosedError, ConflictError, UrsulaError, log
 from . import messages
 from .events import MODES, Translator
 from .values import Json
@@ -149,7 +149,7 @@ class Run:
     async def begin(self) -> None:
         try:
             await self._stream.append_many(self._first, if_match="start")
-        except ConflictError as error:
+        except (ConflictError, ClosedError) as error:
             raise error.again(f"the stream {self._stream.name} has an earlier run: each run needs its own run_id") from None
 
     async def write(self, events: list[Json]) -> None:

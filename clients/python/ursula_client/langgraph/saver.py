@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import wait
 from functools import partial
 from typing import Any, cast
 
@@ -24,6 +25,7 @@ from langgraph.checkpoint.serde.base import SerializerProtocol
 from .. import runs
 from . import messages
 from .compaction import compact, early_writes
+from .group import LINGER_SECONDS
 from .history import History, Place, digest, place_of
 from .thread import Thread
 from .threads import Threads, in_worker
@@ -157,7 +159,8 @@ class UrsulaSaver(BaseCheckpointSaver[int]):
             return record
 
         with self._threads.use(self.stream_name(thread_id), codec, thread_id) as thread:
-            thread.append(build, attributes)
+            with thread.group.take(build) as together:
+                thread.append(together, attributes)
             if lacks_title:
                 thread.describe(attributes)
             thread.publish_if_due(codec)
@@ -167,9 +170,20 @@ class UrsulaSaver(BaseCheckpointSaver[int]):
         (thread_id, ns), codec = address_of(config), self._codec
         place = ns, config["configurable"]["checkpoint_id"]
         numbered = [(WRITES_IDX_MAP.get(channel, n), channel, codec.serialise(value)) for n, (channel, value) in enumerate(writes)]
-        if numbered:
-            with self._threads.use(self.stream_name(thread_id), codec, thread_id) as thread:
-                thread.append(lambda history: history.writes_record(codec, place, task_id, task_path, numbered), self._described())
+        if not numbered:
+            return
+        thread = self._threads.get(self.stream_name(thread_id), thread_id)
+        stored = thread.group.join(lambda history: history.writes_record(codec, place, task_id, task_path, numbered))
+        # With a `DeltaChannel`, LangGraph stores the checkpoint only after its writes.
+        if "replays" not in thread.history.checkpoints.get(place, {}):
+            wait([stored], LINGER_SECONDS)
+        if not stored.done():
+            with self._threads.lock(thread, codec):
+                # The last holder of the lock may have taken them.
+                if not stored.done():
+                    with thread.group.take() as together:
+                        thread.append(together, self._described())
+        stored.result()
 
     def copy_thread(self, source_thread_id: str, target_thread_id: str) -> None:
         # A fork would be cheaper, but a source with a fork keeps its name and its space when it is deleted.

@@ -18,6 +18,7 @@ from .. import runs
 from ..errors import ConflictError, NotFoundError, TrimmedError, UrsulaError, log
 from ..events import START, Event
 from .compaction import head_of
+from .group import Group
 from .history import History
 from .values import Codec, Json, MissingError, new_key
 
@@ -49,6 +50,7 @@ class Thread:
 
     def __init__(self, connection: runs.Connection, name: str, id: str | None) -> None:
         self.lock = threading.RLock()
+        self.group = Group()
         self.name, self.id = name, id
         self._connection = connection
         self._stream = connection.client.stream(name)

@@ -8,7 +8,7 @@ import functools
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from typing import TypeVar
 
 from .. import generation, runs
@@ -37,9 +37,11 @@ class Threads:
     def name_of(self, thread_id: object) -> str:
         return self._prefix + runs.segment(str(thread_id))
 
-    @contextmanager
-    def use(self, name: str, codec: Codec, thread_id: object = None) -> Iterator[Thread]:
-        """A thread, locked. One that is evicted while it is in use does no harm: it acts like that of another process."""
+    def use(self, name: str, codec: Codec, thread_id: object = None) -> AbstractContextManager[Thread]:
+        return self.lock(self.get(name, thread_id), codec)
+
+    def get(self, name: str, thread_id: object = None) -> Thread:
+        """A thread that is evicted while it is in use does no harm: it acts like that of another process."""
         # In a forked process, no thread would release the locks of the parent.
         if self._generation != generation.current:
             self._reset()
@@ -47,8 +49,14 @@ class Threads:
             if name not in self._cached:
                 self._cached[name] = Thread(self._connection, name, runs.id_of(name.removeprefix(self._prefix))), 0
             thread, _ = self._cached[name]
+        if thread_id is not None:
+            thread.id = str(thread_id)
+        return thread
+
+    @contextmanager
+    def lock(self, thread: Thread, codec: Codec) -> Iterator[Thread]:
+        """Locks a thread for a block, and then enforces the limit of the cache."""
         with thread.lock:
-            thread.id = thread.id if thread_id is None else str(thread_id)
             try:
                 yield thread
                 if thread.cached_bytes > self._cache_bytes:
