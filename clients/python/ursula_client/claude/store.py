@@ -181,7 +181,8 @@ class UrsulaSessionStore(SessionStore):
     @contextmanager
     def _using(self, key: SessionKey) -> Iterator[Transcript]:
         name = self.stream_name(key)
-        transcript = self._transcripts[name] = self._transcripts.pop(name, None) or self._open(name, key)
+        transcript = self._transcripts.pop(name) if name in self._transcripts else self._open(name, key)
+        self._transcripts[name] = transcript
         transcript.users += 1
         try:
             yield transcript
