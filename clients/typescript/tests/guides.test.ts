@@ -63,17 +63,17 @@ suite("guides", () => {
     assert.match(text, /I begin\n[^]*step 1 is done\n[^]*stop!\n[^]*stopped$/)
   })
 
-  /** Starts the backend of the AI SDK guide, and a browser. `open` opens a page of one chat. */
+  /** Starts the backend of the guide for AI SDK 6, and a browser. `open` opens a page of one chat. */
   const startChat = async (t: TestContext, changes: Record<string, string> = {}) => {
     const port = await freePort()
-    const place = guides.extract("ai-sdk", {
+    const place = guides.extract("ai-sdk-6", {
       ...addresses(),
       "http://127.0.0.1:3000": `http://127.0.0.1:${port}`,
       "listen(3000,": `listen(${port},`,
       "chunkDelayInMs: 100": "chunkDelayInMs: 20",
       ...changes,
     })
-    guides.build("ai-sdk", place)
+    guides.build("ai-sdk-6", place)
     const backend = guides.start(t, place, "server.mjs")
     await eventually(
       () =>
@@ -110,7 +110,7 @@ suite("guides", () => {
     }
   }
 
-  test("ai-sdk: an answer that ends while a page loads appears", options, async (t) => {
+  test("ai-sdk-6: an answer that ends while a page loads appears", options, async (t) => {
     // The backend holds back the request for an unfinished answer until the answer has ended.
     const held = "console.log('held'); for await (const _ of answer.follow());"
     const { changes, finish } = gatedModel()
@@ -127,7 +127,7 @@ suite("guides", () => {
     await page.until(`document.querySelector("main").innerText.split("in order.").length === 4`)
   })
 
-  test("ai-sdk: a second page shows questions, and answers as they arrive", options, async (t) => {
+  test("ai-sdk-6: a second page shows questions, and answers as they arrive", options, async (t) => {
     const { changes, finish } = gatedModel()
     const { backend, chat, open } = await startChat(t, changes)
     const [a, b] = [await open(), await open()]
@@ -147,7 +147,7 @@ suite("guides", () => {
     assert.equal(backend.output(), "")
   })
 
-  test("ai-sdk: an answer continues after a reload, and stays", options, async (t) => {
+  test("ai-sdk-6: an answer continues after a reload, and stays", options, async (t) => {
     const { backend, chat, open } = await startChat(t)
     const page = await open()
     await ask(page, "Why?")

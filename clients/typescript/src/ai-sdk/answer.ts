@@ -1,0 +1,131 @@
+// Runs the model for one turn and stores its chunks, until the answer is complete or another record has ended the turn.
+
+import type { UIMessage, UIMessageChunk } from "ai"
+
+import { follow } from "../find/readers.js"
+import { messagesOf } from "./log.js"
+import type { ChatRecord, Log, Turn } from "./log.js"
+
+export interface GenerateOptions<M extends UIMessage = UIMessage> {
+  /** The stored messages of the chat. The last one is the question, or the answer that continues. */
+  messages: M[]
+  /** Pass it to the model. It aborts when the answer is stopped, or cannot be stored. */
+  abortSignal: AbortSignal
+}
+
+/** Calls the model, and returns the chunks of its answer. */
+export type Generate<M extends UIMessage = UIMessage> = (
+  options: GenerateOptions<M>,
+) => ReadableStream<UIMessageChunk> | PromiseLike<ReadableStream<UIMessageChunk>>
+
+/** The model waits while so much waits to be stored. */
+const BATCH_CHARS = 1 << 20
+/** Backends and pages hold the chunks of a running answer in memory. */
+const ANSWER_CHARS_MAX = 64 << 20
+const HEARTBEATS_PER_TIMEOUT = 3
+/** The text of an exception is for the operator, not for pages. */
+const FAILURE: UIMessageChunk = { type: "error", errorText: "An error occurred." }
+
+export class Answer {
+  readonly #abort = new AbortController()
+  #batch: ChatRecord[] = []
+  #batchChars = 0
+  #wakeWriter = () => {}
+  #wakeModel = () => {}
+
+  constructor(
+    private readonly log: Log,
+    private readonly turn: Turn,
+    private readonly messageId: string,
+    private readonly report: (error: unknown) => void,
+  ) {}
+
+  /** Resolves when the turn has ended. Rejects if the answer was not stored. */
+  async run(generate: Generate): Promise<void> {
+    const watch = new AbortController()
+    this.#watch(watch.signal).catch(() => {
+      // The writer meets the same error, or the end of the turn, with its next heartbeat.
+    })
+    void this.#generate(generate)
+    try {
+      await this.#write()
+    } catch (error) {
+      this.#abort.abort(error)
+      // If only these chunks were refused, pages need not wait for the timeout.
+      if (this.log.running === this.turn) await this.log.tryAppend([FAILURE, this.#end("failed")]).catch(() => {})
+      throw error
+    } finally {
+      watch.abort()
+      if (this.turn.status === "stopped") this.#abort.abort()
+      this.#wakeModel()
+    }
+  }
+
+  /** Aborts a silent model at once when any process ends the turn. */
+  async #watch(signal: AbortSignal): Promise<void> {
+    const where = ["/type>=chat-", "/type<chat.", "/type!=chat-heartbeat"]
+    for await (const { kind, data } of follow(this.log.stream, { from: this.log.next, where, signal })) {
+      if (kind === "data" && (data.type === "chat-clear" || (data.type === "chat-end" && data.turn === this.turn.id))) {
+        // The heartbeat conflicts, so the writer reads the end.
+        return this.#push({ type: "chat-heartbeat" })
+      }
+    }
+  }
+
+  async #generate(generate: Generate): Promise<void> {
+    const { signal } = this.#abort
+    let status: "done" | "failed" | "stopped" = "done"
+    let chars = 0
+    try {
+      const messages = this.turn.before.at(-1)?.role === "assistant" ? await messagesOf(this.turn) : this.turn.before
+      const reader = (await generate({ messages: structuredClone(messages), abortSignal: signal })).getReader()
+      const cancel = () => void reader.cancel(signal.reason).catch(() => {})
+      if (signal.aborted) cancel()
+      signal.addEventListener("abort", cancel)
+      for (let { value: chunk, done } = await reader.read(); !done; { value: chunk, done } = await reader.read()) {
+        if (typeof chunk?.type !== "string" || chunk.type.startsWith("chat-")) throw new TypeError("expected a chunk of a UI message")
+        // The copy is what readers get, and the program cannot change it while it waits.
+        const json = JSON.stringify(chunk.type === "start" ? { ...chunk, messageId: this.messageId } : chunk)
+        if ((chars += json.length) > ANSWER_CHARS_MAX) throw new RangeError(`an answer has at most ${ANSWER_CHARS_MAX} characters`)
+        if (chunk.type === "error") status = "failed"
+        if (chunk.type === "abort" && status === "done") status = "stopped"
+        if (chunk.type !== "start" || chunk.messageMetadata !== undefined) this.#push(JSON.parse(json), json.length)
+        if (this.#batchChars >= BATCH_CHARS && !signal.aborted) await new Promise<void>((resolve) => (this.#wakeModel = resolve))
+      }
+    } catch (error) {
+      if (signal.aborted) return
+      this.#abort.abort(error)
+      this.report(error)
+      this.#push(FAILURE)
+      status = "failed"
+    }
+    this.#push(this.#end(status))
+  }
+
+  /** Keeps one conditional append in flight, with all that has arrived during the one before. */
+  async #write(): Promise<void> {
+    const { log, turn } = this
+    while (log.running === turn) {
+      if (this.#batch.length === 0) {
+        const timer = setTimeout(() => this.#push({ type: "chat-heartbeat" }), turn.timeoutMs / HEARTBEATS_PER_TIMEOUT)
+        await new Promise<void>((resolve) => (this.#wakeWriter = resolve))
+        clearTimeout(timer)
+      }
+      const batch = this.#batch
+      this.#batch = []
+      this.#batchChars = 0
+      this.#wakeModel()
+      while (log.running === turn && !(await log.tryAppend(batch)));
+    }
+  }
+
+  #push(record: ChatRecord, chars = 0): void {
+    this.#batch.push(record)
+    this.#batchChars += chars
+    this.#wakeWriter()
+  }
+
+  #end(status: "done" | "failed" | "stopped"): ChatRecord {
+    return { type: "chat-end", turn: this.turn.id, status }
+  }
+}

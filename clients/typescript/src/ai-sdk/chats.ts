@@ -1,0 +1,173 @@
+// The backend of chats: handles the requests of pages, begins and ends turns, and keeps the attributes of the streams.
+
+import type { UIMessage } from "ai"
+
+import type { Ursula } from "../client.js"
+import { updateAttributes } from "../find/attributes.js"
+import { randomName } from "../producer.js"
+import { attributes, clientOf, textOf } from "../runs.js"
+import type { Client } from "../runs.js"
+import { Answer } from "./answer.js"
+import type { Generate } from "./answer.js"
+import { Log, chatStream, messagesOf } from "./log.js"
+import type { ChatRecord, Turn } from "./log.js"
+import { parseRequest, toolResults } from "./requests.js"
+
+export interface ChatsOptions {
+  /** The folder of the streams: `chats/` by default. */
+  prefix?: string
+  /** More attributes of each stream, or a function that returns them for the id of a chat. */
+  attributes?: object | ((id: string) => object)
+  /** Pages give up an answer after this time without a sign of life from its backend: 15000 by default. */
+  timeoutMs?: number
+  /** Gets the errors that happen after the response: `console.error` by default. */
+  onError?: (error: unknown) => void
+  /** Gets a promise for the end of each answer, for platforms that freeze a function after its response. */
+  waitUntil?: (answer: Promise<void>) => void
+}
+
+const ATTEMPTS_MAX = 20
+const TIMEOUT_MS_MAX = 2 ** 31 - 1
+
+/** Stores the questions of pages, and the answers of a model. `M` is the type of the messages. */
+export class UrsulaChats<M extends UIMessage = UIMessage> {
+  readonly #client: Ursula
+  readonly #timeoutMs: number
+  readonly #answers = new Set<Promise<void>>()
+  #unstored: { error: unknown } | undefined
+
+  constructor(
+    client: Client,
+    private readonly options: ChatsOptions = {},
+  ) {
+    this.#client = clientOf(client)
+    this.#timeoutMs = options.timeoutMs ?? 15_000
+    if (!(this.#timeoutMs > 0 && this.#timeoutMs <= TIMEOUT_MS_MAX)) throw new RangeError(`timeoutMs is from 1 to ${TIMEOUT_MS_MAX}`)
+  }
+
+  /**
+   * Handles the JSON body of a request of the transport. Resolves when the question is stored; the answer continues.
+   * @throws if the question was not stored
+   */
+  async respond(body: unknown, generate: Generate<M>): Promise<Response> {
+    const request = parseRequest(body)
+    if (typeof request === "string") return refusal(400, "invalid_request", request)
+    if (request.trigger === "stop") return Response.json({ stopped: await this.#stop(request.id, request.turn) })
+    if (request.trigger === "clear") return this.clear(request.id).then(() => Response.json({}))
+    const { id, message, seen } = request
+    const log = await this.#load(id)
+    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+      const turn = { type: "chat-turn", turn: randomName(), timeoutMs: this.#timeoutMs } as const
+      const stored = log.messages.find(({ id }) => id === message.id)
+      let records: ChatRecord[]
+      let messageId = message.id
+      if (message.role === "user") {
+        if (stored && stored.role !== "user") return refusal(400, "invalid_request", "the question has the id of an answer")
+        messageId = randomName()
+        records = [{ ...turn, message }, { type: "start", messageId }]
+        await endTurn(log)
+        if (log.running) continue
+      } else {
+        // Each open page may send the same results. The first one continues the answer.
+        const isCurrent = !log.running && log.turn === seen && stored?.role === "assistant" && stored === log.messages.at(-1)
+        if (!isCurrent) return refusal(409, "outdated", "the chat has changed since this answer")
+        records = [turn, { type: "start", messageId }, ...toolResults(stored, message)]
+      }
+      if (!(await log.tryAppend(records))) continue
+      // Another request can end the turn while this one looks for a lost response.
+      if (log.running?.id === turn.turn) this.#start(id, log, log.running, messageId, generate as Generate)
+      return Response.json({ turn: turn.turn })
+    }
+    return refusal(409, "busy", "too many requests change this chat at once")
+  }
+
+  /** The messages of a chat, with as much of a running answer as is stored. */
+  async messages(id: string): Promise<M[]> {
+    const log = await this.#load(id)
+    return (log.running ? await messagesOf(log.running) : log.messages) as M[]
+  }
+
+  /** Stops the answer of a chat, whichever process runs it. Returns whether there was one. */
+  stop(id: string): Promise<boolean> {
+    return this.#stop(id)
+  }
+
+  /** Stops the answer, and lets the chat begin again. The stream keeps the old records. */
+  async clear(id: string): Promise<void> {
+    const log = await this.#load(id)
+    if (log.next === undefined) return
+    await log.stream.append({ type: "chat-clear" })
+    await log.catchUp()
+    await this.#label(id, log)
+  }
+
+  /** Waits for the answers of this object. Throws the first failure to store since the last call. */
+  async flush(): Promise<void> {
+    while (this.#answers.size > 0) await Promise.all(this.#answers)
+    const unstored = this.#unstored
+    this.#unstored = undefined
+    if (unstored) throw unstored.error
+  }
+
+  #load(id: string): Promise<Log> {
+    return Log.load(chatStream(this.#client, id, this.options.prefix))
+  }
+
+  async #stop(id: string, turn?: string): Promise<boolean> {
+    const log = await this.#load(id)
+    const { running } = log
+    if (!running || (turn ?? running.id) !== running.id) return false
+    await endTurn(log)
+    await this.#label(id, log)
+    return running.status === "stopped"
+  }
+
+  #start(id: string, log: Log, turn: Turn, messageId: string, generate: Generate): void {
+    const { onError = console.error, waitUntil } = this.options
+    const fail = (error: unknown) => {
+      this.#unstored ??= { error }
+      onError(error)
+    }
+    const run = async () => {
+      const labelled = this.#patch(id, log).catch(fail)
+      await new Answer(log, turn, messageId, onError).run(generate).catch(fail)
+      await labelled
+      // A turn that still runs was not stored, which is reported already.
+      if (log.running === turn) return
+      await this.#label(id, log)
+      await log.save()
+    }
+    const answer: Promise<void> = run()
+      .catch(fail)
+      .finally(() => this.#answers.delete(answer))
+    this.#answers.add(answer)
+    waitUntil?.(answer)
+  }
+
+  /** Sets the attributes. A late patch can overwrite that of a newer turn, so each one is checked against the stream afterwards. */
+  async #label(id: string, log: Log): Promise<void> {
+    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+      const { turn, status } = log
+      await this.#patch(id, log)
+      await log.catchUp()
+      if (log.turn === turn && log.status === status) return
+    }
+  }
+
+  async #patch(id: string, { stream, messages, status }: Log): Promise<void> {
+    const own = typeof this.options.attributes === "function" ? this.options.attributes(id) : this.options.attributes
+    const text = textOf(messages.find(({ role }) => role === "user")?.parts)
+    await updateAttributes(stream, { title: null, status: null, ...attributes("ai-sdk", own, { text, status }) })
+  }
+}
+
+/** Ends the running turn. The append has no condition, which a busy backend would always break. */
+async function endTurn(log: Log): Promise<void> {
+  if (!log.running) return
+  await log.stream.append({ type: "chat-end", turn: log.running.id, status: "stopped" })
+  await log.catchUp()
+}
+
+function refusal(status: number, code: string, message: string): Response {
+  return Response.json({ error: { code, message } }, { status })
+}

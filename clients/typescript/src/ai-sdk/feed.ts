@@ -1,0 +1,103 @@
+// Keeps the log of one chat up to date in a page, and notices when the backend of an answer has died. It only reads.
+
+import { isOneOf } from "../errors.js"
+import { pause } from "../http.js"
+import { Log } from "./log.js"
+import type { ChatStream, Turn } from "./log.js"
+
+const RETRY_MS = 2000
+/** How far the clock of a page may be ahead of the server's before a new page takes a running answer for dead. */
+const CLOCK_SKEW_MS = 60_000
+/** A page looks for its own turn among so many, because the turn can end before the response of the backend arrives. */
+const RECENT_TURNS_MAX = 8
+const DELETED = ["stream_not_found", "stream_gone", "bucket_not_found", "offset_gone"]
+
+export class Feed {
+  /** Nothing until the chat is loaded. */
+  log: Log | undefined
+  /** Why the chat cannot be read at present. */
+  failure: unknown
+  /** Whether the running turn has had no record for longer than its timeout. */
+  isSilent = false
+  recent: Turn[] = []
+  readonly #closed = new AbortController()
+  readonly #waiters = new Set<() => void>()
+  #timer: ReturnType<typeof setTimeout> | undefined
+
+  constructor(
+    private readonly stream: ChatStream,
+    private readonly onChange: () => void,
+    private readonly onError: (error: unknown) => void,
+  ) {
+    void this.#run()
+  }
+
+  /** Resolves when a condition holds. Rejects with the reason of the signal, or if the chat cannot be read. */
+  until(holds: () => unknown, signal: AbortSignal): Promise<void> {
+    return new Promise((resolve, reject) => {
+      const check = () => {
+        const error = signal.reason ?? this.#closed.signal.reason ?? this.failure
+        if (error === undefined && !holds()) return
+        this.#waiters.delete(check)
+        signal.removeEventListener("abort", check)
+        if (error === undefined) resolve()
+        else reject(error)
+      }
+      this.#waiters.add(check)
+      signal.addEventListener("abort", check)
+      check()
+    })
+  }
+
+  close(): void {
+    this.#closed.abort()
+    clearTimeout(this.#timer)
+    for (const check of this.#waiters) check()
+  }
+
+  async #run(): Promise<void> {
+    const { signal } = this.#closed
+    while (!signal.aborted) {
+      let log: Log | undefined
+      try {
+        let storedAt = Date.now()
+        log = await Log.load(this.stream, signal, (event) => (storedAt = (event.kind === "data" && Number(event.time)) || storedAt))
+        this.log = log
+        this.failure = undefined
+        this.#changed(log, Date.now() - storedAt - CLOCK_SKEW_MS)
+        for await (const event of this.stream.follow({ from: log.next, signal })) {
+          await log.take(event)
+          this.#changed(log, 0)
+        }
+        return
+      } catch (error) {
+        if (signal.aborted) return
+        if (log?.next !== undefined && isOneOf(error, DELETED)) continue
+        if (this.failure === undefined) this.onError(error)
+        this.failure = error
+        for (const check of this.#waiters) check()
+        await pause(RETRY_MS, signal).catch(() => {})
+      }
+    }
+  }
+
+  #changed({ running }: Log, silenceMs: number): void {
+    if (this.#closed.signal.aborted) return
+    clearTimeout(this.#timer)
+    this.isSilent = false
+    if (running) {
+      if (this.recent.at(-1) !== running) this.recent = [...this.recent.slice(1 - RECENT_TURNS_MAX), running]
+      const expire = () => {
+        this.isSilent = true
+        this.#notify()
+      }
+      this.#timer = setTimeout(expire, Math.max(running.timeoutMs - Math.max(silenceMs, 0), 0))
+    }
+    this.#notify()
+  }
+
+  #notify(): void {
+    for (const check of this.#waiters) check()
+    this.onChange()
+  }
+}

@@ -1,0 +1,186 @@
+// The records of a chat's stream, and the messages that they add up to. Pages and backends read them with this one fold.
+//
+// A turn is a `chat-turn`, the chunks of its answer, and a `chat-end`. Chunks do not name their turn: all that begins or
+// extends a turn is a conditional append, so a backend whose turn has ended cannot add to the next one.
+
+import { readUIMessageStream } from "ai"
+import type { UIMessage, UIMessageChunk } from "ai"
+
+import type { Ursula } from "../client.js"
+import { ConflictError, isOneOf } from "../errors.js"
+import type { Event } from "../events.js"
+import { START } from "../position.js"
+import { segment } from "../runs.js"
+import type { Status } from "../runs.js"
+import type { Stream } from "../stream.js"
+
+/** A message in the stream of a chat. */
+export type ChatRecord =
+  /** `message` is a question, which replaces one with its id and all that follows. Without it, the last answer continues. */
+  | { type: "chat-turn"; turn: string; timeoutMs: number; message?: UIMessage }
+  | { type: "chat-heartbeat" }
+  /** Ends this turn, and is ignored if the turn has ended before. */
+  | { type: "chat-end"; turn: string; status: Exclude<Status, "running"> }
+  | { type: "chat-clear" }
+  | UIMessageChunk
+
+/** The snapshot of a chat between two turns. */
+export interface Saved {
+  messages: UIMessage[]
+  turn?: string
+  status?: Status
+}
+
+export type ChatStream = Stream<ChatRecord, Saved>
+
+export interface Turn {
+  readonly id: string
+  /** How long a silence means that the backend has died. */
+  readonly timeoutMs: number
+  /** The messages before the first chunk. If the last one is an answer, the chunks continue it. */
+  readonly before: UIMessage[]
+  readonly chunks: UIMessageChunk[]
+  status: Status
+  /** The messages after the turn, once it has ended. */
+  after?: UIMessage[]
+}
+
+const MISSING = ["stream_not_found", "bucket_not_found"]
+/** A shorter log is read as fast as a snapshot. */
+const SNAPSHOT_AFTER_CHARS = 16 << 10
+
+export function chatStream(client: Ursula, id: string, prefix = "chats/"): ChatStream {
+  return client.stream(prefix + segment(id))
+}
+
+/** A chat up to one position of its stream. Its methods must not run concurrently. */
+export class Log {
+  /** The messages without the running answer. A change replaces the array. */
+  messages: UIMessage[] = []
+  running: Turn | undefined
+  /** The id and the status of the latest turn. */
+  turn: string | undefined
+  status: Status | undefined
+  /** The offset after the last record, unless there is none. */
+  next: string | undefined
+  #charsSinceSnapshot = 0
+
+  private constructor(readonly stream: ChatStream) {}
+
+  /** Reads the newest snapshot, and what follows it. A missing stream is an empty chat. */
+  static async load(stream: ChatStream, signal?: AbortSignal, onEvent?: (event: Event<ChatRecord, Saved>) => void): Promise<Log> {
+    let log = new Log(stream)
+    try {
+      const snapshot = await stream.snapshot(undefined, { signal })
+      if (snapshot) await log.take(snapshot)
+      await log.catchUp(signal, onEvent)
+    } catch (error) {
+      if (isOneOf(error, MISSING)) return new Log(stream)
+      if (!isOneOf(error, ["offset_gone"])) throw error
+      // A trim has passed the snapshot, so the chat consists of the turns that remain.
+      log = new Log(stream)
+      await log.catchUp(signal, onEvent)
+    }
+    return log
+  }
+
+  async catchUp(signal?: AbortSignal, onEvent?: (event: Event<ChatRecord, Saved>) => void): Promise<void> {
+    for await (const event of this.stream.read({ from: this.next, signal })) {
+      await this.take(event)
+      onEvent?.(event)
+    }
+  }
+
+  /** Appends unless the stream has grown. If it has, reads the new records and returns false. */
+  async tryAppend(records: ChatRecord[]): Promise<boolean> {
+    const from = this.next
+    try {
+      const next = await this.stream.appendMany(records, { ifMatch: from ?? START })
+      if (next === (from ?? START)) {
+        // The response was lost, and the client has not found the offset after these records.
+        await this.catchUp()
+      } else {
+        for (const record of records) await this.#apply(record)
+        this.next = next
+      }
+      return true
+    } catch (error) {
+      if (!(error instanceof ConflictError)) throw error
+      await this.catchUp()
+      // The records up to the tail were trimmed.
+      if (this.next === from) this.next = error.tail
+      return false
+    }
+  }
+
+  /** Publishes a snapshot once the records after the last one are as large, so that all snapshots cost no more than the log. */
+  async save(): Promise<void> {
+    if (this.running || this.next === undefined || this.#charsSinceSnapshot < SNAPSHOT_AFTER_CHARS) return
+    const saved = { messages: this.messages, turn: this.turn, status: this.status }
+    if (this.#charsSinceSnapshot < JSON.stringify(saved).length) return
+    await this.stream.publish(this.next, saved).catch((error) => {
+      if (!isOneOf(error, ["snapshot_stale", "snapshot_differs"])) throw error
+    })
+    this.#charsSinceSnapshot = 0
+  }
+
+  async take(event: Event<ChatRecord, Saved>): Promise<void> {
+    if (event.kind === "data") {
+      await this.#apply(event.data)
+    } else {
+      if (!Array.isArray(event.data?.messages)) throw new TypeError(`the snapshot of ${this.stream.name} is not that of a chat`)
+      await this.#end("stopped")
+      ;({ messages: this.messages, turn: this.turn, status: this.status } = event.data)
+      this.#charsSinceSnapshot = 0
+    }
+    this.next = event.next
+  }
+
+  async #apply(record: ChatRecord): Promise<void> {
+    this.#charsSinceSnapshot += JSON.stringify(record).length
+    if (typeof record?.type !== "string" || record.type === "chat-heartbeat") return
+    if (record.type === "chat-turn") {
+      await this.#end("stopped")
+      const { turn: id, timeoutMs, message } = record
+      if (message) {
+        const index = this.messages.findIndex(({ id }) => id === message.id)
+        this.messages = [...(index < 0 ? this.messages : this.messages.slice(0, index)), message]
+      }
+      this.running = { id, timeoutMs, before: this.messages, chunks: [], status: "running" }
+      this.turn = id
+      this.status = "running"
+    } else if (record.type === "chat-end") {
+      if (record.turn === this.running?.id) await this.#end(record.status)
+    } else if (record.type === "chat-clear") {
+      await this.#end("stopped")
+      this.messages = []
+      this.turn = this.status = undefined
+    } else {
+      this.running?.chunks.push(record)
+    }
+  }
+
+  async #end(status: Status): Promise<void> {
+    const turn = this.running
+    if (!turn) return
+    const messages = await messagesOf(turn)
+    // An answer that was cut off before its first part leaves nothing.
+    const isEmpty = status !== "done" && messages.at(-1)?.role === "assistant" && messages.at(-1)?.parts.length === 0
+    this.messages = turn.after = isEmpty ? messages.slice(0, -1) : messages
+    this.status = turn.status = status
+    this.running = undefined
+  }
+}
+
+/** The messages with as much of the answer as the turn has. */
+export async function messagesOf({ before, chunks }: Turn): Promise<UIMessage[]> {
+  const continued = before.at(-1)?.role === "assistant" ? before.at(-1) : undefined
+  let read = 0
+  const stream = new ReadableStream<UIMessageChunk>({
+    // The SDK changes data chunks in place.
+    pull: (out) => (read < chunks.length ? out.enqueue(structuredClone(chunks[read++]!)) : out.close()),
+  })
+  let answer = continued
+  for await (const message of readUIMessageStream({ message: structuredClone(continued), stream })) answer = message
+  return answer ? [...(continued ? before.slice(0, -1) : before), answer] : before
+}

@@ -1,0 +1,110 @@
+// The transport of a page: sends questions and stops to the backend, and reads everything else from the stream of the chat.
+
+import type { ChatRequestOptions, ChatTransport, UIMessage, UIMessageChunk } from "ai"
+
+import type { Ursula } from "../client.js"
+import { clientOf } from "../runs.js"
+import type { Client } from "../runs.js"
+import { chatStream } from "./log.js"
+import type { ChatRequest } from "./requests.js"
+import { Session } from "./session.js"
+import type { Backend, FollowedChat } from "./session.js"
+
+type Resolvable<T> = T | (() => T | PromiseLike<T>)
+
+export interface TransportOptions {
+  /** The URL of the backend: `/api/chat` by default. */
+  api?: string
+  /** The folder of the streams, as in the backend: `chats/` by default. */
+  prefix?: string
+  /** Headers of each request to the backend. */
+  headers?: Resolvable<Record<string, string> | Headers>
+  /** More fields in the body of each request to the backend. */
+  body?: Resolvable<object>
+  credentials?: RequestCredentials
+  /** Sends the requests to the backend. */
+  fetch?: typeof fetch
+  /** Gets the failures to read a chat or to stop an answer: `console.error` by default. */
+  onError?: (error: unknown) => void
+}
+
+/** A transport for `useChat` and `Chat` whose backend is `UrsulaChats`. `M` is the type of the messages. */
+export class UrsulaChatTransport<M extends UIMessage = UIMessage> implements ChatTransport<M> {
+  readonly resumeStreamIsReplay = true
+  readonly #client: Ursula
+  readonly #sessions = new Map<string, Session>()
+
+  constructor(
+    client: Client,
+    private readonly options: TransportOptions = {},
+  ) {
+    this.#client = clientOf(client)
+  }
+
+  /** Shows the stored messages in a chat, and all that other pages add. Returns a function that ends this, but not the answer. */
+  follow(chat: FollowedChat<M>): () => void {
+    return this.#session(chat.id).follow(chat)
+  }
+
+  /** Stops the answer of a chat, and empties the chat in all pages. */
+  async clear(id: string, options: ChatRequestOptions = {}): Promise<void> {
+    await this.#post({ id, trigger: "clear" }, options)
+  }
+
+  /** Ends all following and reading. Answers continue. */
+  close(): void {
+    for (const session of this.#sessions.values()) session.leave()
+  }
+
+  async sendMessages(options: Parameters<ChatTransport<M>["sendMessages"]>[0]): Promise<ReadableStream<UIMessageChunk>> {
+    const { chatId: id, trigger, messages, metadata, abortSignal } = options
+    const message = messages.at(-1)
+    if (!message) throw new TypeError("the chat has no message to send")
+    const begin = async (seen: string | undefined) => (await this.#post({ id, trigger, message, seen }, options)).turn
+    return this.#session(id).send({ begin, stop: this.#stopper(id, options) }, metadata, abortSignal)
+  }
+
+  reconnectToStream(options: Parameters<ChatTransport<M>["reconnectToStream"]>[0]): Promise<ReadableStream<UIMessageChunk> | null> {
+    return this.#session(options.chatId).resume({ stop: this.#stopper(options.chatId, options) }, options.abortSignal)
+  }
+
+  #stopper(id: string, options: ChatRequestOptions): Backend["stop"] {
+    return (turn) => this.#post({ id, trigger: "stop", turn }, options)
+  }
+
+  #session(id: string): Session {
+    const { prefix, onError = console.error } = this.options
+    const session = this.#sessions.get(id) ?? new Session(chatStream(this.#client, id, prefix), onError, () => this.#sessions.delete(id))
+    this.#sessions.set(id, session)
+    return session
+  }
+
+  /** The request has no signal: a page that stops early still needs the id of the turn. */
+  async #post(request: ChatRequest, more: ChatRequestOptions): Promise<{ turn?: string }> {
+    const { api = "/api/chat", credentials, fetch: send = fetch } = this.options
+    const headers = new Headers(await resolve(this.options.headers))
+    new Headers(more.headers).forEach((value, name) => headers.set(name, value))
+    headers.set("content-type", "application/json")
+    const body = JSON.stringify({ ...(await resolve(this.options.body)), ...more.body, ...request })
+    const response = await send(api, { method: "POST", headers, body, credentials })
+    const text = await response.text()
+    const result = parse(text)
+    if (response.status === 409 && result?.error?.code === "outdated") return {}
+    if (!response.ok) throw new Error(result?.error?.message ?? (text || `The backend has responded with ${response.status}.`))
+    const isComplete = "message" in request ? typeof result?.turn === "string" : result !== undefined
+    if (!isComplete) throw new Error(`${api} does not return the response of \`UrsulaChats.respond\`.`)
+    return result
+  }
+}
+
+async function resolve<T extends object>(value: Resolvable<T> | undefined): Promise<T | undefined> {
+  return typeof value === "function" ? value() : value
+}
+
+function parse(text: string): any {
+  try {
+    return JSON.parse(text)
+  } catch {
+    return undefined
+  }
+}
