@@ -1,0 +1,174 @@
+// The agent that programs use. It owns the options, what its caller has seen, and a copy of the last thread.
+
+import { AbstractAgent, enforceOutgoingInput } from "@ag-ui/client"
+import type { AgentConfig, BaseEvent, RunAgentInput, RunAgentParameters } from "@ag-ui/client"
+import { Observable } from "rxjs"
+
+import type { Ursula } from "../client.js"
+import { clientOf, segment } from "../runs.js"
+import type { Client } from "../runs.js"
+import type { Stream } from "../stream.js"
+import { clear } from "./clear.js"
+import { connect } from "./connect.js"
+import { runError } from "./events.js"
+import type { View } from "./events.js"
+import { record } from "./run.js"
+import { Thread } from "./thread.js"
+import type { ThreadState } from "./thread.js"
+import { emptyView } from "./transcript.js"
+
+export interface UrsulaAgentOptions extends AgentConfig {
+  /** The agent that answers. A reader needs none. */
+  agent?: AbstractAgent
+  /** The folder of the streams: `ag-ui/` by default. */
+  prefix?: string
+  /** More attributes for the stream, which each run sets. */
+  attributes?: object
+  /** Whether `connectAgent` also delivers later runs, until `abortRun`. */
+  follow?: boolean
+  /** After so long without a sign of life, a run counts as abandoned: 15 seconds by default. */
+  leaseMs?: number
+}
+
+const LEASE_MS = 15_000
+const LEASE_MS_MIN = 100
+const LEASE_MS_MAX = 86_400_000
+
+interface Work {
+  thread: Thread
+  signal: AbortSignal
+  deliver(events: BaseEvent[]): void
+}
+
+/** Stores the runs of another agent in one stream for each thread, and lets other pages and processes connect to them. */
+export class UrsulaAgent extends AbstractAgent {
+  // `clone` creates an object without the constructor, which could not have `#` fields.
+  private client: Ursula
+  private options: UrsulaAgentOptions & { prefix: string; leaseMs: number }
+  private active = new Set<AbortController>()
+  /** The last thread, while no operation uses it. */
+  private idle: Thread | undefined
+  /** What `messages` and `state` last received from a thread. */
+  private seen: { threadId: string; view: () => Promise<View> } | undefined
+  /** The run whose input comes from `messages` and `state`. A server passes the inputs of its clients to `run` instead. */
+  private ownRunId: string | undefined
+
+  constructor(client: Client, options: UrsulaAgentOptions = {}) {
+    const { agent, prefix = "ag-ui/", leaseMs = LEASE_MS } = options
+    super({
+      ...options,
+      agentId: options.agentId ?? agent?.agentId,
+      description: options.description ?? agent?.description,
+      threadId: options.threadId ?? agent?.threadId,
+      initialMessages: options.initialMessages ?? agent?.messages,
+      initialState: options.initialState ?? agent?.state,
+    })
+    if (!(leaseMs >= LEASE_MS_MIN && leaseMs <= LEASE_MS_MAX)) {
+      throw new RangeError(`\`leaseMs\` is from ${LEASE_MS_MIN} to ${LEASE_MS_MAX}, not ${leaseMs}`)
+    }
+    this.client = clientOf(client)
+    this.options = { ...options, prefix, leaseMs }
+    if (agent?.getCapabilities) this.getCapabilities = agent.getCapabilities.bind(agent)
+  }
+
+  /** The stream of the current thread. */
+  get stream(): Stream<BaseEvent, ThreadState> {
+    return this.streamOf(this.threadId)
+  }
+
+  /** Emits each event when it is stored. The run goes on without a subscriber, until it ends or `abortRun` is called. */
+  override run(given: RunAgentInput): Observable<BaseEvent> {
+    const isOwn = given.runId === this.ownRunId
+    return this.operate(given.threadId, { isOwn, needsSubscriber: false }, async (work) => {
+      const { agent, attributes, leaseMs } = this.options
+      if (!agent) throw new TypeError("this UrsulaAgent can only connect: pass the option `agent` to run")
+      // An invalid message in the stream would fail every reader.
+      const input = enforceOutgoingInput(given, { maxEntries: this.maxEnforcedEntries })
+      const messages = isOwn ? [...this.messages] : input.messages
+      const seen = isOwn && this.seen?.threadId === input.threadId ? await this.seen.view() : emptyView()
+      await record({ ...work, agent, input, messages, seen, attributes, leaseMs })
+    })
+  }
+
+  /** Emits the thread as one run: its messages and its state, and then the rest of an open run. It only reads. */
+  override connect({ threadId, runId }: RunAgentInput): Observable<BaseEvent> {
+    const isOwn = runId === this.ownRunId
+    return this.operate(threadId, { isOwn, needsSubscriber: true }, (work) => {
+      const { follow = false, leaseMs } = this.options
+      const hasSeen = isOwn && this.seen?.threadId === threadId
+      return connect({ ...work, threadId, messages: isOwn ? [...this.messages] : [], hasSeen, follow, leaseMs })
+    })
+  }
+
+  /** Stops the runs of this object, and ends its connections. */
+  override abortRun(): void {
+    for (const controller of this.active) controller.abort()
+  }
+
+  /** Removes the messages and the state of the thread, here and for all readers. An open run fails. */
+  async clear(): Promise<void> {
+    await clear(new Thread(this.streamOf(this.threadId)), this.threadId)
+    this.idle = this.seen = undefined
+    this.pendingInterrupts = []
+    this.setMessages([])
+    this.setState({})
+  }
+
+  override clone(): UrsulaAgent {
+    const { client, options, seen, getCapabilities } = this
+    return Object.assign(super.clone(), {
+      client,
+      options: { ...options, agent: options.agent?.clone() },
+      active: new Set(),
+      seen,
+      getCapabilities,
+    })
+  }
+
+  protected override prepareRunAgentInput(parameters?: RunAgentParameters): RunAgentInput {
+    const input = super.prepareRunAgentInput(parameters)
+    this.ownRunId = input.runId
+    return input
+  }
+
+  private streamOf<T, S>(threadId: string): Stream<T, S> {
+    return this.client.stream(this.options.prefix + segment(threadId))
+  }
+
+  private operate(
+    threadId: string,
+    { isOwn, needsSubscriber }: { isOwn: boolean; needsSubscriber: boolean },
+    operation: (work: Work) => Promise<void>,
+  ): Observable<BaseEvent> {
+    return new Observable((subscriber) => {
+      const stream = this.streamOf<unknown, unknown>(threadId)
+      const thread = this.idle?.stream.name === stream.name ? this.idle : new Thread(stream)
+      this.idle = undefined
+      const controller = new AbortController()
+      const { signal } = controller
+      this.active.add(controller)
+      const deliver = (events: BaseEvent[]) => {
+        for (const event of events) subscriber.next(structuredClone(event))
+        if (isOwn && !subscriber.closed && events.length > 0) this.seen = { threadId, view: thread.transcript.mark() }
+      }
+      const settle = async () => {
+        try {
+          await operation({ thread, signal, deliver })
+        } catch (error) {
+          if (!signal.aborted || error !== signal.reason) throw error
+          // The run was stopped while it waited for its turn.
+          if (!needsSubscriber) subscriber.next(runError("abort"))
+        } finally {
+          this.active.delete(controller)
+        }
+        this.idle = thread
+        subscriber.complete()
+      }
+      settle().catch((error) => {
+        if (subscriber.closed) console.error(`ursula-client: a run of ${stream.name} has failed after its caller left:`, error)
+        else subscriber.error(error)
+      })
+      return () => needsSubscriber && controller.abort()
+    })
+  }
+}

@@ -1,0 +1,41 @@
+// Empties a thread. It keeps the stream, because the name of a deleted stream stays blocked while the stream has forks.
+
+import { EventType, randomUUID } from "@ag-ui/client"
+import type { BaseEvent } from "@ag-ui/client"
+
+import { isOneOf } from "../errors.js"
+import { updateAttributes } from "../find/attributes.js"
+import { heartbeat, replace, runError } from "./events.js"
+import type { Thread } from "./thread.js"
+import { emptyView } from "./transcript.js"
+
+export async function clear(thread: Thread, threadId: string): Promise<void> {
+  const run = (events: BaseEvent[], metadata?: BaseEvent["metadata"]): BaseEvent[] => {
+    const ids = { threadId, runId: randomUUID() }
+    return [{ type: EventType.RUN_STARTED, ...ids, metadata }, ...events, { type: EventType.RUN_FINISHED, ...ids }]
+  }
+  for (;;) {
+    try {
+      await thread.refresh()
+    } catch (error) {
+      // A thread that has lost its start can still be cleared.
+      if (!isOneOf(error, ["offset_gone"])) throw error
+      thread.reset((await thread.stream.info()).next)
+    }
+    if (thread.next === "start") return
+    try {
+      const { transcript } = thread
+      const emptying = run(replace(await transcript.view(), emptyView()))
+      await thread.append([...(transcript.isRunning ? [runError("cleared")] : []), ...emptying])
+      // The trim comes after the emptying run, so that the state which a fold publishes for it has no messages.
+      const { next } = thread
+      await thread.append(run([], { ursula: { cleared: true } }))
+      await updateAttributes(thread.stream, { title: null, status: null, run: null })
+      return await thread.stream.trim(next)
+    } catch (error) {
+      if (!isOneOf(error, ["offset_mismatch"])) throw error
+      // Fences a run that appends faster than this loop reads.
+      await thread.stream.append(heartbeat())
+    }
+  }
+}

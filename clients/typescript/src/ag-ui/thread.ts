@@ -1,0 +1,146 @@
+// A copy of one stored thread, with the offset up to which it is complete. It reads, follows, and appends at that offset only.
+
+import type { BaseEvent, Message } from "@ag-ui/client"
+
+import { UrsulaError, isOneOf } from "../errors.js"
+import { pause } from "../http.js"
+import { START } from "../position.js"
+import type { Stream } from "../stream.js"
+import { notesOf } from "./events.js"
+import { Transcript } from "./transcript.js"
+
+/** The state that the built-in fold `ag-ui` computes. */
+export interface ThreadState {
+  messages: Message[]
+  state: unknown
+  /** The start events of what has not ended, with `RUN_STARTED` first. */
+  open: BaseEvent[]
+  /** The last event of the last run, if that has ended. */
+  end: BaseEvent | null
+}
+
+/** Why `watch` has ended: its condition holds, the lease of the open run has expired, or the copy needs a `refresh`. */
+export type Watched = "reached" | "abandoned" | "lost"
+
+export interface WatchOptions {
+  signal: AbortSignal
+  until: () => boolean
+  onEvents?: (events: BaseEvent[]) => void
+  /** The lease of a run that does not state its own. Without it, the watch ignores leases. */
+  leaseMs?: number
+}
+
+/** A run stores something, and a reader looks for it, so many times in one lease. */
+export const BEATS_PER_LEASE = 3
+
+const MISSING = ["stream_not_found", "stream_gone"]
+const LOST = [...MISSING, "offset_gone"]
+
+export class Thread {
+  transcript = new Transcript()
+  /** The offset after the last record of the copy. */
+  next = "start"
+  /** Whether the stream accepts no more records. */
+  isClosed = false
+
+  constructor(readonly stream: Stream<unknown, unknown>) {}
+
+  /** Reads up to the tail: only the new records if possible, else the state of the fold, else all records. */
+  async refresh(signal?: AbortSignal): Promise<void> {
+    try {
+      if (this.next !== "start" && (await this.#readOn(signal))) return
+    } catch (error) {
+      if (!isOneOf(error, LOST)) throw error
+    }
+    try {
+      await this.#load(signal)
+    } catch (error) {
+      this.reset()
+      if (!isOneOf(error, MISSING)) throw error
+    }
+  }
+
+  reset(next = "start", transcript = new Transcript()): void {
+    this.next = next
+    this.transcript = transcript
+    this.isClosed = false
+  }
+
+  /** Returns false if records are missing. */
+  async #readOn(signal?: AbortSignal): Promise<boolean> {
+    for await (const record of this.stream.read({ from: this.next, signal })) {
+      if (record.kind === "snapshot") return false
+      // `clear` trims all records before its own.
+      if (record.afterTrim && !notesOf(record.data as BaseEvent).cleared) return false
+      this.#add(record.data, record.next)
+    }
+    return true
+  }
+
+  #add(record: unknown, next: string): BaseEvent[] {
+    const events = this.transcript.add(record)
+    this.next = next
+    return events
+  }
+
+  async #load(signal?: AbortSignal): Promise<void> {
+    const folded = await this.stream.folded({ signal })
+    if (folded?.version === "ag-ui" && folded.start === undefined) {
+      const { messages, state, open, end } = folded.data as ThreadState
+      this.reset(folded.next, new Transcript({ messages, state }, open, end))
+      if (await this.#readOn(signal)) return
+    } else {
+      const { earliest = START } = await this.stream.info({ signal })
+      this.reset()
+      if ((await this.#readOn(signal)) && (this.next !== "start" || earliest === START)) return
+    }
+    throw new UrsulaError("offset_gone", `the start of ${this.stream.name} was trimmed, and the fold \`ag-ui\` does not have it`)
+  }
+
+  /** Stores all events or none. Fails with a `ConflictError` if the stream has records that this copy lacks. */
+  async append(events: BaseEvent[]): Promise<BaseEvent[]> {
+    const next = await this.stream.appendMany(events, { ifMatch: this.next })
+    return events.flatMap((event) => this.#add(event, next))
+  }
+
+  /** Follows the stream. */
+  async watch({ signal, until, onEvents, leaseMs }: WatchOptions): Promise<Watched> {
+    if (until()) return "reached"
+    const done = new AbortController()
+    const both = AbortSignal.any([signal, done.signal])
+    const follow = async (): Promise<Watched> => {
+      for await (const record of this.stream.follow({ from: this.next, signal: both })) {
+        both.throwIfAborted()
+        if (record.kind === "snapshot" || record.afterTrim) return "lost"
+        const events = this.#add(record.data, record.next)
+        onEvents?.(events)
+        if (until()) return "reached"
+      }
+      this.isClosed = true
+      return "abandoned"
+    }
+    try {
+      return await Promise.race([follow(), ...(leaseMs === undefined ? [] : [this.#expiry(leaseMs, both)])])
+    } catch (error) {
+      if (isOneOf(error, LOST)) return "lost"
+      throw error
+    } finally {
+      done.abort()
+    }
+  }
+
+  /** Resolves when an open run has stored nothing for a whole lease in which the server has responded. It compares no clocks. */
+  async #expiry(defaultMs: number, signal: AbortSignal): Promise<Watched> {
+    for (let silent = 0; silent < BEATS_PER_LEASE; ) {
+      const { leaseMs } = notesOf(this.transcript.open[0])
+      const beatMs = (typeof leaseMs === "number" ? leaseMs : defaultMs) / BEATS_PER_LEASE
+      const { next } = this
+      await pause(beatMs, signal)
+      const asked = performance.now()
+      const isSilent = this.transcript.isRunning && this.next === next && (await this.stream.info({ signal })).next === next
+      // A slow response shows an outage, in which the run could not store anything either.
+      silent = isSilent && performance.now() - asked < beatMs ? silent + 1 : 0
+    }
+    return "abandoned"
+  }
+}
