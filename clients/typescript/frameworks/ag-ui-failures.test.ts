@@ -144,7 +144,7 @@ test("a reader needs only the permission to read", async (t) => {
   t.after(() => rmSync(folder, { recursive: true }))
   const token = (...args: string[]) => execFileSync(process.env["URSULA_PROGRAM"]!, ["token", ...args], { cwd: folder, stdio: "pipe" })
   token("key", "key")
-  const server = await Server.start(t, { URSULA_DEV_GATEWAY__TOKEN_KEYS: JSON.stringify([join(folder, "key.json")]) })
+  const server = await Server.start(t, { URSULA_DEV_GATEWAY: `{ token_keys = ["${join(folder, "key.json")}"] }` })
   const open = (allow: string, agent = new Scripted()) => {
     const text = String(token("create", "--key", "key.pem", "--stream", `ag-ui/${threadId}`, "--allow", allow)).trim()
     return new UrsulaAgent(ursula(server.url, { token: text }), { threadId, agent })

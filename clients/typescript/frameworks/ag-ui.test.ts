@@ -88,6 +88,12 @@ for (const prefix of ["plain/", "folded/"]) {
       assert.deepEqual((await stored()).messages, other.messages)
     })
 
+    test("an initial state starts a thread, but does not reset one", async () => {
+      const { open, stored } = thread()
+      for (const text of ["one", "two"]) await say(open({ initialState: { turns: 10 } }), text)
+      assert.deepEqual((await stored()).state, { turns: 12 })
+    })
+
     test("a server that passes on the inputs of its clients loses no message, and stores no forwardedProps", async () => {
       const { open, stored } = thread()
       const scripted = new Scripted()

@@ -15,7 +15,6 @@ import type { View } from "./events.js"
 import { record } from "./run.js"
 import { Thread } from "./thread.js"
 import type { ThreadState } from "./thread.js"
-import { emptyView } from "./transcript.js"
 
 export interface UrsulaAgentOptions extends AgentConfig {
   /** The agent that answers. A reader needs none. */
@@ -67,7 +66,7 @@ export class UrsulaAgent extends AbstractAgent {
       throw new RangeError(`\`leaseMs\` is from ${LEASE_MS_MIN} to ${LEASE_MS_MAX}, not ${leaseMs}`)
     }
     this.client = clientOf(client)
-    this.options = { ...options, prefix, leaseMs }
+    this.options = { ...options, prefix, leaseMs, initialState: structuredClone(this.state) }
     if (agent?.getCapabilities) this.getCapabilities = agent.getCapabilities.bind(agent)
   }
 
@@ -80,12 +79,13 @@ export class UrsulaAgent extends AbstractAgent {
   override run(given: RunAgentInput): Observable<BaseEvent> {
     const isOwn = given.runId === this.ownRunId
     return this.operate(given.threadId, { isOwn, needsSubscriber: false }, async (work) => {
-      const { agent, attributes, leaseMs } = this.options
+      const { agent, attributes, leaseMs, initialState } = this.options
       if (!agent) throw new TypeError("this UrsulaAgent can only connect: pass the option `agent` to run")
       // An invalid message in the stream would fail every reader.
       const input = enforceOutgoingInput(given, { maxEntries: this.maxEnforcedEntries })
       const messages = isOwn ? [...this.messages] : input.messages
-      const seen = isOwn && this.seen?.threadId === input.threadId ? await this.seen.view() : emptyView()
+      const hasSeen = isOwn && this.seen?.threadId === input.threadId
+      const seen = hasSeen ? await this.seen!.view() : { messages: [], state: initialState }
       await record({ ...work, agent, input, messages, seen, attributes, leaseMs })
     })
   }

@@ -3,7 +3,7 @@
 import { EventType } from "@ag-ui/client"
 import type { BaseEvent, Message } from "@ag-ui/client"
 
-import { isEnd, reopen, replaceMessages, runError } from "./events.js"
+import { isEnd, replaceMessages, runError } from "./events.js"
 import type { Thread } from "./thread.js"
 
 export interface Reading {
@@ -49,14 +49,14 @@ export async function connect(reading: Reading): Promise<void> {
 /** The start of the last run, the messages and the state, and then what is open or the end of the run. */
 async function introduction({ transcript }: Thread, threadId: string, current: Message[]): Promise<BaseEvent[]> {
   const { messages, state } = await transcript.view()
-  const [started, ...open] = transcript.open
+  const [started] = transcript.open
   // `RUN_ERROR` does not name its run.
   const ids = { threadId, runId: transcript.end?.["runId"] ?? "" }
   return [
     started ?? { type: EventType.RUN_STARTED, ...ids },
     ...replaceMessages(current, messages),
     { type: EventType.STATE_SNAPSHOT, snapshot: state },
-    ...(started ? reopen(open, messages) : [transcript.end ?? { type: EventType.RUN_FINISHED, ...ids }]),
+    ...(started ? await transcript.reopening(messages) : [transcript.end ?? { type: EventType.RUN_FINISHED, ...ids }]),
   ]
 }
 

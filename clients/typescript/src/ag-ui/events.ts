@@ -1,7 +1,7 @@
 // The events that this module writes or makes up for a reader. All are plain AG-UI events. No I/O.
 
 import { ACTIVITY_HISTORY_METADATA, EventType } from "@ag-ui/client"
-import type { BaseEvent, Message } from "@ag-ui/client"
+import type { BaseEvent, Message, ToolCall } from "@ag-ui/client"
 
 /** The messages and the shared state of a thread. */
 export interface View {
@@ -76,20 +76,24 @@ export function replace(current: View, target: View): BaseEvent[] {
   ]
 }
 
-/** Repeats the start events of what is open, for a client that has just received `messages` in a snapshot. */
-export function reopen(open: BaseEvent[], messages: Message[]): BaseEvent[] {
+export function callOf(messages: Message[], toolCallId: unknown): ToolCall | undefined {
+  return messages.flatMap((message) => (message.role === "assistant" && message.toolCalls) || []).find(({ id }) => id === toolCallId)
+}
+
+/** Repeats start events for a client that has `messages`. `continued` has the arguments that the next deltas of tool calls continue. */
+export function reopen(open: BaseEvent[], messages: Message[], continued: Message[]): BaseEvent[] {
   let isMissing = false
   const events = open.flatMap((event): BaseEvent[] => {
     // The messages have this metadata already, or newer values.
-    const { metadata: _, replacesArguments, ...start } = event
+    const { metadata: _metadata, replacesArguments: _mark, ...start } = event
     if (event.type === EventType.TOOL_CALL_START) {
       const { toolCallId } = event
-      const calls = messages.flatMap((message) => (message.role === "assistant" && message.toolCalls) || [])
-      const call = calls.find(({ id }) => id === toolCallId)
+      const call = callOf(continued, toolCallId)
       isMissing ||= !call
       // After the start of a call that it knows, a client replaces the arguments with the first delta.
-      const delta = !replacesArguments && call?.function.arguments
-      return [start as BaseEvent, ...(delta ? [{ type: EventType.TOOL_CALL_ARGS, toolCallId, delta }] : [])]
+      const delta = call?.function.arguments ?? ""
+      const isRepeated = delta !== (callOf(messages, toolCallId)?.function.arguments ?? "")
+      return [start as BaseEvent, ...(isRepeated ? [] : [{ type: EventType.TOOL_CALL_ARGS, toolCallId, delta }])]
     }
     if (event.type !== EventType.TEXT_MESSAGE_START && event.type !== EventType.REASONING_MESSAGE_START) return [event]
     isMissing ||= !messages.some(({ id }) => id === event["messageId"])

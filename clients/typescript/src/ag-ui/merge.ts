@@ -34,6 +34,8 @@ export function merge(seen: View, stored: View, input: View): View {
     const isEdited = old ? !isEqual(old, own) : WRITTEN.includes(own.role)
     return [...(inFront.get(message.id)?.splice(0) ?? []), isEdited ? own : message]
   })
-  const hasNewState = input.state !== undefined && input.state !== null && !isEqual(input.state, seen.state)
+  // An initial state starts a thread, but does not reset one.
+  const isFirst = seen.messages.length === 0 && isEqual(stored.state, {})
+  const hasNewState = input.state !== undefined && input.state !== null && (isFirst || !isEqual(input.state, seen.state))
   return { messages: [...messages, ...added], state: hasNewState ? input.state : stored.state }
 }

@@ -1,10 +1,10 @@
 // What the events of a thread add up to: its messages, its state, and what is open. `@ag-ui/client` applies the events. No I/O.
 
 import { EventType, defaultApplyEvents, isRecognizedEvent, transformChunks } from "@ag-ui/client"
-import type { AbstractAgent, BaseEvent, RunAgentInput } from "@ag-ui/client"
+import type { AbstractAgent, BaseEvent, Message, RunAgentInput } from "@ag-ui/client"
 import { Subject, from } from "rxjs"
 
-import { isEnd, isHeartbeat } from "./events.js"
+import { callOf, isEnd, isHeartbeat, reopen } from "./events.js"
 import type { View } from "./events.js"
 
 /** So many events wait before the next run applies them. Each application copies all messages. */
@@ -49,7 +49,9 @@ export class Transcript {
       this.#records.next(event)
       return this.#expanded.splice(0).at(-1) ?? event
     })
-    this.#pending = this.open.filter((event) => event["replacesArguments"]).map((event) => ({ ...event, metadata: undefined }))
+    // The fold marks a repeated tool call, whose next delta replaces its arguments. A repeated start has that effect here too.
+    const repeated = this.open.filter((event, n) => open[n]?.["replacesArguments"] && callOf(view.messages, event["toolCallId"]))
+    this.#pending = repeated.map((event) => ({ ...event, metadata: undefined }))
   }
 
   get isRunning(): boolean {
@@ -83,9 +85,7 @@ export class Transcript {
     } else if (start) {
       this.open = this.open.filter((open) => open.type !== start || fields.some((field) => open[field] !== event[field]))
     } else if (this.isRunning && Object.values(PAIRS).some(([type]) => type === event.type)) {
-      this.open = [...this.open, event.type === EventType.TOOL_CALL_START ? { ...event, replacesArguments: true } : event]
-    } else if (event.type === EventType.TOOL_CALL_ARGS) {
-      this.open = this.open.map((open) => (open["toolCallId"] === event["toolCallId"] ? { ...open, replacesArguments: false } : open))
+      this.open = [...this.open, event]
     }
     this.#pending.push(event)
   }
@@ -102,6 +102,16 @@ export class Transcript {
     if (this.isRunning) return this.mark()()
     this.#settle()
     return this.#settled
+  }
+
+  /** The events that open everything inside the run again, for a client that has just received `messages` in a snapshot. */
+  async reopening(messages: Message[]): Promise<BaseEvent[]> {
+    const open = this.open.slice(1)
+    // An empty delta shows what the next delta of each call continues: its arguments, or nothing if the call is repeated.
+    const calls = open.filter(({ type, toolCallId }) => type === EventType.TOOL_CALL_START && callOf(messages, toolCallId))
+    const deltas = calls.map(({ toolCallId }) => ({ type: EventType.TOOL_CALL_ARGS, toolCallId, delta: "" }))
+    const continued = calls.length > 0 ? (await apply(await this.#settled, [...this.#pending, ...deltas])).messages : messages
+    return reopen(open, messages, continued)
   }
 
   /** A function that computes the view of this moment, also after more events were added. Taking a mark costs nothing. */
