@@ -8,14 +8,16 @@ import { isDeepStrictEqual } from "node:util"
 
 import { Chat } from "@ai-sdk/react"
 import { convertToModelMessages, stepCountIs, streamText, toUIMessageStream, tool } from "ai"
-import type { ChatInit, UIMessage } from "ai"
+import type { ChatInit, UIMessage, UIMessageChunk } from "ai"
 import { MockLanguageModelV4 } from "ai/test"
+import { ursula } from "ursula-client"
 import type { Ursula } from "ursula-client"
 import { UrsulaChatTransport, UrsulaChats } from "ursula-client/ai-sdk"
-import type { ChatsOptions, Generate, TransportOptions } from "ursula-client/ai-sdk"
+import type { ChatRecord, ChatsOptions, Generate, TransportOptions } from "ursula-client/ai-sdk"
+import { attributes } from "ursula-client/find"
 import { z } from "zod"
 
-import { eventually } from "../tests/lib/processes.js"
+import { eventually, freshName } from "../tests/lib/processes.js"
 import type { Owner } from "../tests/lib/processes.js"
 
 type Call = Parameters<MockLanguageModelV4["doStream"]>[0]
@@ -35,6 +37,8 @@ export class Backend {
   /** The calls of the model, and the names of the tools that have run. */
   readonly calls: Call[] = []
   readonly executed: string[] = []
+  /** Whether tools wait for `release`. */
+  holdsTools = false
   #held: (() => void)[] = []
 
   private constructor(client: string | Ursula, options: ChatsOptions) {
@@ -68,7 +72,12 @@ export class Backend {
 
   readonly generate: Generate = async ({ messages, abortSignal }) => {
     const inputSchema = z.object({})
-    const running = (name: string) => tool({ inputSchema, execute: async () => (this.executed.push(name), `${name} ran`) })
+    const execute = async (name: string) => {
+      this.executed.push(name)
+      if (this.holdsTools) await new Promise<void>((resolve) => this.#held.push(resolve))
+      return `${name} ran`
+    }
+    const running = (name: string) => tool({ inputSchema, execute: () => execute(name) })
     const { stream } = streamText({
       model: new MockLanguageModelV4({ doStream: async (call) => ({ stream: (ReadableStream as any).from(this.#script(call)) }) }),
       messages: await convertToModelMessages(messages, { ignoreIncompleteToolCalls: true }),
@@ -134,4 +143,27 @@ export async function shows(chats: Pick<Tab, "messages" | "status">[], expected:
   const states = () => chats.map((chat) => [lines(chat.messages), chat.status])
   const wanted = chats.map(() => [expected, status])
   await eventually(() => isDeepStrictEqual(states(), wanted)).catch(() => assert.deepEqual(states(), wanted))
+}
+
+/** The body of a request that asks a question. */
+export const question = (id: string, text: string, messageId = text) => {
+  return { id, trigger: "submit-message", message: { id: messageId, role: "user", parts: [{ type: "text", text }] } }
+}
+
+/** The chunks of an answer with so many deltas. */
+export const words = (length: number): ReadableStream<UIMessageChunk> => {
+  const deltas = Array.from({ length }, () => ({ type: "text-delta", id: "0", delta: "x" }))
+  return (ReadableStream as any).from([{ type: "text-start", id: "0" }, ...deltas])
+}
+
+export const toolPart = (chat: Tab): any => chat.lastMessage?.parts.find((part) => "toolCallId" in part)
+
+/** A new chat with a backend. `open` opens a tab, and `status` waits for the attribute. */
+export async function world(t: Owner, { url }: { url: string }, options: ChatsOptions = {}) {
+  const id = freshName("chat").replace("/", "-")
+  const backend = await Backend.start(t, url, options)
+  const stream = ursula(url).stream<ChatRecord, unknown>(`chats/${id}`)
+  const open = (init: ChatInit<UIMessage> = {}, api = backend.api) => new Tab(t, url, { api }, { id, ...init })
+  const status = (wanted?: string) => eventually(async () => (await attributes(stream)).attributes["status"] === wanted, `${wanted}`)
+  return { id, backend, stream, open, status }
 }

@@ -1,48 +1,22 @@
-// Chats with the real `Chat` class: tabs, stops, changes of the history, tools, and failures.
+// Chats with the real `Chat` class: tabs, stops, changes of the history, and tools.
 import assert from "node:assert/strict"
-import { execFileSync } from "node:child_process"
-import { mkdtempSync, rmSync } from "node:fs"
-import { tmpdir } from "node:os"
-import { join } from "node:path"
 import { before, suite, test } from "node:test"
-import type { TestContext } from "node:test"
 
 import { Chat } from "@ai-sdk/react"
 import { lastAssistantMessageIsCompleteWithApprovalResponses, lastAssistantMessageIsCompleteWithToolCalls } from "ai"
-import type { ChatInit, UIMessage, UIMessageChunk } from "ai"
-import { ursula } from "ursula-client"
 import { UrsulaChatTransport } from "ursula-client/ai-sdk"
-import type { ChatRecord, ChatsOptions } from "ursula-client/ai-sdk"
 import { attributes } from "ursula-client/find"
 
-import { Backend, Tab, lines, shows } from "./ai-sdk-world.js"
-import { Program, Proxy, Server, conversation, eventually, freshName, suiteOwner } from "./harness.js"
-
-const question = (id: string, text: string, messageId = text) => {
-  return { id, trigger: "submit-message", message: { id: messageId, role: "user", parts: [{ type: "text", text }] } }
-}
-const words = (length: number): ReadableStream<UIMessageChunk> => {
-  const deltas = Array.from({ length }, () => ({ type: "text-delta", id: "0", delta: "x" }))
-  return (ReadableStream as any).from([{ type: "text-start", id: "0" }, ...deltas])
-}
-const toolPart = (chat: Tab): any => chat.lastMessage?.parts.find((part) => "toolCallId" in part)
+import { Tab, lines, question, shows, toolPart, world } from "./ai-sdk-world.js"
+import { Program, Server, conversation, eventually, suiteOwner } from "./harness.js"
 
 suite("ai-sdk", () => {
   const owner = suiteOwner()
   let server: Server
   before(async () => void (server = await Server.start(owner)))
 
-  async function world(t: TestContext, options: ChatsOptions = {}, { url }: { url: string } = server) {
-    const id = freshName("chat").replace("/", "-")
-    const backend = await Backend.start(t, url, options)
-    const stream = ursula(url).stream<ChatRecord, unknown>(`chats/${id}`)
-    const open = (init: ChatInit<UIMessage> = {}, api = backend.api) => new Tab(t, url, { api }, { id, ...init })
-    const status = (wanted?: string) => eventually(async () => (await attributes(stream)).attributes["status"] === wanted, `${wanted}`)
-    return { id, backend, stream, open, status }
-  }
-
   test("turns appear in all tabs while they run, and after a reload", async (t) => {
-    const { backend, stream, open, status } = await world(t, { attributes: { user: "ann" } })
+    const { backend, stream, open, status } = await world(t, server, { attributes: { user: "ann" } })
     const [a, b] = [open(), open()]
     await a.sendMessage({ text: "one" })
     assert.deepEqual(lines(a.messages), ["one", "re: one (1)"])
@@ -61,7 +35,7 @@ suite("ai-sdk", () => {
 
   for (const how of ["leave", "dispose"] as const) {
     test(`an answer is completed after ${how}`, async (t) => {
-      const { id, backend, open } = await world(t)
+      const { id, backend, open } = await world(t, server)
       const requests: string[] = []
       const record: typeof fetch = (url, init) => (requests.push(JSON.parse(String(init?.body)).trigger), fetch(url, init))
       const tab = new Tab(t, server.url, { api: backend.api, fetch: record }, { id })
@@ -76,7 +50,7 @@ suite("ai-sdk", () => {
   }
 
   test("any tab stops a silent model that another process runs", async (t) => {
-    const { open, status } = await world(t)
+    const { open, status } = await world(t, server)
     const other = Program.start(t, "ai-sdk-backend.ts", [server.url, "600000"])
     const [a, b] = [open({}, await other.reached("http")), open()]
     void a.sendMessage({ text: "hold" })
@@ -90,7 +64,7 @@ suite("ai-sdk", () => {
   })
 
   test("a stop before the response of the backend stops the answer", async (t) => {
-    const { id, backend, status } = await world(t)
+    const { id, backend, status } = await world(t, server)
     let stopped: Promise<void> | undefined
     const stopping: typeof fetch = async (url, init) => (await (stopped ??= tab.stop()), fetch(url, init))
     const tab: Tab = new Tab(t, server.url, { api: backend.api, fetch: stopping }, { id })
@@ -101,7 +75,7 @@ suite("ai-sdk", () => {
   })
 
   test("a second resume replaces the first without stopping the answer", async (t) => {
-    const { backend, open } = await world(t)
+    const { backend, open } = await world(t, server)
     const tab = open()
     await backend.chats.respond(question(tab.id, "hold"), backend.generate)
     await shows([tab], ["hold", "re: hold"], "streaming")
@@ -112,7 +86,7 @@ suite("ai-sdk", () => {
   })
 
   test("a chat that is not followed asks and resumes", async (t) => {
-    const { id, backend } = await world(t)
+    const { id, backend } = await world(t, server)
     const chat = () => new Chat({ id, transport: new UrsulaChatTransport(server.url, { api: backend.api }) })
     const [a, b] = [chat(), chat()]
     const sent = a.sendMessage({ text: "hold" })
@@ -125,7 +99,7 @@ suite("ai-sdk", () => {
   })
 
   test("regenerate, edit and clear change all tabs", async (t) => {
-    const { backend, stream, open } = await world(t)
+    const { backend, stream, open } = await world(t, server)
     const [a, b] = [open(), open()]
     for (const text of ["one", "two"]) await a.sendMessage({ text })
     const old = a.lastMessage!.id
@@ -147,7 +121,7 @@ suite("ai-sdk", () => {
   })
 
   test("a tool of the backend appears in tabs and in the console", async (t) => {
-    const { stream, open } = await world(t)
+    const { stream, open } = await world(t, server)
     const [a, b] = [open(), open()]
     await a.sendMessage({ text: "use server" })
     await shows([a, b], ["use server", "[output-available]re: server ran (3)"])
@@ -156,7 +130,7 @@ suite("ai-sdk", () => {
   })
 
   test("a tool of the page continues the answer once, although each tab runs it", async (t) => {
-    const { backend, open } = await world(t)
+    const { backend, open } = await world(t, server)
     const withTool = () => {
       const tab: Tab = open({
         sendAutomaticallyWhen: lastAssistantMessageIsCompleteWithToolCalls,
@@ -179,7 +153,7 @@ suite("ai-sdk", () => {
 
   for (const approved of [true, false]) {
     test(`a tab that is opened later ${approved ? "approves" : "denies"} a tool call`, async (t) => {
-      const { backend, open } = await world(t)
+      const { backend, open } = await world(t, server)
       const init = { sendAutomaticallyWhen: lastAssistantMessageIsCompleteWithApprovalResponses }
       const a = open(init)
       await a.sendMessage({ text: "use guarded" })
@@ -192,8 +166,35 @@ suite("ai-sdk", () => {
     })
   }
 
+  test("a tool call that is cut off gets an error as its result, and does not run again", async (t) => {
+    const { backend, open } = await world(t, server)
+    backend.holdsTools = true
+    const [a, b] = [open({ sendAutomaticallyWhen: lastAssistantMessageIsCompleteWithApprovalResponses }), open()]
+    await a.sendMessage({ text: "use guarded" })
+    await a.addToolApprovalResponse({ id: toolPart(a).approval.id, approved: true })
+    await eventually(() => backend.held === 1)
+    await shows([b], ["use guarded", "[approval-responded]"], "streaming")
+    await b.stop()
+    await shows([a, b], ["use guarded", "[output-error]"])
+    await b.sendMessage({ text: "next" })
+    await shows([a, b], ["use guarded", "[output-error]", "next", "re: next (4)"])
+    assert.deepEqual(backend.executed, ["guarded"])
+  })
+
+  test("a tab whose callback throws does not replay the answer, and shows it at its end", async (t) => {
+    const { backend, open } = await world(t, server)
+    let calls = 0
+    const broken = open({ onToolCall: () => assert.fail(`call ${(calls += 1)}`) })
+    await backend.chats.respond(question(broken.id, "hold, use server"), backend.generate)
+    await eventually(() => calls > 0)
+    await shows([open()], ["hold, use server", "[output-available]re: server ran"], "streaming")
+    backend.release()
+    await shows([broken], ["hold, use server", "[output-available]re: server ran (3)"], "error")
+    assert.equal(calls, 1)
+  })
+
   test("the backend takes only the results of tools from an answer, and only once", async (t) => {
-    const { id, backend, stream, open } = await world(t)
+    const { id, backend, stream, open } = await world(t, server)
     const tab = open()
     await tab.sendMessage({ text: "use page" })
     const seen = (await stream.read()).map(({ data }) => (data as any).turn).at(-1)
@@ -203,183 +204,5 @@ suite("ai-sdk", () => {
     assert.deepEqual(responses.map(({ status }) => status).toSorted(), [200, 409, 409])
     await shows([tab], ["use page", "[output-available]re: here (3)"])
     assert.equal((await backend.chats.respond(body, backend.generate)).status, 409)
-  })
-
-  test("a new question ends the answer of another backend, and the two never interleave", async (t) => {
-    const { backend, stream, open } = await world(t)
-    const other = Program.start(t, "ai-sdk-backend.ts", [server.url, "600000"])
-    const [a, b] = [open({}, await other.reached("http")), open()]
-    void a.sendMessage({ text: "flood" })
-    await eventually(() => lines(b.messages)[1]?.includes("...") === true)
-    await b.sendMessage({ text: "two" })
-    await other.reached("aborted")
-    const stored = lines(await backend.chats.messages(a.id))
-    assert.match(stored.join("|"), /^flood\|re: flood\.+\|two\|re: two \(3\)$/)
-    await shows([a, b], stored)
-    const records = (await stream.read()).map(({ data }) => data as any)
-    assert.ok(records.slice(records.findIndex(({ type }) => type === "chat-end")).every(({ delta }) => delta !== "."))
-  })
-
-  test("pages give up the answer of a killed backend, and the chat goes on", async (t) => {
-    const { stream, open } = await world(t)
-    const other = Program.start(t, "ai-sdk-backend.ts", [server.url, "900"])
-    const [a, b] = [open({}, await other.reached("http")), open()]
-    void a.sendMessage({ text: "hold" })
-    await shows([a, b], ["hold", "re: hold"], "streaming")
-    await eventually(async () => (await stream.read()).some(({ data }) => (data as ChatRecord).type === "chat-heartbeat"))
-    await other.killAt("http")
-    await shows([a, b, open()], ["hold", "re: hold"], "error")
-    assert.match(String(a.error), /interrupted/)
-    await b.sendMessage({ text: "next" })
-    await shows([a, b], ["hold", "re: hold", "next", "re: next (3)"])
-  })
-
-  test("an answer that was given up is shown again when it continues", async (t) => {
-    const { stream, open } = await world(t)
-    const tab = open()
-    const { message } = question(tab.id, "one") as { message: UIMessage }
-    await stream.appendMany([{ type: "chat-turn", turn: "t", timeoutMs: 1, message }, { type: "start", messageId: "m" }])
-    await shows([tab], ["one", ""], "error")
-    await stream.appendMany([{ type: "text-start", id: "0" }, { type: "text-delta", id: "0", delta: "late" }])
-    await eventually(() => lines(tab.messages)[1] === "late")
-  })
-
-  test("an error of the model or of the program fails the turn without its text", async (t) => {
-    const { id, backend, stream, open, status } = await world(t)
-    const tab = open()
-    await tab.sendMessage({ text: "fail" })
-    await shows([tab], ["fail", "re: fail"], "error")
-    await status("failed")
-    await backend.chats.respond(question(id, "two"), () => Promise.reject(new Error("secret")))
-    await backend.chats.flush()
-    await eventually(() => lines(tab.messages).join() === "fail,re: fail,two")
-    assert.deepEqual(backend.errors.map(String), ["Error: secret"])
-    assert.doesNotMatch(JSON.stringify(await stream.read()), /secret/)
-    await tab.regenerate()
-    await shows([tab], ["fail", "re: fail", "two", "re: two (3)"])
-  })
-
-  test("an answer continues over a restart of the server", async (t) => {
-    const durable = await Server.durable(t)
-    const { backend, open } = await world(t, {}, durable)
-    const tab = open()
-    void tab.sendMessage({ text: "hold" })
-    await shows([tab], ["hold", "re: hold"], "streaming")
-    await durable.stop()
-    backend.release()
-    await durable.restart()
-    await shows([tab, open()], ["hold", "re: hold (1)"])
-    await backend.chats.flush()
-  })
-
-  test("a failure to store reaches the caller, the pages and flush", async (t) => {
-    const proxy = await Proxy.start(t, server.url)
-    const { backend, open } = await world(t, {}, proxy)
-    const refusal = { fault: "status", method: "POST", status: 403, body: { error: { code: "forbidden", message: "full", retry: "no" } } }
-    const tab = open()
-    await proxy.fail(refusal)
-    await tab.sendMessage({ text: "hold" })
-    await shows([tab], ["hold"], "error")
-    assert.equal(backend.calls.length, 0)
-    void tab.regenerate()
-    await shows([tab], ["hold", "re: hold"], "streaming")
-    await proxy.fail(refusal)
-    backend.release()
-    await assert.rejects(backend.chats.flush(), { code: "forbidden" })
-    await shows([tab], ["hold", "re: hold"], "error")
-    assert.deepEqual([backend.errors.length, backend.calls[0]?.abortSignal?.aborted], [1, true])
-  })
-
-  test("the model runs on while the server does not respond, and its chunks share an append", async (t) => {
-    let appends = 0
-    let isComplete = false
-    const slow: typeof fetch = async (url, init) => {
-      if (init?.method === "POST" && String(init.body).includes("text-")) await eventually(() => isComplete).then(() => (appends += 1))
-      return fetch(url, init)
-    }
-    const { chats } = await Backend.start(t, ursula(server.url, { fetch: slow }))
-    const noticeEnd = new TransformStream({ flush: () => void (isComplete = true) })
-    await chats.respond(question("slow", "one"), () => words(100).pipeThrough(noticeEnd))
-    await chats.flush()
-    assert.deepEqual([lines(await chats.messages("slow")), appends], [["one", "x".repeat(100)], 2])
-  })
-
-  test("a deleted chat ends its answer, and begins again", async (t) => {
-    const { backend, stream, open } = await world(t)
-    const tab = open()
-    void tab.sendMessage({ text: "hold" })
-    await shows([tab], ["hold", "re: hold"], "streaming")
-    await stream.delete()
-    await shows([tab], [])
-    await tab.sendMessage({ text: "new" })
-    backend.release()
-    await assert.rejects(backend.chats.flush())
-    await shows([tab, open()], ["new", "re: new (1)"])
-  })
-
-  test("a fork in the middle of an answer is a chat of its own", async (t) => {
-    const { id, backend, stream, open } = await world(t)
-    const tab = open()
-    void tab.sendMessage({ text: "hold" })
-    await shows([tab], ["hold", "re: hold"], "streaming")
-    await stream.fork(`chats/${id}-fork`)
-    const fork = open({ id: `${id}-fork` })
-    await fork.sendMessage({ text: "other" })
-    backend.release()
-    await shows([fork], ["hold", "re: hold", "other", "re: other (3)"])
-    await shows([tab], ["hold", "re: hold (1)"])
-  })
-
-  test("a snapshot replaces the chunks of earlier answers, also after a trim", async (t) => {
-    const { id, backend, stream, open } = await world(t)
-    await backend.chats.respond(question(id, "long"), () => words(2000))
-    await backend.chats.flush()
-    const { next } = await stream.info()
-    assert.equal((await stream.snapshot())?.next, next)
-    await stream.trim(next)
-    await open().sendMessage({ text: "two" })
-    await shows([open()], ["long", "x".repeat(2000), "two", "re: two (3)"])
-    await backend.chats.flush()
-    assert.equal((await stream.snapshot())?.next, next)
-    await stream.trim("now")
-    await open().sendMessage({ text: "three" })
-    await shows([open()], ["three", "re: three (1)"])
-  })
-
-  test("any id is a chat of its own, and a bad request is refused", async (t) => {
-    const prefix = `${freshName()}/`
-    const { backend } = await world(t, { prefix })
-    const ids = ["..", "a/state", "%2F", "ü".repeat(600)]
-    for (const [n, id] of ids.entries()) {
-      const tab = new Tab(t, server.url, { api: backend.api, prefix }, { id })
-      await tab.sendMessage({ text: `${n}` })
-      await shows([tab], [`${n}`, `re: ${n} (1)`])
-    }
-    const good = question("bad", "text")
-    const messages = [undefined, { ...good.message, role: "system" }, { ...good.message, parts: [null] }]
-    for (const body of [null, { ...good, id: 1 }, { ...good, trigger: "x" }, ...messages.map((message) => ({ ...good, message }))]) {
-      assert.equal((await backend.chats.respond(body, backend.generate)).status, 400)
-    }
-    assert.equal((await ursula(server.url).list(prefix)).length, ids.length)
-  })
-
-  test("a page needs only a token that reads its chat", async (t) => {
-    const folder = mkdtempSync(join(tmpdir(), "ursula-keys-"))
-    t.after(() => rmSync(folder, { recursive: true }))
-    const token = (...args: string[]) => execFileSync(process.env["URSULA_PROGRAM"]!, ["token", ...args], { cwd: folder, encoding: "utf8" })
-    token("key", "key")
-    const { url } = await Server.start(t, { URSULA_DEV_GATEWAY: `{token_keys=[${JSON.stringify(join(folder, "key.json"))}]}` })
-    const client = (...grant: string[]) => ursula(url, { token: token("create", "--key", "key.pem", ...grant).trim() })
-    const backend = await Backend.start(t, client("--prefix", "chats/", "--allow", "read,append,create,snapshot"))
-    const tab = new Tab(t, client("--stream", "chats/mine", "--allow", "read"), { api: backend.api }, { id: "mine" })
-    void tab.sendMessage({ text: "hold" })
-    await shows([tab], ["hold", "re: hold"], "streaming")
-    await tab.stop()
-    await backend.chats.flush()
-    await tab.ursula.clear("mine")
-    await shows([tab], [])
-    const stranger = new Tab(t, url, { api: backend.api }, { id: "mine" })
-    await stranger.sendMessage({ text: "two" })
-    assert.deepEqual([stranger.status, stranger.errors.length, tab.errors, backend.calls.length], ["error", 1, [], 1])
   })
 })

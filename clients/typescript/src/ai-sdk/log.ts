@@ -45,6 +45,7 @@ export interface Turn {
   after?: UIMessage[]
 }
 
+const NO_RESULT = "The answer was interrupted before this call had a result. The tool may have run."
 const MISSING = ["stream_not_found", "bucket_not_found"]
 /** A shorter log is read as fast as a snapshot. */
 const SNAPSHOT_AFTER_CHARS = 16 << 10
@@ -164,12 +165,25 @@ export class Log {
     const turn = this.running
     if (!turn) return
     const messages = await messagesOf(turn)
-    // An answer that was cut off before its first part leaves nothing.
-    const isEmpty = status !== "done" && messages.at(-1)?.role === "assistant" && messages.at(-1)?.parts.length === 0
-    this.messages = turn.after = isEmpty ? messages.slice(0, -1) : messages
+    this.messages = turn.after = status === "done" ? messages : cutOff(messages)
     this.status = turn.status = status
     this.running = undefined
   }
+}
+
+/** Ends the open tool calls of an incomplete answer, because models refuse a call without a result. An empty answer is removed. */
+function cutOff(messages: UIMessage[]): UIMessage[] {
+  const answer = messages.at(-1)
+  if (answer?.role !== "assistant") return messages
+  const parts = answer.parts.flatMap((part): object[] => {
+    if (!("toolCallId" in part)) return [part]
+    if (part.state === "input-streaming") return []
+    if (part.state === "approval-responded" && !part.approval.approved) return [{ ...part, state: "output-denied" }]
+    const isPreliminary = part.state === "output-available" && part.preliminary
+    if (part.state !== "input-available" && part.state !== "approval-responded" && !isPreliminary) return [part]
+    return [{ ...part, state: "output-error", output: undefined, preliminary: undefined, errorText: NO_RESULT }]
+  })
+  return [...messages.slice(0, -1), ...(parts.length > 0 ? [{ ...answer, parts } as UIMessage] : [])]
 }
 
 /** The messages with as much of the answer as the turn has. */

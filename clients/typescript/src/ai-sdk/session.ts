@@ -83,7 +83,10 @@ export class Session {
     const joined = metadata === this.#joining ? this.#joining?.turn : undefined
     this.#joining = undefined
     return this.#serve(backend, signal, async (request) => {
-      if (joined) return joined
+      if (joined) {
+        this.#setMessages(joined.before)
+        return joined
+      }
       const feed = this.#feed
       const { abort } = request
       await feed.until(() => feed.log, abort.signal)
@@ -175,11 +178,7 @@ export class Session {
     const pull = async (out: ReadableStreamDefaultController<UIMessageChunk>) => {
       await feed.until(() => read < turn.chunks.length || isGone() || feed.isSilent, signal)
       const chunk = turn.chunks[read++]
-      if (chunk) {
-        // The `Chat` gives up at an error, although more chunks can follow.
-        if (chunk.type === "error") this.#left = { id: turn.id, wasSilent: false }
-        return out.enqueue(structuredClone(chunk))
-      }
+      if (chunk) return out.enqueue(structuredClone(chunk))
       if (!isGone()) {
         this.#left = { id: turn.id, wasSilent: true }
         throw new Error("The answer was interrupted: its backend does not respond.")
@@ -194,9 +193,14 @@ export class Session {
       settle()
       throw error
     }
+    const cancel = () => {
+      // The `Chat` has given up at an error chunk, or in a callback. A replay would end the same way.
+      if (!signal.aborted) this.#left = { id: turn.id, wasSilent: false }
+      settle()
+    }
     // The `Chat` does not read while it waits for `onToolCall`, and a request that it has left must still end.
     signal.addEventListener("abort", settle)
-    return new ReadableStream({ pull: (out) => pull(out).catch(fail), cancel: () => this.#afterTask(settle) }, { highWaterMark: 0 })
+    return new ReadableStream({ pull: (out) => pull(out).catch(fail), cancel }, { highWaterMark: 0 })
   }
 
   /** Runs a step when the `Chat` has reacted to the end of a request, and shows nothing new before the step has ended. */
@@ -228,8 +232,8 @@ export class Session {
     }
     if (this.#left?.id === turn.id && (isSilent || !this.#left.wasSilent)) return
     if (turn.before.at(-1)?.role !== "assistant") return void chat.resumeStream().catch(this.onError)
-    // Only `sendMessage` makes the `Chat` add chunks to its last answer.
-    this.#setMessages(turn.before)
+    // Only `sendMessage` makes the `Chat` add chunks to an answer. It would choose an earlier one with an unsent approval.
+    this.#setMessages(turn.before.slice(-1))
     this.#joining = { turn }
     chat.sendMessage(undefined, { metadata: this.#joining }).catch(this.onError)
   }

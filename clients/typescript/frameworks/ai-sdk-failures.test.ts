@@ -1,0 +1,198 @@
+// Chats of the AI SDK when backends compete or die, the server fails, streams change, and requests are bad.
+import assert from "node:assert/strict"
+import { execFileSync } from "node:child_process"
+import { mkdtempSync, rmSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
+import { before, suite, test } from "node:test"
+
+import type { UIMessage } from "ai"
+import { ursula } from "ursula-client"
+import type { ChatRecord } from "ursula-client/ai-sdk"
+
+import { Backend, Tab, lines, question, shows, words, world } from "./ai-sdk-world.js"
+import { Program, Proxy, Server, eventually, freshName, suiteOwner } from "./harness.js"
+
+suite("ai-sdk: failures", () => {
+  const owner = suiteOwner()
+  let server: Server
+  before(async () => void (server = await Server.start(owner)))
+
+  test("a new question ends the answer of another backend, and the two never interleave", async (t) => {
+    const { backend, stream, open } = await world(t, server)
+    const other = Program.start(t, "ai-sdk-backend.ts", [server.url, "600000"])
+    const [a, b] = [open({}, await other.reached("http")), open()]
+    void a.sendMessage({ text: "flood" })
+    await eventually(() => lines(b.messages)[1]?.includes("...") === true)
+    await b.sendMessage({ text: "two" })
+    await other.reached("aborted")
+    const stored = lines(await backend.chats.messages(a.id))
+    assert.match(stored.join("|"), /^flood\|re: flood\.+\|two\|re: two \(3\)$/)
+    await shows([a, b], stored)
+    const records = (await stream.read()).map(({ data }) => data as any)
+    assert.ok(records.slice(records.findIndex(({ type }) => type === "chat-end")).every(({ delta }) => delta !== "."))
+  })
+
+  test("pages give up the answer of a killed backend, and the chat goes on", async (t) => {
+    const { stream, open } = await world(t, server)
+    const other = Program.start(t, "ai-sdk-backend.ts", [server.url, "900"])
+    const [a, b] = [open({}, await other.reached("http")), open()]
+    void a.sendMessage({ text: "hold" })
+    await shows([a, b], ["hold", "re: hold"], "streaming")
+    await eventually(async () => (await stream.read()).some(({ data }) => (data as ChatRecord).type === "chat-heartbeat"))
+    await other.killAt("http")
+    await shows([a, b, open()], ["hold", "re: hold"], "error")
+    assert.match(String(a.error), /interrupted/)
+    await b.sendMessage({ text: "next" })
+    await shows([a, b], ["hold", "re: hold", "next", "re: next (3)"])
+  })
+
+  test("an answer that was given up is shown again when it continues", async (t) => {
+    const { stream, open } = await world(t, server)
+    const tab = open()
+    const { message } = question(tab.id, "one") as { message: UIMessage }
+    await stream.appendMany([{ type: "chat-turn", turn: "t", timeoutMs: 1, message }, { type: "start", messageId: "m" }])
+    await shows([tab], ["one", ""], "error")
+    await stream.appendMany([{ type: "text-start", id: "0" }, { type: "text-delta", id: "0", delta: "late" }])
+    await eventually(() => lines(tab.messages)[1] === "late")
+  })
+
+  test("an error of the model or of the program fails the turn without its text", async (t) => {
+    const { id, backend, stream, open, status } = await world(t, server)
+    const tab = open()
+    await tab.sendMessage({ text: "fail" })
+    await shows([tab], ["fail", "re: fail"], "error")
+    await status("failed")
+    await backend.chats.respond(question(id, "two"), () => Promise.reject(new Error("secret")))
+    await backend.chats.flush()
+    await eventually(() => lines(tab.messages).join() === "fail,re: fail,two")
+    assert.deepEqual(backend.errors.map(String), ["Error: secret"])
+    assert.doesNotMatch(JSON.stringify(await stream.read()), /secret/)
+    await tab.regenerate()
+    await shows([tab], ["fail", "re: fail", "two", "re: two (3)"])
+  })
+
+  test("an answer continues over a restart of the server", async (t) => {
+    const durable = await Server.durable(t)
+    const { backend, open } = await world(t, durable)
+    const tab = open()
+    void tab.sendMessage({ text: "hold" })
+    await shows([tab], ["hold", "re: hold"], "streaming")
+    await durable.stop()
+    backend.release()
+    await durable.restart()
+    await shows([tab, open()], ["hold", "re: hold (1)"])
+    await backend.chats.flush()
+  })
+
+  test("a failure to store reaches the caller, the pages and flush", async (t) => {
+    const proxy = await Proxy.start(t, server.url)
+    const { backend, open } = await world(t, proxy)
+    const refusal = { fault: "status", method: "POST", status: 403, body: { error: { code: "forbidden", message: "full", retry: "no" } } }
+    const tab = open()
+    await proxy.fail(refusal)
+    await tab.sendMessage({ text: "hold" })
+    await shows([tab], ["hold"], "error")
+    assert.equal(backend.calls.length, 0)
+    void tab.regenerate()
+    await shows([tab], ["hold", "re: hold"], "streaming")
+    await proxy.fail(refusal)
+    backend.release()
+    await assert.rejects(backend.chats.flush(), { code: "forbidden" })
+    await shows([tab], ["hold", "re: hold"], "error")
+    assert.deepEqual([backend.errors.length, backend.calls[0]?.abortSignal?.aborted], [1, true])
+  })
+
+  test("the model runs on while the server does not respond, and its chunks share an append", async (t) => {
+    let appends = 0
+    let isComplete = false
+    const slow: typeof fetch = async (url, init) => {
+      if (init?.method === "POST" && String(init.body).includes("text-")) await eventually(() => isComplete).then(() => (appends += 1))
+      return fetch(url, init)
+    }
+    const { chats } = await Backend.start(t, ursula(server.url, { fetch: slow }))
+    const noticeEnd = new TransformStream({ flush: () => void (isComplete = true) })
+    await chats.respond(question("slow", "one"), () => words(100).pipeThrough(noticeEnd))
+    await chats.flush()
+    assert.deepEqual([lines(await chats.messages("slow")), appends], [["one", "x".repeat(100)], 2])
+  })
+
+  test("a deleted chat ends its answer, and begins again", async (t) => {
+    const { backend, stream, open } = await world(t, server)
+    const tab = open()
+    void tab.sendMessage({ text: "hold" })
+    await shows([tab], ["hold", "re: hold"], "streaming")
+    await stream.delete()
+    await shows([tab], [])
+    await tab.sendMessage({ text: "new" })
+    backend.release()
+    await assert.rejects(backend.chats.flush())
+    await shows([tab, open()], ["new", "re: new (1)"])
+  })
+
+  test("a fork in the middle of an answer is a chat of its own", async (t) => {
+    const { id, backend, stream, open } = await world(t, server)
+    const tab = open()
+    void tab.sendMessage({ text: "hold" })
+    await shows([tab], ["hold", "re: hold"], "streaming")
+    await stream.fork(`chats/${id}-fork`)
+    const fork = open({ id: `${id}-fork` })
+    await fork.sendMessage({ text: "other" })
+    backend.release()
+    await shows([fork], ["hold", "re: hold", "other", "re: other (3)"])
+    await shows([tab], ["hold", "re: hold (1)"])
+  })
+
+  test("a snapshot replaces the chunks of earlier answers, also after a trim", async (t) => {
+    const { id, backend, stream, open } = await world(t, server)
+    await backend.chats.respond(question(id, "long"), () => words(2000))
+    await backend.chats.flush()
+    const { next } = await stream.info()
+    assert.equal((await stream.snapshot())?.next, next)
+    await stream.trim(next)
+    await open().sendMessage({ text: "two" })
+    await shows([open()], ["long", "x".repeat(2000), "two", "re: two (3)"])
+    await backend.chats.flush()
+    assert.equal((await stream.snapshot())?.next, next)
+    await stream.trim("now")
+    await open().sendMessage({ text: "three" })
+    await shows([open()], ["three", "re: three (1)"])
+  })
+
+  test("any id is a chat of its own, and a bad request is refused", async (t) => {
+    const prefix = `${freshName()}/`
+    const { backend } = await world(t, server, { prefix })
+    const ids = ["..", "a/state", "%2F", "ü".repeat(600)]
+    for (const [n, id] of ids.entries()) {
+      const tab = new Tab(t, server.url, { api: backend.api, prefix }, { id })
+      await tab.sendMessage({ text: `${n}` })
+      await shows([tab], [`${n}`, `re: ${n} (1)`])
+    }
+    const good = question("bad", "text")
+    const messages = [undefined, { ...good.message, role: "system" }, { ...good.message, parts: [null] }]
+    for (const body of [null, { ...good, id: 1 }, { ...good, trigger: "x" }, ...messages.map((message) => ({ ...good, message }))]) {
+      assert.equal((await backend.chats.respond(body, backend.generate)).status, 400)
+    }
+    assert.equal((await ursula(server.url).list(prefix)).length, ids.length)
+  })
+
+  test("a page needs only a token that reads its chat", async (t) => {
+    const folder = mkdtempSync(join(tmpdir(), "ursula-keys-"))
+    t.after(() => rmSync(folder, { recursive: true }))
+    const token = (...args: string[]) => execFileSync(process.env["URSULA_PROGRAM"]!, ["token", ...args], { cwd: folder, encoding: "utf8" })
+    token("key", "key")
+    const { url } = await Server.start(t, { URSULA_DEV_GATEWAY: `{token_keys=[${JSON.stringify(join(folder, "key.json"))}]}` })
+    const client = (...grant: string[]) => ursula(url, { token: token("create", "--key", "key.pem", ...grant).trim() })
+    const backend = await Backend.start(t, client("--prefix", "chats/", "--allow", "read,append,create,snapshot"))
+    const tab = new Tab(t, client("--stream", "chats/mine", "--allow", "read"), { api: backend.api }, { id: "mine" })
+    void tab.sendMessage({ text: "hold" })
+    await shows([tab], ["hold", "re: hold"], "streaming")
+    await tab.stop()
+    await backend.chats.flush()
+    await tab.ursula.clear("mine")
+    await shows([tab], [])
+    const stranger = new Tab(t, url, { api: backend.api }, { id: "mine" })
+    await stranger.sendMessage({ text: "two" })
+    assert.deepEqual([stranger.status, stranger.errors.length, tab.errors, backend.calls.length], ["error", 1, [], 1])
+  })
+})
