@@ -63,7 +63,9 @@ class Store(FrameworkTest):
                 key["subpath"] = subpath
             action = chance.randrange(10)
             if action < 6:
-                batch = entries(*(chance.choice([None, *"abcdefgh"]) for _ in range(chance.randint(1, 3))), customTitle=f"{step}\ud83d")
+                batch = entries(
+                    *(chance.choice([None, None, None, *"abcdef"]) for _ in range(chance.randint(1, 3))), customTitle=f"{step}\ud83d"
+                )
                 proxy.script(*chance.choice([[], [], [REFUSED], IN_DOUBT, [{"fault": "duplicate"}], [{"fault": "drop-after"}]]))
                 try:
                     await store.append(key, batch)
@@ -104,6 +106,15 @@ class Store(FrameworkTest):
         self.assertRaises(UrsulaError, run, store.load(KEY))
         proxy.script()
         run(store.append(KEY, entries("c")))
+        self.assertEqual(data_of(self.main.read()), entries("a", None, "b", "c"))
+
+    def test_the_retry_of_an_append_with_an_unknown_outcome_adds_nothing(self) -> None:
+        store = self.store(proxy := self.proxy())
+        run(store.append(KEY, entries("a")))
+        proxy.script(*IN_DOUBT)
+        self.assertRaises(UrsulaError, run, store.append(KEY, entries(None, "b")))
+        run(self.store().append(KEY, entries("c")))
+        run(store.append(KEY, entries(None, "b")))
         self.assertEqual(data_of(self.main.read()), entries("a", None, "b", "c"))
 
     def test_a_cancelled_append_is_stored_once(self) -> None:

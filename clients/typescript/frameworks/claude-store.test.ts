@@ -56,7 +56,7 @@ for (const seed of seedsOf(3)) {
       const ofSession = model.filter((one) => one.sessionId === key.sessionId)
       let ofKey = ofSession.find((one) => one.subpath === key.subpath)
       if (action < 6) {
-        const batch = entries(Array.from({ length: 1 + below(3) }, () => pick([..."-abcdefgh"])).join(""), { customTitle: `${step}\ud83d` })
+        const batch = entries(Array.from({ length: 1 + below(3) }, () => pick([..."---abcdef"])).join(""), { customTitle: `${step}\ud83d` })
         await proxy.fail(...pick<Fault[]>([[], [], [REFUSED], IN_DOUBT, [{ fault: "duplicate" }], [{ fault: "drop-after" }]]))
         await store.append(key, batch).catch(pick([() => store.append(key, batch), () => store.flush()]))
         await proxy.fail()
@@ -92,6 +92,16 @@ test("a failed batch is logged and never overtaken", async (t) => {
   await assert.rejects(store.load(KEY), { code: "forbidden" })
   await proxy.fail()
   await store.append(KEY, entries("c"))
+  assert.deepEqual(await stored(), entries("a-bc"))
+})
+
+test("the retry of an append with an unknown outcome adds nothing", async (t) => {
+  const { store, open, stored } = world(t)
+  await store.append(KEY, entries("a"))
+  await proxy.fail(...IN_DOUBT)
+  await assert.rejects(store.append(KEY, entries("-b")))
+  await open().append(KEY, entries("c"))
+  await store.append(KEY, entries("-b"))
   assert.deepEqual(await stored(), entries("a-bc"))
 })
 
