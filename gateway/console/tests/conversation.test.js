@@ -161,6 +161,7 @@ test("records of agent frameworks show the messages that they hold", () => {
       ],
     },
     { type: "pop" },
+    ...["Why?", "How?"].map((text) => ({ type: "chat-turn", turn: text, message: { id: "q", role: "user", parts: [{ text }] } })),
   ])
   assert.deepEqual(
     turns.map(({ kind, title, text, result }) => [kind, title, text, result]),
@@ -172,6 +173,8 @@ test("records of agent frameworks show the messages that they hold", () => {
       ["message", "assistant", "Here", undefined],
       ["message", "assistant", "Again", undefined],
       ["note", "the newest item was removed", "", undefined],
+      ["message", "user", "Why?", undefined],
+      ["message", "user", "How?", undefined],
     ],
   )
 })

@@ -73,7 +73,7 @@ function aiSdk(turns, entry, event) {
   else if (type === "tool-output-denied") turns.finishTool(entry, callId, "The call was denied.", false)
   else if (type === "error" && event.has("errorText")) turns.add(entry, "error", "error", get("errorText"))
   else if (type === "start" && event.has("messageId")) turns.messages.add(get("messageId"))
-  else if (type === "finish" || type === "abort") turns.closeAll()
+  else if (type === "finish" || type === "abort" || type === "chat-end") turns.closeAll()
   else return false
   return true
 }
@@ -91,11 +91,12 @@ function openAiItem(turns, entry, item) {
   return true
 }
 
-/** What a session of OpenAI Agents stores when it removes items. @type {Format} */
+/** What our modules for OpenAI Agents and the AI SDK store when they remove messages. @type {Format} */
 function removal(turns, entry, record) {
-  const type = record.size === 1 && stringOf(record.get("type"))
-  if (type !== "pop" && type !== "clear") return false
-  turns.add(entry, "note", type === "pop" ? "the newest item was removed" : "cleared")
+  const type = stringOf(record.get("type"))
+  if (type === "pop" && record.size === 1) turns.add(entry, "note", "the newest item was removed")
+  else if (type === "chat-clear" || (type === "clear" && record.size === 1)) turns.add(entry, "note", "cleared")
+  else return false
   return true
 }
 
@@ -103,8 +104,9 @@ function removal(turns, entry, record) {
 function wrapped(turns, entry, record) {
   const lists = [...members(record.get("messages") ?? ""), ...members(record.get("items") ?? "")].map(([, text]) => text)
   const messages = [record.get("message"), record.get("item"), ...lists].filter((text) => text?.[0] === "{").map(fields)
-  // Ids repeat here: the Claude Agent SDK stores each block of a message as an entry, and OpenAI Agents invents one id for all.
-  for (const message of messages) if (record.has("uuid") || message.get("type") === '"message"') message.delete("id")
+  // Ids repeat here: the Claude Agent SDK stores each block of a message as an entry, a turn of the AI SDK can edit a question, and
+  // OpenAI Agents invents one id for all answers.
+  for (const message of messages) if (record.has("uuid") || record.has("turn") || message.get("type") === '"message"') message.delete("id")
   return messages.filter((message) => openAiItem(turns, entry, message) || wholeMessage(turns, entry, message)).length > 0
 }
 
