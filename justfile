@@ -30,6 +30,10 @@ test *filter:
     cargo build --workspace --bins --no-default-features
     cargo test --workspace --no-default-features -- --skip nightly_ --skip documents:: --skip conformance_of --skip client_with --skip yjs_with {{ filter }}
 
+# The modules for agent frameworks, with the real frameworks
+test-frameworks: build
+    .ci/frameworks "${CARGO_TARGET_DIR:-target}/debug/ursula"
+
 # The official suites against every deployment
 conformance: build
     cargo test --workspace --test official
