@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import threading
 import uuid
 from collections.abc import Callable
 from typing import Any
+from urllib.request import urlopen
 
 from harness import PATIENCE_SECONDS, FrameworkTest, data_of, eventually, in_background, refusal
+from langchain_core.messages import AIMessage
 from langgraph.graph import START, MessagesState, StateGraph
 from langgraph.types import Command, Send
 from langgraph_agent import Graph, Model, agent, nested, question, texts, thread
@@ -18,7 +21,7 @@ from ursula_client import UrsulaError
 from ursula_client.langgraph import RecordedGraph, UrsulaSaver
 
 # The field that names what an event begins, continues or ends.
-FAMILIES = {"STEP": "stepName", "TEXT_MESSAGE": "messageId", "TOOL_CALL": "toolCallId"}
+FAMILIES = {"STEP": "stepName", "TEXT_MESSAGE": "messageId", "REASONING_MESSAGE": "messageId", "TOOL_CALL": "toolCallId"}
 
 
 def one_node(node: Callable[[MessagesState], Any]) -> Graph:
@@ -61,6 +64,14 @@ class RecorderTest(FrameworkTest):
             titles = ["user", "inner", "inner/model", "look_up", "inner/tools", "inner/model", "assistant"]
             self.assertEqual([turn["title"] for turn in turns], titles)
             self.assertEqual((turns[3]["text"], turns[3]["result"], turns[6]["text"]), ('{"word": "owl"}', "OWL", "re: OWL"))
+
+    def test_the_fold_of_the_server_has_the_reasoning_and_the_answer(self) -> None:
+        answer = AIMessage([{"type": "reasoning", "reasoning": "A greeting."}, {"type": "text", "text": "Hello."}])
+        self.recorded(one_node(lambda _: {"messages": [answer]})).invoke(question("hi"))
+        with urlopen(f"{self.server.url}/v1/stream/__ds/preview/{self.last_run()[0]}?fold=ag-ui") as response:
+            state = json.load(response)
+        messages = [(message["role"], message["content"]) for message in state["messages"]]
+        self.assertEqual((messages, state["open"]), ([("user", "hi"), ("reasoning", "A greeting."), ("assistant", "Hello.")], []))
 
     def test_tokens_are_stored_while_the_step_runs(self) -> None:
         seen, run_id = threading.Event(), uuid.uuid4()

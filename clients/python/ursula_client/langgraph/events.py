@@ -11,7 +11,7 @@ from typing import Any
 from langchain_core.messages import AIMessage, AIMessageChunk, BaseMessage, ToolMessage
 
 from ..runs import Status
-from .messages import clean, json_of, role_of, text_of
+from .messages import clean, json_of, reasoning_of, role_of, text_of
 from .values import Json
 
 MODES = ("tasks", "messages", "updates")
@@ -24,6 +24,7 @@ class Answer:
 
     task: str
     has_text: bool = False
+    has_reasoning: bool = False
     calls: list[str] = field(default_factory=list)
     call_at: dict[int | None, str] = field(default_factory=dict)
     """Later chunks of a tool call have only its index."""
@@ -91,6 +92,11 @@ class Translator:
             yield from self._answer_ended(id)
             return
         answer = self._answers.setdefault(id, Answer(task))
+        if reasoning := reasoning_of(message):
+            if not answer.has_reasoning:
+                answer.has_reasoning = True
+                yield {"type": "REASONING_MESSAGE_START", "messageId": f"{id}-reasoning", "role": "reasoning"}
+            yield {"type": "REASONING_MESSAGE_CONTENT", "messageId": f"{id}-reasoning", "delta": reasoning}
         if text and not answer.has_text:
             answer.has_text = True
             yield {"type": "TEXT_MESSAGE_START", "messageId": id, "role": role}
@@ -117,6 +123,8 @@ class Translator:
 
     def _answer_ended(self, id: str) -> Iterator[Json]:
         answer = self._answers.pop(id)
+        if answer.has_reasoning:
+            yield {"type": "REASONING_MESSAGE_END", "messageId": f"{id}-reasoning"}
         if answer.has_text:
             yield {"type": "TEXT_MESSAGE_END", "messageId": id}
         for call in answer.calls:

@@ -32,6 +32,10 @@ def text_of(message: BaseMessage) -> str:
     return clean(str(message.text))
 
 
+def reasoning_of(message: BaseMessage) -> str:
+    return clean("".join(block.get("reasoning", "") for block in message.content_blocks if block["type"] == "reasoning"))
+
+
 def json_of(value: object) -> str:
     try:
         return clean(json.dumps(value, ensure_ascii=False, default=str))
