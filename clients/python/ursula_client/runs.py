@@ -84,7 +84,7 @@ def attributes(framework: str, own: Mapping[str, Any] | None = None, *, text: st
 
 def missing(package: str, extra: str) -> ImportError:
     """The error of a module whose framework is not installed."""
-    return ImportError(f"ursula_client.{extra} needs the package {package}: pip install 'ursula-client[{extra.replace('_', '-')}]'")
+    return ImportError(f"ursula_client.{extra} needs the package {package}: pip install {package}")
 
 
 class Connection:
