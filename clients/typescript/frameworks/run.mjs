@@ -31,5 +31,6 @@ const isChosen = (name) => prefixes.length === 0 || prefixes.some((prefix) => na
 const files = readdirSync(".").filter((name) => /\.test\.tsx?$/.test(name) && isChosen(name))
 if (files.length === 0) throw new Error(`no test file begins with ${prefixes.join(" or ")}`)
 install()
-const args = ["--enable-source-maps", "--test", "--test-reporter=spec", ...options, ...files.map(compile)]
+// A failed test can leave an agent that waits for ever.
+const args = ["--enable-source-maps", "--test", "--test-reporter=spec", "--test-timeout=900000", ...options, ...files.map(compile)]
 process.exitCode = spawnSync(process.execPath, args, { stdio: "inherit" }).status ?? 1
