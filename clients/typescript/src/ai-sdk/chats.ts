@@ -3,13 +3,14 @@
 import type { UIMessage } from "ai"
 
 import type { Ursula } from "../client.js"
+import { isOneOf } from "../errors.js"
 import { updateAttributes } from "../find/attributes.js"
 import { randomName } from "../producer.js"
 import { attributes, clientOf, textOf } from "../runs.js"
 import type { Client } from "../runs.js"
 import { Answer } from "./answer.js"
 import type { Generate } from "./answer.js"
-import { Log, chatStream, messagesOf } from "./log.js"
+import { Log, MISSING, chatStream, messagesOf } from "./log.js"
 import type { ChatRecord, Turn } from "./log.js"
 import { parseRequest, toolResults } from "./requests.js"
 
@@ -94,11 +95,16 @@ export class UrsulaChats<M extends UIMessage = UIMessage> {
 
   /** Stops the answer, and lets the chat begin again. The stream keeps the old records. */
   async clear(id: string): Promise<void> {
-    const log = await this.#load(id)
-    if (log.next === undefined) return
-    await log.stream.append({ type: "chat-clear" })
-    await log.catchUp()
-    await this.#label(id, log)
+    // A fork that has lost its history cannot be loaded before.
+    const stream = chatStream(this.#client, id, this.options.prefix)
+    try {
+      await stream.info()
+    } catch (error) {
+      if (isOneOf(error, MISSING)) return
+      throw error
+    }
+    await stream.append({ type: "chat-clear" })
+    await this.#label(id, await this.#load(id))
   }
 
   /** Waits for the answers of this object. Throws the first failure to store since the last call. */
@@ -109,8 +115,10 @@ export class UrsulaChats<M extends UIMessage = UIMessage> {
     if (unstored) throw unstored.error
   }
 
-  #load(id: string): Promise<Log> {
-    return Log.load(chatStream(this.#client, id, this.options.prefix))
+  async #load(id: string): Promise<Log> {
+    const log = await Log.load(this.#client, chatStream(this.#client, id, this.options.prefix))
+    await log.keepInherited()
+    return log
   }
 
   async #stop(id: string, turn?: string): Promise<boolean> {

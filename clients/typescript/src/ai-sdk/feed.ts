@@ -1,5 +1,6 @@
 // Keeps the log of one chat up to date in a page, and notices when the backend of an answer has died. It only reads.
 
+import type { Ursula } from "../client.js"
 import { isOneOf } from "../errors.js"
 import { pause } from "../http.js"
 import { Log } from "./log.js"
@@ -25,6 +26,7 @@ export class Feed {
   #timer: ReturnType<typeof setTimeout> | undefined
 
   constructor(
+    private readonly client: Ursula,
     private readonly stream: ChatStream,
     private readonly onChange: () => void,
     private readonly onError: (error: unknown) => void,
@@ -61,15 +63,20 @@ export class Feed {
       let log: Log | undefined
       try {
         let storedAt = Date.now()
-        log = await Log.load(this.stream, signal, (event) => (storedAt = (event.kind === "data" && Number(event.time)) || storedAt))
+        log = await Log.load(this.client, this.stream, signal, (event) => {
+          storedAt = (event.kind === "data" && Number(event.time)) || storedAt
+        })
         this.log = log
         this.failure = undefined
         this.#changed(log, Date.now() - storedAt - CLOCK_SKEW_MS)
+        let isCut = false
         for await (const event of this.stream.follow({ from: log.next, signal })) {
+          // A stream that appears without its beginning can be a fork, whose history only a load finds.
+          if ((isCut = event.kind === "data" && event.afterTrim === true)) break
           await log.take(event)
           this.#changed(log, 0)
         }
-        return
+        if (!isCut) return
       } catch (error) {
         if (signal.aborted) return
         if (log?.next !== undefined && isOneOf(error, DELETED)) continue

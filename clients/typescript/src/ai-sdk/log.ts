@@ -8,11 +8,12 @@ import type { UIMessage, UIMessageChunk } from "ai"
 
 import type { Ursula } from "../client.js"
 import { ConflictError, isOneOf } from "../errors.js"
-import type { Event } from "../events.js"
+import type { Event, Snapshot } from "../events.js"
 import { START } from "../position.js"
 import { segment } from "../runs.js"
 import type { Status } from "../runs.js"
 import type { Stream } from "../stream.js"
+import { inherited } from "./forks.js"
 
 /** A message in the stream of a chat. */
 export type ChatRecord =
@@ -33,6 +34,8 @@ export interface Saved {
 
 export type ChatStream = Stream<ChatRecord, Saved>
 
+type OnEvent = (event: Event<ChatRecord, Saved>) => void
+
 export interface Turn {
   readonly id: string
   /** How long a silence means that the backend has died. */
@@ -46,7 +49,8 @@ export interface Turn {
 }
 
 const NO_RESULT = "The answer was interrupted before this call had a result. The tool may have run."
-const MISSING = ["stream_not_found", "bucket_not_found"]
+const LOST = "they were trimmed, and the snapshot of its source cannot be read. Clear the chat to use it."
+export const MISSING = ["stream_not_found", "bucket_not_found"]
 /** A shorter log is read as fast as a snapshot. */
 const SNAPSHOT_AFTER_CHARS = 16 << 10
 
@@ -65,16 +69,31 @@ export class Log {
   /** The offset after the last record, unless there is none. */
   next: string | undefined
   #charsSinceSnapshot = 0
+  /** Whether trimmed records come before the messages, and neither a snapshot nor a clear stands for them. */
+  #isCut = false
+  /** The snapshot that a fork has taken from its source, until it is published in the fork. */
+  #inherited: Snapshot<Saved> | undefined
 
   private constructor(readonly stream: ChatStream) {}
 
-  /** Reads the newest snapshot, and what follows it. A missing stream is an empty chat. */
-  static async load(stream: ChatStream, signal?: AbortSignal, onEvent?: (event: Event<ChatRecord, Saved>) => void): Promise<Log> {
+  /**
+   * Reads the newest snapshot, and what follows it. A missing stream is an empty chat.
+   * @throws if the chat is a fork that has lost its history
+   */
+  static async load(client: Ursula, stream: ChatStream, signal?: AbortSignal, onEvent?: OnEvent): Promise<Log> {
     let log = new Log(stream)
     try {
       const snapshot = await stream.snapshot(undefined, { signal })
       if (snapshot) await log.take(snapshot)
       await log.catchUp(signal, onEvent)
+      if (log.#isCut || log.next === undefined) {
+        const start = await inherited(client, stream, log.messages[0]?.id, signal)
+        if (start === "lost") throw new Error(`The fork ${stream.name} lacks its earlier messages: ${LOST}`)
+        if (!start) return log
+        log = new Log(stream)
+        await log.take((log.#inherited = start))
+        await log.catchUp(signal, onEvent)
+      }
     } catch (error) {
       if (isOneOf(error, MISSING)) return new Log(stream)
       if (!isOneOf(error, ["offset_gone"])) throw error
@@ -85,7 +104,7 @@ export class Log {
     return log
   }
 
-  async catchUp(signal?: AbortSignal, onEvent?: (event: Event<ChatRecord, Saved>) => void): Promise<void> {
+  async catchUp(signal?: AbortSignal, onEvent?: OnEvent): Promise<void> {
     for await (const event of this.stream.read({ from: this.next, signal })) {
       await this.take(event)
       onEvent?.(event)
@@ -119,19 +138,31 @@ export class Log {
     if (this.running || this.next === undefined || this.#charsSinceSnapshot < SNAPSHOT_AFTER_CHARS) return
     const saved = { messages: this.messages, turn: this.turn, status: this.status }
     if (this.#charsSinceSnapshot < JSON.stringify(saved).length) return
-    await this.stream.publish(this.next, saved).catch((error) => {
+    await this.#publish(this.next, saved)
+    this.#charsSinceSnapshot = 0
+  }
+
+  /** Makes a fork independent of the snapshot of its source. */
+  async keepInherited(): Promise<void> {
+    if (this.#inherited) await this.#publish(this.#inherited.next, this.#inherited.data)
+    this.#inherited = undefined
+  }
+
+  async #publish(next: string, saved: Saved): Promise<void> {
+    await this.stream.publish(next, saved).catch((error) => {
       if (!isOneOf(error, ["snapshot_stale", "snapshot_differs"])) throw error
     })
-    this.#charsSinceSnapshot = 0
   }
 
   async take(event: Event<ChatRecord, Saved>): Promise<void> {
     if (event.kind === "data") {
+      if (event.afterTrim) this.#isCut = true
       await this.#apply(event.data)
     } else {
       if (!Array.isArray(event.data?.messages)) throw new TypeError(`the snapshot of ${this.stream.name} is not that of a chat`)
       await this.#end("stopped")
       ;({ messages: this.messages, turn: this.turn, status: this.status } = event.data)
+      this.#isCut = false
       this.#charsSinceSnapshot = 0
     }
     this.next = event.next
@@ -155,6 +186,7 @@ export class Log {
     } else if (record.type === "chat-clear") {
       await this.#end("stopped")
       this.messages = []
+      this.#isCut = false
       this.turn = this.status = undefined
     } else {
       this.running?.chunks.push(record)

@@ -5,6 +5,7 @@
 
 import type { UIMessage, UIMessageChunk } from "ai"
 
+import type { Ursula } from "../client.js"
 import { Feed } from "./feed.js"
 import type { ChatStream, Turn } from "./log.js"
 
@@ -52,11 +53,12 @@ export class Session {
   #departures = 0
 
   constructor(
+    client: Ursula,
     stream: ChatStream,
     private readonly onError: (error: unknown) => void,
     private readonly onClose: () => void,
   ) {
-    this.#feed = new Feed(stream, () => this.#show(), onError)
+    this.#feed = new Feed(client, stream, () => this.#show(), onError)
   }
 
   follow(chat: FollowedChat): () => void {

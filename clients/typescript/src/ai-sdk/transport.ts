@@ -74,7 +74,8 @@ export class UrsulaChatTransport<M extends UIMessage = UIMessage> implements Cha
 
   #session(id: string): Session {
     const { prefix, onError = console.error } = this.options
-    const session = this.#sessions.get(id) ?? new Session(chatStream(this.#client, id, prefix), onError, () => this.#sessions.delete(id))
+    const stream = chatStream(this.#client, id, prefix)
+    const session = this.#sessions.get(id) ?? new Session(this.#client, stream, onError, () => this.#sessions.delete(id))
     this.#sessions.set(id, session)
     return session
   }
