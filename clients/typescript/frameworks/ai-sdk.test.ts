@@ -205,4 +205,42 @@ suite("ai-sdk", () => {
     await shows([tab], ["use page", "[output-available]re: here (3)"])
     assert.equal((await backend.chats.respond(body, backend.generate)).status, 409)
   })
+
+  test("a repeated request is refused, and removes nothing", async (t) => {
+    const { id, backend } = await world(t, server)
+    const statuses: number[] = []
+    for (const text of ["one", "one", "two", "one"]) {
+      statuses.push((await backend.chats.respond(question(id, text), backend.generate)).status)
+      await backend.chats.flush()
+    }
+    assert.deepEqual(statuses, [200, 409, 200, 409])
+    assert.deepEqual(lines(await backend.chats.messages(id)), ["one", "re: one (1)", "two", "re: two (3)"])
+  })
+
+  test("an outdated page neither edits nor regenerates", async (t) => {
+    const { id, backend, open } = await world(t, server)
+    const [a, b, c] = [open(), open(), open()]
+    await a.sendMessage({ text: "one" })
+    await shows([a, b, c], ["one", "re: one (1)"])
+    for (const tab of [b, c]) tab.leave()
+    const unfollowed = new Chat({ id, messages: a.messages, transport: new UrsulaChatTransport(server.url, { api: backend.api }) })
+    void a.sendMessage({ text: "hold" })
+    await shows([a], ["one", "re: one (1)", "hold", "re: hold"], "streaming")
+    await Promise.all([b.regenerate(), c.sendMessage({ text: "edit", messageId: c.messages[0]!.id }), unfollowed.regenerate()])
+    for (const chat of [b, c, unfollowed]) assert.match(String(chat.error), /chat has changed/)
+    backend.release()
+    await shows([a], ["one", "re: one (1)", "hold", "re: hold (3)"])
+  })
+
+  test("a page whose regenerate is overtaken shows the newer turn", async (t) => {
+    const { id, backend } = await world(t, server)
+    const overtaken: typeof fetch = async (url, init) => {
+      if (String(init?.body).includes("regenerate")) await backend.chats.respond(question(id, "two"), backend.generate)
+      return fetch(url, init)
+    }
+    const tab = new Tab(t, server.url, { api: backend.api, fetch: overtaken }, { id })
+    await tab.sendMessage({ text: "one" })
+    await tab.regenerate()
+    await shows([tab], ["one", "re: one (1)", "two", "re: two (3)"])
+  })
 })

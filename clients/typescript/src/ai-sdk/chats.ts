@@ -64,10 +64,13 @@ export class UrsulaChats<M extends UIMessage = UIMessage> {
       let messageId = message.id
       if (message.role === "user") {
         if (stored && stored.role !== "user") return refusal(400, "invalid_request", "the question has the id of an answer")
+        const latest = log.turn
+        const replaces = stored !== undefined || request.trigger === "regenerate-message" || typeof request.messageId === "string"
+        if (replaces && latest !== undefined && latest !== seen) return refusal(409, "outdated", "the chat has changed since this question")
         messageId = randomName()
         records = [{ ...turn, message }, { type: "start", messageId }]
         await endTurn(log)
-        if (log.running) continue
+        if (log.running || log.turn !== latest) continue
       } else {
         // Each open page may send the same results. The first one continues the answer.
         const isCurrent = !log.running && log.turn === seen && stored?.role === "assistant" && stored === log.messages.at(-1)

@@ -4,8 +4,11 @@ import type { UIMessage, UIMessageChunk } from "ai"
 
 /** The JSON body of a request of the transport. `id` is that of the chat. */
 export type ChatRequest =
-  /** `message` is the last one of the page: a question, or an answer with results of tools. `seen` is the last turn that the page shows. */
-  | { id: string; trigger: "submit-message" | "regenerate-message"; message: UIMessage; seen?: string }
+  /**
+   * `message` is the last one of the page: a question, or an answer with results of tools. An edit has a `messageId`.
+   * `seen` is the last turn that the page shows. Only a new question may come from a page that has not seen the latest.
+   */
+  | { id: string; trigger: "submit-message" | "regenerate-message"; message: UIMessage; messageId?: string; seen?: string }
   /** Without `turn`, stops any running answer. */
   | { id: string; trigger: "stop"; turn?: string }
   | { id: string; trigger: "clear" }

@@ -7,7 +7,7 @@ import type { UIMessage, UIMessageChunk } from "ai"
 
 import type { Ursula } from "../client.js"
 import { Feed } from "./feed.js"
-import type { ChatStream, Turn } from "./log.js"
+import type { ChatStream, Log, Turn } from "./log.js"
 
 /** A `Chat`, or what `useChat` returns. */
 export interface FollowedChat<M extends UIMessage = UIMessage> {
@@ -20,6 +20,10 @@ export interface FollowedChat<M extends UIMessage = UIMessage> {
 
 /** The requests to the backend on behalf of one request of the `Chat`. */
 export interface Backend {
+  /** The message that the request carries. */
+  message: UIMessage
+  /** The last turn that the page showed in an earlier session. */
+  seenBefore: string | undefined
   /** Returns the id of the new turn, or nothing if the page was outdated. */
   begin(seen: string | undefined): Promise<string | undefined>
   stop(turn: string): Promise<unknown>
@@ -56,7 +60,7 @@ export class Session {
     client: Ursula,
     stream: ChatStream,
     private readonly onError: (error: unknown) => void,
-    private readonly onClose: () => void,
+    private readonly onClose: (seen: string | undefined) => void,
   ) {
     this.#feed = new Feed(client, stream, () => this.#show(), onError)
   }
@@ -92,11 +96,12 @@ export class Session {
       const feed = this.#feed
       const { abort } = request
       await feed.until(() => feed.log, abort.signal)
-      const begun = (request.turn = backend.begin(this.#seen ?? feed.log?.turn))
+      const begun = (request.turn = backend.begin(this.#seen ?? assumeSeen(backend, feed.log!)))
       const id = await Promise.race([begun, feed.until(() => false, abort.signal)])
-      // The `Chat` ends such a request without an error, and without another automatic one.
       if (id === undefined) {
+        if (!this.#chat && backend.message.role === "user") throw new Error("The chat has changed in another page. Load it again.")
         this.#shown = undefined
+        // The `Chat` ends such a request without an error, and without another automatic one.
         throw new DOMException("another page has continued the chat", "AbortError")
       }
       const lost = new Error("The question is not in the stream of this page. Compare its address, prefix and token with the backend's.")
@@ -222,7 +227,7 @@ export class Session {
     const { log, isSilent, failure } = this.#feed
     if (!chat) {
       this.#feed.close()
-      return this.onClose()
+      return this.onClose(this.#seen)
     }
     if (!log || failure !== undefined) return
     const turn = log.running
@@ -244,4 +249,11 @@ export class Session {
     if (this.#chat?.setMessages) this.#chat.setMessages(messages)
     else if (this.#chat) this.#chat.messages = messages
   }
+}
+
+/** The last turn of a page that this session has shown nothing. If that is unknown, the page may change only the latest turn. */
+function assumeSeen({ message, seenBefore }: Backend, { messages, turn }: Log): string | undefined {
+  if (message.role !== "user") return turn
+  const isEarlier = messages.filter(({ role }) => role === "user").slice(0, -1).some(({ id }) => id === message.id)
+  return seenBefore ?? (isEarlier ? undefined : turn)
 }

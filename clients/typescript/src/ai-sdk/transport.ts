@@ -28,11 +28,15 @@ export interface TransportOptions {
   onError?: (error: unknown) => void
 }
 
+const SEEN_CHATS_MAX = 1000
+
 /** A transport for `useChat` and `Chat` whose backend is `UrsulaChats`. `M` is the type of the messages. */
 export class UrsulaChatTransport<M extends UIMessage = UIMessage> implements ChatTransport<M> {
   readonly resumeStreamIsReplay = true
   readonly #client: Ursula
   readonly #sessions = new Map<string, Session>()
+  /** The last turn that the page has shown, of the chats whose sessions have ended last. */
+  readonly #seen = new Map<string, string>()
 
   constructor(
     client: Client,
@@ -57,11 +61,12 @@ export class UrsulaChatTransport<M extends UIMessage = UIMessage> implements Cha
   }
 
   async sendMessages(options: Parameters<ChatTransport<M>["sendMessages"]>[0]): Promise<ReadableStream<UIMessageChunk>> {
-    const { chatId: id, trigger, messages, metadata, abortSignal } = options
+    const { chatId: id, trigger, messages, messageId, metadata, abortSignal } = options
     const message = messages.at(-1)
     if (!message) throw new TypeError("the chat has no message to send")
-    const begin = async (seen: string | undefined) => (await this.#post({ id, trigger, message, seen }, options)).turn
-    return this.#session(id).send({ begin, stop: this.#stopper(id, options) }, metadata, abortSignal)
+    const begin = async (seen: string | undefined) => (await this.#post({ id, trigger, message, messageId, seen }, options)).turn
+    const backend = { message, seenBefore: this.#seen.get(id), begin, stop: this.#stopper(id, options) }
+    return this.#session(id).send(backend, metadata, abortSignal)
   }
 
   reconnectToStream(options: Parameters<ChatTransport<M>["reconnectToStream"]>[0]): Promise<ReadableStream<UIMessageChunk> | null> {
@@ -75,9 +80,17 @@ export class UrsulaChatTransport<M extends UIMessage = UIMessage> implements Cha
   #session(id: string): Session {
     const { prefix, onError = console.error } = this.options
     const stream = chatStream(this.#client, id, prefix)
-    const session = this.#sessions.get(id) ?? new Session(this.#client, stream, onError, () => this.#sessions.delete(id))
+    const session = this.#sessions.get(id) ?? new Session(this.#client, stream, onError, (seen) => this.#closed(id, seen))
     this.#sessions.set(id, session)
     return session
+  }
+
+  #closed(id: string, seen: string | undefined): void {
+    this.#sessions.delete(id)
+    if (seen === undefined) return
+    this.#seen.delete(id)
+    this.#seen.set(id, seen)
+    if (this.#seen.size > SEEN_CHATS_MAX) this.#seen.delete(this.#seen.keys().next().value!)
   }
 
   /** The request has no signal: a page that stops early still needs the id of the turn. */
