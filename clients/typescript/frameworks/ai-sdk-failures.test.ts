@@ -13,6 +13,8 @@ import type { ChatRecord } from "ursula-client/ai-sdk"
 import { Backend, Tab, lines, question, shows, words, world } from "./ai-sdk-world.js"
 import { Program, Proxy, Server, eventually, freshName, suiteOwner } from "./harness.js"
 
+const delta = (text: string) => ({ type: "text-delta", id: "0", delta: text })
+
 suite("ai-sdk: failures", () => {
   const owner = suiteOwner()
   let server: Server
@@ -194,5 +196,23 @@ suite("ai-sdk: failures", () => {
     const stranger = new Tab(t, url, { api: backend.api }, { id: "mine" })
     await stranger.sendMessage({ text: "two" })
     assert.deepEqual([stranger.status, stranger.errors.length, tab.errors, backend.calls.length], ["error", 1, [], 1])
+  })
+
+  test("a chunk that is too large fails the turn at once, and the chunks before it stay", async (t) => {
+    const { id, backend, open, status } = await world(t, server, { timeoutMs: 600_000 })
+    const chunks = [{ type: "text-start", id: "0" }, delta("a"), delta("b"), delta("ü".repeat(9 << 20)), delta("c")]
+    await backend.chats.respond(question(id, "one"), () => (ReadableStream as any).from(chunks))
+    await assert.rejects(backend.chats.flush(), { code: "body_too_large" })
+    await shows([open()], ["one", "ab"])
+    await status("failed")
+    assert.equal(backend.errors.length, 1)
+  })
+
+  test("a chunk that fits into an append only alone is stored", async (t) => {
+    const { id, backend } = await world(t, server, { timeoutMs: 600_000 })
+    const chunks = [{ type: "text-start", id: "0" }, delta("a".repeat(2000)), delta("b".repeat((16 << 20) - 1000))]
+    await backend.chats.respond(question(id, "one"), () => (ReadableStream as any).from(chunks))
+    await backend.chats.flush()
+    assert.equal(lines(await backend.chats.messages(id))[1]?.length, (16 << 20) + 1000)
   })
 })

@@ -2,7 +2,9 @@
 
 import type { UIMessage, UIMessageChunk } from "ai"
 
+import { Encoder } from "../encode.js"
 import { follow } from "../find/readers.js"
+import { JSON_TYPE } from "../settings.js"
 import { messagesOf } from "./log.js"
 import type { ChatRecord, Log, Turn } from "./log.js"
 
@@ -25,11 +27,14 @@ const ANSWER_CHARS_MAX = 64 << 20
 const HEARTBEATS_PER_TIMEOUT = 3
 /** The text of an exception is for the operator, not for pages. */
 const FAILURE: UIMessageChunk = { type: "error", errorText: "An error occurred." }
+const ENCODER = new Encoder(JSON_TYPE, false)
 
 export class Answer {
   readonly #abort = new AbortController()
   #batch: ChatRecord[] = []
   #batchChars = 0
+  /** Why a chunk could not be stored, although the turn could end. */
+  #refused: { error: unknown } | undefined
   #wakeWriter = () => {}
   #wakeModel = () => {}
 
@@ -59,6 +64,7 @@ export class Answer {
       if (this.turn.status === "stopped") this.#abort.abort()
       this.#wakeModel()
     }
+    if (this.#refused) throw this.#refused.error
   }
 
   /** Aborts a silent model at once when any process ends the turn. */
@@ -89,17 +95,33 @@ export class Answer {
         if ((chars += json.length) > ANSWER_CHARS_MAX) throw new RangeError(`an answer has at most ${ANSWER_CHARS_MAX} characters`)
         if (chunk.type === "error") status = "failed"
         if (chunk.type === "abort" && status === "done") status = "stopped"
-        if (chunk.type !== "start" || chunk.messageMetadata !== undefined) this.#push(JSON.parse(json), json.length)
-        if (this.#batchChars >= BATCH_CHARS && !signal.aborted) await new Promise<void>((resolve) => (this.#wakeModel = resolve))
+        if (chunk.type !== "start" || chunk.messageMetadata !== undefined) await this.#add(JSON.parse(json), json.length)
       }
     } catch (error) {
       if (signal.aborted) return
       this.#abort.abort(error)
-      this.report(error)
+      if (!this.#refused) this.report(error)
       this.#push(FAILURE)
       status = "failed"
     }
     this.#push(this.#end(status))
+  }
+
+  /** Queues a chunk. One that no append can hold must not take the others of its batch with it. */
+  async #add(chunk: UIMessageChunk, chars: number): Promise<void> {
+    try {
+      ENCODER.one(chunk)
+    } catch (error) {
+      this.#refused = { error }
+      throw error
+    }
+    if (chars >= BATCH_CHARS && this.#batch.length > 0) await this.#batchTaken()
+    this.#push(chunk, chars)
+    if (this.#batchChars >= BATCH_CHARS) await this.#batchTaken()
+  }
+
+  async #batchTaken(): Promise<void> {
+    if (!this.#abort.signal.aborted) await new Promise<void>((resolve) => (this.#wakeModel = resolve))
   }
 
   /** Keeps one conditional append in flight, with all that has arrived during the one before. */
