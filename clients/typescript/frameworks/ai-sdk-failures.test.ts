@@ -215,4 +215,24 @@ suite("ai-sdk: failures", () => {
     await backend.chats.flush()
     assert.equal(lines(await backend.chats.messages(id))[1]?.length, (16 << 20) + 1000)
   })
+
+  test("an answer that the SDK cannot assemble is failed and reported", async (t) => {
+    const { id, backend, stream, open } = await world(t, server)
+    const chunks = [{ type: "text-start", id: "0" }, delta("a"), { ...delta("b"), id: "unknown" }, delta("c")]
+    await backend.chats.respond(question(id, "one"), () => (ReadableStream as any).from(chunks))
+    await backend.chats.flush()
+    assert.equal(((await stream.read()).at(-1)!.data as any).status, "failed")
+    assert.match(String(backend.errors), /text-delta.*unknown/)
+    await shows([open()], ["one", "a"])
+  })
+
+  test("a page shows what follows an error chunk when the turn has ended", async (t) => {
+    const { id, backend } = await world(t, server)
+    const chunks = [{ type: "text-start", id: "0" }, delta("a"), { type: "error", errorText: "broken" }, delta("b")]
+    const generate = () => (ReadableStream as any).from(chunks)
+    const respond: typeof fetch = (_, init) => backend.chats.respond(JSON.parse(String(init?.body)), generate)
+    const tab = new Tab(t, server.url, { fetch: respond }, { id })
+    await tab.sendMessage({ text: "one" })
+    await shows([tab], ["one", "ab"], "error")
+  })
 })

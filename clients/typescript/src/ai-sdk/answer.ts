@@ -82,6 +82,7 @@ export class Answer {
     const { signal } = this.#abort
     let status: "done" | "failed" | "stopped" = "done"
     let chars = 0
+    const chunks = [...this.turn.chunks]
     try {
       const messages = this.turn.before.at(-1)?.role === "assistant" ? await messagesOf(this.turn) : this.turn.before
       const reader = (await generate({ messages: structuredClone(messages), abortSignal: signal })).getReader()
@@ -95,8 +96,12 @@ export class Answer {
         if ((chars += json.length) > ANSWER_CHARS_MAX) throw new RangeError(`an answer has at most ${ANSWER_CHARS_MAX} characters`)
         if (chunk.type === "error") status = "failed"
         if (chunk.type === "abort" && status === "done") status = "stopped"
-        if (chunk.type !== "start" || chunk.messageMetadata !== undefined) await this.#add(JSON.parse(json), json.length)
+        if (chunk.type === "start" && chunk.messageMetadata === undefined) continue
+        const copy: UIMessageChunk = JSON.parse(json)
+        chunks.push(copy)
+        await this.#add(copy, json.length)
       }
+      if (status !== "failed" && !signal.aborted) await assertAssembles({ ...this.turn, chunks })
     } catch (error) {
       if (signal.aborted) return
       this.#abort.abort(error)
@@ -150,4 +155,11 @@ export class Answer {
   #end(status: "done" | "failed" | "stopped"): ChatRecord {
     return { type: "chat-end", turn: this.turn.id, status }
   }
+}
+
+/** Throws if the SDK gives up at a chunk, such as a delta without its start. Readers lose all that follows it. */
+async function assertAssembles(turn: Turn): Promise<void> {
+  const errors: unknown[] = []
+  await messagesOf(turn, (error) => errors.push(error))
+  if (errors.length > 0) throw errors[0]
 }

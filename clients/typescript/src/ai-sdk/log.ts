@@ -218,8 +218,8 @@ function cutOff(messages: UIMessage[]): UIMessage[] {
   return [...messages.slice(0, -1), ...(parts.length > 0 ? [{ ...answer, parts } as UIMessage] : [])]
 }
 
-/** The messages with as much of the answer as the turn has. */
-export async function messagesOf({ before, chunks }: Turn): Promise<UIMessage[]> {
+/** The messages with as much of the answer as the turn has. `onError` gets error chunks, and why the SDK has given up at a chunk. */
+export async function messagesOf({ before, chunks }: Turn, onError?: (error: unknown) => void): Promise<UIMessage[]> {
   const continued = before.at(-1)?.role === "assistant" ? before.at(-1) : undefined
   let read = 0
   const stream = new ReadableStream<UIMessageChunk>({
@@ -227,6 +227,6 @@ export async function messagesOf({ before, chunks }: Turn): Promise<UIMessage[]>
     pull: (out) => (read < chunks.length ? out.enqueue(structuredClone(chunks[read++]!)) : out.close()),
   })
   let answer = continued
-  for await (const message of readUIMessageStream({ message: structuredClone(continued), stream })) answer = message
+  for await (const message of readUIMessageStream({ message: structuredClone(continued), stream, onError })) answer = message
   return answer ? [...(continued ? before.slice(0, -1) : before), answer] : before
 }
