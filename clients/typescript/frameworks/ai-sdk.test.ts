@@ -7,7 +7,7 @@ import { lastAssistantMessageIsCompleteWithApprovalResponses, lastAssistantMessa
 import { UrsulaChatTransport } from "ursula-client/ai-sdk"
 import { attributes } from "ursula-client/find"
 
-import { Tab, lines, question, shows, toolPart, world } from "./ai-sdk-world.js"
+import { Tab, lines, question, shows, toolPart, words, world } from "./ai-sdk-world.js"
 import { Program, Server, conversation, eventually, suiteOwner } from "./harness.js"
 
 suite("ai-sdk", () => {
@@ -242,5 +242,22 @@ suite("ai-sdk", () => {
     await tab.sendMessage({ text: "one" })
     await tab.regenerate()
     await shows([tab], ["one", "re: one (1)", "two", "re: two (3)"])
+  })
+
+  test("the promise for waitUntil ends when the answer, its status and its snapshot are stored", async (t) => {
+    const answers: Promise<void>[] = []
+    const { id, backend, stream } = await world(t, server, { waitUntil: (answer) => answers.push(answer) })
+    await backend.chats.respond(question(id, "long"), () => words(2000))
+    assert.equal(answers.length, 1)
+    await answers[0]
+    const [info, labels] = await Promise.all([stream.info(), attributes(stream)])
+    assert.deepEqual([info.snapshot, labels.attributes["status"]], [info.next, "done"])
+    await backend.chats.respond(question(id, "hold"), backend.generate)
+    await eventually(() => backend.held === 1)
+    await stream.delete()
+    backend.release()
+    // A rejection would be unhandled on some platforms.
+    await answers[1]
+    assert.deepEqual([answers.length, backend.errors.length > 0], [2, true])
   })
 })
