@@ -12,7 +12,7 @@ use super::value::{DEPTH_MAX, Size, Value};
 use super::{Members, Reduce, valid};
 use crate::json::Pointer;
 
-use events::{Action, Event};
+use events::{Action, Event, Part};
 use messages::Messages;
 use open::Open;
 
@@ -89,17 +89,7 @@ impl Thread {
                 self.messages.annotate(part, &event.value);
                 self.open.end(part, &event.value);
             }
-            Action::Chunk(part) => {
-                if !self.open.continue_chunks(part, &mut event.value) {
-                    if event.value.text_of(part.id()).is_none() {
-                        return;
-                    }
-                    let is_repeated = self.messages.start(part, &event.value);
-                    self.open.start(part, event.value.clone(), is_repeated);
-                }
-                let replaces = event.value.get("delta").is_some() && self.open.take_replaces(part, &event.value);
-                self.messages.extend(part, &event.value, replaces);
-            }
+            Action::Chunk(part) => self.add_chunk(part, event.value),
             Action::ToolResult => self.messages.add_result(&event.value),
             Action::Encrypted => self.messages.add_encrypted(&event.value),
             Action::MessagesSnapshot => self.messages.replace(event.value),
@@ -108,6 +98,21 @@ impl Thread {
             Action::StateSnapshot => self.state = event.value.take("snapshot").unwrap_or_else(Value::null),
             Action::StateDelta | Action::Custom => {}
         }
+    }
+
+    fn add_chunk(&mut self, part: Part, mut chunk: Value) {
+        if !self.open.continue_chunks(part, &mut chunk) {
+            if chunk.text_of(part.id()).is_none() {
+                return;
+            }
+            let is_repeated = self.messages.start(part, &chunk);
+            self.open.start(part, chunk.clone(), is_repeated);
+        } else if chunk.get("delta").is_none() && chunk.get("metadata").is_some() {
+            // The client carries this metadata in an empty delta.
+            chunk.set("delta", Value::word(""));
+        }
+        let replaces = chunk.get("delta").is_some() && self.open.take_replaces(part, &chunk);
+        self.messages.extend(part, &chunk, replaces);
     }
 }
 

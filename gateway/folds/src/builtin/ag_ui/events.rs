@@ -101,7 +101,10 @@ impl Event {
         let Some((action, strings)) = Action::of(&name) else { return Ok(None) };
         let mut value = Value::parse(json, DEPTH_MAX)?;
         // The event that an adapter has translated can be large, and no client keeps it.
-        value.take("rawEvent");
+        let had_raw = value.take("rawEvent").is_some();
+        if had_raw && matches!(action, Action::Chunk(_)) && value.get("delta").is_none() {
+            value.set("delta", Value::word(""));
+        }
         let lacks =
             |member: &str, kind: &str| Err(format!("{} needs {kind} {member:?}", String::from_utf8_lossy(&name)));
         let is_chunk_with_delta = matches!(action, Action::Chunk(_)) && value.get("delta").is_some();
