@@ -66,7 +66,7 @@ export class UrsulaAgent extends AbstractAgent {
       throw new RangeError(`\`leaseMs\` is from ${LEASE_MS_MIN} to ${LEASE_MS_MAX}, not ${leaseMs}`)
     }
     this.client = clientOf(client)
-    this.options = { ...options, prefix, leaseMs, initialState: structuredClone(this.state) }
+    this.options = { ...options, prefix, leaseMs, initialState: structuredClone(this.state), initialMessages: structuredClone(this.messages) }
     if (agent?.getCapabilities) this.getCapabilities = agent.getCapabilities.bind(agent)
   }
 
@@ -105,13 +105,13 @@ export class UrsulaAgent extends AbstractAgent {
     for (const controller of this.active) controller.abort()
   }
 
-  /** Removes the messages and the state of the thread, here and for all readers. An open run fails. */
+  /** Empties the thread for all readers, and gives this object its initial messages and state. An open run fails. */
   async clear(): Promise<void> {
     await clear(new Thread(this.streamOf(this.threadId)), this.threadId)
     this.idle = this.seen = undefined
     this.pendingInterrupts = []
-    this.setMessages([])
-    this.setState({})
+    this.setMessages(structuredClone(this.options.initialMessages ?? []))
+    this.setState(structuredClone(this.options.initialState))
   }
 
   override clone(): UrsulaAgent {

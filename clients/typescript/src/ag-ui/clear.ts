@@ -5,6 +5,7 @@ import type { BaseEvent } from "@ag-ui/client"
 
 import { isOneOf } from "../errors.js"
 import { updateAttributes } from "../find/attributes.js"
+import { START } from "../position.js"
 import { heartbeat, replace, runError } from "./events.js"
 import type { Thread } from "./thread.js"
 import { emptyView } from "./transcript.js"
@@ -23,6 +24,8 @@ export async function clear(thread: Thread, threadId: string): Promise<void> {
       thread.reset((await thread.stream.info()).next)
     }
     if (thread.next === "start") return
+    // This removes nothing, but fails before any change if the token may not trim.
+    await thread.stream.trim(START)
     try {
       const { transcript } = thread
       const emptying = run(replace(await transcript.view(), emptyView()))
@@ -31,7 +34,10 @@ export async function clear(thread: Thread, threadId: string): Promise<void> {
       const { next } = thread
       await thread.append(run([], { ursula: { cleared: true } }))
       await updateAttributes(thread.stream, { title: null, status: null, run: null })
-      return await thread.stream.trim(next)
+      await thread.stream.trim(next)
+      // A fold that has stopped leaves its last state, with the old messages.
+      for (const { offset } of await thread.stream.snapshots()) if (offset < next) await thread.stream.deleteSnapshot(offset)
+      return
     } catch (error) {
       if (!isOneOf(error, ["offset_mismatch"])) throw error
       // Fences a run that appends faster than this loop reads.

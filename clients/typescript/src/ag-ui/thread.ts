@@ -88,18 +88,27 @@ export class Thread {
     if (folded?.version === "ag-ui" && folded.start === undefined) {
       const { messages, state, open, end } = folded.data as ThreadState
       this.reset(folded.next, new Transcript({ messages, state }, open, end))
-      if (await this.#readOn(signal)) return
-    } else {
-      const { earliest = START } = await this.stream.info({ signal })
-      this.reset()
-      if ((await this.#readOn(signal)) && (this.next !== "start" || earliest === START)) return
+      try {
+        if (await this.#readOn(signal)) return
+      } catch (error) {
+        if (!isOneOf(error, ["offset_gone"])) throw error
+      }
     }
+    // The fold is missing, or has stopped before a trim. The records are complete only from the start, or from those of `clear`.
+    const { earliest } = await this.stream.info({ signal })
+    const isTrimmed = earliest !== undefined && earliest !== START
+    const [first] = isTrimmed ? await this.stream.read({ from: earliest, limit: 1, signal }) : []
+    this.reset(isTrimmed ? earliest : "start")
+    if ((!isTrimmed || (first?.kind === "data" && notesOf(first.data as BaseEvent).cleared)) && (await this.#readOn(signal))) return
     throw new UrsulaError("offset_gone", `the start of ${this.stream.name} was trimmed, and the fold \`ag-ui\` does not have it`)
   }
 
   /** Stores all events or none. Fails with a `ConflictError` if the stream has records that this copy lacks. */
   async append(events: BaseEvent[]): Promise<BaseEvent[]> {
-    const next = await this.stream.appendMany(events, { ifMatch: this.next })
+    const from = this.next
+    const after = await this.stream.appendMany(events, { ifMatch: from })
+    // After a lost response the offset can be unknown. Reading on from the old one would add these events twice.
+    const next = after === from || after === START ? "start" : after
     return events.flatMap((event) => this.#add(event, next))
   }
 

@@ -1,0 +1,57 @@
+// `clear` of `ursula-client/ag-ui` beside folds that cannot help, missing permissions, and initial values.
+import assert from "node:assert/strict"
+import { test } from "node:test"
+
+import { ursula } from "ursula-client"
+import { UrsulaAgent } from "ursula-client/ag-ui"
+
+import { Scripted, say, texts } from "./ag-ui-script.js"
+import { Proxy, Server } from "./harness.js"
+
+const threadId = "thread"
+
+async function stored({ url }: Server): Promise<unknown[]> {
+  const reader = new UrsulaAgent(url, { threadId })
+  await reader.connectAgent()
+  return texts(reader)
+}
+
+for (const [fold, what] of [["ag-ui", "has stopped"], ["count", "is another one"]]) {
+  test(`a thread goes on after clear, if its fold ${what}`, async (t) => {
+    t.mock.method(console, "warn", () => {})
+    const server = await Server.start(t)
+    assert.ok((await fetch(`${server.url}/v1/stream/__ds/folds/strict?prefix=ag-ui/`, { method: "PUT", body: fold })).ok)
+    const open = () => new UrsulaAgent(server.url, { threadId, agent: new Scripted() })
+    const { stream } = open()
+    await say(open(), "private")
+    // This trim removes one record, and makes the fold publish its state.
+    if (fold === "ag-ui") await stream.trim((await stream.read({ limit: 1 }))[0]!.next)
+    await ursula(server.url).stream(stream.name).append({ type: "STATE_DELTA", delta: [{ op: "remove", path: "/missing" }] })
+    for (const text of ["one", "two"]) {
+      await open().clear()
+      assert.doesNotMatch(JSON.stringify([await stream.snapshot(), await stream.read()]), /private/)
+      await say(open(), text)
+      assert.deepEqual(await stored(server), [text, `re: ${text}`])
+    }
+  })
+}
+
+test("a clear that may not trim changes nothing", async (t) => {
+  const server = await Server.start(t)
+  const proxy = await Proxy.start(t, server.url)
+  const agent = new UrsulaAgent(proxy.url, { threadId, agent: new Scripted() })
+  await say(agent, "one")
+  await proxy.fail({ method: "DELETE", fault: "status", status: 403, body: { error: { code: "forbidden", message: "needs delete" } } })
+  await assert.rejects(agent.clear(), { status: 403 })
+  assert.deepEqual(await stored(server), ["one", "re: one"])
+})
+
+test("the initial messages and state begin a thread again after clear", async (t) => {
+  const server = await Server.start(t)
+  const initial = { initialMessages: [{ id: "rules", role: "system" as const, content: "be brief" }], initialState: { turns: 10 } }
+  const agent = new UrsulaAgent(server.url, { threadId, agent: new Scripted(), ...initial })
+  await say(agent, "one")
+  await agent.clear()
+  await say(agent, "two")
+  assert.deepEqual([await stored(server), agent.state], [["be brief", "two", "re: two"], { turns: 11 }])
+})
