@@ -11,7 +11,7 @@ import { ursula } from "ursula-client"
 import type { ChatRecord } from "ursula-client/ai-sdk"
 
 import { Backend, Tab, lines, question, shows, words, world } from "./ai-sdk-world.js"
-import { Program, Proxy, Server, eventually, freshName, suiteOwner } from "./harness.js"
+import { Program, Proxy, Server, eventually, freshName, pushFold, suiteOwner } from "./harness.js"
 
 const delta = (text: string) => ({ type: "text-delta", id: "0", delta: text })
 
@@ -234,5 +234,26 @@ suite("ai-sdk: failures", () => {
     const tab = new Tab(t, server.url, { fetch: respond }, { id })
     await tab.sendMessage({ text: "one" })
     await shows([tab], ["one", "ab"], "error")
+  })
+
+  test("the snapshot of a fold of the server is not taken for that of the chat", async (t) => {
+    const prefix = `${freshName()}/`
+    await pushFold(server, prefix, "count by /type")
+    const { chats } = await Backend.start(t, server.url, { prefix })
+    const stream = ursula(server.url).stream(`${prefix}chat`)
+    const ask = async (text: string) => {
+      await chats.respond(question("chat", text), () => words(1))
+      await chats.flush()
+      return (await stream.info()).next
+    }
+    const first = await ask("one")
+    await ask("two")
+    await stream.trim(first)
+    assert.match(String(await stream.snapshotType()), /fold=/)
+    await ask("three")
+    await stream.fork(`${prefix}fork`)
+    for (const id of ["chat", "fork"]) assert.deepEqual(lines(await chats.messages(id)), ["two", "x", "three", "x"])
+    await chats.clear("chat")
+    assert.deepEqual(await chats.messages("chat"), [])
   })
 })

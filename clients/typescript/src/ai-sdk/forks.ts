@@ -6,6 +6,7 @@ import type { Snapshot } from "../events.js"
 import { sources } from "../http.js"
 import { START } from "../position.js"
 import type { ChatStream, Saved } from "./log.js"
+import { isOfFold } from "./snapshots.js"
 
 /** How many sources a search follows through forks of forks. */
 const SOURCES_MAX = 16
@@ -43,10 +44,10 @@ export async function inherited(
       // Another stream has taken the name.
       if (Number(info.createdAt) > forkedAt) break
       const snapshot = await source.snapshot(until, { signal })
-      if (snapshot) return snapshot.next >= earliest ? snapshot : empty
+      if (snapshot && !isOfFold(snapshot)) return snapshot.next >= earliest ? snapshot : empty
       // A later snapshot has replaced the one of that time, if there was one. It shows where the chat began.
       const later = await source.snapshot(undefined, { signal })
-      if (later) return first !== undefined && later.data?.messages?.[0]?.id === first ? empty : "lost"
+      if (later && !isOfFold(later)) return first !== undefined && later.data?.messages?.[0]?.id === first ? empty : "lost"
       if (info.forkOffset === undefined || earliest > info.forkOffset) return empty
       if (info.forkOffset < until) until = info.forkOffset
     }

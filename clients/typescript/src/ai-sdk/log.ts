@@ -7,13 +7,14 @@ import { readUIMessageStream } from "ai"
 import type { UIMessage, UIMessageChunk } from "ai"
 
 import type { Ursula } from "../client.js"
-import { ConflictError, isOneOf } from "../errors.js"
+import { ConflictError, UrsulaError, isOneOf } from "../errors.js"
 import type { Event, Snapshot } from "../events.js"
 import { START } from "../position.js"
 import { segment } from "../runs.js"
 import type { Status } from "../runs.js"
 import type { Stream } from "../stream.js"
 import { inherited } from "./forks.js"
+import { isOfFold } from "./snapshots.js"
 
 /** A message in the stream of a chat. */
 export type ChatRecord =
@@ -84,7 +85,7 @@ export class Log {
     let log = new Log(stream)
     try {
       const snapshot = await stream.snapshot(undefined, { signal })
-      if (snapshot) await log.take(snapshot)
+      if (snapshot) await (isOfFold(snapshot) ? log.#skipTrimmed(signal) : log.take(snapshot))
       await log.catchUp(signal, onEvent)
       if (log.#isCut || log.next === undefined) {
         const start = await inherited(client, stream, log.messages[0]?.id, signal)
@@ -99,9 +100,17 @@ export class Log {
       if (!isOneOf(error, ["offset_gone"])) throw error
       // A trim has passed the snapshot, so the chat consists of the turns that remain.
       log = new Log(stream)
+      await log.#skipTrimmed(signal)
       await log.catchUp(signal, onEvent)
     }
     return log
+  }
+
+  /** Begins at the earliest record. A read from the start would leave out those before the snapshot of a fold. */
+  async #skipTrimmed(signal?: AbortSignal): Promise<void> {
+    const { earliest = START } = await this.stream.info({ signal })
+    this.#isCut = earliest !== START
+    if (this.#isCut) this.next = earliest
   }
 
   async catchUp(signal?: AbortSignal, onEvent?: OnEvent): Promise<void> {
@@ -159,6 +168,7 @@ export class Log {
       if (event.afterTrim) this.#isCut = true
       await this.#apply(event.data)
     } else {
+      if (isOfFold(event)) throw new UrsulaError("offset_gone", `${this.stream.name} was trimmed while it was read`)
       if (!Array.isArray(event.data?.messages)) throw new TypeError(`the snapshot of ${this.stream.name} is not that of a chat`)
       await this.#end("stopped")
       ;({ messages: this.messages, turn: this.turn, status: this.status } = event.data)
