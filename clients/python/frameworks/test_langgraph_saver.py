@@ -269,6 +269,18 @@ class SaverTest(FrameworkTest):
         stream.trim(middle)
         self.assertRaisesRegex(TrimmedError, "only prune", self.saver().get_tuple, thread())
 
+    def test_a_fully_trimmed_thread_is_reported_until_it_is_deleted(self) -> None:
+        saver, stream = self.saver(), self.client.stream(self.prefix + "t")
+        self.ask(agent(saver), "one")
+        stream.trim("now")
+        self.assertRaises(TrimmedError, self.saver().get_tuple, thread())
+        self.assertRaises(TrimmedError, self.saver().copy_thread, "t", "copy")
+        self.assertRaises(TrimmedError, self.ask, agent(saver), "two")
+        saver.delete_thread("t")
+        # An empty stream is no trimmed one, also if its name was used before.
+        stream.create()
+        self.assertEqual(self.ask(agent(saver), "three"), answered("three"))
+
     def test_any_id_is_a_thread_of_its_own(self) -> None:
         ids = ["a/b", "..", "state", "ü %", "x" * 300, "x" * 301]
         for id in ids:

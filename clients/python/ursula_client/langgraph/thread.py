@@ -16,7 +16,7 @@ from typing import Any, TypeVar
 
 from .. import runs
 from ..errors import ConflictError, NotFoundError, TrimmedError, UrsulaError, log
-from ..events import START, Event
+from ..events import START, ZERO, Event
 from .compaction import head_of
 from .group import Group
 from .history import History
@@ -138,6 +138,9 @@ class Thread:
         for event in events:
             self._is_cut |= event.after_trim
             self._apply(event.data, size_of(event.data), event.offset, event.next)
+        if self._tail == START:
+            # A stream that was trimmed completely has no event that tells so.
+            self._is_cut = self._connection.call(self._stream.info()).earliest != ZERO
         return True
 
     def _apply(self, record: Any, size: int, offset: str, end: str) -> None:
