@@ -98,6 +98,13 @@ class Conversations(SessionTest):
         self.assertEqual(say(self.session(id="my fork"), "forked"), "seen 2")
         self.assertEqual(self.client.stream(self.prefix + "my fork").attributes().data["framework"], "openai-agents")
 
+    def test_gets_a_new_title_after_another_object_has_cleared_it(self) -> None:
+        session = self.session()
+        run(session.add_items([user("first")]))
+        run(self.session().clear_session())
+        run(session.add_items([user("second")]))
+        self.assertEqual(self.chat.attributes().data.get("title"), "second")
+
     def test_a_conversation_survives_a_restart_of_the_server(self) -> None:
         url, restart = self.restartable_server()
         session = self.session(self.connect(url))

@@ -87,10 +87,12 @@ class UrsulaSession(SessionABC):
             return [json.loads(item) for item in await self._history.newest(limit)]
 
     async def _add(self, items: list[TResponseInputItem]) -> None:
-        attributes = runs.attributes(FRAMEWORK, self._attributes, text=first_user_text(items))
+        text = first_user_text(items)
+        attributes = runs.attributes(FRAMEWORK, self._attributes, text=text)
         async with self._lock:
             # The attributes come first: after an error, a caller may add the same items again.
-            if self._described != self._history.beginnings:
+            # Any message of a user can be the first, because another process may have cleared the session.
+            if text or self._described != self._history.beginnings:
                 await self._describe(attributes)
             await self._connection.client.stream(self.stream_name, attributes=attributes).append({"type": "add", "items": items})
 
