@@ -143,6 +143,23 @@ class Store(FrameworkTest):
         run(store.append(KEY, entries("d")))
         self.assertEqual(data_of(self.main.read()), entries("a", "d"))
 
+    def test_an_entry_that_can_never_be_stored_fails_flush_and_leaves_no_gap(self) -> None:
+        deep: Any = 0
+        for _ in range(127):
+            deep = [deep]
+        for case, value in {"NaN": float("nan"), "a set": {1}, "deep": deep, "large": "x" * (16 << 20)}.items():
+            with self.subTest(case):
+                store, key = self.store(), KEY.copy()
+                key["session_id"] = case
+                run(store.append(key, entries("a")))
+                with self.assertLogs("ursula_client", "ERROR"):
+                    self.assertRaises(UrsulaError, run, store.append(key, entries("b", value=value) + entries("c")))
+                self.assertRaises(UrsulaError, run, store.append(key, entries("d")))
+                self.assertRaises(UrsulaError, run, store.flush())
+                self.assertEqual(run(self.store().load(key)), entries("a"))
+                run(store.delete(key))
+                run(store.flush())
+
     def test_stores_a_batch_that_is_larger_than_an_append(self) -> None:
         batch = entries(*"abcdef", text="x" * (3 << 20))
         run(self.store().append(KEY, batch))

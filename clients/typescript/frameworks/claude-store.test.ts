@@ -117,6 +117,25 @@ test("a full backlog ends the transcript instead of leaving a gap", async (t) =>
   assert.deepEqual(await stored(), entries("ad"))
 })
 
+test("an entry that can never be stored fails flush and leaves no gap", async (t) => {
+  const { open, errors } = world(t)
+  const cycle: unknown[] = []
+  cycle.push(cycle)
+  const deep = JSON.parse("[".repeat(127) + "]".repeat(127))
+  for (const [sessionId, value] of Object.entries({ bigint: 1n, cycle, deep, large: "x".repeat(16 << 20) })) {
+    const [store, key] = [open(), { ...KEY, sessionId }]
+    await store.append(key, entries("a"))
+    errors.resetCalls()
+    await assert.rejects(store.append(key, [...entries("b", { value }), ...entries("c")]))
+    assert.equal(errors.callCount(), 1, sessionId)
+    await assert.rejects(store.append(key, entries("d")))
+    await assert.rejects(store.flush())
+    assert.deepEqual(await open().load(key), entries("a"))
+    await store.delete(key)
+    await store.flush()
+  }
+})
+
 test("stores a batch that is larger than an append", async (t) => {
   const { store } = world(t)
   await store.append(KEY, entries("abcdef", { text: "x".repeat(3 << 20) }))

@@ -41,6 +41,8 @@ class Chunk:
     bytes: int = 0
     in_doubt: tuple[str, list[Entry]] | None = None
     """The condition and the entries of an attempt whose outcome is unknown."""
+    error: UrsulaError | None = None
+    """Set for an entry that has no JSON. It keeps its place, so that no later entry follows a gap."""
 
 
 class Transcript:
@@ -98,6 +100,8 @@ class Transcript:
         self.digest, self._labelled = Digest(self.key), None
 
     async def _store(self, chunk: Chunk) -> None:
+        if chunk.error:
+            raise chunk.error.again()
         is_current = False
         while not (chunk.in_doubt and await self._has_landed(*chunk.in_doubt)):
             if entries := self.digest.unseen(chunk.entries):
@@ -178,9 +182,15 @@ class Transcript:
 def chunks_of(batch: list[Entry]) -> Iterator[Chunk]:
     chunk = Chunk()
     for entry in batch:
-        if not isinstance(entry, dict):
-            raise TypeError(f"an entry is a dict, not {type(entry).__name__}")
-        size = len(json.dumps(entry, allow_nan=False))
+        try:
+            if not isinstance(entry, dict):
+                raise TypeError(f"an entry is a dict, not {type(entry).__name__}")
+            size = len(json.dumps(entry, allow_nan=False))
+        except (TypeError, ValueError, RecursionError) as error:
+            if chunk.entries:
+                yield chunk
+            yield Chunk([None], error=UrsulaError(f"an entry cannot be stored: {error} (invalid_json)", code="invalid_json"))
+            return
         if chunk.entries and chunk.bytes + size > CHUNK_BYTES:
             yield chunk
             chunk = Chunk()

@@ -9,7 +9,7 @@ import type { Client } from "../runs.js"
 import { loadFold } from "./sdk.js"
 import type { Entry, FoldSummary, SessionKey, Summary } from "./sdk.js"
 import { summaryOf } from "./summaries.js"
-import { FRAMEWORK, MISSING_STREAM, Transcript } from "./transcript.js"
+import { FRAMEWORK, MISSING_STREAM, Transcript, jsonOf } from "./transcript.js"
 
 /** What all backlogs may hold after a failure, in characters. */
 const BACKLOG_LENGTH_MAX = 64 << 20
@@ -53,7 +53,7 @@ export class UrsulaSessionStore {
     await transcript.exclusively(() =>
       transcript.drain().catch((error) => {
         if (transcript.backlog.length === 0) throw error
-        transcript.failedBatch = JSON.stringify(entries)
+        transcript.failedBatch = jsonOf(entries)
         const count = transcript.backlog.reduce((sum, chunk) => sum + chunk.entries.length, 0)
         const waiting = `${count} entries of ${transcript.stream.name} are not stored, and wait for the next append or flush()`
         if (isNew) console.error(`ursula: ${waiting}: ${error}`)

@@ -24,6 +24,8 @@ interface Chunk {
   length: number
   /** An attempt whose outcome is unknown. */
   inDoubt?: { condition: string; entries: Entry[] }
+  /** Set for an entry that has no JSON. It keeps its place, so that no later entry follows a gap. */
+  error?: UrsulaError
 }
 
 /** `drain`, `load` and `delete` run inside `exclusively`. */
@@ -59,7 +61,7 @@ export class Transcript {
   /** Returns false for the retry of a batch, which the backlog has already. */
   enqueue(batch: Entry[]): boolean {
     if (this.loss) throw this.loss
-    const isNew = this.failedBatch === undefined || this.failedBatch !== JSON.stringify(batch)
+    const isNew = this.failedBatch === undefined || this.failedBatch !== jsonOf(batch)
     if (isNew) this.backlog.push(...chunksOf(batch))
     this.failedBatch = undefined
     return isNew
@@ -95,6 +97,7 @@ export class Transcript {
   }
 
   async #store(chunk: Chunk): Promise<void> {
+    if (chunk.error) throw chunk.error
     for (let isCurrent = false; !(await this.#hasLanded(chunk)); isCurrent = true) {
       const entries = this.digest.unseen(chunk.entries)
       if (entries.length > 0 ? await this.#tryAppend(chunk, entries) : isCurrent) return
@@ -179,11 +182,23 @@ export class Transcript {
   }
 }
 
+/** `undefined` if the value has none. */
+export function jsonOf(value: unknown): string | undefined {
+  try {
+    return JSON.stringify(value)
+  } catch {
+    return undefined
+  }
+}
+
 function chunksOf(batch: Entry[]): Chunk[] {
   const chunks: Chunk[] = []
   for (const entry of batch) {
-    if (!isObject(entry)) throw new TypeError("an entry must be an object")
-    const { length } = JSON.stringify(entry)
+    const length = isObject(entry) ? jsonOf(entry)?.length : undefined
+    if (length === undefined) {
+      const error = new UrsulaError("invalid_json", "an entry cannot be stored: it must be an object, without a cycle or a bigint")
+      return [...chunks, { entries: [{ type: "invalid" }], length: 0, error }]
+    }
     let chunk = chunks.at(-1)
     if (!chunk || chunk.length + length > CHUNK_LENGTH) chunks.push((chunk = { entries: [], length: 0 }))
     chunk.entries.push(entry)
