@@ -18,6 +18,7 @@ from typing import Any, TypeVar
 from urllib.parse import quote
 
 from tests.support import PATIENCE_SECONDS, Proxy, Server, ServerTest, data_of, eventually, in_background, refusal
+from ursula_client import Ursula
 
 __all__ = ["PATIENCE_SECONDS", "Child", "FrameworkTest", "Proxy", "Server", "data_of", "eventually", "in_background", "refusal", "seeds"]
 
@@ -125,6 +126,18 @@ class FrameworkTest(ServerTest):
             proxy.lead_to(server.url)
 
         return proxy.url, restart
+
+    def server_with_tokens(self) -> Callable[[str], Ursula]:
+        """Starts a server that requires tokens. The function returns a client with exactly some permissions, such as `read,append`."""
+        folder = self.folder()
+
+        def token(*arguments: str) -> str:
+            command = [os.environ["URSULA_PROGRAM"], "token", *arguments]
+            return subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=PATIENCE_SECONDS, check=True).stdout.strip()
+
+        token("key", "key")
+        url = self.own_server("--token-keys", f"{folder}/key.json").url
+        return lambda allow: self.connect(url, token=token("create", "--key", "key.pem", "--bucket", "default", "--allow", allow))
 
     def conversation(self, stream: str, server: str | None = None) -> list[dict[str, Any]]:
         """The turns that the console shows for a stream, each with `kind`, `title`, `text` and `result`."""

@@ -239,6 +239,8 @@ class Thread:
     def replace(self, build: Callable[[History], Json | None]) -> None:
         """Replaces the thread with a batch that is computed from all of it, and frees the space of the rest."""
         self._refresh(needs_all=True)
+        if self.history.checkpoints:
+            self._connection.call(self._check_may_free())
 
         def replacement(history: History) -> Json | None:
             history.require_all()
@@ -247,6 +249,13 @@ class Thread:
 
         if (offset := self.append(replacement, {})) is not None:
             self._connection.call(self._free(offset))
+
+    async def _check_may_free(self) -> None:
+        """Needs the permissions of `_free` and removes no record, so that a refusal comes before the change."""
+        with suppress(NotFoundError):
+            await self._stream.trim(ZERO)
+            if await self._stream.snapshots():
+                await self._stream.delete_snapshot(ZERO)
 
     async def _free(self, offset: str) -> None:
         # Another process may have deleted or pruned the thread since.

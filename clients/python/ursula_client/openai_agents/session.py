@@ -120,6 +120,8 @@ class UrsulaSession(SessionABC):
         async with self._lock:
             self._described = None
             try:
+                # This removes nothing. A token that may not trim is refused before the items are gone.
+                await self._stream.trim("start")
                 while not await self._append_at(tail := (await self._stream.info()).tail, {"type": "clear"}):
                     pass
                 # The stream may have been replaced since.
