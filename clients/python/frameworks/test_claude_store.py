@@ -189,6 +189,17 @@ class Store(FrameworkTest):
         with self.assertLogs("ursula_client", "WARNING"):
             self.assertEqual(run(self.store().load(KEY)), entries("b"))
 
+    def test_a_warning_is_not_repeated_for_each_turn(self) -> None:
+        store = self.store(proxy := self.proxy())
+        run(store.append(KEY, entries("a")))
+        self.main.trim("now")
+        proxy.script({**REFUSED, "method": "PATCH", "times": 100})
+        with self.assertLogs("ursula_client", "WARNING") as logs:
+            for uuid in "bcd":
+                run(store.append(KEY, entries(uuid)))
+                run(store.load(KEY))
+        self.assertEqual([("attributes" in line, "trimmed" in line) for line in logs.output], [(True, False), (False, True)])
+
     def test_a_deleted_session_keeps_its_name_until_its_fork_is_deleted(self) -> None:
         store = self.store()
         run(store.append(KEY, entries("a")))

@@ -47,6 +47,14 @@ class Permissions(FrameworkTest):
         UrsulaSaver(self.allowing("delete")).delete_thread("t")
         self.assertEqual(list(self.reader.list()), [])
 
+    def test_langgraph_warns_once_without_the_permission_for_snapshots(self) -> None:
+        graph = agent(UrsulaSaver(self.allowing("read,append,create")))
+        with mock.patch(SNAPSHOT_AFTER_BYTES, 0), self.assertLogs("ursula_client", "WARNING") as logs:
+            for id in "aab":
+                graph.invoke(question("one"), thread(id))
+        self.assertEqual(len(logs.output), 1)
+        self.assertIn("permission snapshot", logs.output[0])
+
     def test_langgraph_recorder(self) -> None:
         RecordedGraph(agent(), self.allowing("append,create")).invoke(question("one"), thread())
         self.assertEqual([details.attributes["status"] for details in self.reader.streams("langgraph-runs/", order="name")], ["done"])

@@ -160,6 +160,19 @@ test("continues a trimmed stream with a warning", async (t) => {
   assert.match(warnings.calls[0]?.arguments[0], /was trimmed/)
 })
 
+test("a warning is not repeated for each turn", async (t) => {
+  const { store, main } = world(t)
+  const warnings = t.mock.method(console, "warn", () => {}).mock
+  await store.append(KEY, entries("a"))
+  await main.trim("now")
+  await proxy.fail({ ...REFUSED, method: "PATCH", times: 100 })
+  for (const uuid of "bcd") {
+    await store.append(KEY, entries(uuid))
+    await store.load(KEY)
+  }
+  assert.deepEqual(warnings.calls.map((call) => /attributes|trimmed/.exec(call.arguments[0])?.[0]), ["attributes", "trimmed"])
+})
+
 test("attributes follow the entries and keep a changed title", async (t) => {
   const { open, main } = world(t)
   const steps: [SessionStoreEntry, string][] = [

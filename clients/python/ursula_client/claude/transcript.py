@@ -60,6 +60,7 @@ class Transcript:
         """Set if the backlog was dropped. Later entries would follow a gap."""
         self._attributes = attributes
         self._labelled: dict[str, Any] | None = None
+        self._warned: set[str] = set()
 
     def enqueue(self, batch: list[Entry]) -> None:
         if self.loss:
@@ -154,7 +155,7 @@ class Transcript:
     async def _read(self, entries: list[Entry] | None) -> None:
         async for event in self.stream.read(self.digest.tail, snapshots=False):
             if event.after_trim and entries is not None:
-                log.warning("%s was trimmed: the session continues without its beginning", self.stream.name)
+                self._warn_once("%s was trimmed: the session continues without its beginning")
             self.digest.add(event.data, event.next)
             if entries is not None:
                 entries.append(event.data)
@@ -176,7 +177,13 @@ class Transcript:
                 await self.stream.update_attributes(patch)
             self._labelled = wanted
         except UrsulaError as error:
-            log.warning("the entries of %s are stored, but not its attributes: %s", self.stream.name, error)
+            self._warn_once("the entries of %s are stored, but not its attributes: %s", error)
+
+    def _warn_once(self, message: str, *details: object) -> None:
+        """The cause usually lasts, and each turn would repeat the warning."""
+        if message not in self._warned:
+            self._warned.add(message)
+            log.warning(message, self.stream.name, *details)
 
 
 def chunks_of(batch: list[Entry]) -> Iterator[Chunk]:

@@ -57,6 +57,7 @@ class UrsulaSaver(BaseCheckpointSaver[int]):
         super().__init__(serde=serde)
         self._attributes = dict(attributes or {})
         self._threads = Threads(runs.Connection(client), prefix, cache_bytes)
+        self._warned: set[str | None] = set()
 
     @property
     def _codec(self) -> Codec:
@@ -163,7 +164,7 @@ class UrsulaSaver(BaseCheckpointSaver[int]):
                 thread.append(together, attributes)
             if lacks_title:
                 thread.describe(attributes)
-            thread.publish_if_due(codec)
+            thread.publish_if_due(codec, self._warned)
         return config_of(thread_id, ns, checkpoint["id"])
 
     def put_writes(self, config: RunnableConfig, writes: Sequence[tuple[str, Any]], task_id: str, task_path: str = "") -> None:

@@ -210,8 +210,11 @@ class Thread:
         with suppress(NotFoundError):
             self._connection.call(self._stream.update_attributes(attributes))
 
-    def publish_if_due(self, codec: Codec) -> None:
-        """Publishes the snapshot at which a new process begins. The records have everything, so a failure costs only time."""
+    def publish_if_due(self, codec: Codec, warned: set[str | None]) -> None:
+        """Publishes the snapshot at which a new process begins. The records have everything, so a failure costs only time.
+
+        `warned` has the codes of the errors that are in the log.
+        """
         if self._bytes_after_head <= max(SNAPSHOT_AFTER_BYTES, self._head_bytes):
             return
         try:
@@ -220,7 +223,8 @@ class Thread:
             if not self._parts:
                 self._connection.call(self._stream.publish(head, self._tail))
         except UrsulaError as error:
-            if error.code not in ("snapshot_stale", "snapshot_differs") and not is_stale(error):
+            if error.code not in ("snapshot_stale", "snapshot_differs") and not is_stale(error) and error.code not in warned:
+                warned.add(error.code)
                 log.warning("the snapshot of %s was not stored, so a new process reads more of the stream: %s", self.name, error)
         self._bytes_after_head = 0
 

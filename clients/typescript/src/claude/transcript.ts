@@ -39,6 +39,7 @@ export class Transcript {
   /** Set if the backlog was dropped. Later entries would follow a gap. */
   loss: UrsulaError | undefined
   #labelled: string | undefined
+  readonly #warned = new Set<string>()
   #last: Promise<unknown> = Promise.resolve()
 
   constructor(
@@ -149,7 +150,7 @@ export class Transcript {
   async #read(entries: Entry[] | undefined): Promise<void> {
     for await (const event of this.stream.read({ from: this.digest.tail })) {
       if (entries && (event.kind === "snapshot" || event.afterTrim)) {
-        console.warn(`ursula: ${this.stream.name} was trimmed: the session continues without its beginning`)
+        this.#warnOnce(`${this.stream.name} was trimmed: the session continues without its beginning`)
       }
       if (event.kind === "data") {
         this.digest.add(event.data, event.next)
@@ -177,8 +178,14 @@ export class Transcript {
       if (Object.keys(patch).length > 0) await updateAttributes(this.stream, patch)
       this.#labelled = JSON.stringify(wanted)
     } catch (error) {
-      console.warn(`ursula: the entries of ${this.stream.name} are stored, but not its attributes: ${error}`)
+      this.#warnOnce(`the entries of ${this.stream.name} are stored, but not its attributes`, `: ${error}`)
     }
+  }
+
+  /** The cause usually lasts, and each turn would repeat the warning. */
+  #warnOnce(message: string, details = ""): void {
+    if (!this.#warned.has(message)) console.warn(`ursula: ${message}${details}`)
+    this.#warned.add(message)
   }
 }
 
