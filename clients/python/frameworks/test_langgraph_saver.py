@@ -281,6 +281,17 @@ class SaverTest(FrameworkTest):
         stream.create()
         self.assertEqual(self.ask(agent(saver), "three"), answered("three"))
 
+    def test_the_title_goes_with_the_run_that_has_asked(self) -> None:
+        saver, stream = self.saver(), self.client.stream(self.prefix + "t")
+        for asked in ("secret", "later"):
+            agent(saver).invoke(question(asked), {**thread(), "metadata": {"run_id": asked}})
+        saver.delete_for_runs(["later"])
+        self.assertEqual(stream.attributes().data["title"], "secret")
+        saver.delete_for_runs(["secret"])
+        self.assertEqual(stream.attributes().data, {"framework": "langgraph"})
+        self.ask(agent(saver), "new", durability="exit")
+        self.assertEqual(stream.attributes().data["title"], "new")
+
     def test_any_id_is_a_thread_of_its_own(self) -> None:
         ids = ["a/b", "..", "state", "ü %", "x" * 300, "x" * 301]
         for id in ids:

@@ -153,8 +153,8 @@ class UrsulaSaver(BaseCheckpointSaver[int]):
             record = history.checkpoint_record(codec, (ns, parent), checkpoint, metadata, changed)
             if is_shown and "" not in history.latest:
                 attributes.update(self._described(messages.messages_in(values) or messages.messages_in(values.get("__start__"))))
-                # The writes of the first step can overtake its checkpoint, and create the stream.
-                lacks_title = bool(history.writes or history.checkpoints)
+                # The writes of the first step can overtake its checkpoint, and create the stream. It also outlasts its runs.
+                lacks_title = thread.has_records
             if is_shown:
                 record |= messages.news(values.get("messages"), history.checkpoints.get((ns, parent or ""), {}).get("shown"))
             return record
@@ -194,12 +194,15 @@ class UrsulaSaver(BaseCheckpointSaver[int]):
         with self._threads.use(self.stream_name(source_thread_id), self._codec, source_thread_id) as source:
             batch = source.read(everything, needs_all=True)
         if batch is not None:
-            question = next((message["content"] for message in batch.get("messages", ()) if message["role"] == "user"), "")
             with self._threads.use(self.stream_name(target_thread_id), self._codec, target_thread_id) as target:
-                target.append(lambda _: batch, runs.attributes(messages.FRAMEWORK, self._attributes, text=question))
+                target.append(lambda _: batch, self._described_by(batch))
 
     def _described(self, conversation: Sequence[Any] = ()) -> Json:
         return runs.attributes(messages.FRAMEWORK, self._attributes, text=messages.first_question(conversation))
+
+    def _described_by(self, batch: Json) -> Json:
+        question = next((message["content"] for message in batch.get("messages", ()) if message["role"] == "user"), "")
+        return runs.attributes(messages.FRAMEWORK, self._attributes, text=question)
 
     def _batch(self, history: History, kept: Sequence[Json], early: Iterable[Place]) -> Json:
         """One record with these checkpoints, the latest first, and the conversation for the console."""
@@ -230,16 +233,19 @@ class UrsulaSaver(BaseCheckpointSaver[int]):
         digests = {digest(run_id) for run_id in checked_ids(run_ids)}
         for name in self._threads.containing(digests):
             with self._threads.use(name, self._codec) as thread:
-                self._keep(thread, lambda _, record: record.get("run") not in digests)
+                rest = self._keep(thread, lambda _, record: record.get("run") not in digests)
+                # The title can be a message of a deleted run.
+                if rest is not None and messages.is_plain(self.serde):
+                    thread.describe({"title": self._described_by(rest).get("title")})
 
-    def _keep(self, thread: Thread, keeps: Callable[[History, Json], bool]) -> None:
+    def _keep(self, thread: Thread, keeps: Callable[[History, Json], bool]) -> Json | None:
         def rest(history: History) -> Json | None:
             if not history.checkpoints:
                 return None
             early = [(ns, id) for ns, id in early_writes(history) if id > history.latest.get(ns, "")]
             return self._batch(history, [record for record in history.visible() if keeps(history, record)], early)
 
-        thread.replace(rest)
+        return thread.replace(rest)
 
     # The same for asyncio
 

@@ -71,6 +71,10 @@ class Thread:
     def cached_bytes(self) -> int:
         return self._record_bytes + self.history.blobs.recent_bytes
 
+    @property
+    def has_records(self) -> bool:
+        return self._tail != START
+
     # Reading
 
     def read(self, question: Callable[[History], T], *, needs_all: bool = False) -> T:
@@ -240,19 +244,22 @@ class Thread:
 
     # Removing
 
-    def replace(self, build: Callable[[History], Json | None]) -> None:
-        """Replaces the thread with a batch that is computed from all of it, and frees the space of the rest."""
+    def replace(self, build: Callable[[History], Json | None]) -> Json | None:
+        """Replaces the thread with a batch that is computed from all of it, and frees the space of the rest. Returns the batch."""
+        batch: Json | None = None
         self._refresh(needs_all=True)
         if self.history.checkpoints:
             self._connection.call(self._check_may_free())
 
         def replacement(history: History) -> Json | None:
+            nonlocal batch
             history.require_all()
             batch = build(history)
             return batch and {**batch, "replaces": True}
 
         if (offset := self.append(replacement, {})) is not None:
             self._connection.call(self._free(offset))
+        return batch
 
     async def _check_may_free(self) -> None:
         """Needs the permissions of `_free` and removes no record, so that a refusal comes before the change."""
