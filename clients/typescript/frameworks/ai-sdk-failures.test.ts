@@ -256,4 +256,19 @@ suite("ai-sdk: failures", () => {
     await chats.clear("chat")
     assert.deepEqual(await chats.messages("chat"), [])
   })
+
+  test("a page finds its turn in a chat that was trimmed completely, however slowly it loads", async (t) => {
+    const { id, backend, stream } = await world(t, server)
+    await backend.chats.respond(question(id, "one"), backend.generate)
+    await backend.chats.flush()
+    await stream.trim("now")
+    const slow: typeof fetch = async (url, init) => {
+      if (String(url).endsWith("/snapshot")) await backend.chats.flush()
+      return fetch(url, init)
+    }
+    const tab = new Tab(t, ursula(server.url, { fetch: slow }), { api: backend.api }, { id })
+    await tab.sendMessage({ text: "two" })
+    assert.equal(tab.error, undefined)
+    await shows([tab], ["two", "re: two (1)"])
+  })
 })

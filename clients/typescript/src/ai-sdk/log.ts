@@ -90,7 +90,11 @@ export class Log {
       if (log.#isCut || log.next === undefined) {
         const start = await inherited(client, stream, log.messages[0]?.id, signal)
         if (start === "lost") throw new Error(`The fork ${stream.name} lacks its earlier messages: ${LOST}`)
-        if (!start) return log
+        if (!start) {
+          // Otherwise a page would load again at the next record, and could miss a short turn.
+          if (log.next === undefined) await log.#skipTrimmed(signal)
+          return log
+        }
         log = new Log(stream)
         await log.take((log.#inherited = start))
         await log.catchUp(signal, onEvent)
