@@ -4,6 +4,7 @@ import type { Ursula } from "../client.js"
 import { isOneOf } from "../errors.js"
 import type { Snapshot } from "../events.js"
 import { sources } from "../http.js"
+import type { Http } from "../http.js"
 import { START } from "../position.js"
 import type { ChatStream, Saved } from "./log.js"
 import { isOfFold } from "./snapshots.js"
@@ -35,7 +36,8 @@ export async function inherited(
     next: earliest,
     time: undefined,
   }
-  const bucket = `${(await sources.get(client)!.http.paths()).bucket}/`
+  const http = sources.get(client)!.http as Http
+  const bucket = `${(await http.paths()).bucket}/`
   try {
     for (let step = 0; step < SOURCES_MAX && info.forkedFrom?.startsWith(bucket); step++) {
       const source: ChatStream = client.stream(decodeURIComponent(info.forkedFrom.slice(bucket.length)))
