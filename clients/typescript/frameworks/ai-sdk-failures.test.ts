@@ -270,5 +270,6 @@ suite("ai-sdk: failures", () => {
     await tab.sendMessage({ text: "two" })
     assert.equal(tab.error, undefined)
     await shows([tab], ["two", "re: two (1)"])
+    await backend.chats.flush()
   })
 })

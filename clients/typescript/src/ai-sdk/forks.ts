@@ -39,7 +39,8 @@ export async function inherited(
   const http = sources.get(client)!.http as Http
   const bucket = `${(await http.paths()).bucket}/`
   try {
-    for (let step = 0; step < SOURCES_MAX && info.forkedFrom?.startsWith(bucket); step++) {
+    for (let step = 0; step < SOURCES_MAX; step++) {
+      if (!info.forkedFrom?.startsWith(bucket)) break
       const source: ChatStream = client.stream(decodeURIComponent(info.forkedFrom.slice(bucket.length)))
       const forkedAt = Number(info.createdAt)
       info = await source.info({ signal })
