@@ -127,6 +127,11 @@ bench-clients *rounds:
     cd clients/typescript && npm ci --silent && npm run --silent build:tests
     bench/clients.sh {{ rounds }}
 
+# A conversation of 500 turns with LangGraph's savers and ours. Needs Debian's postgresql, and `just test-frameworks` before
+bench-checkpointers *flags:
+    cargo build --release -p ursula
+    "${CARGO_TARGET_DIR:-target}/frameworks/bin/python" -B bench/checkpointers.py {{ flags }}
+
 # Reads by time in 100,000 events of one hour: `just bench-times --store s3://BUCKET/PREFIX`. Goal: 20 ms from memory, 200 ms from the store
 bench-times *flags:
     cargo build --release -p ursula
