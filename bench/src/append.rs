@@ -1,7 +1,7 @@
 //! Appends to many streams: throughput, latency, errors and server costs.
 
-use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::task::JoinSet;
@@ -9,26 +9,24 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::Error;
 use crate::args::AppendArgs;
-use crate::client::Connection;
+use crate::endpoint::{Append, Endpoint, Writer};
 use crate::pace::Pace;
 use crate::procfs::Sample;
 use crate::report::{Latencies, Report};
-use crate::target::{BYTES, Target};
+use crate::target::BYTES;
 
 /// How long responses may arrive after the end.
 const GRACE: Duration = Duration::from_secs(30);
 /// Pause after an error, so that a dead server is not called in a tight loop.
 const ERROR_PAUSE: Duration = Duration::from_millis(10);
+/// Limit of the messages in the prepared batches of all streams.
+const BATCHES_BYTES_MAX: usize = 1 << 30;
 
 /// The state that all connections share.
 struct AppendLoad {
-    /// One prepared append for each stream. Appends of producers are built one by one, since they are numbered.
-    requests: Vec<Vec<u8>>,
+    /// One prepared append for each stream.
+    requests: Vec<Append>,
     producers: bool,
-    content_type: &'static str,
-    body: Vec<u8>,
-    /// The node that accepted the last append of each stream; another node would redirect the next one.
-    leaders: Mutex<Vec<Arc<str>>>,
     connections: usize,
     pace: Option<Arc<Pace>>,
     /// Start of the measurement.
@@ -41,33 +39,46 @@ struct AppendLoad {
 struct AppendTally {
     latencies: Latencies,
     done: u64,
+    /// Includes the appends before and after the measurement.
+    acknowledged: u64,
     errors: BTreeMap<String, u64>,
 }
 
 /// Runs the benchmark.
 pub(crate) async fn run(args: AppendArgs) -> Result<Report, Error> {
-    let target = Target::prepare(&args.server).await?;
+    let endpoint = Endpoint::prepare(&args.server, args.nats).await?;
+    if args.producers && !matches!(endpoint, Endpoint::Http(_)) {
+        return Err(Error::Setup("--producers needs an HTTP server".to_owned()));
+    }
+    if args.batch.is_some_and(|batch| batch.saturating_mul(args.bytes).saturating_mul(args.streams) > BATCHES_BYTES_MAX)
+    {
+        return Err(Error::Setup("--batch times --bytes times --streams must be at most 1 GiB".to_owned()));
+    }
+    let json = args.json || args.batch.is_some();
     let (content_type, body) =
-        if args.json { ("application/json", message(args.bytes)) } else { (BYTES, vec![b'x'; args.bytes]) };
-    target.create_streams(args.streams, content_type).await?;
+        if json { ("application/json", message(args.bytes)) } else { (BYTES, vec![b'x'; args.bytes]) };
+    endpoint.create_streams(args.streams, content_type).await?;
+    let requests = (0..args.streams).map(|index| endpoint.append(index, content_type, &body, args.batch)).collect();
     let begin = Instant::now();
     let from = begin + args.warmup;
     let until = from + args.duration;
     let load = Arc::new(AppendLoad {
-        requests: (0..args.streams).map(|index| target.post(index, content_type, &body)).collect(),
+        requests,
         producers: args.producers,
-        content_type,
-        body,
-        leaders: Mutex::new(vec![target.connection().authority().clone(); args.streams]),
         connections: args.connections,
         pace: args.rate.map(|rate| Pace::start(begin, until, rate)),
         from,
         until,
-        tally: Mutex::new(AppendTally { latencies: Latencies::new(), done: 0, errors: BTreeMap::new() }),
+        tally: Mutex::new(AppendTally {
+            latencies: Latencies::new(),
+            done: 0,
+            acknowledged: 0,
+            errors: BTreeMap::new(),
+        }),
     });
     let mut workers = JoinSet::new();
-    for index in 0..args.connections {
-        workers.spawn(load.clone().work(index, target.clone()));
+    for (index, writer) in endpoint.writers(args.streams).take(args.connections).enumerate() {
+        workers.spawn(load.clone().work(index, writer));
     }
 
     let pids = &args.server.server_pid;
@@ -83,6 +94,12 @@ pub(crate) async fn run(args: AppendArgs) -> Result<Report, Error> {
     report.passed = tally.done > 0 && all_answered;
     report.number("appends_per_s", tally.done as f64 / args.duration.as_secs_f64());
     report.count("appends", tally.done);
+    report.count("appends_with_warmup", tally.acknowledged);
+    if let Some(batch) = args.batch {
+        let messages_per_s = tally.done as f64 * batch as f64 / args.duration.as_secs_f64();
+        report.number("messages_per_s", messages_per_s);
+        report.number("mb_per_s", messages_per_s * body.len() as f64 / 1e6);
+    }
     report.latencies(&tally.latencies);
     report.counts("errors", tally.errors.iter());
     if args.rate.is_some() {
@@ -100,33 +117,26 @@ fn message(bytes: usize) -> Vec<u8> {
 }
 
 impl AppendLoad {
-    /// One client with a connection to each node that leads streams. It appends to all streams in turn, out of step
-    /// with the other clients.
-    async fn work(self: Arc<Self>, index: usize, target: Target) {
-        let mut connections = HashMap::<Arc<str>, Connection>::new();
+    /// One client. It appends to all streams in turn, out of step with the other clients.
+    async fn work(self: Arc<Self>, index: usize, mut writer: Writer) {
         let mut turn = index;
         // The number of its appends to each stream.
         let mut numbers = vec![0; self.requests.len()];
         while let Some(start) = self.next_start().await {
             let stream = turn % self.requests.len();
-            let leader = self.leaders()[stream].clone();
-            let mut connection = connections.remove(&leader).unwrap_or_else(|| target.connection_to(leader.clone()));
             let outcome = if self.producers {
                 let headers =
                     format!("Producer-Id: {index}\r\nProducer-Epoch: 0\r\nProducer-Seq: {}\r\n", numbers[stream]);
-                connection.exchange(&target.post_with(&headers, stream, self.content_type, &self.body)).await
+                writer.send_with(&headers, &self.requests[stream]).await
             } else {
-                connection.exchange(&self.requests[stream]).await
+                writer.send(&self.requests[stream]).await
             };
             let end = Instant::now();
-            if *connection.authority() != leader {
-                self.leaders()[stream] = connection.authority().clone();
-            }
-            connections.insert(connection.authority().clone(), connection);
             turn += self.connections;
             let error = match outcome {
-                Ok(head) if head.status < 300 => None,
-                Ok(head) => Some(head.status.to_string()),
+                Ok(()) => None,
+                Err(Error::Status(status)) => Some(status.to_string()),
+                Err(Error::Refused { code, .. }) => Some(code),
                 Err(_) => Some("connection".to_owned()),
             };
             let failed = error.is_some();
@@ -136,10 +146,6 @@ impl AppendLoad {
                 sleep(ERROR_PAUSE).await;
             }
         }
-    }
-
-    fn leaders(&self) -> MutexGuard<'_, Vec<Arc<str>>> {
-        self.leaders.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The time from which the latency of the next append counts; `None` after the end.
@@ -157,6 +163,7 @@ impl AppendLoad {
             Some(error) if measured.contains(&start) => *tally.errors.entry(error).or_default() += 1,
             Some(_) => {}
             None => {
+                tally.acknowledged += 1;
                 tally.done += u64::from(measured.contains(&end));
                 if measured.contains(&start) {
                     tally.latencies.record(end - start);

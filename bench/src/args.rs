@@ -64,7 +64,8 @@ pub(crate) enum Output {
 /// The server under load.
 #[derive(Debug, Args)]
 pub(crate) struct ServerArgs {
-    /// Address of the server: http://host:port or https://host:port
+    /// Address of the server: http://host:port or https://host:port. Append and sse also take redis://host:port and
+    /// nats://host:port,host:port,...
     #[arg(long)]
     pub(crate) url: String,
     /// Trust the authorities in this PEM file, in addition to those of this machine.
@@ -84,6 +85,17 @@ pub(crate) struct ServerArgs {
     pub(crate) server_pid: Vec<u32>,
 }
 
+/// How a NATS server stores the streams.
+#[derive(Debug, Clone, Copy, Args)]
+pub(crate) struct NatsArgs {
+    /// With nats://, the number of JetStream streams; each stream of the benchmark is a subject of one of them.
+    #[arg(long, default_value_t = 1, value_parser = positive)]
+    pub(crate) nats_streams: usize,
+    /// With nats://, the replicas of each JetStream stream.
+    #[arg(long, default_value_t = 1, value_parser = positive)]
+    pub(crate) nats_replicas: usize,
+}
+
 #[derive(Debug, Args)]
 pub(crate) struct AppendArgs {
     #[command(flatten)]
@@ -100,6 +112,10 @@ pub(crate) struct AppendArgs {
     /// Append JSON messages, which the server has to parse.
     #[arg(long)]
     pub(crate) json: bool,
+    /// Send this many JSON messages of --bytes in each append: as one array, as a pipeline to Redis, or as publishes in
+    /// flight to NATS.
+    #[arg(long, value_name = "N", value_parser = positive)]
+    pub(crate) batch: Option<usize>,
     /// Number the appends like an idempotent producer, one producer per connection.
     #[arg(long)]
     pub(crate) producers: bool,
@@ -112,6 +128,8 @@ pub(crate) struct AppendArgs {
     /// Appends per second, independent of the server; without it every connection appends as fast as it can.
     #[arg(long, value_parser = rate)]
     pub(crate) rate: Option<f64>,
+    #[command(flatten)]
+    pub(crate) nats: NatsArgs,
 }
 
 /// How readers wait for new events.
@@ -131,7 +149,7 @@ pub(crate) struct SseArgs {
     /// Readers, each with its own connection.
     #[arg(long, default_value_t = 1000, value_parser = positive)]
     pub(crate) readers: usize,
-    /// Kind of live read.
+    /// Kind of live read over HTTP.
     #[arg(long, value_enum, default_value_t = Live::Sse)]
     pub(crate) live: Live,
     /// Connect the readers one after another in this time, while events are sent; without it all connect before.
@@ -149,6 +167,8 @@ pub(crate) struct SseArgs {
     /// Load before the measurement.
     #[arg(long, default_value = "1s", value_parser = duration)]
     pub(crate) warmup: Duration,
+    #[command(flatten)]
+    pub(crate) nats: NatsArgs,
 }
 
 #[derive(Debug, Args)]

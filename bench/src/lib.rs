@@ -1,5 +1,6 @@
 //! A load generator for servers of the Durable Streams protocol: appends, live readers, stream creation, catch-up
-//! reads from memory and from the object store, restarts, and memory.
+//! reads from memory and from the object store, restarts, and memory. For comparisons, appends and live readers also
+//! work with Redis Streams and NATS JetStream.
 //!
 //! It only uses the protocol and no other crate of this project, so it measures every server in the same way. It
 //! shares the machine with the server, so it does as little work per request as possible.
@@ -10,11 +11,15 @@ mod catchup;
 mod client;
 mod cold;
 mod create;
+mod endpoint;
 mod fill;
+mod link;
 mod memory;
+mod nats;
 mod own;
 mod pace;
 mod procfs;
+mod redis;
 mod report;
 mod response;
 mod restart;
@@ -32,8 +37,10 @@ use clap::Subcommand;
 /// Why a run has no result.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The address is not a URL of HTTP.
-    #[error("the address must look like http://host:port or https://host:port")]
+    /// The address is not a URL that the benchmark supports.
+    #[error(
+        "the address must look like http://host:port or https://host:port; append and sse also take redis:// and nats://"
+    )]
     Url,
     /// The authorities to trust cannot be read.
     #[error("{0}")]
@@ -41,7 +48,7 @@ pub enum Error {
     /// A connection failed.
     #[error("connection: {0}")]
     Io(#[from] io::Error),
-    /// The server sent something other than HTTP/1.1.
+    /// The server sent something that its protocol does not allow.
     #[error(transparent)]
     Response(#[from] Malformed),
     /// The response head exceeds the buffer.
@@ -53,6 +60,14 @@ pub enum Error {
     /// The server refused a request that the run requires.
     #[error("the server answered {0} to a request that the run requires")]
     Status(u16),
+    /// Redis or NATS answered with an error.
+    #[error("the server answered {code}: {text}")]
+    Refused {
+        /// The kind of error.
+        code: String,
+        /// Its description.
+        text: String,
+    },
     /// The preparations failed.
     #[error("the preparations failed: {0}")]
     Setup(String),

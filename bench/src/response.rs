@@ -3,10 +3,10 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Bytes that are not an HTTP/1.1 response.
+/// Bytes that are not a response in the protocol of the server.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("malformed response: {0}")]
-pub struct Malformed(&'static str);
+pub struct Malformed(pub(crate) &'static str);
 
 /// The parts of a response head that the load generator uses.
 #[derive(Debug, PartialEq, Eq)]

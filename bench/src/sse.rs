@@ -16,9 +16,9 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::Error;
 use crate::args::{Live, SseArgs};
+use crate::endpoint::{Endpoint, Writer};
 use crate::procfs::Sample;
 use crate::report::{Latencies, Report};
-use crate::target::Target;
 
 const CONTENT_TYPE: &str = "text/plain";
 /// Readers that connect at the same time; more would overflow the backlog of a listener.
@@ -30,7 +30,7 @@ const WRITERS_MAX: usize = 32;
 
 /// The state that writers and readers share.
 struct Run {
-    target: Target,
+    endpoint: Endpoint,
     bytes: usize,
     live: Live,
     /// The times in events count from here.
@@ -61,9 +61,9 @@ pub(crate) async fn run(args: SseArgs) -> Result<Report, Error> {
     if args.bytes < reader::EVENT_BYTES_MIN {
         return Err(Error::Setup(format!("an event has at least {} bytes", reader::EVENT_BYTES_MIN)));
     }
-    let target = Target::prepare(&args.server).await?;
-    target.create_streams(args.streams, CONTENT_TYPE).await?;
-    let run = Arc::new(Run::new(target, args.streams, args.bytes, args.live));
+    let endpoint = Endpoint::prepare(&args.server, args.nats).await?;
+    endpoint.create_streams(args.streams, CONTENT_TYPE).await?;
+    let run = Arc::new(Run::new(endpoint, args.streams, args.bytes, args.live));
     let mut readers = JoinSet::new();
     for index in 0..args.readers {
         let pause = args.join_over.mul_f64(index as f64 / args.readers as f64);
@@ -80,8 +80,8 @@ pub(crate) async fn run(args: SseArgs) -> Result<Report, Error> {
     let from = begin + args.warmup;
     run.tally.lock().unwrap_or_else(PoisonError::into_inner).from = from;
     let mut writers = JoinSet::new();
-    for index in 0..args.streams.min(WRITERS_MAX) {
-        writers.spawn(run.clone().write(index, args.rate, begin, from + args.duration));
+    for (index, writer) in run.endpoint.writers(args.streams).take(args.streams.min(WRITERS_MAX)).enumerate() {
+        writers.spawn(run.clone().write(index, writer, args.rate, begin, from + args.duration));
     }
     sleep_until(from).await;
     let before = Sample::take(&args.server.server_pid)?;
@@ -95,10 +95,10 @@ pub(crate) async fn run(args: SseArgs) -> Result<Report, Error> {
 }
 
 impl Run {
-    fn new(target: Target, streams: usize, bytes: usize, live: Live) -> Run {
+    fn new(endpoint: Endpoint, streams: usize, bytes: usize, live: Live) -> Run {
         let epoch = Instant::now();
         Run {
-            target,
+            endpoint,
             bytes,
             live,
             epoch,
@@ -125,10 +125,9 @@ impl Run {
     }
 
     /// Appends to streams `index`, `index + WRITERS_MAX`, ... in turn, each append at its due time.
-    async fn write(self: Arc<Self>, index: usize, rate: f64, begin: Instant, until: Instant) {
+    async fn write(self: Arc<Self>, index: usize, mut writer: Writer, rate: f64, begin: Instant, until: Instant) {
         let streams = self.accepted.len();
         let writers = streams.min(WRITERS_MAX);
-        let mut connection = self.target.connection();
         let own: Vec<usize> = (index..streams).step_by(writers).collect();
         for turn in 0_u64.. {
             let due = begin + Duration::from_secs_f64((turn as f64 * writers as f64 + index as f64) / rate);
@@ -143,9 +142,9 @@ impl Run {
             let stream = own[turn as usize % own.len()];
             let accepted = &self.accepted[stream];
             let event = reader::event(accepted.load(Ordering::Relaxed), sent - self.epoch, self.bytes);
-            match connection.exchange(&self.target.post(stream, CONTENT_TYPE, &event)).await {
-                Ok(head) if head.status < 300 => accepted.fetch_add(1, Ordering::Relaxed),
-                _ => self.append_errors.fetch_add(1, Ordering::Relaxed),
+            match writer.send(&self.endpoint.append(stream, CONTENT_TYPE, &event, None)).await {
+                Ok(()) => accepted.fetch_add(1, Ordering::Relaxed),
+                Err(_) => self.append_errors.fetch_add(1, Ordering::Relaxed),
             };
         }
     }

@@ -1,4 +1,4 @@
-//! The server under load: its address, the requests for it, and the preparation of streams.
+//! An HTTP server under load: its address, the requests for it, and the preparation of streams.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::Arc;
@@ -66,8 +66,13 @@ impl Target {
             tls: None,
             token: "".into(),
             root: format!("/{}", root.trim_matches('/')).into(),
-            run: format!("bench-{:016x}", RandomState::new().build_hasher().finish()).into(),
+            run: unique_name().into(),
         }
+    }
+
+    /// The address from the URL.
+    pub(crate) fn authority(&self) -> &Arc<str> {
+        &self.authority
     }
 
     /// A connection for small responses.
@@ -92,12 +97,7 @@ impl Target {
 
     /// A request that appends `body` to stream `index`.
     pub(crate) fn post(&self, index: usize, content_type: &str, body: &[u8]) -> Vec<u8> {
-        self.post_with("", index, content_type, body)
-    }
-
-    /// The same with additional headers, each with its line end.
-    pub(crate) fn post_with(&self, headers: &str, index: usize, content_type: &str, body: &[u8]) -> Vec<u8> {
-        let headers = format!("{headers}Content-Type: {content_type}\r\nContent-Length: {}\r\n", body.len());
+        let headers = format!("Content-Type: {content_type}\r\nContent-Length: {}\r\n", body.len());
         let mut request = self.request("POST", index, "", &headers);
         request.extend_from_slice(body);
         request
@@ -161,4 +161,9 @@ impl Target {
             sleep(SETUP_PAUSE).await;
         }
     }
+}
+
+/// A name that no other run uses.
+pub(crate) fn unique_name() -> String {
+    format!("bench-{:016x}", RandomState::new().build_hasher().finish())
 }

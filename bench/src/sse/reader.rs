@@ -1,5 +1,7 @@
 //! A live reader: counts events, checks their order, and resumes after a disconnect.
 
+mod peers;
+
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -11,11 +13,15 @@ use super::events::{Event, Events};
 use crate::Error;
 use crate::args::Live;
 use crate::client::Connection;
+use crate::endpoint::Endpoint;
 use crate::response::Head;
+use crate::target::Target;
 
 /// An event ends with its number (8 digits) and its time in microseconds (12 digits), short enough for a token.
 pub(super) const EVENT_BYTES_MIN: usize = 20;
 const NUMBER_BYTES: usize = 8;
+/// The offset of the start of a stream.
+const START: &str = "-1";
 const BUFFER_BYTES: usize = 8 * 1024;
 const RECONNECT_PAUSE: Duration = Duration::from_millis(50);
 
@@ -44,7 +50,10 @@ fn parse_control(control: &[u8]) -> Option<(String, bool)> {
 struct Reader {
     run: Arc<Run>,
     stream: usize,
+    /// Where to resume: an offset, or the ID of the last entry from Redis.
     offset: String,
+    /// The sequence number of the last message from NATS.
+    sequence: u64,
     /// The number of the next event.
     next: u64,
     connected: bool,
@@ -56,12 +65,14 @@ struct Reader {
 /// After a pause, reads a stream from its start until the task is cancelled.
 pub(super) async fn read(run: Arc<Run>, stream: usize, pause: Duration) {
     sleep(pause).await;
-    let mut reader = Reader::new(run, stream);
+    let mut reader = Reader::new(run.clone(), stream);
     loop {
         // Failed connections show up as missing events.
-        let _ = match reader.run.live {
-            Live::Sse => reader.follow().await,
-            Live::LongPoll => reader.poll().await,
+        let _ = match (&run.endpoint, run.live) {
+            (Endpoint::Http(target), Live::Sse) => reader.follow(target).await,
+            (Endpoint::Http(target), Live::LongPoll) => reader.poll(target).await,
+            (Endpoint::Redis(redis), _) => reader.follow_redis(redis).await,
+            (Endpoint::Nats(nats), _) => reader.follow_nats(nats).await,
         };
         sleep(RECONNECT_PAUSE).await;
     }
@@ -69,14 +80,23 @@ pub(super) async fn read(run: Arc<Run>, stream: usize, pause: Duration) {
 
 impl Reader {
     fn new(run: Arc<Run>, stream: usize) -> Reader {
-        Reader { run, stream, offset: "-1".to_owned(), next: 0, connected: false, since: Instant::now(), joined: false }
+        Reader {
+            run,
+            stream,
+            offset: START.to_owned(),
+            sequence: 0,
+            next: 0,
+            connected: false,
+            since: Instant::now(),
+            joined: false,
+        }
     }
 
     /// Opens a connection with a read that is answered at once.
-    async fn connect(&mut self, live: &str) -> Result<(Connection, Head), Error> {
+    async fn connect(&mut self, target: &Target, live: &str) -> Result<(Connection, Head), Error> {
         let run = &self.run;
-        let mut connection = run.target.connection_with(BUFFER_BYTES);
-        let request = run.target.get(self.stream, &format!("?offset={}{live}", self.offset));
+        let mut connection = target.connection_with(BUFFER_BYTES);
+        let request = target.get(self.stream, &format!("?offset={}{live}", self.offset));
         let head = {
             // The semaphore is never closed, so a permit always comes.
             let _permit = run.connecting.acquire().await;
@@ -85,14 +105,18 @@ impl Reader {
         if head.status != 200 {
             return Err(Error::Status(head.status));
         }
-        let counter = if self.connected { &run.reconnects } else { &run.connected };
-        counter.fetch_add(1, Ordering::Relaxed);
-        self.connected = true;
+        self.count_connection();
         Ok((connection, head))
     }
 
-    async fn follow(&mut self) -> Result<(), Error> {
-        let (mut connection, mut head) = self.connect("&live=sse").await?;
+    fn count_connection(&mut self) {
+        let counter = if self.connected { &self.run.reconnects } else { &self.run.connected };
+        counter.fetch_add(1, Ordering::Relaxed);
+        self.connected = true;
+    }
+
+    async fn follow(&mut self, target: &Target) -> Result<(), Error> {
+        let (mut connection, mut head) = self.connect(target, "&live=sse").await?;
         let bytes = self.run.bytes;
         let mut events = Events::default();
         while let Some(piece) = connection.piece(&mut head.body).await? {
@@ -109,8 +133,8 @@ impl Reader {
         Ok(())
     }
 
-    async fn poll(&mut self) -> Result<(), Error> {
-        let (mut connection, mut head) = self.connect("").await?;
+    async fn poll(&mut self, target: &Target) -> Result<(), Error> {
+        let (mut connection, mut head) = self.connect(target, "").await?;
         loop {
             let mut page = Vec::new();
             while let Some(piece) = connection.piece(&mut head.body).await? {
@@ -122,8 +146,7 @@ impl Reader {
                 self.go_on(offset, head.up_to_date);
             }
             let live = if self.joined { "&live=long-poll" } else { "" };
-            head =
-                connection.send(&self.run.target.get(self.stream, &format!("?offset={}{live}", self.offset))).await?;
+            head = connection.send(&target.get(self.stream, &format!("?offset={}{live}", self.offset))).await?;
             if !matches!(head.status, 200 | 204) {
                 return Err(Error::Status(head.status));
             }
@@ -132,6 +155,10 @@ impl Reader {
 
     fn go_on(&mut self, offset: String, up_to_date: bool) {
         self.offset = offset;
+        self.join(up_to_date);
+    }
+
+    fn join(&mut self, up_to_date: bool) {
         if up_to_date && !self.joined {
             self.joined = true;
             let mut tally = self.run.tally.lock().unwrap_or_else(PoisonError::into_inner);

@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::args::ServerArgs;
-use crate::target::Target;
 
 #[test]
 fn events_carry_their_number_and_time() {
@@ -36,7 +35,7 @@ async fn deliver(numbers: &[u64]) -> (u64, u64) {
         server_pid: Vec::new(),
     };
     let target = Target::prepare(&args).await.expect("nothing is sent");
-    let mut reader = Reader::new(Arc::new(Run::new(target, 1, 64, Live::Sse)), 0);
+    let mut reader = Reader::new(Arc::new(Run::new(Endpoint::Http(target), 1, 64, Live::Sse)), 0);
     for number in numbers {
         reader.deliver(&event(*number, Duration::ZERO, 64), Instant::now());
     }
