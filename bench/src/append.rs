@@ -28,6 +28,8 @@ struct AppendLoad {
     requests: Vec<Append>,
     producers: bool,
     connections: usize,
+    /// Connections stop when this many appends are acknowledged.
+    stop_after: u64,
     pace: Option<Arc<Pace>>,
     /// Start of the measurement.
     from: Instant,
@@ -66,6 +68,7 @@ pub(crate) async fn run(args: AppendArgs) -> Result<Report, Error> {
         requests,
         producers: args.producers,
         connections: args.connections,
+        stop_after: args.stop_after.map_or(u64::MAX, |appends| appends as u64),
         pace: args.rate.map(|rate| Pace::start(begin, until, rate)),
         from,
         until,
@@ -84,19 +87,26 @@ pub(crate) async fn run(args: AppendArgs) -> Result<Report, Error> {
     let pids = &args.server.server_pid;
     sleep_until(from).await;
     let before = Sample::take(pids)?;
-    sleep_until(until).await;
+    let duration = if args.stop_after.is_some() {
+        let _ = timeout_at(until, async { while workers.join_next().await.is_some() {} }).await;
+        from.elapsed().min(args.duration)
+    } else {
+        sleep_until(until).await;
+        args.duration
+    };
     let after = Sample::take(pids)?;
     let all_answered = timeout_at(until + GRACE, async { while workers.join_next().await.is_some() {} }).await.is_ok();
 
     let mut tally = load.tally.lock().unwrap_or_else(PoisonError::into_inner);
     let unsent = load.count_unsent(&mut tally);
     let mut report = Report::new();
-    report.passed = tally.done > 0 && all_answered;
-    report.number("appends_per_s", tally.done as f64 / args.duration.as_secs_f64());
+    report.passed =
+        tally.done > 0 && all_answered && (args.stop_after.is_none() || tally.acknowledged >= load.stop_after);
+    report.number("appends_per_s", tally.done as f64 / duration.as_secs_f64());
     report.count("appends", tally.done);
     report.count("appends_with_warmup", tally.acknowledged);
     if let Some(batch) = args.batch {
-        let messages_per_s = tally.done as f64 * batch as f64 / args.duration.as_secs_f64();
+        let messages_per_s = tally.done as f64 * batch as f64 / duration.as_secs_f64();
         report.number("messages_per_s", messages_per_s);
         report.number("mb_per_s", messages_per_s * body.len() as f64 / 1e6);
     }
@@ -141,7 +151,9 @@ impl AppendLoad {
             };
             let failed = error.is_some();
             numbers[stream] += u64::from(!failed);
-            self.record(start, end, error);
+            if self.record(start, end, error) >= self.stop_after {
+                return;
+            }
             if failed {
                 sleep(ERROR_PAUSE).await;
             }
@@ -156,7 +168,8 @@ impl AppendLoad {
         }
     }
 
-    fn record(&self, start: Instant, end: Instant, error: Option<String>) {
+    /// Returns the number of acknowledged appends so far.
+    fn record(&self, start: Instant, end: Instant, error: Option<String>) -> u64 {
         let measured = self.from..self.until;
         let mut tally = self.tally.lock().unwrap_or_else(PoisonError::into_inner);
         match error {
@@ -170,6 +183,7 @@ impl AppendLoad {
                 }
             }
         }
+        tally.acknowledged
     }
 
     /// Counts appends that were due and never sent, with the time that they waited until the end.
@@ -182,3 +196,6 @@ impl AppendLoad {
         unsent
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -122,6 +122,9 @@ pub(crate) struct AppendArgs {
     /// Duration of the measurement.
     #[arg(long, default_value = "10s", value_parser = duration)]
     pub(crate) duration: Duration,
+    /// End a closed loop as soon as this many appends are acknowledged; the run fails if --duration ends first.
+    #[arg(long, value_name = "APPENDS", value_parser = positive, conflicts_with = "rate")]
+    pub(crate) stop_after: Option<usize>,
     /// Load before the measurement.
     #[arg(long, default_value = "2s", value_parser = duration)]
     pub(crate) warmup: Duration,
