@@ -1,6 +1,7 @@
 """Measures this server and its peers alternately, and prints the ratios. See ../README.md.
 
-usage: just bench-peers [--rows memory,fsync] [--rounds 3] [--seconds 5]
+usage: just bench-peers [--rows in-memory,synced] [--rounds 3] [--seconds 5] [--program PATH]
+       just bench-peers --summary RESULTS [--chart SVG] [--rows ...]
        just bench-against REV [--rows ...]
 """
 
@@ -10,29 +11,30 @@ import json
 import signal
 import subprocess
 import sys
+from pathlib import Path
 
+import chart
 import report
-from contests import CONTESTS, LOADS, Aim, Contest
-from servers import OURS, PEERS, ROOT, SERVERS, TARGET, VERSIONS, Running
+import summary
+from contests import CONTESTS, DEFAULT_CONTESTS, LOADS, Aim, Contest
+from install import install
+from servers import OURS, ROOT, SERVERS, TARGET, Running
 
 
 def run(*command, **options):
     subprocess.run(command, cwd=options.pop("cwd", ROOT), check=True, **options)
 
 
-def install(crate):
-    known = PEERS / ".crates.toml"
-    if not known.exists() or f'"{crate} {VERSIONS[crate]} ' not in known.read_text():
-        target = TARGET / "peers-build"
-        run("cargo", "install", crate, "--version", VERSIONS[crate], "--locked", "--root", PEERS, "--target-dir", target)
+def use_program(program):
+    for name, server in SERVERS.items():
+        if server.program == OURS:
+            SERVERS[name] = dataclasses.replace(server, program=program)
 
 
 def build_plainly():
     """Builds without profile-guided optimisation, which takes half the time and needs no llvm-tools."""
     run("cargo", "build", "--quiet", "--release", "-p", "ursula")
-    for name, server in SERVERS.items():
-        if server.program == OURS:
-            SERVERS[name] = dataclasses.replace(server, program=TARGET / "release" / "ursula")
+    use_program(TARGET / "release" / "ursula")
 
 
 def build_revision(revision):
@@ -61,7 +63,7 @@ def against(contest, commit, program):
     return Contest(contest.ours, tuple(Aim(name(load), figure, (peer,)) for load, figure in figures))
 
 
-def measure(server, loads, seconds, peaks):
+def measure(server, loads, seconds, peaks, generator):
     """Runs the loads on a newly started server, one after the other. A load that fails has no figures."""
     figures = {}
     with Running(SERVERS[server]) as running:
@@ -72,53 +74,79 @@ def measure(server, loads, seconds, peaks):
             half = round(peaks[peer[0]] / 2) if peer else None
             arguments = LOADS[kind].format(seconds=seconds, half=half).split()
             pids = ",".join(map(str, running.pids()))
-            generator = [SERVERS["ours-memory"].program, "bench"]
             command = [*generator, *arguments, "--url", running.url, "--server-pid", pids, "--output", "json"]
             output = subprocess.run([*command, *SERVERS[server].arguments], stdout=subprocess.PIPE, text=True)
-            if output.returncode or json.loads(output.stdout).get("errors"):
+            if output.returncode or any(map(json.loads(output.stdout).get, ("errors", "append_errors"))):
                 print(f"  {server}: {load}: failed, so it has no figures: {output.stdout.strip()}", file=sys.stderr)
                 continue
             figures[load] = json.loads(output.stdout)
             if load == "append":
                 peaks[server] = figures[load]["appends_per_s"]
-            shown = {name: figures[load].get(name) for name in ("appends_per_s", "read_mib_per_s", "p50_ms", "p99_ms")}
+            shown = {name: figures[load].get(name) for name in ("appends_per_s", "mb_per_s", "read_mib_per_s", "p50_ms", "p99_ms")}
             print(f"  {server}: {load}: {json.dumps({name: value for name, value in shown.items() if value})}", file=sys.stderr)
     return figures
 
 
-def main():
-    names = [name for name in CONTESTS if name != "footprint"]
+def parse_options():
     parser = argparse.ArgumentParser(prog="bench-peers", description="Measures this server and its peers alternately.")
-    parser.add_argument("--rows", default=",".join(names), help=f"of {', '.join(CONTESTS)}; by default all but the last")
+    parser.add_argument("--rows", type=lambda text: text.split(","), help=f"of {', '.join(CONTESTS)}; by default up to groups-32")
     parser.add_argument("--rounds", type=int, default=3, help="measurements of each server")
-    parser.add_argument("--seconds", type=int, default=5, help="duration of each load; with 2, all rows take 10 minutes")
+    parser.add_argument("--seconds", type=int, default=5, help="duration of each load; with 2, the default rows take 6 minutes")
     parser.add_argument("--against", metavar="REV", help="compare with the server of another commit instead of the peers")
     parser.add_argument("--plain", action="store_true", help="build our server without profile-guided optimisation, like the peers")
     parser.add_argument("--results", default=ROOT / "bench" / "results", help="directory for the results")
+    parser.add_argument("--program", type=Path, metavar="PATH", help="measure this build of our server, and do not build one")
+    parser.add_argument("--generator", type=Path, metavar="PATH", help="an ursula-bench to use instead of `ursula bench`")
+    parser.add_argument("--summary", type=Path, metavar="RESULTS", help="measure nothing, and print this results file as one table")
+    parser.add_argument("--chart", type=Path, metavar="SVG", help="with --summary, also write a bar chart of the ratios")
     options = parser.parse_args()
-    chosen = {name: CONTESTS[name] for name in options.rows.split(",")}
+    if unknown := [name for name in options.rows or () if name not in CONTESTS]:
+        parser.error(f"unknown rows: {', '.join(unknown)}")
+    if options.chart and not options.summary:
+        parser.error("--chart needs --summary")
+    for path in (options.program, options.generator, options.summary):
+        if path and not path.is_file():
+            parser.error(f"{path} is not a file")
+    return options
+
+
+def main():
+    options = parse_options()
+    if options.summary:
+        rows = summary.rows(options.summary, options.rows)
+        print(summary.table(rows))
+        if options.chart:
+            options.chart.write_text(chart.svg(rows), encoding="utf-8")
+        return
+    chosen = {name: CONTESTS[name] for name in options.rows or DEFAULT_CONTESTS}
 
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("stopped"))
-    if options.against:
-        build_plainly()
-        revision = build_revision(options.against)
-        chosen = {name: against(contest, *revision) for name, contest in chosen.items()}
-    elif options.plain:
+    if options.program:
+        use_program(options.program.resolve())
+    elif options.plain or options.against:
         build_plainly()
     else:
         run(ROOT / "deploy" / "build")
-    for crate in {SERVERS[server].crate for contest in chosen.values() for server in contest.servers()} - {None}:
-        install(crate)
+    if options.against:
+        revision = build_revision(options.against)
+        chosen = {name: against(contest, *revision) for name, contest in chosen.items()}
+    for package in {SERVERS[server].package for contest in chosen.values() for server in contest.servers()} - {None}:
+        install(package)
+    program = SERVERS["ours-memory"].program
+    generator = [options.generator.resolve()] if options.generator else [program, "bench"]
+    build = f"{program.parent.name}/{program.name}" if options.program else program.parent.name
 
     for name, contest in chosen.items():
         rounds = []
+        peaks: dict[str, float] = {}
         for number in range(1, options.rounds + 1):
             print(f"{name}: round {number} of {options.rounds}", file=sys.stderr)
-            peaks: dict[str, float] = {}
-            rounds.append({server: measure(server, contest.loads(server), options.seconds, peaks) for server in contest.servers()})
+            # The order alternates, so that a machine that gets faster or slower favours no server.
+            servers = contest.servers() if number % 2 else contest.servers()[::-1]
+            rounds.append({server: measure(server, contest.loads(server), options.seconds, peaks, generator) for server in servers})
         print(f"\n{name}\n\n{report.table(contest, rounds)}\n", flush=True)
         if not options.against:
-            path = report.save(options.results, name, contest, options.seconds, rounds)
+            path = report.save(options.results, name, contest, options.seconds, rounds, build)
             print(f"saved in {path}", file=sys.stderr)
 
 

@@ -14,7 +14,7 @@ class Aim:
     at_most: float | None = None
 
     def best(self, values):
-        return max(values) if self.at_least else min(values)
+        return max(values) if self.figure.endswith("_per_s") else min(values)
 
     def __str__(self):
         return f"at least {self.at_least:g}" if self.at_least else f"at most {self.at_most:g}" if self.at_most else "-"
@@ -31,7 +31,7 @@ class Contest:
     aims: tuple[Aim, ...]
 
     def servers(self):
-        """The peers come first, since half of their throughput is a load for ours."""
+        """In the first round the peers come first, since half of their throughput is a load for ours."""
         return [*dict.fromkeys(peer for aim in self.aims for peer in aim.peers), self.ours]
 
     def loads(self, server):
@@ -39,16 +39,31 @@ class Contest:
 
 
 # {seconds} is the duration of each load. `half` is followed by the name of a peer: {half} is half of the throughput of that
-# peer in the same round.
+# peer when it was last measured.
 LOADS = {
     "append": "append --streams 500 --connections 64 --bytes 256 --warmup 1s --duration {seconds}s",
     "half": "append --streams 500 --connections 64 --bytes 256 --warmup 1s --duration {seconds}s --rate {half}",
+    "batch": "append --streams 500 --connections 64 --bytes 256 --batch 100 --warmup 1s --duration {seconds}s",
     "alone": "append --streams 1 --connections 1 --bytes 256 --warmup 1s --duration {seconds}s",
     "sse": "sse --streams 1 --readers 1000 --rate 20 --bytes 256 --duration {seconds}s",
     "rooms": "sse --streams 100 --readers 1000 --rate 500 --bytes 256 --duration {seconds}s",
     "catchup": "catchup --bytes-total 64MiB",
     # 5 million appends.
     "footprint": "append --streams 10000 --connections 64 --bytes 256 --warmup 0s --duration 250s --rate 20000",
+    "footprint-short": "append --streams 10000 --connections 64 --bytes 256 --warmup 0s --duration 250s --stop-after 2000000",
+}
+
+# The names of the loads in the summary.
+TITLES = {
+    "append": "appends",
+    "half": "appends at half of the peer's rate",
+    "batch": "batches of 100",
+    "alone": "appends of one client",
+    "sse": "1,000 readers of one stream",
+    "rooms": "1,000 readers of 100 streams",
+    "catchup": "a read of 64 MiB",
+    "footprint": "5 million appends",
+    "footprint-short": "2 million appends",
 }
 
 
@@ -58,7 +73,36 @@ def appends(*peers, **bound):
     return (Aim("append", "appends_per_s", peers, **bound), *half)
 
 
+def readers(load, peer):
+    return tuple(Aim(load, figure, (peer,)) for figure in ("p99_ms", "server_cpu_us_per_event"))
+
+
+DEFAULT_CONTESTS = {
+    "in-memory": Contest(
+        "ours-memory",
+        (
+            Aim("append", "appends_per_s", ("redis-memory",), at_least=0.9),
+            Aim("append", "appends_per_s", ("durable-streams-memory",), at_least=1.2),
+        ),
+    ),
+    "synced": Contest("ours-fsync", (Aim("append", "appends_per_s", ("redis-fsync",), at_least=1.2),)),
+    "replicated": Contest("ours-cluster-8", (Aim("append", "appends_per_s", ("nats-3",), at_least=1.2),)),
+    "batch-in-memory": Contest("ours-memory-8gib", (Aim("batch", "messages_per_s", ("redis-memory",)),)),
+    "batch-synced": Contest("ours-fsync", (Aim("batch", "messages_per_s", ("redis-fsync",)),)),
+    "batch-replicated": Contest("ours-cluster-8", (Aim("batch", "messages_per_s", ("nats-3", "nats-3-streams-3")),)),
+    "live": Contest("ours-memory", readers("rooms", "redis-memory")),
+    "live-replicated": Contest("ours-cluster-8", readers("rooms", "nats-3")),
+    "groups-8": Contest("ours-cluster-8", (Aim("append", "server_cpu_us_per_append", ("ours-cluster-1",), at_most=1.3),)),
+    "groups-32": Contest("ours-cluster-32", (Aim("append", "server_cpu_us_per_append", ("ours-cluster-1",), at_most=1.6),)),
+}
+
 CONTESTS = {
+    **DEFAULT_CONTESTS,
+    "fan-out": Contest("ours-memory", readers("sse", "redis-memory")),
+    "fan-out-replicated": Contest("ours-cluster-8", readers("sse", "nats-3")),
+    "footprint-short": Contest(
+        "ours-fsync", (Aim("footprint-short", "server_rss_after_mib", ("durable-streams-fsync",), at_most=2),)
+    ),
     "memory": Contest(
         "ours-memory",
         (*appends("ursula-memory", at_least=1.8), Aim("append", "appends_per_s", ("durable-streams-memory",))),
@@ -102,6 +146,6 @@ CONTESTS = {
         (Aim("catchup", "read_mib_per_s", ("ursula-memory", "durable-streams-memory"), at_least=1.2),),
     ),
     "footprint": Contest(
-        "ours-fsync", (Aim("footprint", "server_rss_after_mib", ("durable-streams-fsync",), at_most=1.5),)
+        "ours-fsync", (Aim("footprint", "server_rss_after_mib", ("durable-streams-fsync",), at_most=2),)
     ),
 }

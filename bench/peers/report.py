@@ -1,5 +1,6 @@
 """Results: ratios with their spread, and a file with all figures and their provenance."""
 
+import dataclasses
 import datetime
 import json
 import os
@@ -15,21 +16,49 @@ from servers import ROOT, SERVERS, VERSIONS
 Round = dict[str, dict[str, dict[str, float]]]
 
 
-def row(aim: Aim, ours: str, rounds: list[Round]) -> str:
-    """Takes one ratio for each round, so that both sides were measured within the same minutes. A server that failed the load
-    in any round does not count."""
-    values = {server: [figures[server].get(aim.load, {}).get(aim.figure, 0) for figures in rounds] for server in (ours, *aim.peers)}
-    failed = [server for server, found in values.items() if not all(found)]
-    peers = [peer for peer in aim.peers if peer not in failed]
-    note = f" ({', '.join(failed)} failed)" if failed else ""
-    if ours in failed or not peers:
-        return f"| {aim.load} | {aim.figure} | | | | | | {aim} | unavailable{note} |"
+@dataclasses.dataclass(frozen=True)
+class Ratio:
+    """Our figure divided by that of the best peer: the median and the extremes of the rounds."""
+
+    median: float
+    lowest: float
+    highest: float
+    peer: str
+    # The median figure of each server that passed the load in all rounds.
+    figures: dict[str, float]
+
+    def of(self, server):
+        return self.figures[server]
+
+
+def passed(aim: Aim, ours: str, rounds: list[Round]) -> dict[str, list[float]]:
+    """The figure of each round by server. A server that failed the load in any round does not count."""
+    figure = lambda figures, server: figures.get(server, {}).get(aim.load, {}).get(aim.figure, 0)
+    values = {server: [figure(figures, server) for figures in rounds] for server in (ours, *aim.peers)}
+    return {server: found for server, found in values.items() if all(found)}
+
+
+def compare(aim: Aim, ours: str, rounds: list[Round]) -> Ratio | None:
+    """Takes one ratio for each round, so that both sides were measured within the same minutes."""
+    values = passed(aim, ours, rounds)
+    peers = [peer for peer in aim.peers if peer in values]
+    if ours not in values or not peers:
+        return None
     ratios = [own / aim.best([values[peer][number] for peer in peers]) for number, own in enumerate(values[ours])]
-    ratio = statistics.median(ratios)
-    best, peer = aim.best([(statistics.median(values[peer]), peer) for peer in peers])
+    medians = {server: statistics.median(found) for server, found in values.items()}
+    _, peer = aim.best([(medians[peer], peer) for peer in peers])
+    return Ratio(statistics.median(ratios), min(ratios), max(ratios), peer, medians)
+
+
+def row(aim: Aim, ours: str, rounds: list[Round]) -> str:
+    failed = [server for server in (ours, *aim.peers) if server not in passed(aim, ours, rounds)]
+    note = f" ({', '.join(failed)} failed)" if failed else ""
+    ratio = compare(aim, ours, rounds)
+    if not ratio:
+        return f"| {aim.load} | {aim.figure} | | | | | | {aim} | unavailable{note} |"
     return (
-        f"| {aim.load} | {aim.figure} | {statistics.median(values[ours]):,.6g} | {best:,.6g} | {peer} "
-        f"| **{ratio:.2f}** | {min(ratios):.2f} to {max(ratios):.2f} | {aim} | {aim.verdict(ratio)}{note} |"
+        f"| {aim.load} | {aim.figure} | {ratio.of(ours):,.7g} | {ratio.of(ratio.peer):,.7g} | {ratio.peer} "
+        f"| **{ratio.median:.2f}** | {ratio.lowest:.2f} to {ratio.highest:.2f} | {aim} | {aim.verdict(ratio.median)}{note} |"
     )
 
 
@@ -55,14 +84,14 @@ def provenance():
     }
 
 
-def save(folder, name, contest, seconds, rounds):
+def save(folder, name, contest, seconds, rounds, build):
     """Writes one file per day; a repeated contest replaces its earlier result."""
     path = Path(folder, f"{datetime.datetime.now(datetime.UTC).date()}.json")
     path.parent.mkdir(parents=True, exist_ok=True)
     known = json.loads(path.read_text()) if path.exists() else {}
-    servers = {name: {"promise": SERVERS[name].promise, "commands": SERVERS[name].commands} for name in contest.servers()}
+    recorded = ("promise", "commands", "files", "environment", "arguments")
+    servers = {name: {key: getattr(SERVERS[name], key) for key in recorded} for name in contest.servers()}
     loads = {kind: LOADS[kind] for kind in {aim.load.split()[0] for aim in contest.aims}}
-    build = SERVERS[contest.ours].program.parent.name
     known[name] = {**provenance(), "build": build, "servers": servers, "loads": loads, "seconds": seconds, "rounds": rounds}
     path.write_text(json.dumps(known, indent=1) + "\n")
     return path

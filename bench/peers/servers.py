@@ -16,15 +16,17 @@ TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 OURS = TARGET / "deploy" / "ursula"
 PEERS = TARGET / "peers"
 
-# From the Rust crate registry.
-VERSIONS = {"durable-streams": "0.1.5", "ursula": "0.11.5"}
+# The first two are from the Rust crate registry, Redis is from conda-forge, and NATS from Debian.
+VERSIONS = {"durable-streams": "0.1.5", "ursula": "0.11.5", "redis-server": "8.8.0", "nats-server": "2.9.10"}
+REDIS = PEERS / f"redis-{VERSIONS['redis-server']}" / "bin" / "redis-server"
+NATS = PEERS / f"nats-{VERSIONS['nats-server']}" / "usr" / "sbin" / "nats-server"
 
 START_SECONDS = 30
 
 
 @dataclasses.dataclass(frozen=True)
 class Server:
-    """In commands and files, {program}, {dir} and {port0} to {port9} are filled in for each run. {port0} serves clients."""
+    """In commands, files and the URL, {program}, {dir} and {port0} to {port9} are filled in for each run. {port0} serves clients."""
 
     program: Path
     promise: str
@@ -32,16 +34,51 @@ class Server:
     files: dict[str, str] = dataclasses.field(default_factory=dict)
     # Additional arguments of the load generator.
     arguments: tuple[str, ...] = ()
-    crate: str | None = None
+    # The key of a peer in VERSIONS.
+    package: str | None = None
+    # The name in the summary.
+    title: str = ""
+    url: str = "http://127.0.0.1:{port0}"
+    environment: dict[str, str] = dataclasses.field(default_factory=dict)
 
 
-def ours(promise, command):
-    return Server(OURS, promise, (command,))
+def ours(title, promise, command, **environment):
+    return Server(OURS, promise, (command,), title=title, environment=environment)
+
+
+def our_cluster(groups=None):
+    """Without a number, `cluster local` chooses fewer groups than the default of a deployed cluster, which is 8."""
+    promise = "synced to disk on two of three nodes"
+    command = "{program} cluster local --gateways 1 --dir {dir}/data --listen 127.0.0.1:{port0}"
+    if groups is None:
+        return ours("3 nodes", promise, command)
+    return ours(f"3 nodes, {groups} group{'s' * (groups > 1)}", promise, command, URSULA_NODE_GROUPS=str(groups))
+
+
+def redis(promise, settings):
+    """Without snapshots and rewrites of its log, which would fork and take CPU time."""
+    config = 'bind 127.0.0.1\nport {port0}\ndir "{dir}"\nsave ""\nauto-aof-rewrite-percentage 0\n' + settings
+    command, url = "{program} {dir}/redis.conf", "redis://127.0.0.1:{port0}"
+    return Server(REDIS, promise, (command,), {"redis.conf": config}, package="redis-server", title="Redis", url=url)
+
+
+def nats(streams):
+    """Three servers. The streams of a load are subjects of `streams` JetStream streams with three replicas."""
+    address = lambda port: f"127.0.0.1:{{port{port}}}"
+    routes = ",".join(f"nats://{address(node + 3)}" for node in range(3))
+    commands = tuple(
+        f"{{program}} --jetstream --store_dir {{dir}}/data-{node} --name node-{node} --addr 127.0.0.1 --port {{port{node}}} "
+        f"--cluster_name bench --cluster nats://{address(node + 3)} --routes {routes}"
+        for node in range(3)
+    )
+    arguments = ("--nats-replicas", "3", "--nats-streams", str(streams))
+    url = "nats://" + ",".join(map(address, range(3)))
+    return Server(NATS, "on two of three nodes, not synced", commands, {}, arguments, "nats-server", "NATS", url)
 
 
 def durable_streams(promise, flags=""):
     command = "{program} --port {port0} --data-dir {dir}/data " + flags
-    return Server(PEERS / "bin" / "durable-streams-server", promise, (command,), crate="durable-streams")
+    return Server(PEERS / "bin" / "durable-streams-server", promise, (command,), package="durable-streams", title="`durable-streams`")
 
 
 def peer_ursula(promise, preset="tiny", nodes=1, groups=64, fsync=None, gateway=False):
@@ -66,11 +103,16 @@ def peer_ursula(promise, preset="tiny", nodes=1, groups=64, fsync=None, gateway=
 
 DEV = "{program} dev --listen 127.0.0.1:{port0} --operations-listen 127.0.0.1:{port1} --node-operations-listen 127.0.0.1:{port2}"
 SERVERS = {
-    "ours-memory": ours("in memory", DEV),
-    "ours-fsync": ours("synced to disk", DEV + " --data-dir {dir}/data --store none"),
-    "ours-cluster": ours(
-        "synced to disk on two of three nodes", "{program} cluster local --gateways 1 --dir {dir}/data --listen 127.0.0.1:{port0}"
-    ),
+    "ours-memory": ours("in memory", "in memory", DEV),
+    # Batches fill the default of 2 GiB within seconds. Redis has no limit.
+    "ours-memory-8gib": ours("in memory", "in memory", DEV + f" --hot-bytes {8 << 30}"),
+    "ours-fsync": ours("synced", "synced to disk", DEV + " --data-dir {dir}/data --store none"),
+    "ours-cluster": our_cluster(),
+    **{f"ours-cluster-{groups}": our_cluster(groups) for groups in (1, 8, 32)},
+    "redis-memory": redis("in memory", "appendonly no\n"),
+    "redis-fsync": redis("synced to disk", "appendonly yes\nappendfsync always\n"),
+    "nats-3": nats(streams=1),
+    "nats-3-streams-3": nats(streams=3),
     "ursula-memory": peer_ursula("in memory", preset="default"),
     "ursula-fsync": peer_ursula("synced to disk", fsync="always"),
     "ursula-3": peer_ursula("synced to disk on two of three nodes", nodes=3, fsync="always"),
@@ -109,11 +151,11 @@ class Running:
         self.server = server
 
     def __enter__(self):
-        TARGET.mkdir(exist_ok=True)
+        TARGET.mkdir(parents=True, exist_ok=True)
         self.dir = tempfile.TemporaryDirectory(prefix="bench-", dir=TARGET, ignore_cleanup_errors=True)
         first = free_ports(40)
         names = {f"port{n}": first + n for n in range(10)} | {"dir": self.dir.name, "program": self.server.program}
-        self.url = f"http://127.0.0.1:{first}"
+        self.url = self.server.url.format_map(names)
         for name, text in self.server.files.items():
             Path(self.dir.name, name).write_text(text.format_map(names))
         self.log = open(Path(self.dir.name, "log"), "wb+")
@@ -121,7 +163,7 @@ class Running:
         try:
             for command in self.server.commands:
                 command = command.format_map(names).split()
-                environment = os.environ | {"TMPDIR": self.dir.name}
+                environment = os.environ | self.server.environment | {"TMPDIR": self.dir.name}
                 process = subprocess.Popen(
                     command, env=environment, start_new_session=True, stdout=self.log, stderr=self.log, stdin=subprocess.DEVNULL
                 )
@@ -135,16 +177,24 @@ class Running:
     def wait_until_it_serves(self):
         late = time.monotonic() + START_SECONDS
         while time.monotonic() < late and all(process.poll() is None for process in self.processes):
-            try:
-                connection = http.client.HTTPConnection(self.url.removeprefix("http://"), timeout=5)
-                connection.request("GET", "/v1/stream/none")
-                if connection.getresponse().status < 500:
+            with contextlib.suppress(OSError, http.client.HTTPException):
+                if self.serves():
                     return
-            except (OSError, http.client.HTTPException):
-                pass
             time.sleep(0.05)
         self.log.seek(0)
         raise SystemExit(f"{' '.join(self.server.commands)} does not serve:\n{self.log.read().decode(errors='replace')[-2000:]}")
+
+    def serves(self):
+        """Redis and NATS only have to listen: the load generator waits until JetStream has its leaders."""
+        scheme, addresses = self.url.split("://")
+        if scheme == "http":
+            with contextlib.closing(http.client.HTTPConnection(addresses, timeout=5)) as connection:
+                connection.request("GET", "/v1/stream/none")
+                return connection.getresponse().status < 500
+        for address in addresses.split(","):
+            host, port = address.split(":")
+            socket.create_connection((host, int(port)), timeout=5).close()
+        return True
 
     def pids(self):
         """The processes of the server, with their children."""

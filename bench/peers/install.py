@@ -1,0 +1,39 @@
+"""Installs pinned versions of the peers below the target directory, without changing the system."""
+
+import subprocess
+import tempfile
+from pathlib import Path
+
+from servers import NATS, PEERS, REDIS, TARGET, VERSIONS
+
+
+def install(package):
+    PEERS.mkdir(parents=True, exist_ok=True)
+    {"redis-server": from_conda_forge, "nats-server": from_debian}.get(package, from_crates)(package, VERSIONS[package])
+
+
+def from_crates(crate, version):
+    known = PEERS / ".crates.toml"
+    if not known.exists() or f'"{crate} {version} ' not in known.read_text():
+        run("cargo", "install", crate, "--version", version, "--locked", "--root", PEERS, "--target-dir", TARGET / "peers-build")
+
+
+def from_conda_forge(package, version):
+    if not REDIS.exists():
+        channel = ("--override-channels", "--channel", "conda-forge")
+        run("micromamba", "create", "--quiet", "--yes", "--prefix", REDIS.parents[1], *channel, f"{package}=={version}")
+
+
+def from_debian(package, version):
+    """Unpacks the package of Debian 12, whose program needs only the C library."""
+    if not NATS.exists():
+        with tempfile.TemporaryDirectory() as folder:
+            run("apt-get", "download", f"{package}={version}-*", cwd=folder)
+            run("dpkg-deb", "--extract", *Path(folder).glob("*.deb"), NATS.parents[2])
+
+
+def run(*command, cwd=None):
+    try:
+        subprocess.run(command, cwd=cwd, check=True)
+    except FileNotFoundError:
+        raise SystemExit(f"{command[0]} is needed to install a peer: see bench/README.md") from None
