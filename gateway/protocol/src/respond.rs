@@ -17,7 +17,7 @@ use ursula_common::{ContentType, GroupId, Millis, Offset, StreamId};
 use crate::fold::{chosen, plain_type};
 use crate::headers::{
     ACCEPT_ENCODING, ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, CACHE_CONTROL,
-    CONTENT_SECURITY_POLICY, CONTENT_TYPE, CROSS_ORIGIN_RESOURCE_POLICY, ETAG, HOST, LOCATION, PRODUCER_EPOCH,
+    CONTENT_SECURITY_POLICY, CONTENT_TYPE, CROSS_ORIGIN_RESOURCE_POLICY, ETAG, HOST, LOCATION, ORIGIN, PRODUCER_EPOCH,
     PRODUCER_SEQ, STREAM_CLOSED, STREAM_CURSOR, STREAM_EARLIEST_OFFSET, STREAM_EXPIRES_AT, STREAM_FOLD,
     STREAM_NEXT_OFFSET, STREAM_RETENTION_MAX_AGE, STREAM_RETENTION_MAX_BYTES, STREAM_RETENTION_MAX_SNAPSHOTS,
     STREAM_RETENTION_SNAPSHOT, STREAM_SNAPSHOT_OFFSET, STREAM_TTL, STREAM_UP_TO_DATE, VARY, X_CONTENT_TYPE_OPTIONS,
@@ -50,11 +50,17 @@ const EXPOSED: HeaderValue = HeaderValue::from_static(
 
 /// A response with the headers that all responses have.
 pub(crate) fn response<B>(status: StatusCode, body: B) -> Response<B> {
+    let mut response = short_response(status, body);
+    response.headers_mut().insert(ACCESS_CONTROL_EXPOSE_HEADERS, EXPOSED);
+    response
+}
+
+/// A response without the list of exposed headers, which is longer than all else and which only web pages need.
+fn short_response<B>(status: StatusCode, body: B) -> Response<B> {
     let mut headers = HeaderMap::with_capacity(12);
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     headers.insert(CROSS_ORIGIN_RESOURCE_POLICY, HeaderValue::from_static("cross-origin"));
     headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"));
-    headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, EXPOSED);
     let mut response = Response::new(body);
     *response.status_mut() = status;
     *response.headers_mut() = headers;
@@ -121,7 +127,9 @@ pub fn created(reply: &Created, location: Option<HeaderValue>) -> Response<Bytes
 }
 
 /// The append is stored.
-pub fn appended(reply: &Appended, context: Context) -> Response<Bytes> {
+pub fn appended(reply: &Appended, context: Context, request: &HeaderMap) -> Response<Bytes> {
+    // A browser sends `Origin` with each POST. No cache stores this response, so it needs no `Vary`.
+    let response = if request.contains_key(ORIGIN) { response } else { short_response };
     let mut response = response(status::appended(reply, context), Bytes::new());
     let headers = response.headers_mut();
     position(headers, reply.tail, reply.closed);

@@ -24,6 +24,11 @@ pub(super) fn lines<B>(response: &Response<B>) -> (u16, Vec<String>) {
     (response.status().as_u16(), own)
 }
 
+/// The headers of a request from a browser.
+fn of_a_page() -> HeaderMap {
+    HeaderMap::from_iter([(ORIGIN, HeaderValue::from_static("https://example.com"))])
+}
+
 pub(super) fn head_of_page() -> PageHead {
     PageHead {
         group: GroupId(1),
@@ -79,12 +84,22 @@ fn renders_absolute_locations() {
 #[test]
 fn renders_appends() {
     let reply = Appended { tail: Offset(42), closed: false, duplicate: false, producer: None };
-    assert_eq!(lines(&appended(&reply, Context::default())), (204, vec![format!("stream-next-offset: {AT}")]));
+    assert_eq!(
+        lines(&appended(&reply, Context::default(), &of_a_page())),
+        (204, vec![format!("stream-next-offset: {AT}")])
+    );
     let reply = Appended { closed: true, producer: Some((3, 9)), ..reply };
     let headers = ["producer-epoch: 3", "producer-seq: 9", "stream-closed: true"].map(String::from);
     let headers = [&headers[..], &[format!("stream-next-offset: {AT}")]].concat();
-    assert_eq!(lines(&appended(&reply, Context::default())), (200, headers.clone()));
-    assert_eq!(lines(&appended(&Appended { duplicate: true, ..reply }, Context::default())), (204, headers));
+    assert_eq!(lines(&appended(&reply, Context::default(), &of_a_page())), (200, headers.clone()));
+    assert_eq!(
+        lines(&appended(&Appended { duplicate: true, ..reply }, Context::default(), &of_a_page())),
+        (204, headers)
+    );
+
+    let mut expected = appended(&reply, Context::default(), &of_a_page()).headers().clone();
+    expected.remove(ACCESS_CONTROL_EXPOSE_HEADERS);
+    assert_eq!(*appended(&reply, Context::default(), &HeaderMap::new()).headers(), expected);
 }
 
 fn info(lifetime: Lifetime, closed: bool) -> StreamInfo {

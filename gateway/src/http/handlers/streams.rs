@@ -29,7 +29,7 @@ pub(super) async fn append(gateway: &App, parts: AppendParts, head: &Parts, body
         Ok(Reply::Appended(appended)) => {
             gateway.metrics.appends.increment(1);
             gateway.metrics.appended_bytes.increment(bytes);
-            Ok(respond::appended(&appended, append.context))
+            Ok(respond::appended(&appended, append.context, &head.headers))
         }
         Ok(_) => Err(HandlerError::unexpected_reply()),
         Err(error) => Err(HandlerError(protocol::error(&error, append.context))),
