@@ -18,7 +18,7 @@ import report
 import summary
 from contests import CONTESTS, DEFAULT_CONTESTS, LOADS, Aim, Contest
 from install import install
-from servers import OURS, ROOT, SERVERS, TARGET, Running
+from servers import OURS, ROOT, SERVERS, TARGET, Running, scratch
 
 
 def run(*command, **options):
@@ -63,10 +63,10 @@ def against(contest, commit, program):
     return Contest(contest.ours, tuple(Aim(name(load), figure, (peer,)) for load, figure in figures))
 
 
-def measure(server, loads, seconds, peaks, generator):
+def measure(server, loads, seconds, peaks, generator, folder):
     """Runs the loads on a newly started server, one after the other. A load that fails has no figures."""
     figures = {}
-    with Running(SERVERS[server]) as running:
+    with Running(SERVERS[server], folder) as running:
         for load in loads:
             kind, *peer = load.split()
             if peer and peer[0] not in peaks:
@@ -85,6 +85,18 @@ def measure(server, loads, seconds, peaks, generator):
             shown = {name: figures[load].get(name) for name in ("appends_per_s", "mb_per_s", "read_mib_per_s", "p50_ms", "p99_ms")}
             print(f"  {server}: {load}: {json.dumps({name: value for name, value in shown.items() if value})}", file=sys.stderr)
     return figures
+
+
+def measure_rounds(name, contest, options, generator):
+    rounds = []
+    peaks: dict[str, float] = {}
+    with scratch() as folder:
+        for number in range(1, options.rounds + 1):
+            print(f"{name}: round {number} of {options.rounds}", file=sys.stderr)
+            # The order alternates, so that a machine that gets faster or slower favours no server.
+            order = contest.servers() if number % 2 else contest.servers()[::-1]
+            rounds.append({server: measure(server, contest.loads(server), options.seconds, peaks, generator, folder) for server in order})
+    return rounds
 
 
 def parse_options():
@@ -137,13 +149,7 @@ def main():
     build = f"{program.parent.name}/{program.name}" if options.program else program.parent.name
 
     for name, contest in chosen.items():
-        rounds = []
-        peaks: dict[str, float] = {}
-        for number in range(1, options.rounds + 1):
-            print(f"{name}: round {number} of {options.rounds}", file=sys.stderr)
-            # The order alternates, so that a machine that gets faster or slower favours no server.
-            servers = contest.servers() if number % 2 else contest.servers()[::-1]
-            rounds.append({server: measure(server, contest.loads(server), options.seconds, peaks, generator) for server in servers})
+        rounds = measure_rounds(name, contest, options, generator)
         print(f"\n{name}\n\n{report.table(contest, rounds)}\n", flush=True)
         if not options.against:
             path = report.save(options.results, name, contest, options.seconds, rounds, build)

@@ -9,6 +9,7 @@ import socket
 import subprocess
 import tempfile
 import time
+from collections.abc import Iterator
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -22,6 +23,7 @@ REDIS = PEERS / f"redis-{VERSIONS['redis-server']}" / "bin" / "redis-server"
 NATS = PEERS / f"nats-{VERSIONS['nats-server']}" / "usr" / "sbin" / "nats-server"
 
 START_SECONDS = 30
+DISCARD_SECONDS = 4
 
 
 @dataclasses.dataclass(frozen=True)
@@ -144,26 +146,36 @@ def free_ports(count):
     raise SystemExit("no free ports")
 
 
+@contextlib.contextmanager
+def scratch() -> Iterator[str]:
+    """A folder for the servers of all rounds of a row. Their files are not removed between measurements: on a file system with
+    `discard`, that stops every sync for 100 ms and more, some seconds later."""
+    TARGET.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(prefix="bench-", dir=TARGET, ignore_cleanup_errors=True) as folder:
+        yield folder
+    os.sync()
+    time.sleep(DISCARD_SECONDS)
+
+
 class Running:
     """A newly started server with an empty directory on the disk; it ends with the `with` block."""
 
-    def __init__(self, server):
-        self.server = server
+    def __init__(self, server, folder):
+        self.server, self.folder = server, folder
 
     def __enter__(self):
-        TARGET.mkdir(parents=True, exist_ok=True)
-        self.dir = tempfile.TemporaryDirectory(prefix="bench-", dir=TARGET, ignore_cleanup_errors=True)
+        self.dir = tempfile.mkdtemp(dir=self.folder)
         first = free_ports(40)
-        names = {f"port{n}": first + n for n in range(10)} | {"dir": self.dir.name, "program": self.server.program}
+        names = {f"port{n}": first + n for n in range(10)} | {"dir": self.dir, "program": self.server.program}
         self.url = self.server.url.format_map(names)
         for name, text in self.server.files.items():
-            Path(self.dir.name, name).write_text(text.format_map(names))
-        self.log = open(Path(self.dir.name, "log"), "wb+")
+            Path(self.dir, name).write_text(text.format_map(names))
+        self.log = open(Path(self.dir, "log"), "wb+")
         self.processes = []
         try:
             for command in self.server.commands:
                 command = command.format_map(names).split()
-                environment = os.environ | self.server.environment | {"TMPDIR": self.dir.name}
+                environment = os.environ | self.server.environment | {"TMPDIR": self.dir}
                 process = subprocess.Popen(
                     command, env=environment, start_new_session=True, stdout=self.log, stderr=self.log, stdin=subprocess.DEVNULL
                 )
@@ -211,4 +223,3 @@ class Running:
                 os.killpg(process.pid, signal.SIGKILL)
             process.wait()
         self.log.close()
-        self.dir.cleanup()
