@@ -25,8 +25,9 @@ fn run(folder: &Path, command: &mut Command) -> String {
 fn tests_of_the_python_client_pass() {
     // This environment has Pydantic, whose models the client encodes.
     let python = python().join("bin/python3");
-    for folder in ["clients/testing", "clients/python"] {
-        let output = run(root(), Command::new(&python).args(["-m", "unittest", "discover", folder]));
+    // A search of the whole client would import its modules for agent frameworks, which `.ci/frameworks` tests.
+    for (folder, top) in [("clients/testing", "clients/testing"), ("clients/python/tests", "clients/python")] {
+        let output = run(root(), Command::new(&python).args(["-m", "unittest", "discover", folder, "-t", top]));
         assert!(!output.contains("skipped"), "{output}");
     }
 }
