@@ -142,7 +142,7 @@ fn write_object<V>(members: &mut Members<V>, out: &mut Vec<u8>, mut write: impl 
 pub(crate) struct Builtin {
     reduce: Box<dyn Reduce>,
     bytes_max: usize,
-    /// The work that one page may cause, in bytes.
+    /// Limit of the bytes of memory that the events of a page copy or search.
     fuel: u64,
 }
 

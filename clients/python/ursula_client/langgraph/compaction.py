@@ -47,7 +47,7 @@ def compact(history: History, codec: Codec, kept: Iterable[Json], early: Iterabl
 
 
 def held_channels(history: History, kept: Iterable[Json]) -> dict[Place, set[str]]:
-    """For each ancestor, the channels that one of these checkpoints rebuilds from it."""
+    """Maps each ancestor of the kept checkpoints to the delta channels that they replay from that ancestor."""
     holds: dict[Place, set[str]] = {}
     for record in kept:
         for channel in record.get("replays", ()):

@@ -1,4 +1,4 @@
-"""Group commit: the writes of tasks wait briefly, so that one append stores them together with the checkpoint that ends their step."""
+"""Group commit: the saver delays the writes of tasks, and appends them together with the checkpoint that ends their step."""
 
 from __future__ import annotations
 

@@ -5,7 +5,7 @@ use std::mem;
 use crate::builtin::member_overhead;
 use crate::builtin::value::{DEPTH_MAX, Size, Value};
 
-/// The most memory that one patch may copy or shift.
+/// Limit of the bytes of memory that a patch copies or shifts.
 const WORK_BYTES_MAX: usize = 1 << 30;
 /// Errors show so much of a path.
 const SHOWN_BYTES_MAX: usize = 100;
