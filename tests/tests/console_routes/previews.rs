@@ -1,5 +1,8 @@
 //! Previews of built-in folds, and steps through the states of a stream.
 
+use std::fs;
+use std::path::PathBuf;
+
 use ursula_tests::eventually;
 
 use super::*;
@@ -20,6 +23,16 @@ fn preview(server: &Server, stream: &str, query: &str) -> Response {
 
 fn folded_bytes(server: &Server) -> f64 {
     server.gateway_metrics().value("ursula_gateway_folded_bytes_total")
+}
+
+/// The nanoseconds for which the threads that fold have run.
+fn folding_time(server: &Server) -> u64 {
+    let threads = fs::read_dir(format!("/proc/{}/task", server.gateway().id())).expect("the gateway runs");
+    let time = |thread: PathBuf| {
+        fs::read_to_string(thread.join("comm")).ok().filter(|name| name.trim() == "background")?;
+        fs::read_to_string(thread.join("schedstat")).ok()?.split(' ').next()?.parse::<u64>().ok()
+    };
+    threads.flatten().filter_map(|thread| time(thread.path())).sum()
 }
 
 #[test]
@@ -83,13 +96,13 @@ fn a_long_preview_is_continued_without_folding_anything_twice() {
     let batch = format!("[{}1]", "1,".repeat(499_999));
     write(&server, "long", &[&*batch; 6]);
     let hasty = server.another_gateway_with(&["--op-timeout-ms", "400"]);
-    // A busy machine needs long for the whole stream, so each wait is for progress.
+    // Folds have a low priority: on a busy machine, even one page can outlast a wait. So each wait is only for processor time.
     let total = loop {
-        let before = folded_bytes(&hasty);
-        assert!(before <= 6_000_000.0, "{before} bytes were folded");
+        let (folded, before) = (folded_bytes(&hasty), folding_time(&hasty));
+        assert!(folded <= 6_000_000.0, "{folded} bytes were folded");
         let response = eventually("progress of the preview", || {
             let response = preview(&hasty, "long", "sum");
-            (response.status != 503 || folded_bytes(&hasty) > before).then_some(response)
+            (response.status != 503 || folding_time(&hasty) != before).then_some(response)
         });
         if response.status != 503 {
             break response;
