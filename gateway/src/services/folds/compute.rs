@@ -246,6 +246,8 @@ impl Computer {
             reached = Offset(reached.0 + bytes);
             self.metrics.folded_bytes.increment(bytes);
             next = match folded {
+                // A preview caches what it has folded. Its next slice reads the page again, and reports the error.
+                Ok(()) if following.is_err() && self.may_end_slice(reached, &instance, first) => None,
                 Ok(()) => following?,
                 // Each skipped event restarts a module, so a page can need several turns.
                 Err(error) if error.cause == Cause::Time && job.key.skip_refused && bytes > 0 => {
@@ -253,13 +255,16 @@ impl Computer {
                 }
                 Err(error) => return Ok((Run { instance, reached, mark }, Some(self.problem(&error)))),
             };
-            // A slice completes at least one event, since the next one gets the pending bytes again.
-            let is_over = || since.elapsed() >= SLICE_TIME && reached.0 - instance.pending() > first.0;
-            if matches!(self.purpose, Purpose::Previews) && is_over() {
+            if since.elapsed() >= SLICE_TIME && self.may_end_slice(reached, &instance, first) {
                 break;
             }
         }
         Ok((Run { instance, reached, mark }, None))
+    }
+
+    /// Whether this is a preview that has completed an event after `first`. The next slice gets the pending bytes again.
+    fn may_end_slice(&self, reached: Offset, instance: &Instance, first: Offset) -> bool {
+        matches!(self.purpose, Purpose::Previews) && reached.0 - instance.pending() > first.0
     }
 
     /// The state of a run. If the program cannot save it, the result is the base with the problem.
