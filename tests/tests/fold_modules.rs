@@ -14,6 +14,8 @@ use super::browser::{browse, chromium};
 
 /// The state of the events that `ursula fold new` creates.
 const TOTALS: [&str; 3] = [r#""ann":1000"#, r#""bob":300"#, r#""Zoë 👋":9007199254740991"#];
+/// Fuel limits the modules of these tests. Their time depends on the load of the machine.
+const ANY_TIME: &str = "--time-ms-max=600000";
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace")
@@ -52,7 +54,7 @@ fn new(language: &str) -> (TempDir, PathBuf) {
 #[track_caller]
 fn test(module: &Path, folder: &Path) {
     let events = folder.join("events.json");
-    let output = fold(&[OsStr::new("test"), module.as_os_str(), events.as_os_str()]);
+    let output = fold(&[OsStr::new("test"), module.as_os_str(), events.as_os_str(), OsStr::new(ANY_TIME)]);
     assert!(TOTALS.iter().all(|total| output.contains(total)), "{output}");
 }
 
@@ -100,10 +102,24 @@ fn a_fold_in_assemblyscript_works() {
     let events = folder.join("many.json");
     fs::write(&events, (0..700).map(event).collect::<Vec<_>>().join("\n")).expect("a file");
     let state = |program: &OsStr| {
-        let output = fold(&[OsStr::new("test"), program, events.as_os_str(), OsStr::new("--output=json")]);
+        let flags = ["--output=json", ANY_TIME].map(OsStr::new);
+        let output = fold(&[OsStr::new("test"), program, events.as_os_str(), flags[0], flags[1]]);
         serde_json::from_str::<serde_json::Value>(&output).expect("JSON")["state"].as_object().expect("totals").clone()
     };
     assert_eq!(state(module.as_os_str()), state(OsStr::new("sum /cents by /customer")));
+}
+
+#[test]
+fn a_test_of_a_module_has_the_time_that_its_flag_names() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let [module, events] = ["endless.wasm", "events.json"].map(|name| folder.path().join(name));
+    let adder = include_str!("../../gateway/folds/src/module/adder.wat");
+    let endless = wat::parse_str(adder.replacen("(nop)", "(loop $forever (br $forever))", 1)).expect("a module");
+    fs::write(&module, endless).expect("a file");
+    fs::write(&events, "[9]").expect("a file");
+    let args = ["fold".as_ref(), "test".as_ref(), module.as_os_str(), events.as_os_str(), "--time-ms-max=7".as_ref()];
+    let output = run("ursula", &args, &[]);
+    assert!(!output.status.success() && text(&output).contains("longer than 7ms"), "{}", text(&output));
 }
 
 #[test]

@@ -58,6 +58,9 @@ struct TestFlags {
     /// Skip the events that the fold refuses, and count them.
     #[arg(long)]
     skip_refused: bool,
+    /// How long one call of a module may take, like fold_time_ms_max of a gateway.
+    #[arg(long, value_name = "MS", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..))]
+    time_ms_max: u32,
     #[command(flatten)]
     engine: EngineFlags,
     /// Output format.
@@ -87,7 +90,7 @@ pub(crate) fn run(FoldArguments { command }: &FoldArguments) -> ExitCode {
 }
 
 fn test(flags: &TestFlags) -> Result<(String, Value), Failure> {
-    let limits = Limits::default();
+    let limits = Limits { time: Duration::from_millis(flags.time_ms_max.into()), ..Limits::default() };
     let fold = find(&flags.fold, &flags.engine, &limits)?;
     let text = read_text(&flags.events)?;
     let events = events(&text).map_err(|error| Failure::refused(format!("{}: {error}", flags.events.display())))?;

@@ -10,6 +10,7 @@ fn flags(fold: &str, events: &Path) -> TestFlags {
         events: events.to_owned(),
         write: None,
         skip_refused: false,
+        time_ms_max: 1000,
         engine: EngineFlags { javascript: Some(events.with_file_name("engine.wasm")) },
         output: Format::Json,
     }
