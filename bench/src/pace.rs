@@ -40,7 +40,7 @@ impl Pace {
         let mut released = 0;
         loop {
             let now = Instant::now();
-            let due = self.due_at(now.min(self.end));
+            let due = self.due_at(now);
             self.due.add_permits(usize::try_from(due - released).unwrap_or(usize::MAX));
             released = due;
             if now >= self.end + LAST_CALL {
@@ -50,8 +50,10 @@ impl Pace {
         }
     }
 
+    /// The number of requests that are due until `now`. The first one is due at the beginning.
     fn due_at(&self, now: Instant) -> u64 {
-        (now.saturating_duration_since(self.begin).as_secs_f64() * self.rate) as u64
+        let intervals = |until: Instant| (until.saturating_duration_since(self.begin).as_secs_f64() * self.rate) as u64;
+        (intervals(now) + 1).min(intervals(self.end))
     }
 
     fn time_of(&self, request: u64) -> Instant {

@@ -22,3 +22,12 @@ async fn each_request_is_due_once() {
     let wanted: Vec<_> = (0..200).map(|n| begin + Duration::from_secs_f64(f64::from(n) / 2000.0)).collect();
     assert_eq!(times, wanted);
 }
+
+#[test]
+fn a_request_is_released_when_it_is_due() {
+    let begin = Instant::now();
+    let end = begin + Duration::from_secs(1);
+    let pace = Pace { begin, end, rate: 4.0, due: Semaphore::new(0), taken: AtomicU64::new(0) };
+    let released = [0, 249, 250, 750, 1000, 2000].map(|ms| pace.due_at(begin + Duration::from_millis(ms)));
+    assert_eq!(released, [1, 1, 2, 4, 4, 4]);
+}
