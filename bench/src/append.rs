@@ -100,8 +100,8 @@ pub(crate) async fn run(args: AppendArgs) -> Result<Report, Error> {
     let mut tally = load.tally.lock().unwrap_or_else(PoisonError::into_inner);
     let unsent = load.count_unsent(&mut tally);
     let mut report = Report::new();
-    report.passed =
-        tally.done > 0 && all_answered && (args.stop_after.is_none() || tally.acknowledged >= load.stop_after);
+    report.cause = failure(&tally, all_answered, args.stop_after);
+    report.passed = report.cause.is_none();
     report.number("appends_per_s", tally.done as f64 / duration.as_secs_f64());
     report.count("appends", tally.done);
     report.count("appends_with_warmup", tally.acknowledged);
@@ -117,6 +117,17 @@ pub(crate) async fn run(args: AppendArgs) -> Result<Report, Error> {
     }
     report.usage("append", tally.done, &before, &after);
     Ok(report)
+}
+
+/// Why the run has failed, if it has.
+fn failure(tally: &AppendTally, all_answered: bool, stop_after: Option<usize>) -> Option<&'static str> {
+    match stop_after.map(|appends| tally.acknowledged >= appends as u64) {
+        _ if !all_answered => Some("some appends got no response"),
+        Some(true) if tally.done == 0 => Some("--stop-after was reached before the measurement: shorten --warmup"),
+        _ if tally.done == 0 => Some("no append succeeded during the measurement: see `errors`"),
+        Some(false) => Some("--duration ended before --stop-after was reached"),
+        Some(true) | None => None,
+    }
 }
 
 /// A JSON message of about `bytes` bytes, like a step of an agent: short members and one long text.

@@ -71,7 +71,7 @@ pub(crate) struct ServerArgs {
     /// Trust the authorities in this PEM file, in addition to those of this machine.
     #[arg(long, env = "URSULA_CA", value_name = "FILE")]
     pub(crate) ca: Option<PathBuf>,
-    /// Access token, which must permit creating, appending, reading and deleting streams.
+    /// Access token, which must permit creating, appending to and reading streams.
     #[arg(long, env = "URSULA_TOKEN", hide_env_values = true)]
     pub(crate) token: Option<String>,
     /// Path of the streams.
@@ -122,7 +122,8 @@ pub(crate) struct AppendArgs {
     /// Duration of the measurement.
     #[arg(long, default_value = "10s", value_parser = duration)]
     pub(crate) duration: Duration,
-    /// End a closed loop as soon as this many appends are acknowledged; the run fails if --duration ends first.
+    /// End a closed loop when this many appends are acknowledged, those of the warm-up included. Appends in flight still
+    /// complete. The run fails if --duration ends first.
     #[arg(long, value_name = "APPENDS", value_parser = positive, conflicts_with = "rate")]
     pub(crate) stop_after: Option<usize>,
     /// Load before the measurement.

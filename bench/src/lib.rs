@@ -39,7 +39,8 @@ use clap::Subcommand;
 pub enum Error {
     /// The address is not a URL that the benchmark supports.
     #[error(
-        "the address must look like http://host:port or https://host:port; append and sse also take redis:// and nats://"
+        "the address must look like http://host:port or https://host:port; append and sse also take redis://host:port and \
+         nats://host:port,host:port"
     )]
     Url,
     /// The authorities to trust cannot be read.
@@ -80,7 +81,7 @@ pub enum Error {
         source: io::Error,
     },
     /// A process of the server cannot be inspected.
-    #[error("{path}: {source}")]
+    #[error("a process of the server has ended or cannot be inspected: {path}: {source}")]
     Process {
         /// The file in `/proc`.
         path: String,
@@ -118,7 +119,11 @@ pub fn run(bench: Bench<impl Subcommand + Into<Command>>) -> Result<ExitCode, Er
         Output::Json => report.json(),
     };
     io::stdout().write_all(text.as_bytes())?;
-    Ok(if report.passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    if report.passed {
+        return Ok(ExitCode::SUCCESS);
+    }
+    writeln!(io::stderr(), "error: {}", report.cause.unwrap_or("the server failed the benchmark: see the figures"))?;
+    Ok(ExitCode::FAILURE)
 }
 
 /// Raises the limit of open files, which a thousand readers exceed in most shells. If that is impossible, a

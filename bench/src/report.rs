@@ -19,11 +19,13 @@ pub(crate) struct Report {
     figures: Vec<(String, Value)>,
     /// Whether the server passed the benchmark.
     pub(crate) passed: bool,
+    /// Why it did not pass, if the figures do not show that.
+    pub(crate) cause: Option<&'static str>,
 }
 
 impl Report {
     pub(crate) fn new() -> Self {
-        Report { figures: Vec::new(), passed: true }
+        Report { figures: Vec::new(), passed: true, cause: None }
     }
 
     /// Adds a figure, rounded to three decimal places.

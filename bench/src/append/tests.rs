@@ -25,3 +25,17 @@ async fn counts_acknowledged_batches_and_errors_of_the_peer() {
     assert!((figure("messages_per_s") - 2.0 * figure("appends_per_s")).abs() < 0.01);
     assert!((figure("mb_per_s") - figure("messages_per_s") * message(256).len() as f64 / 1e6).abs() < 0.01);
 }
+
+#[test]
+fn a_failed_run_names_its_cause() {
+    let cause = |done, acknowledged, all_answered, stop_after| {
+        let tally = AppendTally { latencies: Latencies::new(), done, acknowledged, errors: BTreeMap::new() };
+        failure(&tally, all_answered, stop_after).unwrap_or("none")
+    };
+    assert_eq!(cause(5, 9, true, None), "none");
+    assert_eq!(cause(5, 10, true, Some(10)), "none");
+    assert!(cause(5, 9, false, None).contains("no response"));
+    assert!(cause(0, 0, true, None).contains("no append succeeded"));
+    assert!(cause(0, 11, true, Some(10)).contains("--warmup"));
+    assert!(cause(5, 9, true, Some(10)).contains("--duration"));
+}
