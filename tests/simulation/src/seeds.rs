@@ -32,9 +32,8 @@ pub struct Seeds {
 }
 
 const LOOK_EVERY: Duration = Duration::from_millis(10);
-/// A seed hangs after this many checks, which take 20 minutes. (The clock of this process is simulated.) Most need seconds, but
-/// one in which reads find no leader for two minutes computes for several minutes in a debug build.
-const LOOKS_MAX: u32 = 120_000;
+/// A seed hangs after this many checks, which take 5 minutes. (The clock of this process is simulated.)
+const LOOKS_MAX: u32 = 30_000;
 /// Interval of progress reports, in seeds.
 const TELL_EVERY: u64 = 50;
 

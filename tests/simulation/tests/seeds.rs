@@ -69,7 +69,9 @@ fn passes_when_a_group_needs_an_unfit_node_as_its_leader() {
 
 #[test]
 fn nightly_passes_when_all_disks_hang_for_two_minutes() {
-    assert_eq!(failures(1_798_257_900, 1), [0; 0]);
+    // In a debug build this seed computes for longer than `failures` waits.
+    let output = Command::new(program()).args(["--seed", "1798257900"]).output().expect("it runs");
+    assert!(output.status.success(), "{output:?}");
 }
 
 #[test]
