@@ -216,30 +216,33 @@ impl Inner {
     where
         F: Future<Output = Result<Item, StoreError>>,
     {
-        let mut store = None;
-        let item = loop {
-            match self.cache.0.get_value_or_guard(&key, Some(Duration::ZERO)) {
-                GuardResult::Value(item) => break item,
-                GuardResult::Timeout => {
-                    store = None;
-                    if let Ok(item) = self.cache.0.get_value_or_guard_async(&key).await {
-                        break item;
-                    }
+        let hit = |item| {
+            Counters::add(&self.counters().hits, 1);
+            Ok(item)
+        };
+        if let Ok(item) = self.cache.0.get_value_or_guard_async(&key).await {
+            return hit(item);
+        }
+        let mut store = self.store.enter(&wanted.bucket).await;
+        let turn = match self.cache.0.get_value_or_guard(&key, Some(Duration::ZERO)) {
+            GuardResult::Value(item) => return hit(item),
+            GuardResult::Guard(turn) => turn,
+            GuardResult::Timeout => {
+                drop(store);
+                if let Ok(item) = self.cache.0.get_value_or_guard_async(&key).await {
+                    return hit(item);
                 }
-                GuardResult::Guard(turn) => match &store {
-                    Some(store) => {
-                        let item = self.fetch_with_retry(store, fetch).await?;
-                        drop(turn.insert(item.clone()));
-                        return Ok(item);
-                    }
-                    None => {
-                        drop(turn);
-                        store = Some(self.store.enter(&wanted.bucket).await);
-                    }
-                },
+                // The other reader has failed. This one now keeps its place at the store while it waits: a dropped right
+                // goes to the next waiting reader, so readers without a place would pass it around for ever.
+                store = self.store.enter(&wanted.bucket).await;
+                match self.cache.0.get_value_or_guard_async(&key).await {
+                    Ok(item) => return hit(item),
+                    Err(turn) => turn,
+                }
             }
         };
-        Counters::add(&self.counters().hits, 1);
+        let item = self.fetch_with_retry(&store, fetch).await?;
+        drop(turn.insert(item.clone()));
         Ok(item)
     }
 

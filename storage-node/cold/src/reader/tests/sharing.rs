@@ -72,6 +72,37 @@ async fn a_waiting_reader_takes_over_a_cancelled_fetch() {
 }
 
 #[tokio::test]
+async fn all_waiting_readers_finish_after_a_failed_or_cancelled_fetch() {
+    for (gets_max, is_missing) in [(2, true), (2, false), (64, true), (64, false)] {
+        let world = blocks(1).await;
+        let reader = world.reader(ReaderOptions { gets_max, ..OPTIONS });
+        let (from, until) = world.ends(1);
+        if is_missing {
+            world.remove(world.id(1)).await;
+        }
+        world.store.permits.forget_permits(usize::MAX);
+        let start = || {
+            let (reader, wanted) = (reader.clone(), world.wanted(1, from, until, 1));
+            tokio::spawn(async move { reader.read(wanted).await })
+        };
+        let first = start();
+        settle().await;
+        let waiting = [(); 5].map(|()| start());
+        settle().await;
+        if !is_missing {
+            first.abort();
+        }
+        world.store.permits.add_permits(100);
+        settle().await;
+        for task in waiting {
+            assert!(task.is_finished(), "{gets_max} GETs at once, missing: {is_missing}");
+            assert_eq!(task.await.expect("done").is_err(), is_missing);
+        }
+        assert!(is_missing || world.store.gets.load(Ordering::Relaxed) == 3, "the readers still share each GET");
+    }
+}
+
+#[tokio::test]
 async fn limits_gets_in_flight() {
     let world = Arc::new(World::random(7, 60, 40).await);
     // Of one bucket, half.
