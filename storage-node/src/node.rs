@@ -179,6 +179,7 @@ impl Node {
             directory: directory.clone(),
             dir: dir.clone(),
             object_store: object_store.clone(),
+            signals: signals.clone(),
             clock: platform.clock,
             metrics: metrics.clone(),
             deadlines: Deadlines {

@@ -16,6 +16,7 @@ use ursula_proto::admin::v1::{PendingErasures, PurgeReply, PurgeRequest, PurgeSt
 use ursula_stream_core::{Purges, StorePurge};
 
 use crate::cluster::ClusterController;
+use crate::core::NodeSignals;
 use crate::data_dir::DataDir;
 use crate::directory::Directory;
 use crate::group::Group;
@@ -38,6 +39,7 @@ pub(crate) struct PurgerParts {
     pub(crate) directory: Directory,
     pub(crate) dir: Option<DataDir>,
     pub(crate) object_store: Option<ObjectStore>,
+    pub(crate) signals: NodeSignals,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) deadlines: Deadlines,

@@ -116,7 +116,7 @@ impl NodeSignals {
     }
 
     /// Records that a replica has lost data. The replica continues with the rest, but should not lead.
-    pub(super) fn report_damage(&self, group: GroupId, what: &io::Error) {
+    pub(crate) fn report_damage(&self, group: GroupId, what: &io::Error) {
         let what = crate::raft::damaged(&what.to_string());
         self.note(group, format!("group {group} has lost something on this node: {what}").into());
     }

@@ -8,6 +8,7 @@ use futures_util::future::join_all;
 use tokio::time::sleep;
 use tracing::warn;
 use ursula_common::Millis;
+use ursula_wal::GroupDamage;
 
 use super::{Purger, PurgerParts};
 use crate::data_dir::DataDir;
@@ -22,6 +23,10 @@ pub(super) async fn clean(purger: Purger, dir: DataDir, purge: Millis) {
     let mut pause = PAUSE_MIN;
     while let Err(error) = attempt(&purger, &dir, purge).await {
         warn!(%error, "cannot remove deleted data from the disk; retrying");
+        // Only a repair lets the purge go on, and `repair` recreates only replicas that are reported.
+        if let Some(damage) = GroupDamage::of(&error) {
+            purger.0.parts.signals.report_damage(damage.group, &error);
+        }
         purger.progress().disk_status = format!("it cannot clean its disk: {error}");
         sleep(pause).await;
         pause = (2 * pause).min(PAUSE_MAX).min(purger.deadlines().erase / 8).max(PAUSE_MIN);

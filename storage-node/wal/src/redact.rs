@@ -29,6 +29,22 @@ pub struct NeededBytes {
     pub newest: RowRef,
 }
 
+/// The cause of a failed [`Redaction::step`] if bytes that a group needs, or their index, are damaged.
+#[derive(Debug, thiserror::Error)]
+#[error("{what}")]
+pub struct GroupDamage {
+    /// The group.
+    pub group: GroupId,
+    what: String,
+}
+
+impl GroupDamage {
+    /// The damage that caused an error, if any.
+    pub fn of(error: &io::Error) -> Option<&GroupDamage> {
+        error.get_ref()?.downcast_ref()
+    }
+}
+
 /// A redaction of all segments before [`Redaction::before`]. While it exists, no segment becomes a spare file.
 #[derive(Debug)]
 pub struct Redaction {
@@ -78,15 +94,15 @@ impl Redaction {
     /// Handles the next segment, from the newest to the oldest; blocks for long. Returns `false` at the end.
     ///
     /// # Errors
-    /// If the disk fails, if needed bytes or their index are damaged, or if the segment is still in use. The redaction cannot
-    /// continue then; each segment is either redacted or unchanged.
+    /// If the disk fails, if the segment is still in use, or with a [`GroupDamage`]. The redaction cannot continue then; each
+    /// segment is either redacted or unchanged.
     pub fn step(&mut self, stamp: Stamp<'_>) -> io::Result<bool> {
         let dir = self.dir.clone();
         let turn = dir.shared.maintenance();
         let next = dir.shared.table().segments.range(..self.done).next_back().map(|(id, _)| *id);
         let Some(id) = next else { return Ok(false) };
         self.done = id;
-        let extents = self.extents(id)?;
+        let (owners, extents): (Vec<GroupId>, Vec<Extent>) = self.extents(id)?.into_iter().unzip();
         if id >= self.before {
             return Ok(true);
         }
@@ -105,30 +121,36 @@ impl Redaction {
             dir.remove(|other, _| other == id)?;
             return Ok(true);
         }
-        self.rewrite(id, &extents, stamp).map(|()| true)
+        self.rewrite(id, &extents, &owners, stamp).map(|()| true)
     }
 
     /// The needed records in a segment, in the order of their positions. Follows their rows to earlier segments.
-    fn extents(&mut self, id: SegmentId) -> io::Result<Vec<Extent>> {
+    fn extents(&mut self, id: SegmentId) -> io::Result<Vec<(GroupId, Extent)>> {
         let mut extents = Vec::new();
         // Rows in later segments that are left belong to removed ones, and the object store has their bytes.
         while let Some(rows) = self.rows.split_off(&id).remove(&id) {
             for needed @ NeededBytes { group, stream, from, newest } in rows {
                 let missing = || io::Error::other(format!("an index of segment {id} is missing"));
-                let row = self.dir.index_row(newest, group, stream)?.ok_or_else(missing)?;
+                let blame = |error: io::Error| match error.kind() == io::ErrorKind::InvalidData {
+                    true => damage(group, error.to_string()),
+                    false => error,
+                };
+                let row = self.dir.index_row(newest, group, stream).map_err(blame)?.ok_or_else(missing)?;
                 if id < self.before && row.end > from {
-                    extents.extend(self.dir.extents(newest, &row, from, u64::MAX, usize::MAX)?);
+                    let found = self.dir.extents(newest, &row, from, u64::MAX, usize::MAX).map_err(blame)?;
+                    extents.extend(found.into_iter().map(|extent| (group, extent)));
                 }
                 if let Some(newest) = row.prev.filter(|_| row.first > from) {
                     self.rows.entry(newest.segment).or_default().push(NeededBytes { newest, ..needed });
                 }
             }
         }
-        extents.sort_unstable_by_key(|extent| extent.at);
+        extents.sort_unstable_by_key(|(_, extent)| extent.at);
         Ok(extents)
     }
 
-    fn rewrite(&self, id: SegmentId, extents: &[Extent], stamp: Stamp<'_>) -> io::Result<()> {
+    /// `owners` has the group of each extent.
+    fn rewrite(&self, id: SegmentId, extents: &[Extent], owners: &[GroupId], stamp: Stamp<'_>) -> io::Result<()> {
         let shared = &self.dir.shared;
         // Needed bytes only become fewer.
         let kept = Some(extents.iter().map(|extent| u64::from(extent.len)).sum());
@@ -148,12 +170,9 @@ impl Redaction {
         // After its end, a segment has the records of the one that had the file before.
         let mut bytes = vec![0; u64::from(end.at).next_multiple_of(segment::HEADER_BYTES.into()).min(len) as usize];
         file.read_at(&mut bytes, 0)?;
-        let is_damaged = |extent: &&Extent| bytes.get(range(extent.at, extent.len)).map(crc32c) != Some(extent.crc);
-        if let Some(Extent { at, .. }) = extents.iter().find(is_damaged) {
-            return Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                format!("bytes of segment {id} at {at} are damaged"),
-            ));
+        let is_damaged = |extent: &Extent| bytes.get(range(extent.at, extent.len)).map(crc32c) != Some(extent.crc);
+        if let Some(index) = extents.iter().position(is_damaged) {
+            return Err(damage(owners[index], format!("bytes of segment {id} at {} are damaged", extents[index].at)));
         }
         let has_changed = redact(&mut bytes, &records, extents, record::seed(header.salt, id), stamp);
         let new_len = bytes.len() as u64;
@@ -216,6 +235,10 @@ fn redact(bytes: &mut [u8], records: &[(u32, Header)], extents: &[Extent], seed:
         bytes[range(*at, record::HEADER_BYTES)].copy_from_slice(&Header { payload_crc, ..*header }.encode(seed, *at));
     }
     has_changed
+}
+
+fn damage(group: GroupId, what: String) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, GroupDamage { group, what })
 }
 
 fn has_data(header: &Header) -> bool {

@@ -154,5 +154,17 @@ fn damaged_needed_bytes_get_no_valid_checksum() {
     let log = reopen(&io, 3, &written);
     let (segment, extent, _) = written.records.iter().find(|(.., data)| data.is_some()).unwrap();
     io.flip(&Path::new(DIR).join(segment::file_name(*segment)), 8 * u64::from(extent.at));
-    assert_eq!(redact(&log, &written).unwrap_err().kind(), ErrorKind::InvalidData);
+    let error = redact(&log, &written).unwrap_err();
+    assert_eq!((error.kind(), GroupDamage::of(&error).unwrap().group), (ErrorKind::InvalidData, G));
+}
+
+#[test]
+fn a_damaged_index_names_its_group() {
+    let io = FaultIo::new(1 << 30);
+    let written = write(&io, &mut Rng(1));
+    let log = reopen(&io, 3, &written);
+    for index in io.files().iter().filter(|path| path.extension().is_some_and(|it| it == "index")) {
+        io.flip(index, 8 * (io.contents(index).unwrap().len() as u64 - 1));
+    }
+    assert_eq!(GroupDamage::of(&redact(&log, &written).unwrap_err()).unwrap().group, G);
 }
