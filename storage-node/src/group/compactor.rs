@@ -7,6 +7,7 @@
 //! can commit it any more.
 
 mod check;
+mod grace;
 mod purge;
 mod repair;
 
@@ -31,6 +32,7 @@ use crate::compaction::{Kept, Merge, MergeError, small_run};
 use crate::object_store::ObjectStore;
 use crate::runtime;
 use check::Checks;
+use grace::Sighting;
 use purge::PurgeWork;
 
 /// Interval between checks for work.
@@ -61,6 +63,7 @@ pub(crate) struct Compactor {
     kept: Arc<Kept>,
     /// Orphans, and when each was first seen.
     orphans: BTreeMap<PackId, Instant>,
+    sighting: Sighting,
     /// Whether a warning about retained objects was logged.
     is_kept_told: Cell<bool>,
     /// Whether a warning about archived objects was logged in this round.
@@ -91,6 +94,7 @@ impl Compactor {
             left: Vec::new(),
             kept: Arc::default(),
             orphans: BTreeMap::new(),
+            sighting: Sighting::default(),
             is_kept_told: Cell::new(false),
             is_archived_told: false,
             checks: Checks::default(),
@@ -111,6 +115,7 @@ impl Compactor {
                 None => {
                     // Observations are valid only while leadership is uninterrupted.
                     self.orphans.clear();
+                    self.sighting = Sighting::default();
                     self.left.clear();
                     self.end_checks();
                     self.end_purge();
@@ -145,14 +150,15 @@ impl Compactor {
     }
 
     /// Deletes replaced objects after the grace period, once a newer pack records the replacement.
-    async fn remove_replaced(&self, newest: u64) -> Result<(), Failed> {
+    async fn remove_replaced(&mut self, newest: u64) -> Result<(), Failed> {
         let (now, grace) = (self.group.clock.now(), self.grace());
         let due: Vec<PackRef> = {
             let state = self.group.state.borrow();
-            let due = state
-                .streams()
-                .replaced_objects()
-                .take_while(|known| known.newest < newest && now.since(known.at) >= grace);
+            let replaced = || state.streams().replaced_objects();
+            let aged_before = self.sighting.aged_before(replaced().next().map(|oldest| oldest.newest), newest, grace);
+            let due = replaced().take_while(|known| {
+                known.newest < newest && (now.since(known.at) >= grace || known.newest < aged_before)
+            });
             due.map(|known| known.object).take(OBJECTS_AT_ONCE).collect()
         };
         let (mut gone, mut count) = (Vec::with_capacity(due.len()), 0);

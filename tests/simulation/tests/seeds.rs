@@ -73,6 +73,11 @@ fn passes_when_a_purge_is_the_first_to_read_damaged_bytes() {
 }
 
 #[test]
+fn passes_when_an_erasure_follows_a_leader_whose_clock_was_ahead() {
+    assert_eq!(failures(372, 1), [0; 0]);
+}
+
+#[test]
 fn nightly_passes_when_all_disks_hang_for_two_minutes() {
     // In a debug build this seed computes for longer than `failures` waits.
     let output = Command::new(program()).args(["--seed", "1798257900"]).output().expect("it runs");

@@ -27,6 +27,8 @@ pub(super) struct PurgeWork {
     left: Option<(Vec<PackRef>, Arc<Kept>)>,
     /// Objects that could not be rewritten.
     stuck: Vec<PackRef>,
+    /// The newest pack when this leader began to wait for deletions.
+    newest: Option<u64>,
     has_listed: bool,
     paused_until: Option<Instant>,
 }
@@ -119,8 +121,10 @@ impl Compactor {
     }
 
     async fn await_deletions(&mut self, purge: Millis, until: Millis) -> Result<(), Failed> {
-        let has_replaced =
-            self.group.state.borrow().streams().replaced_objects().next().is_some_and(|it| it.at <= until);
+        // While the time of the group is ahead of the clock, later replacements have the time `until`, too.
+        self.purge.newest = self.purge.newest.or(self.newest());
+        let oldest = self.group.state.borrow().streams().replaced_objects().next().map(|it| (it.at, it.newest));
+        let has_replaced = oldest.is_some_and(|(at, newest)| at <= until && Some(newest) <= self.purge.newest);
         // The first listing begins the grace period of orphans.
         if has_replaced && self.purge.has_listed {
             return Ok(());
