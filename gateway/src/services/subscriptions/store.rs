@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use quick_cache::sync::{Cache, DefaultLifecycle};
 use quick_cache::{DefaultHashBuilder, OptionsBuilder, Weighter};
 use tokio::sync::{Mutex, OwnedMutexGuard};
@@ -292,9 +292,11 @@ impl Store {
     /// Replaces the log by a state without the names of erased streams.
     pub(super) async fn erase(&self, key: &SubscriptionKey, erased: &Selection) -> Result<(), Error> {
         let erase = async {
-            let deleted =
-                self.decide(key, Needs::Tails, |_| Ok(()), |transition| Ok(transition.deleted())).await?.answer;
-            let unkept = self.unkept(&key.bucket, &deleted).await?;
+            let deleted = self
+                .decide(key, Needs::Tails, |_| Ok(()), |transition| Ok(transition.deleted().collect()))
+                .await?
+                .answer;
+            let unkept = self.unkept(&key.bucket, deleted).await?;
             self.update(key, Needs::Tails, |transition| transition.erase(erased, &unkept)).await
         };
         let known = match erase.await {
@@ -310,19 +312,13 @@ impl Store {
     }
 
     /// Those of these deleted streams that cannot be undeleted.
-    async fn unkept(&self, bucket: &BucketName, deleted: &[Arc<str>]) -> Result<BTreeSet<Arc<str>>, Error> {
-        let mut unkept = BTreeSet::new();
-        for names in deleted.chunks(LOOKUPS_AT_ONCE) {
-            let mut lookups = Vec::new();
-            for name in names {
-                let key = StreamKey::parse(bucket.as_str(), name).map_err(|_| Error::Malformed)?;
-                lookups.push(async move {
-                    Ok::<_, Error>(self.cluster.last_kept(&key).await?.is_none().then(|| name.clone()))
-                });
-            }
-            unkept.extend(try_join_all(lookups).await?.into_iter().flatten());
-        }
-        Ok(unkept)
+    async fn unkept(&self, bucket: &BucketName, deleted: Vec<Arc<str>>) -> Result<BTreeSet<Arc<str>>, Error> {
+        let look_up = |name: Arc<str>| async move {
+            let key = StreamKey::parse(bucket.as_str(), &name).map_err(|_| Error::Malformed)?;
+            Ok::<_, Error>(self.cluster.last_kept(&key).await?.is_none().then_some(name))
+        };
+        let names: Vec<_> = stream::iter(deleted).map(look_up).buffer_unordered(LOOKUPS_AT_ONCE).try_collect().await?;
+        Ok(names.into_iter().flatten().collect())
     }
 
     async fn lock(&self, key: &SubscriptionKey) -> Result<OwnedMutexGuard<Tracked>, Error> {

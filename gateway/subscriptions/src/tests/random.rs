@@ -184,7 +184,7 @@ impl Model {
                 self.take(Step::Delete(stream, false));
                 self.kept.remove(&stream.to_string());
                 let names = Selection::new(BucketName::default_bucket(), vec![Part::name(stream.to_string())]);
-                let deleted = self.world.decide(|transition| transition.deleted());
+                let deleted = self.world.decide(|transition| transition.deleted().collect::<Vec<_>>());
                 let unkept = deleted.into_iter().filter(|name| !self.kept.contains_key(&**name)).collect();
                 self.world.decide(|transition| transition.erase(&names, &unkept));
                 assert!(unkept.iter().all(|name| !self.world.state.has_cursor(name)));

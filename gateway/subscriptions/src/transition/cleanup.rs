@@ -57,8 +57,8 @@ impl Transition<'_> {
     }
 
     /// The deleted streams that still have a cursor.
-    pub fn deleted(&self) -> Vec<Arc<str>> {
-        self.tails.gone().iter().filter(|name| self.state.has_cursor(name)).cloned().collect()
+    pub fn deleted(&self) -> impl Iterator<Item = Arc<str>> {
+        self.tails.gone().iter().filter(|name| self.state.has_cursor(name)).cloned()
     }
 
     /// Removes the names of erased streams, also from the links. Ends with the whole state, so that everything before it can be
@@ -99,8 +99,7 @@ impl Transition<'_> {
 
     /// Removes the cursors of streams that no longer exist, once there are many.
     pub(super) fn forget(&mut self) {
-        let gone = self.tails.gone().iter().filter(|name| self.state.has_cursor(name));
-        let streams: Vec<_> = gone.take(REMOVED_MAX).cloned().collect();
+        let streams: Vec<_> = self.deleted().take(REMOVED_MAX).collect();
         if streams.len() >= GONE_MIN {
             self.emit(Event::Forgotten { streams });
         }
