@@ -52,19 +52,18 @@ pub(crate) async fn describe(
     Ok(info)
 }
 
-/// Describes a stream and its snapshots; see [`State::snapshots`].
-///
-/// [`State::snapshots`]: ursula_stream_core::State::snapshots
+/// Describes a stream, its [snapshots](ursula_stream_core::State::snapshots), and its
+/// [retired base](ursula_stream_core::State::retired_base).
 pub(crate) async fn snapshots(
     group: &Group,
     key: &StreamKey,
     touch: bool,
-) -> Result<(StreamInfo, Vec<(SnapshotInfo, Millis)>), Error> {
+) -> Result<(StreamInfo, Vec<(SnapshotInfo, Millis)>, Option<SnapshotInfo>), Error> {
     let now = group.now();
     group.replica.confirm_leadership().await?;
     let listed = {
         let state = group.state.borrow();
-        (state.info(key, None, now)?, state.streams().snapshots(key, now)?)
+        (state.info(key, None, now)?, state.streams().snapshots(key, now)?, state.streams().retired_base(key, now))
     };
     if touch {
         group.touch(key);

@@ -219,11 +219,13 @@ impl v1::node_server::Node for NodeService {
     ) -> Result<Response<v1::ListSnapshotsReply>, Status> {
         let v1::ListSnapshotsRequest { target, touch } = request.into_inner();
         let TargetRef { group, key, .. } = target.try_into().map_err(to_status)?;
-        let (info, snapshots) = self.ask(group, async move |group| reads::snapshots(&group, &key, touch).await).await?;
+        let (info, snapshots, base) =
+            self.ask(group, async move |group| reads::snapshots(&group, &key, touch).await).await?;
         let listed = snapshots
             .into_iter()
             .map(|(snapshot, time)| v1::ListedSnapshot { snapshot: Some(snapshot.into()), time_ms: time.0 });
-        Ok(Response::new(v1::ListSnapshotsReply { info: Some(info.into()), snapshots: listed.collect() }))
+        let (info, retired_base) = (Some(info.into()), base.map(Into::into));
+        Ok(Response::new(v1::ListSnapshotsReply { info, snapshots: listed.collect(), retired_base }))
     }
 
     async fn list_forks(&self, request: Request<v1::Target>) -> Result<Response<v1::ListForksReply>, Status> {

@@ -55,6 +55,8 @@ pub(crate) struct StreamSnapshots {
     pub(crate) info: StreamInfo,
     /// Oldest first, each with the time of its upload.
     pub(crate) snapshots: Vec<(SnapshotInfo, Millis)>,
+    /// The snapshot at its beginning, if clients no longer get it.
+    pub(crate) retired_base: Option<SnapshotInfo>,
 }
 
 /// What storage nodes of earlier versions do not know.
@@ -230,12 +232,13 @@ impl NodeLink {
     pub(crate) async fn list_snapshots(&self, target: TargetRef, touch: bool) -> Result<StreamSnapshots, Error> {
         let request = v1::ListSnapshotsRequest { target: Some(target.into()), touch };
         let listed = self.client().list_snapshots(traced(request)).await.map_err(unless_unknown)?;
-        let v1::ListSnapshotsReply { info, snapshots } = listed.into_inner();
+        let v1::ListSnapshotsReply { info, snapshots, retired_base } = listed.into_inner();
         let snapshot = |v1::ListedSnapshot { snapshot, time_ms }| {
             Ok((snapshot.ok_or(Error::Malformed)?.try_into()?, Millis(time_ms)))
         };
         let snapshots = snapshots.into_iter().map(snapshot).collect::<Result<_, Error>>()?;
-        Ok(StreamSnapshots { info: info.ok_or(Error::Malformed)?.try_into()?, snapshots })
+        let retired_base = retired_base.map(TryInto::try_into).transpose()?;
+        Ok(StreamSnapshots { info: info.ok_or(Error::Malformed)?.try_into()?, snapshots, retired_base })
     }
 
     /// The settings of a bucket. Also whether all nodes know a new feature.

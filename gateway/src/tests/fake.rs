@@ -433,7 +433,8 @@ impl v1::node_server::Node for Service {
         let stored = self.stored(target.as_ref()).await?;
         self.refusal().map_or(Ok(()), Err)?;
         stored.visits.fetch_add(usize::from(touch), Ordering::Relaxed);
-        Ok(Response::new(v1::ListSnapshotsReply { info: Some(stored.info()), snapshots: stored.snapshots() }))
+        let (info, snapshots) = (Some(stored.info()), stored.snapshots());
+        Ok(Response::new(v1::ListSnapshotsReply { info, snapshots, retired_base: None }))
     }
 
     async fn describe_bucket(

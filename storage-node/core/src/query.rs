@@ -95,6 +95,14 @@ impl State {
         Ok(usable.map(|known| (known.info.clone(), time(known.info.upload))).collect())
     }
 
+    /// The retired snapshot at the beginning of a stream. A retention by snapshot keeps the stream from there until a restore
+    /// finds a later one.
+    pub fn retired_base(&self, key: &StreamKey, now: Millis) -> Option<SnapshotInfo> {
+        let stream = self.stream(key)?;
+        let base = stream.snapshots()?.iter().rfind(|known| known.info.at == stream.earliest(now))?;
+        base.is_retired.then(|| base.info.clone())
+    }
+
     /// The forks of a stream, also of a deleted one, in order.
     pub fn forks(&self, key: &StreamKey) -> impl Iterator<Item = &StreamKey> {
         self.stream(key).into_iter().flat_map(Stream::forks).map(|(key, _)| key)

@@ -78,6 +78,11 @@ fn passes_when_an_erasure_follows_a_leader_whose_clock_was_ahead() {
 }
 
 #[test]
+fn passes_when_a_state_is_read_between_a_replaced_snapshot_and_the_next() {
+    assert_eq!(failures(497, 1), [0; 0]);
+}
+
+#[test]
 fn nightly_passes_when_all_disks_hang_for_two_minutes() {
     // In a debug build this seed computes for longer than `failures` waits.
     let output = Command::new(program()).args(["--seed", "1798257900"]).output().expect("it runs");

@@ -89,6 +89,10 @@ impl Bases {
         if is_worthwhile && !has_complete(&candidates) {
             candidates.extend(self.inherited(wanted).await?);
         }
+        let is_before_newest = key.at.is_some() && info.snapshot.as_ref().is_some_and(|newest| until < newest.at);
+        if candidates.is_empty() && is_trimmed(info) && info.retention.snapshot && is_before_newest {
+            candidates = self.candidates(wanted, self.snapshots.retired_base(&key.stream, info).await?.as_slice());
+        }
         if self.takes_others && candidates.is_empty() && is_trimmed(info) {
             let others = published.into_iter().filter(|other| wanted.fits(other.info.at, &other.mark));
             candidates.extend(others.map(|other| Candidate::Snapshot(key.stream.clone(), other)));

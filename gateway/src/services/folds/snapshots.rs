@@ -68,6 +68,22 @@ impl Snapshots {
         Ok(all)
     }
 
+    /// The replaced state at the beginning of a stream. A retention by snapshot trims only once the object store has the next
+    /// snapshot, and until then the positions between the two have no other base.
+    ///
+    /// # Errors
+    /// [`Error::SnapshotNotFound`] if the stream was trimmed or replaced since it was described, and those of the group.
+    pub(super) async fn retired_base(&self, key: &StreamKey, stream: &StreamInfo) -> Result<Option<Published>, Error> {
+        let listed = match self.cluster.list_snapshots(key, false).await {
+            Err(Error::UpgradePending) => return Ok(None),
+            listed => listed?,
+        };
+        if (listed.info.id, listed.info.earliest) != (stream.id, stream.earliest) {
+            return Err(Error::SnapshotNotFound);
+        }
+        Ok(listed.retired_base.as_ref().and_then(Published::of))
+    }
+
     /// Reads a state.
     ///
     /// # Errors

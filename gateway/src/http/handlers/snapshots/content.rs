@@ -53,7 +53,7 @@ pub(super) async fn find(
         _ if info.snapshot.is_none() || info.retention.snapshots() == 1 => return Ok((info.id, None)),
         _ => None,
     };
-    let StreamSnapshots { info, snapshots } = gateway.cluster.list_snapshots(key, false).await?;
+    let StreamSnapshots { info, snapshots, .. } = gateway.cluster.list_snapshots(key, false).await?;
     let is_early = |uploaded: Millis| time.is_none_or(|time| uploaded <= time);
     let found = snapshots.into_iter().rev().find(|(snapshot, uploaded)| fits(snapshot) && is_early(*uploaded));
     Ok((info.id, found.map(|(snapshot, _)| Box::new(snapshot))))

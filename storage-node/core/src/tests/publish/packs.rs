@@ -91,10 +91,13 @@ fn keeps_the_last_restorable_snapshot() {
     assert_eq!((newest(&world, "a"), uploads(&world, "a")), (Some((8, 2)), vec![1, 2]));
     assert_eq!(pack(&mut world, 1), ["a//0000000000000002"]);
     assert_eq!((uploads(&world, "a"), earliest(&world)), (vec![1, 2], 4));
+    let retired_base = |world: &World| world.state(GROUP).retired_base(&key("a"), world.now).map(|base| base.upload);
+    assert_eq!(retired_base(&world), Some(1));
     let late = plan(&world, 1);
     world.run(append("a", "more")).expect("appended");
     commit(&mut world, &late);
     assert_eq!((uploads(&world, "a"), earliest(&world)), (vec![2], 8), "it changed meanwhile, but packs have the name");
+    assert_eq!(retired_base(&world), None);
     assert_eq!(world.effects.len(), 2, "{:?}", world.effects);
     while due(&world) {
         pack(&mut world, 100);
