@@ -89,6 +89,8 @@ impl Retained {
         if !self.has_limits() {
             return;
         }
+        // The marks of a restored stream have the times of another cluster, whose clock may have been ahead.
+        let now = self.marks.back().map_or(now, |last| now.max(last.time));
         let Retention { max_age, max_bytes, .. } = self.retention;
         let Mark { at: began, time } = self.run;
         let is_over = max_age.is_some_and(|seconds| now.0.saturating_sub(time.0) >= (seconds * 1000).div_ceil(PARTS))

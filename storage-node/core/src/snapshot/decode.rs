@@ -251,12 +251,16 @@ fn add_snapshots(stream: &mut Stream, records: Vec<record::Snapshot>) -> Result<
 
 /// The forks of the stream are already decoded.
 fn add_retained(stream: &mut Stream, record: record::Retained) -> Result<(), CodecError> {
-    let record::Retained { earliest, retention, run_at, run_time, ends, times, packed_floor } = record;
+    let record::Retained { earliest, retention, run_at, run_time, ends, mut times, packed_floor } = record;
     let retention: Retention = retention.unwrap_or_default().try_into()?;
     let earliest = offset(earliest)?;
     check(earliest.first() == stream.tail.first() && earliest <= stream.tail)?;
     check(ends.len() == times.len() && ends.len() <= MARKS_MAX && run_at <= stream.tail.0)?;
-    check(ends.is_sorted_by(|a, b| a < b) && times.is_sorted())?;
+    check(ends.is_sorted_by(|a, b| a < b))?;
+    // Version 0.1.0 wrote times that go back after a restore. No mark expires before an earlier one.
+    for place in 1..times.len() {
+        times[place] = times[place].max(times[place - 1]);
+    }
     check(ends.iter().all(|at| (earliest.0 + 1..=stream.tail.0).contains(at)))?;
     let needed = stream.rare.iter().flat_map(|rare| rare.forks.values()).filter_map(ForkStart::needs);
     let mut retained = Retained::new(earliest, retention, needed);

@@ -3,12 +3,13 @@
 use bytes::Bytes;
 use ursula_common::packs::PackRef;
 use ursula_common::verb::{
-    Allotment, Append, ClusterQuota, CollectAllotment, EndImport, Import, ImportRun, Lifetime, Op, Producer, Reply,
+    Allotment, Append, ClusterQuota, CollectAllotment, Create, EndImport, Import, ImportRun, Lifetime, Op, Producer,
+    Reply, Retention,
 };
-use ursula_common::{Error, GroupId, Offset, StreamId};
+use ursula_common::{Error, GroupId, Millis, Offset, StreamId};
 
 use super::world::*;
-use crate::{Answer, PackMetadata, State, StreamMetadata, encode_stream_metadata};
+use crate::{Answer, Command, PackMetadata, State, StreamMetadata, encode_stream_metadata};
 
 const GROUP: GroupId = GroupId(1);
 const DONE: Answer = Answer::Done(Ok(Reply::Done));
@@ -35,7 +36,7 @@ fn images() -> Vec<StreamMetadata> {
     world.run(by("a-long", "you", 1)).expect("appended");
     world.run(create("a-closed")).expect("created");
     world.run(Append { close: true, ..append("a-closed", "end") }).expect("closed");
-    let ttl = ursula_common::verb::Create { lifetime: Lifetime::Ttl(60), ..create("a-ttl") };
+    let ttl = Create { lifetime: Lifetime::Ttl(60), ..create("a-ttl") };
     world.run(ttl).expect("created");
     let plan = world.state(GROUP).plan_pack(1 << 20, 100).expect("something to pack");
     PackMetadata::decode(plan.metadata.into()).expect("records").streams
@@ -80,6 +81,46 @@ fn importing() -> World {
     world
 }
 
+/// Restores a stream with a retention from a cluster whose clock was a day ahead, and appends to it for some minutes.
+fn restored_from_the_future(retention: Retention) -> State {
+    let (mut old, mut world) = (World::new(), World::new());
+    old.apply(GROUP, Op::EnableOffload, None);
+    old.pass(86_400.0);
+    old.run(Create { retention, ..create("a") }).expect("created");
+    old.run(append("a", "old")).expect("appended");
+    let plan = old.state(GROUP).plan_pack(1 << 20, 100).expect("something to pack");
+    let mut images = PackMetadata::decode(plan.metadata.into()).expect("records").streams;
+    images[0].relocate(StreamId(100), 1);
+    apply(&mut world, Op::BeginImport(RUN));
+    assert_eq!(apply(&mut world, more(&images, vec![object(1)], RUN)), DONE);
+    assert_eq!(apply(&mut world, end(1)), DONE);
+    let mut state = world.state(GROUP).clone();
+    for second in 0..200 {
+        let (at, op) = (Millis(world.now.0 + 1000 * second), Op::Append(append("a", "new")));
+        assert!(matches!(state.apply(Command { at, origin: None, op }, &mut Vec::new()), Answer::Done(Ok(_))));
+        let bytes = state.encode();
+        assert_eq!(State::decode(bytes.clone().into()).expect("a snapshot").encode(), bytes);
+    }
+    state
+}
+
+#[test]
+fn snapshots_stay_readable_after_a_restore_from_a_clock_that_was_ahead() {
+    for (max_age, max_bytes) in [(None, Some(1000)), (Some(32), None), (Some(32), Some(1000))] {
+        let state = restored_from_the_future(Retention { max_age, max_bytes, ..Retention::default() });
+        let info = state.info(&key("a"), state.now()).expect("the stream exists");
+        assert_eq!((info.earliest.bytes(), info.tail.bytes()), (0, 603));
+    }
+}
+
+#[test]
+fn reads_a_snapshot_whose_marks_go_back_in_time() {
+    let mut state = restored_from_the_future(Retention { max_bytes: Some(1000), ..Retention::default() });
+    let sorted = state.encode();
+    state.stream_mut(&key("a")).expect("the stream exists").retained_mut().expect("marks").marks[1].time = Millis(1);
+    assert_eq!(State::decode(state.encode().into()).expect("a snapshot").encode(), sorted);
+}
+
 #[test]
 fn imports_streams_unchanged() {
     let mut world = importing();
@@ -99,7 +140,7 @@ fn imports_streams_unchanged() {
     assert!(matches!(next, Ok(Reply::Appended(appended)) if !appended.duplicate && appended.tail == Offset(12)));
     assert!(matches!(world.run(append("a-closed", "x")), Err(Error::StreamClosed { tail: Offset(3) })));
     assert_eq!(world.state(GROUP).offload_lag().map(|packing| packing.next), Some(3), "its packs go on");
-    world.run(ursula_common::verb::Create { numbered: true, ..create("a-new") }).expect("created");
+    world.run(Create { numbered: true, ..create("a-new") }).expect("created");
     let new = world.state(GROUP).info(&key("a-new"), world.now).expect("the stream exists");
     assert!(new.id.0 >= 500 && new.tail.first() > Offset::ZERO, "clients have no offset of it from before");
 }
