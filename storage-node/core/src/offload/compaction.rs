@@ -149,7 +149,8 @@ pub fn merge_metadata(
             removed.insert(turn, Queued::Removed(id));
         }
         for (bucket, here) in &mut state.buckets {
-            let bucket_is_there = merged.as_ref().is_none_or(|merged| merged.buckets.contains_key(bucket));
+            let bucket_is_there =
+                merged.as_ref().is_none_or(|merged| merged.buckets.contains_key(bucket) || is_of_restore(merged));
             for (name, stream) in here.take_streams() {
                 let is_newest = known.insert(stream.id);
                 if !is_newest || !is_wanted(stream.id) || !bucket_is_there {
@@ -166,7 +167,15 @@ pub fn merge_metadata(
     if let Some(packs) = merged.packs.as_mut().filter(|_| before) {
         packs.queue = removed;
     }
-    streams.into_iter().for_each(|(key, stream)| merged.insert_unchanged(&key, Stream::clone(&stream)));
+    for (key, stream) in streams {
+        merged.buckets.entry(key.bucket.clone()).or_default();
+        merged.insert_unchanged(&key, Stream::clone(&stream));
+    }
     merged.drop_fork_names();
     Ok(merged.encode())
+}
+
+/// Whether a restore wrote this metadata. It has no time, and names only the buckets of its own streams.
+fn is_of_restore(metadata: &State) -> bool {
+    metadata.now == Millis(0)
 }

@@ -9,7 +9,7 @@ use ursula_common::verb::{
 use ursula_common::{Error, GroupId, Millis, Offset, StreamId};
 
 use super::world::*;
-use crate::{Answer, Command, PackMetadata, State, StreamMetadata, encode_stream_metadata};
+use crate::{Answer, Command, PackMetadata, State, StreamMetadata, encode_stream_metadata, merge_metadata};
 
 const GROUP: GroupId = GroupId(1);
 const DONE: Answer = Answer::Done(Ok(Reply::Done));
@@ -119,6 +119,17 @@ fn reads_a_snapshot_whose_marks_go_back_in_time() {
     let sorted = state.encode();
     state.stream_mut(&key("a")).expect("the stream exists").retained_mut().expect("marks").marks[1].time = Millis(1);
     assert_eq!(State::decode(state.encode().into()).expect("a snapshot").encode(), sorted);
+}
+
+#[test]
+fn a_merge_of_restored_packs_keeps_the_streams_of_all_buckets() {
+    let mut images = placed(1);
+    images[0].key.bucket = bucket("other");
+    let packs = images.chunks(2).map(|some| encode_stream_metadata(GROUP, 2, StreamId(200), some).into());
+    let merged = merge_metadata(packs.collect(), |_| true, false).expect("metadata");
+    let mut streams = PackMetadata::decode(merged.into()).expect("records").streams;
+    streams.sort_by_key(StreamMetadata::id);
+    assert_eq!(streams, images);
 }
 
 #[test]
