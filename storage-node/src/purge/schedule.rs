@@ -25,7 +25,8 @@ pub(crate) struct Deadlines {
 impl Deadlines {
     /// The time from the end of a purge to the next one, if its rewriting took `work`.
     pub(super) fn pause(&self, work: Duration) -> Duration {
-        (PAUSE_FACTOR * work).max(self.erase / PURGES_MAX)
+        // `is_due` has this limit too, but cannot apply it while the time of the last purge is ahead of the clock.
+        (PAUSE_FACTOR * work).clamp(self.erase / PURGES_MAX, self.erase / 2)
     }
 
     /// Whether to begin a purge now.

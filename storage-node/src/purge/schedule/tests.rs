@@ -20,6 +20,7 @@ fn an_erasure_waits_for_the_pause_but_at_most_half_of_its_deadline() {
     assert!(!DEADLINES.is_due(&purges, DONE.after(11 * HOUR), false));
     assert!(DEADLINES.is_due(&purges, DONE.after(12 * HOUR), false));
     assert_eq!((DEADLINES.pause(Duration::ZERO), DEADLINES.pause(HOUR)), (Duration::from_secs(60), 10 * HOUR));
+    assert_eq!(DEADLINES.pause(5 * HOUR), 12 * HOUR);
 }
 
 #[test]
