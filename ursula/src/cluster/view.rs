@@ -121,9 +121,8 @@ impl View {
                 asked.node, damaged.reason
             )),
             None => Failure::refused(format!(
-                "node {} at {address} belongs to no cluster yet: run `ursula cluster init`, or give a node of the cluster \
-                 with --address",
-                asked.node
+                "the node at {address} belongs to no cluster yet. If it has `peers`, its log and /ready say what it waits \
+                 for. Otherwise run `ursula cluster init`, or give a node of the cluster with --address"
             )),
         })?;
         // A node without a data directory is alone and does not know its address.
