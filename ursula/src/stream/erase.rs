@@ -95,6 +95,7 @@ async fn finish(
         until_stopped(waiting, async || "interrupted".to_owned()).await.map_err(|mut stopped| {
             if matches!(stopped.end, End::Late | End::Interrupted) {
                 stopped.text += &format!("; the erasure continues: `ursula stream erasure {} --wait`", erasure.id);
+                stopped.text += ", with the same --url and --bucket";
             }
             stopped
         })?;
