@@ -290,7 +290,7 @@ export class Producer {
   #fail(error: unknown, batch?: Batch): void {
     this.#failure ??= { error }
     // A later batch can fail first, and its error says nothing about the outcome of this one.
-    batch?.reject(error instanceof UrsulaError && error.mayBeApplied ? error : this.#failure.error)
+    batch?.reject(error instanceof UrsulaError && !error.mayBeApplied ? this.#failure.error : error)
     for (let unsent = this.#unsent; unsent; unsent = unsent.next) unsent.reject(this.#failure.error)
     this.#unsent = undefined
     this.#room?.resolve()
@@ -327,7 +327,9 @@ export class Producer {
         } else if (code === "producer_epoch_stale" && this.#canRestart(error, epoch, attempts)) {
           this.#restart()
         } else if (code === "stream_not_found" && !this.#isConfirmed && batch.index === 0 && attempts === 1) {
-          await this.#create(error)
+          await this.#create(error).catch((cause) => {
+            throw cause instanceof UrsulaError ? amended(cause, { mayBeApplied: isUncertain }) : cause
+          })
         } else if (isReplaced && this.recreates && attempts < ATTEMPTS_MAX) {
           this.#restart()
         } else if (code === "stream_closed" && body === undefined) {

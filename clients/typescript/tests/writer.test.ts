@@ -10,6 +10,8 @@ import type { Fault } from "./lib/processes.js"
 
 const unavailable = { error: { code: "unavailable", message: "wait", retry: "later" } }
 const unknown = { error: { code: "outcome_unknown", message: "look", retry: "if_idempotent" } }
+const missing = { error: { code: "stream_not_found", message: "missing", retry: "no" } }
+const forbidden = { error: { code: "forbidden", message: "forbidden", retry: "no" } }
 const stale = { error: { code: "producer_epoch_stale", message: "stale", retry: "no" } }
 
 async function contents<T>(stream: Stream<T>): Promise<T[]> {
@@ -152,6 +154,34 @@ suite("writer", () => {
     )
     writer.append(1)
     await assert.rejects(writer.flush(), { code: "producer_epoch_stale", mayBeApplied: true })
+  })
+
+  test("reports that a message may be stored if its stream is gone and cannot be created again", async () => {
+    const run = u.stream<number>(freshName())
+    await run.create()
+    await proxy.fail(
+      { fault: "drop-after", method: "POST" },
+      { fault: "status", method: "POST", status: 404, body: missing },
+      { fault: "status", method: "PUT", status: 403, body: forbidden },
+    )
+    await assert.rejects(run.writer().append(1), { code: "forbidden", mayBeApplied: true })
+    assert.deepEqual(await contents(run), [1])
+  })
+
+  test("does not report a cancelled message in flight with the refusal of a later one", async () => {
+    const stop = new AbortController()
+    const fetchOrHold: typeof fetch = (url, init) => {
+      const sequence = new Headers(init?.headers).get("producer-seq")
+      if (sequence === "1") return new Promise((_, reject) => stop.signal.addEventListener("abort", () => reject(stop.signal.reason)))
+      return sequence === "2" ? Promise.resolve(Response.json(forbidden, { status: 403 })) : fetch(url, init)
+    }
+    const writer = clientOf(proxy, { fetch: fetchOrHold }).stream<number>(freshName()).writer(undefined, { signal: stop.signal })
+    await writer.append(0)
+    const inFlight = writer.append(1)
+    await writer.ready
+    await assert.rejects(writer.append(2), { code: "forbidden", mayBeApplied: false })
+    stop.abort(new Error("cancelled"))
+    await assert.rejects(inFlight, { message: "cancelled" })
   })
 
   test("refuses what cannot be stored, and goes on", async () => {
