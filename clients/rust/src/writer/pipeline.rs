@@ -37,6 +37,8 @@ pub(super) async fn send_all(mut target: impl Target, queue: &Queue) -> Result<(
     // The first append of an epoch is sent alone.
     let mut window = Window::new(1);
     let (mut has_begun, mut is_proved) = (false, false);
+    // Whether an earlier epoch may have stored the first batch.
+    let mut is_uncertain = false;
     loop {
         while in_flight.len() < window.size {
             let place = in_flight.len();
@@ -69,7 +71,7 @@ pub(super) async fn send_all(mut target: impl Target, queue: &Queue) -> Result<(
                 if let Some(batch) = sent.pop_front() {
                     queue.stored(&batch, next);
                 }
-                number += 1;
+                (number, is_uncertain) = (number + 1, false);
                 window.proved();
                 if !is_proved {
                     (window, is_proved) = (Window::new(target.window().await), true);
@@ -81,7 +83,11 @@ pub(super) async fn send_all(mut target: impl Target, queue: &Queue) -> Result<(
                 window = window.halved();
             }
             Err(error) => {
-                target.begin(Some(error)).await?;
+                is_uncertain |= error.may_be_applied();
+                target
+                    .begin(Some(error))
+                    .await
+                    .map_err(|error| if is_uncertain { error.uncertain() } else { error })?;
                 // What is still in flight belongs to the earlier epoch, and was refused, too.
                 while in_flight.next().await.is_some() {}
                 (window, is_proved, number) = (Window::new(1), false, 0);
