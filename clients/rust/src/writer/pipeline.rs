@@ -37,8 +37,6 @@ pub(super) async fn send_all(mut target: impl Target, queue: &Queue) -> Result<(
     // The first append of an epoch is sent alone.
     let mut window = Window::new(1);
     let (mut has_begun, mut is_proved) = (false, false);
-    // Whether an earlier epoch may have stored the first batch.
-    let mut is_uncertain = false;
     loop {
         while in_flight.len() < window.size {
             let place = in_flight.len();
@@ -71,7 +69,7 @@ pub(super) async fn send_all(mut target: impl Target, queue: &Queue) -> Result<(
                 if let Some(batch) = sent.pop_front() {
                     queue.stored(&batch, next);
                 }
-                (number, is_uncertain) = (number + 1, false);
+                number += 1;
                 window.proved();
                 if !is_proved {
                     (window, is_proved) = (Window::new(target.window().await), true);
@@ -83,11 +81,7 @@ pub(super) async fn send_all(mut target: impl Target, queue: &Queue) -> Result<(
                 window = window.halved();
             }
             Err(error) => {
-                is_uncertain |= error.may_be_applied();
-                target
-                    .begin(Some(error))
-                    .await
-                    .map_err(|error| if is_uncertain { error.uncertain() } else { error })?;
+                target.begin(Some(error)).await?;
                 // What is still in flight belongs to the earlier epoch, and was refused, too.
                 while in_flight.next().await.is_some() {}
                 (window, is_proved, number) = (Window::new(1), false, 0);
