@@ -165,6 +165,11 @@ impl Error {
         Error(Arc::new(Details { may_be_applied: true, ..(*self.0).clone() }))
     }
 
+    /// The same error, of a request that may have been applied if `is_uncertain`, or if the error says so.
+    pub(crate) fn uncertain_if(self, is_uncertain: bool) -> Error {
+        if is_uncertain { self.uncertain() } else { self }
+    }
+
     /// The kind of this error.
     pub fn kind(&self) -> ErrorKind {
         self.0.kind

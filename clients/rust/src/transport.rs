@@ -302,7 +302,7 @@ impl Transport {
                 (Error::refused(*refusal), is_final)
             }
         };
-        if uncertain && !is_final { error.uncertain() } else { error }
+        error.uncertain_if(uncertain && !is_final)
     }
 }
 

@@ -246,3 +246,30 @@ async fn pop_all(stream: Stream) {
         }
     }
 }
+
+#[test]
+fn a_lost_response_stays_uncertain_after_the_stream_was_missing() {
+    let server = Server::dev();
+    let proxy = FaultyProxy::start(&server);
+    let refuse = |method: &str, status: u16, code: &str| {
+        let body = json!({ "error": { "code": code, "message": code, "retry": "no" } });
+        json!({ "method": method, "fault": "status", "status": status, "body": body })
+    };
+    block(async {
+        // Either the creation is refused, or the append after it.
+        for method in ["PUT", "POST"] {
+            let stream = client(&proxy.url).stream(method);
+            stream.append(&0).await.expect("it is stored");
+            let lost = json!({ "method": "POST", "fault": "drop-after" });
+            let faults = json!([lost, refuse("POST", 404, "stream_not_found"), refuse(method, 403, "forbidden")]);
+            proxy.set(&faults);
+            let of_append = stream.append(&1).await.expect_err("it is refused");
+            proxy.set(&faults);
+            let writer = stream.writer_with(WriterOptions::default());
+            writer.append(&2).await.expect("it is queued");
+            for error in [of_append, writer.flush().await.expect_err("it is refused")] {
+                assert_eq!((error.code(), error.may_be_applied()), (Some("forbidden"), true), "{method}");
+            }
+        }
+    });
+}

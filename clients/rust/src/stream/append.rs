@@ -151,11 +151,12 @@ impl Stream {
         request.headers.extend(condition.iter().map(|tail| ("if-match", format!("\"{}\"", tail.known()))));
         request.body = messages.body(self.kind());
         let mut creates = if condition.as_ref().is_none_or(|tail| *tail == Offset::start()) { CREATES_MAX } else { 0 };
+        let mut is_uncertain = false;
         let response = loop {
-            match self.transport().send(&request).await {
+            match self.transport().send(&request).await.map_err(|error| error.uncertain_if(is_uncertain)) {
                 Err(error) if error.has_code(code::STREAM_NOT_FOUND) && creates > 0 => {
-                    creates -= 1;
-                    self.create_missing(self.content_type()).await?;
+                    (creates, is_uncertain) = (creates - 1, error.may_be_applied());
+                    self.create_missing(self.content_type()).await.map_err(|error| error.uncertain_if(is_uncertain))?;
                 }
                 response => break response?,
             }

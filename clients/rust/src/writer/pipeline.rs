@@ -37,6 +37,8 @@ pub(super) async fn send_all(mut target: impl Target, queue: &Queue) -> Result<(
     // The first append of an epoch is sent alone.
     let mut window = Window::new(1);
     let (mut has_begun, mut is_proved) = (false, false);
+    // How many of the first batches may be stored although their last attempt was refused.
+    let mut uncertain = 0_usize;
     loop {
         while in_flight.len() < window.size {
             let place = in_flight.len();
@@ -69,7 +71,7 @@ pub(super) async fn send_all(mut target: impl Target, queue: &Queue) -> Result<(
                 if let Some(batch) = sent.pop_front() {
                     queue.stored(&batch, next);
                 }
-                number += 1;
+                (number, uncertain) = (number + 1, uncertain.saturating_sub(1));
                 window.proved();
                 if !is_proved {
                     (window, is_proved) = (Window::new(target.window().await), true);
@@ -77,11 +79,16 @@ pub(super) async fn send_all(mut target: impl Target, queue: &Queue) -> Result<(
             }
             // All later appends in flight were refused with the same error, so all are sent again.
             Err(error) if window.size > 1 && error.has_code(code::GAP) => {
-                while in_flight.next().await.is_some() {}
+                let later: Vec<_> = in_flight.by_ref().collect().await;
+                let may_be_stored = |result: &Result<_, Error>| result.as_ref().err().is_none_or(Error::may_be_applied);
+                if error.may_be_applied() || later.iter().any(may_be_stored) {
+                    uncertain = sent.len();
+                }
                 window = window.halved();
             }
             Err(error) => {
-                target.begin(Some(error)).await?;
+                uncertain = uncertain.max(usize::from(error.may_be_applied()));
+                target.begin(Some(error)).await.map_err(|error| error.uncertain_if(uncertain > 0))?;
                 // What is still in flight belongs to the earlier epoch, and was refused, too.
                 while in_flight.next().await.is_some() {}
                 (window, is_proved, number) = (Window::new(1), false, 0);

@@ -340,7 +340,7 @@ impl Queue {
         if !is_stopped {
             let error =
                 Error::invalid("the runtime of the writer has ended: flush a writer before, and use it in one runtime");
-            self.stop(Some(if has_unstored { error.uncertain() } else { error }));
+            self.stop(Some(error.uncertain_if(has_unstored)));
             self.warn();
         }
     }

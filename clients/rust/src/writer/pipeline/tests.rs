@@ -178,6 +178,44 @@ async fn a_gap_that_remains_is_an_error() {
     assert_eq!(stored.expect_err("a gap that remains").code(), Some(code::GAP));
 }
 
+/// A server that gives these responses in turn, and lets two appends be in flight.
+struct Scripted(Mutex<VecDeque<Result<Offset, Error>>>);
+
+impl Target for Scripted {
+    fn append(&self, _: u64, _: &Batch) -> BoxFuture<'static, Result<Offset, Error>> {
+        ready(self.0.lock().expect("a lock").pop_front().expect("a response")).boxed()
+    }
+
+    fn begin(&mut self, refusal: Option<Error>) -> BoxFuture<'_, Result<(), Error>> {
+        ready(refusal.map_or(Ok(()), Err)).boxed()
+    }
+
+    fn window(&mut self) -> BoxFuture<'_, usize> {
+        ready(2).boxed()
+    }
+}
+
+#[tokio::test]
+async fn a_batch_that_is_sent_again_stays_uncertain_until_it_is_stored() {
+    let (ok, gap) = (|| Ok(Offset::from("7")), || Err(refusal(code::GAP)));
+    let lost = || Err(refusal(code::GAP).uncertain());
+    let cases = [
+        (vec![ok(), gap(), gap()], false),
+        (vec![ok(), lost(), gap()], true),
+        (vec![ok(), gap(), lost(), ok()], true),
+        (vec![ok(), lost(), lost(), ok(), ok()], false),
+    ];
+    for (case, (responses, may_be_applied)) in cases.into_iter().enumerate() {
+        let script = responses.into_iter().chain([Err(refusal("forbidden"))]).collect();
+        let queue = Queue::new(Form::Records, 1 << 20, Owner::default(), Scripted(Mutex::new(script)));
+        for record in records(4) {
+            queue.push(one(record), false).await.expect("it is queued");
+        }
+        let error = queue.flush().await.expect_err("a refusal");
+        assert_eq!((error.code(), error.may_be_applied()), (Some("forbidden"), may_be_applied), "case {case}");
+    }
+}
+
 /// A server that never responds.
 struct Silent;
 
