@@ -29,7 +29,7 @@ pub struct NeededBytes {
     pub newest: RowRef,
 }
 
-/// The cause of a failed [`Redaction::step`] if bytes that a group needs, or their index, are damaged.
+/// The cause of a failed [`Redaction::step`] if bytes that a group needs, or their index, are damaged or missing.
 #[derive(Debug, thiserror::Error)]
 #[error("{what}")]
 pub struct GroupDamage {
@@ -130,7 +130,7 @@ impl Redaction {
         // Rows in later segments that are left belong to removed ones, and the object store has their bytes.
         while let Some(rows) = self.rows.split_off(&id).remove(&id) {
             for needed @ NeededBytes { group, stream, from, newest } in rows {
-                let missing = || io::Error::other(format!("an index of segment {id} is missing"));
+                let missing = || damage(group, format!("an index of segment {id} is missing"));
                 let blame = |error: io::Error| match error.kind() == io::ErrorKind::InvalidData {
                     true => damage(group, error.to_string()),
                     false => error,

@@ -159,12 +159,15 @@ fn damaged_needed_bytes_get_no_valid_checksum() {
 }
 
 #[test]
-fn a_damaged_index_names_its_group() {
-    let io = FaultIo::new(1 << 30);
-    let written = write(&io, &mut Rng(1));
-    let log = reopen(&io, 3, &written);
-    for index in io.files().iter().filter(|path| path.extension().is_some_and(|it| it == "index")) {
-        io.flip(index, 8 * (io.contents(index).unwrap().len() as u64 - 1));
+fn a_damaged_or_missing_index_names_its_group() {
+    let flip = |io: &FaultIo, index: &Path| io.flip(index, 8 * (io.contents(index).unwrap().len() as u64 - 1));
+    for harm in [flip, FaultIo::lose] {
+        let io = FaultIo::new(1 << 30);
+        let written = write(&io, &mut Rng(1));
+        let log = reopen(&io, 3, &written);
+        for index in io.files().iter().filter(|path| path.extension().is_some_and(|it| it == "index")) {
+            harm(&io, index);
+        }
+        assert_eq!(GroupDamage::of(&redact(&log, &written).unwrap_err()).unwrap().group, G);
     }
-    assert_eq!(GroupDamage::of(&redact(&log, &written).unwrap_err()).unwrap().group, G);
 }
