@@ -63,11 +63,14 @@ fn end(streams: u64) -> Op {
 
 fn apply(world: &mut World, op: Op) -> Answer {
     let answer = world.apply(GROUP, op, None);
-    let state = world.state(GROUP);
+    assert_round_trip(world.state(GROUP));
+    answer
+}
+
+fn assert_round_trip(state: &State) {
     let bytes = state.encode();
     let back = State::decode(bytes.clone().into()).expect("a snapshot");
     assert_eq!(back.encode(), bytes, "it comes back as it was");
-    answer
 }
 
 /// A world whose group 1 is importing two packs.
@@ -98,8 +101,7 @@ fn restored_from_the_future(retention: Retention) -> State {
     for second in 0..200 {
         let (at, op) = (Millis(world.now.0 + 1000 * second), Op::Append(append("a", "new")));
         assert!(matches!(state.apply(Command { at, origin: None, op }, &mut Vec::new()), Answer::Done(Ok(_))));
-        let bytes = state.encode();
-        assert_eq!(State::decode(bytes.clone().into()).expect("a snapshot").encode(), bytes);
+        assert_round_trip(&state);
     }
     state
 }
