@@ -102,6 +102,7 @@ const UNREACHABLE = /ECONNREFUSED|ENOTFOUND|EAI_AGAIN|EHOSTUNREACH|ENETUNREACH|U
 
 /** The error of a request without a complete response. `cause` is what `fetch` has thrown. */
 export function lost(origin: string, cause: unknown): UrsulaError {
+  if (cause instanceof UrsulaError) return cause
   const reason = (cause as Error)?.cause ?? cause
   const code = String((reason as { code?: unknown })?.code ?? "")
   const text = (reason as Error)?.message || code || String(reason)

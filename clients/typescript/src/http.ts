@@ -85,15 +85,13 @@ export class Http {
   /** Sends a request until a successful response is complete. */
   async send(path: string, request: Request = {}): Promise<Answer> {
     const retries = this.retries(request.signal, request.patienceMs)
-    retries.isChange = request.method !== undefined
-    retries.hasOwnToken = request.token !== undefined
     for (;;) {
       const connection = new Connection(request.signal)
       try {
         const response = await this.open(path, request, connection)
         return { status: response.status, headers: response.headers, body: await connection.bytes(response) }
       } catch (error) {
-        await retries.after(error, request.isRepeatable)
+        await retries.after(error, request)
       } finally {
         connection.end()
       }
@@ -136,7 +134,7 @@ export class Http {
         // Inside a bucket, this is a read of a stream.
         return (await this.#fetch(`${path}/health?offset=now`, {}, connection)).headers.has("stream-next-offset")
       } catch (thrown) {
-        const error = thrown instanceof UrsulaError ? thrown : lost(this.address.origin, thrown)
+        const error = lost(this.address.origin, thrown)
         const isForeign = error.code === "foreign_response"
         const isLogin = isForeign && (error.status === 401 || error.status === 403)
         if (error.status > 0 && error.retry === "no" && !isLogin) return !isForeign
@@ -203,10 +201,6 @@ export function nextOffset({ status, headers }: { status: number; headers: Heade
 
 /** Decides after each failed attempt of an operation whether there is another one, and waits for it. */
 export class Retries {
-  /** Whether the operation changes something. */
-  isChange = false
-  /** Whether the operation has a token of its own, which cannot be renewed. */
-  hasOwnToken = false
   /** Whether a failed attempt may have been applied. */
   #isUncertain = false
   #count = 0
@@ -227,15 +221,16 @@ export class Retries {
   }
 
   /** Waits until the next attempt. Throws if there is none. */
-  async after(thrown: unknown, isRepeatable = true): Promise<void> {
+  async after(thrown: unknown, { method, token, isRepeatable = true }: Request = {}): Promise<void> {
     this.signal?.throwIfAborted()
     if (thrown === PREEMPTED) return pause(PREEMPTED_MS, this.signal)
     // A position is invalid, or this library has a fault.
     if (thrown instanceof SyntaxError || thrown instanceof RangeError) throw thrown
     const { address, options } = this.http
-    const error = thrown instanceof UrsulaError ? thrown : lost(address.origin, thrown)
-    this.#isUncertain ||= this.isChange && error.mayBeApplied
-    const isRenewable = typeof options.token === "function" && !this.hasOwnToken && !this.#isRenewed
+    const error = lost(address.origin, thrown)
+    // Only a request with a method changes something, and only the token of the client can be renewed.
+    this.#isUncertain ||= method !== undefined && error.mayBeApplied
+    const isRenewable = typeof options.token === "function" && token === undefined && !this.#isRenewed
     const decision = decide(error, isRepeatable, isRenewable)
     if (decision === "fail") throw this.#final(error)
     if (decision === "renew") {
