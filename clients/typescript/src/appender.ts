@@ -1,7 +1,7 @@
 // The appends of a stream handle: in the order of their calls, with or without a condition.
 
 import type { Part } from "./encode.js"
-import { UrsulaError, amended, isOneOf } from "./errors.js"
+import { UrsulaError, isOneOf, withOutcome } from "./errors.js"
 import { nextOffset } from "./http.js"
 import type { Answer } from "./http.js"
 import { START } from "./position.js"
@@ -111,10 +111,8 @@ export class Appender {
       answer = await post()
     } catch (error) {
       if (offset !== START || !isOneOf(error, ["stream_not_found"])) throw error
-      await this.target.create().catch((cause) => {
-        throw cause instanceof UrsulaError ? amended(cause, { mayBeApplied: error.mayBeApplied }) : cause
-      })
-      answer = await post()
+      await this.target.create().catch(withOutcome(error.mayBeApplied))
+      answer = await (error.mayBeApplied ? post().catch(withOutcome(true)) : post())
     } finally {
       if (idle.length < IDLE_MAX) idle.push(producer)
     }

@@ -62,6 +62,13 @@ export function amended(error: UrsulaError, changes: Details & { message?: strin
   return errorOf(error.code, changes.message ?? error.message, { ...error, cause: error.cause, ...changes })
 }
 
+/** A handler for `catch`, which throws the error again with this outcome of the append. */
+export function withOutcome(mayBeApplied: boolean): (cause: unknown) => never {
+  return (cause) => {
+    throw cause instanceof UrsulaError ? amended(cause, { mayBeApplied }) : cause
+  }
+}
+
 export function isOneOf(error: unknown, codes: string[]): error is UrsulaError {
   return error instanceof UrsulaError && codes.includes(error.code)
 }

@@ -4,7 +4,7 @@
 // which fences earlier writers of the same name.
 
 import type { Encoder, Part } from "./encode.js"
-import { UrsulaError, amended, malformed } from "./errors.js"
+import { UrsulaError, amended, malformed, withOutcome } from "./errors.js"
 import { nextOffset } from "./http.js"
 import type { Http, Source } from "./http.js"
 import { Watched, hold, release, report } from "./unstored.js"
@@ -327,9 +327,7 @@ export class Producer {
         } else if (code === "producer_epoch_stale" && this.#canRestart(error, epoch, attempts)) {
           this.#restart()
         } else if (code === "stream_not_found" && !this.#isConfirmed && batch.index === 0 && attempts === 1) {
-          await this.#create(error).catch((cause) => {
-            throw cause instanceof UrsulaError ? amended(cause, { mayBeApplied: isUncertain }) : cause
-          })
+          await this.#create(error).catch(withOutcome(isUncertain))
         } else if (isReplaced && this.recreates && attempts < ATTEMPTS_MAX) {
           this.#restart()
         } else if (code === "stream_closed" && body === undefined) {

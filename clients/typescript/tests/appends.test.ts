@@ -5,6 +5,7 @@ import { before, suite, test } from "node:test"
 import { ConflictError, UrsulaError } from "ursula-client"
 import type { Stream, Ursula } from "ursula-client"
 
+import { refusal } from "./lib/chance.js"
 import { Proxy, Server, clientOf, eventually, freshName, runProgram, suiteOwner } from "./lib/processes.js"
 
 const contents = async <T>(stream: Stream<T>) => (await stream.read()).map(({ data }) => data)
@@ -124,6 +125,20 @@ suite("appends", () => {
     await assert.rejects(run.append(2), { code: "unavailable", mayBeApplied: true })
     await proxy.fail()
   })
+
+  for (const method of ["PUT", "POST"]) {
+    test(`a conditional append may be stored after a lost response, a missing stream and a refused ${method}`, async () => {
+      const run = u.stream<number>(freshName())
+      await run.create()
+      await proxy.fail(
+        { fault: "drop-after", method: "POST" },
+        { fault: "status", method: "POST", status: 404, body: refusal("stream_not_found", "no") },
+        { fault: "status", method, status: 403, body: refusal("forbidden", "no") },
+      )
+      await assert.rejects(run.append(1, { ifMatch: "start" }), { code: "forbidden", mayBeApplied: true })
+      assert.deepEqual(await contents(run), [1])
+    })
+  }
 
   test("two processes that pop from one stream never get the same item", async () => {
     const queue = direct.stream<object>(freshName())
