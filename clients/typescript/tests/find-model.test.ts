@@ -1,6 +1,5 @@
 // Random questions to `ursula-client/find`, behind a proxy with faults, have the answers of a full scan. Scans have a small budget and
 // lists have short pages, between which streams get appends. URSULA_SEEDS sets the number of seeds, URSULA_SEED picks one.
-// A run is longer than those of the other models, so this test takes a fifth of the seeds.
 import assert from "node:assert/strict"
 import { test } from "node:test"
 
@@ -234,8 +233,7 @@ class World {
 test("the last messages, filters, searches and lists agree with a full scan", async (t) => {
   const server = await Server.start(t, { URSULA_DEV_GATEWAY: `{scan_bytes_max=${SCAN_BYTES}}` })
   const proxy = await Proxy.start(t, server.url)
-  const seeds = seedsOf(30)
-  for (const seed of seeds.slice(0, Math.ceil(seeds.length / 5))) {
+  for (const seed of seedsOf(6)) {
     await new World(seed, server, proxy).run().catch((cause) => {
       throw new Error(`URSULA_SEED=${seed}: ${cause}`, { cause })
     })
