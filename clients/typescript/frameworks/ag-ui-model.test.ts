@@ -11,7 +11,7 @@ import type { ThreadState } from "ursula-client/ag-ui"
 import { clientView, sequence, shrink } from "./ag-ui-random.js"
 import { Scripted, eventsOf, pushAgUiFold, say, texts } from "./ag-ui-script.js"
 import type { Loose } from "./ag-ui-script.js"
-import { FAULTS, Proxy, Server, eventually, freshName, generator, seedsOf } from "./harness.js"
+import { FAULTS, Proxy, Server, TRANSIENT, eventually, freshName, generator, seedsOf } from "./harness.js"
 
 async function start(t: TestContext): Promise<Server> {
   // The client warns of each patch that does not apply.
@@ -94,7 +94,7 @@ test("agents that take turns, regenerate and clear through a faulty proxy keep o
     const agents = [open(), open()]
     let [model, turns]: [string[], number] = [[], 0]
     for (let step = 0; step < 14; step++) {
-      await proxy.fail(...[0, 1].map(() => ({ ...FAULTS[random(FAULTS.length)]!, skip: random(4) })))
+      await proxy.fail(...[FAULTS, TRANSIENT].map((faults) => ({ ...faults[random(faults.length)]!, skip: random(4) })))
       const [n, action] = [random(2), random(10)]
       if (random(4) === 0) agents[n] = open()
       const agent = agents[n]!

@@ -3,7 +3,7 @@ import assert from "node:assert/strict"
 import { test } from "node:test"
 
 import { Backend, Tab, lines, shows } from "./ai-sdk-world.js"
-import { FAULTS, Proxy, Server, eventually, generator, seedsOf } from "./harness.js"
+import { Proxy, Server, TRANSIENT, eventually, generator, seedsOf } from "./harness.js"
 
 const STEPS = 20
 
@@ -29,8 +29,7 @@ for (const seed of seedsOf(2)) {
     }
 
     for (let step = 0; step < STEPS; step++) {
-      const faults = FAULTS.filter(({ status }) => status !== 401)
-      await proxy.fail({ ...pick(faults), method: pick(["POST", "POST", "GET", "PATCH"]), skip: random(3) })
+      await proxy.fail({ ...pick(TRANSIENT), method: pick(["POST", "POST", "GET", "PATCH"]), skip: random(3) })
       const n = random(tabs.length)
       const tab = tabs[n]!
       const text = `${pick(["hold", "ask"])} ${step}`

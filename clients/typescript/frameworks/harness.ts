@@ -18,7 +18,7 @@ import { compile } from "./compile.mjs"
 // `Server.durable(t)` keeps its data and its address over `restart()`.
 export { Proxy, Server, eventually, freePort, freshName, pushFold, suiteOwner, vectors } from "../tests/lib/processes.js"
 export type { Fault, Owner } from "../tests/lib/processes.js"
-export { FAULTS, generator, seedsOf } from "../tests/lib/chance.js"
+export { FAULTS, TRANSIENT, generator, seedsOf } from "../tests/lib/chance.js"
 
 /** The folder of the compiled tests. Programs in it find the frameworks and `ursula-client`. */
 export const target = fileURLToPath(new URL(".", import.meta.url))

@@ -7,15 +7,13 @@ import type { Message, Stream, Ursula } from "ursula-client"
 import { attributes, folders, follow, last, read, search, streams, updateAttributes } from "ursula-client/find"
 import type { Filter } from "ursula-client/find"
 
-import { FAULTS, generator, seedsOf } from "./lib/chance.js"
+import { TRANSIENT, generator, seedsOf } from "./lib/chance.js"
 import { Proxy, Server, clientOf, freshName } from "./lib/processes.js"
 
 const STEPS = 60
 const SCAN_BYTES = 65_536
 const NAMES = ["a", "b", "c/a", "c/b", "c/d/a", "e/a", "f"]
 const WORDS = ["Grüße", "grÜße", "timeout", "a&b=c"]
-/** Two refused tokens in a row end a call. */
-const TRANSIENT = FAULTS.filter(({ status }) => status !== 401)
 
 interface Item {
   n: number

@@ -12,6 +12,8 @@ export const FAULTS: Fault[] = [
   { fault: "status", status: 401, body: refusal("token_expired", "no") },
   { fault: "status-after", status: 502, body: "<html>" },
 ]
+/** The faults that a call survives in any order. Two refused tokens in a row end it. */
+export const TRANSIENT = FAULTS.filter(({ status }) => status !== 401)
 
 /** The seeds from 1 to URSULA_SEEDS, or only URSULA_SEED. */
 export function seedsOf(byDefault: number): number[] {
