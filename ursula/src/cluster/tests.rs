@@ -69,6 +69,15 @@ fn status(cluster: &Cluster, id: NodeId) -> NodeStatus {
     }
 }
 
+#[test]
+fn only_a_node_without_a_cluster_is_told_to_create_one() {
+    let new = NodeStatus { node: 2, ..NodeStatus::default() };
+    assert!(view::without_cluster(&new, "node-2:4438").contains("`ursula cluster init`"));
+    let restarted = NodeStatus { cluster: ursula_proto::cluster_id_bytes(ClusterId(0xab)), ..new };
+    let text = view::without_cluster(&restarted, "node-2:4438");
+    assert!(text.starts_with("node 2 at node-2:4438 is starting") && !text.contains("init"), "{text}");
+}
+
 fn down(view: &mut View, node: u64) {
     view.nodes.insert(NodeId(node), Err("no answer".to_owned()));
 }

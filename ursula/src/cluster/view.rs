@@ -89,6 +89,25 @@ async fn speaks_http(address: &str) -> bool {
     matches!(timeout(ANSWER_TIMEOUT, asked).await, Ok(Ok(true)))
 }
 
+/// Why a node does not know the state of a cluster, and what to do.
+pub(super) fn without_cluster(status: &NodeStatus, address: &str) -> String {
+    let node = status.node;
+    match status.refused.iter().find(|refused| refused.group == GroupId::META.0) {
+        Some(damaged) => format!(
+            "node {node} at {address} does not know the cluster: give another node with --address. Its meta {}",
+            damaged.reason
+        ),
+        None if status.cluster.is_empty() => format!(
+            "the node at {address} belongs to no cluster yet. If it has `peers`, its log and /ready say what it waits for. \
+             Otherwise run `ursula cluster init`, or give a node of the cluster with --address"
+        ),
+        None => format!(
+            "node {node} at {address} is starting or joining its cluster: try again, or give another node with --address. \
+             Its /ready says what it waits for"
+        ),
+    }
+}
+
 impl View {
     /// Fetches the state of the cluster that the node at `address` belongs to.
     pub(crate) async fn take(dialer: &Dialer, address: &str) -> Result<View, Failure> {
@@ -114,17 +133,7 @@ impl View {
                 )));
             }
         };
-        let damaged = asked.refused.iter().find(|refused| refused.group == GroupId::META.0);
-        let mut cluster = asked.known_cluster()?.ok_or_else(|| match damaged {
-            Some(damaged) => Failure::refused(format!(
-                "node {} at {address} does not know the cluster: give another node with --address. Its meta {}",
-                asked.node, damaged.reason
-            )),
-            None => Failure::refused(format!(
-                "the node at {address} belongs to no cluster yet. If it has `peers`, its log and /ready say what it waits \
-                 for. Otherwise run `ursula cluster init`, or give a node of the cluster with --address"
-            )),
-        })?;
+        let mut cluster = asked.known_cluster()?.ok_or_else(|| Failure::refused(without_cluster(&asked, address)))?;
         // A node without a data directory is alone and does not know its address.
         if let Some(alone) = cluster.nodes.get_mut(&NodeId(asked.node)).filter(|node| node.address.is_empty()) {
             alone.address = address.into();
