@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use ursula_client::Client;
 use ursula_client::request::{Repeat, Request, Response};
 use ursula_common::clock::{Clock, SystemClock};
+use ursula_common::cluster::{NodeRecord, NodeState};
 use ursula_common::operations_token::OperationsToken;
 use ursula_common::process::CLOCK;
 use ursula_proto::admin::v1::NodeStatus;
@@ -113,7 +114,7 @@ async fn bundle(flags: &BundleFlags, output: &Output) -> Result<ExitCode, Failur
                 }
             }
             if addresses.is_empty() {
-                addresses = view.cluster.nodes.values().flat_map(|node| default_addresses(&node.address)).collect();
+                addresses = addresses_of_members(view.cluster.nodes.values());
             }
         }
         Err(failure) => bundle.missing.push(failure.text),
@@ -140,6 +141,12 @@ async fn bundle(flags: &BundleFlags, output: &Output) -> Result<ExitCode, Failur
     let (count, bytes, out) = (files.len(), size(bytes), flags.out.display());
     output.result(&format!("{missing}wrote {count} files to {out}, {bytes}: check them before you send them"), &value);
     Ok(ExitCode::SUCCESS)
+}
+
+/// The default operations addresses on the hosts of these nodes. The host of a removed node may belong to someone else now.
+fn addresses_of_members<'a>(nodes: impl IntoIterator<Item = &'a NodeRecord>) -> Vec<String> {
+    let members = nodes.into_iter().filter(|node| node.state != NodeState::Removed);
+    members.flat_map(|node| default_addresses(&node.address)).collect()
 }
 
 /// The default operations addresses on the host of an address.

@@ -1,6 +1,15 @@
-//! The difference between the clock of a process and that of this machine.
+//! Which processes a bundle asks, and how it compares their clocks with that of this machine.
 
-use super::clock_difference;
+use ursula_common::cluster::{NodeRecord, NodeState};
+
+use super::{addresses_of_members, clock_difference};
+
+#[test]
+fn does_not_ask_the_host_of_a_removed_node() {
+    let nodes = [("a:4438", NodeState::Active), ("b:4438", NodeState::Removed), ("c:4438", NodeState::Draining)]
+        .map(|(address, state)| NodeRecord { address: address.into(), incarnation: 1, state, zone: None });
+    assert_eq!(addresses_of_members(&nodes), ["a:4439", "a:4436", "c:4439", "c:4436"]);
+}
 
 #[test]
 fn compares_a_clock_with_the_middle_of_the_request() {
