@@ -10,7 +10,7 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::{Value, json};
 use ursula_common::cluster::{GroupRecord, NodeRecord, NodeState};
-use ursula_common::{GroupId, NodeId, Zone};
+use ursula_common::{FeatureLevel, GroupId, NodeId, Zone};
 use ursula_proto::Dialer;
 use ursula_proto::admin::v1::{NodeStatus, Progress};
 
@@ -119,7 +119,7 @@ pub(crate) fn text(view: &View, paint: Paint) -> String {
     }
     folds::lines(view, paint).into_iter().for_each(&mut line);
     let erasing = erasures::pending(view).filter(|pending| !erasures::is_overdue(pending)).map(erasures::sentence);
-    for risk in findings.risks().into_iter().chain(erasing) {
+    for risk in findings.risks().into_iter().chain(erasing).chain(held_level(view)) {
         line(String::new());
         line(paint.busy(risk));
     }
@@ -128,6 +128,22 @@ pub(crate) fn text(view: &View, paint: Paint) -> String {
         line(paint.bad(report));
     }
     out
+}
+
+/// Names the nodes that run this version and yet keep the feature level down, which the table does not show.
+fn held_level(view: &View) -> Option<String> {
+    let holds = |status: &&NodeStatus| {
+        status.version == env!("CARGO_PKG_VERSION") && FeatureLevel(status.feature_level) < FeatureLevel::LATEST
+    };
+    let nodes: Vec<String> =
+        view.nodes.values().flatten().filter(holds).map(|status| status.node.to_string()).collect();
+    (!nodes.is_empty()).then(|| {
+        format!(
+            "`feature_level_max` of node {} keeps the feature level below {}: requests that need it get `upgrade_pending`",
+            nodes.join(", "),
+            FeatureLevel::LATEST
+        )
+    })
 }
 
 fn change_in_progress(view: &View, group: GroupId, paint: Paint) -> String {

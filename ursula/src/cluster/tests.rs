@@ -246,6 +246,19 @@ node 1 cannot use the object store: its log has the reason
 }
 
 #[test]
+fn the_status_names_the_nodes_whose_setting_holds_the_feature_level() {
+    let mut view = view(3, 2);
+    let text = |view: &View| status::text(view, Paint::new(Color::Never));
+    assert!(!text(&view).contains("feature_level_max"), "an earlier version has a lower level without the setting");
+    for node in view.nodes.values_mut().flatten() {
+        node.version = env!("CARGO_PKG_VERSION").to_owned();
+        node.feature_level = if node.node == 2 { 0 } else { ursula_common::FeatureLevel::LATEST.0 };
+    }
+    assert!(text(&view).contains("`feature_level_max` of node 2 keeps"), "{}", text(&view));
+    assert_eq!(status::problems(&view), Vec::<String>::new());
+}
+
+#[test]
 fn a_damaged_object_is_a_problem() {
     let mut view = view(3, 2);
     assert!(status::problems(&view).is_empty());
