@@ -110,13 +110,19 @@ fn empty(incarnation: u64) -> NodeStatus {
     NodeStatus { node: 1, incarnation, ..NodeStatus::default() }
 }
 
-/// The model of `cluster(10)`, after these hosts have lost their disks. Host 0 runs again, with the incarnation 20.
-fn model_after(losses: &[usize]) -> Model {
+/// The model of `cluster(10)`.
+fn complete_model() -> Model {
     let mut model = Model::new((0..5).map(address).collect());
     for host in 0..5 {
         assert_eq!(model.observe(host, member(&cluster(10), host as u64 + 1)), Ok(true));
     }
     assert_eq!(model.check_complete(5), Ok(()));
+    model
+}
+
+/// The model of `cluster(10)`, after these hosts have lost their disks. Host 0 runs again, with the incarnation 20.
+fn model_after(losses: &[usize]) -> Model {
+    let mut model = complete_model();
     model.lose(losses);
     assert_eq!(model.observe(0, empty(20)), Ok(true));
     model
@@ -157,6 +163,36 @@ fn reports_an_empty_directory_under_an_old_id() {
 fn reports_a_replacement_only_if_a_group_has_no_quorum() {
     assert_reports(model_after(&[0, 1]).observe(4, member(&with_replacement(), 5)), "group 1 has no quorum");
     assert_eq!(model_after(&[0, 3]).observe(4, member(&with_replacement(), 5)), Ok(true));
+}
+
+#[test]
+fn a_starting_node_still_has_the_replicas_that_it_does_not_report() {
+    let starting = |node| NodeStatus { state: Default::default(), hosted: Vec::new(), ..member(&cluster(10), node) };
+    let first_report = NodeStatus { hosted: Vec::new(), ..member(&with_replacement(), 5) };
+    let after_restarts = |losses: &[usize]| {
+        let mut model = model_after(losses);
+        for host in (1..5).filter(|host| !losses.contains(host)) {
+            assert_eq!(model.observe(host, starting(host as u64 + 1)), Ok(true));
+        }
+        model.observe(4, first_report.clone())
+    };
+    assert_eq!(after_restarts(&[0]), Ok(true));
+    assert_reports(after_restarts(&[0, 1]), "group 1 has no quorum");
+}
+
+#[test]
+fn a_deleted_replica_does_not_count_for_a_quorum() {
+    let mut moved = Cluster { version: 2, ..cluster(10) };
+    moved.groups.entry(GroupId(1)).and_modify(|record| record.replicas = [1, 2, 4].map(NodeId).into());
+    let mut model = complete_model();
+    // Node 3 deletes its replica, whose voters would have kept a quorum.
+    for host in 0..5 {
+        assert_eq!(model.observe(host, member(&moved, host as u64 + 1)), Ok(true));
+    }
+    model.lose(&[0, 3]);
+    assert_eq!(model.observe(0, empty(20)), Ok(true));
+    let replaced = Cluster { version: 3, groups: moved.groups, ..with_replacement() };
+    assert_reports(model.observe(4, member(&replaced, 5)), "group 1 has no quorum");
 }
 
 #[test]

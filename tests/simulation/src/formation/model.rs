@@ -31,6 +31,8 @@ struct Directory {
     /// The number of directories that were lost before this one existed.
     losses_before: usize,
     status: Option<NodeStatus>,
+    /// The last report of each stored replica that knows any voters.
+    replicas: BTreeMap<GroupId, GroupStatus>,
 }
 
 impl Directory {
@@ -44,8 +46,15 @@ impl Directory {
 
     /// Its replica of a group, if that knows any voters.
     fn replica(&self, cluster: ClusterId, group: GroupId) -> Option<&GroupStatus> {
-        let status = self.status.as_ref().filter(|_| self.cluster() == Some(cluster))?;
-        status.hosted.iter().find(|hosted| hosted.group == group.0 && !hosted.voters.is_empty())
+        self.replicas.get(&group).filter(|_| self.cluster() == Some(cluster))
+    }
+
+    /// A node that starts reports its replicas only after it has opened them. So one that is missing counts as deleted only
+    /// if the state that the node knows has moved it away.
+    fn update_replicas(&mut self, status: &NodeStatus, known: Option<&Cluster>) {
+        self.replicas.retain(|group, _| known.is_none_or(|cluster| cluster.hosts(NodeId(status.node), *group)));
+        let reported = status.hosted.iter().filter(|hosted| !hosted.voters.is_empty());
+        self.replicas.extend(reported.map(|hosted| (GroupId(hosted.group), hosted.clone())));
     }
 }
 
@@ -94,7 +103,9 @@ impl Model {
         if let Some(cluster) = self.directories[host].cluster() {
             self.own(cluster, NodeId(status.node), status.incarnation)?;
         }
-        if let Some(cluster) = status.known_cluster().map_err(|error| error.to_string())? {
+        let known = status.known_cluster().map_err(|error| error.to_string())?;
+        self.directories[host].update_replicas(&status, known.as_ref());
+        if let Some(cluster) = known {
             self.learn(cluster)?;
         }
         self.check_one_cluster().map(|()| true)
@@ -104,7 +115,7 @@ impl Model {
     pub fn lose(&mut self, hosts: &[usize]) {
         let losses_before = self.lost.len() + hosts.len();
         for host in hosts {
-            let empty = Directory { losses_before, status: None };
+            let empty = Directory { losses_before, ..Directory::default() };
             self.lost.push(std::mem::replace(&mut self.directories[*host], empty));
         }
     }
