@@ -137,7 +137,7 @@ fn held_level(view: &View) -> Option<String> {
     };
     let nodes: Vec<String> =
         view.nodes.values().flatten().filter(holds).map(|status| status.node.to_string()).collect();
-    (!nodes.is_empty()).then(|| {
+    (view.cluster.feature_level < FeatureLevel::LATEST && !nodes.is_empty()).then(|| {
         format!(
             "`feature_level_max` of node {} keeps the feature level below {}: requests that need it get `upgrade_pending`",
             nodes.join(", "),

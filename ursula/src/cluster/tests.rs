@@ -256,6 +256,8 @@ fn the_status_names_the_nodes_whose_setting_holds_the_feature_level() {
     }
     assert!(text(&view).contains("`feature_level_max` of node 2 keeps"), "{}", text(&view));
     assert_eq!(status::problems(&view), Vec::<String>::new());
+    view.cluster.feature_level = ursula_common::FeatureLevel::LATEST;
+    assert!(!text(&view).contains("feature_level_max"), "the setting does not lower a level that the cluster has");
 }
 
 #[test]
