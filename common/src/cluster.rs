@@ -129,7 +129,12 @@ impl Cluster {
 
     /// The nodes that were not removed.
     pub fn members(&self) -> impl Iterator<Item = NodeId> {
-        self.nodes.iter().filter(|(_, node)| node.state != NodeState::Removed).map(|(id, _)| *id)
+        self.member_records().map(|(id, _)| id)
+    }
+
+    /// The [members](Cluster::members) with their records.
+    pub fn member_records(&self) -> impl Iterator<Item = (NodeId, &NodeRecord)> {
+        self.nodes.iter().filter(|(_, node)| node.state != NodeState::Removed).map(|(id, node)| (*id, node))
     }
 
     /// The nodes that may lead groups and get new replicas.
@@ -139,12 +144,12 @@ impl Cluster {
 
     /// The members whose address was given to a replacement, and that are not removed yet.
     pub fn replaced(&self) -> impl Iterator<Item = NodeId> {
-        self.members().filter(|id| self.nodes.get(id).is_some_and(|node| node.address == unused_address(*id)))
+        self.member_records().filter(|(id, node)| node.address == unused_address(*id)).map(|(id, _)| id)
     }
 
     /// The zones of the nodes that were not removed.
     pub fn zones(&self) -> Zones {
-        self.members().filter_map(|id| Some((id, self.nodes.get(&id)?.zone.clone()?))).collect()
+        self.member_records().filter_map(|(id, node)| Some((id, node.zone.clone()?))).collect()
     }
 
     /// The nodes with a learner of a group. The meta group has a learner on every node without a vote, so that each

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use ursula_client::Client;
 use ursula_client::request::{Repeat, Request, Response};
 use ursula_common::clock::{Clock, SystemClock};
-use ursula_common::cluster::{NodeRecord, NodeState};
+use ursula_common::cluster::Cluster;
 use ursula_common::operations_token::OperationsToken;
 use ursula_common::process::CLOCK;
 use ursula_proto::admin::v1::NodeStatus;
@@ -114,7 +114,7 @@ async fn bundle(flags: &BundleFlags, output: &Output) -> Result<ExitCode, Failur
                 }
             }
             if addresses.is_empty() {
-                addresses = addresses_of_members(view.cluster.nodes.values());
+                addresses = addresses_of_members(&view.cluster);
             }
         }
         Err(failure) => bundle.missing.push(failure.text),
@@ -143,10 +143,9 @@ async fn bundle(flags: &BundleFlags, output: &Output) -> Result<ExitCode, Failur
     Ok(ExitCode::SUCCESS)
 }
 
-/// The default operations addresses on the hosts of these nodes. The host of a removed node may belong to someone else now.
-fn addresses_of_members<'a>(nodes: impl IntoIterator<Item = &'a NodeRecord>) -> Vec<String> {
-    let members = nodes.into_iter().filter(|node| node.state != NodeState::Removed);
-    members.flat_map(|node| default_addresses(&node.address)).collect()
+/// The default operations addresses on the hosts of the members. The host of a removed node may belong to someone else now.
+fn addresses_of_members(cluster: &Cluster) -> Vec<String> {
+    cluster.member_records().flat_map(|(_, node)| default_addresses(&node.address)).collect()
 }
 
 /// The default operations addresses on the host of an address.

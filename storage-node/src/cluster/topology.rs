@@ -88,14 +88,13 @@ fn topology(cluster: &Cluster, leads: &BTreeMap<GroupId, Lead>) -> v1::Topology 
             term: lead.term,
         }
     };
-    let node = |(id, record): (&NodeId, &NodeRecord)| v1::NodeAddress { id: id.0, address: record.address.to_string() };
-    let member = |(_, record): &(&NodeId, &NodeRecord)| record.state != NodeState::Removed;
+    let node = |(id, record): (NodeId, &NodeRecord)| v1::NodeAddress { id: id.0, address: record.address.to_string() };
     v1::Topology {
         version: cluster.version,
         feature_level: cluster.feature_level.0,
         cluster: cluster_id_bytes(cluster.id),
         slots: cluster.slots.groups().iter().map(|group| group.0).collect(),
         groups: cluster.groups.iter().map(group).collect(),
-        nodes: cluster.nodes.iter().filter(member).map(node).collect(),
+        nodes: cluster.member_records().map(node).collect(),
     }
 }

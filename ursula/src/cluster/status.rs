@@ -68,7 +68,7 @@ pub(crate) fn text(view: &View, paint: Paint) -> String {
     // A cluster without zones has no such column.
     let width = zones.values().map(|zone| zone.as_str().len().max("zone".len()) + 2).max();
     let zone_cell = |name: &str| width.map_or_else(String::new, |width| format!("{name:<width$}"));
-    let address_width = members(view).map(|(_, node)| node.address.len() + 2).fold(28, usize::max);
+    let address_width = cluster.member_records().map(|(_, node)| node.address.len() + 2).fold(28, usize::max);
     line(paint.title(format!(
         "{:<6}{:<address_width$}{}{:<10}{:>8}{:>7}{:>10}{:>10}  version",
         "node",
@@ -80,18 +80,18 @@ pub(crate) fn text(view: &View, paint: Paint) -> String {
         "log",
         "free"
     )));
-    for (id, node) in members(view) {
-        let version = match &view.nodes.get(id) {
+    for (id, node) in cluster.member_records() {
+        let version = match &view.nodes.get(&id) {
             Some(Ok(status)) => status.version.clone(),
             Some(Err(reason)) => paint.bad(format!("does not answer: {reason}")),
             None => String::new(),
         };
-        let (replicas, leads) = (cluster.groups_of(*id).count(), view.led_by(*id).len());
+        let (replicas, leads) = (cluster.groups_of(id).count(), view.led_by(id).len());
         let state = format!("{:<10}", node.state.name());
         let state = if node.state == NodeState::Active { state } else { paint.busy(state) };
-        let disk = view.status(*id).and_then(|status| status.disk);
+        let disk = view.status(id).and_then(|status| status.disk);
         let [log, free] = [disk.map(|disk| disk.log_bytes), disk.map(|disk| disk.free_bytes)].map(bytes);
-        let zone = zone_cell(zones.get(id).map_or("-", Zone::as_str));
+        let zone = zone_cell(zones.get(&id).map_or("-", Zone::as_str));
         line(format!(
             "{:<6}{:<address_width$}{zone}{state}{replicas:>8}{leads:>7}{log:>10}{free:>10}  {version}",
             id.to_string(),
@@ -178,36 +178,32 @@ pub(crate) fn problems(view: &View) -> Vec<String> {
     view.problems().into_iter().map(|problem| problem.message).collect()
 }
 
-fn members(view: &View) -> impl Iterator<Item = (&NodeId, &NodeRecord)> {
-    view.cluster.nodes.iter().filter(|(_, node)| node.state != NodeState::Removed)
-}
-
 fn refused(status: &NodeStatus) -> Vec<Value> {
     status.refused.iter().map(|refused| json!({ "group": refused.group, "reason": refused.reason })).collect()
 }
 
 pub(crate) fn value(view: &View) -> Value {
     let (zones, findings) = (zones::of(view, None), Findings::of(view));
-    let node = |(id, node): (&NodeId, &NodeRecord)| {
-        let answer = view.nodes.get(id);
-        let disk = view.status(*id).and_then(|status| status.disk);
+    let node = |(id, node): (NodeId, &NodeRecord)| {
+        let answer = view.nodes.get(&id);
+        let disk = view.status(id).and_then(|status| status.disk);
         json!({
             "id": id.0,
             "address": &*node.address,
-            "zone": zones.get(id).map(Zone::as_str),
+            "zone": zones.get(&id).map(Zone::as_str),
             "state": node.state.name(),
             "incarnation": format!("{:016x}", node.incarnation),
             "version": answer.and_then(|answer| answer.as_ref().ok()).map(|status| status.version.clone()),
             "feature_level": answer.and_then(|answer| answer.as_ref().ok()).map(|status| status.feature_level),
             "unreachable": answer.and_then(|answer| answer.as_ref().err()),
-            "replicas": view.cluster.groups_of(*id).count(),
-            "leads": view.led_by(*id).len(),
+            "replicas": view.cluster.groups_of(id).count(),
+            "leads": view.led_by(id).len(),
             "log_bytes": disk.map(|disk| disk.log_bytes),
             "disk_free_bytes": disk.map(|disk| disk.free_bytes),
             "disk_full": disk.map(|disk| disk.full),
-            "store_failing": view.status(*id).and_then(|status| status.store_failing),
-            "unfit_to_lead": view.status(*id).map(|status| status.unfit.clone()),
-            "clock_ahead_ms": view.status(*id).map(|status| status.clock_ahead_ms),
+            "store_failing": view.status(id).and_then(|status| status.store_failing),
+            "unfit_to_lead": view.status(id).map(|status| status.unfit.clone()),
+            "clock_ahead_ms": view.status(id).map(|status| status.clock_ahead_ms),
             "refused": answer.and_then(|answer| answer.as_ref().ok()).map(refused),
         })
     };
@@ -231,7 +227,7 @@ pub(crate) fn value(view: &View) -> Value {
         "cluster": view.cluster.id.to_string(),
         "version": view.cluster.version,
         "feature_level": view.cluster.feature_level.0,
-        "nodes": members(view).map(node).collect::<Vec<_>>(),
+        "nodes": view.cluster.member_records().map(node).collect::<Vec<_>>(),
         "groups": view.cluster.groups.iter().map(group).collect::<Vec<_>>(),
         "folds": folds::values(view),
         "erasures": erasures::value(view),

@@ -148,11 +148,9 @@ impl View {
 
     async fn of(dialer: Dialer, cluster: Cluster) -> Result<View, Failure> {
         let mut calls = tokio::task::JoinSet::new();
-        for (id, node) in &cluster.nodes {
-            let (dialer, id, address) = (dialer.clone(), *id, node.address.clone());
-            if cluster.members().any(|member| member == id) {
-                calls.spawn(async move { (id, describe(&dialer, &address).await) });
-            }
+        for (id, node) in cluster.member_records() {
+            let (dialer, address) = (dialer.clone(), node.address.clone());
+            calls.spawn(async move { (id, describe(&dialer, &address).await) });
         }
         let mut answers = BTreeMap::new();
         while let Some(answer) = calls.join_next().await {

@@ -1,6 +1,10 @@
 //! Which processes a bundle asks, and how it compares their clocks with that of this machine.
 
-use ursula_common::cluster::{NodeRecord, NodeState};
+use std::collections::BTreeMap;
+
+use ursula_common::cluster::{Cluster, NodeRecord, NodeState};
+use ursula_common::placement::SlotTable;
+use ursula_common::{ClusterId, FeatureLevel, NodeId};
 
 use super::{addresses_of_members, clock_difference};
 
@@ -8,7 +12,15 @@ use super::{addresses_of_members, clock_difference};
 fn does_not_ask_the_host_of_a_removed_node() {
     let nodes = [("a:4438", NodeState::Active), ("b:4438", NodeState::Removed), ("c:4438", NodeState::Draining)]
         .map(|(address, state)| NodeRecord { address: address.into(), incarnation: 1, state, zone: None });
-    assert_eq!(addresses_of_members(&nodes), ["a:4439", "a:4436", "c:4439", "c:4436"]);
+    let cluster = Cluster {
+        id: ClusterId(1),
+        version: 1,
+        feature_level: FeatureLevel::NONE,
+        nodes: (1..).map(NodeId).zip(nodes).collect(),
+        slots: SlotTable::spread(1),
+        groups: BTreeMap::new(),
+    };
+    assert_eq!(addresses_of_members(&cluster), ["a:4439", "a:4436", "c:4439", "c:4436"]);
 }
 
 #[test]
