@@ -140,10 +140,10 @@ fn the_secure_cluster_serves_and_survives_the_restart_of_a_node() {
     let variables = first_stream.lines().next().expect("the certificates of the operator");
     let before = machines[1].services["ursula@storage-node"].id();
     for line in blocks("docs/upgrades.md", "text")[0].lines() {
-        if line.starts_with("systemctl") {
-            machines[1].run_as_root(operator, line);
-        } else {
+        if line.starts_with("ursula") {
             run(operator, &format!("{variables}\n{line}"));
+        } else {
+            machines[1].run_as_root(operator, line);
         }
     }
     assert_ne!(machines[1].services["ursula@storage-node"].id(), before);
