@@ -119,7 +119,7 @@ pub(crate) fn text(view: &View, paint: Paint) -> String {
     }
     folds::lines(view, paint).into_iter().for_each(&mut line);
     let erasing = erasures::pending(view).filter(|pending| !erasures::is_overdue(pending)).map(erasures::sentence);
-    for risk in findings.risks().into_iter().chain(erasing).chain(held_level(view)) {
+    for risk in findings.risks().into_iter().chain(erasing).chain(limited_level(view)) {
         line(String::new());
         line(paint.busy(risk));
     }
@@ -130,20 +130,19 @@ pub(crate) fn text(view: &View, paint: Paint) -> String {
     out
 }
 
-/// Names the nodes that run this version and yet keep the feature level down, which the table does not show.
-fn held_level(view: &View) -> Option<String> {
-    let holds = |status: &&NodeStatus| {
+/// Names the nodes that run this version and yet report a lower feature level, which the table does not show.
+fn limited_level(view: &View) -> Option<String> {
+    let is_limited = |status: &&NodeStatus| {
         status.version == env!("CARGO_PKG_VERSION") && FeatureLevel(status.feature_level) < FeatureLevel::LATEST
     };
     let nodes: Vec<String> =
-        view.nodes.values().flatten().filter(holds).map(|status| status.node.to_string()).collect();
-    (view.cluster.feature_level < FeatureLevel::LATEST && !nodes.is_empty()).then(|| {
-        format!(
-            "`feature_level_max` of node {} keeps the feature level below {}: requests that need it get `upgrade_pending`",
-            nodes.join(", "),
-            FeatureLevel::LATEST
-        )
-    })
+        view.nodes.values().flatten().filter(is_limited).map(|status| status.node.to_string()).collect();
+    let latest = FeatureLevel::LATEST;
+    let effect = match view.cluster.feature_level < latest {
+        true => format!("keeps the feature level below {latest}: requests that need it get `upgrade_pending`"),
+        false => "is below the level of the cluster: remove it, or the node cannot replace a lost disk".to_owned(),
+    };
+    (!nodes.is_empty()).then(|| format!("`feature_level_max` of node {} {effect}", nodes.join(", ")))
 }
 
 fn change_in_progress(view: &View, group: GroupId, paint: Paint) -> String {

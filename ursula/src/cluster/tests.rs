@@ -246,7 +246,7 @@ node 1 cannot use the object store: its log has the reason
 }
 
 #[test]
-fn the_status_names_the_nodes_whose_setting_holds_the_feature_level() {
+fn the_status_names_the_nodes_whose_setting_limits_the_feature_level() {
     let mut view = view(3, 2);
     let text = |view: &View| status::text(view, Paint::new(Color::Never));
     assert!(!text(&view).contains("feature_level_max"), "an earlier version has a lower level without the setting");
@@ -257,7 +257,7 @@ fn the_status_names_the_nodes_whose_setting_holds_the_feature_level() {
     assert!(text(&view).contains("`feature_level_max` of node 2 keeps"), "{}", text(&view));
     assert_eq!(status::problems(&view), Vec::<String>::new());
     view.cluster.feature_level = ursula_common::FeatureLevel::LATEST;
-    assert!(!text(&view).contains("feature_level_max"), "the setting does not lower a level that the cluster has");
+    assert!(text(&view).contains("`feature_level_max` of node 2 is below the level"), "{}", text(&view));
 }
 
 #[test]
