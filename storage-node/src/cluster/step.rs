@@ -175,7 +175,7 @@ impl View<'_> {
 
     fn wait_for(&self, node: NodeId) -> Step {
         if !self.answers(node) {
-            return Step::Stuck(format!("node {node} does not answer: start it, or replace it"));
+            return Step::Stuck(format!("node {node} does not answer: if that lasts, start it or replace it"));
         }
         let matched = self.progress(node).map_or(0, |progress| progress.matched);
         let lag = self.status.last.saturating_sub(matched);
