@@ -326,7 +326,9 @@ fn machines_can_be_replaced_added_and_removed() {
 fn a_node_keeps_its_data_at_another_address() {
     let mut world = World::new(Options::default(), &["--groups", "2"]);
     world.append("before", 0);
-    world.cluster.command(&["drain", "1"], 2).expect("it is drained");
+    let first = world.cluster.command(&["drain", "1"], 2).expect("it is drained");
+    let second = world.cluster.command(&["drain", "2", "--dry-run"], 2).expect("node 1 still votes");
+    assert!(!first.contains("warning") && second.contains("warning: node 1 is drained too"), "{first}{second}");
     world.cluster.restart_at_another_address(1);
     world.append("moved", 0);
     // `add-node` would refuse a drained node for that reason. The groups have other leaders now.
