@@ -14,6 +14,7 @@ use ursula_common::{FeatureLevel, GroupId, NodeId, Zone};
 use ursula_proto::Dialer;
 use ursula_proto::admin::v1::{NodeStatus, Progress};
 
+use super::checks;
 use super::failure::Failure;
 use super::output::Output;
 use super::paint::{Color, Paint, size};
@@ -119,7 +120,7 @@ pub(crate) fn text(view: &View, paint: Paint) -> String {
     }
     folds::lines(view, paint).into_iter().for_each(&mut line);
     let erasing = erasures::pending(view).filter(|pending| !erasures::is_overdue(pending)).map(erasures::sentence);
-    for risk in findings.risks().into_iter().chain(erasing).chain(limited_level(view)) {
+    for risk in findings.risks().into_iter().chain(erasing).chain(limited_level(view)).chain(drained(view)) {
         line(String::new());
         line(paint.busy(risk));
     }
@@ -128,6 +129,14 @@ pub(crate) fn text(view: &View, paint: Paint) -> String {
         line(paint.bad(report));
     }
     out
+}
+
+/// Says what a forgotten `undrain` holds up. A replaced node is removed without an operator.
+fn drained(view: &View) -> impl Iterator<Item = String> {
+    let stays = |node: &NodeId| view.cluster.replaced().all(|replaced| replaced != *node);
+    checks::drained(view).filter(stays).map(|node| {
+        format!("node {node} is drained: rebalancing and the replacement of lost disks wait until it is undrained or removed")
+    })
 }
 
 /// Names the nodes that run this version and yet report a lower feature level, which the table does not show.

@@ -5,7 +5,7 @@ mod zones;
 use std::collections::BTreeMap;
 
 use clap::Parser;
-use ursula_common::cluster::{Cluster, GroupRecord, NodeRecord, NodeState};
+use ursula_common::cluster::{Cluster, GroupRecord, NodeRecord, NodeState, unused_address};
 use ursula_common::placement::{SlotTable, plan::plan};
 use ursula_common::{ClusterId, GroupId, Zones};
 use ursula_proto::admin::v1::{Disk, FoldReport, FoldStatus, GroupStatus, NodeStatus, Progress, Role, Voters};
@@ -258,6 +258,18 @@ fn the_status_names_the_nodes_whose_setting_limits_the_feature_level() {
     assert_eq!(status::problems(&view), Vec::<String>::new());
     view.cluster.feature_level = ursula_common::FeatureLevel::LATEST;
     assert!(text(&view).contains("`feature_level_max` of node 2 is below the level"), "{}", text(&view));
+}
+
+#[test]
+fn the_status_says_what_waits_for_a_drained_node() {
+    let mut view = view(4, 2);
+    for node in [1, 3].map(NodeId) {
+        view.cluster.nodes.entry(node).and_modify(|record| record.state = NodeState::Draining);
+    }
+    view.cluster.nodes.entry(NodeId(3)).and_modify(|record| record.address = unused_address(NodeId(3)));
+    let text = status::text(&view, Paint::new(Color::Never));
+    assert!(text.contains("node 1 is drained: rebalancing and the replacement of lost disks wait"), "{text}");
+    assert!(!text.contains("node 3 is drained"), "{text}");
 }
 
 #[test]
