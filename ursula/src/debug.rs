@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use ursula_client::Client;
 use ursula_client::request::{Repeat, Request, Response};
 use ursula_common::clock::{Clock, SystemClock};
-use ursula_common::cluster::Cluster;
+use ursula_common::cluster::{Cluster, unused_address};
 use ursula_common::operations_token::OperationsToken;
 use ursula_common::process::CLOCK;
 use ursula_proto::admin::v1::NodeStatus;
@@ -143,9 +143,11 @@ async fn bundle(flags: &BundleFlags, output: &Output) -> Result<ExitCode, Failur
     Ok(ExitCode::SUCCESS)
 }
 
-/// The default operations addresses on the hosts of the members. The host of a removed node may belong to someone else now.
+/// The default operations addresses on the hosts of the members. The host of a removed node may belong to someone else now,
+/// and a replaced node has none.
 fn addresses_of_members(cluster: &Cluster) -> Vec<String> {
-    cluster.member_records().flat_map(|(_, node)| default_addresses(&node.address)).collect()
+    let with_host = cluster.member_records().filter(|(id, node)| node.address != unused_address(*id));
+    with_host.flat_map(|(_, node)| default_addresses(&node.address)).collect()
 }
 
 /// The default operations addresses on the host of an address.

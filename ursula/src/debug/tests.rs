@@ -2,16 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use ursula_common::cluster::{Cluster, NodeRecord, NodeState};
+use ursula_common::cluster::{Cluster, NodeRecord, NodeState, unused_address};
 use ursula_common::placement::SlotTable;
 use ursula_common::{ClusterId, FeatureLevel, NodeId};
 
 use super::{addresses_of_members, clock_difference};
 
 #[test]
-fn does_not_ask_the_host_of_a_removed_node() {
-    let nodes = [("a:4438", NodeState::Active), ("b:4438", NodeState::Removed), ("c:4438", NodeState::Draining)]
-        .map(|(address, state)| NodeRecord { address: address.into(), incarnation: 1, state, zone: None });
+fn does_not_ask_the_host_of_a_removed_or_replaced_node() {
+    let unused = unused_address(NodeId(4));
+    let nodes = [
+        ("a:4438", NodeState::Active),
+        ("b:4438", NodeState::Removed),
+        ("c:4438", NodeState::Draining),
+        (&unused, NodeState::Draining),
+    ]
+    .map(|(address, state)| NodeRecord { address: address.into(), incarnation: 1, state, zone: None });
     let cluster = Cluster {
         id: ClusterId(1),
         version: 1,
