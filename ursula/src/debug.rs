@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use ursula_client::Client;
 use ursula_client::request::{Repeat, Request, Response};
 use ursula_common::clock::{Clock, SystemClock};
-use ursula_common::cluster::{Cluster, unused_address};
+use ursula_common::cluster::Cluster;
 use ursula_common::operations_token::OperationsToken;
 use ursula_common::process::CLOCK;
 use ursula_proto::admin::v1::NodeStatus;
@@ -146,7 +146,7 @@ async fn bundle(flags: &BundleFlags, output: &Output) -> Result<ExitCode, Failur
 /// The default operations addresses on the hosts of the members. The host of a removed node may belong to someone else now,
 /// and a replaced node has none.
 fn addresses_of_members(cluster: &Cluster) -> Vec<String> {
-    let with_host = cluster.member_records().filter(|(id, node)| node.address != unused_address(*id));
+    let with_host = cluster.member_records().filter(|(id, _)| cluster.replaced().all(|replaced| replaced != *id));
     with_host.flat_map(|(_, node)| default_addresses(&node.address)).collect()
 }
 

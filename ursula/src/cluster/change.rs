@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use ursula_common::cluster::{ClusterChange, ClusterOp, NodeState, Placement};
+use ursula_common::cluster::{ClusterChange, ClusterOp, Placement};
 use ursula_common::placement::plan::{changes, plan};
 use ursula_common::{ClusterId, Error, GroupId, NodeId, Zones};
 use ursula_proto::admin::v1::{JoinRequest, NodeStatus, Peer};
 use ursula_proto::{Dialer, cluster_id_bytes, from_status};
 
+use super::checks;
 use super::failure::{End, Failure};
 use super::output::Output;
 use super::view::{View, client};
@@ -100,7 +101,7 @@ impl<'a> Worker<'a> {
     /// placement is planned again.
     pub(crate) async fn place(&self, mut view: View, leaving: Option<NodeId>) -> Result<View, Failure> {
         loop {
-            let draining = view.cluster.members().find(|node| leaving.is_none() && !is_active(&view, *node));
+            let draining = checks::drained(&view).next().filter(|_| leaving.is_none());
             if let Some(node) = draining {
                 let waits_for = format!("node {node} is drained: groups move after it is undrained or removed");
                 self.output.progress(&waits_for);
@@ -174,10 +175,6 @@ async fn propose_once(view: &View, op: ClusterOp) -> Result<(), Error> {
     let address = view.cluster.nodes.get(&leader).map(|node| node.address.clone()).unwrap_or_default();
     let mut client = client(&view.dialer, &address).map_err(|_| Error::Unavailable)?;
     ursula_proto::propose(&mut client, op, false).await
-}
-
-fn is_active(view: &View, node: NodeId) -> bool {
-    view.cluster.nodes.get(&node).is_some_and(|known| known.state == NodeState::Active)
 }
 
 /// The groups whose replicas have to change for a placement on `nodes`.
