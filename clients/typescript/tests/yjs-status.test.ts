@@ -126,19 +126,26 @@ suite("yjs: status", { concurrency: 4 }, () => {
   test("publishes no snapshot with an edit that the stream lacks", async (t) => {
     const name = freshName()
     const a = open(t, name, { compactEvery: 1 })
+    const [edited, due] = [deferred(), deferred()]
+    // A compaction begins with HEAD. It waits for the second edit, which stays in flight until only the snapshot remains to be sent.
+    a.link.hold = (request) => (request.startsWith("HEAD") ? edited.promise : undefined)
     await type(a, "stored")
-    const { promise: asked, resolve } = deferred()
-    // The edit stays in flight until a snapshot is due.
+    const released = due.promise.then(() => stored(t, name))
     a.link.hold = (request) => {
-      if (request.includes("/state/")) resolve()
-      return request.startsWith("POST") ? asked.then(() => stored(t, name)) : undefined
+      if (request.includes("/state/")) due.resolve()
+      return request.startsWith("POST") ? released : undefined
+    }
+    // Presence is sent at any time.
+    const arrived: string[] = []
+    a.link.observe = (request, body) => {
+      if (/^PUT .*snapshot/.test(request)) arrived.push("snapshot")
+      else if (body.includes('"update"')) arrived.push("edit")
     }
     a.text.insert(6, " later")
-    await eventually(() => a.link.requests.some((request) => /^PUT .*snapshot/.test(request)), "a snapshot")
-    const methods = a.link.requests.map((request) => request.replace(/^PUT .*snapshot.*/, "snapshot").split(" ")[0])
-    const history = await readHistory(clientOf(server), name)
-    assert.equal(history.versions.length, 2)
-    assert.ok(methods.lastIndexOf("POST") < methods.indexOf("snapshot"), `${methods}`)
+    edited.resolve()
+    await eventually(() => arrived.includes("snapshot"), "a snapshot")
+    assert.equal(arrived[0], "edit")
+    assert.equal((await readHistory(clientOf(server), name)).versions.length, 2)
   })
 
   test("keeps the history by default, and reports an option that comes too late", async (t) => {
