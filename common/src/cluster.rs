@@ -147,6 +147,16 @@ impl Cluster {
         self.member_records().filter(|(id, node)| node.address == unused_address(*id)).map(|(id, _)| id)
     }
 
+    /// The members that are not [replaced](Cluster::replaced), and so have an address of their own.
+    pub fn current(&self) -> impl Iterator<Item = (NodeId, &NodeRecord)> {
+        self.member_records().filter(|(id, node)| node.address != unused_address(*id))
+    }
+
+    /// The draining nodes that wait for an operator. A replaced node drains too, but is removed without one.
+    pub fn drained(&self) -> impl Iterator<Item = NodeId> {
+        self.current().filter(|(_, node)| node.state == NodeState::Draining).map(|(id, _)| id)
+    }
+
     /// The zones of the nodes that were not removed.
     pub fn zones(&self) -> Zones {
         self.member_records().filter_map(|(id, node)| Some((id, node.zone.clone()?))).collect()

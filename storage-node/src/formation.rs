@@ -204,12 +204,8 @@ impl Rounds {
     }
 
     async fn ask_members(&self, cluster: &Cluster) -> BTreeMap<NodeId, Answer> {
-        let replaced: BTreeSet<NodeId> = cluster.replaced().collect();
-        let asked = cluster.members().filter(|node| !replaced.contains(node));
-        let asked: Vec<(NodeId, Arc<str>)> =
-            asked.filter_map(|node| Some((node, cluster.nodes.get(&node)?.address.clone()))).collect();
-        let answers = join_all(asked.iter().map(|(_, address)| describe(&*self.connect, address))).await;
-        asked.iter().map(|(node, _)| *node).zip(answers).collect()
+        let answers = join_all(cluster.current().map(|(_, node)| describe(&*self.connect, &node.address))).await;
+        cluster.current().map(|(id, _)| id).zip(answers).collect()
     }
 
     async fn take(&self, step: Step) -> Result<(), String> {

@@ -146,8 +146,7 @@ async fn bundle(flags: &BundleFlags, output: &Output) -> Result<ExitCode, Failur
 /// The default operations addresses on the hosts of the members. The host of a removed node may belong to someone else now,
 /// and a replaced node has none.
 fn addresses_of_members(cluster: &Cluster) -> Vec<String> {
-    let with_host = cluster.member_records().filter(|(id, _)| cluster.replaced().all(|replaced| replaced != *id));
-    with_host.flat_map(|(_, node)| default_addresses(&node.address)).collect()
+    cluster.current().flat_map(|(_, node)| default_addresses(&node.address)).collect()
 }
 
 /// The default operations addresses on the host of an address.

@@ -36,3 +36,24 @@ fn every_member_hosts_the_meta_group() {
     assert_eq!(cluster.groups_of(NodeId(2)).collect::<Vec<_>>(), [GroupId(1)]);
     assert_eq!((cluster.active().count(), cluster.members().count(), cluster.data_groups()), (1, 2, 1));
 }
+
+#[test]
+fn a_replaced_node_is_neither_current_nor_drained() {
+    let node = |state, address| NodeRecord { address, incarnation: 1, state, zone: None };
+    let cluster = Cluster {
+        id: ClusterId(1),
+        version: 1,
+        feature_level: crate::FeatureLevel::NONE,
+        nodes: BTreeMap::from([
+            (NodeId(1), node(NodeState::Active, "h:1".into())),
+            (NodeId(2), node(NodeState::Draining, "h:2".into())),
+            (NodeId(3), node(NodeState::Draining, unused_address(NodeId(3)))),
+            (NodeId(4), node(NodeState::Removed, "h:4".into())),
+        ]),
+        slots: SlotTable::spread(1),
+        groups: BTreeMap::new(),
+    };
+    assert_eq!(cluster.current().map(|(id, _)| id).collect::<Vec<_>>(), [NodeId(1), NodeId(2)]);
+    assert_eq!(cluster.drained().collect::<Vec<_>>(), [NodeId(2)]);
+    assert_eq!(cluster.replaced().collect::<Vec<_>>(), [NodeId(3)]);
+}

@@ -66,8 +66,7 @@ pub(super) fn next(
     }
     check_settings(me, &survey)?;
     let has_address = |node: &NodeId| cluster.nodes.get(node).is_some_and(|known| *known.address == *address);
-    let is_current =
-        |node: &NodeId| cluster.members().any(|id| id == *node) && cluster.replaced().all(|id| id != *node);
+    let is_current = |node: &NodeId| cluster.current().any(|(id, _)| id == *node);
     let former = cluster.members().find(has_address).or(found_at.filter(is_current));
     let waits = |reason: String| match former {
         Some(former) => format!("cannot replace node {former} yet: {reason}"),

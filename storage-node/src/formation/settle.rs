@@ -63,8 +63,7 @@ pub(super) fn next(survey: &Survey) -> Result<Option<ClusterChange>, String> {
 /// The change that makes `moves`, which spread the groups over `nodes`.
 fn place(survey: &Survey, nodes: &BTreeSet<NodeId>, moves: Placement) -> Result<Option<ClusterChange>, String> {
     let cluster = &survey.cluster;
-    let is_drained = |node: &NodeId| cluster.active().chain(cluster.replaced()).all(|other| other != *node);
-    if let Some(node) = cluster.members().find(is_drained) {
+    if let Some(node) = cluster.drained().next() {
         return Err(format!("node {node} is drained: groups move after it is undrained or removed"));
     }
     let copies = cluster.groups.get(&GroupId(1)).map_or(1, |record| record.replicas.len());

@@ -101,7 +101,7 @@ impl<'a> Worker<'a> {
     /// placement is planned again.
     pub(crate) async fn place(&self, mut view: View, leaving: Option<NodeId>) -> Result<View, Failure> {
         loop {
-            let draining = checks::drained(&view).next().filter(|_| leaving.is_none());
+            let draining = checks::draining(&view).next().filter(|_| leaving.is_none());
             if let Some(node) = draining {
                 let waits_for = format!("node {node} is drained: groups move after it is undrained or removed");
                 self.output.progress(&waits_for);

@@ -68,14 +68,14 @@ pub(super) fn member(view: &View, node: NodeId) -> Result<NodeState, Failure> {
     })
 }
 
-/// The nodes that are drained.
-pub(super) fn drained(view: &View) -> impl Iterator<Item = NodeId> {
+/// The nodes that drain, also replaced ones.
+pub(super) fn draining(view: &View) -> impl Iterator<Item = NodeId> {
     view.cluster.member_records().filter(|(_, node)| node.state == NodeState::Draining).map(|(id, _)| id)
 }
 
 /// Refuses a change of the placement while a node is drained, since it could not take its share of the groups.
 pub(super) fn no_node_is_drained(view: &View, but: Option<NodeId>) -> Result<(), Failure> {
-    match drained(view).find(|node| Some(*node) != but) {
+    match draining(view).find(|node| Some(*node) != but) {
         None => Ok(()),
         Some(node) => Err(Failure::refused(format!(
             "node {node} is drained: run `ursula cluster undrain {node}` first, or `ursula cluster remove-node {node}`"

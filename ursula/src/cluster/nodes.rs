@@ -132,7 +132,7 @@ pub(super) async fn drain(worker: &Worker<'_>, address: &str, node: NodeId) -> R
     }
     checks::have_majority_without_node(&view, node)?;
     // A drained node that still runs counts for the majority.
-    for other in checks::drained(&view).filter(|other| *other != node && view.answers(*other)) {
+    for other in checks::draining(&view).filter(|other| *other != node && view.answers(*other)) {
         worker.output.progress(&format!("warning: node {other} is drained too: stop only one node at a time"));
     }
     if worker.dry_run {

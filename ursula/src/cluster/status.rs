@@ -14,7 +14,6 @@ use ursula_common::{FeatureLevel, GroupId, NodeId, Zone};
 use ursula_proto::Dialer;
 use ursula_proto::admin::v1::{NodeStatus, Progress};
 
-use super::checks;
 use super::failure::Failure;
 use super::output::Output;
 use super::paint::{Color, Paint, size};
@@ -131,10 +130,9 @@ pub(crate) fn text(view: &View, paint: Paint) -> String {
     out
 }
 
-/// Says what a forgotten `undrain` holds up. A replaced node is removed without an operator.
+/// Says what a forgotten `undrain` holds up.
 fn drained(view: &View) -> impl Iterator<Item = String> {
-    let stays = |node: &NodeId| view.cluster.replaced().all(|replaced| replaced != *node);
-    checks::drained(view).filter(stays).map(|node| {
+    view.cluster.drained().map(|node| {
         format!("node {node} is drained: rebalancing and the replacement of lost disks wait until it is undrained or removed")
     })
 }
