@@ -7,7 +7,7 @@ use tracing::{info, warn};
 use ursula_common::cluster::{ClusterChange, ClusterOp};
 use ursula_common::{GroupId, NodeId};
 
-use super::step::{Goal, Step, next, transfer_candidates};
+use super::step::{Goal, SILENT_MAX, Step, next, transfer_candidates};
 use super::{ClusterController, Task, retire};
 use crate::replicas::ReplicaCommand;
 
@@ -24,7 +24,7 @@ const BALANCE_AFTER: Duration = Duration::from_secs(10);
 pub(super) async fn run(controller: ClusterController, group: GroupId) {
     let (mut cluster, mut leads) = (controller.hosting().cluster(), controller.hosting().leads());
     let mut fitness = controller.hosting().fitness().subscribe();
-    let mut reconciler = Reconciler { controller, group, preferred: None };
+    let mut reconciler = Reconciler { controller, group, preferred: None, learner_added: None };
     loop {
         let pause = if reconciler.step().await { SETTLED_PAUSE } else { BUSY_PAUSE };
         let running = tokio::select! {
@@ -44,6 +44,8 @@ struct Reconciler {
     group: GroupId,
     /// The preferred leader, and since when it is ready.
     preferred: Option<(NodeId, Instant)>,
+    /// When this node last added a learner, which needs time for its first reply.
+    learner_added: Option<Instant>,
 }
 
 impl Reconciler {
@@ -60,10 +62,17 @@ impl Reconciler {
                 return true;
             }
             Step::Wait(text) => self.controller.set_task(self.group, task(text, false)),
+            Step::Stuck(_) if self.learner_added.is_some_and(|added| added.elapsed() <= SILENT_MAX) => {
+                self.controller.set_task(self.group, task("waiting for the reply of a new learner".to_owned(), false));
+            }
             Step::Stuck(text) => self.controller.set_task(self.group, task(text, true)),
             Step::Do(command) => {
                 self.controller.set_task(self.group, task(text_of(&command), false));
+                let adds_learner = matches!(command, ReplicaCommand::AddLearner(_));
                 self.command(command).await;
+                if adds_learner {
+                    self.learner_added = Some(Instant::now());
+                }
             }
             Step::Balance(node) => self.balance(node).await,
         }

@@ -12,7 +12,7 @@ use ursula_common::{GroupId, NodeId};
 use crate::replicas::{Progress, ReplicaCommand, ReplicaStatus};
 
 /// A member without a reply for several heartbeats may be down.
-const SILENT_MAX: Duration = Duration::from_secs(2);
+pub(super) const SILENT_MAX: Duration = Duration::from_secs(2);
 /// Largest replication lag of a member that counts as caught up.
 const LAG_MAX: u64 = 256;
 /// Largest lag of a learner that gets a vote; one entry may be in flight. The learner has everything that existed when

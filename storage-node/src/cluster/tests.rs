@@ -218,12 +218,18 @@ async fn reports_what_blocks_a_move() {
     world.pass(3).await;
     world.kill(4);
     place(&world, &[1, 2, 3, 4]).await;
-    world.pass(5).await;
-    let mut said = BTreeMap::new();
-    for id in [1, 2, 3] {
-        let status = world.admin(id).describe(v1::DescribeRequest {}).await.expect("an answer").into_inner();
-        said.extend(status.hosted.into_iter().filter(|group| group.stuck).map(|group| (group.group, group.task)));
-    }
+    let stuck = async || {
+        let mut said = BTreeMap::new();
+        for id in [1, 2, 3] {
+            let status = world.admin(id).describe(v1::DescribeRequest {}).await.expect("an answer").into_inner();
+            said.extend(status.hosted.into_iter().filter(|group| group.stuck).map(|group| (group.group, group.task)));
+        }
+        said
+    };
+    world.pass(1).await;
+    assert_eq!(stuck().await, BTreeMap::new(), "a new learner has time for its first reply");
+    world.pass(4).await;
+    let said = stuck().await;
     assert_eq!(said.len(), 3, "of the groups that it shall get: {said:?}");
     assert!(said.values().all(|task| task.contains("node 4 does not answer")), "{said:?}");
 }
