@@ -80,6 +80,19 @@ with writer:
     if where == "in the block":
         time.sleep(600)
 """
+INTERRUPTED_BEFORE_THE_WAIT = """
+import sys
+from ursula_client import Ursula
+
+def interrupt(frame, event, _):
+    if (event, frame.f_code.co_name) == ("call", "block"):
+        raise KeyboardInterrupt
+
+writer = Ursula(sys.argv[1]).stream(sys.argv[2]).writer()
+writer.append(1)
+sys.setprofile(interrupt)
+writer.flush()
+"""
 AWAY = {**refusal(503, "unavailable", "later"), "times": 10_000}
 # Far less than the time of retries, and enough for a busy machine.
 SOON_SECONDS = 20
@@ -219,3 +232,11 @@ class Ending(ServerTest):
             _, errors = program.communicate(timeout=SOON_SECONDS)
             self.assertEqual(program.returncode, -signal.SIGINT, errors)
             self.assertRegex(errors, f"{name}: (1 not stored|0 not stored, 1 possibly)")
+
+    def test_a_loss_is_reported_if_ctrl_c_comes_before_a_flush_waits(self) -> None:
+        proxy, name = self.proxy(), self.name()
+        proxy.script(AWAY)
+        program = self.python(INTERRUPTED_BEFORE_THE_WAIT, proxy.url, name)
+        _, errors = program.communicate(timeout=SOON_SECONDS)
+        self.assertEqual(program.returncode, -signal.SIGINT, errors)
+        self.assertRegex(errors, f"{name}: (1 not stored|0 not stored, 1 possibly)")

@@ -141,6 +141,8 @@ class Outbox:
     def abandon(self) -> None:
         """Gives up the messages that are not stored yet."""
         self._fail(UnavailableError("the writer had to stop before the server took its messages", code="abandoned"))
+        # Ctrl-C can leave a waiter behind that takes the error and never raises it.
+        self._log()
         self.hurry()
 
     def adopt(self) -> None:
