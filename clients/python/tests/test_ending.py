@@ -5,9 +5,13 @@ from __future__ import annotations
 import asyncio
 import signal
 import subprocess
+import sys
+import threading
 import time
+from types import FrameType
 
 from ursula_client import AsyncUrsula, ClosedError, Ursula
+from ursula_client.portal import portal
 
 from .support import PATIENCE_SECONDS, ServerTest, data_of, eventually, in_background, refusal
 
@@ -240,3 +244,29 @@ class Ending(ServerTest):
         _, errors = program.communicate(timeout=SOON_SECONDS)
         self.assertEqual(program.returncode, -signal.SIGINT, errors)
         self.assertRegex(errors, f"{name}: (1 not stored|0 not stored, 1 possibly)")
+
+    def test_ctrl_c_cancels_a_call_that_has_just_reached_the_event_loop(self) -> None:
+        for waits_for_start in (False, True):
+            with self.subTest(waits_for_start=waits_for_start):
+                self.interrupt_a_call(waits_for_start)
+
+    def interrupt_a_call(self, waits_for_start: bool) -> None:
+        started, cancelled = threading.Event(), threading.Event()
+
+        async def work() -> None:
+            started.set()
+            try:
+                await asyncio.sleep(PATIENCE_SECONDS * 2)
+            finally:
+                cancelled.set()
+
+        def interrupt(frame: FrameType, event: str, _: object) -> None:
+            if (event, frame.f_code.co_name) == ("return", "call_soon_threadsafe"):
+                if waits_for_start:
+                    started.wait()
+                raise KeyboardInterrupt
+
+        with self.assertRaises(KeyboardInterrupt):
+            sys.setprofile(interrupt)
+            portal.call(work())
+        self.assertTrue(cancelled.wait(PATIENCE_SECONDS))

@@ -8,7 +8,7 @@ import importlib
 import os
 import threading
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
-from typing import Any, TypeVar
+from typing import Any, Generic, TypeVar
 
 from . import generation
 
@@ -17,6 +17,27 @@ T = TypeVar("T")
 # The thread would import these on first use. A child that is forked during an import waits for its lock forever.
 for module in ("encodings.idna", "concurrent.futures.thread"):
     importlib.import_module(module)
+
+
+class Call(Generic[T]):
+    """A coroutine that can be cancelled without its future: Ctrl-C can hit a thread between scheduling it and getting the future."""
+
+    def __init__(self, work: Coroutine[Any, Any, T]) -> None:
+        self._work = work
+        self._task: asyncio.Task[Any] | None = None
+        self._is_cancelled = False
+
+    async def run(self) -> T:
+        self._task = asyncio.current_task()
+        if self._is_cancelled:
+            self.cancel()
+        return await self._work
+
+    def cancel(self) -> None:
+        """Must run in the event loop."""
+        self._is_cancelled = True
+        if self._task:
+            self._task.cancel()
 
 
 class Portal:
@@ -34,12 +55,12 @@ class Portal:
 
     def call(self, work: Coroutine[Any, Any, T]) -> T:
         """Runs a coroutine, and returns its result."""
-        future = asyncio.run_coroutine_threadsafe(work, self._running())
+        loop, call = self._running(), Call(work)
         try:
-            return future.result()
+            return asyncio.run_coroutine_threadsafe(call.run(), loop).result()
         except BaseException:
             # After Ctrl-C, no thread waits for the result.
-            future.cancel()
+            loop.call_soon_threadsafe(call.cancel)
             raise
 
     def start(self, work: Coroutine[Any, Any, None]) -> None:
