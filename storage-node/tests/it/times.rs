@@ -238,8 +238,12 @@ async fn finds_records_in_packs() {
     streams.fill(&mut world, 250, 250_000).await;
     eventually("packs with everything", async || world.metric("ursula_node_unpacked_streams") == 0.0).await;
     let gets = world.metric("ursula_node_pack_gets_total");
-    streams.check(&world).await;
-    assert!(world.metric("ursula_node_pack_gets_total") > gets, "read from packs");
+    // The log is removed some time after the offload.
+    eventually("a read from packs", async || {
+        streams.check(&world).await;
+        world.metric("ursula_node_pack_gets_total") > gets
+    })
+    .await;
     within(world.node.stop()).await.expect("a stop");
     let world = World::configured(config, clock).await;
     streams.check(&world).await;
