@@ -40,18 +40,15 @@ impl Group {
         if let Some(hit) = hot.filter(|hit| record_index.is_none() || hit.is_final(from)) {
             return Ok(start(hit.at));
         }
-        let logged = match record_index {
-            Some(record_index) => record_index.find_time(self.id, info.id, from, time).await,
-            None => Ok(None),
-        };
         let in_packs = info.offloaded.filter(|offloaded| from < offloaded.end);
-        let logged = match logged {
-            Ok(hit) => hit,
-            Err(error) => {
-                self.log_failed(info.id, from, in_packs.is_some(), &error)?;
-                None
-            }
+        // A failed search finds nothing, if packs can answer instead.
+        let search_log = async |from: Offset| {
+            let Some(record_index) = &record_index else { return Ok(None) };
+            let has_packs = in_packs.is_some_and(|offloaded| from < offloaded.end);
+            let found = record_index.find_time(self.id, info.id, from, time).await;
+            found.or_else(|error| self.log_failed(info.id, from, has_packs, &error).map(|()| None))
         };
+        let logged = search_log(from).await?;
         let (Some(offloaded), false) = (in_packs, logged.is_some_and(|hit| hit.is_final(from))) else {
             return Ok(start(logged.and_then(|hit| hit.at)));
         };
@@ -66,8 +63,11 @@ impl Group {
             bytes_max: 1,
         };
         let packed = self.ask_packs(wanted, async |store, wanted| store.find(wanted, time).await).await?;
-        // Records that are not in packs yet are in the log.
-        let later = logged.or(hot).and_then(|hit| hit.at).map(|at| at.max(offloaded.end));
-        Ok(start(packed.or(later)))
+        if packed.is_some() || offloaded.end >= end {
+            return Ok(start(packed));
+        }
+        // Records that are not in packs yet are in the log. The hot buffer may lack the first ones.
+        let logged = if logged.is_some() { logged } else { search_log(offloaded.end).await? };
+        Ok(start(logged.or(hot).and_then(|hit| hit.at).map(|at| at.max(offloaded.end))))
     }
 }
