@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 use tokio::task::LocalSet;
-use ursula_wal::{FaultIo, LogDir, Options};
+use ursula_wal::{FaultIo, LogDir, Options, ReadError};
 
 use super::*;
+use crate::journal::read_error;
 use crate::runtime::Runtime;
 
 const G: GroupId = GroupId(1);
@@ -217,4 +218,23 @@ async fn reads_a_displaced_record_and_those_after_it() {
         })
         .await;
     }
+}
+
+/// A search would take records with unknown times for later ones, and begin too early.
+#[tokio::test]
+async fn times_in_a_removed_segment_are_an_error_except_for_a_checkpoint() {
+    run(async {
+        let record_index = record_index();
+        (0..40).for_each(|stream| _ = add(&record_index, G, stream, 0));
+        record_index.journal().sync().await.expect("a disk");
+        let (dir, mut places) = (record_index.journal().dir(), record_index.places(G));
+        assert_eq!(dir.remove_before(SegmentId(2)).expect("a removal"), [SegmentId(1)]);
+        let (segment, streams) = &mut places.unindexed[0];
+        let extents = &mut streams[0].1;
+        extents[0].time = Millis(0);
+        let error = times::recover(dir, G, *segment, extents.iter_mut()).expect_err("no times");
+        assert!(matches!(read_error(&error), Some(ReadError::Gone(SegmentId(1)))), "{error}");
+        recover_times(dir, G, &mut places).expect("the other times");
+    })
+    .await;
 }

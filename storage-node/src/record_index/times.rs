@@ -9,6 +9,7 @@ use ursula_proto::raft::v1::Entry;
 use ursula_wal::{Extent, Location, LogDir, ReadError, SegmentId};
 
 use super::GroupIndex;
+use crate::journal::read_error;
 use crate::versioned;
 
 /// Persisted: the first byte of a redacted entry, in place of its version.
@@ -25,13 +26,19 @@ pub(crate) fn stamp(payload: Bytes) -> Vec<u8> {
 /// If the disk fails. Other unreadable entries leave the times unknown.
 pub(crate) fn recover_times(dir: &LogDir, group: GroupId, places: &mut GroupIndex) -> io::Result<()> {
     for (segment, streams) in &mut places.unindexed {
-        recover(dir, group, *segment, streams.iter_mut().flat_map(|(_, extents)| extents))?;
+        match recover(dir, group, *segment, streams.iter_mut().flat_map(|(_, extents)| extents)) {
+            Err(error) if matches!(read_error(&error), Some(ReadError::Gone(_))) => {}
+            recovered => recovered?,
+        }
     }
     Ok(())
 }
 
 /// Adds missing commit times to records in one segment. Records that arrived in a snapshot are in no entry, and their times
 /// stay unknown.
+///
+/// # Errors
+/// If the disk fails, or the segment was removed. Then packs have the times.
 pub(super) fn recover<'a>(
     dir: &LogDir,
     group: GroupId,
@@ -43,11 +50,7 @@ pub(super) fn recover<'a>(
         return Ok(());
     }
     missing.sort_unstable_by_key(|extent| extent.at);
-    let entries = match dir.entries(segment, group) {
-        Ok(entries) => entries,
-        Err(ReadError::Gone(_)) => return Ok(()),
-        Err(error) => return Err(io::Error::other(error)),
-    };
+    let entries = dir.entries(segment, group).map_err(io::Error::other)?;
     let mut last: Option<(Location, Millis)> = None;
     for extent in missing {
         let next = entries.partition_point(|entry| entry.at <= extent.at);
@@ -58,8 +61,8 @@ pub(super) fn recover<'a>(
             Some(time) => time,
             None => match dir.read(entry) {
                 Ok(payload) => time_of(payload).unwrap_or_default(),
-                Err(ReadError::Gone(_) | ReadError::Damaged { .. }) => Millis(0),
-                Err(error @ ReadError::Io { .. }) => return Err(io::Error::other(error)),
+                Err(ReadError::Damaged { .. }) => Millis(0),
+                Err(error @ (ReadError::Gone(_) | ReadError::Io { .. })) => return Err(io::Error::other(error)),
             },
         };
         last = Some((entry, time));
