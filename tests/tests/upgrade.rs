@@ -86,12 +86,17 @@ fn fill(server: &Server) {
 }
 
 fn read(server: &Server, path: &str) -> String {
-    let (mut http, mut all, mut offset) = (server.connect(), String::new(), "-1".to_owned());
+    read_from(server, path, "offset=-1".to_owned())
+}
+
+/// All pages, beginning with that of a query.
+fn read_from(server: &Server, path: &str, mut query: String) -> String {
+    let (mut http, mut all) = (server.connect(), String::new());
     loop {
-        let page = http.request("GET", &format!("{path}?offset={offset}"), &[], "");
+        let page = http.request("GET", &format!("{path}?{query}"), &[], "");
         assert_eq!(page.status, 200, "{path}: {}", page.text());
         all += &page.text();
-        offset = page.header("stream-next-offset").expect("an offset").to_owned();
+        query = format!("offset={}", offset_of(&page));
         if page.header("stream-up-to-date").is_some() {
             return all;
         }
@@ -176,7 +181,7 @@ fn now_ms() -> u64 {
 /// Checks that only the appends of `visits` were committed since this test began. Earlier builds keep commit times only in
 /// the entries of the log. Lists have the time of the last record all the same.
 fn check_since(began: u64, server: &Server, visits: usize) {
-    let since = |path: &str| server.request("GET", &format!("{path}?at={began}"), &[], "").text();
+    let since = |path: &str| read_from(server, path, format!("at={began}"));
     for index in 0..STREAMS {
         assert_eq!(since(&format!("/recorded/text-{index}")), "visited, ".repeat(visits));
     }
