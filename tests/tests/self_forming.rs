@@ -61,9 +61,11 @@ fn a_node_with_an_empty_directory_replaces_itself() {
     for id in ["1", "2"] {
         eventually("node 103 to take over", || world.command(&["drain", id, "--address", &address]));
     }
-    let status = world.status(3, &[]).expect("a status");
-    let groups = status["groups"].as_array().expect("groups");
-    assert!(groups.len() == 3 && groups.iter().all(|group| group["leader"] == 103), "{status:#}");
+    eventually("node 103 to lead every group", || {
+        let status = world.status(3, &[])?;
+        let groups = status["groups"].as_array().expect("groups");
+        (groups.len() == 3 && groups.iter().all(|group| group["leader"] == 103)).then_some(())
+    });
     world.assert_all_there();
 }
 

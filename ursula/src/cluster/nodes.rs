@@ -140,12 +140,18 @@ pub(super) async fn drain(worker: &Worker<'_>, address: &str, node: NodeId) -> R
         return done(worker, &format!("dry run: moving the leadership of {groups} groups away from node {node}"), node);
     }
     let change = ClusterChange::SetNodeState { node, state: NodeState::Draining };
-    let view = worker.propose(view, change).await?;
+    let mut view = worker.propose(view, change).await?;
     let leads_nothing = |view: &View| match view.led_by(node).len() {
         0 => Ok(()),
         groups => Err(format!("node {node} still leads {groups} groups")),
     };
-    worker.until(view, leads_nothing).await?;
+    loop {
+        // A transfer ends with an election, which can need the vote of this node, or return the group to it.
+        view = worker.after_elections(worker.until(view, leads_nothing).await?).await?;
+        if leads_nothing(&view).is_ok() {
+            break;
+        }
+    }
     let text =
         format!("node {node} leads no group and can be stopped; `ursula cluster undrain {node}` lets it lead again");
     done(worker, &text, node)
