@@ -172,7 +172,7 @@ suite("ai-sdk: failures", () => {
     }
     const good = question("bad", "text")
     const messages = [undefined, { ...good.message, role: "system" }, { ...good.message, parts: [null] }]
-    for (const body of [null, { ...good, id: 1 }, { ...good, trigger: "x" }, ...messages.map((message) => ({ ...good, message }))]) {
+    for (const body of [null, { ...good, id: null }, { ...good, id: ["bad"] }, { ...good, trigger: "x" }, ...messages.map((message) => ({ ...good, message }))]) {
       assert.equal((await backend.chats.respond(body, backend.generate)).status, 400)
     }
     assert.equal((await ursula(server.url).list(prefix)).length, ids.length)

@@ -1,4 +1,4 @@
-// What the modules for agent frameworks share: names, attributes, and the way to a client. It imports no framework.
+// What the modules for agent frameworks share: ids, names, titles, and the way to a client. It imports no framework.
 // clients/testing/vectors/run_names.json tests the names and titles, which are the same in Python.
 
 import { ursula } from "./client.js"
@@ -7,6 +7,8 @@ import { sha256 } from "./sha256.js"
 
 /** The URL of a server or of a bucket, or a client. */
 export type Client = string | URL | Ursula
+/** The id of a conversation. A number, or an object such as a UUID, stands for its text. */
+export type Id = string | number | bigint | object
 export type Status = "running" | "done" | "failed" | "stopped"
 
 /** Three segments and a prefix fit into the 1,024 bytes of a name. */
@@ -21,8 +23,26 @@ export function clientOf(client: Client): Ursula {
   return client
 }
 
+/** The text of an id. Nothing for a value whose text other values have too, such as `null`, `{}` or a number that may be rounded. */
+export function idTextOrNothing(id: unknown): string | undefined {
+  if (typeof id === "string" || typeof id === "bigint") return String(id)
+  if (typeof id === "number") return Math.abs(id) <= Number.MAX_SAFE_INTEGER ? String(id) : undefined
+  if (typeof id !== "object" || Array.isArray(id) || ArrayBuffer.isView(id) || typeof id?.toString !== "function") return undefined
+  const text = String(id)
+  return text.startsWith("[object ") ? undefined : text
+}
+
+/** @throws TypeError if the id has no text */
+export function idText(id: Id): string {
+  const text = idTextOrNothing(id)
+  if (text !== undefined) return text
+  const what = Object(id) === id ? Object.prototype.toString.call(id) : String(id)
+  throw new TypeError(`an id is a text, a number up to 2^53 - 1, a bigint, or an object with its own \`toString\`, not ${what}`)
+}
+
 /** One segment of a stream name for any id. Different ids have different segments, and a plain id is its own. */
-export function segment(id: string): string {
+export function segment(given: Id): string {
+  const id = idText(given)
   if (RESERVED.includes(id)) return escape(id.charAt(0)) + id.slice(1)
   const escaped = id.replace(/[\p{Cc}\p{Cs}/\\%~]/gu, escape) || "~"
   const bytes = new TextEncoder().encode(escaped)
@@ -64,14 +84,4 @@ export function textOf(content: unknown): string {
   if (!Array.isArray(content)) return typeof content === "string" ? content : ""
   const texts = content.map((part) => (typeof part === "string" ? part : part?.text))
   return texts.filter((text) => typeof text === "string").join(" ")
-}
-
-/** The attributes of a run, with a title from `text`. The user's `own` can replace the title, but not the framework or the status. */
-export function attributes(
-  framework: string,
-  own: object = {},
-  { text = "", status }: { text?: string; status?: Status } = {},
-): Record<string, unknown> {
-  const line = title(text)
-  return { ...(line ? { title: line } : {}), ...own, framework, ...(status ? { status } : {}) }
 }

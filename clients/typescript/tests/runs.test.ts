@@ -3,7 +3,8 @@ import assert from "node:assert/strict"
 import { createHash } from "node:crypto"
 import { test } from "node:test"
 
-import { attributes, clientOf, idOf, segment, textOf, title } from "../dist/runs.js"
+import { defaultsOf } from "../dist/labels.js"
+import { clientOf, idOf, segment, textOf, title } from "../dist/runs.js"
 import { sha256 } from "../dist/sha256.js"
 import { vectors } from "./lib/processes.js"
 
@@ -19,11 +20,16 @@ test("titles are one short line", () => {
   for (const { text, title: expected } of cases.titles) assert.equal(title(text), expected)
 })
 
-test("own attributes replace the title, but not the framework or the status", () => {
+test("own attributes replace or prevent the title", () => {
   const text = textOf([{ text: "a" }, { image: "x" }, null, "b"])
-  assert.deepEqual(attributes("f", undefined, { text }), { title: "a b", framework: "f" })
-  const own = { title: "t", framework: "g", status: "x" }
-  assert.deepEqual(attributes("f", own, { text, status: "done" }), { title: "t", framework: "f", status: "done" })
+  assert.deepEqual(defaultsOf({ title: undefined }, text), { title: "a b" })
+  assert.deepEqual(defaultsOf({ title: "t", user: "" }, text), { title: "t", user: "" })
+  assert.deepEqual(defaultsOf({ title: null }, text), {})
+})
+
+test("values that could share their text with others are no ids", () => {
+  const values = [undefined, true, NaN, 2 ** 53, ["a"], Buffer.of(255), Object.create(null), Promise.resolve("a"), () => "a", Symbol("a")]
+  for (const id of values) assert.throws(() => segment(id as never), { name: "TypeError", message: /an id is/ })
 })
 
 test("a client is a URL or a client", () => {

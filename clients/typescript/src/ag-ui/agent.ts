@@ -5,8 +5,8 @@ import type { AgentConfig, BaseEvent, RunAgentInput, RunAgentParameters } from "
 import { Observable } from "rxjs"
 
 import type { Ursula } from "../client.js"
-import { clientOf, segment } from "../runs.js"
-import type { Client } from "../runs.js"
+import { clientOf, idText, segment } from "../runs.js"
+import type { Client, Id } from "../runs.js"
 import type { Stream } from "../stream.js"
 import { clear } from "./clear.js"
 import { connect } from "./connect.js"
@@ -16,12 +16,14 @@ import { record } from "./run.js"
 import { Thread } from "./thread.js"
 import type { ThreadState } from "./thread.js"
 
-export interface UrsulaAgentOptions extends AgentConfig {
+export interface UrsulaAgentOptions extends Omit<AgentConfig, "threadId"> {
+  /** That of `agent` by default. */
+  threadId?: Id
   /** The agent that answers. A reader needs none. */
   agent?: AbstractAgent
   /** The folder of the streams: `ag-ui/` by default. */
   prefix?: string
-  /** More attributes for the stream, which each run sets. */
+  /** More attributes for the stream, which each run adds where they are missing. */
   attributes?: object
   /** Whether `connectAgent` also delivers later runs, until `abortRun`. */
   follow?: boolean
@@ -58,7 +60,7 @@ export class UrsulaAgent extends AbstractAgent {
       ...options,
       agentId: options.agentId ?? agent?.agentId,
       description: options.description ?? agent?.description,
-      threadId: options.threadId ?? agent?.threadId,
+      threadId: options.threadId === undefined ? agent?.threadId : idText(options.threadId),
       initialMessages: options.initialMessages ?? agent?.messages,
       initialState: options.initialState ?? agent?.state,
     })
@@ -77,12 +79,13 @@ export class UrsulaAgent extends AbstractAgent {
 
   /** Emits each event when it is stored. The run goes on without a subscriber, until it ends or `abortRun` is called. */
   override run(given: RunAgentInput): Observable<BaseEvent> {
+    const threadId = idText(given.threadId)
     const isOwn = given.runId === this.ownRunId
-    return this.operate(given.threadId, { isOwn, needsSubscriber: false }, async (work) => {
+    return this.operate(threadId, { isOwn, needsSubscriber: false }, async (work) => {
       const { agent, attributes, leaseMs, initialState } = this.options
       if (!agent) throw new TypeError("this UrsulaAgent can only connect: pass the option `agent` to run")
       // An invalid message in the stream would fail every reader.
-      const input = enforceOutgoingInput(given, { maxEntries: this.maxEnforcedEntries })
+      const input = enforceOutgoingInput({ ...given, threadId }, { maxEntries: this.maxEnforcedEntries })
       const messages = isOwn ? [...this.messages] : input.messages
       const hasSeen = isOwn && this.seen?.threadId === input.threadId
       const seen = hasSeen ? await this.seen!.view() : { messages: [], state: initialState }
@@ -91,8 +94,9 @@ export class UrsulaAgent extends AbstractAgent {
   }
 
   /** Emits the thread as one run: its messages and its state, and then the rest of an open run. It only reads. */
-  override connect({ threadId, runId }: RunAgentInput): Observable<BaseEvent> {
-    const isOwn = runId === this.ownRunId
+  override connect(given: RunAgentInput): Observable<BaseEvent> {
+    const threadId = idText(given.threadId)
+    const isOwn = given.runId === this.ownRunId
     return this.operate(threadId, { isOwn, needsSubscriber: true }, (work) => {
       const { follow = false, leaseMs } = this.options
       const hasSeen = isOwn && this.seen?.threadId === threadId

@@ -5,7 +5,8 @@ import type { AbstractAgent, BaseEvent, Message, RunAgentInput } from "@ag-ui/cl
 
 import { UrsulaError, isOneOf } from "../errors.js"
 import { attributes as readAttributes, updateAttributes } from "../find/attributes.js"
-import { attributes, textOf } from "../runs.js"
+import { defaultsOf, label } from "../labels.js"
+import { textOf } from "../runs.js"
 import type { Status } from "../runs.js"
 import { isEnd, isEqual, replace, replaceMessages, runError } from "./events.js"
 import type { View } from "./events.js"
@@ -38,7 +39,8 @@ export async function record(run: Run): Promise<void> {
   let end: BaseEvent
   try {
     const text = textOf(view.messages.find(({ role }) => role === "user")?.content)
-    await updateAttributes(thread.stream, { ...attributes("ag-ui", run.attributes, { text, status: "running" }), run: input.runId })
+    const maintained = { framework: "ag-ui", status: "running", run: input.runId }
+    await label(thread.stream, { maintained, defaults: defaultsOf(run.attributes, text) })
     end = await drive(run, view, recorder, AbortSignal.any([signal, recorder.failure.signal]))
   } catch (error) {
     failures.push(error)

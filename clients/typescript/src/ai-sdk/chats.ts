@@ -5,19 +5,20 @@ import type { UIMessage } from "ai"
 import type { Ursula } from "../client.js"
 import { isOneOf } from "../errors.js"
 import { updateAttributes } from "../find/attributes.js"
+import { defaultsOf, label } from "../labels.js"
 import { randomName } from "../producer.js"
-import { attributes, clientOf, textOf } from "../runs.js"
-import type { Client } from "../runs.js"
+import { clientOf, idText, title } from "../runs.js"
+import type { Client, Id } from "../runs.js"
 import { Answer } from "./answer.js"
 import type { Generate } from "./answer.js"
-import { Log, MISSING, chatStream, messagesOf } from "./log.js"
+import { Log, MISSING, chatStream, firstQuestion, messagesOf } from "./log.js"
 import type { ChatRecord, Turn } from "./log.js"
 import { parseRequest, toolResults } from "./requests.js"
 
 export interface ChatsOptions {
   /** The folder of the streams: `chats/` by default. */
   prefix?: string
-  /** More attributes of each stream, or a function that returns them for the id of a chat. */
+  /** Attributes that each turn adds where they are missing, or a function that returns them for the id of a chat. */
   attributes?: object | ((id: string) => object)
   /** Pages give up an answer after this time without a sign of life from its backend: 15000 by default. */
   timeoutMs?: number
@@ -86,18 +87,18 @@ export class UrsulaChats<M extends UIMessage = UIMessage> {
   }
 
   /** The messages of a chat, with as much of a running answer as is stored. */
-  async messages(id: string): Promise<M[]> {
+  async messages(id: Id): Promise<M[]> {
     const log = await this.#load(id)
     return (log.running ? await messagesOf(log.running) : log.messages) as M[]
   }
 
   /** Stops the answer of a chat, whichever process runs it. Returns whether there was one. */
-  stop(id: string): Promise<boolean> {
+  stop(id: Id): Promise<boolean> {
     return this.#stop(id)
   }
 
   /** Stops the answer, and lets the chat begin again. The stream keeps the old records. */
-  async clear(id: string): Promise<void> {
+  async clear(id: Id): Promise<void> {
     // A fork that has lost its history cannot be loaded before.
     const stream = chatStream(this.#client, id, this.options.prefix)
     try {
@@ -107,6 +108,7 @@ export class UrsulaChats<M extends UIMessage = UIMessage> {
       throw error
     }
     await stream.append({ type: "chat-clear" })
+    await updateAttributes(stream, { title: null })
     await this.#label(id, await this.#load(id))
   }
 
@@ -118,13 +120,13 @@ export class UrsulaChats<M extends UIMessage = UIMessage> {
     if (unstored) throw unstored.error
   }
 
-  async #load(id: string): Promise<Log> {
+  async #load(id: Id): Promise<Log> {
     const log = await Log.load(this.#client, chatStream(this.#client, id, this.options.prefix))
     await log.keepInherited()
     return log
   }
 
-  async #stop(id: string, turn?: string): Promise<boolean> {
+  async #stop(id: Id, turn?: string): Promise<boolean> {
     const log = await this.#load(id)
     const { running } = log
     if (!running || (turn ?? running.id) !== running.id) return false
@@ -156,7 +158,7 @@ export class UrsulaChats<M extends UIMessage = UIMessage> {
   }
 
   /** Sets the attributes. A late patch can overwrite that of a newer turn, so each one is checked against the stream afterwards. */
-  async #label(id: string, log: Log): Promise<void> {
+  async #label(id: Id, log: Log): Promise<void> {
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       const { turn, status } = log
       await this.#patch(id, log)
@@ -165,10 +167,10 @@ export class UrsulaChats<M extends UIMessage = UIMessage> {
     }
   }
 
-  async #patch(id: string, { stream, messages, status }: Log): Promise<void> {
-    const own = typeof this.options.attributes === "function" ? this.options.attributes(id) : this.options.attributes
-    const text = textOf(messages.find(({ role }) => role === "user")?.parts)
-    await updateAttributes(stream, { title: null, status: null, ...attributes("ai-sdk", own, { text, status }) })
+  async #patch(id: Id, { stream, messages, status, clearedQuestion }: Log): Promise<void> {
+    const own = typeof this.options.attributes === "function" ? this.options.attributes(idText(id)) : this.options.attributes
+    const maintained = { framework: "ai-sdk", status: status ?? null }
+    await label(stream, { maintained, defaults: defaultsOf(own, firstQuestion(messages)), staleTitle: title(clearedQuestion) })
   }
 }
 

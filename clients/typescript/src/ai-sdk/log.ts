@@ -10,8 +10,8 @@ import type { Ursula } from "../client.js"
 import { ConflictError, UrsulaError, isOneOf } from "../errors.js"
 import type { Event, Snapshot } from "../events.js"
 import { START } from "../position.js"
-import { segment } from "../runs.js"
-import type { Status } from "../runs.js"
+import { segment, textOf } from "../runs.js"
+import type { Id, Status } from "../runs.js"
 import type { Stream } from "../stream.js"
 import { inherited } from "./forks.js"
 import { isOfFold } from "./snapshots.js"
@@ -55,8 +55,12 @@ export const MISSING = ["stream_not_found", "bucket_not_found"]
 /** A shorter log is read as fast as a snapshot. */
 const SNAPSHOT_AFTER_CHARS = 16 << 10
 
-export function chatStream(client: Ursula, id: string, prefix = "chats/"): ChatStream {
+export function chatStream(client: Ursula, id: Id, prefix = "chats/"): ChatStream {
   return client.stream(prefix + segment(id))
+}
+
+export function firstQuestion(messages: UIMessage[]): string {
+  return textOf(messages.find(({ role }) => role === "user")?.parts)
 }
 
 /** A chat up to one position of its stream. Its methods must not run concurrently. */
@@ -69,6 +73,8 @@ export class Log {
   status: Status | undefined
   /** The offset after the last record, unless there is none. */
   next: string | undefined
+  /** The first question before the latest clear. A late patch can have made it the title again. */
+  clearedQuestion = ""
   #charsSinceSnapshot = 0
   /** Whether trimmed records come before the messages, and neither a snapshot nor a clear stands for them. */
   #isCut = false
@@ -199,6 +205,7 @@ export class Log {
       if (record.turn === this.running?.id) await this.#end(record.status)
     } else if (record.type === "chat-clear") {
       await this.#end("stopped")
+      this.clearedQuestion = firstQuestion(this.messages) || this.clearedQuestion
       this.messages = []
       this.#isCut = false
       this.turn = this.status = undefined

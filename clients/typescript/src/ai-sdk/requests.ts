@@ -2,6 +2,8 @@
 
 import type { UIMessage, UIMessageChunk } from "ai"
 
+import { idTextOrNothing } from "../runs.js"
+
 /** The JSON body of a request of the transport. `id` is that of the chat. */
 export type ChatRequest =
   /**
@@ -24,13 +26,14 @@ interface ToolPart {
 
 /** The request, or what is wrong with it. */
 export function parseRequest(body: any): ChatRequest | string {
-  if (typeof body?.id !== "string") return "the request needs the `id` of a chat"
+  const id = idTextOrNothing(body?.id)
+  if (id === undefined) return "the request needs the `id` of a chat"
   const { trigger, message } = body
-  if (trigger === "stop" || trigger === "clear") return body
+  if (trigger === "stop" || trigger === "clear") return { ...body, id }
   if (trigger !== "submit-message" && trigger !== "regenerate-message") return "the request has no known `trigger`"
   const hasParts = Array.isArray(message?.parts) && message.parts.every((part: any) => typeof part?.type === "string")
   if (!hasParts || typeof message.id !== "string") return "the request needs a `message` with `id` and `parts`"
-  return message.role === "user" || message.role === "assistant" ? body : "the role of the message is not `user` or `assistant`"
+  return message.role === "user" || message.role === "assistant" ? { ...body, id } : "the role of the message is not `user` or `assistant`"
 }
 
 /** The approvals and outputs that a page has added to the waiting tool calls of a stored answer. Other changes are ignored. */

@@ -3,8 +3,8 @@
 import type { ChatRequestOptions, ChatTransport, UIMessage, UIMessageChunk } from "ai"
 
 import type { Ursula } from "../client.js"
-import { clientOf } from "../runs.js"
-import type { Client } from "../runs.js"
+import { clientOf, idText } from "../runs.js"
+import type { Client, Id } from "../runs.js"
 import { chatStream } from "./log.js"
 import type { ChatRequest } from "./requests.js"
 import { Session } from "./session.js"
@@ -47,12 +47,12 @@ export class UrsulaChatTransport<M extends UIMessage = UIMessage> implements Cha
 
   /** Shows the stored messages in a chat, and all that other pages add. Returns a function that ends this, but not the answer. */
   follow(chat: FollowedChat<M>): () => void {
-    return this.#session(chat.id).follow(chat)
+    return this.#session(idText(chat.id)).follow(chat)
   }
 
   /** Stops the answer of a chat, and empties the chat in all pages. */
-  async clear(id: string, options: ChatRequestOptions = {}): Promise<void> {
-    await this.#post({ id, trigger: "clear" }, options)
+  async clear(id: Id, options: ChatRequestOptions = {}): Promise<void> {
+    await this.#post({ id: idText(id), trigger: "clear" }, options)
   }
 
   /** Ends all following and reading. Answers continue. */
@@ -61,7 +61,8 @@ export class UrsulaChatTransport<M extends UIMessage = UIMessage> implements Cha
   }
 
   async sendMessages(options: Parameters<ChatTransport<M>["sendMessages"]>[0]): Promise<ReadableStream<UIMessageChunk>> {
-    const { chatId: id, trigger, messages, messageId, metadata, abortSignal } = options
+    const { trigger, messages, messageId, metadata, abortSignal } = options
+    const id = idText(options.chatId)
     const message = messages.at(-1)
     if (!message) throw new TypeError("the chat has no message to send")
     const begin = async (seen: string | undefined) => (await this.#post({ id, trigger, message, messageId, seen }, options)).turn
@@ -70,7 +71,8 @@ export class UrsulaChatTransport<M extends UIMessage = UIMessage> implements Cha
   }
 
   reconnectToStream(options: Parameters<ChatTransport<M>["reconnectToStream"]>[0]): Promise<ReadableStream<UIMessageChunk> | null> {
-    return this.#session(options.chatId).resume({ stop: this.#stopper(options.chatId, options) }, options.abortSignal)
+    const id = idText(options.chatId)
+    return this.#session(id).resume({ stop: this.#stopper(id, options) }, options.abortSignal)
   }
 
   #stopper(id: string, options: ChatRequestOptions): Backend["stop"] {

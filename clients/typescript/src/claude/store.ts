@@ -4,12 +4,13 @@ import type { Ursula } from "../client.js"
 import { UrsulaError, isOneOf } from "../errors.js"
 import { folders } from "../find/lists.js"
 import type { StreamDetails } from "../find/lists.js"
-import { attributes, clientOf, idOf, segment } from "../runs.js"
+import { defaultsOf } from "../labels.js"
+import { clientOf, idOf, idText, segment } from "../runs.js"
 import type { Client } from "../runs.js"
 import { loadFold } from "./sdk.js"
 import type { Entry, FoldSummary, SessionKey, Summary } from "./sdk.js"
 import { summaryOf } from "./summaries.js"
-import { FRAMEWORK, MISSING_STREAM, Transcript, jsonOf } from "./transcript.js"
+import { MISSING_STREAM, Transcript, jsonOf } from "./transcript.js"
 
 /** What all backlogs may hold after a failure, in characters. */
 const BACKLOG_LENGTH_MAX = 64 << 20
@@ -17,11 +18,12 @@ const BACKLOG_LENGTH_MAX = 64 << 20
 const IDLE_TRANSCRIPTS_MAX = 256
 const IDLE_UUIDS_MAX = 200_000
 const SUMMARIES_IN_FLIGHT_MAX = 8
+const FRAMEWORK = "claude-agent-sdk"
 
 export interface SessionStoreOptions {
   /** What the names of the streams begin with, `claude/` by default. */
   prefix?: string
-  /** Further attributes of each stream. */
+  /** Attributes that each append adds to its stream where they are missing. */
   attributes?: Record<string, unknown>
 }
 
@@ -83,7 +85,7 @@ export class UrsulaSessionStore {
     const work = async () => {
       for (const [sessionId, details] of children) {
         try {
-          const data = await summaryOf(this.#client.stream(details.name), { projectKey, sessionId }, details, fold)
+          const data = await summaryOf(this.#client.stream(details.name), keyOf({ projectKey, sessionId }), details, fold)
           summaries.push({ sessionId, mtime: mtimeOf(details), data })
         } catch (error) {
           if (!isOneOf(error, MISSING_STREAM)) throw error
@@ -105,7 +107,7 @@ export class UrsulaSessionStore {
   /** Deletes a session with all its subpaths, or one subpath. */
   async delete(key: SessionKey): Promise<void> {
     // The session goes last, so that it is still listed after a failure.
-    if (key.subpath === undefined) for (const subpath of await this.listSubkeys(key)) await this.delete({ ...key, subpath })
+    if (keyOf(key).subpath === undefined) for (const subpath of await this.listSubkeys(key)) await this.delete({ ...key, subpath })
     const transcript = this.#transcript(key, await loadFold())
     const earlier = [...transcript.backlog]
     await transcript.exclusively(() => transcript.delete(earlier))
@@ -123,7 +125,8 @@ export class UrsulaSessionStore {
   }
 
   /** The name of the stream of a key. */
-  streamName({ projectKey, sessionId, subpath }: SessionKey): string {
+  streamName(key: SessionKey): string {
+    const { projectKey, sessionId, subpath } = keyOf(key)
     const name = this.#folder(projectKey) + segment(sessionId)
     return subpath === undefined ? name : `${name}/${segment(subpath)}`
   }
@@ -153,7 +156,7 @@ export class UrsulaSessionStore {
 
   #transcript(key: SessionKey, fold: FoldSummary): Transcript {
     const name = this.streamName(key)
-    const transcript = this.#transcripts.get(name) ?? this.#open(name, { ...key }, fold)
+    const transcript = this.#transcripts.get(name) ?? this.#open(name, keyOf(key), fold)
     this.#transcripts.delete(name)
     this.#evict()
     this.#transcripts.set(name, transcript)
@@ -162,8 +165,9 @@ export class UrsulaSessionStore {
 
   #open(name: string, key: SessionKey, fold: FoldSummary): Transcript {
     const id = key.subpath ?? key.sessionId
-    const own = { ...this.#attributes, ...(segment(id).includes("~~") && { long_id: id }) }
-    return new Transcript(this.#client.stream(name, { attributes: attributes(FRAMEWORK, own) }), key, own, fold)
+    const maintained = { framework: FRAMEWORK, ...(segment(id).includes("~~") && { long_id: id }) }
+    const stream = this.#client.stream<Entry, unknown>(name, { attributes: { ...defaultsOf(this.#attributes), ...maintained } })
+    return new Transcript(stream, key, { maintained, own: this.#attributes }, fold)
   }
 
   #evict(): void {
@@ -175,6 +179,12 @@ export class UrsulaSessionStore {
       if (++count > IDLE_TRANSCRIPTS_MAX || uuids > IDLE_UUIDS_MAX) this.#transcripts.delete(name)
     }
   }
+}
+
+/** A copy whose ids are texts. */
+function keyOf({ projectKey, sessionId, subpath }: SessionKey): SessionKey {
+  const key = { projectKey: idText(projectKey), sessionId: idText(sessionId) }
+  return subpath === undefined || subpath === null ? key : { ...key, subpath: idText(subpath) }
 }
 
 function mtimeOf({ appendedAt, createdAt }: StreamDetails): number {

@@ -6,14 +6,13 @@
 // without an error. Therefore a failed batch stays in a backlog, and no later entry overtakes it.
 
 import { UrsulaError, isOneOf } from "../errors.js"
-import { attributes as readAttributes, updateAttributes } from "../find/attributes.js"
-import { attributes } from "../runs.js"
+import type { StoredAttributes } from "../find/attributes.js"
+import { defaultsOf, label } from "../labels.js"
 import type { Stream } from "../stream.js"
 import { Digest, isObject } from "./digest.js"
 import type { Entry, FoldSummary, SessionKey } from "./sdk.js"
 import { STALE_OFFSET, patchOf } from "./summaries.js"
 
-export const FRAMEWORK = "claude-agent-sdk"
 export const MISSING_STREAM = ["stream_not_found", "stream_gone"]
 /** A batch is split into appends of this length, which UTF-8 can triple. A longer entry has an append of its own. */
 const CHUNK_LENGTH = 4 << 20
@@ -38,14 +37,14 @@ export class Transcript {
   failedBatch: string | undefined
   /** Set if the backlog was dropped. Later entries would follow a gap. */
   loss: UrsulaError | undefined
-  #labelled: string | undefined
+  #labelled: StoredAttributes | undefined
   readonly #warned = new Set<string>()
   #last: Promise<unknown> = Promise.resolve()
 
   constructor(
     readonly stream: Stream<Entry, unknown>,
     readonly key: SessionKey,
-    readonly own: object,
+    private readonly attributes: { maintained: Record<string, string>; own: object },
     fold: FoldSummary,
   ) {
     this.digest = new Digest(key, fold)
@@ -167,16 +166,9 @@ export class Transcript {
   /** Updates the attributes. The entries are stored, so a failure is a warning, and the next append tries again. */
   async #label(): Promise<void> {
     const { status, title } = this.digest
-    let patch: Record<string, unknown> = { ...(status && { status }), ...patchOf(this.digest) }
-    const wanted = attributes(FRAMEWORK, this.own, { text: title })
+    const maintained = { ...this.attributes.maintained, ...(status && { status }), ...patchOf(this.digest) }
     try {
-      if (JSON.stringify(wanted) !== this.#labelled) {
-        // A fork has no attributes, and a title that a user has changed stays.
-        const present = (await readAttributes(this.stream)).attributes
-        patch = { ...Object.fromEntries(Object.entries(wanted).filter(([name]) => !Object.hasOwn(present, name))), ...patch }
-      }
-      if (Object.keys(patch).length > 0) await updateAttributes(this.stream, patch)
-      this.#labelled = JSON.stringify(wanted)
+      this.#labelled = await label(this.stream, { maintained, defaults: defaultsOf(this.attributes.own, title) }, this.#labelled)
     } catch (error) {
       this.#warnOnce(`the entries of ${this.stream.name} are stored, but not its attributes`, `: ${error}`)
     }

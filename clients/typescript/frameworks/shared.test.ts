@@ -1,0 +1,161 @@
+// What all modules do alike: the shared vectors of attributes and ids, and conversations that stay apart.
+import assert from "node:assert/strict"
+import { suite, test } from "node:test"
+
+import { Chat } from "@ai-sdk/react"
+import { ursula } from "ursula-client"
+import type { Ursula } from "ursula-client"
+import { UrsulaAgent } from "ursula-client/ag-ui"
+import { UrsulaChatTransport, UrsulaChats } from "ursula-client/ai-sdk"
+import { UrsulaSessionStore } from "ursula-client/claude"
+import { attributes, updateAttributes } from "ursula-client/find"
+
+import { Scripted, say } from "./ag-ui-script.js"
+import { lines, words } from "./ai-sdk-world.js"
+import { Server, freshName, suiteOwner, vectors } from "./harness.js"
+
+const server = await Server.start(suiteOwner())
+const client = ursula(server.url)
+
+/** One object of a module. An id is anything that a program may pass. */
+interface Store {
+  /** Stores a question and a complete answer. */
+  turn(id: any, text: string): Promise<unknown>
+  /** The stored questions. */
+  questions(id: any): Promise<unknown[]>
+  clear(id: any): Promise<unknown>
+}
+
+interface Module {
+  framework: string
+  /** What follows the prefix in the name of a stream, before the id. */
+  folder?: string
+  /** The attributes that only this module maintains. */
+  maintained?: string[]
+  /** Whether `clear` deletes the stream. */
+  deletes?: boolean
+  open(client: Ursula, options: { prefix: string; attributes?: Record<string, unknown> }): Store
+}
+
+/** Remembers an object for each id. */
+function byId<T>(make: (id: any) => T): (id: unknown) => T {
+  const made = new Map<unknown, T>()
+  return (id) => made.get(id) ?? made.set(id, make(id)).get(id)!
+}
+
+const MODULES: Module[] = [
+  {
+    framework: "ag-ui",
+    maintained: ["run"],
+    open(client, options) {
+      const agent = new Scripted()
+      const thread = byId((threadId) => new UrsulaAgent(client, { ...options, agent, threadId }))
+      return {
+        turn: async (id, text) => say(thread(id), text),
+        clear: async (id) => thread(id).clear(),
+        async questions(threadId) {
+          const reader = new UrsulaAgent(client, { ...options, agent, threadId })
+          await reader.connectAgent()
+          return reader.messages.filter(({ role }) => role === "user").map(({ content }) => content)
+        },
+      }
+    },
+  },
+  {
+    framework: "ai-sdk",
+    open(client, options) {
+      const chats = new UrsulaChats(client, options)
+      const respond: typeof fetch = (_, init) => chats.respond(JSON.parse(String(init?.body)), () => words(1))
+      const transport = new UrsulaChatTransport(client, { prefix: options.prefix, fetch: respond })
+      return {
+        async turn(chatId, text) {
+          // A `Chat` would invent an id in place of `null`.
+          const chat = Object.defineProperty(new Chat({ transport }), "id", { value: chatId })
+          await chat.sendMessage({ text })
+          if (chat.error) throw chat.error
+          await chats.flush()
+        },
+        clear: (id) => chats.clear(id),
+        questions: async (id) => lines((await chats.messages(id)).filter(({ role }) => role === "user")),
+      }
+    },
+  },
+  {
+    framework: "claude-agent-sdk",
+    folder: "project/",
+    maintained: ["summary_typescript"],
+    deletes: true,
+    open(client, options) {
+      const store = new UrsulaSessionStore(client, options)
+      const answer = { type: "assistant", message: { stop_reason: "end_turn" } }
+      return {
+        turn: (sessionId, content) => store.append({ projectKey: "project", sessionId }, [{ type: "user", message: { content } }, answer]),
+        clear: (sessionId) => store.delete({ projectKey: "project", sessionId }),
+        async questions(sessionId) {
+          const entries = await store.load({ projectKey: "project", sessionId })
+          return (entries ?? []).filter(({ type }) => type === "user").map(({ message }: any) => message.content)
+        },
+      }
+    },
+  },
+]
+
+function idOf({ kind, value }: { kind: string; value: any }): unknown {
+  if (kind === "json") return value
+  if (kind === "integer") return BigInt(value)
+  return kind === "opaque" ? {} : { toString: () => value }
+}
+
+for (const { framework, folder = "", maintained = [], deletes, open } of MODULES) {
+  suite(framework, () => {
+    for (const { name, option, steps, expected } of vectors("run_attributes").cases) {
+      if (deletes && steps.some((step: any) => step.clear)) continue
+      test(name, async () => {
+        const prefix = `${freshName()}/`
+        const stream = client.stream(`${prefix}${folder}one`)
+        let store = open(client, { prefix, attributes: option })
+        for (const step of steps) {
+          if (step.create) await stream.create({ attributes: step.create })
+          else if (step.patch) await updateAttributes(stream, step.patch)
+          else if (step.reopen) store = open(client, { prefix, attributes: step.reopen })
+          else if (step.clear) await store.clear("one")
+          else await store.turn("one", step.turn)
+        }
+        const found = Object.entries((await attributes(stream)).attributes).filter(([key]) => !maintained.includes(key))
+        assert.deepEqual(Object.fromEntries(found), { ...expected, framework, status: "done" })
+      })
+    }
+
+    test("a rename lasts that overtakes the first title", async () => {
+      const prefix = `${freshName()}/`
+      const stream = client.stream(`${prefix}${folder}one`)
+      let renamed: Promise<unknown> | undefined
+      const overtaken: typeof fetch = async (url, init) => {
+        if (init?.method === "PATCH") await (renamed ??= updateAttributes(stream, { title: "renamed" }))
+        return fetch(url, init)
+      }
+      await open(ursula(server.url, { fetch: overtaken }), { prefix }).turn("one", "Hello")
+      assert.equal((await attributes(stream)).attributes["title"], "renamed")
+    })
+
+    test("an id that is no text stands for its text, or is refused", async () => {
+      const prefix = `${freshName()}/`
+      const store = open(client, { prefix })
+      const { accepted, refused } = vectors("run_ids")
+      for (const id of refused.map(idOf)) {
+        for (const call of [() => store.turn(id, "Hello"), () => store.questions(id), () => store.clear(id)]) {
+          await assert.rejects(call, { name: "TypeError", message: /\bid\b/ })
+        }
+      }
+      assert.deepEqual(await client.list(prefix), [])
+      for (const { text, ...built } of accepted) {
+        const id = idOf(built)
+        await store.turn(id, "one")
+        await store.turn(text, "two")
+        assert.deepEqual(await store.questions(id), ["one", "two"], text)
+        await store.clear(id)
+        assert.deepEqual(await store.questions(text), [], text)
+      }
+    })
+  })
+}
