@@ -4,12 +4,13 @@ import { test } from "node:test"
 import type { TestContext } from "node:test"
 import { isDeepStrictEqual } from "node:util"
 
+import { lastValueFrom } from "rxjs"
 import { ursula } from "ursula-client"
 import { UrsulaAgent } from "ursula-client/ag-ui"
 import type { ThreadState } from "ursula-client/ag-ui"
 
 import { clientView, sequence, shrink } from "./ag-ui-random.js"
-import { Scripted, eventsOf, pushAgUiFold, say, texts } from "./ag-ui-script.js"
+import { CLASSES, Scripted, answer, eventsOf, pushAgUiFold, say, texts } from "./ag-ui-script.js"
 import type { Loose } from "./ag-ui-script.js"
 import { FAULTS, Proxy, Server, TRANSIENT, eventually, freshName, generator, seedsOf } from "./harness.js"
 
@@ -83,6 +84,51 @@ for (const prefix of ["plain/", "folded/"]) {
     }
   })
 }
+
+test("threads stay apart, however agents, clones and ids of messages and runs are reused", async (t) => {
+  const { url } = await start(t)
+  for (const seed of seedsOf(4)) {
+    const random = generator(seed)
+    const pick = <T>(items: T[]) => items[random(items.length)]!
+    const [prefix, threadIds] = [seed % 2 ? "folded/" : "plain/", [freshName(), freshName(), freshName()]]
+    const shared = [new Scripted(), ...Object.values(CLASSES).map((make) => make(answer()))]
+    const open = (threadId = pick(threadIds)) => new UrsulaAgent(url, { prefix, threadId, agent: pick(shared) })
+    const model = new Map(threadIds.map((id): [string, string[]] => [id, []]))
+    const agents = [open(), open(), open()]
+    const ask = (agent: UrsulaAgent, content: string, isServer: boolean) => {
+      const threadId = isServer ? pick(threadIds) : agent.threadId
+      const known = model.get(threadId)!
+      const [runId, message] = [`${known.length}`, { id: `user-${known.length}`, role: "user" as const, content }]
+      const start = () => {
+        known.push(content, `re: ${content}`)
+        if (isServer) return lastValueFrom(agent.run({ threadId, runId, messages: [message], state: {}, tools: [], context: [] }))
+        agent.addMessage(message)
+        return agent.runAgent({ runId })
+      }
+      return { threadId, start }
+    }
+    for (let step = 0; step < 12; step++) {
+      for (const [n, agent] of agents.entries()) {
+        const action = random(5)
+        if (action === 0) agents[n] = open()
+        if (action === 1) agents[n] = pick(agents).clone()
+        if (action === 1 || action === 2) agents[n]!.threadId = pick(threadIds)
+        if (action === 3) await agent.connectAgent()
+      }
+      // One run for each thread, all at once.
+      const runs = new Map(agents.map((agent, n) => ask(agent, `${step}.${n}`, random(4) === 0)).map((run) => [run.threadId, run]))
+      await Promise.all([...runs.values()].map((run) => run.start()))
+      for (const [threadId, expected] of model) {
+        const reader = open(threadId)
+        await reader.connectAgent()
+        const state = expected.length > 0 ? { turns: expected.length / 2 } : {}
+        assert.deepEqual([texts(reader), reader.state], [expected, state], `seed ${seed}, step ${step}`)
+      }
+      for (const agent of agents) assert.deepEqual(texts(agent), model.get(agent.threadId)!.slice(0, agent.messages.length))
+      for (const agent of shared) assert.deepEqual([agent.messages, agent.state], [[], {}])
+    }
+  }
+})
 
 test("agents that take turns, regenerate and clear through a faulty proxy keep one list of messages", async (t) => {
   const server = await start(t)

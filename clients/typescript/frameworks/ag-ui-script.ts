@@ -26,6 +26,28 @@ export class Scripted extends AbstractAgent {
   }
 }
 
+/** The ways in which a class without its own `clone` holds what it needs. */
+export const CLASSES: Record<string, (script: Script) => AbstractAgent> = {
+  "`run` as a field": (script) =>
+    new (class extends AbstractAgent {
+      override run = (input: RunAgentInput) => from(script({ ...input, messages: this.messages })) as Observable<BaseEvent>
+    })(),
+  "other fields": (script) =>
+    new (class extends AbstractAgent {
+      readonly model = script
+      override run(input: RunAgentInput): Observable<BaseEvent> {
+        return from(this.model({ ...input, messages: this.messages })) as Observable<BaseEvent>
+      }
+    })(),
+  "private fields": (script) =>
+    new (class extends AbstractAgent {
+      readonly #model = script
+      override run(input: RunAgentInput): Observable<BaseEvent> {
+        return from(this.#model(input)) as Observable<BaseEvent>
+      }
+    })(),
+}
+
 /** Answers `X` with a tool call and `re: X`, and counts the turns. It waits for `pause` with a step, the text and the call open. */
 export function answer(pause?: () => Promise<unknown>): Script {
   return async function* ({ threadId, runId, messages, state }) {

@@ -12,7 +12,7 @@ import { attributes, updateAttributes } from "ursula-client/find"
 
 import { Scripted, say } from "./ag-ui-script.js"
 import { lines, words } from "./ai-sdk-world.js"
-import { Server, freshName, suiteOwner, vectors } from "./harness.js"
+import { Server, freshName, generator, seedsOf, suiteOwner, vectors } from "./harness.js"
 
 const server = await Server.start(suiteOwner())
 const client = ursula(server.url)
@@ -136,6 +136,22 @@ for (const { framework, folder = "", maintained = [], deletes, open } of MODULES
       }
       await open(ursula(server.url, { fetch: overtaken }), { prefix }).turn("one", "Hello")
       assert.equal((await attributes(stream)).attributes["title"], "renamed")
+    })
+
+    test("one object keeps conversations apart, at once and when an id is used again", async () => {
+      const store = open(client, { prefix: `${freshName()}/` })
+      const ids = ["a", "A", "a/b", "a~2Fb", "x".repeat(300), "x".repeat(301)]
+      const model = ids.map((): string[] => [])
+      const random = generator(seedsOf(1)[0]!)
+      for (let step = 0; step < 6; step++) {
+        const act = async (id: string, n: number) => {
+          if (random(4) === 0) return store.clear(id).then(() => (model[n] = []))
+          model[n]!.push(`${n}.${step}`)
+          return store.turn(id, `${n}.${step}`)
+        }
+        await Promise.all(ids.map(act))
+        assert.deepEqual(await Promise.all(ids.map((id) => store.questions(id))), model)
+      }
     })
 
     test("an id that is no text stands for its text, or is refused", async () => {

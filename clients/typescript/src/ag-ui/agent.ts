@@ -1,8 +1,8 @@
 // The agent that programs use. It owns the options, what its caller has seen, and a copy of the last thread.
 
-import { AbstractAgent, enforceOutgoingInput } from "@ag-ui/client"
-import type { AgentConfig, BaseEvent, RunAgentInput, RunAgentParameters } from "@ag-ui/client"
-import { Observable } from "rxjs"
+import { AbstractAgent, enforceOutgoingInput, randomUUID } from "@ag-ui/client"
+import type { AgentConfig, AgentStateMutation, BaseEvent, Message, RunAgentInput, RunAgentParameters } from "@ag-ui/client"
+import { Observable, defaultIfEmpty, map, takeWhile } from "rxjs"
 
 import type { Ursula } from "../client.js"
 import { clientOf, idText, segment } from "../runs.js"
@@ -15,6 +15,7 @@ import type { View } from "./events.js"
 import { record } from "./run.js"
 import { Thread } from "./thread.js"
 import type { ThreadState } from "./thread.js"
+import { initialView, isInstruction, templateOf } from "./wrapped.js"
 
 export interface UrsulaAgentOptions extends Omit<AgentConfig, "threadId"> {
   /** That of `agent` by default. */
@@ -34,6 +35,7 @@ export interface UrsulaAgentOptions extends Omit<AgentConfig, "threadId"> {
 const LEASE_MS = 15_000
 const LEASE_MS_MIN = 100
 const LEASE_MS_MAX = 86_400_000
+const HOLDS_BOTH = { messages: true, state: true }
 
 interface Work {
   thread: Thread
@@ -53,23 +55,62 @@ export class UrsulaAgent extends AbstractAgent {
   private seen: { threadId: string; view: () => Promise<View> } | undefined
   /** The run whose input comes from `messages` and `state`. A server passes the inputs of its clients to `run` instead. */
   private ownRunId: string | undefined
+  /** Whether `messages` and `state` can hold something of the current thread. Nothing until the object is given a thread, or uses one. */
+  private holds: { messages: boolean; state: boolean } | undefined
+  private currentId: string
 
   constructor(client: Client, options: UrsulaAgentOptions = {}) {
     const { agent, prefix = "ag-ui/", leaseMs = LEASE_MS } = options
+    const threadId = idText(options.threadId === undefined ? (agent?.threadId ?? randomUUID()) : options.threadId)
+    const initial = agent && initialView(agent, threadId)
     super({
       ...options,
       agentId: options.agentId ?? agent?.agentId,
       description: options.description ?? agent?.description,
-      threadId: options.threadId === undefined ? agent?.threadId : idText(options.threadId),
-      initialMessages: options.initialMessages ?? agent?.messages,
-      initialState: options.initialState ?? agent?.state,
+      threadId,
+      initialMessages: options.initialMessages ?? initial?.messages,
+      initialState: options.initialState ?? initial?.state,
     })
     if (!(leaseMs >= LEASE_MS_MIN && leaseMs <= LEASE_MS_MAX)) {
       throw new RangeError(`\`leaseMs\` is from ${LEASE_MS_MIN} to ${LEASE_MS_MAX}, not ${leaseMs}`)
     }
+    // Where the base class has a field instead of accessors, that field would hide those below.
+    Reflect.deleteProperty(this, "threadId")
+    this.currentId = threadId
+    if (options.threadId !== undefined) this.holds = HOLDS_BOTH
     this.client = clientOf(client)
     this.options = { ...options, prefix, leaseMs, initialState: structuredClone(this.state), initialMessages: structuredClone(this.messages) }
     if (agent?.getCapabilities) this.getCapabilities = agent.getCapabilities.bind(agent)
+  }
+
+  override get threadId(): string {
+    return this.currentId
+  }
+
+  /** Another id leaves the thread: its messages, its state and the rest of its open run stay behind. */
+  override set threadId(id: Id) {
+    const [from, { holds }] = [this.currentId, this]
+    this.currentId = idText(id)
+    if (!holds || from === this.currentId) return
+    const { messages, state } = templateOf({ messages: this.options.initialMessages ?? [], state: this.options.initialState })
+    this.options = { ...this.options, initialMessages: messages, initialState: state }
+    this.seen = undefined
+    this.pendingInterrupts = []
+    void this.detachActiveRun()
+    if (holds.messages || holds.state) this.setState(state)
+    if (holds.messages) this.setMessages(messages)
+    this.holds = HOLDS_BOTH
+  }
+
+  override setMessages(messages: Message[]): void {
+    const ids = new Set(this.messages.filter((message) => !isInstruction(message)).map(({ id }) => id))
+    if (this.holds && !messages.some(({ id }) => ids.has(id))) this.holds = { ...this.holds, messages: false }
+    super.setMessages(messages)
+  }
+
+  override setState(state: unknown): void {
+    this.holds &&= { ...this.holds, state: false }
+    super.setState(state)
   }
 
   /** The stream of the current thread. */
@@ -80,7 +121,7 @@ export class UrsulaAgent extends AbstractAgent {
   /** Emits each event when it is stored. The run goes on without a subscriber, until it ends or `abortRun` is called. */
   override run(given: RunAgentInput): Observable<BaseEvent> {
     const threadId = idText(given.threadId)
-    const isOwn = given.runId === this.ownRunId
+    const isOwn = given.runId === this.ownRunId && threadId === this.threadId
     return this.operate(threadId, { isOwn, needsSubscriber: false }, async (work) => {
       const { agent, attributes, leaseMs, initialState } = this.options
       if (!agent) throw new TypeError("this UrsulaAgent can only connect: pass the option `agent` to run")
@@ -96,7 +137,7 @@ export class UrsulaAgent extends AbstractAgent {
   /** Emits the thread as one run: its messages and its state, and then the rest of an open run. It only reads. */
   override connect(given: RunAgentInput): Observable<BaseEvent> {
     const threadId = idText(given.threadId)
-    const isOwn = given.runId === this.ownRunId
+    const isOwn = given.runId === this.ownRunId && threadId === this.threadId
     return this.operate(threadId, { isOwn, needsSubscriber: true }, (work) => {
       const { follow = false, leaseMs } = this.options
       const hasSeen = isOwn && this.seen?.threadId === threadId
@@ -111,28 +152,38 @@ export class UrsulaAgent extends AbstractAgent {
 
   /** Empties the thread for all readers, and gives this object its initial messages and state. An open run fails. */
   async clear(): Promise<void> {
-    await clear(new Thread(this.streamOf(this.threadId)), this.threadId)
+    const { threadId } = this
+    await clear(new Thread(this.streamOf(threadId)), threadId)
+    if (threadId !== this.threadId) return
     this.idle = this.seen = undefined
     this.pendingInterrupts = []
     this.setMessages(structuredClone(this.options.initialMessages ?? []))
     this.setState(structuredClone(this.options.initialState))
+    this.holds = HOLDS_BOTH
   }
 
   override clone(): UrsulaAgent {
-    const { client, options, seen, getCapabilities } = this
-    return Object.assign(super.clone(), {
-      client,
-      options: { ...options, agent: options.agent?.clone() },
-      active: new Set(),
-      seen,
-      getCapabilities,
-    })
+    const { client, options, seen, holds, getCapabilities } = this
+    const copy: UrsulaAgent = super.clone()
+    return Object.assign(copy, { client, options, active: new Set(), idle: undefined, seen, holds, getCapabilities })
   }
 
   protected override prepareRunAgentInput(parameters?: RunAgentParameters): RunAgentInput {
     const input = super.prepareRunAgentInput(parameters)
     this.ownRunId = input.runId
+    this.holds = HOLDS_BOTH
     return input
+  }
+
+  /** Applies nothing of a thread that this object has left. */
+  protected override apply(...[input, events, ...more]: Parameters<AbstractAgent["apply"]>): Observable<AgentStateMutation> {
+    const isCurrent = () => input.threadId === this.threadId
+    const admit = (change: AgentStateMutation) => {
+      if (!isCurrent()) return {}
+      this.holds = HOLDS_BOTH
+      return change
+    }
+    return super.apply(input, events.pipe(takeWhile(isCurrent)), ...more).pipe(map(admit), defaultIfEmpty({}))
   }
 
   private streamOf<T, S>(threadId: string): Stream<T, S> {
@@ -153,7 +204,8 @@ export class UrsulaAgent extends AbstractAgent {
       this.active.add(controller)
       const deliver = (events: BaseEvent[]) => {
         for (const event of events) subscriber.next(structuredClone(event))
-        if (isOwn && !subscriber.closed && events.length > 0) this.seen = { threadId, view: thread.transcript.mark() }
+        const isShown = isOwn && !subscriber.closed && threadId === this.threadId
+        if (isShown && events.length > 0) this.seen = { threadId, view: thread.transcript.mark() }
       }
       const settle = async () => {
         try {

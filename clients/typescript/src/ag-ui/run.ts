@@ -13,6 +13,7 @@ import type { View } from "./events.js"
 import { merge } from "./merge.js"
 import { Recorder } from "./recorder.js"
 import type { Thread } from "./thread.js"
+import { withThread } from "./wrapped.js"
 
 export interface Run {
   thread: Thread
@@ -41,7 +42,8 @@ export async function record(run: Run): Promise<void> {
     const text = textOf(view.messages.find(({ role }) => role === "user")?.content)
     const maintained = { framework: "ag-ui", status: "running", run: input.runId }
     await label(thread.stream, { maintained, defaults: defaultsOf(run.attributes, text) })
-    end = await drive(run, view, recorder, AbortSignal.any([signal, recorder.failure.signal]))
+    const ended = AbortSignal.any([signal, recorder.failure.signal])
+    end = await withThread(run.agent, input.threadId, view, (agent) => drive(agent, input, recorder, ended))
   } catch (error) {
     failures.push(error)
     end = failed(error)
@@ -90,10 +92,8 @@ async function claim({ thread, input, seen, leaseMs, signal }: Run): Promise<{ s
 }
 
 /** Runs the wrapped agent with its middleware and subscribers. Returns the last event of the run, which is not stored yet. */
-async function drive({ agent: shared, input }: Run, view: View, recorder: Recorder, signal: AbortSignal): Promise<BaseEvent> {
+async function drive(agent: AbstractAgent, input: RunAgentInput, recorder: Recorder, signal: AbortSignal): Promise<BaseEvent> {
   if (signal.aborted) return runError("abort")
-  const agent = shared.isRunning ? shared.clone() : shared
-  Object.assign(agent, structuredClone(view), { threadId: input.threadId, pendingInterrupts: [] })
   let end: BaseEvent | undefined
   const onEvent = ({ event, messages }: { event: BaseEvent; messages: readonly Message[] }) => {
     if (signal.aborted) return void agent.detachActiveRun()
