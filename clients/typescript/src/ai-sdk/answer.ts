@@ -5,7 +5,7 @@ import type { UIMessage, UIMessageChunk } from "ai"
 import { Encoder } from "../encode.js"
 import { follow } from "../find/readers.js"
 import { JSON_TYPE } from "../settings.js"
-import { messagesOf } from "./log.js"
+import { messagesOf } from "./assemble.js"
 import type { ChatRecord, Log, Turn } from "./log.js"
 
 export interface GenerateOptions<M extends UIMessage = UIMessage> {

@@ -3,7 +3,6 @@
 // A turn is a `chat-turn`, the chunks of its answer, and a `chat-end`. Chunks do not name their turn: all that begins or
 // extends a turn is a conditional append, so a backend whose turn has ended cannot add to the next one.
 
-import { readUIMessageStream } from "ai"
 import type { UIMessage, UIMessageChunk } from "ai"
 
 import type { Ursula } from "../client.js"
@@ -13,6 +12,7 @@ import { START } from "../position.js"
 import { segment, textOf } from "../runs.js"
 import type { Id, Status } from "../runs.js"
 import type { Stream } from "../stream.js"
+import { messagesOf } from "./assemble.js"
 import { inherited } from "./forks.js"
 import { isOfFold } from "./snapshots.js"
 
@@ -237,17 +237,4 @@ function cutOff(messages: UIMessage[]): UIMessage[] {
     return [{ ...part, state: "output-error", output: undefined, preliminary: undefined, errorText: NO_RESULT }]
   })
   return [...messages.slice(0, -1), ...(parts.length > 0 ? [{ ...answer, parts } as UIMessage] : [])]
-}
-
-/** The messages with as much of the answer as the turn has. `onError` gets error chunks, and why the SDK has given up at a chunk. */
-export async function messagesOf({ before, chunks }: Turn, onError?: (error: unknown) => void): Promise<UIMessage[]> {
-  const continued = before.at(-1)?.role === "assistant" ? before.at(-1) : undefined
-  let read = 0
-  const stream = new ReadableStream<UIMessageChunk>({
-    // The SDK changes data chunks in place.
-    pull: (out) => (read < chunks.length ? out.enqueue(structuredClone(chunks[read++]!)) : out.close()),
-  })
-  let answer = continued
-  for await (const message of readUIMessageStream({ message: structuredClone(continued), stream, onError })) answer = message
-  return answer ? [...(continued ? before.slice(0, -1) : before), answer] : before
 }
