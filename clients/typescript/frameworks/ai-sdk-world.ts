@@ -156,7 +156,7 @@ export const words = (length: number): ReadableStream<UIMessageChunk> => {
   return (ReadableStream as any).from([{ type: "text-start", id: "0" }, ...deltas])
 }
 
-export const toolPart = (chat: Tab): any => chat.lastMessage?.parts.find((part) => "toolCallId" in part)
+export const toolPart = (chat: Chat<UIMessage>): any => chat.lastMessage?.parts.find((part) => "toolCallId" in part)
 
 /** A new chat with a backend. `open` opens a tab, and `status` waits for the attribute. */
 export async function world(t: Owner, { url }: { url: string }, options: ChatsOptions = {}) {

@@ -3,6 +3,8 @@ import assert from "node:assert/strict"
 import { before, suite, test } from "node:test"
 
 import { Chat } from "@ai-sdk/react"
+import { DefaultChatTransport, createUIMessageStreamResponse } from "ai"
+import type { UIMessage } from "ai"
 import { lastAssistantMessageIsCompleteWithApprovalResponses, lastAssistantMessageIsCompleteWithToolCalls } from "ai"
 import { UrsulaChatTransport } from "ursula-client/ai-sdk"
 import { attributes } from "ursula-client/find"
@@ -204,6 +206,52 @@ suite("ai-sdk", () => {
     assert.deepEqual(responses.map(({ status }) => status).toSorted(), [200, 409, 409])
     await shows([tab], ["use page", "[output-available]re: here (3)"])
     assert.equal((await backend.chats.respond(body, backend.generate)).status, 409)
+  })
+
+  for (const how of ["output", "error", "approval", "output for an earlier answer"]) {
+    test(`a question takes the page's ${how} along, as with the default transport`, async (t) => {
+      const { backend, open } = await world(t, server)
+      const converse = async (chat: Chat<UIMessage>) => {
+        await chat.sendMessage({ text: how === "approval" ? "use guarded" : "use page" })
+        const { toolCallId, approval } = toolPart(chat)
+        if (how.includes("earlier")) await chat.sendMessage({ text: "wait" })
+        if (how === "approval") await chat.addToolApprovalResponse({ id: approval.id, approved: false, reason: "no" })
+        else if (how === "error") await chat.addToolOutput({ tool: "page", toolCallId, state: "output-error", errorText: "none" })
+        else await chat.addToolOutput({ tool: "page", toolCallId, output: "14C" })
+        await chat.sendMessage({ text: "next" })
+        return [lines(chat.messages), JSON.parse(JSON.stringify(backend.calls.at(-1)?.prompt).replace(/"approvalId":"[^"]*",/g, ""))]
+      }
+      const direct: typeof fetch = async (_, init) => {
+        const { messages } = JSON.parse(String(init?.body))
+        return createUIMessageStreamResponse({ stream: await backend.generate({ messages, abortSignal: t.signal }) })
+      }
+      const expected = await converse(new Chat({ transport: new DefaultChatTransport({ fetch: direct }) }))
+      const [tab, other] = [open(), open()]
+      assert.deepEqual(await converse(tab), expected)
+      await shows([tab, other, open()], expected[0])
+    })
+  }
+
+  test("a question that ends an answer takes the output for its call along", async (t) => {
+    const { id, backend, open } = await world(t, server)
+    const tab = open()
+    const call = { type: "tool-input-available", toolCallId: "call", toolName: "page", input: {} } as const
+    await backend.chats.respond(question(id, "one"), () => new ReadableStream({ start: (out) => out.enqueue(call) }))
+    await shows([tab], ["one", "[input-available]"], "streaming")
+    await tab.addToolOutput({ tool: "page", toolCallId: "call", output: "14C" })
+    await tab.sendMessage({ text: "two" })
+    await shows([tab, open()], ["one", "[output-available]", "two", "re: two (4)"])
+  })
+
+  test("a question changes no result that is stored", async (t) => {
+    const { id, backend, open } = await world(t, server)
+    const tab = open()
+    await tab.sendMessage({ text: "use server" })
+    const results = [{ id: tab.lastMessage!.id, parts: [{ ...toolPart(tab), output: "changed" }] }]
+    assert.equal((await backend.chats.respond({ ...question(id, "two"), results: [null] }, backend.generate)).status, 400)
+    assert.equal((await backend.chats.respond({ ...question(id, "two"), results }, backend.generate)).status, 200)
+    await backend.chats.flush()
+    assert.doesNotMatch(JSON.stringify(await backend.chats.messages(id)), /changed/)
   })
 
   test("a repeated request is refused, and removes nothing", async (t) => {

@@ -14,7 +14,7 @@ import type { Generate } from "./answer.js"
 import { messagesOf } from "./assemble.js"
 import { Log, MISSING, chatStream, firstQuestion } from "./log.js"
 import type { ChatRecord, Turn } from "./log.js"
-import { parseRequest, toolResults } from "./requests.js"
+import { earlierResults, parseRequest, toolResults } from "./requests.js"
 
 export interface ChatsOptions {
   /** The folder of the streams: `chats/` by default. */
@@ -62,7 +62,7 @@ export class UrsulaChats<M extends UIMessage = UIMessage> {
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       const turn = { type: "chat-turn", turn: randomName(), timeoutMs: this.#timeoutMs } as const
       const stored = log.messages.find(({ id }) => id === message.id)
-      let records: ChatRecord[]
+      let chunks: ChatRecord[] = []
       let messageId = message.id
       if (message.role === "user") {
         if (stored && stored.role !== "user") return refusal(400, "invalid_request", "the question has the id of an answer")
@@ -70,15 +70,17 @@ export class UrsulaChats<M extends UIMessage = UIMessage> {
         const replaces = stored !== undefined || request.trigger === "regenerate-message" || typeof request.messageId === "string"
         if (replaces && latest !== undefined && latest !== seen) return refusal(409, "outdated", "the chat has changed since this question")
         messageId = randomName()
-        records = [{ ...turn, message }, { type: "start", messageId }]
         await endTurn(log)
         if (log.running || log.turn !== latest) continue
       } else {
         // Each open page may send the same results. The first one continues the answer.
         const isCurrent = !log.running && log.turn === seen && stored?.role === "assistant" && stored === log.messages.at(-1)
         if (!isCurrent) return refusal(409, "outdated", "the chat has changed since this answer")
-        records = [turn, { type: "start", messageId }, ...toolResults(stored, message)]
+        chunks = toolResults(stored, message)
       }
+      const earlier = earlierResults(log.messages.filter((other) => other !== stored), request.results)
+      const begin = { ...turn, ...(message.role === "user" && { message }), ...(earlier.ids.length > 0 && { results: earlier.ids }) }
+      const records: ChatRecord[] = [...earlier.chunks, begin, { type: "start", messageId }, ...chunks]
       if (!(await log.tryAppend(records))) continue
       // Another request can end the turn while this one looks for a lost response.
       if (log.running?.id === turn.turn) this.#start(id, log, log.running, messageId, generate as Generate)

@@ -18,8 +18,11 @@ import { isOfFold } from "./snapshots.js"
 
 /** A message in the stream of a chat. */
 export type ChatRecord =
-  /** `message` is a question, which replaces one with its id and all that follows. Without it, the last answer continues. */
-  | { type: "chat-turn"; turn: string; timeoutMs: number; message?: UIMessage }
+  /**
+   * `message` is a question, which replaces one with its id and all that follows. Without it, the last answer continues.
+   * The chunks directly before this record are results of tools for earlier answers, if `results` has the id of the answer of each.
+   */
+  | { type: "chat-turn"; turn: string; timeoutMs: number; message?: UIMessage; results?: string[] }
   | { type: "chat-heartbeat" }
   /** Ends this turn, and is ignored if the turn has ended before. */
   | { type: "chat-end"; turn: string; status: Exclude<Status, "running"> }
@@ -49,7 +52,7 @@ export interface Turn {
   after?: UIMessage[]
 }
 
-const NO_RESULT = "The answer was interrupted before this call had a result. The tool may have run."
+export const NO_RESULT = "The answer was interrupted before this call had a result. The tool may have run."
 const LOST = "they were trimmed, and the snapshot of its source cannot be read. Clear the chat to use it."
 export const MISSING = ["stream_not_found", "bucket_not_found"]
 /** A shorter log is read as fast as a snapshot. */
@@ -75,6 +78,8 @@ export class Log {
   next: string | undefined
   /** The first question before the latest clear. A late patch can have made it the title again. */
   clearedQuestion = ""
+  /** The chunks since the last turn has ended. */
+  #between: UIMessageChunk[] = []
   #charsSinceSnapshot = 0
   /** Whether trimmed records come before the messages, and neither a snapshot nor a clear stands for them. */
   #isCut = false
@@ -193,7 +198,8 @@ export class Log {
     if (typeof record?.type !== "string" || record.type === "chat-heartbeat") return
     if (record.type === "chat-turn") {
       await this.#end("stopped")
-      const { turn: id, timeoutMs, message } = record
+      const { turn: id, timeoutMs, message, results = [] } = record
+      await this.#addResults(results)
       if (message) {
         const index = this.messages.findIndex(({ id }) => id === message.id)
         this.messages = [...(index < 0 ? this.messages : this.messages.slice(0, index)), message]
@@ -210,7 +216,17 @@ export class Log {
       this.#isCut = false
       this.turn = this.status = undefined
     } else {
-      this.running?.chunks.push(record)
+      ;(this.running?.chunks ?? this.#between).push(record)
+    }
+  }
+
+  async #addResults(ids: string[]): Promise<void> {
+    const between = this.#between.splice(0).slice(-ids.length)
+    for (const id of new Set(ids)) {
+      const index = this.messages.findIndex((message) => message.id === id)
+      if (index < 0) continue
+      const [answer] = await messagesOf({ before: [this.messages[index]!], chunks: between.filter((_, n) => ids[n] === id) })
+      this.messages = this.messages.with(index, answer!)
     }
   }
 

@@ -3,17 +3,28 @@
 import type { UIMessage, UIMessageChunk } from "ai"
 
 import { idTextOrNothing } from "../runs.js"
+import { NO_RESULT } from "./log.js"
 
 /** The JSON body of a request of the transport. `id` is that of the chat. */
 export type ChatRequest =
   /**
    * `message` is the last one of the page: a question, or an answer with results of tools. An edit has a `messageId`.
    * `seen` is the last turn that the page shows. Only a new question may come from a page that has not seen the latest.
+   * `results` has the earlier answers to which the page has added results of tools, with only those parts.
    */
-  | { id: string; trigger: "submit-message" | "regenerate-message"; message: UIMessage; messageId?: string; seen?: string }
+  | {
+      id: string
+      trigger: "submit-message" | "regenerate-message"
+      message: UIMessage
+      messageId?: string
+      seen?: string
+      results?: Results[]
+    }
   /** Without `turn`, stops any running answer. */
   | { id: string; trigger: "stop"; turn?: string }
   | { id: string; trigger: "clear" }
+
+export type Results = Pick<UIMessage, "id" | "parts">
 
 /** The fields of a part that this module reads, if the part is a tool call. */
 interface ToolPart {
@@ -21,6 +32,7 @@ interface ToolPart {
   state?: string
   output?: unknown
   errorText?: unknown
+  preliminary?: unknown
   approval?: { id: string; approved?: unknown; reason?: unknown }
 }
 
@@ -31,25 +43,51 @@ export function parseRequest(body: any): ChatRequest | string {
   const { trigger, message } = body
   if (trigger === "stop" || trigger === "clear") return { ...body, id }
   if (trigger !== "submit-message" && trigger !== "regenerate-message") return "the request has no known `trigger`"
-  const hasParts = Array.isArray(message?.parts) && message.parts.every((part: any) => typeof part?.type === "string")
-  if (!hasParts || typeof message.id !== "string") return "the request needs a `message` with `id` and `parts`"
+  if (!hasParts(message)) return "the request needs a `message` with `id` and `parts`"
+  const { results = [] } = body
+  if (!Array.isArray(results) || !results.every(hasParts)) return "`results` is a list of messages with `id` and `parts`"
   return message.role === "user" || message.role === "assistant" ? { ...body, id } : "the role of the message is not `user` or `assistant`"
 }
 
+function hasParts(message: any): boolean {
+  return typeof message?.id === "string" && Array.isArray(message.parts) && message.parts.every((part: any) => typeof part?.type === "string")
+}
+
+/** The results of tools in the answers of a page that the stored messages lack. Those of the `running` answer are not known. */
+export function unsent(shown: UIMessage[], stored: UIMessage[], running: string | undefined): Results[] {
+  const byId = new Map(stored.map((message) => [message.id, message]))
+  return shown.flatMap(({ id, parts: all }) => {
+    const known = byId.get(id)
+    const isNew = (part: UIMessage["parts"][number]) => id === running || (known && toolResults(known, { id, parts: [part] }).length > 0)
+    const parts = all.filter((part) => "toolCallId" in part && !part.state.startsWith("input-") && isNew(part))
+    return parts.length > 0 ? [{ id, parts }] : []
+  })
+}
+
+/** The chunks that add results to the stored answers, and the id of the answer of each. */
+export function earlierResults(stored: UIMessage[], results: Results[] = []): { chunks: UIMessageChunk[]; ids: string[] } {
+  const sent = new Map(results.map((answer) => [answer.id, answer]))
+  const answers = stored.filter(({ id, role }) => role === "assistant" && sent.has(id))
+  const found = answers.flatMap((answer) => toolResults(answer, sent.get(answer.id)!).map((chunk) => ({ chunk, id: answer.id })))
+  return { chunks: found.map(({ chunk }) => chunk), ids: found.map(({ id }) => id) }
+}
+
 /** The approvals and outputs that a page has added to the waiting tool calls of a stored answer. Other changes are ignored. */
-export function toolResults(stored: UIMessage, sent: UIMessage): UIMessageChunk[] {
+export function toolResults(stored: UIMessage, sent: Results): UIMessageChunk[] {
   const chunks: UIMessageChunk[] = []
   const parts = new Map((sent.parts as ToolPart[]).map((part) => [part.toolCallId, part]))
-  for (const { toolCallId, state, approval } of stored.parts as ToolPart[]) {
+  for (const { toolCallId, state, approval, errorText } of stored.parts as ToolPart[]) {
     const part = parts.get(toolCallId)
     if (toolCallId === undefined || !part) continue
-    let acceptsOutput = state === "input-available" || (state === "approval-responded" && approval?.approved === true)
+    // A question can end an answer whose call the page has just handled.
+    const isCutOff = state === "output-error" && errorText === NO_RESULT && part.errorText !== NO_RESULT
+    let acceptsOutput = isCutOff || state === "input-available" || (state === "approval-responded" && approval?.approved === true)
     if (state === "approval-requested" && approval && typeof part.approval?.approved === "boolean") {
       const { approved, reason } = part.approval
       chunks.push({ type: "tool-approval-response", approvalId: approval.id, approved, ...(typeof reason === "string" && { reason }) })
       acceptsOutput = approved
     }
-    if (!acceptsOutput) continue
+    if (!acceptsOutput || part.preliminary) continue
     if (part.state === "output-available") chunks.push({ type: "tool-output-available", toolCallId, output: part.output })
     if (part.state === "output-error") chunks.push({ type: "tool-output-error", toolCallId, errorText: String(part.errorText) })
   }

@@ -25,7 +25,7 @@ export interface Backend {
   /** The last turn that the page showed in an earlier session. */
   seenBefore: string | undefined
   /** Returns the id of the new turn, or nothing if the page was outdated. */
-  begin(seen: string | undefined): Promise<string | undefined>
+  begin(seen: string | undefined, log: Log): Promise<string | undefined>
   stop(turn: string): Promise<unknown>
 }
 
@@ -96,7 +96,7 @@ export class Session {
       const feed = this.#feed
       const { abort } = request
       await feed.until(() => feed.log, abort.signal)
-      const begun = (request.turn = backend.begin(this.#seen ?? assumeSeen(backend, feed.log!)))
+      const begun = (request.turn = backend.begin(this.#seen ?? assumeSeen(backend, feed.log!), feed.log!))
       const id = await Promise.race([begun, feed.until(() => false, abort.signal)])
       if (id === undefined) {
         if (!this.#chat && backend.message.role === "user") throw new Error("The chat has changed in another page. Load it again.")

@@ -6,6 +6,8 @@ import type { Ursula } from "../client.js"
 import { clientOf, idText } from "../runs.js"
 import type { Client, Id } from "../runs.js"
 import { chatStream } from "./log.js"
+import type { Log } from "./log.js"
+import { unsent } from "./requests.js"
 import type { ChatRequest } from "./requests.js"
 import { Session } from "./session.js"
 import type { Backend, FollowedChat } from "./session.js"
@@ -63,9 +65,12 @@ export class UrsulaChatTransport<M extends UIMessage = UIMessage> implements Cha
   async sendMessages(options: Parameters<ChatTransport<M>["sendMessages"]>[0]): Promise<ReadableStream<UIMessageChunk>> {
     const { trigger, messages, messageId, metadata, abortSignal } = options
     const id = idText(options.chatId)
-    const message = messages.at(-1)
+    const [earlier, message] = [messages.slice(0, -1), messages.at(-1)]
     if (!message) throw new TypeError("the chat has no message to send")
-    const begin = async (seen: string | undefined) => (await this.#post({ id, trigger, message, messageId, seen }, options)).turn
+    const begin = async (seen: string | undefined, { messages: stored, running }: Log) => {
+      const results = unsent(earlier, stored, running?.chunks.find((chunk) => chunk.type === "start")?.messageId)
+      return (await this.#post({ id, trigger, message, messageId, seen, results }, options)).turn
+    }
     const backend = { message, seenBefore: this.#seen.get(id), begin, stop: this.#stopper(id, options) }
     return this.#session(id).send(backend, metadata, abortSignal)
   }
