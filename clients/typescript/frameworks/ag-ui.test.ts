@@ -216,6 +216,35 @@ for (const prefix of ["plain/", "folded/"]) {
       assert.deepEqual(texts(fork), ["private", "re: private", "four", "re: four"])
     })
 
+    test("a history that exceeds an append reaches all readers, also after an edit and a clear", async () => {
+      const { open, stored } = thread()
+      const photos = ["a", "b"].map((id) => ({ id, role: "user" as const, content: "日".repeat(3 << 20) }))
+      const echo = new Scripted(({ threadId, runId, messages }) => [
+        { type: "RUN_STARTED", threadId, runId },
+        { type: "MESSAGES_SNAPSHOT", messages: [...messages, { id: "seen", role: "assistant", content: "seen" }] },
+        { type: "RUN_FINISHED", threadId, runId },
+      ])
+      const [writer, follower] = [open({ agent: echo }), open({ follow: true })]
+      const following = follower.connectAgent()
+      const lengths = (agent: UrsulaAgent) => agent.messages.map(({ id, content }) => `${id} ${String(content).length}`).join()
+      const agree = async (expected: string) => {
+        assert.deepEqual([lengths(writer), lengths(await stored())], [expected, expected])
+        await eventually(() => lengths(follower) === expected)
+      }
+      writer.addMessages(photos)
+      await writer.runAgent()
+      await agree(`a ${3 << 20},b ${3 << 20},seen 4`)
+      writer.setMessages([{ ...photos[0]!, content: "small" }])
+      await writer.runAgent()
+      await agree("a 5,seen 4")
+      await open().clear()
+      await writer.runAgent()
+      await agree("seen 4")
+      if (prefix === "folded/") assert.deepEqual(texts((await writer.stream.folded())!.data), ["seen"])
+      follower.abortRun()
+      await following
+    })
+
     test("a deleted thread begins again, also for a follower", async () => {
       const { open, stored } = thread()
       const [writer, follower] = [open(), open({ follow: true })]

@@ -122,7 +122,7 @@ test("an entry that can never be stored fails flush and leaves no gap", async (t
   const cycle: unknown[] = []
   cycle.push(cycle)
   const deep = JSON.parse("[".repeat(127) + "]".repeat(127))
-  for (const [sessionId, value] of Object.entries({ bigint: 1n, cycle, deep, large: "x".repeat(16 << 20) })) {
+  for (const [sessionId, value] of Object.entries({ bigint: 1n, cycle, deep, large: "x".repeat(64 << 20) })) {
     const [store, key] = [open(), { ...KEY, sessionId }]
     await store.append(key, entries("a"))
     errors.resetCalls()

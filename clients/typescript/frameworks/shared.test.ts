@@ -1,5 +1,6 @@
-// What all modules do alike: the shared vectors of attributes and ids, and conversations that stay apart.
+// What all modules do alike: the shared vectors of attributes and ids, conversations that stay apart, and large changes.
 import assert from "node:assert/strict"
+import { randomUUID } from "node:crypto"
 import { suite, test } from "node:test"
 
 import { Chat } from "@ai-sdk/react"
@@ -10,12 +11,15 @@ import { UrsulaChatTransport, UrsulaChats } from "ursula-client/ai-sdk"
 import { UrsulaSessionStore } from "ursula-client/claude"
 import { attributes, updateAttributes } from "ursula-client/find"
 
-import { Scripted, say } from "./ag-ui-script.js"
+import { Scripted } from "./ag-ui-script.js"
 import { lines, words } from "./ai-sdk-world.js"
 import { Server, freshName, generator, seedsOf, suiteOwner, vectors } from "./harness.js"
 
 const server = await Server.start(suiteOwner())
 const client = ursula(server.url)
+
+/** 17 MiB in UTF-8, with characters that JSON escapes. */
+const LARGE = `${"日本語".repeat(100)}"\\🐻\n`.repeat(19_700)
 
 /** One object of a module. An id is anything that a program may pass. */
 interface Store {
@@ -48,10 +52,13 @@ const MODULES: Module[] = [
     framework: "ag-ui",
     maintained: ["run"],
     open(client, options) {
-      const agent = new Scripted()
+      const agent = new Scripted(({ threadId, runId }) => ["RUN_STARTED", "RUN_FINISHED"].map((type) => ({ type, threadId, runId })))
       const thread = byId((threadId) => new UrsulaAgent(client, { ...options, agent, threadId }))
       return {
-        turn: async (id, text) => say(thread(id), text),
+        turn: async (id, content) => {
+          thread(id).addMessage({ id: randomUUID(), role: "user", content })
+          await thread(id).runAgent()
+        },
         clear: async (id) => thread(id).clear(),
         async questions(threadId) {
           const reader = new UrsulaAgent(client, { ...options, agent, threadId })
@@ -152,6 +159,39 @@ for (const { framework, folder = "", maintained = [], deletes, open } of MODULES
         await Promise.all(ids.map(act))
         assert.deepEqual(await Promise.all(ids.map((id) => store.questions(id))), model)
       }
+    })
+
+    test("a question that exceeds an append is stored whole or not at all", async (t) => {
+      t.mock.method(console, "error", () => {})
+      const prefix = `${freshName()}/`
+      const [store, other] = [open(client, { prefix }), open(client, { prefix })]
+      await store.turn("one", "first")
+      let parts = 0
+      const halfway = (act: () => Promise<Response | void>): Store => {
+        const send: typeof fetch = async (url, init) => {
+          const isThird = /ursula.part/.test(String(init?.body).slice(0, 99)) && ++parts === 3
+          return (isThird && (await act())) || fetch(url, init)
+        }
+        parts = 0
+        return open(ursula(server.url, { fetch: send }), { prefix })
+      }
+      const refusal = async () => Response.json({ error: { code: "full", message: "full", retry: "no" } }, { status: 403 })
+      await assert.rejects(halfway(refusal).turn("one", LARGE), /full/)
+      assert.deepEqual(await store.questions("one"), ["first"])
+      await halfway(async () => void (await other.turn("one", "between"))).turn("one", LARGE)
+      await store.turn("one", "last")
+      const questions = await other.questions("one")
+      assert.deepEqual(questions.map((text) => (text === LARGE ? "large" : String(text).slice(0, 20))), ["first", "between", "large", "last"])
+    })
+
+    test("a question that can never fit is refused, and changes nothing", async (t) => {
+      t.mock.method(console, "error", () => {})
+      const prefix = `${freshName()}/`
+      await open(client, { prefix }).turn("one", "first")
+      const tail = async () => (await client.stream(`${prefix}${folder}one`).info()).next
+      const before = await tail()
+      await assert.rejects(open(client, { prefix }).turn("one", "x".repeat(64 << 20)), /at most 6\d Mi characters/)
+      assert.equal(await tail(), before)
     })
 
     test("an id that is no text stands for its text, or is refused", async () => {

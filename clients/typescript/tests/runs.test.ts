@@ -4,6 +4,7 @@ import { createHash } from "node:crypto"
 import { test } from "node:test"
 
 import { defaultsOf } from "../dist/labels.js"
+import { Joiner, split } from "../dist/parts.js"
 import { clientOf, idOf, segment, textOf, title } from "../dist/runs.js"
 import { sha256 } from "../dist/sha256.js"
 import { vectors } from "./lib/processes.js"
@@ -30,6 +31,17 @@ test("own attributes replace or prevent the title", () => {
 test("values that could share their text with others are no ids", () => {
   const values = [undefined, true, NaN, 2 ** 53, ["a"], Buffer.of(255), Object.create(null), Promise.resolve("a"), () => "a", Symbol("a")]
   for (const id of values) assert.throws(() => segment(id as never), { name: "TypeError", message: /an id is/ })
+})
+
+test("parts keep characters whole, and count only if all follow each other", () => {
+  const value = "🐻".repeat(5 << 19)
+  const parts = split("a value", value)
+  assert.deepEqual(parts.map(({ number, count, text }) => [number, count, /\p{Cs}/u.test(text)]), [0, 1, 2].map((n) => [n, 3, false]))
+  for (const [order, count] of [["012", 1], ["01012", 1], ["012012", 2], ["12", 0], ["02", 0], ["0112", 0], ["01-2", 0]] as const) {
+    const joiner = new Joiner()
+    const joined = Array.from(order, (n) => (n === "-" ? void joiner.drop() : joiner.add(parts[Number(n)]!)))
+    assert.equal(joined.filter((one) => one?.value === value).length, count, order)
+  }
 })
 
 test("a client is a URL or a client", () => {

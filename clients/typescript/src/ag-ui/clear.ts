@@ -6,9 +6,8 @@ import type { BaseEvent } from "@ag-ui/client"
 import { isOneOf } from "../errors.js"
 import { updateAttributes } from "../find/attributes.js"
 import { START } from "../position.js"
-import { heartbeat, replace, runError } from "./events.js"
+import { emptying, heartbeat, runError } from "./events.js"
 import type { Thread } from "./thread.js"
-import { emptyView } from "./transcript.js"
 
 export async function clear(thread: Thread, threadId: string): Promise<void> {
   const run = (events: BaseEvent[], metadata?: BaseEvent["metadata"]): BaseEvent[] => {
@@ -27,9 +26,8 @@ export async function clear(thread: Thread, threadId: string): Promise<void> {
     // This removes nothing, but fails before any change if the token may not trim.
     await thread.stream.trim(START)
     try {
-      const { transcript } = thread
-      const emptying = run(replace(await transcript.view(), emptyView()))
-      await thread.append([...(transcript.isRunning ? [runError("cleared")] : []), ...emptying])
+      // The fold must understand these events, and it may have another view than this copy.
+      await thread.appendWhole([...(thread.transcript.isRunning ? [runError("cleared")] : []), ...run(emptying())])
       // The trim comes after the emptying run, so that the state which a fold publishes for it has no messages.
       const { next } = thread
       await thread.append(run([], { ursula: { cleared: true } }))

@@ -34,8 +34,8 @@ export function isEnd({ type }: BaseEvent): boolean {
   return type === EventType.RUN_FINISHED || type === EventType.RUN_ERROR
 }
 
-/** What this module has noted in the metadata of a `RUN_STARTED`. */
-export function notesOf(event: BaseEvent | undefined): { leaseMs?: unknown; cleared?: unknown } {
+/** What this module has noted in the metadata of a `RUN_STARTED` or of a stand-in. */
+export function notesOf(event: BaseEvent | undefined): { leaseMs?: unknown; cleared?: unknown; standsFor?: unknown } {
   return event?.metadata?.["ursula"] ?? {}
 }
 
@@ -66,6 +66,12 @@ export function replaceMessages(current: Message[], target: Message[]): BaseEven
     ? current.filter(({ role }) => role === "reasoning").map(({ id }): Message => ({ id, role: "assistant", content: "" }))
     : [{ id: "ursula.placeholder", role: "reasoning" as const, content: "" }]
   return [snapshot([...target.slice(0, inPlace), ...placeholders]), snapshot(target)]
+}
+
+/** The events that empty any view. Only a snapshot with reasoning removes other reasoning. */
+export function emptying(): BaseEvent[] {
+  const reasoning: Message[] = [{ id: "ursula.placeholder", role: "reasoning", content: "" }]
+  return [snapshot(reasoning), ...replaceMessages(reasoning, []), { type: EventType.STATE_SNAPSHOT, snapshot: {} }]
 }
 
 /** The events that turn one view into another. None if they are equal. */

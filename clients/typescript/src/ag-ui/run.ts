@@ -69,6 +69,7 @@ function failed(error: unknown): BaseEvent {
 async function claim({ thread, input, seen, leaseMs, signal }: Run): Promise<{ started: BaseEvent; view: View }> {
   for (;;) {
     await thread.refresh(signal)
+    await thread.yield(signal)
     if ((await thread.watch({ signal, leaseMs, until: () => !thread.transcript.isRunning })) === "lost") continue
     const stored = await thread.transcript.view()
     const view = merge(seen, stored, { messages: input.messages, state: input.state })

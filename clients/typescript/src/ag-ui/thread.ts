@@ -1,12 +1,15 @@
 // A copy of one stored thread, with the offset up to which it is complete. It reads, follows, and appends at that offset only.
 
+import { EventType } from "@ag-ui/client"
 import type { BaseEvent, Message } from "@ag-ui/client"
 
 import { UrsulaError, isOneOf } from "../errors.js"
 import { pause } from "../http.js"
+import { isTooLarge } from "../parts.js"
 import { START } from "../position.js"
 import type { Stream } from "../stream.js"
 import { notesOf } from "./events.js"
+import { Splits, canSplit, hasNotice, splitEvents } from "./split.js"
 import { Transcript } from "./transcript.js"
 
 /** The state that the built-in fold `ag-ui` computes. */
@@ -42,6 +45,7 @@ export class Thread {
   next = "start"
   /** Whether the stream accepts no more records. */
   isClosed = false
+  #splits = new Splits()
 
   constructor(readonly stream: Stream<unknown, unknown>) {}
 
@@ -64,6 +68,7 @@ export class Thread {
     this.next = next
     this.transcript = transcript
     this.isClosed = false
+    this.#splits = new Splits()
   }
 
   /** Returns false if records are missing. */
@@ -78,14 +83,14 @@ export class Thread {
   }
 
   #add(record: unknown, next: string): BaseEvent[] {
-    const events = this.transcript.add(record)
+    const events = this.transcript.add(this.#splits.eventOf(record as BaseEvent))
     this.next = next
     return events
   }
 
   async #load(signal?: AbortSignal): Promise<void> {
     const folded = await this.stream.folded({ signal })
-    if (folded?.version === "ag-ui" && folded.start === undefined) {
+    if (folded?.version === "ag-ui" && folded.start === undefined && !hasNotice((folded.data as ThreadState).messages)) {
       const { messages, state, open, end } = folded.data as ThreadState
       this.reset(folded.next, new Transcript({ messages, state }, open, end))
       try {
@@ -94,7 +99,7 @@ export class Thread {
         if (!isOneOf(error, ["offset_gone"])) throw error
       }
     }
-    // The fold is missing, or has stopped before a trim. The records are complete only from the start, or from those of `clear`.
+    // The fold is missing, incomplete, or has stopped before a trim. The records are complete only from the start, or from `clear`.
     const { earliest } = await this.stream.info({ signal })
     const isTrimmed = earliest !== undefined && earliest !== START
     const [first] = isTrimmed ? await this.stream.read({ from: earliest, limit: 1, signal }) : []
@@ -105,6 +110,24 @@ export class Thread {
 
   /** Stores all events or none. Fails with a `ConflictError` if the stream has records that this copy lacks. */
   async append(events: BaseEvent[]): Promise<BaseEvent[]> {
+    try {
+      const removesNotice = this.#splits.hasOccurred && events.some(({ type }) => type === EventType.MESSAGES_SNAPSHOT)
+      if (!removesNotice) return await this.appendWhole(events)
+    } catch (error) {
+      if (!isTooLarge(error) || !events.some(canSplit)) throw error
+    }
+    const { parts, last } = splitEvents(events)
+    for (const part of parts) await this.appendWhole([part])
+    return this.appendWhole(last)
+  }
+
+  /** Waits while another process stores parts. */
+  yield(signal: AbortSignal): Promise<void> {
+    return this.#splits.joiner.yield(() => this.refresh(signal))
+  }
+
+  /** Like `append`, for events that fit into one append. */
+  async appendWhole(events: BaseEvent[]): Promise<BaseEvent[]> {
     const from = this.next
     const after = await this.stream.appendMany(events, { ifMatch: from })
     // After a lost response the offset can be unknown. Reading on from the old one would add these events twice.

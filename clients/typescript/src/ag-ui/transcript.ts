@@ -21,7 +21,7 @@ const PAIRS: Record<string, [start: string, ...fields: string[]]> = {
   SUBAGENT_ERROR: ["SUBAGENT_STARTED", "subagentRunId"],
 }
 
-export const emptyView = (): View => ({ messages: [], state: {} })
+const emptyView = (): View => ({ messages: [], state: {} })
 
 export class Transcript {
   /** The view before the pending events. */

@@ -90,7 +90,7 @@ export class Answer {
       if (signal.aborted) cancel()
       signal.addEventListener("abort", cancel)
       for (let { value: chunk, done } = await reader.read(); !done; { value: chunk, done } = await reader.read()) {
-        if (typeof chunk?.type !== "string" || chunk.type.startsWith("chat-")) throw new TypeError("expected a chunk of a UI message")
+        if (typeof chunk?.type !== "string" || /^(chat|ursula)-/.test(chunk.type)) throw new TypeError("expected a chunk of a UI message")
         // The copy is what readers get, and the program cannot change it while it waits.
         const json = JSON.stringify(chunk.type === "start" ? { ...chunk, messageId: this.messageId } : chunk)
         if ((chars += json.length) > ANSWER_CHARS_MAX) throw new RangeError(`an answer has at most ${ANSWER_CHARS_MAX} characters`)

@@ -6,6 +6,7 @@ import type { Ursula } from "../client.js"
 import { isOneOf } from "../errors.js"
 import { updateAttributes } from "../find/attributes.js"
 import { defaultsOf, label } from "../labels.js"
+import { VALUE_LENGTH_MAX } from "../parts.js"
 import { randomName } from "../producer.js"
 import { clientOf, idText, title } from "../runs.js"
 import type { Client, Id } from "../runs.js"
@@ -30,6 +31,8 @@ export interface ChatsOptions {
 }
 
 const ATTEMPTS_MAX = 20
+/** The records of a request are a little longer than it. */
+const REQUEST_CHARS_MAX = VALUE_LENGTH_MAX - (1 << 20)
 const TIMEOUT_MS_MAX = 2 ** 31 - 1
 
 /** Stores the questions of pages, and the answers of a model. `M` is the type of the messages. */
@@ -57,9 +60,12 @@ export class UrsulaChats<M extends UIMessage = UIMessage> {
     if (typeof request === "string") return refusal(400, "invalid_request", request)
     if (request.trigger === "stop") return Response.json({ stopped: await this.#stop(request.id, request.turn) })
     if (request.trigger === "clear") return this.clear(request.id).then(() => Response.json({}))
-    const { id, message, seen } = request
+    const { id, message, seen, results } = request
+    const { length } = JSON.stringify([message, results])
+    if (length > REQUEST_CHARS_MAX) return refusal(413, "body_too_large", `a request has at most 63 Mi characters, not ${length}`)
     const log = await this.#load(id)
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+      await log.yield()
       const turn = { type: "chat-turn", turn: randomName(), timeoutMs: this.#timeoutMs } as const
       const stored = log.messages.find(({ id }) => id === message.id)
       let chunks: ChatRecord[] = []
@@ -78,7 +84,7 @@ export class UrsulaChats<M extends UIMessage = UIMessage> {
         if (!isCurrent) return refusal(409, "outdated", "the chat has changed since this answer")
         chunks = toolResults(stored, message)
       }
-      const earlier = earlierResults(log.messages.filter((other) => other !== stored), request.results)
+      const earlier = earlierResults(log.messages.filter((other) => other !== stored), results)
       const begin = { ...turn, ...(message.role === "user" && { message }), ...(earlier.ids.length > 0 && { results: earlier.ids }) }
       const records: ChatRecord[] = [...earlier.chunks, begin, { type: "start", messageId }, ...chunks]
       if (!(await log.tryAppend(records))) continue

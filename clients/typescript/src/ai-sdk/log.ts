@@ -8,6 +8,8 @@ import type { UIMessage, UIMessageChunk } from "ai"
 import type { Ursula } from "../client.js"
 import { ConflictError, UrsulaError, isOneOf } from "../errors.js"
 import type { Event, Snapshot } from "../events.js"
+import { Joiner, isTooLarge, split } from "../parts.js"
+import type { Part } from "../parts.js"
 import { START } from "../position.js"
 import { segment, textOf } from "../runs.js"
 import type { Id, Status } from "../runs.js"
@@ -27,6 +29,8 @@ export type ChatRecord =
   /** Ends this turn, and is ignored if the turn has ended before. */
   | { type: "chat-end"; turn: string; status: Exclude<Status, "running"> }
   | { type: "chat-clear" }
+  /** A part of a list of records that exceeds an append. They all count at the last part. */
+  | ({ type: "ursula-part" } & Part)
   | UIMessageChunk
 
 /** The snapshot of a chat between two turns. */
@@ -57,6 +61,8 @@ const LOST = "they were trimmed, and the snapshot of its source cannot be read. 
 export const MISSING = ["stream_not_found", "bucket_not_found"]
 /** A shorter log is read as fast as a snapshot. */
 const SNAPSHOT_AFTER_CHARS = 16 << 10
+/** The server refuses a larger snapshot by default. */
+const SNAPSHOT_CHARS_MAX = 64 << 20
 
 export function chatStream(client: Ursula, id: Id, prefix = "chats/"): ChatStream {
   return client.stream(prefix + segment(id))
@@ -80,6 +86,7 @@ export class Log {
   clearedQuestion = ""
   /** The chunks since the last turn has ended. */
   #between: UIMessageChunk[] = []
+  readonly #joiner = new Joiner()
   #charsSinceSnapshot = 0
   /** Whether trimmed records come before the messages, and neither a snapshot nor a clear stands for them. */
   #isCut = false
@@ -137,6 +144,25 @@ export class Log {
 
   /** Appends unless the stream has grown. If it has, reads the new records and returns false. */
   async tryAppend(records: ChatRecord[]): Promise<boolean> {
+    try {
+      return await this.#tryAppendWhole(records)
+    } catch (error) {
+      if (!isTooLarge(error)) throw error
+    }
+    for (const part of split("a request", records)) {
+      if (!(await this.#tryAppendWhole([{ type: "ursula-part", ...part }]))) return false
+      // After a lost response, the log has read on, and another record may have ended the parts.
+      if (part.number < part.count - 1 && this.#joiner.last !== part.text) return false
+    }
+    return true
+  }
+
+  /** Waits while another process stores parts. */
+  yield(): Promise<void> {
+    return this.#joiner.yield(() => this.catchUp())
+  }
+
+  async #tryAppendWhole(records: ChatRecord[]): Promise<boolean> {
     const from = this.next
     try {
       const next = await this.stream.appendMany(records, { ifMatch: from ?? START })
@@ -159,9 +185,9 @@ export class Log {
 
   /** Publishes a snapshot once the records after the last one are as large, so that all snapshots cost no more than the log. */
   async save(): Promise<void> {
-    if (this.running || this.next === undefined || this.#charsSinceSnapshot < SNAPSHOT_AFTER_CHARS) return
+    if (this.running || this.#joiner.isPending || this.next === undefined || this.#charsSinceSnapshot < SNAPSHOT_AFTER_CHARS) return
     const saved = { messages: this.messages, turn: this.turn, status: this.status }
-    if (this.#charsSinceSnapshot < JSON.stringify(saved).length) return
+    if (JSON.stringify(saved).length > Math.min(this.#charsSinceSnapshot, SNAPSHOT_CHARS_MAX)) return
     await this.#publish(this.next, saved)
     this.#charsSinceSnapshot = 0
   }
@@ -174,7 +200,7 @@ export class Log {
 
   async #publish(next: string, saved: Saved): Promise<void> {
     await this.stream.publish(next, saved).catch((error) => {
-      if (!isOneOf(error, ["snapshot_stale", "snapshot_differs"])) throw error
+      if (!isOneOf(error, ["snapshot_stale", "snapshot_differs", "body_too_large"])) throw error
     })
   }
 
@@ -187,6 +213,7 @@ export class Log {
       if (!Array.isArray(event.data?.messages)) throw new TypeError(`the snapshot of ${this.stream.name} is not that of a chat`)
       await this.#end("stopped")
       ;({ messages: this.messages, turn: this.turn, status: this.status } = event.data)
+      this.#joiner.drop()
       this.#isCut = false
       this.#charsSinceSnapshot = 0
     }
@@ -194,6 +221,11 @@ export class Log {
   }
 
   async #apply(record: ChatRecord): Promise<void> {
+    if (record?.type === "ursula-part") {
+      for (const joined of (this.#joiner.add(record)?.value as ChatRecord[] | undefined) ?? []) await this.#apply(joined)
+      return
+    }
+    this.#joiner.drop()
     this.#charsSinceSnapshot += JSON.stringify(record).length
     if (typeof record?.type !== "string" || record.type === "chat-heartbeat") return
     if (record.type === "chat-turn") {

@@ -1,12 +1,18 @@
 // What the store knows about the entries of a stream up to an offset. No I/O.
 
+import { Joiner } from "../parts.js"
+import type { Part } from "../parts.js"
 import { textOf, title } from "../runs.js"
 import type { Status } from "../runs.js"
 import type { Entry, FoldSummary, SessionKey, Summary } from "./sdk.js"
 
+/** The type of the parts of an entry that exceeds an append. The store for Python has the same format. */
+export const PART = "ursula-part"
+
 export class Digest {
   tail = "start"
   readonly uuids = new Set<string>()
+  readonly joiner = new Joiner()
   title = ""
   status: Status | undefined
   summary: Summary | undefined
@@ -16,9 +22,16 @@ export class Digest {
     readonly fold: FoldSummary,
   ) {}
 
-  add(entry: Entry, tail: string): void {
+  /** Returns the entry that this record is or completes. */
+  add(record: Entry, tail: string): Entry | undefined {
     this.tail = tail
-    if (!isObject(entry)) return
+    if (record?.type !== PART) this.joiner.drop()
+    const entry = record?.type === PART ? (this.joiner.add(record as Entry & Part)?.value as Entry | undefined) : record
+    if (isObject(entry)) this.#note(entry)
+    return entry
+  }
+
+  #note(entry: Entry): void {
     const uuid = uuidOf(entry)
     if (uuid) this.uuids.add(uuid)
     this.title ||= title(promptOf(entry))

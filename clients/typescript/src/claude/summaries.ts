@@ -16,9 +16,9 @@ const BYTES_MAX = 1500
 /** The offset is trimmed, or of another stream with this name. */
 export const STALE_OFFSET = ["offset_gone", "offset_invalid"]
 
-/** Empty if there is no summary, or if it is too large. */
-export function patchOf({ tail, summary }: Digest): Record<string, string> {
-  if (!summary) return {}
+/** Empty if there is no summary, if it is too large, or if its offset lies between the parts of an entry. */
+export function patchOf({ tail, summary, joiner }: Digest): Record<string, string> {
+  if (!summary || joiner.isPending) return {}
   const text = JSON.stringify([tail, summary.data])
   return new TextEncoder().encode(JSON.stringify(text)).length <= BYTES_MAX ? { [ATTRIBUTE]: text } : {}
 }

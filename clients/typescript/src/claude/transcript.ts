@@ -8,13 +8,14 @@
 import { UrsulaError, isOneOf } from "../errors.js"
 import type { StoredAttributes } from "../find/attributes.js"
 import { defaultsOf, label } from "../labels.js"
+import { VALUE_LENGTH_MAX, isTooLarge, split, tooLarge } from "../parts.js"
 import type { Stream } from "../stream.js"
-import { Digest, isObject } from "./digest.js"
+import { Digest, PART, isObject } from "./digest.js"
 import type { Entry, FoldSummary, SessionKey } from "./sdk.js"
 import { STALE_OFFSET, patchOf } from "./summaries.js"
 
 export const MISSING_STREAM = ["stream_not_found", "stream_gone"]
-/** A batch is split into appends of this length, which UTF-8 can triple. A longer entry has an append of its own. */
+/** A batch is split into appends of this length, which UTF-8 can triple. A longer entry has an append of its own, or parts. */
 const CHUNK_LENGTH = 4 << 20
 
 /** The entries of one append. */
@@ -23,7 +24,7 @@ interface Chunk {
   length: number
   /** An attempt whose outcome is unknown. */
   inDoubt?: { condition: string; entries: Entry[] }
-  /** Set for an entry that has no JSON. It keeps its place, so that no later entry follows a gap. */
+  /** Set for an entry that cannot be stored. It keeps its place, so that no later entry follows a gap. */
   error?: UrsulaError
 }
 
@@ -103,11 +104,25 @@ export class Transcript {
       if (entries.length > 0 ? await this.#tryAppend(chunk, entries) : isCurrent) return
       // Another process has appended or deleted. A chunk of known entries also comes here, because the latter makes them new.
       await this.#catchUp()
+      await this.digest.joiner.yield(() => this.#catchUp())
     }
     await this.#catchUp()
   }
 
   async #tryAppend(chunk: Chunk, entries: Entry[]): Promise<boolean> {
+    try {
+      return await this.#tryAppendWhole(entries, chunk)
+    } catch (error) {
+      if (!isTooLarge(error) || entries.length > 1) throw error
+    }
+    for (const part of split("an entry", entries[0])) {
+      // Only the last part can store the entry.
+      if (!(await this.#tryAppendWhole([{ type: PART, ...part }], part.number === part.count - 1 ? chunk : {}))) return false
+    }
+    return true
+  }
+
+  async #tryAppendWhole(entries: Entry[], chunk: Pick<Chunk, "inDoubt">): Promise<boolean> {
     const condition = this.digest.tail
     let tail: string
     try {
@@ -152,8 +167,8 @@ export class Transcript {
         this.#warnOnce(`${this.stream.name} was trimmed: the session continues without its beginning`)
       }
       if (event.kind === "data") {
-        this.digest.add(event.data, event.next)
-        entries?.push(event.data)
+        const entry = this.digest.add(event.data, event.next)
+        if (entry !== undefined) entries?.push(entry)
       } else {
         this.#forget()
         this.digest.tail = event.next
@@ -194,8 +209,9 @@ function chunksOf(batch: Entry[]): Chunk[] {
   const chunks: Chunk[] = []
   for (const entry of batch) {
     const length = isObject(entry) ? jsonOf(entry)?.length : undefined
-    if (length === undefined) {
-      const error = new UrsulaError("invalid_json", "an entry cannot be stored: it must be an object, without a cycle or a bigint")
+    if (length === undefined || length > VALUE_LENGTH_MAX) {
+      const invalid = "an entry cannot be stored: it must be an object, without a cycle or a bigint"
+      const error = length === undefined ? new UrsulaError("invalid_json", invalid) : tooLarge("an entry", length)
       return [...chunks, { entries: [{ type: "invalid" }], length: 0, error }]
     }
     let chunk = chunks.at(-1)
