@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 import secrets
 from base64 import b64decode
 from collections.abc import Callable, Sequence
@@ -11,12 +12,14 @@ from contextlib import suppress
 from typing import Annotated, Any, TypedDict
 from unittest import mock
 
-from harness import PATIENCE_SECONDS, FrameworkTest, data_of, eventually, in_background, refusal
+from harness import PATIENCE_SECONDS, ROOT, FrameworkTest, data_of, eventually, in_background, refusal
 from langchain_core.messages import AIMessage, RemoveMessage
 from langgraph.channels import DeltaChannel
 from langgraph.checkpoint.base.id import uuid6
+from langgraph.checkpoint.memory import InMemorySaver
 from langgraph.checkpoint.serde.encrypted import EncryptedSerializer
 from langgraph.checkpoint.serde.jsonplus import JsonPlusSerializer
+from langgraph.checkpoint.sqlite import SqliteSaver
 from langgraph.graph import START, MessagesState, StateGraph, add_messages
 from langgraph.types import Command, Send
 from langgraph_agent import Graph, agent, filler, nested, question, texts, thread
@@ -298,6 +301,22 @@ class SaverTest(FrameworkTest):
             self.ask(agent(self.saver()), id, id=id, durability="exit")
         found = {each.config["configurable"]["thread_id"]: texts(each.checkpoint["channel_values"]) for each in self.saver().list(None)}
         self.assertEqual(found, {id: answered(id) for id in ids})
+
+    def test_the_guide_moves_threads_of_other_savers_which_then_continue(self) -> None:
+        guide: dict[str, Any] = {}
+        exec(re.findall(r"(?ms)^def move.*?^$", (ROOT / "docs/guides/langgraph.md").read_text(encoding="utf-8"))[0], guide)
+        with SqliteSaver.from_conn_string(":memory:") as sqlite:
+            for kind, old in (("memory", InMemorySaver()), ("sqlite", sqlite)):
+                waiting, deltas = f"{kind}-waiting", f"{kind}-deltas"
+                self.ask(nested(old), "one", "look up a secret", id=waiting)
+                self.ask(agent(old, DeltaState), *"abc", id=deltas)
+                for id in (waiting, deltas) * 2:
+                    guide["move"](old, self.saver(), id)
+                    self.assertEqual(*({found.config["configurable"]["checkpoint_id"] for found in s.list(thread(id))} for s in (old, self.saver())))
+                self.assertEqual(texts(nested(self.saver()).invoke(Command(resume="yes"), thread(waiting)))[-2:], ["yes", "re: yes"])
+                self.assertEqual(self.ask(agent(self.saver(), DeltaState), "d", "e", id=deltas), answered(*"abcde"))
+                guide["move"](self.saver(), back := InMemorySaver(), deltas)
+                self.assertEqual(self.ask(agent(back, DeltaState), "f", id=deltas), answered(*"abcdef"))
 
     def test_a_value_can_exceed_an_append(self) -> None:
         checkpoint: Any = {"id": "1", "channel_versions": {"file": 1}, "channel_values": {"file": secrets.token_bytes(13 << 20)}}

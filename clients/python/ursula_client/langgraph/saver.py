@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import random
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import wait
 from functools import partial
@@ -34,7 +35,7 @@ from .values import Codec, Json
 STRATEGIES = ("keep_latest", "delete")
 
 
-class UrsulaSaver(BaseCheckpointSaver[int]):
+class UrsulaSaver(BaseCheckpointSaver[Any]):
     """Stores each thread of a graph in a stream. One instance serves threads and event loops alike.
 
     Args:
@@ -137,6 +138,13 @@ class UrsulaSaver(BaseCheckpointSaver[int]):
         )
 
     # Writing
+
+    def get_next_version(self, current: Any, channel: None) -> Any:
+        """A number, or a text in a thread that comes from one of LangGraph's own savers: the versions of a thread are compared."""
+        if isinstance(current, str):
+            # Those savers find a value by its version, so two branches of a thread must not have the same one.
+            return f"{int(current.partition('.')[0]) + 1:032}.{random.getrandbits(53):016}"
+        return (current or 0) + 1
 
     def put(
         self, config: RunnableConfig, checkpoint: Checkpoint, metadata: CheckpointMetadata, new_versions: ChannelVersions
