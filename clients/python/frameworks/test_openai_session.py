@@ -11,8 +11,9 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
-from agents import Runner, TResponseInputItem
+from agents import Agent, OpenAIResponsesCompactionSession, Runner, TResponseInputItem
 from agents.memory import Session
+from agents.testing import ScriptedModel, assistant_message
 from harness import PATIENCE_SECONDS, FrameworkTest, eventually, refusal, seeds
 from openai_support import agent, texts, user
 
@@ -208,6 +209,13 @@ class Items(SessionTest):
             self.assertEqual(applied.call_count, 1)
             self.assertEqual(texts(run(self.session(session_settings={"limit": 2}).get_items())), ["299", "new"])
             self.assertEqual(applied.call_count, 3)
+
+    def test_a_limit_below_a_wrapper_leaves_no_output_without_its_call(self) -> None:
+        say(self.session(), "use weather")
+        limited, model = self.session(session_settings={"limit": 2}), ScriptedModel([[assistant_message("ok")]])
+        wrapper = OpenAIResponsesCompactionSession("chat", limited, should_trigger_compaction=lambda _: False)
+        run(Runner.run(Agent("a", model=model), "thanks", session=wrapper))
+        self.assertEqual(texts(model.calls[-1].input), ["seen 1", "thanks"])
 
     def test_a_caller_cannot_change_the_history_through_an_item(self) -> None:
         session = self.session()

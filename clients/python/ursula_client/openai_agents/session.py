@@ -55,9 +55,14 @@ class UrsulaSession(SessionABC):
     async def get_items(self, limit: int | None = None) -> list[TResponseInputItem]:
         """The newest `limit` items, or all, oldest first."""
         limit = resolve_session_limit(limit, self.session_settings)
+        # Through a wrapper, the runner does not know the limit, and would keep the output of a tool whose call is cut off.
+        if (window := self._take_history_window()) is not None:
+            window.limit = limit
         if limit is not None and limit <= 0:
             return []
         return await self._connection.run(self._get(limit))
+
+    _windowed_get_items = get_items
 
     async def add_items(self, items: list[TResponseInputItem]) -> None:
         """Returns when the items are stored: all of them or none, and nothing between them."""
