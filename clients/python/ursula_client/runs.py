@@ -35,8 +35,19 @@ ESCAPED = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff/\\%~]")
 BLANKS = re.compile(r"[\x00-\x20\x7f-\xa0\u2028\u2029]+")
 
 
-def segment(id: str) -> str:
-    """One segment of a stream name for any id. Different ids have different segments, and a plain id is its own."""
+def id_text(id: object) -> str:
+    """The text that an id such as a number or a UUID stands for."""
+    kind: Any = type(id)
+    # All conversations without an id would share one stream, and so would objects that follow each other at one address.
+    if id is None or (kind.__str__ is object.__str__ and kind.__repr__ is object.__repr__):
+        raise TypeError(f"an id is a text, a number, a UUID or another object with a text of its own, not {id!r}")
+    # A member of an enumeration of texts is its value, whatever its `str` is.
+    return str.__str__(id) if isinstance(id, str) else str(id)
+
+
+def segment(id: object) -> str:
+    """One segment of a stream name for any id. Different texts have different segments, and a plain one is its own."""
+    id = id_text(id)
     if id in RESERVED:
         return _escape(id[0]) + id[1:]
     escaped = ESCAPED.sub(lambda found: _escape(found[0]), id) or "~"

@@ -45,11 +45,11 @@ class UrsulaSessionStore(SessionStore):
     async def append(self, key: SessionKey, entries: list[SessionStoreEntry]) -> None:
         """Returns when the entries are stored, except those with a `uuid` that the transcript has."""
         if entries:
-            await self._connection.run(self._append(key, list(entries)))
+            await self._connection.run(self._append(with_texts(key), list(entries)))
 
     async def load(self, key: SessionKey) -> list[SessionStoreEntry] | None:
         """All entries, or `None` if there are none."""
-        return await self._connection.run(self._load(key))
+        return await self._connection.run(self._load(with_texts(key)))
 
     async def list_sessions(self, project_key: str) -> list[SessionStoreListEntry]:
         """The sessions of a project, each with the server's time of its last append."""
@@ -58,15 +58,15 @@ class UrsulaSessionStore(SessionStore):
 
     async def list_session_summaries(self, project_key: str) -> list[SessionSummaryEntry]:
         """The same with the SDK's summary of each."""
-        return await self._connection.run(self._summaries(project_key))
+        return await self._connection.run(self._summaries(runs.id_text(project_key)))
 
     async def list_subkeys(self, key: SessionListSubkeysKey) -> list[str]:
         """The subpaths of a session, such as those of its subagents."""
-        return await self._connection.run(self._subkeys({"project_key": key["project_key"], "session_id": key["session_id"]}))
+        return await self._connection.run(self._subkeys(with_texts({"project_key": key["project_key"], "session_id": key["session_id"]})))
 
     async def delete(self, key: SessionKey) -> None:
         """Deletes a session with all its subpaths, or one subpath."""
-        await self._connection.run(self._delete(key))
+        await self._connection.run(self._delete(with_texts(key)))
 
     async def flush(self) -> None:
         """Stores the entries of failed appends, or raises. The end of an `async with` block does the same."""
@@ -191,12 +191,9 @@ class UrsulaSessionStore(SessionStore):
             transcript.users -= 1
 
     def _open(self, name: str, key: SessionKey) -> Transcript:
-        copy: SessionKey = {"project_key": key["project_key"], "session_id": key["session_id"]}
-        if (subpath := key.get("subpath")) is not None:
-            copy["subpath"] = subpath
-        id = copy.get("subpath", key["session_id"])
+        id = key.get("subpath", key["session_id"])
         own = self._attributes | ({"long_id": id} if "~~" in runs.segment(id) else {})
-        return Transcript(self._connection.client.stream(name, attributes=runs.attributes(FRAMEWORK, own)), copy, own)
+        return Transcript(self._connection.client.stream(name, attributes=runs.attributes(FRAMEWORK, own)), key, own)
 
     def _evict(self) -> None:
         count = uuids = 0
@@ -205,6 +202,14 @@ class UrsulaSessionStore(SessionStore):
                 count, uuids = count + 1, uuids + len(transcript.digest.uuids)
                 if count > IDLE_TRANSCRIPTS_MAX or uuids > IDLE_UUIDS_MAX:
                     del self._transcripts[name]
+
+
+def with_texts(key: SessionKey) -> SessionKey:
+    """A copy that the caller cannot change, with a text for each id."""
+    copy: SessionKey = {"project_key": runs.id_text(key["project_key"]), "session_id": runs.id_text(key["session_id"])}
+    if (subpath := key.get("subpath")) is not None:
+        copy["subpath"] = runs.id_text(subpath)
+    return copy
 
 
 def mtime_of(details: StreamDetails) -> int:

@@ -18,6 +18,7 @@ from ..aio_stream import AsyncStream
 from ..errors import ClosedError, ConflictError, UrsulaError, log
 from . import messages
 from .events import MODES, Translator
+from .threads import text_of
 from .values import Json
 
 # How long a run that was stopped waits for the server. The rest is sent in the background.
@@ -52,7 +53,7 @@ class RecordedGraph:
 
     def stream_name(self, thread_id: object, run_id: object) -> str:
         """The name of the stream of a run."""
-        return f"{self._prefix}{runs.segment(str(thread_id))}/{runs.segment(str(run_id))}"
+        return f"{self._prefix}{runs.segment(text_of(thread_id))}/{runs.segment(text_of(run_id))}"
 
     def invoke(self, input: Any, config: RunnableConfig | None = None, **options: Any) -> Any:
         run, latest = self._run(input, config, "values", False, options), None
@@ -84,7 +85,7 @@ class RecordedGraph:
             )
         run_id = str((config or {}).get("run_id") or uuid.uuid4())
         configurable = {**(self.graph.config or {}).get("configurable", {}), **(config or {}).get("configurable", {})}
-        thread_id = str(configurable.get("thread_id", run_id))
+        thread_id = run_id if configurable.get("thread_id") is None else text_of(configurable["thread_id"])
         given = messages.messages_in(input.update if isinstance(input, Command) else input)
         attributes = runs.attributes(messages.FRAMEWORK, self._attributes, text=messages.first_question(given), status="running")
         stream = self._connection.client.stream(self.stream_name(thread_id, run_id), attributes=attributes)

@@ -29,7 +29,7 @@ from .compaction import compact, early_writes
 from .group import LINGER_SECONDS
 from .history import History, Place, digest, place_of
 from .thread import Thread
-from .threads import Threads, in_worker
+from .threads import Threads, in_worker, text_of
 from .values import Codec, Json
 
 STRATEGIES = ("keep_latest", "delete")
@@ -199,10 +199,11 @@ class UrsulaSaver(BaseCheckpointSaver[Any]):
         def everything(history: History) -> Json | None:
             return self._batch(history, history.visible(), early_writes(history)) if history.latest else None
 
+        name = self.stream_name(target_thread_id)
         with self._threads.use(self.stream_name(source_thread_id), self._codec, source_thread_id) as source:
             batch = source.read(everything, needs_all=True)
         if batch is not None:
-            with self._threads.use(self.stream_name(target_thread_id), self._codec, target_thread_id) as target:
+            with self._threads.use(name, self._codec, target_thread_id) as target:
                 target.append(lambda _: batch, self._described_by(batch))
 
     def _described(self, conversation: Sequence[Any] = ()) -> Json:
@@ -309,4 +310,4 @@ def checked_ids(ids: Sequence[str]) -> list[str]:
     # Each character of a text would be taken for an id, and its thread removed.
     if isinstance(ids, str):
         raise TypeError(f"expected a list of ids, not the text {ids!r}")
-    return [*ids]
+    return [text_of(id) for id in ids]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import functools
+import re
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -35,7 +36,7 @@ class Threads:
         self.cached_bytes = 0
 
     def name_of(self, thread_id: object) -> str:
-        return self._prefix + runs.segment(str(thread_id))
+        return self._prefix + runs.segment(text_of(thread_id))
 
     def use(self, name: str, codec: Codec, thread_id: object = None) -> AbstractContextManager[Thread]:
         return self.lock(self.get(name, thread_id), codec)
@@ -94,6 +95,13 @@ class Threads:
     def _is_thread(self, name: str) -> bool:
         """A stream further below belongs to a saver with a longer prefix."""
         return "/" not in name.removeprefix(self._prefix)
+
+
+def text_of(id: object) -> str:
+    """LangGraph applies `str` to every id, also to a member of an enumeration of texts, and before the saver sees an `object()`."""
+    if isinstance(id, str) and re.fullmatch(r"<[\w.<>]+ object at 0x[0-9a-fA-F]+>", id):
+        raise TypeError(f"an id needs a text of its own, because the next object can have the same address: {id}")
+    return str(id) if isinstance(id, str) else runs.id_text(id)
 
 
 @functools.lru_cache(maxsize=1)
