@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import uuid
 from typing import Any
+from unittest import mock
 
 from agents import Runner, RunConfig, set_trace_processors
 from harness import FrameworkTest
@@ -12,7 +13,7 @@ from langgraph_agent import agent, question, texts
 from openai_support import agent as openai_agent
 from tests.test_vectors import vectors
 
-from ursula_client import Ursula
+from ursula_client import AsyncStream, Ursula
 from ursula_client.claude import UrsulaSessionStore
 from ursula_client.langgraph import RecordedGraph, UrsulaSaver
 from ursula_client.openai_agents import UrsulaSession, UrsulaTracingProcessor
@@ -163,3 +164,51 @@ class Ids(FrameworkTest):
         saver.saver.delete_thread(id)
         run(store.store.delete({"project_key": id, "session_id": id}))
         self.assertEqual(([*saver.saver.list(None)], run(store.store.list_sessions(id))), ([], []))
+
+
+class Attributes(FrameworkTest):
+    def test_every_module_follows_the_rule(self) -> None:
+        for kind in MODULES:
+            for case in vectors("run_attributes")["cases"]:
+                steps = [next(iter(step)) for step in case["steps"]]
+                if ("clear" not in steps or kind is Session) and (steps.count("turn") == 1 or kind.has_turns):
+                    with self.subTest(case["name"], module=kind.__name__):
+                        self.assertEqual(self.play(kind, case), case["expected"])
+
+    def play(self, kind: type[Module], case: dict[str, Any]) -> dict[str, Any]:
+        module = kind(self.client, prefix := f"{self.name()}/", case["option"])
+        stream = self.client.stream(module.name("first"))
+        for ((step, value),) in map(dict.items, case["steps"]):
+            if step == "create":
+                stream.create(attributes=value)
+            elif step == "patch":
+                stream.update_attributes(value)
+            elif step == "turn":
+                module.turn("first", value)
+            elif step == "reopen":
+                module = kind(self.client, prefix, value)
+            else:
+                assert isinstance(module, Session)
+                run(module.session.clear_session())
+        found = stream.attributes().data
+        self.assertEqual(found.pop("framework"), kind.framework)
+        if kind.has_status:
+            self.assertEqual(found.pop("status"), "done")
+        return {key: value for key, value in found.items() if key not in kind.own}
+
+    def test_a_rename_between_the_read_and_the_write_lasts(self) -> None:
+        read = AsyncStream.attributes
+
+        async def read_and_rename(stream: AsyncStream) -> Any:
+            present = await read(stream)
+            await stream.update_attributes({"title": "Holiday plans"})
+            return present
+
+        for kind in MODULES:
+            with self.subTest(kind.__name__):
+                module = kind(self.client, f"{self.name()}/", {"user": "ada"})
+                (stream := self.client.stream(module.name("first"))).create()
+                with mock.patch.object(AsyncStream, "attributes", read_and_rename), self.assertNoLogs("ursula_client"):
+                    module.turn("first", "Hello")
+                found = stream.attributes().data
+                self.assertEqual((found["title"], found["user"]), ("Holiday plans", "ada"))

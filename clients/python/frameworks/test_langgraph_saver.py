@@ -294,6 +294,10 @@ class SaverTest(FrameworkTest):
         self.assertEqual(stream.attributes().data, {"framework": "langgraph"})
         self.ask(agent(saver), "new", durability="exit")
         self.assertEqual(stream.attributes().data["title"], "new")
+        stream.update_attributes({"title": "renamed"})
+        agent(saver).invoke(question("last"), {**thread(), "metadata": {"run_id": "last"}})
+        saver.delete_for_runs(["last"])
+        self.assertEqual(stream.attributes().data["title"], "renamed")
 
     def test_any_id_is_a_thread_of_its_own(self) -> None:
         ids = ["a/b", "..", "state", "ü %", "x" * 300, "x" * 301]

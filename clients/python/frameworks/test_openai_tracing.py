@@ -234,6 +234,7 @@ class Delivery(TracingTest):
         proxy = self.proxy()
         self.install(self.connect(proxy.url))
         for method in ("POST", "PATCH"):
+            self.client.stream(self.prefix + method).create()
             proxy.script({"method": method, **refusal(403, "forbidden")})
             with self.assertLogs("ursula_client", "ERROR"), self.assertRaisesRegex(UrsulaError, "forbidden"):
                 self.count(method, 1)

@@ -1,6 +1,6 @@
 """What the modules for agent frameworks share: names, attributes, and the way to a client. It imports no framework.
 
-clients/testing/vectors/run_names.json tests the names and titles, which are the same in TypeScript.
+clients/testing/vectors/run_*.json test the names, ids and attributes, which are the same in TypeScript.
 """
 
 from __future__ import annotations
@@ -11,12 +11,13 @@ import functools
 import hashlib
 import re
 import weakref
-from collections.abc import Coroutine, Mapping
+from collections.abc import Collection, Coroutine, Mapping
 from typing import Any, Literal, TypeVar
 
 from .aio import AsyncUrsula
-from .aio_stream import Shared
+from .aio_stream import AsyncStream, Shared
 from .appends import Appends
+from .errors import UrsulaError
 from .portal import portal
 from .sync import Ursula
 
@@ -30,6 +31,8 @@ Status = Literal["running", "done", "failed", "stopped"]
 SEGMENT_BYTES_MAX = 255
 SHORTENED_BYTES = 128
 TITLE_LENGTH_MAX = 80
+# How often a change of attributes begins again because another program has changed them at the same moment.
+LABEL_ATTEMPTS_MAX = 10
 RESERVED = frozenset((".", "..", "__ds", "bootstrap", "snapshot", "state"))
 ESCAPED = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff/\\%~]")
 BLANKS = re.compile(r"[\x00-\x20\x7f-\xa0\u2028\u2029]+")
@@ -90,7 +93,34 @@ def text_of(content: object) -> str:
 def attributes(framework: str, own: Mapping[str, Any] | None = None, *, text: str = "", status: Status | None = None) -> dict[str, Any]:
     """The attributes of a run, with a title from `text`. The user's `own` can replace the title, but not the framework or the status."""
     line = title(text)
-    return {**({"title": line} if line else {}), **(own or {}), "framework": framework, **({"status": status} if status else {})}
+    merged = {**({"title": line} if line else {}), **(own or {}), "framework": framework, **({"status": status} if status else {})}
+    return {key: value for key, value in merged.items() if value is not None}
+
+
+async def label(stream: AsyncStream, wanted: Mapping[str, Any], maintained: Collection[str] = (), provisional: str | None = None) -> None:
+    """Writes `framework`, `status` and the `maintained` attributes where they differ, and the other wanted ones where they are missing.
+
+    A title counts as missing while it is the `provisional` one that the module has written before.
+    """
+    fixed = {key: value for key, value in wanted.items() if key in ("framework", "status", *maintained)}
+    for attempt in range(1, LABEL_ATTEMPTS_MAX + 1):
+        try:
+            present = await stream.attributes()
+        except UrsulaError as error:
+            if error.code != "forbidden":
+                raise
+            # A token that only writes cannot tell what is missing. The streams that it creates have their defaults.
+            await stream.update_attributes(fixed if provisional is None else {**fixed, "title": wanted["title"]})
+            return
+        has = {key for key, value in present.data.items() if provisional is None or (key, value) != ("title", provisional)}
+        defaults = {key: value for key, value in wanted.items() if key not in has and key not in fixed}
+        try:
+            if patch := defaults | {key: value for key, value in fixed.items() if present.data.get(key) != value}:
+                await stream.update_attributes(patch, if_match=present.etag if defaults else None)
+            return
+        except UrsulaError as error:
+            if error.code not in ("attributes_mismatch", "outcome_unknown") or attempt == LABEL_ATTEMPTS_MAX:
+                raise
 
 
 def missing(package: str, extra: str) -> ImportError:

@@ -19,6 +19,7 @@ class Digest:
     tail: str = "start"
     uuids: set[str] = field(default_factory=set)
     title: str = ""
+    prompts: int = 0
     status: runs.Status | None = None
     summary: SessionSummaryEntry | None = None
 
@@ -28,7 +29,8 @@ class Digest:
             return
         if uuid := uuid_of(entry):
             self.uuids.add(uuid)
-        self.title = self.title or runs.title(prompt_of(entry))
+        if prompt := prompt_of(entry):
+            self.title, self.prompts = self.title or runs.title(prompt), self.prompts + 1
         self.status = status_after(entry) or self.status
         if "subpath" not in self.key:
             self.summary = fold_session_summary(self.summary, self.key, [entry])  # type: ignore[list-item]

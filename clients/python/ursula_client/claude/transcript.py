@@ -59,7 +59,8 @@ class Transcript:
         self.loss: UrsulaError | None = None
         """Set if the backlog was dropped. Later entries would follow a gap."""
         self._attributes = attributes
-        self._labelled: dict[str, Any] | None = None
+        self._labelled: int | None = None
+        """The number of prompts when all attributes were last checked."""
         self._warned: set[str] = set()
 
     def enqueue(self, batch: list[Entry]) -> None:
@@ -167,15 +168,13 @@ class Transcript:
         """Updates the attributes. The entries are stored, so a failure is a warning, and the next append tries again."""
         patch: dict[str, Any] = {"status": self.digest.status} if self.digest.status else {}
         patch |= summaries.patch_of(self.digest)
-        wanted = runs.attributes(FRAMEWORK, self._attributes, text=self.digest.title)
         try:
-            if wanted != self._labelled:
-                # A fork has no attributes, and a title that a user has changed stays.
-                present = (await self.stream.attributes()).data
-                patch = {name: value for name, value in wanted.items() if name not in present} | patch
-            if patch:
+            if self._labelled != self.digest.prompts:
+                wanted = runs.attributes(FRAMEWORK, self._attributes, text=self.digest.title)
+                await runs.label(self.stream, wanted | patch, ["long_id", *patch])
+                self._labelled = self.digest.prompts
+            elif patch:
                 await self.stream.update_attributes(patch)
-            self._labelled = wanted
         except UrsulaError as error:
             self._warn_once("the entries of %s are stored, but not its attributes: %s", error)
 

@@ -70,6 +70,11 @@ def first_question(messages: Sequence[BaseMessage]) -> str:
     return next((runs.text_of(message.content) for message in messages if role_of(message) == "user"), "")
 
 
+def question_in(values: Mapping[str, Any]) -> str:
+    """The first message of a user in the channels of a checkpoint, or else in its input."""
+    return first_question(messages_in(values)) or first_question(messages_in(values.get("__start__")))
+
+
 def shown(value: object) -> list[Json]:
     """Messages as AG-UI has them, with their text and their tool calls."""
     result = []

@@ -90,7 +90,7 @@ class RecordedGraph:
         attributes = runs.attributes(messages.FRAMEWORK, self._attributes, text=messages.first_question(given), status="running")
         stream = self._connection.client.stream(self.stream_name(thread_id, run_id), attributes=attributes)
         translator = Translator(thread_id, run_id)
-        return Run(stream, translator, translator.begin(given), modes or self.graph.stream_mode, subgraphs)
+        return Run(stream, attributes, translator, translator.begin(given), modes or self.graph.stream_mode, subgraphs)
 
     def _stream(self, run: Run, input: Any, config: RunnableConfig | None, options: Json) -> Generator[Any, None, None]:
         call = self._connection.call
@@ -128,9 +128,9 @@ class Run:
     """The stream of one run, and the output that its caller has asked for. The coroutines run in the event loop of the library."""
 
     def __init__(
-        self, stream: AsyncStream[Json], translator: Translator, first: list[Json], modes: str | Sequence[str], subgraphs: bool
+        self, stream: AsyncStream[Json], attributes: Json, translator: Translator, first: list[Json], modes: str | Sequence[str], subgraphs: bool
     ) -> None:
-        self.translator = translator
+        self.translator, self._attributes = translator, attributes
         self._stream, self._writer, self._first = stream, stream.writer(), first
         self._modes, self._names_mode, self._subgraphs = [modes] if isinstance(modes, str) else [*modes], isinstance(modes, list), subgraphs
         self.all_modes: list[Any] = [*dict.fromkeys([*self._modes, *MODES])]
@@ -152,6 +152,7 @@ class Run:
             await self._stream.append_many(self._first, if_match="start")
         except (ConflictError, ClosedError) as error:
             raise error.again(f"the stream {self._stream.name} has an earlier run: each run needs its own run_id") from None
+        await runs.label(self._stream, self._attributes)
 
     async def write(self, events: list[Json]) -> None:
         await self._writer.append_many(events)

@@ -41,7 +41,7 @@ class UrsulaSaver(BaseCheckpointSaver[Any]):
     Args:
         client: the URL of a server or a bucket, or a client.
         prefix: what the names of the streams begin with.
-        attributes: more attributes for each new stream.
+        attributes: more attributes for each stream that lacks them.
         serde: the serializer. Only with LangGraph's `JsonPlusSerializer`, streams get a title and readable messages.
         cache_bytes: how much of recently used threads stays in memory.
     """
@@ -79,6 +79,9 @@ class UrsulaSaver(BaseCheckpointSaver[Any]):
             return None if record is None else self._tuple(thread_id, history, record)
 
         with self._threads.use(self.stream_name(thread_id), self._codec, thread_id) as thread:
+            if ns == "":
+                # Each run begins here.
+                thread.labelled = None
             return thread.read(find)
 
     def list(
@@ -153,25 +156,20 @@ class UrsulaSaver(BaseCheckpointSaver[Any]):
         metadata, values = get_serializable_checkpoint_metadata(config, metadata), checkpoint["channel_values"]
         changed = {channel: codec.serialise(value) for channel, value in values.items() if channel in new_versions}
         is_shown = ns == "" and messages.is_plain(self.serde)
-        attributes = self._described()
-        lacks_title = False
 
         def build(history: History) -> Json:
-            nonlocal lacks_title
             record = history.checkpoint_record(codec, (ns, parent), checkpoint, metadata, changed)
-            if is_shown and "" not in history.latest:
-                attributes.update(self._described(messages.messages_in(values) or messages.messages_in(values.get("__start__"))))
-                # The writes of the first step can overtake its checkpoint, and create the stream. It also outlasts its runs.
-                lacks_title = thread.has_records
             if is_shown:
                 record |= messages.news(values.get("messages"), history.checkpoints.get((ns, parent or ""), {}).get("shown"))
             return record
 
         with self._threads.use(self.stream_name(thread_id), codec, thread_id) as thread:
+            attributes = thread.labelled or self._described()
+            if is_shown and (thread.labelled is None or "title" not in attributes):
+                attributes = self._described(messages.question_in(values))
             with thread.group.take(build) as together:
                 thread.append(together, attributes)
-            if lacks_title:
-                thread.describe(attributes)
+            thread.label(attributes, self._warned)
             thread.publish_if_due(codec, self._warned)
         return config_of(thread_id, ns, checkpoint["id"])
 
@@ -204,14 +202,15 @@ class UrsulaSaver(BaseCheckpointSaver[Any]):
             batch = source.read(everything, needs_all=True)
         if batch is not None:
             with self._threads.use(name, self._codec, target_thread_id) as target:
-                target.append(lambda _: batch, self._described_by(batch))
+                target.append(lambda _: batch, attributes := self._described_by(batch))
+                target.labelled = None
+                target.label(attributes, self._warned)
 
-    def _described(self, conversation: Sequence[Any] = ()) -> Json:
-        return runs.attributes(messages.FRAMEWORK, self._attributes, text=messages.first_question(conversation))
+    def _described(self, question: str = "") -> Json:
+        return runs.attributes(messages.FRAMEWORK, self._attributes, text=question)
 
     def _described_by(self, batch: Json) -> Json:
-        question = next((message["content"] for message in batch.get("messages", ()) if message["role"] == "user"), "")
-        return runs.attributes(messages.FRAMEWORK, self._attributes, text=question)
+        return self._described(next((message["content"] for message in batch.get("messages", ()) if message["role"] == "user"), ""))
 
     def _batch(self, history: History, kept: Sequence[Json], early: Iterable[Place]) -> Json:
         """One record with these checkpoints, the latest first, and the conversation for the console."""
@@ -242,10 +241,16 @@ class UrsulaSaver(BaseCheckpointSaver[Any]):
         digests = {digest(run_id) for run_id in checked_ids(run_ids)}
         for name in self._threads.containing(digests):
             with self._threads.use(name, self._codec) as thread:
+                before, records = thread.read(lambda history: (history, history.visible()), needs_all=True)
                 rest = self._keep(thread, lambda _, record: record.get("run") not in digests)
-                # The title can be a message of a deleted run.
+                # The title can be a message of a deleted run. One that a user has chosen stays.
                 if rest is not None and messages.is_plain(self.serde):
-                    thread.describe({"title": self._described_by(rest).get("title")})
+                    deleted = [record for record in reversed(records) if record["ns"] == "" and record.get("run") in digests]
+                    thread.replace_title(map(partial(self._title_at, before), deleted), self._described_by(rest).get("title"))
+
+    def _title_at(self, history: History, record: Json) -> str:
+        keys = {channel: key for channel, key in record["values"].items() if channel in ("messages", "__start__")}
+        return runs.title(messages.question_in({channel: history.blobs.load(self._codec, key) for channel, key in keys.items()}))
 
     def _keep(self, thread: Thread, keeps: Callable[[History, Json], bool]) -> Json | None:
         def rest(history: History) -> Json | None:

@@ -10,7 +10,7 @@ import json
 import random
 import threading
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import aclosing, suppress
 from typing import Any, TypeVar
 
@@ -65,15 +65,13 @@ class Thread:
         self._last: tuple[str, object] | None = None
         """The offset and the key of the last record."""
         self._parts: list[str] = []
+        self.labelled: Mapping[str, Any] | None = None
+        """The attributes that the current run has checked."""
         self._record_bytes = self._head_bytes = self._bytes_after_head = 0
 
     @property
     def cached_bytes(self) -> int:
         return self._record_bytes + self.history.blobs.recent_bytes
-
-    @property
-    def has_records(self) -> bool:
-        return self._tail != START
 
     # Reading
 
@@ -210,9 +208,24 @@ class Thread:
         is_in_name = self.id is None or runs.id_of(runs.segment(self.id)) is not None
         return {**record, "key": new_key(), **({} if is_in_name else {"thread": json.dumps(self.id)})}
 
-    def describe(self, attributes: Mapping[str, Any]) -> None:
+    def label(self, attributes: Mapping[str, Any], warned: set[str | None]) -> None:
+        """The records are stored, so a failure is a warning, and the next run tries again."""
+        if attributes == self.labelled:
+            return
+        self.labelled = attributes
+        try:
+            self._connection.call(runs.label(self._stream, attributes))
+        except UrsulaError as error:
+            if not is_stale(error) and (cause := f"attributes: {error.code}") not in warned:
+                warned.add(cause)
+                log.warning("the checkpoints of %s are stored, but not its attributes: %s", self.name, error)
+
+    def replace_title(self, outdated: Iterable[str], title: str | None) -> None:
+        """Replaces or removes the title, if it is one of the outdated ones."""
         with suppress(NotFoundError):
-            self._connection.call(self._stream.update_attributes(attributes))
+            present = self._connection.call(self._stream.attributes()).data.get("title")
+            if present is not None and present != title and present in outdated:
+                self._connection.call(self._stream.update_attributes({"title": title}))
 
     def publish_if_due(self, codec: Codec, warned: set[str | None]) -> None:
         """Publishes the snapshot at which a new process begins. The records have everything, so a failure costs only time.

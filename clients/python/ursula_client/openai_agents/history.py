@@ -22,8 +22,6 @@ class History:
 
     def __init__(self, stream: AsyncStream) -> None:
         self._stream = stream
-        self.beginnings = 0
-        """Changes when the conversation may have begun anew."""
         self._forget()
 
     @property
@@ -66,7 +64,6 @@ class History:
         elif record.get("type") == "clear":
             self._forget()
             self._is_complete = True
-            self.beginnings += 1
         self._last = event
 
     async def _catch_up(self) -> bool:
@@ -88,7 +85,6 @@ class History:
         return True
 
     async def _reload(self, count: int | None) -> None:
-        self.beginnings += 1
         for _ in range(RELOADS_MAX):
             try:
                 if await self._read_backwards(count):

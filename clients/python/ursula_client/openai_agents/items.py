@@ -18,6 +18,10 @@ def first_user_text(items: Iterable[object]) -> str:
     return next((text for text in texts if runs.title(text)), "")
 
 
+def is_compaction(item: object) -> bool:
+    return isinstance(item, Mapping) and item.get("type") == "compaction"
+
+
 def is_from_model(item: Item) -> bool:
     if "role" in item:
         return bool(item["role"] == "assistant")

@@ -28,6 +28,7 @@ class Recording:
         self._has_full_input = has_full_input
         self._handled = handled
         """The exception that the program was handling at the start, which is no failure of the trace."""
+        self._is_title_given = "title" in own
         self._needs_title = False
         self._error: str | None = None
         """That of the agent that has ended last."""
@@ -36,10 +37,10 @@ class Recording:
 
     def start(self, trace: Trace) -> list[Record]:
         exported = trace.export() or {}
-        known = {"title": runs.title(trace.name), "workflow": runs.title(trace.name)}
+        self._needs_title = not self._is_title_given
+        known = dict.fromkeys(["title", "workflow"] if self._needs_title else ["workflow"], runs.title(trace.name))
         if isinstance(group := exported.get("group_id"), str) and len(group) <= GROUP_LENGTH_MAX:
             known["group_id"] = group
-        self._needs_title = "title" not in self.attributes
         self.attributes = {**known, **self.attributes, "status": "running"}
         return [{"type": "trace_start", **exported}]
 

@@ -15,7 +15,7 @@ from agents.memory.session import await_session_mutation
 from .. import runs
 from ..errors import ConflictError, NotFoundError, TrimmedError, log
 from .history import History
-from .items import FRAMEWORK, first_user_text
+from .items import FRAMEWORK, first_user_text, is_compaction
 
 T = TypeVar("T")
 
@@ -27,7 +27,7 @@ class UrsulaSession(SessionABC):
         client: the URL of a server or a bucket, or a client.
         session_id: any text that names the conversation.
         prefix: what the name of the stream begins with.
-        attributes: further attributes of the stream.
+        attributes: further attributes, for a stream that lacks them.
         session_settings: those of the SDK, with the default `limit` of `get_items`.
     """
 
@@ -49,8 +49,9 @@ class UrsulaSession(SessionABC):
         # Only the event loop of the connection uses what follows.
         self._lock = asyncio.Lock()
         self._history = History(self._stream)
-        self._described: int | None = None
-        """The `beginnings` of the history when the stream got its attributes."""
+        self._is_labelled = False
+        """Whether the current turn has checked the attributes."""
+        self._cleared_title: object = None
 
     async def get_items(self, limit: int | None = None) -> list[TResponseInputItem]:
         """The newest `limit` items, or all, oldest first."""
@@ -89,6 +90,8 @@ class UrsulaSession(SessionABC):
 
     async def _get(self, limit: int | None) -> list[TResponseInputItem]:
         async with self._lock:
+            # Each turn begins here.
+            self._is_labelled = False
             return [json.loads(item) for item in await self._history.newest(limit)]
 
     async def _add(self, items: list[TResponseInputItem]) -> None:
@@ -97,20 +100,14 @@ class UrsulaSession(SessionABC):
         async with self._lock:
             # The attributes come first: after an error, a caller may add the same items again.
             # Any message of a user can be the first, because another process may have cleared the session.
-            if text or self._described != self._history.beginnings:
-                await self._describe(attributes)
+            with suppress(NotFoundError):
+                # The SDK compacts a session by clearing it, but the conversation goes on.
+                if self._cleared_title is not None and any(map(is_compaction, items)):
+                    await self._stream.update_attributes({"title": self._cleared_title})
+                if text or not self._is_labelled:
+                    await runs.label(self._stream, attributes)
+            self._is_labelled, self._cleared_title = True, None
             await self._connection.client.stream(self.stream_name, attributes=attributes).append({"type": "add", "items": items})
-
-    async def _describe(self, attributes: dict[str, Any]) -> None:
-        """Sets what a stream lacks, such as a fork or a cleared session. The append creates a missing stream with all attributes."""
-        with suppress(NotFoundError):
-            present = (await self._stream.attributes()).data
-            if "title" in present and "title" not in self._attributes:
-                attributes = {**attributes, "title": present["title"]}
-            if patch := {key: value for key, value in attributes.items() if present.get(key) != value}:
-                await self._stream.update_attributes(patch)
-        if "title" in attributes:
-            self._described = self._history.beginnings
 
     async def _pop(self) -> TResponseInputItem | None:
         async with self._lock:
@@ -123,7 +120,7 @@ class UrsulaSession(SessionABC):
     async def _clear(self) -> None:
         # A trim keeps the name usable, which a deleted stream with forks would block.
         async with self._lock:
-            self._described = None
+            self._is_labelled = False
             try:
                 # This removes nothing. A token that may not trim is refused before the items are gone.
                 await self._stream.trim("start")
@@ -132,6 +129,7 @@ class UrsulaSession(SessionABC):
                 # The stream may have been replaced since.
                 with suppress(TrimmedError):
                     await self._stream.trim(tail)
+                self._cleared_title = (await self._stream.attributes()).data.get("title")
                 await self._stream.update_attributes({"title": self._attributes.get("title")})
             except NotFoundError as error:
                 if error.code == "bucket_not_found":

@@ -8,7 +8,7 @@ import sys
 import threading
 import weakref
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
@@ -30,7 +30,9 @@ class Batch:
     size: int = 0
     attributes: Mapping[str, Any] = field(default_factory=dict)
     """The append creates a missing stream with them."""
-    patch: dict[str, Any] = field(default_factory=dict)
+    has_new_attributes: bool = False
+    provisional: str | None = None
+    """A title that they replace."""
     is_in_flight: bool = False
     outbox: Outbox | None = None
     done: concurrent.futures.Future[None] = field(default_factory=concurrent.futures.Future)
@@ -39,8 +41,8 @@ class Batch:
 class Spool:
     """Any thread can call it. The requests of one stream are sent one after the other."""
 
-    def __init__(self, connection: runs.Connection, buffer_bytes: int) -> None:
-        self._connection, self._buffer_bytes = connection, buffer_bytes
+    def __init__(self, connection: runs.Connection, buffer_bytes: int, maintained: Collection[str]) -> None:
+        self._connection, self._buffer_bytes, self._maintained = connection, buffer_bytes, maintained
         self._reset()
         _spools.add(self)
 
@@ -63,17 +65,20 @@ class Spool:
             self._reset()
         return self._lock
 
-    def put(self, name: str, records: list[bytes], attributes: Mapping[str, Any], patch: Mapping[str, Any]) -> None:
-        """Returns at once. A full buffer drops the records, but keeps the patch, so that the status is right in the end."""
+    def put(self, name: str, records: list[bytes], attributes: Mapping[str, Any], are_new: bool, provisional: str | None) -> None:
+        """Returns at once. A full buffer drops the records, but keeps new attributes, so that the status is right in the end."""
         ending.guard_child_process()
         size = sum(map(len, records))
         with self._locked():
             has_queue = name in self._batches or len(self._batches) < STREAMS_MAX
             fits = has_queue and (self._bytes == 0 or self._bytes + size <= self._buffer_bytes)
-            if fits or (has_queue and patch):
+            if fits or (has_queue and are_new):
                 batch = self._open_batch(name, size if fits else 0)
-                batch.attributes = attributes
-                batch.patch.update(patch)
+                # A span that outlives its trace does not know the title and the status.
+                if are_new or not batch.has_new_attributes:
+                    batch.attributes = {**batch.attributes, **attributes}
+                batch.has_new_attributes |= are_new
+                batch.provisional = batch.provisional if provisional is None else provisional
                 if fits:
                     batch.records += records
                     batch.size += size
@@ -184,8 +189,8 @@ class Spool:
             if not batch.done.done():
                 self.report(name, len(batch.records), error)
         try:
-            if batch.patch and not batch.done.done():
-                await client.stream(name).update_attributes(batch.patch)
+            if batch.has_new_attributes and not batch.done.done():
+                await runs.label(client.stream(name), batch.attributes, self._maintained, batch.provisional)
         except Exception as error:
             self.report(name, 0, error)
 

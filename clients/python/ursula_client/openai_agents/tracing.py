@@ -45,7 +45,7 @@ class UrsulaTracingProcessor(TracingProcessor):
         # Invalid attributes are an error here, where the SDK does not catch it.
         self._attributes: dict[str, Any] = json.loads(self._encoder.encode_attributes(attributes or {}))
         self._prefix, self._full_input = prefix, full_input
-        self._spool = Spool(connection, buffer_bytes)
+        self._spool = Spool(connection, buffer_bytes, {"workflow", "group_id"} - self._attributes.keys())
         self._running: dict[str, Recording] = {}
 
     def stream_name(self, trace_id: str) -> str:
@@ -112,8 +112,8 @@ class UrsulaTracingProcessor(TracingProcessor):
         except Exception as error:
             records = []
             self._spool.report(name, 1, error)
-        patch = {key: value for key, value in recording.attributes.items() if before.get(key) != value}
-        self._spool.put(name, records, recording.attributes, patch)
+        provisional = before.get("title") if before.get("title") != recording.attributes.get("title") else None
+        self._spool.put(name, records, recording.attributes, recording.attributes != before, provisional)
 
     def _encode(self, record: Record) -> bytes:
         try:
