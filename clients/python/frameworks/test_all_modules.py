@@ -82,8 +82,8 @@ class Session(Module):
         return UrsulaSession(self.client, id, **self.options).stream_name
 
     def turn(self, id: Any, text: str) -> None:
-        if id != "first":
-            self.session = UrsulaSession(self.client, id, **self.options)
+        if id != self.session.session_id:
+            self.session.session_id = id
         run(Runner.run(openai_agent(), text, session=self.session))
 
 

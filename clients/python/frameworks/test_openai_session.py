@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import copy
 import json
 import random
 import subprocess
@@ -229,6 +230,14 @@ class Items(SessionTest):
         for id in ids:
             run(self.session(id=id).add_items([user(f"<{id}>")]))
         self.assertEqual([self.stored(id) for id in ids], [[f"<{id}>"] for id in ids])
+
+    def test_an_object_that_gets_another_id_takes_nothing_along(self) -> None:
+        ann = self.session(id="ann")
+        say(ann, "of Ann")
+        bob = copy.copy(ann)
+        bob.session_id = "bob"
+        self.assertEqual([say(bob, "of Bob"), say(ann, "of Ann again")], ["seen 1", "seen 2"])
+        self.assertEqual((self.stored("bob"), self.client.stream(bob.stream_name).attributes().data["title"]), (["of Bob", "seen 1"], "of Bob"))
 
     def test_random_calls_of_several_sessions_agree_with_a_list(self) -> None:
         for seed in seeds(4):
