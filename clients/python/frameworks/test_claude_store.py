@@ -12,7 +12,7 @@ from claude_agent_sdk import SessionKey, SessionStore, fold_session_summary
 from claude_agent_sdk.testing import run_session_store_conformance
 from harness import FrameworkTest, Proxy, data_of, refusal, seeds
 
-from ursula_client import UnavailableError, UrsulaError
+from ursula_client import UnavailableError, UrsulaError, parts
 from ursula_client.claude import UrsulaSessionStore
 
 KEY: SessionKey = {"project_key": "p", "session_id": "s"}
@@ -48,7 +48,9 @@ class Store(FrameworkTest):
     def test_agrees_with_a_model(self) -> None:
         proxy = self.proxy()
         for seed in seeds(3):
-            with self.subTest(seed=seed):
+            # With the small limit, an entry that is alone in its append has parts.
+            limits: Any = {"RECORD_BYTES_MAX": 30, "PART_LENGTH": 20} if seed % 2 else {"PART_LENGTH": parts.PART_LENGTH}
+            with self.subTest(seed=seed), mock.patch.multiple(parts, **limits):
                 self.prefix = f"{self.name()}/"
                 run(self.compare(random.Random(seed), proxy))
 
@@ -147,7 +149,7 @@ class Store(FrameworkTest):
         deep: Any = 0
         for _ in range(127):
             deep = [deep]
-        for case, value in {"NaN": float("nan"), "a set": {1}, "deep": deep, "large": "x" * (16 << 20)}.items():
+        for case, value in {"NaN": float("nan"), "a set": {1}, "deep": deep}.items():
             with self.subTest(case):
                 store, key = self.store(), KEY.copy()
                 key["session_id"] = case
@@ -164,6 +166,34 @@ class Store(FrameworkTest):
         batch = entries(*"abcdef", text="x" * (3 << 20))
         run(self.store().append(KEY, batch))
         self.assertTrue(run(self.store().load(KEY)) == batch)
+
+    def test_stores_an_entry_that_is_larger_than_an_append(self) -> None:
+        batch = entries("a") + entries("b", text='é"' * (4 << 20) + "\ud83d") + entries("c")
+        for _ in range(2):
+            run(self.store().append(KEY, batch))
+        self.assertTrue(run(self.store().load(KEY)) == batch)
+
+    def test_an_entry_in_parts_counts_once_and_only_as_a_whole(self) -> None:
+        store, large = self.store(proxy := self.proxy()), entries(None, customTitle="long " * 20)
+        run(store.append(KEY, entries("a")))
+        with mock.patch.multiple(parts, RECORD_BYTES_MAX=100, PART_LENGTH=50):
+            proxy.script({**REFUSED, "skip": 2})
+            self.assertRaises(UrsulaError, run, store.append(KEY, large))
+            self.assertEqual(run(self.store().load(KEY)), entries("a"))
+            run(self.store().append(KEY, entries("b")))
+            # The conflict, two parts, and the last one, whose response is lost.
+            proxy.script({**IN_DOUBT[0], "skip": 3}, REFUSED)
+            self.assertRaises(UrsulaError, run, store.flush())
+            self.assertEqual(run(self.store().load(KEY)), entries("a", "b") + large)
+            run(store.flush())
+        self.assertEqual(run(self.store().load(KEY)), entries("a", "b") + large)
+
+    def test_a_list_between_two_parts_caches_no_summary(self) -> None:
+        run(self.store().append(KEY, entries("a")))
+        for number, text in enumerate(['{"type":"x","custom', 'Title":"late"}']):
+            self.main.append({"type": "ursula-part", "number": number, "count": 2, "text": text})
+            (summary,) = run(self.store().list_session_summaries("p"))
+            self.assertEqual("late" in summary["data"].values(), number == 1)
 
     def test_an_append_and_a_list_read_no_entries(self) -> None:
         store = self.store(proxy := self.proxy())

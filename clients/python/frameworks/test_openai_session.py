@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import copy
+import itertools
 import json
 import random
 import subprocess
 import sys
+from contextlib import suppress
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 from unittest import mock
 
@@ -18,10 +21,11 @@ from agents.testing import ScriptedModel, assistant_message
 from harness import PATIENCE_SECONDS, FrameworkTest, eventually, refusal, seeds
 from openai_support import agent, texts, user
 
-from ursula_client import AsyncUrsula, NotFoundError, TrimmedError, UrsulaError, runs
+from ursula_client import AsyncStream, AsyncUrsula, NotFoundError, TrimmedError, UrsulaError, parts, runs
 from ursula_client.openai_agents import UrsulaSession, history
 
 run = asyncio.run
+LARGE = ["x" * 60, "y" * 60]
 
 
 def say(session: Session, text: str) -> Any:
@@ -199,6 +203,53 @@ class Failures(SessionTest):
             fork.delete()
 
 
+class Parts(SessionTest):
+    def test_a_compaction_can_exceed_an_append_and_keeps_the_title(self) -> None:
+        photos, summary = [user(letter * (6 << 20)) for letter in "abc"], {"type": "compaction", "encrypted_content": "summary"}
+
+        async def compact(**_: Any) -> Any:
+            return SimpleNamespace(output=[*photos, summary])
+
+        run(self.session().add_items([user("before")]))
+        self.chat.update_attributes({"title": "renamed"})
+        client: Any = SimpleNamespace(responses=SimpleNamespace(compact=compact))
+        wrapper = OpenAIResponsesCompactionSession("chat", self.session(), client=client, compaction_mode="input")
+        run(wrapper.run_compaction({"force": True}))
+        self.assertTrue(run(self.session().get_items()) == [*photos, summary])
+        self.assertEqual(self.chat.attributes().data["title"], "renamed")
+
+    def test_items_count_all_at_once_whatever_happens_between_their_parts(self) -> None:
+        async def fail(other: UrsulaSession) -> None:
+            raise InterruptedError
+
+        cases: dict[str, tuple[Any, list[str]]] = {
+            "add": (lambda other: other.add_items([user("z" * 200)]), ["a", "z" * 200, *LARGE]),
+            "pop": (UrsulaSession.pop_item, LARGE),
+            "clear": (UrsulaSession.clear_session, LARGE),
+            "delete": (lambda other: asyncio.to_thread(self.client.stream(other.stream_name).delete), LARGE),
+            "fail": (fail, ["a"]),
+        }
+        # Before the second part, or before the record that follows the third and last one.
+        for (name, (action, expected)), step in itertools.product(cases.items(), (1, 3)):
+            with self.subTest(name, step=step), mock.patch.multiple(parts, RECORD_BYTES_MAX=100, PART_LENGTH=80):
+                self.disturb(f"{name}-{step}", step, action, expected)
+
+    def disturb(self, id: str, step: int, action: Any, expected: list[str]) -> None:
+        writer, other, append, appends = self.session(id=id), self.session(id=id), AsyncStream.append, itertools.count()
+
+        async def disturbed(stream: AsyncStream, record: Any, **options: Any) -> str:
+            if next(appends) == step:
+                self.assertEqual(texts(await other.get_items()), ["a"])
+                await action(other)
+            return await append(stream, record, **options)
+
+        run(writer.add_items([user("a")]))
+        with mock.patch.object(AsyncStream, "append", disturbed), suppress(InterruptedError):
+            run(writer.add_items([*map(user, LARGE)]))
+        self.assertEqual(texts(run(self.session(id=id).get_items(1))), expected[-1:])
+        self.assertEqual([texts(run(session.get_items())) for session in (other, writer)], [expected] * 2)
+
+
 class Items(SessionTest):
     def test_a_turn_reads_only_what_is_new_and_a_limit_only_the_end(self) -> None:
         self.chat.append_many([{"type": "add", "items": [user(str(number))]} for number in range(300)])
@@ -241,7 +292,8 @@ class Items(SessionTest):
 
     def test_random_calls_of_several_sessions_agree_with_a_list(self) -> None:
         for seed in seeds(4):
-            with self.subTest(seed=seed), mock.patch.object(history, "CACHE_BYTES_MAX", 150 if seed % 2 else 1 << 20):
+            cache = mock.patch.object(history, "CACHE_BYTES_MAX", 150 if seed % 2 else 1 << 20)
+            with self.subTest(seed=seed), cache, mock.patch.multiple(parts, RECORD_BYTES_MAX=80 if seed & 2 else 1 << 20, PART_LENGTH=60):
                 run(self.compare(random.Random(seed), f"seed-{seed}"))
 
     async def compare(self, chance: random.Random, id: str) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import json
 import random
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -16,7 +17,7 @@ from harness import PATIENCE_SECONDS, FrameworkTest, data_of, eventually, refusa
 from openai import BadRequestError
 from openai_support import agent, user, weather
 
-from ursula_client import TooLargeError, UnavailableError, UrsulaError, ending, runs
+from ursula_client import UnavailableError, UrsulaError, ending, runs
 from ursula_client.openai_agents import UrsulaTracingProcessor
 
 EXITS = """
@@ -242,11 +243,14 @@ class Delivery(TracingTest):
         self.count("later", 1)
         self.assertEqual(len(self.records("later")), 4)
 
-    def test_a_span_that_is_too_large_is_lost_alone(self) -> None:
-        with self.assertLogs("ursula_client", "ERROR"):
-            self.count("large", 1, 16 << 20)
-        self.assertRaises(TooLargeError, self.processor.force_flush)
-        self.assertEqual([record["type"] for record in self.records("large")], ["trace_start", "trace_end"])
+    def test_a_span_can_exceed_an_append_and_the_buffer(self) -> None:
+        self.install(self.client, buffer_bytes=10_000)
+        with trace("large", trace_id="large"), custom_span("step") as span:
+            span.span_data.data["photo"] = "x" * (16 << 20)
+        start, _, *pieces, end = self.records("large")
+        self.assertEqual((start["type"], end["type"]), ("trace_start", "trace_end"))
+        self.assertEqual([(piece["type"], piece["number"], piece["count"]) for piece in pieces], [("part", n, 9) for n in range(9)])
+        self.assertEqual(len(json.loads("".join(piece["text"] for piece in pieces))["span_data"]["data"]["photo"]), 16 << 20)
 
     def test_shutdown_gives_up_and_says_so(self) -> None:
         self.gated()

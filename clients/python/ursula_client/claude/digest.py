@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any
@@ -11,6 +12,8 @@ from claude_agent_sdk import SessionKey, SessionSummaryEntry, fold_session_summa
 from .. import runs
 
 Entry = Any
+# The type of the records that store an entry which exceeds an append. They count only if all follow each other.
+PART = "ursula-part"
 
 
 @dataclass
@@ -22,9 +25,24 @@ class Digest:
     prompts: int = 0
     status: runs.Status | None = None
     summary: SessionSummaryEntry | None = None
+    parts: list[str] = field(default_factory=list)
+    """The texts of an entry whose last part has not come yet."""
 
-    def add(self, entry: Entry, tail: str) -> None:
+    def add(self, record: Any, tail: str) -> list[Entry]:
+        """Returns the entry that the record is or completes."""
         self.tail = tail
+        parts, self.parts = self.parts, []
+        if isinstance(record, dict) and record.get("type") == PART:
+            if record.get("number") not in (0, len(parts)):
+                return []
+            self.parts = [*parts[: record["number"]], record["text"]]
+            if len(self.parts) < record["count"]:
+                return []
+            record, self.parts = json.loads("".join(self.parts)), []
+        self._note(record)
+        return [record]
+
+    def _note(self, entry: Entry) -> None:
         if not isinstance(entry, dict):
             return
         if uuid := uuid_of(entry):

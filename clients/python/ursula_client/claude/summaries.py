@@ -25,8 +25,8 @@ STALE_OFFSET = ("offset_gone", "offset_invalid")
 
 
 def patch_of(digest: Digest) -> dict[str, str]:
-    """Empty if there is no summary, or if it is too large."""
-    if digest.summary is None:
+    """Empty if there is no summary, if it is too large, or if a read from its offset would miss the first parts of an entry."""
+    if digest.summary is None or digest.parts:
         return {}
     text = json.dumps([digest.tail, digest.summary["data"]], ensure_ascii=False, separators=(",", ":"))
     encoded = text.encode(errors="backslashreplace")

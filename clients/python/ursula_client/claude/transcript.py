@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
+import random
 from collections import deque
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
@@ -18,16 +19,19 @@ from typing import Any
 
 from claude_agent_sdk import SessionKey
 
-from .. import runs
+from .. import parts, runs
 from ..aio import AsyncStream
+from ..encoding import JSON
 from ..errors import ConflictError, UrsulaError
 from . import summaries
-from .digest import Digest, Entry
+from .digest import PART, Digest, Entry
 from .summaries import STALE_OFFSET
 
 FRAMEWORK = "claude-agent-sdk"
-# A batch is split into appends of this size. A larger entry has an append of its own.
+# A batch is split into appends of this size. A larger entry has an append of its own, or several.
 CHUNK_BYTES = 4 << 20
+# Without a pause, two processes could interrupt each other's parts for ever.
+BACKOFF_SECONDS_MAX = 0.5
 MISSING_STREAM = ("stream_not_found", "stream_gone")
 
 log = logging.getLogger("ursula_client")
@@ -117,6 +121,17 @@ class Transcript:
         await self._catch_up()
 
     async def _try_append(self, chunk: Chunk, entries: list[Entry]) -> bool:
+        pieces = parts.split(self.stream._shared.encoder.encode(JSON, entries[0])) if len(entries) == 1 else []
+        if not pieces:
+            return await self._try_records(chunk, entries)
+        for piece in pieces:
+            # Only the last part stores the entry, so only its outcome can be in doubt.
+            if not await self._try_records(chunk if piece is pieces[-1] else Chunk(), [{"type": PART, **piece}]):
+                await asyncio.sleep(random.uniform(0, BACKOFF_SECONDS_MAX) if piece["number"] else 0)
+                return False
+        return True
+
+    async def _try_records(self, chunk: Chunk, entries: list[Entry]) -> bool:
         condition, earlier = self.digest.tail, chunk.in_doubt
         chunk.in_doubt = condition, entries
         try:
@@ -157,9 +172,9 @@ class Transcript:
         async for event in self.stream.read(self.digest.tail, snapshots=False):
             if event.after_trim and entries is not None:
                 self._warn_once("%s was trimmed: the session continues without its beginning")
-            self.digest.add(event.data, event.next)
+            added = self.digest.add(event.data, event.next)
             if entries is not None:
-                entries.append(event.data)
+                entries += added
         if self.digest.tail == "start":
             # A stream that was trimmed completely has no event that tells its tail.
             self.digest.tail = (await self.stream.info()).earliest

@@ -1,20 +1,30 @@
-"""The stream of one session, with the records `add`, `pop` and `clear`. It runs in the library's event loop."""
+"""The stream of one session, with the records `add`, `pop` and `clear`. It runs in the library's event loop.
+
+Items that exceed an append are stored as `part` records with a common `key`, between which other processes can append. They count only
+when a small `add` names that key, so they take their place all at once, or never.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import json
+import secrets
 from collections.abc import Mapping
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from typing import Any
 
 from agents import TResponseInputItem
 
-from .. import runs
+from .. import parts, runs
 from ..aio import AsyncUrsula
-from ..errors import ConflictError, NotFoundError, TrimmedError
-from .history import History
+from ..aio_stream import AsyncStream
+from ..encoding import JSON
+from ..errors import ConflictError, NotFoundError, TrimmedError, UrsulaError
+from .history import History, is_stale
 from .items import FRAMEWORK, first_user_text, is_compaction
+
+# How often the parts are stored again because another process has cleared or deleted the session in between.
+UPLOADS_MAX = 5
 
 
 class Conversation:
@@ -39,6 +49,7 @@ class Conversation:
     async def add(self, items: list[TResponseInputItem]) -> None:
         text = first_user_text(items)
         attributes = runs.attributes(FRAMEWORK, self._attributes, text=text)
+        record = self._client._shared.encoder.encode(JSON, {"type": "add", "items": items})
         async with self._lock:
             # The attributes come first: after an error, a caller may add the same items again.
             # Any message of a user can be the first, because another process may have cleared the session.
@@ -49,7 +60,39 @@ class Conversation:
                 if text or not self._is_labelled:
                     await runs.label(self._stream, attributes)
             self._is_labelled, self._cleared_title = True, None
-            await self._client.stream(self.name, attributes=attributes).append({"type": "add", "items": items})
+            stream = self._client.stream(self.name, attributes=attributes)
+            if pieces := parts.split(record):
+                await self._add_parts(stream, pieces)
+            else:
+                await stream._store(stream._entry_of([record]), None)
+
+    async def _add_parts(self, stream: AsyncStream, pieces: list[dict[str, Any]]) -> None:
+        for _ in range(UPLOADS_MAX):
+            key, start = secrets.token_urlsafe(9), "start"
+            with suppress(NotFoundError):
+                start = (await stream.info()).tail
+            for piece in pieces:
+                await stream.append({"type": "part", "key": key, **piece})
+            try:
+                if await self._commit(key, len(pieces), start):
+                    return
+            except UrsulaError as error:
+                if error.may_be_applied or not is_stale(error):
+                    raise
+        raise ConflictError(f"the items are not stored: other programs keep clearing {self.name} (offset_mismatch)", code="offset_mismatch")
+
+    async def _commit(self, key: str, count: int, offset: str) -> bool:
+        """Adds the items of the parts after an offset. False if a part is gone, or is about to be trimmed."""
+        found = 0
+        while True:
+            async with aclosing(self._stream.read(offset, snapshots=False)) as events:
+                async for event in events:
+                    record, offset = event.data if isinstance(event.data, dict) else {}, event.next
+                    found = 0 if record.get("type") == "clear" else found + (record.get("key") == key)
+            if found < count:
+                return False
+            if await self._append_at(offset, {"type": "add", "parts": key}):
+                return True
 
     async def pop(self) -> TResponseInputItem | None:
         async with self._lock:

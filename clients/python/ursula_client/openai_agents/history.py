@@ -6,6 +6,7 @@ import json
 import sys
 from collections import deque
 from contextlib import aclosing
+from typing import Any
 
 from ..aio_stream import AsyncStream
 from ..errors import NotFoundError, TrimmedError, UrsulaError
@@ -15,6 +16,11 @@ from ..events import ZERO, Event
 CACHE_BYTES_MAX = 32 << 20
 # How often a read begins again because the stream was trimmed or replaced between two of its pages.
 RELOADS_MAX = 5
+
+
+def is_stale(error: UrsulaError) -> bool:
+    """Whether the stream no longer has the position of a read."""
+    return isinstance(error, (NotFoundError, TrimmedError)) or error.code == "offset_invalid"
 
 
 class History:
@@ -35,8 +41,12 @@ class History:
         Raises:
             TrimmedError: if a trim has removed some of them.
         """
-        if not (await self._catch_up() and self._has(count)):
-            await self._reload(count)
+        try:
+            if not (await self._catch_up() and self._has(count)):
+                await self._reload(count)
+        finally:
+            # Their writer may have died. If it has not, they are read again.
+            self._parts.clear()
         items = list(self._items)
         while self._bytes > CACHE_BYTES_MAX:
             self._bytes -= len(self._items.popleft())
@@ -49,13 +59,19 @@ class History:
         self._is_complete = False
         """Whether the conversation has no earlier items."""
         self._last: Event | None = None
+        self._parts: dict[str, list[dict[str, Any]]] = {}
+        """By their key, until an `add` names it."""
 
     def _has(self, count: int | None) -> bool:
         return self._is_complete or (count is not None and len(self._items) >= count)
 
     def _apply(self, event: Event) -> None:
         record = event.data if isinstance(event.data, dict) else {}
-        if record.get("type") == "add":
+        if record.get("type") == "add" and "parts" in record:
+            record = self._joined(record["parts"])
+        if record.get("type") == "part" and isinstance(record.get("key"), str):
+            self._parts.setdefault(record["key"], []).append(record)
+        elif record.get("type") == "add":
             added = [json.dumps(item) for item in record["items"]]
             self._items.extend(added)
             self._bytes += sum(map(len, added))
@@ -65,6 +81,16 @@ class History:
             self._forget()
             self._is_complete = True
         self._last = event
+
+    def _joined(self, key: str) -> dict[str, Any]:
+        """The record in the parts with this key."""
+        parts = self._parts.pop(key, [])
+        if parts and len(parts) == parts[0]["count"]:
+            return dict(json.loads("".join(part["text"] for part in parts)))
+        # The read has begun after the first part, so only the later items are known.
+        self._items.clear()
+        self._bytes, self._is_complete = 0, False
+        return {}
 
     async def _catch_up(self) -> bool:
         """Applies the new records. False if the stream does not continue the known ones."""
@@ -79,7 +105,7 @@ class History:
                 async for event in events:
                     self._apply(event)
         except UrsulaError as error:
-            if isinstance(error, (NotFoundError, TrimmedError)) or error.code == "offset_invalid":
+            if is_stale(error):
                 return False
             raise
         return True

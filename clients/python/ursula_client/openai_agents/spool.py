@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 
-from .. import ending, generation, runs
+from .. import ending, generation, parts, runs
 from ..errors import UnavailableError, UrsulaError, log
 from ..outbox import BATCH_BYTES, LAST_ATTEMPT_SECONDS, Outbox
 
@@ -28,6 +28,8 @@ class Batch:
 
     records: list[bytes] = field(default_factory=list)
     size: int = 0
+    beside: int = 0
+    """How much of the size does not count against the buffer."""
     attributes: Mapping[str, Any] = field(default_factory=dict)
     """The append creates a missing stream with them."""
     has_new_attributes: bool = False
@@ -53,7 +55,7 @@ class Spool:
         self._batches: dict[str, deque[Batch]] = {}
         self._ready: deque[str] = deque()
         """The streams with batches that no sender has taken."""
-        self._bytes = self._senders = 0
+        self._bytes = self._bytes_beside = self._senders = 0
         self._is_overflowing = False
         self._error: Exception | None = None
         """The first one since the last flush."""
@@ -72,17 +74,23 @@ class Spool:
         with self._locked():
             has_queue = name in self._batches or len(self._batches) < STREAMS_MAX
             fits = has_queue and (self._bytes == 0 or self._bytes + size <= self._buffer_bytes)
-            if fits or (has_queue and are_new):
-                batch = self._open_batch(name, size if fits else 0)
-                # A span that outlives its trace does not know the title and the status.
-                if are_new or not batch.has_new_attributes:
-                    batch.attributes = {**batch.attributes, **attributes}
-                batch.has_new_attributes |= are_new
+            # One record in parts can wait beside the buffer, which it may exceed.
+            is_beside = has_queue and size > parts.RECORD_BYTES_MAX and self._bytes_beside == 0
+            fits |= is_beside
+            for record in records if fits else ():
+                batch = self._open_batch(name, len(record))
+                batch.records.append(record)
+                batch.size += len(record)
+                batch.beside += len(record) if is_beside else 0
+                batch.attributes = batch.attributes or attributes
+            if is_beside:
+                self._bytes_beside = size
+            elif fits:
+                self._bytes += size
+            if has_queue and are_new:
+                batch = self._open_batch(name, 0)
+                batch.attributes, batch.has_new_attributes = {**batch.attributes, **attributes}, True
                 batch.provisional = batch.provisional if provisional is None else provisional
-                if fits:
-                    batch.records += records
-                    batch.size += size
-                    self._bytes += size
             if fits:
                 return
             is_news, self._is_overflowing = not self._is_overflowing, True
@@ -154,7 +162,8 @@ class Spool:
         with self._lock:
             if batch.done.done():
                 return False
-            self._bytes -= batch.size
+            self._bytes -= batch.size - batch.beside
+            self._bytes_beside -= batch.beside
             self._is_overflowing &= self._bytes > 0
             batch.done.set_result(None)
             return True

@@ -9,8 +9,7 @@ from typing import Any
 
 from agents.tracing import Span, Trace, TracingProcessor
 
-from .. import runs
-from ..encoding import within_limit
+from .. import parts, runs
 from .records import Record, Recording
 from .spool import Spool
 
@@ -108,12 +107,15 @@ class UrsulaTracingProcessor(TracingProcessor):
         """Encodes the records now, because the SDK goes on changing its objects."""
         name, before = self.stream_name(trace_id), {} if is_start else recording.attributes
         try:
-            records = [within_limit(self._encode(record)) for record in step()]
+            records = [piece for record in step() for piece in self._pieces(self._encode(record))]
         except Exception as error:
             records = []
             self._spool.report(name, 1, error)
         provisional = before.get("title") if before.get("title") != recording.attributes.get("title") else None
         self._spool.put(name, records, recording.attributes, recording.attributes != before, provisional)
+
+    def _pieces(self, record: bytes) -> list[bytes]:
+        return [self._encode({"type": "part", **part}) for part in parts.split(record)] or [record]
 
     def _encode(self, record: Record) -> bytes:
         try:
