@@ -7,12 +7,12 @@ import uuid
 from typing import Any
 from unittest import mock
 
-from agents import Runner, RunConfig, set_trace_processors
+from agents import RunConfig, Runner, set_trace_processors
 from harness import FrameworkTest
 from langgraph_agent import agent, question, texts
 from openai_support import agent as openai_agent
-from tests.test_vectors import vectors
 
+from tests.test_vectors import vectors
 from ursula_client import AsyncStream, Ursula
 from ursula_client.claude import UrsulaSessionStore
 from ursula_client.langgraph import RecordedGraph, UrsulaSaver

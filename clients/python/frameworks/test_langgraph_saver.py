@@ -316,7 +316,9 @@ class SaverTest(FrameworkTest):
                 self.ask(agent(old, DeltaState), *"abc", id=deltas)
                 for id in (waiting, deltas) * 2:
                     guide["move"](old, self.saver(), id)
-                    self.assertEqual(*({found.config["configurable"]["checkpoint_id"] for found in s.list(thread(id))} for s in (old, self.saver())))
+                    self.assertEqual(
+                        *({found.config["configurable"]["checkpoint_id"] for found in s.list(thread(id))} for s in (old, self.saver()))
+                    )
                 self.assertEqual(texts(nested(self.saver()).invoke(Command(resume="yes"), thread(waiting)))[-2:], ["yes", "re: yes"])
                 self.assertEqual(self.ask(agent(self.saver(), DeltaState), "d", "e", id=deltas), answered(*"abcde"))
                 guide["move"](self.saver(), back := InMemorySaver(), deltas)

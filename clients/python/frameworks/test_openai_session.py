@@ -288,7 +288,9 @@ class Items(SessionTest):
         bob = copy.copy(ann)
         bob.session_id = "bob"
         self.assertEqual([say(bob, "of Bob"), say(ann, "of Ann again")], ["seen 1", "seen 2"])
-        self.assertEqual((self.stored("bob"), self.client.stream(bob.stream_name).attributes().data["title"]), (["of Bob", "seen 1"], "of Bob"))
+        self.assertEqual(
+            (self.stored("bob"), self.client.stream(bob.stream_name).attributes().data["title"]), (["of Bob", "seen 1"], "of Bob")
+        )
 
     def test_random_calls_of_several_sessions_agree_with_a_list(self) -> None:
         for seed in seeds(4):

@@ -66,7 +66,10 @@ class Permissions(FrameworkTest):
         self.addCleanup(set_trace_processors, [])
         run(Runner.run(openai_agent(), "one", session=session))
         traces.force_flush()
-        self.assertEqual([(s.attributes["title"], s.attributes["status"]) for s in self.reader.streams("openai/traces/", order="name")], [("one", "done")])
+        self.assertEqual(
+            [(s.attributes["title"], s.attributes["status"]) for s in self.reader.streams("openai/traces/", order="name")],
+            [("one", "done")],
+        )
         run(session.pop_item())
         self.assertRaisesRegex(UrsulaError, "permission delete", run, session.clear_session())
         self.assertEqual(run(UrsulaSession(self.reader, "s").get_items()), [user("one")])
