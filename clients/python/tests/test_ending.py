@@ -133,6 +133,31 @@ class Ending(ServerTest):
         errors = self.ended(self.python(LOOPS, self.server.url, prefix))
         self.assertEqual(self.stored(prefix), {name: list(range(100)) for name in ("finally", "stopped")}, errors)
 
+    def test_a_program_ends_while_generators_are_inside_blocks_of_the_client(self) -> None:
+        program = """
+            import sys
+            from ursula_client import Ursula
+
+            def in_blocks(stream):
+                with Ursula(sys.argv[1]) as client, client.stream(stream).writer() as writer:
+                    yield writer.append(1)
+
+            def with_last_call(call):
+                try:
+                    yield
+                finally:
+                    call()
+
+            stream = Ursula(sys.argv[1]).stream(sys.argv[2])
+            held = [in_blocks(stream.name), with_last_call(stream.info), with_last_call(lambda stream=stream: stream.append(2))]
+            for generator in held:
+                next(generator)
+        """
+        stream = self.stream()
+        errors = self.ended(self.python(program, self.server.url, stream.name))
+        self.assertEqual((data_of(stream.read()), errors.count("Exception ignored")), ([1], 2), errors)
+        self.assertIn(f"{stream.name}: 1 not stored", errors)
+
     def test_the_end_of_asyncio_run_stores_each_message_once(self) -> None:
         stream, proxy = self.stream(), self.proxy()
         stream.create()

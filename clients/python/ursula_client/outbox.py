@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import sys
 import threading
 from collections import deque
 from collections.abc import Mapping
@@ -125,6 +126,9 @@ class Outbox:
 
     def block(self, future: Future[str]) -> str:
         """The same for a thread."""
+        if sys.is_finalizing():
+            # The thread that sends has ended.
+            self.abandon()
         try:
             return future.result()
         except BaseException as error:

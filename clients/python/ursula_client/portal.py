@@ -6,11 +6,13 @@ import asyncio
 import contextlib
 import importlib
 import os
+import sys
 import threading
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
 from typing import Any, Generic, TypeVar
 
 from . import generation
+from .errors import UnavailableError
 
 T = TypeVar("T")
 
@@ -51,10 +53,18 @@ class Portal:
         # The garbage collector can close a generator, which takes the lock, while the same thread has it.
         self._lock = threading.RLock()
         self._loop = None
+        self._thread: threading.Thread | None = None
         self._tasks: set[asyncio.Task[None]] = set()
+
+    def can_wait(self) -> bool:
+        """The garbage collector closes generators in any thread, also in that of the event loop, and after that thread has ended."""
+        return not sys.is_finalizing() and threading.current_thread() is not self._thread
 
     def call(self, work: Coroutine[Any, Any, T]) -> T:
         """Runs a coroutine, and returns its result."""
+        if not self.can_wait():
+            work.close()
+            raise UnavailableError("the client cannot wait in its own thread, or after the end of the program", code="abandoned")
         loop, call = self._running(), Call(work)
         try:
             return asyncio.run_coroutine_threadsafe(call.run(), loop).result()
@@ -63,8 +73,18 @@ class Portal:
             loop.call_soon_threadsafe(call.cancel)
             raise
 
+    def finish(self, work: Coroutine[Any, Any, None]) -> None:
+        """Runs the end of a block or of a generator, and waits for it where that is possible."""
+        if self.can_wait():
+            self.call(work)
+        else:
+            self.start(work)
+
     def start(self, work: Coroutine[Any, Any, None]) -> None:
         """Runs a coroutine in the background."""
+        if sys.is_finalizing():
+            work.close()
+            return
         loop = self._running()
 
         def begin() -> None:
@@ -98,7 +118,7 @@ class Portal:
                 yield found[0]
         finally:
             if wait_for_end:
-                self.call(end())
+                self.finish(end())
             else:
                 self.start(end())
 
@@ -106,7 +126,8 @@ class Portal:
         with self._lock:
             if self._loop is None:
                 self._loop = asyncio.new_event_loop()
-                threading.Thread(target=self._loop.run_forever, name="ursula_client", daemon=True).start()
+                self._thread = threading.Thread(target=self._loop.run_forever, name="ursula_client", daemon=True)
+                self._thread.start()
             return self._loop
 
 

@@ -211,13 +211,13 @@ class Ursula:
 
     def close(self) -> None:
         """Stores what the writers still have, and closes idle connections. Raises the error of a writer that no call has raised yet."""
-        portal.call(self._client.close())
+        portal.finish(self._client.close())
 
     def __enter__(self) -> Ursula:
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
-        portal.call(self._client._close(kind))
+        portal.finish(self._client._close(kind))
 
 
 class Subscription:

@@ -227,7 +227,7 @@ class Writer(Generic[T]):
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
-        portal.call(self._writer.__aexit__(kind, error, trace))
+        portal.finish(self._writer.__aexit__(kind, error, trace))
 
     def _write(self, entry: Entry) -> None:
         if room := self._outbox.write(entry):
