@@ -3,16 +3,24 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import json
+import operator
+import re
 import threading
 import uuid
 from collections.abc import Callable
-from typing import Any
+from functools import partial
+from pathlib import Path
+from typing import Annotated, Any, TypedDict
 from urllib.request import urlopen
 
 from harness import PATIENCE_SECONDS, FrameworkTest, data_of, eventually, in_background, refusal
-from langchain_core.messages import AIMessage
+from langchain_core.callbacks import CallbackManager
+from langchain_core.messages import AIMessage, HumanMessage, ToolMessage
+from langgraph.config import get_stream_writer
 from langgraph.graph import START, MessagesState, StateGraph
+from langgraph.graph.state import CompiledStateGraph
 from langgraph.types import Command, Send
 from langgraph_agent import Graph, Model, agent, nested, question, texts, thread
 from test_langgraph_saver import Opaque
@@ -22,6 +30,25 @@ from ursula_client.langgraph import RecordedGraph, UrsulaSaver
 
 # The field that names what an event begins, continues or ends.
 FAMILIES = {"STEP": "stepName", "TEXT_MESSAGE": "messageId", "REASONING_MESSAGE": "messageId", "TOOL_CALL": "toolCallId"}
+HOLDS = """
+import sys
+from langgraph_agent import agent, question
+from ursula_client.langgraph import RecordedGraph
+
+chunks = RecordedGraph(agent(), sys.argv[1], prefix=sys.argv[2]).stream(question("hi"), stream_mode="values")
+next(chunks)
+"""
+
+
+class Plain(TypedDict):
+    """Gives its messages no ids."""
+
+    messages: Annotated[list[Any], operator.add]
+
+
+def anonymous(output: object) -> str:
+    """Without the ids that differ in each run. LangChain adds a number to that of an answer that is not streamed."""
+    return re.sub(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}(-0)?", "ID", repr(output))
 
 
 def one_node(node: Callable[[MessagesState], Any]) -> Graph:
@@ -84,16 +111,93 @@ class RecorderTest(FrameworkTest):
         self.assertEqual(texts(result()), ["hi", "re: hi"])
         self.assertRaisesRegex(UrsulaError, "own run_id", graph.invoke, question("hi"), {**thread(), "run_id": run_id})
 
-    def test_the_caller_gets_the_output_of_the_graph(self) -> None:
-        graph = one_node(lambda _: {"messages": [{"role": "assistant", "content": "b", "id": "2"}]})
-        outer = StateGraph(MessagesState).add_node("inner", graph).add_edge(START, "inner").compile()
-        given: Any = {"messages": [{"role": "user", "content": "a", "id": "1"}]}
-        choices: list[dict[str, Any]] = [{}, {"stream_mode": "values"}, {"stream_mode": ["updates", "values"]}]
-        for options in choices:
-            self.assertEqual([*self.recorded(outer).stream(given, **options)], [*outer.stream(given, **options)])
-            self.assertEqual(
-                [*self.recorded(graph).stream(given, subgraphs=True, **options)], [*graph.stream(given, subgraphs=True, **options)]
-            )
+    def test_the_caller_gets_exactly_the_output_of_the_graph(self) -> None:
+        def answer(state: Any) -> Any:
+            get_stream_writer()("progress")
+            return {"messages": [Model().invoke(state["messages"]), AIMessage("no id")]}
+
+        inner = StateGraph(Plain).add_node(answer).add_edge(START, "answer").compile()
+        outer = StateGraph(Plain).add_node("inner", inner).add_node(answer).add_edge(START, "inner").add_edge("inner", "answer").compile()
+        given: Any = {"messages": [HumanMessage("hi", id="1")]}
+        modes = [None, "values", "messages", "custom", "tasks", ["updates", "messages", "custom"], ("values", "updates")]
+
+        async def listed(chunks: Any) -> list[Any]:
+            return [chunk async for chunk in chunks]
+
+        calls: dict[str, Callable[[Any], Any]] = {
+            "invoke": lambda graph: graph.invoke(given),
+            "invoke with a mode": lambda graph: graph.invoke(given, stream_mode="updates", subgraphs=True),
+            "batch": lambda graph: graph.batch([given]),
+            "abatch": lambda graph: asyncio.run(graph.abatch([given])),
+            "with_config": lambda graph: [*graph.with_config(tags=["mine"]).stream(given, stream_mode="messages")],
+            "pipe": lambda graph: (graph | texts).invoke(given),
+            "astream": lambda graph: asyncio.run(listed(graph.astream(given, stream_mode=["messages", "updates"]))),
+            "astream_events": lambda graph: sorted(map(anonymous, asyncio.run(listed(graph.astream_events(given))))),
+        }
+        for mode, subgraphs, version in itertools.product(modes, (False, True), ("v1", "v2")):
+            options = {"stream_mode": mode, "subgraphs": subgraphs, "version": version}
+            calls[str(options)] = partial(lambda options, graph: [*graph.stream(given, **options)], options)
+        for number, (name, call) in enumerate(calls.items(), 1):
+            with self.subTest(name):
+                self.assertEqual(anonymous(call(self.recorded(outer))), anonymous(call(outer)))
+                deltas = [event["delta"] for event in self.last_run()[1] if "delta" in event]
+                self.assertEqual(deltas[:4], ["hi", "re: ", "hi", "no id"])
+                self.assertEqual((deltas.count("re: "), len([*self.client.list(self.prefix)])), (2, number))
+
+    def test_has_the_state_of_the_graph_and_can_be_a_subgraph(self) -> None:
+        graph = self.recorded(agent())
+        self.assertIsInstance(graph, CompiledStateGraph)
+        outer = StateGraph(MessagesState).add_node("inner", graph).add_edge(START, "inner").compile(checkpointer=self.saver)
+        outer.invoke(question("look up a secret"), thread("outer"))
+        name, events, attributes = self.last_run()
+        self.assertEqual((name.split("/")[-2], events[-1]["outcome"]["type"], attributes["status"]), ("outer", "interrupt", "stopped"))
+        inner: Any = outer.get_state(thread("outer"), subgraphs=True).tasks[0].state
+        self.assertEqual(inner.next, ("tools",))
+
+        graph.checkpointer = self.saver
+        graph.invoke(question("look up owl"), thread())
+        (result,) = (event for event in self.last_run()[1] if event["type"] == "TOOL_CALL_RESULT")
+        self.assertEqual(result["messageId"], graph.get_state(thread()).values["messages"][2].id)
+        graph.update_state(thread(), question("more"))
+        self.assertEqual(texts(graph.graph.get_state(thread()).values)[-1], "more")
+
+    def test_nothing_of_one_thread_reaches_the_run_of_another(self) -> None:
+        together, shared = threading.Barrier(4, timeout=PATIENCE_SECONDS), CallbackManager([])
+
+        def answer(state: MessagesState) -> Any:
+            together.wait()
+            nested(self.saver).invoke(question("of another thread"), thread(str(uuid.uuid4())))
+            return {"messages": [Model().invoke(state["messages"])]}
+
+        def ask(graph: RecordedGraph, *ids: str) -> Any:
+            return graph.batch([*map(question, ids)], [{**thread(id), "callbacks": shared} for id in ids])
+
+        graph = one_node(answer)
+        for result in [in_background(partial(ask, self.recorded(graph), *ids)) for ids in ("ab", "cd")]:
+            result()
+        for id in "abcd":
+            (name,) = self.client.list(f"{self.prefix}{id}/")
+            self.assertEqual([turn["text"] or turn["title"] for turn in self.conversation(name)], [id, "node", f"re: {id}"])
+        self.assertEqual(shared.handlers, [])
+
+    def test_a_message_and_a_result_can_exceed_an_append(self) -> None:
+        text = "x" * (17 << 20)
+        self.recorded(one_node(lambda _: {"messages": [ToolMessage(text, tool_call_id="call")]})).invoke(question(text))
+        (name,) = self.client.list(self.prefix)
+        events = data_of(self.client.stream(name).read())
+        self.assertTrue("".join(event.get("delta", "") for event in events) == text)
+        whole = json.loads("".join(event["value"]["text"] for event in events if event["type"] == "CUSTOM"))
+        self.assertTrue((whole["type"], whole["content"]) == ("TOOL_CALL_RESULT", text))
+        self.assertEqual([event["type"] for event in events[-3:]], ["TOOL_CALL_RESULT", "STEP_FINISHED", "RUN_FINISHED"])
+        self.assertIn(f"have all {len(text)} characters", events[-3]["content"])
+
+    def test_the_end_of_the_program_stops_a_run_that_a_variable_holds(self) -> None:
+        file = Path(self.folder()) / "holds.py"
+        file.write_text(HOLDS, encoding="utf-8")
+        program = self.child(str(file), self.server.url, self.prefix)
+        program.finish()
+        _, events, attributes = self.last_run()
+        self.assertEqual((events[-1]["outcome"], attributes["status"], program.errors()), ({"type": "cancelled"}, "stopped", ""))
 
     def test_parallel_steps_have_their_own_names(self) -> None:
         builder = StateGraph(MessagesState).add_node("work", lambda state: {"messages": [Model().invoke(state["messages"])]})

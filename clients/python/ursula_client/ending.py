@@ -26,6 +26,15 @@ def unfinished(session: Session | None = None) -> list[Outbox]:
     return [outbox for outbox in busy.copy() if not outbox.is_inherited and session in (None, outbox.session)]
 
 
+def exit_seconds() -> float:
+    """How long the end of the program waits, which is short after Ctrl-C."""
+    return LAST_ATTEMPT_SECONDS if is_interrupted() else EXIT_SECONDS
+
+
+def is_interrupted() -> bool:
+    return isinstance(getattr(sys, "last_value", None), KeyboardInterrupt)
+
+
 def is_cancellation(kind: type[BaseException] | None) -> bool:
     return kind is not None and issubclass(kind, (asyncio.CancelledError, KeyboardInterrupt))
 
@@ -67,7 +76,7 @@ def at_exit() -> None:
         outboxes = unfinished()
         for outbox in outboxes:
             outbox.adopt()
-        if isinstance(getattr(sys, "last_value", None), KeyboardInterrupt):
+        if is_interrupted():
             await last_attempt(outboxes)
         else:
             await settle(outboxes, EXIT_SECONDS)

@@ -1,21 +1,23 @@
-"""Translates what a graph streams in the modes `tasks`, `messages` and `updates` into the events of AG-UI 1.0. No I/O."""
+"""Translates the tasks and messages of a run into the events of AG-UI 1.0. No I/O."""
 
 from __future__ import annotations
 
 import itertools
 import uuid
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
 from langchain_core.messages import AIMessage, AIMessageChunk, BaseMessage, ToolMessage
+from langgraph.errors import GraphInterrupt, ParentCommand
 
+from .. import parts
 from ..runs import Status
 from .messages import clean, json_of, reasoning_of, role_of, text_of
 from .values import Json
 
-MODES = ("tasks", "messages", "updates")
 TEXT_ROLES = ("user", "assistant", "system", "developer")
+SHORTENED_LENGTH = 1000
 
 
 @dataclass
@@ -41,21 +43,17 @@ class Translator:
         """Those of LangGraph. A breakpoint gives an empty list."""
 
     def begin(self, messages: Iterable[BaseMessage]) -> list[Json]:
-        return [{"type": "RUN_STARTED", **self._ids}, *(event for message in messages for event in self._message(message, ""))]
-
-    def translate(self, ns: tuple[str, ...], mode: str, data: Any) -> list[Json]:
-        if mode == "tasks":
-            return [*(self._step_ended(data["id"]) if "result" in data else self._step_began(ns, data))]
-        if mode == "messages" and isinstance(data[0], BaseMessage):
-            return [*self._message(data[0], data[1].get("langgraph_checkpoint_ns", "").rpartition(":")[2])]
-        if mode == "updates" and not ns and isinstance(data, Mapping) and "__interrupt__" in data:
-            self.interrupts = [*(self.interrupts or ()), *data["__interrupt__"]]
-        return []
+        return [{"type": "RUN_STARTED", **self._ids}, *(event for message in messages for event in self.message(message, ""))]
 
     def end(self, error: BaseException | None) -> tuple[list[Json], Status]:
         """The last events, and the status. An error that is no `Exception` means that the caller has stopped the run."""
+        # A graph that is a node of another one hands these to its parent.
+        if isinstance(error, GraphInterrupt):
+            self.interrupts = [*error.args[0]]
+        if isinstance(error, (GraphInterrupt, ParentCommand)):
+            error = None
         events = [event for id in [*self._answers] for event in self._answer_ended(id)]
-        events += [event for id in reversed([*self._steps]) for event in self._step_ended(id)]
+        events += [event for id in reversed([*self._steps]) for event in self.step_ended(id)]
         if isinstance(error, Exception):
             return [*events, {"type": "RUN_ERROR", "message": clean(str(error) or repr(error)), "code": type(error).__name__}], "failed"
         outcome: Json = {"type": "success" if error is None else "cancelled"}
@@ -64,22 +62,21 @@ class Translator:
             outcome = {"type": "interrupt", "interrupts": waiting or [{"id": self._ids["runId"], "reason": "breakpoint"}]}
         return [*events, {"type": "RUN_FINISHED", **self._ids, "outcome": outcome}], "done" if outcome["type"] == "success" else "stopped"
 
-    def _step_began(self, ns: tuple[str, ...], task: Json) -> Iterator[Json]:
-        if task["id"] in self._steps:
-            return
-        path = "/".join([*(part.partition(":")[0] for part in ns), task["name"]])
+    def step_began(self, task: str) -> Iterator[Json]:
+        """A task is known by its namespace, such as `agent:ID|model:ID`."""
+        path = "/".join(part.partition(":")[0] for part in task.split("|"))
         # Steps that run at the same time need different names.
         names, running = itertools.chain([path], (f"{path} ({number})" for number in itertools.count(2))), set(self._steps.values())
-        self._steps[task["id"]] = name = next(name for name in names if name not in running)
+        self._steps[task] = name = next(name for name in names if name not in running)
         yield {"type": "STEP_STARTED", "stepName": name}
 
-    def _step_ended(self, task: str) -> Iterator[Json]:
+    def step_ended(self, task: str) -> Iterator[Json]:
         for id in [id for id, answer in self._answers.items() if answer.task == task]:
             yield from self._answer_ended(id)
         if task in self._steps:
             yield {"type": "STEP_FINISHED", "stepName": self._steps.pop(task)}
 
-    def _message(self, message: BaseMessage, task: str) -> Iterator[Json]:
+    def message(self, message: BaseMessage, task: str) -> Iterator[Json]:
         id, role, text = message.id or str(uuid.uuid4()), role_of(message), text_of(message)
         if isinstance(message, ToolMessage):
             yield {"type": "TOOL_CALL_RESULT", "messageId": id, "toolCallId": message.tool_call_id, "content": text, "role": "tool"}
@@ -129,6 +126,22 @@ class Translator:
             yield {"type": "TEXT_MESSAGE_END", "messageId": id}
         for call in answer.calls:
             yield {"type": "TOOL_CALL_END", "toolCallId": call}
+
+
+def in_pieces(event: Json) -> list[Json]:
+    """An event with a long `delta` as several ones."""
+    return [{**event, "delta": piece} for piece in parts.cut(event["delta"])] if "delta" in event else [event]
+
+
+def shortened(value: Any) -> Any:
+    """What stands for an event that exceeds an append, after its parts. Each text that is cut says so."""
+    if isinstance(value, dict):
+        return {key: shortened(member) for key, member in value.items()}
+    if isinstance(value, list):
+        return [shortened(element) for element in value]
+    if isinstance(value, str) and len(value) > SHORTENED_LENGTH:
+        return f"{value[:SHORTENED_LENGTH]}… [cut: the events ursula-part before this one have all {len(value)} characters]"
+    return value
 
 
 def question_of(value: object) -> str:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
-import sys
 import threading
 import weakref
 from collections import deque
@@ -15,7 +14,7 @@ from typing import Any
 
 from .. import ending, generation, parts, runs
 from ..errors import UnavailableError, UrsulaError, log
-from ..outbox import BATCH_BYTES, LAST_ATTEMPT_SECONDS, Outbox
+from ..outbox import BATCH_BYTES, Outbox
 
 # Streams with something to store, and how many of them have a request in flight.
 STREAMS_MAX = 10_000
@@ -117,9 +116,8 @@ class Spool:
 
     def finish(self) -> None:
         """Like `flush`, but gives up what is left after the time that the end of a program allows."""
-        is_interrupted = isinstance(getattr(sys, "last_value", None), KeyboardInterrupt)
         batches = self._unfinished()
-        concurrent.futures.wait([batch.done for batch in batches], LAST_ATTEMPT_SECONDS if is_interrupted else ending.EXIT_SECONDS)
+        concurrent.futures.wait([batch.done for batch in batches], ending.exit_seconds())
         for batch in batches:
             if self._settle(batch):
                 self.report("", len(batch.records), UnavailableError("the server has not answered in time", code="abandoned"), logs=False)
