@@ -257,6 +257,17 @@ class Readers(ServerTest):
         stream.finish(2)
         self.assertEqual(follow(), [1, 2])
 
+    def test_a_stream_outside_the_prefix_of_a_token_is_named_with_a_hint(self) -> None:
+        server = self.own_server("--token-keys", str(keys(Path(self.folder()))))
+        stream = self.connect(server.url, token=token(3600, prefix="chats/ann/")).stream("chats/zoë/1")
+        for call in (lambda: stream.append(1), stream.create, stream.info, stream.attributes, lambda: list(stream.read())):
+            self.assertRaisesRegex(
+                NotFoundError, r"^the stream at \S*chats/zoë/1 .* the token's bucket and prefix \(stream_not_found\)$", call
+            )
+        self.assertRaisesRegex(
+            NotFoundError, r"/nothing/here does not exist \(stream_not_found\)$", self.client.stream("nothing/here").info
+        )
+
     def test_encrypts_connections(self) -> None:
         folder = self.folder()
         program = os.environ["URSULA_PROGRAM"]
@@ -306,10 +317,10 @@ def keys(folder: Path) -> Path:
     return folder / "keys.json"
 
 
-def token(seconds: float) -> str:
+def token(seconds: float, **scope: str) -> str:
     """A token that ends after so many seconds."""
     claims = {"aud": "ursula", "exp": time.time() + seconds, "bucket": "default", "permissions": ["create", "append", "read"]}
-    signed = ".".join(base64url(json.dumps(part).encode()) for part in ({"alg": "HS256", "kid": "a"}, claims))
+    signed = ".".join(base64url(json.dumps(part).encode()) for part in ({"alg": "HS256", "kid": "a"}, claims | scope))
     return f"{signed}.{base64url(hmac.digest(SECRET, signed.encode(), hashlib.sha256))}"
 
 

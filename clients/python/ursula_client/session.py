@@ -10,6 +10,7 @@ import ssl
 from collections.abc import Callable, Collection, Coroutine, Mapping
 from dataclasses import dataclass
 from typing import Any
+from urllib.parse import unquote
 
 from . import retries
 from .address import Address
@@ -222,7 +223,10 @@ class Session:
             response = await self.http.send(method, target, headers, body, seconds or self.timeout)
             self.has_answered = True
             if response.status >= 300:
-                return retries.refused(response.status, response.headers, await response.read())
+                failure = retries.refused(response.status, response.headers, await response.read())
+                if failure.code == "stream_not_found":
+                    failure.message = missing_stream(method, self.address.root, target, "authorization" in headers)
+                return failure
         except Unreachable as error:
             return retries.unreachable(f"cannot connect to {self.base_url} ({error})")
         except Untrusted as error:
@@ -275,6 +279,15 @@ class Session:
             raise
         if answer.status != 204:
             raise foreign(answer.status)
+
+
+def missing_stream(method: str, root: str, target: str, has_token: bool) -> str:
+    """The server advises a PUT, which this client sends by itself. It also gives this answer for a stream outside the token's scope."""
+    path = unquote(target.partition("?")[0].removeprefix(root))
+    if not has_token:
+        return f"the stream at {path} does not exist (stream_not_found)"
+    reason = "cannot be created, probably because" if method == "PUT" and "/snapshot/" not in path else "does not exist, or"
+    return f"the stream at {path} {reason} the token does not cover it: check the token's bucket and prefix (stream_not_found)"
 
 
 def is_foreign(response: Response) -> bool:
