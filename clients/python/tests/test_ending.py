@@ -270,6 +270,33 @@ class Ending(ServerTest):
         self.assertEqual(program.returncode, -signal.SIGINT, errors)
         self.assertRegex(errors, f"{name}: (1 not stored|0 not stored, 1 possibly)")
 
+    def test_the_end_of_the_program_waits_for_a_thread_that_logs_a_loss(self) -> None:
+        program = """
+            import atexit, logging, sys, threading
+            from ursula_client import Ursula, ending
+
+            logs, waits = threading.Event(), threading.Event()
+
+            def hold(record):
+                logs.set()
+                return waits.wait()
+
+            def notice_the_wait(frame, event, _):
+                if (event, frame.f_code.co_name) == ("call", "wait") and frame.f_back.f_code is ending.at_exit.__code__:
+                    waits.set()
+
+            logging.getLogger("ursula_client").addFilter(lambda record: record.levelno < logging.ERROR or hold(record))
+            writer = Ursula(sys.argv[1]).stream(sys.argv[2]).writer()
+            writer.append(1)
+            threading.Thread(target=writer._outbox.abandon, daemon=True).start()
+            logs.wait()
+            writer._outbox.abandon()
+            atexit.register(sys.setprofile, notice_the_wait)
+        """
+        proxy, name = self.proxy(), self.name()
+        proxy.script(AWAY)
+        self.assertRegex(self.ended(self.python(program, proxy.url, name)), f"{name}: (1 not stored|0 not stored, 1 possibly)")
+
     def test_ctrl_c_cancels_a_call_that_has_just_reached_the_event_loop(self) -> None:
         for waits_for_start in (False, True):
             with self.subTest(waits_for_start=waits_for_start):

@@ -9,7 +9,7 @@ import threading
 from collections.abc import Awaitable, Callable
 
 from . import generation
-from .outbox import LAST_ATTEMPT_SECONDS, Outbox, busy
+from .outbox import LAST_ATTEMPT_SECONDS, Outbox, busy, reports
 from .session import Session
 
 # How long the end of the program waits for messages that are not stored yet.
@@ -85,6 +85,8 @@ def at_exit() -> None:
         function()
     if unfinished():
         asyncio.run(finish())
+    for report in reports.copy():
+        report.wait(EXIT_SECONDS)
 
 
 def guard_child_process() -> None:

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import sys
 import threading
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from concurrent.futures import Future
 from dataclasses import dataclass
 
@@ -30,6 +31,20 @@ LAST_ATTEMPT_SECONDS = 3.0
 
 # The outboxes with messages that are not stored yet, for the end of their client or of the program.
 busy: set[Outbox] = set()
+# An outbox that has failed is no longer busy. The end of the program also waits for the threads that are about to report that.
+reports: set[threading.Event] = set()
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=reports.clear)
+
+
+@contextlib.contextmanager
+def reporting() -> Iterator[None]:
+    reports.add(done := threading.Event())
+    try:
+        yield
+    finally:
+        reports.discard(done)
+        done.set()
 
 
 @dataclass(slots=True)
@@ -142,6 +157,7 @@ class Outbox:
             with contextlib.suppress(RuntimeError):
                 sender.get_loop().call_soon_threadsafe(sender.cancel)
 
+    @reporting()
     def abandon(self) -> None:
         """Gives up the messages that are not stored yet."""
         self._fail(UnavailableError("the writer had to stop before the server took its messages", code="abandoned"))
@@ -289,6 +305,7 @@ class Outbox:
             if future.set_running_or_notify_cancel():
                 future.set_result(offset)
 
+    @reporting()
     def _fail(self, reason: Exception) -> None:
         if isinstance(reason, UrsulaError):
             error = reason
@@ -307,13 +324,13 @@ class Outbox:
             if self._is_writer:
                 self.session.remember_unnoticed(self)
             owners = [entry.stored for entry in entries if entry.stored]
-            reporting = [waiter.future for waiter in self._waiters if waiter.reports] + [future for _, future in self._blocked]
+            callers = [waiter.future for waiter in self._waiters if waiter.reports] + [future for _, future in self._blocked]
             others = [waiter.future for waiter in self._waiters if not waiter.reports]
             self._waiters, self._in_flight, self._append = [], [], None
             self._waiting.clear()
             self._blocked.clear()
             busy.discard(self)
-        told = {future for future in (*owners, *reporting) if future.set_running_or_notify_cancel()}
+        told = {future for future in (*owners, *callers) if future.set_running_or_notify_cancel()}
         if not told or not told.issuperset(owners):
             # The program may never ask.
             self._log()
@@ -323,6 +340,7 @@ class Outbox:
             if future.set_running_or_notify_cancel():
                 future.set_result("")
 
+    @reporting()
     def _log(self) -> None:
         with self._lock:
             line, self._unlogged = self._unlogged, None
