@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 from urllib.parse import quote
 
-from tests.support import PATIENCE_SECONDS, Proxy, Server, ServerTest, data_of, eventually, in_background, refusal
+from tests.support import PATIENCE_SECONDS, Proxy, Server, ServerTest, data_of, eventually, gave_up, in_background, refusal
 from ursula_client import Ursula
 
 __all__ = ["PATIENCE_SECONDS", "Child", "FrameworkTest", "Proxy", "Server", "data_of", "eventually", "in_background", "refusal", "seeds"]
@@ -51,7 +51,8 @@ class Child:
     def line(self) -> str:
         """The next line that the program prints."""
         line = self._next()
-        assert line is not None, f"the program has ended: {self.errors()}"
+        if line is None:
+            raise gave_up(f"the program has ended: {self.errors()}")
         return line
 
     def wait_for(self, start: str) -> str:
@@ -92,7 +93,7 @@ class Child:
             # Importing a framework takes long on a busy machine.
             return self._lines.get(timeout=2 * PATIENCE_SECONDS)
         except queue.Empty:
-            raise AssertionError(f"the program prints nothing: {self.errors()}") from None
+            raise gave_up(f"the program prints nothing: {self.errors()}") from None
 
     def _read(self) -> None:
         for line in self.process.stdout or ():
@@ -200,7 +201,4 @@ class FrameworkTest(ServerTest):
                     client.close()
                 await asyncio.gather(*filter(None, relays))
 
-        try:
-            return in_background(lambda: asyncio.run(run()))()
-        except queue.Empty:
-            raise AssertionError("the event loop is blocked") from None
+        return in_background(lambda: asyncio.run(run()))()

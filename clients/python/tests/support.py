@@ -17,13 +17,14 @@ import tempfile
 import textwrap
 import threading
 import time
+import traceback
 import unittest
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Any, TypeVar
 from urllib.parse import urlsplit
 
-from ursula_client import Event, Stream, Ursula
+from ursula_client import Event, Stream, Ursula, UrsulaError
 from ursula_client.session import Token
 
 T = TypeVar("T")
@@ -32,13 +33,26 @@ PROXY = Path(__file__).parents[2] / "testing" / "faulty_proxy.py"
 # Longer than anything takes on a busy machine.
 PATIENCE_SECONDS = 60.0
 
+LOG_LINES = 40
+
 numbers = itertools.count()
+running: list[Program] = []
+
+
+def gave_up(what: str) -> AssertionError:
+    """The error of a wait that has failed, with the end of the log of each server and proxy."""
+    logs = (
+        f"\n--- {program.title} at {program.url}, exit code {program.process.poll()}\n{''.join(program.output[-LOG_LINES:])}"
+        for program in running
+    )
+    return AssertionError(f"{what}{''.join(logs)}")
 
 
 class Program:
     """A process that prints its address."""
 
     def __init__(self, command: list[str], env: dict[str, str] | None = None) -> None:
+        self.title, self.url = " ".join(Path(word).name for word in command[:2]), "no address"
         if shutil.which("setpriv"):
             # The program ends with the tests, also if they are killed.
             command = ["setpriv", "--pdeathsig", "KILL", "--", *command]
@@ -56,12 +70,18 @@ class Program:
 
         self.reader = threading.Thread(target=read, daemon=True)
         self.reader.start()
-        url = found.get(timeout=PATIENCE_SECONDS)
-        if url is None:
-            raise RuntimeError(f"{command[0]} has ended: {''.join(self.output)}")
-        self.url = url
+        running.append(self)
+        with contextlib.suppress(queue.Empty):
+            if url := found.get(timeout=PATIENCE_SECONDS):
+                self.url = url
+                return
+        error = gave_up(f"{self.title} has printed no address")
+        self.kill()
+        raise error
 
     def kill(self) -> None:
+        if self in running:
+            running.remove(self)
         self.process.kill()
         self.process.wait()
         self.reader.join()
@@ -199,6 +219,20 @@ class ServerTest(unittest.TestCase):
         self.addCleanup(process.kill)
         return process
 
+    def output_of(self, process: subprocess.Popen[str], input: str | None = None) -> tuple[str, str]:
+        """Waits for the end of a program, and returns its output and its errors."""
+        try:
+            return process.communicate(input, PATIENCE_SECONDS)
+        except subprocess.TimeoutExpired as late:
+            raise gave_up(f"the program does not end; its errors: {(late.stderr or b'').decode(errors='replace')}") from None
+
+    def line_of(self, process: subprocess.Popen[str]) -> str:
+        """Waits for the next line that a program prints."""
+        assert process.stdout
+        if not (line := in_background(process.stdout.readline)()):
+            raise gave_up(f"the program has ended; its errors: {self.output_of(process)[1]}")
+        return line
+
     def own_server(self, *flags: str, env: dict[str, str] | None = None) -> Server:
         server = Server(*flags, env=env)
         self.addCleanup(server.stop)
@@ -215,10 +249,14 @@ def in_background(work: Callable[[], T]) -> Callable[[], T]:
         except BaseException as error:
             results.put((None, error))
 
-    threading.Thread(target=run, daemon=True).start()
+    (thread := threading.Thread(target=run, daemon=True)).start()
 
     def result() -> T:
-        value, error = results.get(timeout=PATIENCE_SECONDS)
+        try:
+            value, error = results.get(timeout=PATIENCE_SECONDS)
+        except queue.Empty:
+            stack = traceback.format_stack(sys._current_frames().get(thread.ident or 0))
+            raise gave_up(f"the thread does not end, and is here:\n{''.join(stack)}") from None
         if error:
             raise error
         return value  # type: ignore[return-value]
@@ -227,13 +265,19 @@ def in_background(work: Callable[[], T]) -> Callable[[], T]:
 
 
 def eventually(condition: Callable[[], T]) -> T:
-    """Waits until the result counts as true."""
+    """Waits until the result counts as true. An error of the client, such as a stream that is still missing, counts as false."""
     end = time.monotonic() + PATIENCE_SECONDS
-    while not (result := condition()):
+    last_error: UrsulaError | None = None
+    while True:
+        try:
+            if result := condition():
+                return result
+            outcome = repr(result)
+        except UrsulaError as error:
+            outcome, last_error = "an error", error
         if time.monotonic() > end:
-            raise AssertionError("the condition did not become true")
+            raise gave_up(f"the condition did not become true; last result: {outcome}; last error: {last_error!r}") from last_error
         time.sleep(0.005)
-    return result
 
 
 def take(events: Iterator[T], count: int) -> list[T]:

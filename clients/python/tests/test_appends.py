@@ -7,10 +7,11 @@ import json
 import os
 from collections.abc import Callable
 from datetime import datetime, timezone
+from functools import partial
 
 from ursula_client import AsyncUrsula, ClosedError, ConflictError, NotFoundError, Stream, TooLargeError, UrsulaError
 
-from .support import PATIENCE_SECONDS, ServerTest, data_of, eventually, in_background, refusal
+from .support import ServerTest, data_of, eventually, in_background, refusal
 
 POPPER = """
 import json, sys
@@ -65,15 +66,18 @@ class Appends(ServerTest):
         self.assertEqual(data_of(stream.read()), ["after a close"])
 
     def test_creates_an_expired_stream_with_the_settings_of_its_handle(self) -> None:
-        created, given = self.stream(), self.client.stream(self.name(), ttl=2, max_bytes=5000)
-        created.create(ttl=2, max_bytes=5000)
+        created, given = self.stream(), self.client.stream(self.name(), ttl=600, max_bytes=5000)
+        created.create(ttl=600, max_bytes=5000)
         for stream in (created, given):
             stream.append(1)
+            # Only the stream that must expire has a short life.
+            self.client.stream(stream.name).delete()
+            self.client.stream(stream.name).create(ttl=1)
         for stream in (created, given):
             eventually(lambda: is_missing(stream))  # noqa: B023
             stream.append(2)
             info = stream.info()
-            self.assertEqual((info.ttl, info.max_bytes, data_of(stream.read())), (2, 5000, [2]))
+            self.assertEqual((info.ttl, info.max_bytes, data_of(stream.read())), (600, 5000, [2]))
         created.delete()
         created.create()
         self.assertIsNone(created.info().ttl)
@@ -156,9 +160,8 @@ class Appends(ServerTest):
         proxy.script(*({"method": "POST", "fault": fault, "skip": 4} for fault in ("drop-after", "duplicate", "drop-after") * 10))
         poppers = {name: self.python(POPPER, proxy.url, queue.name, name) for name in "ab"}
         for popper in poppers.values():
-            assert popper.stdout
-            self.assertEqual(popper.stdout.readline(), "ready\n")
-        results = {name: in_background(lambda p=p: p.communicate("\n", PATIENCE_SECONDS)) for name, p in poppers.items()}  # type: ignore[misc]
+            self.assertEqual(self.line_of(popper), "ready\n")
+        results = {name: in_background(partial(self.output_of, popper, "\n")) for name, popper in poppers.items()}
         popped = {name: json.loads(result()[0]) for name, result in results.items()}
         self.assertEqual(sorted(popped["a"] + popped["b"]), items)
         owners = [data["pop"] for data in data_of(queue.read()) if "pop" in data]

@@ -7,10 +7,10 @@ import signal
 import subprocess
 import sys
 import threading
-import time
 from types import FrameType
+from unittest import mock
 
-from ursula_client import AsyncUrsula, ClosedError, Ursula
+from ursula_client import AsyncUrsula, ClosedError, Ursula, ending, outbox
 from ursula_client.portal import portal
 
 from .support import PATIENCE_SECONDS, ServerTest, data_of, eventually, in_background, refusal
@@ -41,8 +41,9 @@ if __name__ == "__main__":
 """
 LOOPS = """
 import asyncio, sys
-from ursula_client import AsyncUrsula
+from ursula_client import AsyncUrsula, outbox
 
+outbox.LAST_ATTEMPT_SECONDS = 100_000
 url, prefix = sys.argv[1:]
 
 async def write(name):
@@ -66,11 +67,12 @@ asyncio.new_event_loop().run_until_complete(write("stopped"))
 """
 INTERRUPTED = """
 import signal, sys, time
-from ursula_client import Ursula
+from ursula_client import Ursula, ending
 
+ending.EXIT_SECONDS = 100_000
 signal.signal(signal.SIGINT, signal.default_int_handler)
 url, name, where = sys.argv[1:]
-writer = Ursula(url).stream(name).writer()
+writer = Ursula(url, retry_seconds=100_000).stream(name).writer()
 
 def write():
     writer.append(1)
@@ -86,27 +88,36 @@ with writer:
 """
 INTERRUPTED_BEFORE_THE_WAIT = """
 import sys
-from ursula_client import Ursula
+from ursula_client import Ursula, ending
+
+ending.EXIT_SECONDS = 100_000
 
 def interrupt(frame, event, _):
     if (event, frame.f_code.co_name) == ("call", "block"):
         raise KeyboardInterrupt
 
-writer = Ursula(sys.argv[1]).stream(sys.argv[2]).writer()
+writer = Ursula(sys.argv[1], retry_seconds=100_000).stream(sys.argv[2]).writer()
 writer.append(1)
 sys.setprofile(interrupt)
 writer.flush()
 """
 AWAY = {**refusal(503, "unavailable", "later"), "times": 10_000}
-# Far less than the time of retries, and enough for a busy machine.
-SOON_SECONDS = 20
+# A time that no test waits for.
+FOREVER = 100_000
 
 
 class Ending(ServerTest):
     def ended(self, process: subprocess.Popen[str]) -> str:
-        _, errors = process.communicate(timeout=PATIENCE_SECONDS)
+        _, errors = self.output_of(process)
         self.assertEqual(process.returncode, 0, errors)
         return errors
+
+    def prolong_the_last_attempt(self) -> None:
+        """For a test in which it must succeed, however busy the machine is."""
+        for module in (ending, outbox):
+            patch = mock.patch.object(module, "LAST_ATTEMPT_SECONDS", PATIENCE_SECONDS)
+            patch.start()
+            self.addCleanup(patch.stop)
 
     def stored(self, prefix: str) -> dict[str, list[int]]:
         return {name.removeprefix(f"{prefix}/"): data_of(self.client.stream(name).read()) for name in self.client.list(f"{prefix}/")}
@@ -159,6 +170,7 @@ class Ending(ServerTest):
         self.assertIn(f"{stream.name}: 1 not stored", errors)
 
     def test_the_end_of_asyncio_run_stores_each_message_once(self) -> None:
+        self.prolong_the_last_attempt()
         stream, proxy = self.stream(), self.proxy()
         stream.create()
         proxy.script({"method": "POST", "fault": "hang"})
@@ -192,6 +204,7 @@ class Ending(ServerTest):
         self.assertIn(f"{stream.name}: 1 not stored, 2 possibly stored", logged.output[0])
 
     def test_a_writer_goes_on_when_the_program_cancels_all_tasks(self) -> None:
+        self.prolong_the_last_attempt()
         stream = self.stream()
 
         async def write() -> None:
@@ -226,39 +239,44 @@ class Ending(ServerTest):
             client.stream(stream.name).writer().append(1)
             raise KeyError
 
-    def test_a_cancelled_block_ends_soon_with_its_cancellation(self) -> None:
+    def test_a_cancelled_block_ends_before_the_end_of_its_retries(self) -> None:
         stream, proxy = self.stream(), self.proxy()
 
         async def write(data: int, waits_in_block: bool) -> None:
-            async with AsyncUrsula(proxy.url) as client, client.stream(stream.name).writer() as writer:
+            async with AsyncUrsula(proxy.url, retry_seconds=2 * FOREVER) as client, client.stream(stream.name).writer() as writer:
                 await writer.append(data)
                 if waits_in_block:
                     await asyncio.Event().wait()
 
-        async def cancel(*calls: tuple[int, bool]) -> list[BaseException | None]:
-            return await asyncio.gather(*(asyncio.wait_for(write(*call), 0.5) for call in calls), return_exceptions=True)
+        async def cancel(*calls: tuple[int, bool]) -> list[type]:
+            before = len(proxy.report()["requests"])
+            tasks = [asyncio.ensure_future(write(*call)) for call in calls]
+            await asyncio.to_thread(eventually, lambda: len(proxy.report()["requests"]) > before)
+            for task in tasks:
+                task.cancel()
+            return [type(result) for result in await asyncio.gather(*tasks, return_exceptions=True)]
 
         proxy.script(AWAY)
-        began = time.monotonic()
         with self.assertLogs("ursula_client", "ERROR") as logged:
-            results = asyncio.run(cancel((1, True), (2, False)))
-        self.assertLess(time.monotonic() - began, SOON_SECONDS)
-        self.assertEqual(([type(result) for result in results], len(logged.output)), ([asyncio.TimeoutError] * 2, 2))
+            results = in_background(lambda: asyncio.run(cancel((1, True), (2, False))))()
+        self.assertEqual((results, len(logged.output)), ([asyncio.CancelledError] * 2, 2))
         # The last attempt does not wait for the end of a pause.
-        proxy.script({**AWAY, "times": 1, "headers": {"Retry-After": "60"}})
-        self.assertIsInstance(asyncio.run(cancel((3, True)))[0], asyncio.TimeoutError)
+        self.prolong_the_last_attempt()
+        # A late request of the first calls must not take the fault.
+        proxy = self.proxy()
+        proxy.script({**AWAY, "times": 1, "headers": {"Retry-After": str(FOREVER)}})
+        self.assertEqual(in_background(lambda: asyncio.run(cancel((3, True))))(), [asyncio.CancelledError])
         self.assertEqual(data_of(stream.read()), [3])
 
-    def test_ctrl_c_ends_a_program_soon(self) -> None:
+    def test_ctrl_c_ends_a_program_before_the_end_of_its_retries(self) -> None:
         proxy, name = self.proxy(), self.name()
         proxy.script(AWAY)
         programs = [self.python(INTERRUPTED, proxy.url, name, where) for where in ("in the block", "at its end", "no block")]
         for program in programs:
-            assert program.stdout
-            self.assertEqual(program.stdout.readline(), "ready\n")
+            self.assertEqual(self.line_of(program), "ready\n")
             program.send_signal(signal.SIGINT)
         for program in programs:
-            _, errors = program.communicate(timeout=SOON_SECONDS)
+            _, errors = self.output_of(program)
             self.assertEqual(program.returncode, -signal.SIGINT, errors)
             self.assertRegex(errors, f"{name}: (1 not stored|0 not stored, 1 possibly)")
 
@@ -266,7 +284,7 @@ class Ending(ServerTest):
         proxy, name = self.proxy(), self.name()
         proxy.script(AWAY)
         program = self.python(INTERRUPTED_BEFORE_THE_WAIT, proxy.url, name)
-        _, errors = program.communicate(timeout=SOON_SECONDS)
+        _, errors = self.output_of(program)
         self.assertEqual(program.returncode, -signal.SIGINT, errors)
         self.assertRegex(errors, f"{name}: (1 not stored|0 not stored, 1 possibly)")
 

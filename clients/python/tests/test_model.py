@@ -20,7 +20,7 @@ from unittest import mock
 from ursula_client import AsyncStream, AsyncUrsula, AsyncWriter, Event, NotFoundError, TrimmedError, UrsulaError, ending, retries
 
 from .model import Call, Model
-from .support import PATIENCE_SECONDS, Proxy, ServerTest, refusal
+from .support import PATIENCE_SECONDS, Proxy, ServerTest, gave_up, refusal
 
 ROUNDS = 12
 FAULTS: list[dict[str, Any]] = [
@@ -233,7 +233,10 @@ async def cancel_after(seconds: float | None, work: Coroutine[Any, Any, None]) -
 
 
 async def in_time(work: Awaitable[None]) -> None:
-    await asyncio.wait_for(work, PATIENCE_SECONDS)
+    try:
+        await asyncio.wait_for(work, PATIENCE_SECONDS)
+    except asyncio.TimeoutError as error:
+        raise gave_up("the run does not end") from error
 
 
 def seeds() -> Sequence[int]:

@@ -223,7 +223,7 @@ class Readers(ServerTest):
     def test_renews_tokens(self) -> None:
         server = self.own_server("--token-keys", str(keys(Path(self.folder()))))
         # Servers accept tokens for 90 seconds after their end.
-        expired, ending, valid = token(-100), token(-89), token(60)
+        expired, ending, valid = token(-100), token(-89), token(3600)
 
         def client(*tokens: str) -> Ursula:
             left = iter(tokens)

@@ -12,7 +12,7 @@ from typing import Any
 
 from ursula_client import AsyncUrsula, Event, TrimmedError, UnavailableError, Ursula, UrsulaError
 
-from .support import Proxy, ServerTest, data_of, in_background, refusal
+from .support import PATIENCE_SECONDS, Proxy, ServerTest, data_of, in_background, refusal
 from .test_vectors import vectors
 
 DELETED = {"fault": "status", "method": "DELETE", "status": 204, "times": 10}
@@ -110,6 +110,8 @@ class Tokens(ServerTest):
 
         def fetch() -> str:
             call = next(calls)
+            # Only the call that hangs gets a short time.
+            client._client._session.tokens._timeout = 0.05 if call == 0 else PATIENCE_SECONDS
             if call == 1:
                 ended.wait()
             if call == 2:
@@ -117,7 +119,7 @@ class Tokens(ServerTest):
             return f"token-{call}"
 
         proxy.script(refusal(401, "token_expired"), DELETED)
-        with Ursula(proxy.url, token=fetch, timeout=2) as client:
+        with Ursula(proxy.url, token=fetch) as client:
             in_background(client.stream("s").delete)()
         self.assertEqual(self.sent(proxy), ["Bearer token-0", "Bearer token-3"])
 

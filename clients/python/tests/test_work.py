@@ -12,11 +12,12 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 from ursula_client import AsyncUrsula, Event, Subscription, UrsulaError
-from ursula_client.work import Worker
+from ursula_client.work import Lease, Worker
 
-from .support import Proxy, ServerTest, eventually, in_background, subscribe
+from .support import PATIENCE_SECONDS, Proxy, ServerTest, eventually, in_background, subscribe
 
 ROOT = Path(__file__).parents[3]
 
@@ -26,15 +27,15 @@ class Bad(Exception):
 
 
 class Workers(ServerTest):
-    def prepare(self, proxy: Proxy | None = None, lease_ms: int = 1000) -> Subscription:
-        """A subscription of the streams below its name, by default with the shortest lease."""
+    def prepare(self, proxy: Proxy | None = None, lease_ms: int = 600_000) -> Subscription:
+        """A subscription of the streams below its name, by default with a lease that outlasts the test."""
         name = self.name("work").replace("/", "-")
         subscribe(self.server, name, pattern=f"{name}/*", lease_ttl_ms=lease_ms)
         client = self.connect(proxy.url) if proxy else self.client
         return client.subscription(name)
 
     def test_the_lease_is_released_before_an_exception_reaches_the_caller(self) -> None:
-        subscription = self.prepare(lease_ms=60_000)
+        subscription = self.prepare()
 
         def fail(event: Event) -> None:
             raise Bad
@@ -48,7 +49,7 @@ class Workers(ServerTest):
             self.assertEqual([event.data for event in seen], [number])
 
     def test_a_stream_that_is_replaced_repeats_no_message_of_another(self) -> None:
-        subscription = self.prepare(lease_ms=60_000)
+        subscription = self.prepare()
         replaced = f"{subscription.name}/b"
         for name in "abc":
             self.client.stream(f"{subscription.name}/{name}").append(name)
@@ -65,7 +66,7 @@ class Workers(ServerTest):
 
     def test_workers_get_every_message_in_spite_of_faults(self) -> None:
         proxy = self.proxy()
-        subscription = self.prepare(proxy)
+        subscription = self.prepare(proxy, lease_ms=1000)
         proxy.script(
             {"method": "POST", "path": "/claim$", "fault": "drop-after", "skip": 2},
             {"method": "POST", "path": "/ack$", "fault": "drop-before"},
@@ -118,27 +119,30 @@ class Workers(ServerTest):
         eventually(is_done)
         self.assertEqual(seen, [0, 1, 1, 2])
 
-    def test_a_slow_worker_keeps_its_lease(self) -> None:
-        proxy = self.proxy()
-        # A busy machine can delay a renewal by more than the shortest lease allows.
-        subscription = self.prepare(proxy, lease_ms=4000)
+    def test_a_slow_worker_renews_its_lease(self) -> None:
+        subscription = self.prepare()
         self.client.stream(f"{subscription.name}/a").append(0)
         seen: list[str] = []
-        renewed = threading.Event()
+        ends: set[float] = set()
+        renewed, acknowledge = threading.Event(), Lease._acknowledge
+
+        async def renew(lease: Lease) -> None:
+            await acknowledge(lease)
+            ends.add(lease._end)
 
         def handle(event: Event) -> None:
             seen.append("slow")
-            self.assertTrue(renewed.wait(60))
-
-        slow = in_background(lambda: subscription.work(handle, until_idle=True))
-        eventually(lambda: seen)
+            self.assertTrue(renewed.wait(PATIENCE_SECONDS))
 
         def renewals() -> int:
             subscription.work(lambda event: seen.append("other"), until_idle=True)
-            return sum(request["path"].endswith("/ack") for request in proxy.report()["requests"])
+            return len(ends)
 
-        # Longer than the lease.
-        eventually(lambda: renewals() >= 5)
+        # A renewal each second, of a lease that no delay can end. Only one that the server has accepted moves the end.
+        with mock.patch("ursula_client.work.RENEWALS", 600), mock.patch.object(Lease, "_acknowledge", renew):
+            slow = in_background(lambda: subscription.work(handle, until_idle=True))
+            eventually(lambda: seen)
+            eventually(lambda: renewals() >= 3)
         renewed.set()
         slow()
         self.assertEqual(seen, ["slow"])
@@ -154,7 +158,7 @@ class Workers(ServerTest):
         self.assertEqual(seen, [0, 0])
 
     def test_a_message_that_always_fails_does_not_hold_up_other_streams(self) -> None:
-        subscription = self.prepare(lease_ms=60_000)
+        subscription = self.prepare()
         self.client.stream(f"{subscription.name}/a").append("bad")
         self.client.stream(f"{subscription.name}/b").append("good")
         seen: list[str] = []
@@ -196,7 +200,7 @@ class Workers(ServerTest):
         self.assertEqual(asyncio.run(work()), [0])
 
     def test_threads_await_an_async_handler(self) -> None:
-        subscription = self.prepare(lease_ms=60_000)
+        subscription = self.prepare()
         stream = self.client.stream(f"{subscription.name}/a")
         seen: list[int] = []
         loops = set()
@@ -215,7 +219,7 @@ class Workers(ServerTest):
         self.assertEqual(seen, [0, 1, 1, 2])
 
     def test_a_handler_that_would_not_run_is_refused(self) -> None:
-        subscription = self.prepare(lease_ms=60_000)
+        subscription = self.prepare()
         self.client.stream(f"{subscription.name}/a").append(0)
 
         def generator(event: Event) -> Iterator[Event]:
@@ -246,7 +250,7 @@ class Workers(ServerTest):
         self.assertEqual([event.data for event in seen], [0])
 
     def test_warns_of_a_handler_that_outlasts_its_lease(self) -> None:
-        subscription = self.prepare()
+        subscription = self.prepare(lease_ms=1000)
         self.client.stream(f"{subscription.name}/a").append(0)
         seen: list[int] = []
 
@@ -282,4 +286,4 @@ class Workers(ServerTest):
         self.addCleanup(worker.wait)
         self.addCleanup(worker.kill)
         self.connect(server.url).stream("mail/7").append({"to": "ada@example.com"})
-        self.assertEqual(worker.stdout.readline(), "mail/7 ada@example.com\n")  # type: ignore[union-attr]
+        self.assertEqual(self.line_of(worker), "mail/7 ada@example.com\n")
