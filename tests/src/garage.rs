@@ -45,7 +45,7 @@ impl Garage {
         let process = Process::spawn("garage (`just garage` installs it)", command);
         process.line_with("Creating default bucket");
         let endpoint = format!("http://{api}");
-        eventually("garage to listen", || TcpStream::connect(api).ok().map(drop));
+        eventually("garage to listen", || TcpStream::connect(api).map(drop));
         Garage { endpoint, _process: process, _folder: folder }
     }
 

@@ -5,6 +5,7 @@ use std::net::{Shutdown, TcpStream};
 
 use rustls::{ClientConnection, Stream};
 
+use crate::wait::{excerpt, observe};
 use crate::{PATIENCE, TlsClient};
 
 /// The address (host and port) and the path of a URL.
@@ -257,7 +258,9 @@ impl Http {
     /// Sends a well-formed request and returns the response. Keeps the connection open.
     pub fn request(&mut self, method: &str, path: &str, headers: &[(&str, &str)], body: impl AsRef<[u8]>) -> Response {
         self.send_request(method, path, headers, body);
-        self.response(method == "HEAD")
+        let response = self.response(method == "HEAD");
+        observe(|| format!("{method} {}{path}: {} {}", self.host, response.status, excerpt(&response.body)));
+        response
     }
 
     /// Sends a well-formed request without waiting for the response.

@@ -39,5 +39,5 @@ pub use socket_owner::owner;
 pub use sse::{Event, EventParser, Events};
 pub use tls::TlsClient;
 pub use typescript::TypeScriptClient;
-pub use wait::{PATIENCE, StallWatch, Stopwatch, eventually};
+pub use wait::{Attempt, PATIENCE, Stopwatch, eventually};
 pub use wall_clock::WallClock;

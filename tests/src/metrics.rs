@@ -1,5 +1,6 @@
 //! Metrics in the text format of Prometheus.
 
+use crate::wait::observe;
 use crate::{Http, address_of};
 
 /// The metrics of a process at one moment.
@@ -13,7 +14,10 @@ impl Metrics {
     /// If the URL does not serve metrics.
     pub fn fetch(url: &str) -> Metrics {
         let (_, path) = address_of(url);
-        let response = Http::connect(url).request("GET", path, &[], "");
+        // Not `request`: a failed wait should print the values that it asked for, not the beginning of all metrics.
+        let mut http = Http::connect(url);
+        http.send_request("GET", path, &[], "");
+        let response = http.response(false);
         assert_eq!(response.status, 200, "{url}");
         Metrics(response.text())
     }
@@ -30,7 +34,9 @@ impl Metrics {
         };
         let values: Vec<f64> = self.0.lines().filter_map(value).collect();
         assert!(!values.is_empty(), "no metric {name} in:\n{}", self.0);
-        values.iter().sum()
+        let sum = values.iter().sum();
+        observe(|| format!("{name} is {sum}"));
+        sum
     }
 }
 

@@ -11,6 +11,7 @@ use rustix::process::{
     Pid, Resource, Rlimit, Signal, WaitId, WaitIdOptions, getrlimit, kill_process, setrlimit, waitid,
 };
 
+use crate::wait::{excerpt, observe};
 use crate::{PATIENCE, eventually};
 
 /// Lines of output that are kept; the oldest are dropped first.
@@ -56,7 +57,12 @@ pub fn raise_open_files() {
 pub fn run<A: AsRef<OsStr>>(name: &str, args: &[A], env: &[(&str, &str)]) -> Output {
     let mut timeout = clean(Command::new("timeout"));
     timeout.arg(PATIENCE.as_secs().to_string()).arg(program(name)).args(args).envs(env.iter().copied());
-    timeout.output().unwrap_or_else(|error| panic!("{name} does not start: {error}"))
+    let output = timeout.output().unwrap_or_else(|error| panic!("{name} does not start: {error}"));
+    observe(|| {
+        let args: Vec<_> = args.iter().map(|arg| arg.as_ref().to_string_lossy()).collect();
+        format!("{name} {}: {}\n{}{}", args.join(" "), output.status, excerpt(&output.stderr), excerpt(&output.stdout))
+    });
+    output
 }
 
 /// A command that runs a program of this workspace without settings from the environment. The kernel kills the

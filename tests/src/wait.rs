@@ -1,36 +1,103 @@
 //! Waits for conditions in other processes. The only file of this crate that reads the clock.
 #![expect(clippy::disallowed_methods, reason = "other processes run in real time")]
 
-use std::os::unix::fs::FileExt;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread::{self, sleep};
+use std::borrow::Cow;
+use std::cell::RefCell;
+use std::fmt::Display;
+use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 /// Timeout of everything that should happen at once. Only failing tests wait this long.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 /// Interval between checks of a condition.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
-/// Interval between test writes to the disk.
-const WRITE_EVERY: Duration = Duration::from_millis(100);
+/// Observations of one attempt that a failed wait prints; the oldest are dropped first.
+const OBSERVATIONS_MAX: usize = 10;
+/// Characters of each.
+const OBSERVATION_CHARS_MAX: usize = 2000;
 
-/// Calls `look` until it returns a value.
-///
-/// # Panics
-/// If that takes longer than [`PATIENCE`]. The message contains `what`.
-#[track_caller]
-pub fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let watch = Stopwatch::start();
-    loop {
-        if let Some(found) = look() {
-            return found;
-        }
-        assert!(watch.elapsed() < PATIENCE, "in vain waited for: {what}");
-        sleep(LOOK_EVERY);
+thread_local! {
+    /// What the current attempt of this thread has observed; `None` outside of a wait.
+    static OBSERVED: RefCell<Option<Vec<String>>> = const { RefCell::new(None) };
+}
+
+/// The result of one attempt of [`eventually`]: an `Option`, or a `Result` whose error says what is still wrong.
+pub trait Attempt {
+    /// The value that the wait returns.
+    type Value;
+
+    /// The value, or the error if there is one.
+    fn outcome(self) -> Result<Self::Value, Option<String>>;
+}
+
+impl<T> Attempt for Option<T> {
+    type Value = T;
+
+    fn outcome(self) -> Result<T, Option<String>> {
+        self.ok_or(None)
     }
 }
 
-/// Measures durations.
+impl<T, E: Display> Attempt for Result<T, E> {
+    type Value = T;
+
+    fn outcome(self) -> Result<T, Option<String>> {
+        self.map_err(|error| Some(error.to_string()))
+    }
+}
+
+/// Calls `attempt` until it succeeds.
+///
+/// # Panics
+/// If that takes longer than [`PATIENCE`]. The message has `what`, the error of the last attempt, and the responses, metrics and
+/// output of commands that this attempt got. Each [`Process`](crate::Process) of the test then prints its log.
+#[track_caller]
+pub fn eventually<A: Attempt>(what: &str, attempt: impl FnMut() -> A) -> A::Value {
+    match within(PATIENCE, attempt) {
+        Ok(value) => value,
+        Err(last) => panic!("timed out after {PATIENCE:?} waiting for {what}{last}"),
+    }
+}
+
+/// The error describes the last attempt, in lines that each begin with a line break.
+fn within<A: Attempt>(patience: Duration, mut attempt: impl FnMut() -> A) -> Result<A::Value, String> {
+    let watch = Stopwatch::start();
+    loop {
+        // Waits can be nested.
+        let outer = OBSERVED.replace(Some(Vec::new()));
+        let outcome = attempt().outcome();
+        let observed = OBSERVED.replace(outer).unwrap_or_default();
+        match outcome {
+            Ok(value) => return Ok(value),
+            Err(_) if watch.elapsed() < patience => sleep(LOOK_EVERY),
+            Err(error) => {
+                let error = error.map(|error| format!("\nlast error: {error}"));
+                return Err(error
+                    .into_iter()
+                    .chain(observed.iter().map(|line| format!("\nlast seen: {line}")))
+                    .collect());
+            }
+        }
+    }
+}
+
+/// Records an observation for the message of a failed wait. Outside of a wait, `text` is not called.
+pub(crate) fn observe(text: impl FnOnce() -> String) {
+    OBSERVED.with_borrow_mut(|observed| {
+        let Some(observed) = observed else { return };
+        if observed.len() == OBSERVATIONS_MAX {
+            observed.remove(0);
+        }
+        observed.push(text().chars().take(OBSERVATION_CHARS_MAX).collect());
+    });
+}
+
+/// The beginning of a body or an output, for [`observe`].
+pub(crate) fn excerpt(bytes: &[u8]) -> Cow<'_, str> {
+    String::from_utf8_lossy(&bytes[..bytes.len().min(OBSERVATION_CHARS_MAX)])
+}
+
+/// Measures durations, for reports and lower bounds. Upper bounds depend on the machine: they belong in the simulation.
 #[derive(Debug, Clone, Copy)]
 pub struct Stopwatch(Instant);
 
@@ -46,52 +113,5 @@ impl Stopwatch {
     }
 }
 
-/// Detects stalls of the machine or its disk, which virtual and overloaded machines have. Third-party tests with
-/// real-time limits prove nothing during a stall.
-#[derive(Debug)]
-pub struct StallWatch {
-    thread_ms: Arc<AtomicU64>,
-    disk_ms: Arc<AtomicU64>,
-}
-
-impl StallWatch {
-    /// Watches until it is dropped.
-    ///
-    /// # Panics
-    /// If no thread or temporary file is available.
-    pub fn start() -> StallWatch {
-        let file = tempfile::tempfile().expect("a temporary file");
-        StallWatch {
-            thread_ms: watch("stalls", || {
-                let pause = Stopwatch::start();
-                sleep(LOOK_EVERY);
-                pause.elapsed().saturating_sub(LOOK_EVERY)
-            }),
-            disk_ms: watch("disk stalls", move || {
-                sleep(WRITE_EVERY);
-                let write = Stopwatch::start();
-                file.write_all_at(&[0; 4096], 0).and_then(|()| file.sync_data()).expect("a block is written");
-                write.elapsed()
-            }),
-        }
-    }
-
-    /// The longest time that a runnable thread had to wait, and the longest time that the disk took for a block.
-    pub fn longest(&self) -> (Duration, Duration) {
-        let read = |longest_ms: &AtomicU64| Duration::from_millis(longest_ms.load(Ordering::Relaxed));
-        (read(&self.thread_ms), read(&self.disk_ms))
-    }
-}
-
-/// The maximum of the values of `look` in milliseconds. A thread calls `look` until the result is dropped.
-fn watch(name: &str, mut look: impl FnMut() -> Duration + Send + 'static) -> Arc<AtomicU64> {
-    let longest_ms = Arc::new(AtomicU64::new(0));
-    let watched = Arc::downgrade(&longest_ms);
-    let work = move || {
-        while let Some(longest_ms) = watched.upgrade() {
-            longest_ms.fetch_max(u64::try_from(look().as_millis()).unwrap_or(u64::MAX), Ordering::Relaxed);
-        }
-    };
-    thread::Builder::new().name(name.to_owned()).spawn(work).expect("a thread");
-    longest_ms
-}
+#[cfg(test)]
+mod tests;

@@ -24,7 +24,11 @@ fn has_only_loopback(test: &str) -> bool {
     install();
     let program = std::env::current_exe().expect("the path of this program");
     let mut command = Command::new("unshare");
-    command.args(["--map-root-user", "--net", "sh", "-c", "ip link set lo up && exec \"$@\"", "sh"]);
+    // Some tests of the suite give the server half a second, and one sync of a shared disk can take longer. So the data
+    // directories are in memory.
+    let memory = TempDir::new().expect("a folder");
+    let prepare = r#"ip link set lo up && mount -t tmpfs tmpfs "$TMPDIR" && exec "$@""#;
+    command.args(["--map-root-user", "--net", "--mount", "sh", "-c", prepare, "sh"]).env("TMPDIR", memory.path());
     let output = run(command.arg(program).args(["--exact", test, "--nocapture"]).env(MARK, "1"));
     assert!(output.status.success() && text(&output).contains("1 passed"), "{}", text(&output));
     false

@@ -12,7 +12,7 @@ use std::thread;
 use std::time::Duration;
 
 use tempfile::TempDir;
-use ursula_tests::{Cluster, Member, Options, Proxy, Server, StallWatch, program};
+use ursula_tests::{Cluster, Member, Options, Proxy, Server, program};
 
 /// Tests of each suite, without the optional ones of subscriptions. A suite that grows or shrinks must be looked at.
 const CONFORMANCE: usize = 332;
@@ -24,11 +24,6 @@ const ALL: &str = "";
 
 /// The suite takes it as a bound, and the servers under test answer sooner.
 const LONG_POLL_TIMEOUT_MS: &str = "5000";
-
-/// Some tests of the suites give the server half a second. A failed run during which the machine or its disk stalled for
-/// longer than this proves nothing, and is repeated.
-const STALL_MAX: Duration = Duration::from_millis(200);
-const RUNS_MAX: usize = 5;
 
 fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("js")
@@ -83,28 +78,14 @@ fn suite<'a>(deployment: &str, target: impl Into<Target<'a>>, project: &str, roo
 }
 
 /// The same for tests whose names match a pattern.
-#[expect(clippy::print_stdout, reason = "shown if the test fails")]
 fn filtered_suite(deployment: &str, target: Target<'_>, project: &str, root: &str, pattern: &str, count: usize) {
     install();
     let name = format!("{project}{}-{deployment}", root.replace('/', "-"));
-    let wanted = format!("{count} passed, 0 failed");
-    for run in 1..=RUNS_MAX {
-        let stalls = StallWatch::start();
-        let output = run_suite(&name, target, project, root, pattern);
-        let stdout = String::from_utf8_lossy(&output.stdout);
-        let counted = stdout.lines().last().unwrap_or_default();
-        fs::write(reports().join(format!("{name}.count")), format!("{counted}\n")).expect("a report");
-        if counted == wanted && output.status.success() {
-            return;
-        }
-        let (machine, disk) = stalls.longest();
-        let repeat = machine.max(disk) > STALL_MAX && run < RUNS_MAX;
-        println!("{name}, run {run}: {counted}; longest stall of the machine {machine:?}, of its disk {disk:?}");
-        for failed in stdout.lines().filter(|line| line.starts_with("failed: ")) {
-            println!("{failed}");
-        }
-        assert!(repeat, "{name}: {counted} instead of {wanted}\n{}", text(&output));
-    }
+    let output = run_suite(&name, target, project, root, pattern);
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let (counted, wanted) = (stdout.lines().last().unwrap_or_default(), format!("{count} passed, 0 failed"));
+    fs::write(reports().join(format!("{name}.count")), format!("{counted}\n")).expect("a report");
+    assert!(counted == wanted && output.status.success(), "{name}: {counted} instead of {wanted}\n{}", text(&output));
 }
 
 fn reports() -> PathBuf {

@@ -36,6 +36,8 @@ static NEXT_SESSION: AtomicU64 = AtomicU64::new(u64::MAX);
 
 /// The output of `future`, which must resolve in time.
 pub(crate) async fn within<T>(future: impl Future<Output = T>) -> T {
+    // Every test starts its nodes here, so a failed test prints their logs. Only the first call has an effect.
+    let _ = tracing_subscriber::fmt().with_env_filter("info,openraft=warn").with_test_writer().try_init();
     timeout(PATIENCE, future).await.expect("an answer in time")
 }
 
@@ -46,7 +48,7 @@ pub(crate) async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool)
             sleep(Duration::from_millis(5)).await;
         }
     });
-    waited.await.unwrap_or_else(|_| panic!("never came: {what}"));
+    waited.await.unwrap_or_else(|_| panic!("timed out after {PATIENCE:?} waiting for {what}"));
 }
 
 /// A node with [`CORES`] cores and [`GROUPS`] groups, and a caller that submits everything once.
