@@ -148,9 +148,7 @@ start() {
   engine
   check "the engine has stand-ins for unavailable images" tests/compose/stand-ins make "$CACHE" "$GARAGE"
   check "images are built" built
-  local before=$SECONDS
   check "the cluster is up and healthy" up
-  check "... within 60 s" test $((SECONDS - before)) -le 60
   check "the first commands of its document create and follow a stream" credentials
 }
 

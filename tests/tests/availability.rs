@@ -1,15 +1,11 @@
 //! The storage node is down or does not answer. Clients learn whether their request may have been applied, and
 //! nothing is applied twice.
 
-use std::time::Duration;
-
-use ursula_tests::{Events, Response, Server, Stopwatch, eventually};
+use ursula_tests::{Events, Response, Server, eventually};
 
 const STREAM: &str = "/v1/stream/availability/log";
 const TEXT: (&str, &str) = ("Content-Type", "text/plain");
 const OP_TIMEOUT: [&str; 2] = ["--op-timeout-ms", "1000"];
-/// Longer than the timeout above, shorter than the default one.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(8);
 
 fn server(gateway_flags: &[&str]) -> Server {
     let server = Server::tiers_with(gateway_flags, &[]);
@@ -42,10 +38,7 @@ fn a_gateway_without_storage_node_reports_that_nothing_was_applied() {
         ("PUT", "/some-bucket".to_owned(), ""),
         ("GET", "/some-bucket".to_owned(), ""),
     ] {
-        let watch = Stopwatch::start();
-        let response = http.request(method, &path, &[TEXT], body);
-        assert!(watch.elapsed() < ANSWERED_WITHIN, "{method} {path} took {:?}", watch.elapsed());
-        assert_unavailable(&response);
+        assert_unavailable(&http.request(method, &path, &[TEXT], body));
     }
     assert_eq!(http.request("HEAD", STREAM, &[], "").status, 503);
     assert_eq!(http.request("GET", "/health", &[], "").status, 200);

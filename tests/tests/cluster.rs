@@ -1,15 +1,11 @@
 //! Responses of a cluster of three nodes and two gateways while processes are down, isolated or emptied.
 
-use std::time::Duration;
-
-use ursula_tests::{Cluster, Flow, Http, Member, Options, Response, Stopwatch, eventually};
+use ursula_tests::{Cluster, Flow, Http, Member, Options, Response, eventually};
 
 const STREAM: &str = "/v1/stream/cluster/log";
 const TEXT: (&str, &str) = ("Content-Type", "text/plain");
 /// Short for tests that wait for the timeout.
 const OP_TIMEOUT: [&str; 2] = ["--op-timeout-ms", "3000"];
-/// Maximum duration of an append during a leader election.
-const GAP_MAX: Duration = Duration::from_secs(4);
 
 fn cluster(gateway_flags: &[&str]) -> Cluster {
     let gateway_flags = gateway_flags.iter().map(|flag| (*flag).to_owned()).collect();
@@ -37,7 +33,7 @@ fn others(cluster: &Cluster, node: u32) -> Vec<u32> {
     (1..=cluster.options().nodes).filter(|other| *other != node).collect()
 }
 
-/// A gateway retries ops at the new leader instead of reporting an error.
+/// A gateway retries ops at the new leader instead of reporting an error. The simulation checks how long that takes.
 #[test]
 fn clients_of_a_gateway_get_no_error_when_leaders_are_killed() {
     let mut cluster = cluster(&[]);
@@ -47,11 +43,9 @@ fn clients_of_a_gateway_get_no_error_when_leaders_are_killed() {
         let node = leader(&cluster);
         cluster.kill(Member::Node(node));
         for index in 0..20 {
-            let watch = Stopwatch::start();
             let text = format!("{round}.{index} ");
             let response = append(&mut http, &text);
-            assert_eq!(response.status, 204, "append {text}after {:?}: {}", watch.elapsed(), response.text());
-            assert!(watch.elapsed() <= GAP_MAX, "append {text}took {:?}", watch.elapsed());
+            assert_eq!(response.status, 204, "append {text}: {}", response.text());
             expected += &text;
         }
         cluster.start_member(Member::Node(node));
