@@ -25,14 +25,31 @@ fix:
 build:
     cargo build --workspace --bins
 
-# Tests whose names contain the filter, or all but slow ones; without S3, whose SDK takes the longest to compile
-test *filter:
-    cargo build --workspace --bins --no-default-features
-    cargo test --workspace --no-default-features -- --skip nightly_ --skip documents:: --skip conformance_of --skip client_with --skip yjs_with {{ filter }}
+# Rust tests but slow ones, of the crate in a folder or of all, and with a word in their names: `just test gateway/protocol cursor`
+[positional-arguments]
+test *arguments:
+    #!/usr/bin/env bash
+    set -euo pipefail
+    crate=tests scope=(--workspace)
+    [ ! -f "${1:-none}/Cargo.toml" ] || { crate=$1 scope=(--manifest-path "$1/Cargo.toml") && shift; }
+    [[ $crate != tests* ]] || cargo build --workspace --bins
+    cargo test "${scope[@]}" --tests -- --skip nightly_ "$@"
+
+# The tests of `python`, `typescript` or `console`
+test-suite name: build
+    .ci/suite {{ name }} "${CARGO_TARGET_DIR:-target}/debug/ursula"
 
 # The modules for agent frameworks, with the real frameworks
 test-frameworks: build
     .ci/frameworks "${CARGO_TARGET_DIR:-target}/debug/ursula"
+
+# The tests of LangGraph and OpenAI Agents themselves, with our stores in place of theirs
+test-upstream: build
+    .ci/upstream "${CARGO_TARGET_DIR:-target}/debug/ursula"
+
+# A rolling upgrade from the last release under load, and the way back
+test-upgrade: build
+    cargo test --workspace --test cluster -- --nocapture nightly_upgrades
 
 # The official suites against every deployment
 conformance: build

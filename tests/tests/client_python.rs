@@ -1,9 +1,9 @@
-//! The tests of the Python client, and its installation outside of this tree.
+//! The installation of the Python client outside of this tree. `.ci/suite` runs its own tests.
 
 use std::path::Path;
 use std::process::{Command, Output};
 
-use ursula_tests::{Server, blocks, program, python};
+use ursula_tests::{Server, blocks};
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace")
@@ -13,23 +13,11 @@ fn root() -> &'static Path {
 fn run(folder: &Path, command: &mut Command) -> String {
     let name = format!("{command:?}");
     // Compiled modules must not appear in the tree.
-    let command =
-        command.current_dir(folder).env("PYTHONDONTWRITEBYTECODE", "1").env("URSULA_PROGRAM", program("ursula"));
+    let command = command.current_dir(folder).env("PYTHONDONTWRITEBYTECODE", "1");
     let Output { status, stdout, stderr } = command.output().unwrap_or_else(|error| panic!("{name}: {error}"));
     let text = String::from_utf8_lossy(&[&stdout[..], &stderr[..]].concat()).into_owned();
     assert!(status.success(), "{name} fails:\n{text}");
     text
-}
-
-#[test]
-fn tests_of_the_python_client_pass() {
-    // This environment has Pydantic, whose models the client encodes.
-    let python = python().join("bin/python3");
-    // A search of the whole client would import its modules for agent frameworks, which `.ci/frameworks` tests.
-    for (folder, top) in [("clients/testing", "clients/testing"), ("clients/python/tests", "clients/python")] {
-        let output = run(root(), Command::new(&python).args(["-m", "unittest", "discover", folder, "-t", top]));
-        assert!(!output.contains("skipped"), "{output}");
-    }
 }
 
 /// From the repository, as users do, into a wheel, and from there into an environment without anything else, where a guide

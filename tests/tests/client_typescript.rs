@@ -1,11 +1,6 @@
-//! The tests of the TypeScript client: see `clients/typescript/README.md`.
+//! The installation of the TypeScript client outside of this tree. `.ci/suite` runs its own tests.
 
 use ursula_tests::TypeScriptClient;
-
-#[test]
-fn tests_of_the_typescript_client_pass() {
-    TypeScriptClient::install().npm(&["test"]);
-}
 
 #[test]
 fn nightly_online_the_typescript_client_installs_and_its_guides_begin_in_an_empty_folder() {

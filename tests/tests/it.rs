@@ -15,7 +15,6 @@ mod client_typescript;
 mod cluster;
 mod cluster_tls;
 mod compose_secrets;
-mod console;
 mod console_routes;
 mod demo;
 mod deploy;
