@@ -21,7 +21,7 @@ pub use status::Leaders;
 
 use crate::process::tied_program;
 use crate::server::{DEV_GROUPS, word_after};
-use crate::{Disk, Http, Link, Process, Proxy, WallClock, eventually, owner, run};
+use crate::{Disk, Http, Link, Process, Proxy, WallClock, eventually, owner, program, run};
 
 /// A process of a cluster. Numbers start at 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -67,6 +67,17 @@ pub struct Options {
     pub gateway_flags: Vec<String>,
     /// Settings of each gateway, as lines of TOML.
     pub gateway_settings: String,
+    /// The folder with the programs of an earlier release. Each member runs these until [`Cluster::set_release`].
+    pub earlier: Option<PathBuf>,
+}
+
+/// The programs that a member runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Release {
+    /// Those of [`Options::earlier`], if it is set.
+    Earlier,
+    /// Those of this workspace.
+    Current,
 }
 
 impl Default for Options {
@@ -83,6 +94,7 @@ impl Default for Options {
             node_env: Vec::new(),
             gateway_flags: Vec::new(),
             gateway_settings: String::new(),
+            earlier: None,
         }
     }
 }
@@ -119,7 +131,10 @@ impl Fabric {
 
 /// A member, running or not.
 struct Seat {
+    /// The process before the current one. Kept so that a failed test prints its log, too.
+    ended: Option<Process>,
     process: Option<Process>,
+    release: Release,
     clock: WallClock,
     /// The current address for clients, or for gateways and nodes.
     address: Option<SocketAddr>,
@@ -167,7 +182,10 @@ impl Cluster {
         let proxies = (1..=options.nodes).map(proxy).collect();
         let seat = |member: &Member| {
             let clock = WallClock::prepare(folder.path(), &member.to_string().replace(' ', "-"));
-            (*member, Seat { process: None, clock, address: None, metrics_url: None })
+            (
+                *member,
+                Seat { ended: None, process: None, release: Release::Earlier, clock, address: None, metrics_url: None },
+            )
         };
         let seats = members.iter().map(seat).collect();
         let first = if options.disk_for_each { options.nodes.min(1) } else { options.nodes };
@@ -219,12 +237,14 @@ impl Cluster {
     /// If a process is not ready in time.
     pub fn start_members(&mut self, members: &[Member]) {
         for member in members {
-            let mut command = match member {
-                Member::Node(_) => tied_program("ursula-storage-node"),
-                Member::Gateway(_) if self.is_single() => tied_program("ursula"),
-                Member::Gateway(_) => tied_program("ursula-gateway"),
+            let name = match member {
+                Member::Node(_) => "ursula-storage-node",
+                Member::Gateway(_) if self.is_single() => "ursula",
+                Member::Gateway(_) => "ursula-gateway",
             };
             let seat = self.seat(*member);
+            let earlier = self.options.earlier.as_ref().filter(|_| seat.release == Release::Earlier);
+            let mut command = tied_program(&earlier.map_or_else(|| program(name), |folder| folder.join(name)));
             assert!(seat.process.is_none(), "{member} runs already");
             command.args(self.args(*member)).envs(seat.clock.variables());
             match member {

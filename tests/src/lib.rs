@@ -24,7 +24,7 @@ mod wait;
 mod wall_clock;
 
 pub use authority::{Authority, CertificateFiles};
-pub use cluster::{Cluster, Leaders, Member, Options};
+pub use cluster::{Cluster, Leaders, Member, Options, Release};
 pub use disk::{Disk, Hang};
 pub use document::blocks;
 pub use garage::Garage;

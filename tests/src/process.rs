@@ -2,7 +2,7 @@
 
 use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, Read};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, ExitStatus, Output, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
@@ -67,8 +67,8 @@ pub fn run<A: AsRef<OsStr>>(name: &str, args: &[A], env: &[(&str, &str)]) -> Out
 
 /// A command that runs a program of this workspace without settings from the environment. The kernel kills the
 /// program when the thread that spawned it ends, whatever the reason.
-pub(crate) fn tied_program(name: &str) -> Command {
-    clean(tied_command(program(name)))
+pub(crate) fn tied_program(program: &Path) -> Command {
+    clean(tied_command(program))
 }
 
 /// The same for any program, with the environment of the test.

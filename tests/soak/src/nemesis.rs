@@ -3,7 +3,7 @@
 
 mod accident;
 mod kind;
-mod tls;
+mod rolling;
 
 use std::fmt::Display;
 use std::thread::sleep;
@@ -202,6 +202,7 @@ impl<'a> Nemesis<'a> {
             Kind::RollingRestart => self.restart_all(),
             Kind::TransferLeader => self.transfer(),
             Kind::SwitchTls => self.switch_tls(),
+            Kind::Upgrade => self.upgrade(),
         }
     }
 

@@ -2,9 +2,11 @@
 
 use std::fs::File;
 use std::path::Path;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use ursula_soak::{FeatureOptions, Kind, LoadOptions, Program, RunOptions, run};
+use ursula_test_s3::S3;
 use ursula_tests::{Options, TypeScriptClient, program};
 
 /// Appends stop when less than half of it is free.
@@ -62,10 +64,25 @@ fn nightly_switches_to_tls_between_processes_and_back_without_a_failed_append() 
     good(options(&[Kind::SwitchTls], 1, 5000));
 }
 
+/// Twice, so that each release also opens the directories, checkpoints and packs of the other.
+#[test]
+fn nightly_upgrades_from_the_last_release_and_back_without_a_failed_append() {
+    let mut build = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../.ci/last-release"));
+    let built = build.stderr(Stdio::inherit()).output().expect("the script runs");
+    assert!(built.status.success(), "the last release cannot be built");
+    let earlier = Some(String::from_utf8_lossy(&built.stdout).trim_end().into());
+    let (s3, options) = (S3::start(), options(&[Kind::Upgrade], 2, 5000));
+    // The level of the last release keeps the way back open.
+    let flags = ["--feature-level-max", "1", "--offload-interval-ms", "1000", "--checkpoint-bytes", "262144"];
+    let node_flags = [s3.flags("upgrade"), flags.map(str::to_owned).into()].concat();
+    let cluster = Options { earlier, node_flags, node_env: S3::env(), ..options.cluster.clone() };
+    good(RunOptions { cluster, load: LoadOptions { rate: Some(200.0), ..options.load.clone() }, ..options });
+}
+
 #[test]
 fn survives_each_kind_of_fault() {
     // These are for `just soak`, or have a test of their own.
-    let long = [Kind::DiskHang, Kind::DisksHang, Kind::OlderCopies, Kind::SwitchTls];
+    let long = [Kind::DiskHang, Kind::DisksHang, Kind::OlderCopies, Kind::SwitchTls, Kind::Upgrade];
     let kinds: Vec<Kind> = Kind::ALL.into_iter().filter(|kind| !long.contains(kind)).collect();
     let options = options(&kinds, kinds.len(), 5000);
     // Without the right to mount, faults of disks are left out and others occur twice.

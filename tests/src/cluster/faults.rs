@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
 
-use crate::cluster::{Cluster, Member};
+use crate::cluster::{Cluster, Member, Release};
 use crate::{Disk, Flow, Link, Proxy};
 
 impl Cluster {
@@ -39,6 +39,11 @@ impl Cluster {
     pub fn restart(&mut self, member: Member) {
         self.kill(member);
         self.start_member(member);
+    }
+
+    /// Sets the release of a member, for its next start.
+    pub fn set_release(&mut self, member: Member, release: Release) {
+        self.seat_mut(member).release = release;
     }
 
     /// Restarts a node with another setting `zone`.
@@ -76,6 +81,7 @@ impl Cluster {
         if let Some(process) = seat.process.take() {
             end(&process);
             self.fabric.processes().remove(&process.id());
+            self.seat_mut(member).ended = Some(process);
         }
     }
 

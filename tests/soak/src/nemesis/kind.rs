@@ -56,11 +56,13 @@ pub enum Kind {
     TransferLeader,
     /// All processes are switched to TLS with each other, and back, one after the other.
     SwitchTls,
+    /// All processes are upgraded from an earlier release, and downgraded again, one after the other.
+    Upgrade,
 }
 
 impl Kind {
     /// All kinds.
-    pub const ALL: [Kind; 25] = [
+    pub const ALL: [Kind; 26] = [
         Kind::KillLeader,
         Kind::KillNode,
         Kind::KillNodes,
@@ -86,6 +88,7 @@ impl Kind {
         Kind::RollingRestart,
         Kind::TransferLeader,
         Kind::SwitchTls,
+        Kind::Upgrade,
     ];
 
     /// Its name in flags and reports.
@@ -116,6 +119,7 @@ impl Kind {
             Kind::RollingRestart => "rolling-restart",
             Kind::TransferLeader => "transfer-leader",
             Kind::SwitchTls => "switch-tls",
+            Kind::Upgrade => "upgrade",
         }
     }
 
@@ -141,6 +145,7 @@ impl Kind {
             Kind::DiskHang => nodes > 2 && cluster.disk_of(1).is_some(),
             Kind::DisksHang => cluster.disk_of(1).is_some(),
             Kind::OlderCopies => nodes > 2,
+            Kind::Upgrade => nodes > 2 && cluster.options().earlier.is_some(),
             Kind::KillGateway | Kind::FreezeGateway | Kind::FreezeAll => true,
             Kind::ClockJump | Kind::RollingRestart => true,
             Kind::KillAll
@@ -163,7 +168,7 @@ impl Kind {
     pub(crate) fn is_survived(self, cluster: &Cluster) -> bool {
         let ends_nodes = match self {
             Kind::KillLeader | Kind::KillNode | Kind::KillNodes | Kind::KillAll => true,
-            Kind::RollingRestart | Kind::DiskFailure | Kind::OlderCopies | Kind::SwitchTls => true,
+            Kind::RollingRestart | Kind::DiskFailure | Kind::OlderCopies | Kind::SwitchTls | Kind::Upgrade => true,
             Kind::KillGateway => cluster.options().nodes == 0,
             Kind::FreezeLeader
             | Kind::FreezeNode
