@@ -23,13 +23,16 @@ const idle: { id: string; epoch: number }[] = []
 const IDLE_MAX = 64
 
 export class Appender {
+  readonly #target: Target
   #producer: Producer | undefined
   /** Resolves when the next call may begin. */
   #turn: Promise<unknown> = Promise.resolve()
   /** The calls that have not passed on their turn, with the number and the length of their messages. */
   readonly #queued = { calls: 0, count: 0, length: 0 }
 
-  constructor(private readonly target: Target) {}
+  constructor(target: Target) {
+    this.#target = target
+  }
 
   async append(part: Part, { ifMatch }: AppendOptions): Promise<string> {
     if (ifMatch === undefined) {
@@ -43,13 +46,13 @@ export class Appender {
 
   /** Closes the stream after the earlier appends. */
   close(): Promise<string> {
-    const { http, path } = this.target
+    const { http, path } = this.#target
     const request = { method: "POST", headers: { "stream-closed": "true" } }
     return this.#inTurn({ content: "", count: 0 }, true, async () => nextOffset(await http.send(path, request)))
   }
 
   get url(): string {
-    return this.target.url()
+    return this.#target.url()
   }
 
   unreported(): { count: number } {
@@ -84,18 +87,18 @@ export class Appender {
 
   async #send(part: Part): Promise<string> {
     // A producer stops after an error; the next message gets another one.
-    if (!this.#producer || this.#producer.hasFailed) this.#producer = new Producer(this.target, undefined, {}, true)
+    if (!this.#producer || this.#producer.hasFailed) this.#producer = new Producer(this.#target, undefined, {}, true)
     return this.#producer.append(part)
   }
 
   async #tail(): Promise<string> {
-    await this.target.create()
-    return nextOffset(await describe(this.target))
+    await this.#target.create()
+    return nextOffset(await describe(this.#target))
   }
 
   /** The server recognises a repeated append before it looks at the condition, so a retry never conflicts with itself. */
   async #sendIf(part: Part, offset: string): Promise<string> {
-    const { http, path, encoder } = this.target
+    const { http, path, encoder } = this.#target
     const producer = idle.pop() ?? { id: randomName(), epoch: -1 }
     producer.epoch += 1
     const headers = {
@@ -111,7 +114,7 @@ export class Appender {
       answer = await post()
     } catch (error) {
       if (offset !== START || !isOneOf(error, ["stream_not_found"])) throw error
-      await this.target.create().catch(withOutcome(error.mayBeApplied))
+      await this.#target.create().catch(withOutcome(error.mayBeApplied))
       answer = await (error.mayBeApplied ? post().catch(withOutcome(true)) : post())
     } finally {
       if (idle.length < IDLE_MAX) idle.push(producer)
@@ -125,7 +128,7 @@ export class Appender {
   async #after(from: string, limit: number): Promise<string> {
     let [next, left] = [from, limit]
     try {
-      for await (const event of read<unknown, unknown>(this.target, { from, limit })) {
+      for await (const event of read<unknown, unknown>(this.#target, { from, limit })) {
         if (event.kind === "snapshot") break
         ;[next, left] = [event.next, left - 1]
       }

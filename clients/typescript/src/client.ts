@@ -73,7 +73,7 @@ export class Ursula {
   /** Deletes the bucket, if it exists. It must be empty. */
   async deleteBucket(): Promise<void> {
     try {
-      await this.#http.remove("", { isForBucket: true })
+      await this.#http.remove("", { isBucket: true })
     } catch (error) {
       // An earlier attempt may have deleted it.
       if (!isOneOf(error, ["bucket_not_found"])) throw error
@@ -106,7 +106,7 @@ export class Ursula {
   }
 
   async #settings(request: Request): Promise<BucketSettings> {
-    const json = parseObject((await this.#http.send("", { ...request, isForBucket: true })).body)
+    const json = parseObject((await this.#http.send("", { ...request, isBucket: true })).body)
     if (typeof json.bucket !== "string") throw malformed("no settings of a bucket")
     return bucketSettings(json)
   }

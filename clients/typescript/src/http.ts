@@ -48,7 +48,7 @@ export interface Request {
   /** Replaces the token of the client. */
   token?: string
   /** The request concerns the bucket itself, which `/v1/stream` does not stand for. */
-  isForBucket?: boolean
+  isBucket?: boolean
   /** Whether a second copy of the request has no effect, which is the default. */
   isRepeatable?: boolean
 }
@@ -108,7 +108,7 @@ export class Http {
   async open(path: string, request: Request, connection: Connection): Promise<Response> {
     const { address } = this
     const { root, bucket, streams } = address.known ?? (await connection.during(this.#resolve()))
-    const response = await this.#fetch(root + (request.isForBucket ? bucket : streams) + path, request, connection)
+    const response = await this.#fetch(root + (request.isBucket ? bucket : streams) + path, request, connection)
     const { status, headers } = response
     // A web server can have a page for every path.
     const isKnown = headers.has("stream-next-offset") || headers.has("stream-snapshot-offset") || status === 204
@@ -164,6 +164,9 @@ export class Http {
     if (response.ok) return response
     const error = refusal(response.status, response.headers, await connection.within(RESPONSE_MS, response.text()))
     if (error.status === 401) this.forget(connection)
+    // To a token, a stream outside its scope looks missing.
+    const hint = token ? " for this token: check the prefix" : ""
+    if (error.code === "stream_not_found") error.message = `${path.split("?")[0]}: the stream does not exist${hint}`
     throw error
   }
 

@@ -13,11 +13,11 @@ export class Events<E> implements AsyncIterableIterator<E> {
   async next(): Promise<IteratorResult<E, void>> {
     try {
       const result = await this.#events.next()
-      return result.done ? { done: true, value: undefined } : result
+      if (!result.done) return result
     } catch (error) {
-      if (this.#stop.signal.aborted) return { done: true, value: undefined }
-      throw error
+      if (!this.#stop.signal.aborted) throw error
     }
+    return { done: true, value: undefined }
   }
 
   async return(): Promise<IteratorResult<E, void>> {

@@ -81,6 +81,7 @@ class Batch extends Deferred<string> {
 
 /** Numbers, batches and repeats the appends of one writer. */
 export class Producer {
+  readonly #target: Target
   readonly name: string
   #epoch = 0
   /** The index of the batch with the number 0 in this epoch. */
@@ -108,12 +109,13 @@ export class Producer {
   #isPumping = false
 
   constructor(
-    private readonly target: Target,
+    target: Target,
     name: string | undefined,
     private readonly options: WriterOptions,
     /** Whether it continues in a new stream, if its stream has disappeared or was replaced. */
     private readonly recreates = false,
   ) {
+    this.#target = target
     this.name = name ?? randomName()
     // No other writer has a random name, so it can begin with epoch 0.
     if (name === undefined) this.#starting = READY
@@ -128,7 +130,7 @@ export class Producer {
 
   /** Resolves when the part is stored. @throws if the writer is full, or has stopped */
   append({ content, count }: Part): Promise<string> {
-    this.assertUsable()
+    this.throwIfStopped()
     const { length } = content
     if (length === 0) return this.#last?.promise ?? Promise.resolve(this.#tail)
     const { bufferBytes = BUFFER_BYTES } = this.options
@@ -142,7 +144,7 @@ export class Producer {
   }
 
   get url(): string {
-    return this.target.url()
+    return this.#target.url()
   }
 
   get hasFailed(): boolean {
@@ -167,7 +169,7 @@ export class Producer {
 
   /** Closes the stream with the last batch. */
   close(): Promise<string> {
-    this.assertUsable()
+    this.throwIfStopped()
     const batch = this.#last && !this.#last.isSent ? this.#last : this.#push()
     batch.closes = true
     batch.isDue = true
@@ -192,7 +194,7 @@ export class Producer {
     throw this.#failure.error
   }
 
-  assertUsable(): void {
+  throwIfStopped(): void {
     this.#throwFailure()
     if (this.#isFinished) throw new UrsulaError("writer_finished", "the writer has closed the stream")
   }
@@ -204,7 +206,7 @@ export class Producer {
   /** The batch for a message of this length. Streams of other types keep each message as a record of its own. */
   #batchFor(length: number): Batch {
     const last = this.#last
-    const { joins } = this.target.encoder
+    const { joins } = this.#target.encoder
     if (last && !last.isSent && last.length + length <= BATCH_LENGTH && joins) return last
     if (last) last.isDue = true
     const batch = this.#push()
@@ -298,7 +300,7 @@ export class Producer {
   }
 
   async #store(batch: Batch): Promise<string> {
-    const body = this.target.encoder.body(batch.parts)
+    const body = this.#target.encoder.body(batch.parts)
     let isUncertain = false
     for (let attempts = 1; ; attempts += 1) {
       let epoch = -1
@@ -342,7 +344,7 @@ export class Producer {
 
   async #create(missing: UrsulaError): Promise<void> {
     if (this.options.creates === false) throw missing
-    await this.target.create(this.options.signal)
+    await this.#target.create(this.options.signal)
   }
 
   /** Begins a new epoch with the first batch that is not stored. */
@@ -363,7 +365,7 @@ export class Producer {
   }
 
   async #post(epoch: number, sequence: number, body?: string | Uint8Array, closes = false): Promise<string> {
-    const { http, path, encoder } = this.target
+    const { http, path, encoder } = this.#target
     const headers: Record<string, string> = {
       "producer-id": this.name,
       "producer-epoch": String(epoch),
@@ -380,7 +382,7 @@ export class Producer {
     let first = 0
     try {
       // This number is never the next one, so the server refuses the append, and returns the state of the producer.
-      await this.#post(0, NUMBER_MAX, this.target.encoder.isJson ? "0" : "?")
+      await this.#post(0, NUMBER_MAX, this.#target.encoder.isJson ? "0" : "?")
       throw malformed("a success for an append that is out of order")
     } catch (error) {
       if (!(error instanceof UrsulaError)) throw error

@@ -44,7 +44,7 @@ class Cursor {
   /** Whether the reader began at the start and has returned nothing. Only then it may leave out trimmed messages. */
   isAtStart: boolean
   /** Whether it has done so. */
-  isAfterTrim = false
+  afterTrim = false
 
   constructor(from: Position = "start") {
     this.at = begin(from)
@@ -58,8 +58,8 @@ class Cursor {
   /** The event for the next message. */
   take<T, S>(record: RecordJson): Event<T, S> {
     const event = message<T>(record)
-    if (this.isAfterTrim) event.afterTrim = true
-    this.isAtStart = this.isAfterTrim = false
+    if (this.afterTrim) event.afterTrim = true
+    this.isAtStart = this.afterTrim = false
     return event
   }
 }
@@ -264,11 +264,11 @@ async function* recover<T, S>(
   if (snapshot && snapshot.next >= earliest && !cursor.isAt(snapshot.next)) {
     const { etag: _, ...event } = snapshot
     cursor.at = place(snapshot.next)
-    cursor.isAtStart = cursor.isAfterTrim = false
+    cursor.isAtStart = cursor.afterTrim = false
     yield event as Event<T, S>
   } else if (cursor.isAtStart && !cursor.isAt(earliest)) {
     cursor.at = place(earliest)
-    cursor.isAfterTrim = true
+    cursor.afterTrim = true
   } else {
     throw error
   }

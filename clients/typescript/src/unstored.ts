@@ -56,7 +56,6 @@ export function report(holder: Holder): void {
   if (!holders.delete(holder)) return
   const { count, failure } = holder.unreported()
   if (count === 0) return
-  const what = `${count} ${count === 1 ? "message" : "messages"} for ${holder.url}`
   const why = failure ? String(failure.error) : "the program ended first; await `append` or `flush`"
-  console.warn(`ursula: not stored, or not confirmed: ${what}: ${why}`)
+  console.warn(`ursula: not stored, or not confirmed: ${count} message${count === 1 ? "" : "s"} for ${holder.url}: ${why}`)
 }

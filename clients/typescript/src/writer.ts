@@ -25,13 +25,13 @@ export class Writer<T> {
    * @throws if the message cannot be stored, or an earlier one was not
    */
   append(message: T): Promise<string> {
-    this.#producer.assertUsable()
+    this.#producer.throwIfStopped()
     return this.#producer.append(this.#encoder.one(message))
   }
 
   /** The same for several messages, which are stored together: all or none, and nothing between them. */
   appendMany(messages: Iterable<T>): Promise<string> {
-    this.#producer.assertUsable()
+    this.#producer.throwIfStopped()
     return this.#producer.append(this.#encoder.many(messages))
   }
 

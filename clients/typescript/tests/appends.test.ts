@@ -1,5 +1,9 @@
 // Appends of a stream handle: after its stream was replaced, with conditions, and several at once.
 import assert from "node:assert/strict"
+import { execFileSync } from "node:child_process"
+import { mkdtempSync, rmSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
 import { before, suite, test } from "node:test"
 
 import { ConflictError, UrsulaError } from "ursula-client"
@@ -52,6 +56,26 @@ suite("appends", () => {
     await server.restart()
     await run.append(2)
     assert.deepEqual([await contents(run), (await run.info()).maxBytes], [[2], 5000])
+  })
+
+  test("an error names a missing stream, and the token if there is one", async (t) => {
+    const folder = mkdtempSync(join(tmpdir(), "ursula-keys-"))
+    t.after(() => rmSync(folder, { recursive: true }))
+    const run = (...args: string[]) => execFileSync(process.env["URSULA_PROGRAM"]!, ["token", ...args], { cwd: folder, stdio: "pipe" })
+    run("key", "key")
+    const server = await Server.start(t, { URSULA_DEV_GATEWAY: `{ token_keys = ["${join(folder, "key.json")}"] }` })
+    const token = String(run("create", "--key", "key.pem", "--prefix", "ann/", "--allow", "read,append,create")).trim()
+    const other = clientOf(server, { token }).stream("bob/chat")
+    const calls = [
+      () => other.append(1),
+      () => other.append(1, { ifMatch: "start" }),
+      () => other.writer("w").append(1),
+      () => other.create(),
+      () => other.read(),
+      () => other.info(),
+    ]
+    for (const call of calls) await assert.rejects(async () => call(), { code: "stream_not_found", message: /bob\/chat: .* this token/ })
+    await assert.rejects(direct.stream("bob/chat").info(), { message: /bob\/chat: the stream does not exist$/ })
   })
 
   test("a conditional append is stored only at its offset", async () => {
