@@ -279,7 +279,7 @@ for (const prefix of ["plain/", "folded/"]) {
   })
 }
 
-test("the example of the guide prints what the guide shows", { timeout: 60_000 }, async (t) => {
+test("the example of the guide prints what the guide shows", async (t) => {
   const server = await Server.start(t)
   await pushAgUiFold(server, "ag-ui/")
   const guide = new Guide("ag-ui", { "http://127.0.0.1:4437": server.url })

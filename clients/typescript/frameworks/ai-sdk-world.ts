@@ -1,5 +1,4 @@
 // A backend with a scripted model, and pages without a browser, for the tests of `ursula-client/ai-sdk`.
-import assert from "node:assert/strict"
 import { once } from "node:events"
 import { createServer } from "node:http"
 import type { AddressInfo } from "node:net"
@@ -142,7 +141,7 @@ export function lines(messages: UIMessage[]): string[] {
 export async function shows(chats: Pick<Tab, "messages" | "status">[], expected: string[], status = "ready"): Promise<void> {
   const states = () => chats.map((chat) => [lines(chat.messages), chat.status])
   const wanted = chats.map(() => [expected, status])
-  await eventually(() => isDeepStrictEqual(states(), wanted)).catch(() => assert.deepEqual(states(), wanted))
+  await eventually(() => isDeepStrictEqual(states(), wanted) || new Error(JSON.stringify(states())), JSON.stringify(wanted[0]))
 }
 
 /** The body of a request that asks a question. */

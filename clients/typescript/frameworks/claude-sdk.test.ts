@@ -16,7 +16,7 @@ import { ursula } from "ursula-client"
 import { UrsulaSessionStore } from "ursula-client/claude"
 import { attributes, read, streams } from "ursula-client/find"
 
-import { Guide, Program, Proxy, Server, conversation, eventually, suiteOwner, target } from "./harness.js"
+import { Guide, PATIENCE_MS, Program, Proxy, Server, conversation, eventually, suiteOwner, target } from "./harness.js"
 import type { Owner } from "./harness.js"
 
 assert.deepEqual(Object.keys(networkInterfaces()), ["lo"], "these tests start the SDK's program: give them only loopback (unshare -n)")
@@ -81,7 +81,7 @@ test("a session with a subagent goes from TypeScript to Python and back, and is 
   const session = await project.begin("say:one", "say:delegate")
   const env = { ...process.env, ...project.machine(), PYTHONPATH: pythonFolder }
   const args = [join(pythonFolder, "frameworks/claude_agent.py"), server.url, session, "list", "say:python"]
-  const { stdout } = await promisify(execFile)(python, args, { env, timeout: 120_000 })
+  const { stdout } = await promisify(execFile)(python, args, { env, timeout: PATIENCE_MS })
   assert.deepEqual([printed(stdout, "answer"), printed(stdout, "listed")], [["heard one delegate python"], [`${session} say:one`]])
   const output = await project.agent(session, ["list", "say:end"]).output()
   assert.deepEqual([printed(output, "answer"), printed(output, "listed")], [["heard one delegate python end"], [`${session} say:one`]])

@@ -11,12 +11,12 @@ import { fileURLToPath } from "node:url"
 import { promisify } from "node:util"
 
 import { extract } from "../tests/lib/guides.js"
-import { eventually, shared } from "../tests/lib/processes.js"
+import { PATIENCE_MS, eventually, keepLog, shared } from "../tests/lib/processes.js"
 import type { Owner } from "../tests/lib/processes.js"
 import { compile } from "./compile.mjs"
 
 // `Server.durable(t)` keeps its data and its address over `restart()`.
-export { Proxy, Server, eventually, freePort, freshName, pushFold, suiteOwner, vectors } from "../tests/lib/processes.js"
+export { PATIENCE_MS, Proxy, Server, eventually, freePort, freshName, pushFold, suiteOwner, vectors } from "../tests/lib/processes.js"
 export type { Fault, Owner } from "../tests/lib/processes.js"
 export { FAULTS, TRANSIENT, generator, seedsOf } from "../tests/lib/chance.js"
 
@@ -38,6 +38,7 @@ export class Program {
     this.child = spawn(process.execPath, ["--enable-source-maps", ...args], { cwd, env: { ...process.env, ...env } })
     this.child.stdout?.setEncoding("utf8").on("data", (text) => (this.stdout += text))
     this.child.stderr?.setEncoding("utf8").on("data", (text) => (this.stderr += text))
+    keepLog(owner, this.child)
     this.ended = new Promise((resolve) => {
       this.child.once("close", (status, signal) => {
         this.#hasEnded = true
@@ -105,6 +106,6 @@ export interface Turn {
 
 /** The turns that the Conversation view of the console shows for a stream. */
 export async function conversation(streamUrl: string): Promise<Turn[]> {
-  const { stdout } = await promisify(execFile)(process.execPath, [join(shared, "conversation.mjs"), streamUrl], { timeout: 60_000 })
+  const { stdout } = await promisify(execFile)(process.execPath, [join(shared, "conversation.mjs"), streamUrl], { timeout: PATIENCE_MS })
   return JSON.parse(stdout)
 }

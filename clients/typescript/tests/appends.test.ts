@@ -7,7 +7,7 @@ import { join } from "node:path"
 import { before, suite, test } from "node:test"
 
 import { ConflictError, UrsulaError } from "ursula-client"
-import type { Stream, Ursula } from "ursula-client"
+import type { Stream, Ursula, Writer } from "ursula-client"
 
 import { refusal } from "./lib/chance.js"
 import { Proxy, Server, clientOf, eventually, freshName, runProgram, suiteOwner } from "./lib/processes.js"
@@ -38,9 +38,13 @@ suite("appends", () => {
   }
   for (const [what, change] of Object.entries(changes)) {
     test(`appends continue in order after the stream ${what}, and a writer advises a new one`, async () => {
-      const run = u.stream<Uint8Array>(freshName(), { type, ttlSeconds: what === "has expired" ? 2 : 600 })
-      const writer = run.writer("w")
-      await Promise.all([run.append(Uint8Array.of(99)), writer.append(Uint8Array.of(99))])
+      const options = { type, ttlSeconds: what === "has expired" ? 2 : 600 }
+      const run = u.stream<Uint8Array>(freshName(), options)
+      let writer!: Writer<Uint8Array>
+      const begin = () => Promise.all([run.append(Uint8Array.of(99)), (writer = run.writer("w")).append(Uint8Array.of(99))])
+      // The stream can expire before its first append. The one after it must not.
+      await eventually(() => begin().then(() => true, (error) => error), "the first appends")
+      options.ttlSeconds = 600
       await change(run.name)
       // Each of these is a request, so the later ones wait for the new stream.
       await Promise.all(range(10).map((n) => run.append(Uint8Array.of(n))))
@@ -192,7 +196,7 @@ suite("appends", () => {
       }
       console.log(JSON.stringify(mine))`
     const running = Promise.all([runProgram(code), runProgram(code)])
-    await eventually(async () => (await contents(gate).catch(() => [])).length === 2, "both processes")
+    await eventually(async () => contents(gate).then(({ length }) => length === 2, (error) => error), "both processes")
     await gate.close()
     const popped = (await running).flatMap(({ stdout, stderr }): number[] => (assert.equal(stderr, ""), JSON.parse(stdout)))
     assert.deepEqual(popped.toSorted((a, b) => a - b), range(40))

@@ -79,7 +79,7 @@ suite("guides", () => {
       () =>
         fetch(`http://127.0.0.1:${port}`).then(
           (response) => response.ok,
-          () => false,
+          (error) => error,
         ),
       "the backend",
     )

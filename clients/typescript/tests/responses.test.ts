@@ -86,13 +86,13 @@ suite("tokens", () => {
     assert.deepEqual(await tokensAfter(() => new Promise(() => {}), 1000), retried)
   })
 
-  test("a signal ends the wait for a token", async () => {
+  test("a signal ends the wait for a token", async (t) => {
+    // No time limit can end it.
+    t.mock.timers.enable({ apis: ["setTimeout"] })
     const stop = new AbortController()
     const token = () => (stop.abort(new Error("left")), new Promise<string>(() => {}))
-    const u = mocked("http://host", () => STORED, { token, patienceMs: 1000 })
-    const began = performance.now()
+    const u = mocked("http://host", () => STORED, { token })
     await assert.rejects(async () => u.stream("a").read({ signal: stop.signal }), /left/)
-    assert.ok(performance.now() - began < 1000)
   })
 
   test("a fixed token that cannot be sent is an error at once", () => {

@@ -7,7 +7,12 @@ import { fileURLToPath } from "node:url"
 
 import type { Ursula, WorkOptions } from "ursula-client"
 
-import { Proxy, Server, clientOf, eventually, freshName, subscribe, suiteOwner } from "./lib/processes.js"
+import { Clock } from "./lib/clock.js"
+import { Proxy, Server, clientOf, eventually, freshName, keepLog, subscribe, suiteOwner } from "./lib/processes.js"
+
+/** The longest lease, which no test outlasts, and the shortest. */
+const LEASE_MS = 600_000
+const EXPIRES = { lease_ttl_ms: 1000 }
 
 suite("subscriptions", () => {
   const owner = suiteOwner()
@@ -27,12 +32,12 @@ suite("subscriptions", () => {
     const id = folder.replace("/", "-")
     await u.stream(`wakes/${id}`).create()
     const wakes = { type: "pull-wake", wake_stream: `wakes/${id}` }
-    await subscribe(server, id, { ...wakes, pattern: `${folder}/*`, lease_ttl_ms: 1000, ...settings })
+    await subscribe(server, id, { ...wakes, pattern: `${folder}/*`, lease_ttl_ms: LEASE_MS, ...settings })
     return { folder, subscription: u.subscription<number>(id) }
   }
 
   test("a stream that is replaced repeats no message of another", async () => {
-    const { folder, subscription } = await prepare({ lease_ttl_ms: 60_000 })
+    const { folder, subscription } = await prepare()
     for (const n of [1, 2, 3]) await u.stream<number>(`${folder}/${n}`).append(n)
     const seen: unknown[] = []
     const replace = async () => {
@@ -44,7 +49,7 @@ suite("subscriptions", () => {
   })
 
   test("workers get every message, in spite of lost requests", async () => {
-    const { folder, subscription } = await prepare()
+    const { folder, subscription } = await prepare(EXPIRES)
     const [seen, stop] = [new Set<string>(), new AbortController()]
     const work = (options: WorkOptions) =>
       subscription.work(({ stream, data }) => seen.add(`${stream} ${data}`), { signal: stop.signal, ...options })
@@ -68,7 +73,9 @@ suite("subscriptions", () => {
     assert.deepEqual(seen, sent)
   })
 
-  test("a waiting worker is woken by a subscription that was created again", { timeout: 30_000 }, async () => {
+  test("a waiting worker is woken by a subscription that was created again", async (t) => {
+    // Without a wake-up, a worker would claim after a time.
+    t.mock.method(AbortSignal, "timeout", () => new AbortController().signal)
     const { folder, subscription } = await prepare()
     const [seen, stop] = [new Set<number>(), new AbortController()]
     await u.stream<number>(`${folder}/a`).append(1)
@@ -102,17 +109,22 @@ suite("subscriptions", () => {
     assert.deepEqual(seen, [1, 2, 2, 3])
   })
 
-  test("a slow worker keeps its lease", async () => {
-    // A busy machine can delay a renewal by more than the shortest lease allows.
-    const { folder, subscription } = await prepare({ lease_ttl_ms: 4000 })
+  const renewals = async ({ id }: { id: string }) => (await proxy.report()).requests.filter(({ path }) => path.endsWith(`${id}/ack`)).length
+
+  test("a slow worker keeps its lease", async (t) => {
+    const { folder, subscription } = await prepare()
     await u.stream<number>(`${folder}/a`).append(1)
-    const renewals = async () => (await proxy.report()).requests.filter(({ path }) => path.includes(`${subscription.id}/ack`))
+    const clock = new Clock(t, LEASE_MS / 4)
     const seen: string[] = []
     const slow = subscription.work(
       async (_, lost) => {
         seen.push("slow")
-        // Longer than the lease.
-        await eventually(async () => (await renewals()).length >= 5, "renewals")
+        for (let n = 1; n <= 5; n++) {
+          const timer = clock.last
+          clock.advance(LEASE_MS / 3)
+          await eventually(() => clock.last !== timer, "a later end of the lease")
+          assert.equal(await renewals(subscription), n)
+        }
         assert.equal(lost.aborted, false)
       },
       { untilIdle: true },
@@ -125,7 +137,7 @@ suite("subscriptions", () => {
   })
 
   test("a worker learns that its lease was lost, and the message comes again", async () => {
-    const { folder, subscription } = await prepare()
+    const { folder, subscription } = await prepare(EXPIRES)
     await u.stream<number>(`${folder}/a`).append(1)
     const body = { error: { code: "FENCED", message: "the wake has ended", retry: "no" } }
     await proxy.fail({ fault: "status", status: 409, path: `${subscription.id}/ack$`, body })
@@ -146,7 +158,7 @@ suite("subscriptions", () => {
   const block = (ms: number) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms)
 
   test("a worker warns when a handler has outlasted its lease", async (t) => {
-    const { folder, subscription } = await prepare()
+    const { folder, subscription } = await prepare(EXPIRES)
     await u.stream<number>(`${folder}/a`).append(1)
     const warn = t.mock.method(console, "warn", () => {})
     const stop = new AbortController()
@@ -155,18 +167,20 @@ suite("subscriptions", () => {
     assert.match(String(warn.mock.calls[0]?.arguments[0]), /the lease ended before the work was acknowledged/)
   })
 
-  test("handlers that outlast the lease only together keep it", async () => {
-    const { folder, subscription } = await prepare({ lease_ttl_ms: 3000 })
+  test("handlers that outlast the lease only together keep it", async (t) => {
+    const { folder, subscription } = await prepare()
+    const clock = new Clock(t, LEASE_MS / 4)
     const messages = Array.from({ length: 40 }, (_, n) => n)
     await u.stream<number>(`${folder}/a`).appendMany(messages)
     const seen: number[] = []
     const handle = (data: number) => {
       assert.equal(data, seen.push(data) - 1, "no message comes again")
-      block(100)
+      clock.block(LEASE_MS / 30)
     }
     await subscription.work(({ data }) => handle(data), { untilIdle: true })
     await subscription.work(({ data }) => handle(data), { untilIdle: true })
     assert.deepEqual(seen, messages)
+    assert.ok((await renewals(subscription)) >= 5, "a renewal after each third of the lease, and the end")
   })
 
   test("the worker of the documentation handles new messages", async (t) => {
@@ -176,7 +190,8 @@ suite("subscriptions", () => {
     writeFileSync(program, block.replace("http://127.0.0.1:4437", server.url))
     await u.stream("wakes/mail").create()
     await subscribe(server, "mail", { type: "pull-wake", wake_stream: "wakes/mail", pattern: "mail/*" })
-    const child = spawn(process.execPath, [program], { stdio: ["ignore", "pipe", "inherit"] })
+    const child = spawn(process.execPath, [program], { stdio: ["ignore", "pipe", "pipe"] })
+    keepLog(t, child)
     t.after(() => child.kill("SIGKILL"))
     let output = ""
     child.stdout.setEncoding("utf8").on("data", (text) => (output += text))

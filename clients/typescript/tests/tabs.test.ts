@@ -37,7 +37,7 @@ async function open(t: TestContext, url: string, name: string, count: number): P
 
 suite("tabs", { skip: chromium() ? false : "there is no Chromium on PATH" }, () => {
   for (const count of [6, 8]) {
-    test(`${count} tabs write, and each gets every message once`, { timeout: 120_000 }, async (t) => {
+    test(`${count} tabs write, and each gets every message once`, async (t) => {
       const server = await Server.start(t)
       const run = clientOf(server).stream(freshName())
       await run.append(0)

@@ -10,7 +10,7 @@ import { ursula } from "ursula-client"
 import { YjsProvider } from "ursula-client/yjs"
 
 import { Network } from "./lib/network.js"
-import { Server, pushFold, suiteOwner } from "./lib/processes.js"
+import { PATIENCE_MS, Server, pushFold, suiteOwner } from "./lib/processes.js"
 import { FOLDED, Trial } from "./lib/yjs-model.js"
 import type { Library } from "./lib/yjs-model.js"
 
@@ -53,13 +53,13 @@ suite("the model of documents", () => {
     hurry()
   })
 
-  async function run(library: Library, seeds: number[]) {
+  async function run(library: Library, seeds: number[], closeMs = PATIENCE_MS) {
     const left = [...seeds]
     const [failures, trials]: [Error[], Trial[]] = [[], []]
     const seen = { saved: 0, rejectedCloses: 0, snapshots: 0, trims: 0 }
     const runAll = async () => {
       for (let seed = left.shift(); seed !== undefined; seed = left.shift()) {
-        const trial = new Trial(library, server, network, seed)
+        const trial = new Trial(library, server, network, seed, closeMs)
         trials.push(trial)
         await trial.run().catch((error) => failures.push(error))
         for (const key of Object.keys(seen) as (keyof typeof seen)[]) seen[key] += trial.seen[key]
@@ -79,7 +79,8 @@ suite("the model of documents", () => {
 
   const hasCommit = spawnSync("git", ["cat-file", "-e", FAULTY], { cwd: folder }).status === 0
   test(`finds the losses of ${FAULTY}`, { skip: hasCommit ? false : "the clone lacks this commit" }, async (t) => {
-    const { failures } = await run(await libraryOf(FAULTY), [0, 1, 2, 4])
+    // Its editors may never close, which is not what this test looks for.
+    const { failures } = await run(await libraryOf(FAULTY), [0, 1, 2, 4], 10_000)
     const losses = failures.filter(({ message }) => /lacks \d+ of \d+ saved edits/.test(message))
     t.diagnostic(`${losses.length} of 4 seeds lose saved edits`)
     assert.ok(losses.length > 0, `${failures}`)

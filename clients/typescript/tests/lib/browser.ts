@@ -103,8 +103,7 @@ export class Page {
 
   /** Waits until an expression is true. While the page loads, it may fail. */
   async until(expression: string): Promise<void> {
-    const condition = `(() => { try { return Boolean(${expression}) } catch { return false } })()`
-    await eventually(() => this.evaluate(condition), expression)
+    await eventually(() => this.evaluate(`Boolean(${expression})`).catch((error) => error), expression)
   }
 
   async type(text: string): Promise<void> {

@@ -8,6 +8,7 @@ import type { TestContext } from "node:test"
 import { fileURLToPath } from "node:url"
 
 import { serve } from "./browser.js"
+import { keepLog } from "./processes.js"
 
 const packageFolder = fileURLToPath(new URL("../..", import.meta.url))
 const guides = join(packageFolder, "guides")
@@ -99,6 +100,7 @@ export function start(
 ): { output: () => string; ended: Promise<number | null> } {
   const child = spawn(process.execPath, args, { cwd: folder, stdio: ["ignore", "pipe", "pipe"] })
   t.after(() => child.kill("SIGKILL"))
+  keepLog(t, child)
   let output = ""
   for (const stream of [child.stdout, child.stderr]) stream.setEncoding("utf8").on("data", (text) => (output += text))
   return { output: () => output, ended: new Promise((resolve) => child.once("exit", resolve)) }

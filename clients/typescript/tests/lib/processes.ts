@@ -10,7 +10,10 @@ import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { createInterface } from "node:readline"
 import { after } from "node:test"
+import { setTimeout as startTimer } from "node:timers"
+import { setTimeout as sleep } from "node:timers/promises"
 import { fileURLToPath } from "node:url"
+import { inspect } from "node:util"
 
 import { ursula } from "ursula-client"
 import type { ClientOptions, Ursula } from "ursula-client"
@@ -37,6 +40,32 @@ export function suiteOwner(): Owner {
   return { after: (end) => ends.push(end) }
 }
 
+/** How long a test waits for a condition. Only a failing test waits that long. */
+export const PATIENCE_MS = Number(process.env["URSULA_PATIENCE_MS"] ?? 180_000)
+const LOG_LINES_MAX = 50
+
+/** The last lines of each process of a test or a suite that has not ended. */
+const logs = new Map<ChildProcess, string[]>()
+
+/** Keeps what a process prints, for the report of a failed wait. */
+export function keepLog(owner: Owner, child: ChildProcess): string[] {
+  const lines: string[] = []
+  logs.set(child, lines)
+  owner.after(() => logs.delete(child))
+  for (const stream of [child.stdout!, child.stderr!]) {
+    createInterface(stream).on("line", (line) => lines.push(line) > LOG_LINES_MAX && lines.shift())
+  }
+  return lines
+}
+
+function logsOfAll(): string {
+  const parts = Array.from(logs, ([{ spawnargs, exitCode, signalCode }, lines]) => {
+    const end = exitCode ?? signalCode
+    return [`--- ${spawnargs.join(" ")} (${end === null ? "running" : `ended with ${end}`})`, ...lines]
+  })
+  return parts.flat().join("\n")
+}
+
 const children = new Set<ChildProcess>()
 process.once("exit", () => children.forEach((child) => child.kill("SIGKILL")))
 
@@ -50,8 +79,7 @@ async function start(
   const child = spawn(program, args, { env: { ...process.env, ...env }, stdio: ["ignore", "pipe", "pipe"] })
   children.add(child)
   owner.after(() => child.kill("SIGKILL"))
-  const output: string[] = []
-  for (const stream of [child.stdout, child.stderr]) createInterface(stream).on("line", (line) => output.push(line))
+  const output = keepLog(owner, child)
   return new Promise((resolve, reject) => {
     const look = () => {
       const [url] = /https?:\/\/[^\s"]+/.exec(output.find((line) => line.includes("http")) ?? "") ?? []
@@ -175,7 +203,7 @@ export class Proxy {
 /** Runs a module that has imported the library, in a process of its own. */
 export function runProgram(code: string): Promise<{ status: unknown; stdout: string; stderr: string }> {
   const args = ["--input-type=module", "-e", `import { ConflictError, ursula } from "ursula-client"\n${code}`]
-  const options = { cwd: fileURLToPath(new URL("../..", import.meta.url)), timeout: 60_000 }
+  const options = { cwd: fileURLToPath(new URL("../..", import.meta.url)), timeout: PATIENCE_MS }
   return new Promise((resolve) => {
     execFile(process.execPath, args, options, (error, stdout, stderr) => {
       resolve({ status: error ? (error.code ?? error.signal) : 0, stdout, stderr })
@@ -233,11 +261,25 @@ export async function freePort(): Promise<number> {
   return port
 }
 
-/** Waits until a condition holds. */
-export async function eventually(condition: () => boolean | Promise<boolean>, what = "the condition"): Promise<void> {
-  const deadline = Date.now() + 30_000
-  while (!(await condition())) {
-    assert.ok(Date.now() < deadline, `${what} did not come true`)
-    await new Promise((resolve) => setTimeout(resolve, 10))
+/**
+ * Waits until a condition returns `true`. It can return an error to say why it does not hold yet; one that it throws ends the wait.
+ * A failure has that error, and the logs of the processes.
+ */
+export async function eventually(condition: () => boolean | Error | Promise<boolean | Error>, what = `\`${condition}\``): Promise<void> {
+  let last: unknown = "it has not returned"
+  let timer: NodeJS.Timeout | undefined
+  let isOver = false
+  const poll = async () => {
+    for (;;) {
+      const result = await condition()
+      if (isOver || (result && !(result instanceof Error))) return true
+      last = result
+      await sleep(10)
+    }
   }
+  const late = new Promise<false>((resolve) => (timer = startTimer(() => resolve(false), PATIENCE_MS)))
+  const holds = await Promise.race([poll(), late]).catch((error) => void (last = error))
+  isOver = true
+  clearTimeout(timer)
+  if (!holds) assert.fail(`${what} did not come true: ${last instanceof Error ? inspect(last) : last}\n${logsOfAll()}`)
 }

@@ -26,8 +26,6 @@ export interface Library {
 export const FOLDED = "folded"
 const STEPS = 60
 const EDITORS_MAX = 4
-/** Twenty times the wait of `destroy` in this test. */
-const CLOSE_MS = 10_000
 
 type Edit = { character: string; isInsertion: boolean }
 
@@ -66,6 +64,8 @@ export class Trial {
     private readonly server: Server,
     private readonly network: Network,
     private readonly seed: number,
+    /** How long the trial waits for an editor that closes. */
+    private readonly closeMs: number,
   ) {
     this.#random = randomOf(seed)
     this.#isFolded = seed % 3 === 1
@@ -217,7 +217,7 @@ export class Trial {
       () => this.#noteSaved(edits),
       () => (this.seen.rejectedCloses += 1),
     )
-    const late = sleep(CLOSE_MS, "late", { ref: false })
+    const late = sleep(this.closeMs, "late", { ref: false })
     const isLate = Promise.race([closed, late]).then((result) => result === "late")
     this.#pending.push(isLate.then((is) => is && this.#violations.push(`editor ${editor.link.id} never closes`)))
   }

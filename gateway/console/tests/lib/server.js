@@ -14,17 +14,34 @@ import { setTimeout as sleep } from "node:timers/promises"
 export const PATIENCE_MS = Number(process.env.CONSOLE_PATIENCE_MS ?? 180_000)
 export const BUCKET = "default"
 
-const children = new Set()
-process.once("exit", () => children.forEach((child) => child.kill("SIGKILL")))
+const LOG_BYTES_MAX = 8000
 
-/** Repeats a check until it does not throw, and returns its result. */
+/** The processes that have not been stopped, with what they have printed. */
+const children = new Map()
+process.once("exit", () => children.forEach((_, child) => child.kill("SIGKILL")))
+
+/** Adds the logs of the servers to an error, once. */
+function withLogs(error) {
+  if (!(error instanceof Error) || reported.has(error)) return error
+  reported.add(error)
+  const logs = Array.from(children, ([{ spawnargs, exitCode, signalCode }, output]) => {
+    const end = exitCode ?? signalCode
+    return `\n--- ${spawnargs.join(" ")} (${end === null ? "running" : `ended with ${end}`})\n${Buffer.concat(output).subarray(-LOG_BYTES_MAX)}`
+  })
+  // Some reporters print the stack, and others the message.
+  const { stack, message } = error
+  return Object.defineProperties(error, { stack: { value: stack + logs.join("") }, message: { value: message + logs.join("") } })
+}
+const reported = new WeakSet()
+
+/** Repeats a check until it does not throw, and returns its result. A failure is its last error, with the logs of the servers. */
 export async function eventually(check) {
   const deadline = performance.now() + PATIENCE_MS
   for (let pauseMs = 5; ; pauseMs = Math.min(200, pauseMs * 2)) {
     try {
       return await check()
     } catch (error) {
-      if (performance.now() > deadline) throw error
+      if (performance.now() > deadline) throw withLogs(error)
     }
     await sleep(pauseMs)
   }
@@ -34,10 +51,13 @@ export async function eventually(check) {
 export class Owner {
   #ends = []
 
-  /** An owner that ends with a test. */
+  /** An owner that ends with a test. Any failure of the test gets the logs, such as that of a wait of the browser. */
   static of(t) {
     const owner = new Owner()
-    t.after(() => owner.end())
+    t.after(() => {
+      withLogs(t.error?.cause)
+      return owner.end()
+    })
     return owner
   }
 
@@ -66,7 +86,7 @@ function launch(args) {
   assert.ok(program, "URSULA_PROGRAM is the path of the program `ursula`")
   const child = spawn(program, args, { env: { ...process.env, RUST_LOG: "warn", NO_COLOR: "1" }, stdio: ["ignore", "pipe", "pipe"] })
   const output = []
-  children.add(child)
+  children.set(child, output)
   for (const stream of [child.stdout, child.stderr]) stream.on("data", (chunk) => output.push(chunk))
   const ended = once(child, "close").then(([code]) => ({ code, output: Buffer.concat(output).toString() }))
   return { child, ended }
@@ -74,7 +94,9 @@ function launch(args) {
 
 /** Runs `ursula` to its end, and returns what it has printed. */
 export async function run(...args) {
-  const { code, output } = await launch(args).ended
+  const { child, ended } = launch(args)
+  const { code, output } = await ended
+  children.delete(child)
   assert.equal(code, 0, output)
   return output
 }
@@ -131,6 +153,7 @@ export class Dev {
     this.url = undefined
     this.#process?.child.kill("SIGKILL")
     await this.#process?.ended
+    children.delete(this.#process?.child)
   }
 
   /** Sends a request below the bucket, again while the server asks for that, and expects success. */

@@ -1,0 +1,53 @@
+// A clock that a test advances. Short timers stay real, because requests need them.
+import type { TestContext } from "node:test"
+
+interface Timer {
+  dueAt: number
+  everyMs: number | undefined
+  callback: () => void
+}
+
+const NEVER_MS = 2 ** 31 - 1
+
+export class Clock {
+  #aheadMs = 0
+  readonly #timers = new Map<NodeJS.Timeout, Timer>()
+
+  /** Until the test ends, timers of at least `minMs` fire only in `advance`. */
+  constructor(t: TestContext, minMs: number) {
+    const [now, start, stop] = [Date.now, setTimeout, clearTimeout]
+    t.mock.method(Date, "now", () => now() + this.#aheadMs)
+    for (const name of ["setTimeout", "setInterval"] as const) {
+      const real = globalThis[name]
+      t.mock.method(globalThis, name, (callback: () => void, ms = 0, ...more: []) => {
+        if (ms < minMs) return real(callback, ms, ...more)
+        const handle = start(() => {}, NEVER_MS).unref()
+        this.#timers.set(handle, { dueAt: this.#aheadMs + ms, everyMs: name === "setInterval" ? ms : undefined, callback })
+        return handle
+      })
+    }
+    for (const name of ["clearTimeout", "clearInterval"] as const) {
+      t.mock.method(globalThis, name, (handle: NodeJS.Timeout) => (this.#timers.delete(handle), stop(handle)))
+    }
+  }
+
+  /** The timer that was started last. */
+  get last(): unknown {
+    return [...this.#timers.keys()].at(-1)
+  }
+
+  /** Time passes, and no timer gets a turn: as in a thread that computes. */
+  block(ms: number): void {
+    this.#aheadMs += ms
+  }
+
+  advance(ms: number): void {
+    this.block(ms)
+    for (const [handle, timer] of this.#timers) {
+      if (timer.dueAt > this.#aheadMs) continue
+      if (timer.everyMs === undefined) this.#timers.delete(handle)
+      else timer.dueAt = this.#aheadMs + timer.everyMs
+      timer.callback()
+    }
+  }
+}
