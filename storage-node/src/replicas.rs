@@ -39,6 +39,8 @@ pub(crate) struct ReplicaStatus {
     pub(crate) unpacked_bytes: Option<u64>,
     /// Whether the group refuses the changes of clients.
     pub(crate) writes_stopped: bool,
+    /// Whether clients have created streams in the group, so that it refuses a restore.
+    pub(crate) had_own_streams: bool,
     /// Sentences about missing or damaged objects; known to the leader only.
     pub(crate) damaged_objects: Vec<String>,
 }

@@ -26,7 +26,7 @@ use crate::object_store;
 use crate::runtime;
 
 pub use copy::{Copier, ImportTarget};
-pub use drive::{Guide, Progress, Restore, mebibytes};
+pub use drive::{Guide, Progress, Restore, is_owner, mebibytes};
 pub use extract::{ExtractError, Extraction};
 pub use plan::{Plan, SkippedStream};
 pub(crate) use scan::BufferedObject;

@@ -8,9 +8,9 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::{Value, json};
 use tokio::time::Instant;
-use ursula_common::FeatureLevel;
 use ursula_common::clock::SystemClock;
-use ursula_storage_node::restore::{Damage, Guide, Plan, Restore, SkippedStream};
+use ursula_common::{ClusterId, FeatureLevel};
+use ursula_storage_node::restore::{Damage, Guide, Plan, Restore, SkippedStream, is_owner};
 
 use crate::backup::{
     Found, Source, Store, damage_json, damages_text, groups_json, groups_text, lost_places, on_runtime,
@@ -83,20 +83,15 @@ async fn restore(flags: &RestoreFlags, output: &Output) -> Result<ExitCode, Fail
         )));
     }
     let worker = Worker::new(output, flags.tls.dialer()?, flags.dry_run, Duration::from_secs(flags.timeout));
-    let view = look_with_level(&worker, &flags.address).await?;
-    if view.cluster.id == found.backup.cluster {
-        return Err(Failure::refused("the store belongs to this cluster: restore into a new cluster".to_owned()));
-    }
+    let (view, target) = new_cluster(&worker, flags, found.backup.cluster).await?;
     let mut plan = Plan::new(&found.backup, &damaged, &view.cluster);
     if !flags.keep_offsets {
         plan.renumber();
     }
     let mut text = groups_text(&found.backup) + &damages_text(&damages, &[]) + &skipped_text(&plan.skipped);
     let (streams, groups) = (plan.streams(), plan.groups.len());
-    let target = flags.from.options.open(&flags.store).await?;
     let node = client(&worker.dialer, &flags.address).map_err(Failure::refused)?;
     let restore = Restore { guide: &worker, node, from: &found.store, backup: &found.backup, plan: &plan };
-    wait_for_store(&restore, &target, &flags.store).await?;
     if flags.dry_run {
         text += &format!("would restore {streams} streams into {groups} groups of cluster {}", view.cluster.id);
         output.result(&text, &report(&found, &plan, &damages, begun));
@@ -109,6 +104,25 @@ async fn restore(flags: &RestoreFlags, output: &Output) -> Result<ExitCode, Fail
     let verb = if done { "restored" } else { "already restored before:" };
     output.result(&format!("{verb} {streams} streams in {groups} groups, {seconds:.1} s in all"), &value);
     Ok(ExitCode::SUCCESS)
+}
+
+/// The new cluster and its store, if it can take the streams of the cluster `from`. Changes nothing.
+async fn new_cluster(worker: &Worker<'_>, flags: &RestoreFlags, from: ClusterId) -> Result<(View, Store), Failure> {
+    let view = look_with_level(worker, &flags.address).await?;
+    if view.cluster.id == from {
+        return Err(Failure::refused("the store belongs to this cluster: restore into a new cluster".to_owned()));
+    }
+    // That group would refuse, too, but the groups before it would have stopped serving by then.
+    let mut replicas = view.nodes.values().flatten().flat_map(|node| &node.hosted);
+    if let Some(used) = replicas.find(|replica| replica.had_own_streams) {
+        return Err(Failure::refused(format!(
+            "group {} has, or had, streams of its own, and nothing was restored: restore into a new cluster",
+            used.group
+        )));
+    }
+    let store = flags.from.options.open(&flags.store).await?;
+    wait_for_store(worker, view.cluster.id, &store, &flags.store).await?;
+    Ok((view, store))
 }
 
 /// Looks at the new cluster once it has a feature level, which it gets soon after it is formed.
@@ -143,16 +157,15 @@ fn report(found: &Found, plan: &Plan, damages: &[Damage], begun: Instant) -> Val
 }
 
 /// Waits until the new cluster owns the store, which means that its nodes use it.
-async fn wait_for_store(restore: &Restore<'_, Worker<'_>>, target: &Store, url: &str) -> Result<(), Failure> {
+async fn wait_for_store(worker: &Worker<'_>, cluster: ClusterId, store: &Store, url: &str) -> Result<(), Failure> {
     let late = Instant::now() + CLAIM_TIMEOUT;
-    while !restore.owns(&**target).await? {
+    while !is_owner(cluster, &**store).await.map_err(Failure::refused)? {
         if Instant::now() >= late {
             return Err(Failure::refused(format!(
-                "the nodes of cluster {} do not use {url}: start them with this setting `store`",
-                restore.plan.cluster
+                "the nodes of cluster {cluster} do not use {url}: start them with this setting `store`"
             )));
         }
-        restore.guide.pause("the nodes do not use their store yet").await?;
+        worker.pause("the nodes do not use their store yet").await?;
     }
     Ok(())
 }

@@ -53,6 +53,11 @@ impl State {
         if self.is_importing() { Err(Error::Restoring) } else { Ok(()) }
     }
 
+    /// Whether the group refuses every import, because clients have created streams in it.
+    pub fn had_own_streams(&self) -> bool {
+        self.group != GroupId::META && self.import.is_none() && !self.is_new()
+    }
+
     /// Whether the group never had a stream, or a reference on one.
     fn is_new(&self) -> bool {
         let is_empty = self.stream_count == 0 && self.sagas.running.is_empty() && self.released_forks.is_empty();

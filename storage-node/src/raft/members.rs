@@ -228,6 +228,7 @@ impl<M: StateMachine> Replica<M> {
             catching_up: self.catch_up.get() != CatchUp::Done,
             unpacked_bytes: None,
             writes_stopped: false,
+            had_own_streams: false,
             damaged_objects: Vec::new(),
         }
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ursula_cold::pack::Version;
 use ursula_common::verb::{Ack, BucketSettings, ConfigureBucket, EndImport, Import, ImportRun, Op, Reply};
-use ursula_common::{BucketName, Clock, Error, GroupId};
+use ursula_common::{BucketName, Clock, ClusterId, Error, GroupId};
 use ursula_proto::AdminClient;
 
 use super::{Backup, Copier, ImportTarget, MissingBytes, Plan, Scan, Store, Tracker, owner};
@@ -52,17 +52,7 @@ impl<G: Guide> Restore<'_, G> {
     /// # Errors
     /// If it belongs to another cluster, or the store fails.
     pub async fn owns(&self, store: &dyn Store) -> Result<bool, G::Failure> {
-        match owner(store).await.map_err(|error| self.guide.refused(error.to_string()))? {
-            None => Ok(false),
-            Some(owner) if owner == self.plan.cluster => Ok(true),
-            Some(owner) => {
-                let why = format!(
-                    "the store belongs to cluster {owner}, not to {}: name the `store` of the new nodes with --store",
-                    self.plan.cluster
-                );
-                Err(self.guide.refused(why))
-            }
-        }
+        is_owner(self.plan.cluster, store).await.map_err(|why| self.guide.refused(why))
     }
 
     /// Restores to the store of the new cluster. Returns false if an earlier run had completed.
@@ -218,6 +208,20 @@ impl<G: Guide> Restore<'_, G> {
                 Err(error) => return Err(self.guide.refused(error.to_string())),
             }
         }
+    }
+}
+
+/// Whether a store belongs to the new cluster of a restore; false if it is unused.
+///
+/// # Errors
+/// A sentence, if it belongs to another cluster or the store fails.
+pub async fn is_owner(cluster: ClusterId, store: &dyn Store) -> Result<bool, String> {
+    match owner(store).await.map_err(|error| error.to_string())? {
+        None => Ok(false),
+        Some(owner) if owner == cluster => Ok(true),
+        Some(owner) => Err(format!(
+            "the store belongs to cluster {owner}, not to {cluster}: name the `store` of the new nodes with --store"
+        )),
     }
 }
 

@@ -81,3 +81,26 @@ fn a_stop_needs_the_store_survives_a_restart_and_can_be_undone() {
     old.command(&["resume-writes"], 1).expect("writes resume");
     assert_eq!(append(&old).status, 204);
 }
+
+#[test]
+#[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
+fn a_cluster_with_a_stream_is_refused_and_serves_in_all_groups() {
+    let s3 = S3::start();
+    let old = start(&s3, OLD, 1, "1");
+    eventually("writes to stop", || old.command(&["stop-writes"], 1).ok());
+    drop(old);
+    let new = start(&s3, NEW, 2, "2");
+    let mut http = connect(&new, 0);
+    // A restore begins with the first group, which has no stream.
+    let is_in_last_group = |number: &usize| {
+        let place = new.command(&["find", &format!("busy-{number}"), "--output", "json"], 1).expect("its place");
+        serde_json::from_str::<Value>(&place).expect("JSON")["group"] == 2
+    };
+    let (last, first): (Vec<usize>, Vec<usize>) = (0..8).partition(is_in_last_group);
+    assert_eq!(http.request("PUT", &busy(last[0]), &[TEXT], "").status, 201);
+    for flags in [&["--dry-run"][..], &[]] {
+        let (restored, why) = command(&s3, &["restore"], &target(&s3, &new, flags));
+        assert!(!restored && why.to_string().contains("group 2 has, or had, streams of its own"), "{why}");
+    }
+    assert_eq!(http.request("PUT", &busy(first[0]), &[TEXT], "").status, 201);
+}

@@ -34,6 +34,7 @@ fn status(voters: &[u64], learners: &[u64]) -> ReplicaStatus {
         catching_up: false,
         unpacked_bytes: None,
         writes_stopped: false,
+        had_own_streams: false,
         damaged_objects: Vec::new(),
     }
 }

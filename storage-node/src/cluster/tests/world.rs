@@ -404,6 +404,7 @@ impl Hosting for Engine {
             catching_up: false,
             unpacked_bytes: None,
             writes_stopped: false,
+            had_own_streams: false,
             damaged_objects: Vec::new(),
         })
     }
