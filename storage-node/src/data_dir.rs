@@ -8,6 +8,7 @@ mod files;
 mod identity;
 mod maintenance;
 mod peers;
+mod read_only;
 mod starts;
 
 use std::collections::BTreeMap;
@@ -29,6 +30,7 @@ use identity::{FORMAT, Identity};
 pub(crate) use identity::{Standing, Tombstone};
 pub(crate) use maintenance::LogNeeds;
 pub(crate) use peers::Peer;
+pub(crate) use read_only::{ReadOnlyDir, stored_cluster};
 pub(crate) use starts::StartComparison;
 
 const LOCK: &str = "lock";
@@ -94,7 +96,7 @@ pub(crate) enum DataDirError {
     OfSeveral { path: String, cluster: String },
     #[error(
         "the data directory {path} belongs to `ursula dev`, a single-node cluster within one process: \
-         start it with `ursula dev`"
+         start it with `ursula dev`, or move its data to a cluster with `ursula restore --from-data-dir`"
     )]
     OfOne { path: String },
     #[error(

@@ -1,5 +1,7 @@
 //! A storage node: starts its cores and services, and tells whether it is ready.
 
+mod single;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};

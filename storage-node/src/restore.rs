@@ -50,21 +50,27 @@ pub struct LocationOptions {
     pub encryption: Option<String>,
 }
 
+impl LocationOptions {
+    /// The default settings of a node, with the store at `url`.
+    pub(crate) fn config(&self, url: &str) -> NodeConfig {
+        let LocationOptions { endpoint, region, path_style, encryption } = self.clone();
+        NodeConfig {
+            store: Some(url.to_owned()),
+            store_endpoint: endpoint,
+            store_region: region,
+            store_path_style: path_style,
+            store_encryption: encryption,
+            ..NodeConfig::default()
+        }
+    }
+}
+
 /// Opens a store by its URL, as in the setting `store` of a node.
 ///
 /// # Errors
 /// A sentence about what is wrong.
 pub async fn open(url: &str, options: &LocationOptions) -> Result<Arc<dyn Store>, String> {
-    let LocationOptions { endpoint, region, path_style, encryption } = options.clone();
-    let config = NodeConfig {
-        store: Some(url.to_owned()),
-        store_endpoint: endpoint,
-        store_region: region,
-        store_path_style: path_style,
-        store_encryption: encryption,
-        ..NodeConfig::default()
-    };
-    let store: Arc<dyn Store> = match StoreLocation::of(&config)? {
+    let store: Arc<dyn Store> = match StoreLocation::of(&options.config(url))? {
         Some(StoreLocation::S3(options)) => options.open().await?,
         Some(StoreLocation::Directory(path)) => {
             let failed = |error| format!("cannot read {}: {error}", path.display());

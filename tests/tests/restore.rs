@@ -3,6 +3,7 @@
 mod offsets;
 mod planned;
 mod settings;
+mod single_server;
 mod streams;
 
 use std::fs;

@@ -45,10 +45,10 @@ enum BackupCommand {
 pub(crate) struct Source {
     /// Object store to read: s3://BUCKET, s3://BUCKET/PREFIX or file:///DIRECTORY, like the setting `store` of the nodes.
     #[arg(long, value_name = "URL")]
-    from: String,
+    pub(crate) from: String,
     /// Use only packs that were written until this time, such as 2030-01-31T12:00:00Z, 14:32 (UTC) or 10m (ago).
     #[arg(long, value_name = "TIME", value_parser = crate::time_flag::past)]
-    at: Option<Millis>,
+    pub(crate) at: Option<Millis>,
     #[command(flatten)]
     pub(crate) options: StoreFlags,
 }
@@ -73,13 +73,16 @@ pub(crate) struct StoreFlags {
 impl StoreFlags {
     /// Opens a store.
     pub(crate) async fn open(&self, url: &str) -> Result<Store, Failure> {
-        let options = LocationOptions {
+        restore::open(url, &self.location()).await.map_err(Failure::refused)
+    }
+
+    pub(crate) fn location(&self) -> LocationOptions {
+        LocationOptions {
             endpoint: self.store_endpoint.clone(),
             region: self.store_region.clone(),
             path_style: self.store_path_style,
             encryption: self.store_encryption.clone(),
-        };
-        restore::open(url, &options).await.map_err(Failure::refused)
+        }
     }
 }
 

@@ -5,8 +5,10 @@ mod certificate;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
 use ursula_common::cli::{self, ConfigFlags, Failure};
 use ursula_common::clock::SystemClock;
 use ursula_common::config::{self, ConfigError, Setting, Settings};
@@ -27,6 +29,10 @@ struct DevConfig {
 
 /// Default of `disk_reserve_bytes`, smaller than that of a storage node: `ursula dev` may run on a small disk.
 const DISK_RESERVE_BYTES: u64 = 128 << 20;
+/// The longest time for the last offload before the process ends.
+const OFFLOAD_TIMEOUT: Duration = Duration::from_secs(30);
+/// The log filter of a storage node within a command.
+pub(crate) const LOG_FILTER: &str = "warn,openraft=error,openraft::raft=off";
 
 impl Default for DevConfig {
     fn default() -> DevConfig {
@@ -104,6 +110,10 @@ pub(crate) struct DevFlags {
     #[arg(long, value_name = "URL")]
     #[serde(rename = "node.store")]
     store: Option<String>,
+    /// Accept writes again, after `ursula restore --from-data-dir` has stopped them.
+    #[arg(long)]
+    #[serde(skip)]
+    resume_writes: bool,
     /// Threads that own groups of streams.
     #[arg(long)]
     #[serde(rename = "node.cores")]
@@ -119,7 +129,7 @@ pub(crate) struct DevFlags {
 
 /// Serves until a signal comes.
 pub(crate) fn run(flags: &DevFlags) -> Result<(), Failure> {
-    flags.config.serve(|file| settings(flags, file), |settings| serve(settings, flags.tls))
+    flags.config.serve(|file| settings(flags, file), |settings| serve(settings, flags))
 }
 
 fn settings(flags: &DevFlags, file: Option<&Path>) -> Result<DevConfig, ConfigError> {
@@ -131,10 +141,9 @@ fn settings(flags: &DevFlags, file: Option<&Path>) -> Result<DevConfig, ConfigEr
     read.check()
 }
 
-/// With `is_encrypted`, a certificate is created unless the settings name one.
-async fn serve(settings: DevConfig, is_encrypted: bool) -> Result<(), Failure> {
+async fn serve(settings: DevConfig, flags: &DevFlags) -> Result<(), Failure> {
     let DevConfig { gateway: mut gateway_settings, node: node_settings } = settings;
-    logs::start("warn,openraft=error,openraft::raft=off", gateway_settings.log_format);
+    logs::start(LOG_FILTER, gateway_settings.log_format);
     open_files::raise_limit();
     let listener = cli::listen("gateway.listen", gateway_settings.listen).await?;
     // The system chooses the port if it is 0.
@@ -144,8 +153,13 @@ async fn serve(settings: DevConfig, is_encrypted: bool) -> Result<(), Failure> {
     let stop = cli::stop_signal()?;
     let clock = Arc::new(SystemClock);
     let node = Node::start(&node_settings, Formation::Alone, clock.clone()).await?;
+    if flags.resume_writes && !node.accepts_writes().await {
+        node.set_writes_stopped(false).await?;
+        // Until the next pack, the store says that it is final.
+        offload_all(&node).await;
+    }
     // After the start of the node: it refuses a directory that has files and no data.
-    let certificate = match is_encrypted && gateway_settings.tls_certificate.is_none() {
+    let certificate = match flags.tls && gateway_settings.tls_certificate.is_none() {
         true => Some(LocalCertificate::prepare(node_settings.data_dir.as_deref(), gateway_settings.listen.ip())?),
         false => None,
     };
@@ -165,14 +179,31 @@ async fn serve(settings: DevConfig, is_encrypted: bool) -> Result<(), Failure> {
     };
     let base = format!("{}://{}", if gateway.has_tls() { "https" } else { "http" }, addresses[0]);
     let console = if has_console { format!("Console: {base}/console/\n") } else { String::new() };
-    say(&(banner(&base, [addresses[1], addresses[2]], &curl, openness, &node_settings) + &console));
+    let stopped = if node.accepts_writes().await { "" } else { WRITES_STOPPED };
+    say(&(banner(&base, [addresses[1], addresses[2]], &curl, openness, &node_settings) + &console + stopped));
     let node_operations = tokio::spawn(ursula_storage_node::serve_operations(node.clone(), node_operations));
     let shutdown = async {
         tokio::select! { () = stop => {}, () = node.log_failed() => {} }
     };
     ursula_gateway::serve(gateway, listener, gateway_operations, workers.clone(), shutdown).await?;
     node_operations.abort();
+    let stop_at_once = cli::stop_signal()?;
+    tokio::select! {
+        biased;
+        () = node.log_failed() => {}
+        () = offload_all(&node) => {}
+        () = stop_at_once => {}
+    }
     Ok(node.stop().await?)
+}
+
+const WRITES_STOPPED: &str = "Writes are stopped for a move to a cluster; --resume-writes accepts them here again\n";
+
+/// A failure loses nothing: the log has the changes, and the offload continues whenever the server runs.
+async fn offload_all(node: &Node) {
+    if !matches!(timeout(OFFLOAD_TIMEOUT, node.offload_all()).await, Ok(Ok(()))) {
+        say("The object store lacks the last changes; the data directory has them\n");
+    }
 }
 
 /// A line that says what a server without tokens permits.

@@ -1,15 +1,20 @@
 //! `ursula restore`: imports the streams of a cluster from its object store into a new cluster with another store. The old
 //! store is only read. Each step can be repeated, so an interrupted run is simply started again.
 
+mod data_dir;
+
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
+use clap::builder::ArgPredicate;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 use ursula_common::clock::SystemClock;
 use ursula_common::{ClusterId, FeatureLevel};
+use ursula_storage_node::NodeConfig;
 use ursula_storage_node::restore::{Damage, Guide, Plan, Restore, SkippedStream, is_owner};
 
 use crate::backup::{
@@ -27,9 +32,17 @@ const CLAIM_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Flags of `ursula restore`.
 #[derive(Debug, Args)]
+#[command(mut_arg("from", |from| from
+    .required(false)
+    .required_unless_present("from_data_dir")
+    .default_value_if("from_data_dir", ArgPredicate::IsPresent, NodeConfig::STORE_LOCAL)))]
 pub(crate) struct RestoreFlags {
     #[command(flatten)]
     from: Source,
+    /// Move a stopped `ursula dev` with all its writes and offsets; it refuses writes afterwards. Needs --from only if the server
+    /// had an object store outside of this directory.
+    #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["at", "without_damaged"])]
+    from_data_dir: Option<PathBuf>,
     /// Object store of the new cluster, as in the setting `store` of its nodes: another bucket or another prefix.
     #[arg(long, value_name = "URL")]
     store: String,
@@ -57,16 +70,30 @@ pub(crate) struct RestoreFlags {
 
 /// Runs the command. The exit code is 0 if it is done, 1 if it was refused or has failed, 3 if nodes did not answer in time.
 pub(crate) fn run(flags: &RestoreFlags) -> ExitCode {
-    on_runtime(flags.output, async |output| restore(flags, output).await)
+    on_runtime(flags.output, async |output| {
+        let begun = Instant::now();
+        if let Some(dir) = &flags.from_data_dir {
+            return data_dir::move_server(dir, flags, output, begun).await;
+        }
+        let found = flags.from.read(output).await?;
+        let _locked = data_dir::check_around(&flags.from, &found.backup)?;
+        restore(&found, flags, output, begun).await
+    })
 }
 
-async fn restore(flags: &RestoreFlags, output: &Output) -> Result<ExitCode, Failure> {
-    let begun = Instant::now();
-    let found = flags.from.read(output).await?;
-    if let Some((group, _)) = found.backup.groups.iter().find(|(_, cut)| flags.keep_offsets && !cut.writes_stopped) {
+impl RestoreFlags {
+    /// Its timeout begins now.
+    fn worker<'a>(&self, output: &'a Output) -> Result<Worker<'a>, Failure> {
+        Ok(Worker::new(output, self.tls.dialer()?, self.dry_run, Duration::from_secs(self.timeout)))
+    }
+}
+
+async fn restore(found: &Found, flags: &RestoreFlags, output: &Output, begun: Instant) -> Result<ExitCode, Failure> {
+    let keeps_offsets = flags.keep_offsets || flags.from_data_dir.is_some();
+    if let Some((group, _)) = found.backup.groups.iter().find(|(_, cut)| keeps_offsets && !cut.writes_stopped) {
         return Err(Failure::refused(format!(
             "group {group} accepted writes when its newest pack was made, so later records may be lost: run `ursula cluster \
-             stop-writes` in the old cluster, or omit --keep-offsets"
+             stop-writes` in the old cluster, or omit --keep-offsets. --from-data-dir moves `ursula dev` with its offsets"
         )));
     }
     let mut damages = found.backup.damages.clone();
@@ -82,10 +109,10 @@ async fn restore(flags: &RestoreFlags, output: &Output) -> Result<ExitCode, Fail
             what.trim_end()
         )));
     }
-    let worker = Worker::new(output, flags.tls.dialer()?, flags.dry_run, Duration::from_secs(flags.timeout));
+    let worker = flags.worker(output)?;
     let (view, target) = new_cluster(&worker, flags, found.backup.cluster).await?;
     let mut plan = Plan::new(&found.backup, &damaged, &view.cluster);
-    if !flags.keep_offsets {
+    if !keeps_offsets {
         plan.renumber();
     }
     let mut text = groups_text(&found.backup) + &damages_text(&damages, &[]) + &skipped_text(&plan.skipped);
@@ -94,12 +121,12 @@ async fn restore(flags: &RestoreFlags, output: &Output) -> Result<ExitCode, Fail
     let restore = Restore { guide: &worker, node, from: &found.store, backup: &found.backup, plan: &plan };
     if flags.dry_run {
         text += &format!("would restore {streams} streams into {groups} groups of cluster {}", view.cluster.id);
-        output.result(&text, &report(&found, &plan, &damages, begun));
+        output.result(&text, &report(found, &plan, &damages, begun));
         return Ok(ExitCode::SUCCESS);
     }
     output.progress(text.trim_end());
     let done = restore.work(target, &SystemClock).await?;
-    let value = report(&found, &plan, &damages, begun);
+    let value = report(found, &plan, &damages, begun);
     let seconds = begun.elapsed().as_secs_f64();
     let verb = if done { "restored" } else { "already restored before:" };
     output.result(&format!("{verb} {streams} streams in {groups} groups, {seconds:.1} s in all"), &value);

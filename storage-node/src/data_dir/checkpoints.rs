@@ -100,7 +100,7 @@ pub(super) fn applied(io: &dyn Io, path: &Path, group: GroupId) -> io::Result<Op
     Ok(meta.last.map(|id| id.index))
 }
 
-fn checkpoint_name(group: GroupId) -> String {
+pub(super) fn checkpoint_name(group: GroupId) -> String {
     format!("{:08x}", group.0)
 }
 

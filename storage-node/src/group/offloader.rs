@@ -204,6 +204,15 @@ impl Offloader {
     }
 }
 
+impl Group {
+    /// Makes the next pack due at once. Returns true if none is needed, because packs have everything.
+    pub(crate) fn hurry_offload(&self) -> bool {
+        let is_complete = self.state.borrow().streams().offload_lag().is_some_and(|lag| !lag.due);
+        self.pack_health.wants_pack.set(!is_complete);
+        is_complete
+    }
+}
+
 /// Builds the pack of a plan; `parts` are in the order of its streams.
 fn build(version: Version, head: Head, plan: PackPlan, parts: Vec<Part>) -> (PackPlan, Packed) {
     let mut builder = Builder::new(version, head);

@@ -107,6 +107,22 @@ impl LogDir {
         Ok((LogDir { shared: Arc::new(shared) }, recovered))
     }
 
+    /// Like [`LogDir::open_with_checkpoints`], but changes no file, and every write fails. The caller makes sure that no
+    /// process writes to the log.
+    ///
+    /// # Errors
+    /// Those for which the log could not be opened.
+    pub fn open_read_only(
+        dir: &Path,
+        identity: u64,
+        applied: &dyn Fn(GroupId) -> Option<u64>,
+        against: &dyn Fn(&Recovered) -> Option<String>,
+    ) -> Result<(LogDir, Recovered), OpenError> {
+        let options = Options { identity, ..Options::default() };
+        let (shared, recovered) = open::load(Arc::new(crate::ReadOnlyIo), dir, options, None, applied, against)?;
+        Ok((LogDir { shared: Arc::new(shared) }, recovered))
+    }
+
     /// The appender and the writer of one core. Must be called once for each core.
     pub fn writer(&self, index: u32) -> (Appender, Writer) {
         (Appender::new(self.shared.clone(), index), Writer::new(self.shared.clone()))

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use ursula_common::GroupId;
 
 use crate::dir::{Claim, Shared};
-use crate::io::{File, Io};
+use crate::io::{File, Io, Lock};
 use crate::options::{Options, OptionsError};
 use crate::recover::{Gap, Outcome, Recovered, Replay};
 use crate::scan::{self, End, Scan};
@@ -155,12 +155,24 @@ pub(crate) fn open(
     io.create_dir(path).map_err(failed)?;
     let lock = io.lock(&path.join(LOCK)).map_err(failed)?;
     let lock = lock.ok_or_else(|| OpenError::Locked { path: path.to_owned() })?;
+    load(io, path, options, Some(lock), applied, against)
+}
+
+/// Reads a log. Only with its lock are the files prepared for writers.
+pub(crate) fn load(
+    io: Arc<dyn Io>,
+    path: &Path,
+    options: Options,
+    lock: Option<Box<dyn Lock>>,
+    applied: &dyn Fn(GroupId) -> Option<u64>,
+    against: &dyn Fn(&Recovered) -> Option<String>,
+) -> Result<(Shared, Recovered), OpenError> {
     let (opening, highest) = Opening::list(io, path, options)?;
     let (outcome, ends, summarized) = opening.replay(applied)?;
     if let Some(reason) = against(&outcome.recovered) {
         return Err(OpenError::Unfit { path: path.to_owned(), reason });
     }
-    let pool = opening.prepare_files(&ends)?;
+    let pool = if lock.is_some() { opening.prepare_files(&ends)? } else { Pool::default() };
 
     let Outcome { mut recovered, logs, notes } = outcome;
     recovered.torn = ends.iter().filter(|(_, end)| !end.sealed).map(|(id, end)| (*id, end.at)).collect();
@@ -185,7 +197,7 @@ pub(crate) fn open(
         files: Mutex::default(),
         maintenance: Mutex::default(),
         claims: Mutex::new(claims),
-        lock: Mutex::new(Some(lock)),
+        lock: Mutex::new(lock),
     };
     Ok((shared, recovered))
 }

@@ -1,0 +1,166 @@
+//! Restores from the data directory of a single server, whose log may have more than its object store. See
+//! `docs/adr/0052-single-servers-move-by-restore.md`.
+
+use std::path::Path;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::json;
+use tokio::time::{Instant, timeout};
+use ursula_common::clock::SystemClock;
+use ursula_common::logs::{self, LogFormat};
+use ursula_common::{Error, open_files};
+use ursula_storage_node::restore::{Backup, owner};
+use ursula_storage_node::{Formation, Node, NodeConfig, StoppedServer};
+
+use super::{RestoreFlags, new_cluster, restore};
+use crate::backup::{Found, Source, failed};
+use crate::cluster::change::Worker;
+use crate::cluster::failure::Failure;
+use crate::cluster::output::Output;
+use crate::dev::LOG_FILTER;
+
+/// A wait for the offload begins again after this time, so that the command can give up.
+const STEP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Refuses a store that lacks changes of the data directory around it. The server cannot start while the result exists.
+pub(super) fn check_around(from: &Source, backup: &Backup) -> Result<Option<StoppedServer>, Failure> {
+    // A restore point promises no later change.
+    let folder = from.from.strip_prefix("file://").filter(|_| from.at.is_none());
+    let Some(dir) = folder.and_then(|folder| StoppedServer::around(Path::new(folder), backup.cluster)) else {
+        return Ok(None);
+    };
+    let why = match StoppedServer::read(&dir) {
+        Ok(server) if !server.is_ahead_of(backup) => return Ok(Some(server)),
+        Ok(_) => "lacks the last changes of the data directory around it".to_owned(),
+        Err(why) => format!("may lack changes of the data directory around it ({why})"),
+    };
+    Err(Failure::refused(format!(
+        "{} {why}, and nothing was restored: add `--from-data-dir {}` to move everything, or `--at 0s` to restore only what \
+         the store has",
+        from.from,
+        dir.display()
+    )))
+}
+
+/// Makes the store of a stopped server final, and restores it. All checks come before the first change.
+pub(super) async fn move_server(
+    dir: &Path,
+    flags: &RestoreFlags,
+    output: &Output,
+    begun: Instant,
+) -> Result<ExitCode, Failure> {
+    let mut server = StoppedServer::read(dir).map_err(Failure::refused)?;
+    let mut from = flags.from.clone();
+    if from.from == NodeConfig::STORE_LOCAL {
+        from.from = format!("file://{}", dir.canonicalize().map_err(failed)?.join("store").display());
+    }
+    let stored = read_store(&server, dir, &from).await?;
+    let worker = flags.worker(output)?;
+    let (view, _) = new_cluster(&worker, flags, server.cluster).await?;
+    // New packs would make it another restore than the one that an earlier run has begun.
+    let found = match stored.filter(|found| server.is_final_in(&found.backup)) {
+        Some(found) => found,
+        None if flags.dry_run => {
+            let (from, to) = (server.cluster.to_string(), view.cluster.id.to_string());
+            let text =
+                format!("would stop the writes of {}, and restore all its streams into cluster {to}", dir.display());
+            output.result(&text, &json!({ "from": from, "to": to, "dry_run": true }));
+            return Ok(ExitCode::SUCCESS);
+        }
+        None => {
+            output.progress(&format!("stopping the writes of {}, and offloading to {}", dir.display(), from.from));
+            stop_writes(&server.into_config(&from.from, &from.options.location()), &worker).await?;
+            server = StoppedServer::read(dir).map_err(Failure::refused)?;
+            let found = from.read(output).await?;
+            if server.has_packs_beyond(&found.backup) {
+                return Err(lacks_history(dir, &from));
+            }
+            found
+        }
+    };
+    output.progress(&format!("{} refuses writes; `ursula dev --resume-writes` undoes that", dir.display()));
+    if server.pending_erasures > 0 {
+        output.progress(&format!(
+            "warning: {} erasures are pending: their data is not moved, but stays in {} and its store until you delete them",
+            server.pending_erasures,
+            dir.display()
+        ));
+    }
+    restore(&found, flags, output, begun).await
+}
+
+/// What the store of the server has; `None` if the server has used none yet.
+async fn read_store(server: &StoppedServer, dir: &Path, from: &Source) -> Result<Option<Found>, Failure> {
+    let is_absent = from.from.strip_prefix("file://").is_some_and(|folder| !Path::new(folder).exists());
+    if !is_absent {
+        let store = from.options.open(&from.from).await?;
+        match owner(&*store).await.map_err(failed)? {
+            None => {}
+            Some(cluster) if cluster == server.cluster => {
+                let backup = Backup::read(&store, cluster, None).await.map_err(failed)?;
+                if server.is_behind(&backup) {
+                    return Err(Failure::refused(format!(
+                        "{} is an outdated copy, because {} has later changes: move the newest directory, or restore the \
+                         store alone with --from",
+                        dir.display(),
+                        from.from
+                    )));
+                }
+                return match server.has_packs_beyond(&backup) {
+                    true => Err(lacks_history(dir, from)),
+                    false => Ok(Some(Found { store, backup })),
+                };
+            }
+            Some(_) => {
+                return Err(Failure::refused(format!(
+                    "{} belongs to another server than {}: name the `store` of that server with --from",
+                    from.from,
+                    dir.display()
+                )));
+            }
+        }
+    }
+    if server.has_packs() { Err(lacks_history(dir, from)) } else { Ok(None) }
+}
+
+fn lacks_history(dir: &Path, from: &Source) -> Failure {
+    Failure::refused(format!(
+        "{} lacks history that the server in {} has offloaded, and nothing was restored: name the `store` that it ran with \
+         in --from",
+        from.from,
+        dir.display()
+    ))
+}
+
+/// Runs the storage node of the server, without any listener, until its writes are stopped and its store has everything.
+async fn stop_writes(config: &NodeConfig, worker: &Worker<'_>) -> Result<(), Failure> {
+    // The node says why the store fails.
+    logs::start(LOG_FILTER, LogFormat::Text);
+    open_files::raise_limit();
+    let node = Node::start(config, Formation::Alone, Arc::new(SystemClock)).await.map_err(failed)?;
+    let stopped = stop_and_offload(&node, worker).await;
+    node.stop().await.map_err(failed)?;
+    stopped
+}
+
+async fn stop_and_offload(node: &Node, worker: &Worker<'_>) -> Result<(), Failure> {
+    let pause = async |missing: &str| {
+        let late = format!(
+            "not done in time: {missing}, and nothing was restored. Run the same command again, or give the move up with \
+             `ursula dev --resume-writes`"
+        );
+        worker.pause(missing).await.map_err(|_| Failure::late(late))
+    };
+    while let Err(error) = node.set_writes_stopped(true).await {
+        match error {
+            Error::UpgradePending | Error::NotLeader { .. } => pause("the writes are not stopped").await?,
+            error => return Err(error.into()),
+        }
+    }
+    while !matches!(timeout(STEP_TIMEOUT, node.offload_all()).await, Ok(Ok(()))) {
+        pause("the object store does not have everything").await?;
+    }
+    Ok(())
+}
