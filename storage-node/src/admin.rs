@@ -107,6 +107,14 @@ impl v1::admin_server::Admin for AdminService {
         Ok(Response::new(purger.work(request.into_inner()).await))
     }
 
+    async fn store_owner(&self, _: Request<v1::StoreOwnerRequest>) -> Result<Response<v1::StoreOwnerReply>, Status> {
+        let owner = match &self.object_store {
+            Some(object_store) => object_store.owner().await.ok().flatten(),
+            None => None,
+        };
+        Ok(Response::new(v1::StoreOwnerReply { cluster: owner.map(cluster_id_bytes).unwrap_or_default() }))
+    }
+
     async fn report_folds(&self, request: Request<v1::FoldReport>) -> Result<Response<v1::ReportFoldsReply>, Status> {
         self.fold_reports.insert(request.into_inner()).map_err(to_status)?;
         Ok(Response::new(v1::ReportFoldsReply {}))

@@ -163,8 +163,19 @@ fn empty_nodes_found_no_cluster_on_the_store_of_a_lost_one() {
         world.wait_for_reason(place, |reason| reason.starts_with("the object store belongs to cluster"));
     }
     THREE.into_iter().for_each(|place| world.kill(place));
+    world.start(1, &[], &s3.flags("old").iter().map(String::as_str).collect::<Vec<_>>());
+    assert_init_refused(&world, "`ursula restore --from`");
+    world.kill(1);
     start_all(&mut world, "new");
     world.wait_for_members(&[1, 2, 3]);
+}
+
+/// Checks that `init` refuses to make a cluster of the first place alone.
+#[track_caller]
+fn assert_init_refused(world: &World, words: &str) {
+    let output = run("ursula", &["cluster", "init", "--node", &format!("1={}", world.address(1))], &[]);
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.code() == Some(1) && error.contains(words), "{words:?} is not in: {error}");
 }
 
 #[test]

@@ -8,14 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use ursula_common::cli::{self, ConfigFlags, Failure};
 use ursula_common::clock::SystemClock;
 use ursula_common::config::{self, ConfigError, Setting, Settings};
 use ursula_common::logs::{self, LogFormat};
 use ursula_common::open_files;
 use ursula_gateway::{Gateway, GatewayConfig, Seed};
-use ursula_storage_node::{Formation, Node, NodeConfig};
+use ursula_storage_node::{Formation, Node, NodeConfig, StoreOwner};
 
 use certificate::LocalCertificate;
 
@@ -31,6 +31,8 @@ struct DevConfig {
 const DISK_RESERVE_BYTES: u64 = 128 << 20;
 /// The longest time for the last offload before the process ends.
 const OFFLOAD_TIMEOUT: Duration = Duration::from_secs(30);
+/// The longest wait for the object store to name its owner, and the pause before it is asked again.
+const OWNER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The log filter of a storage node within a command.
 pub(crate) const LOG_FILTER: &str = "warn,openraft=error,openraft::raft=off";
 
@@ -151,6 +153,10 @@ async fn serve(settings: DevConfig, flags: &DevFlags) -> Result<(), Failure> {
     let gateway_operations = cli::listen("gateway.operations_listen", gateway_settings.operations_listen).await?;
     let node_operations = cli::listen("node.operations_listen", node_settings.operations_listen).await?;
     let stop = cli::stop_signal()?;
+    let owner = store_owner(&node_settings).await;
+    if let StoreOwner::Other(why) = owner {
+        return Err(why.into());
+    }
     let clock = Arc::new(SystemClock);
     let node = Node::start(&node_settings, Formation::Alone, clock.clone()).await?;
     if flags.resume_writes && !node.accepts_writes().await {
@@ -182,8 +188,13 @@ async fn serve(settings: DevConfig, flags: &DevFlags) -> Result<(), Failure> {
     let stopped = if node.accepts_writes().await { "" } else { WRITES_STOPPED };
     say(&(banner(&base, [addresses[1], addresses[2]], &curl, openness, &node_settings) + &console + stopped));
     let node_operations = tokio::spawn(ursula_storage_node::serve_operations(node.clone(), node_operations));
+    let mut refusal = None;
     let shutdown = async {
-        tokio::select! { () = stop => {}, () = node.log_failed() => {} }
+        tokio::select! {
+            () = stop => {}
+            () = node.log_failed() => {}
+            why = other_owner(&node_settings), if owner == StoreOwner::Unknown => refusal = Some(why),
+        }
     };
     ursula_gateway::serve(gateway, listener, gateway_operations, workers.clone(), shutdown).await?;
     node_operations.abort();
@@ -194,7 +205,23 @@ async fn serve(settings: DevConfig, flags: &DevFlags) -> Result<(), Failure> {
         () = offload_all(&node) => {}
         () = stop_at_once => {}
     }
-    Ok(node.stop().await?)
+    node.stop().await?;
+    refusal.map_or(Ok(()), |why| Err(why.into()))
+}
+
+async fn store_owner(settings: &NodeConfig) -> StoreOwner {
+    timeout(OWNER_TIMEOUT, StoreOwner::of(settings)).await.unwrap_or(StoreOwner::Unknown)
+}
+
+/// A server starts while its store is unavailable. This returns if the store then turns out to be that of another cluster.
+async fn other_owner(settings: &NodeConfig) -> String {
+    loop {
+        match store_owner(settings).await {
+            StoreOwner::Other(why) => return why,
+            StoreOwner::ThisServer => std::future::pending().await,
+            StoreOwner::Unknown => sleep(OWNER_TIMEOUT).await,
+        }
+    }
 }
 
 const WRITES_STOPPED: &str = "Writes are stopped for a move to a cluster; --resume-writes accepts them here again\n";

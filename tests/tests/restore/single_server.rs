@@ -381,3 +381,40 @@ fn a_refused_move_leaves_the_server_as_it_is() {
     accepted(&mut connect(&cluster, 0), "PUT", &busy(1), &[TEXT], "");
     machine.assert_refused(&the_move(), &cluster, "streams of its own");
 }
+
+/// Checks that a server ends with an error that names the restore.
+#[track_caller]
+fn assert_names_the_restore(server: &Process) {
+    assert_eq!(server.wait().code(), Some(1), "{}", server.output());
+    let error = server.line_with("error: the object store");
+    assert!(error.contains("`ursula restore --from "), "{error}");
+}
+
+#[test]
+#[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
+fn a_server_that_has_lost_its_directory_but_not_its_store_does_not_start() {
+    let machine = Machine::new();
+    let dev = machine.dev("");
+    accepted(&mut dev.connect(), "PUT", &busy(0), &[TEXT], "a");
+    dev.stop();
+    let lost = machine.folder.path().join("lost");
+    fs::rename(machine.data(), &lost).expect("moved");
+    fs::create_dir(machine.data())
+        .and_then(|()| fs::rename(lost.join("store"), machine.data().join("store")))
+        .expect("moved");
+    let before = Tree::of(&machine.data());
+    assert_names_the_restore(&machine.spawn("ursula dev --data-dir data"));
+    assert!(Tree::of(&machine.data()) == before, "the start has changed the directory");
+    let cluster = machine.cluster(1);
+    machine.restore(&machine.restore_of_store(), &cluster).expect("a restore");
+    assert_eq!(read(&mut connect(&cluster, 0), &busy(0)), "a");
+    machine.dev("--store s3://streams/unused").stop();
+
+    let on_a_used_store = "ursula dev --data-dir empty --store s3://streams/unused";
+    assert_names_the_restore(&machine.spawn(on_a_used_store));
+    drop(cluster);
+    machine.s3.faults().plan(&[Fault::Away], 1);
+    let dev = machine.serve(on_a_used_store);
+    machine.s3.faults().plan(&[], 1);
+    assert_names_the_restore(&dev.process);
+}

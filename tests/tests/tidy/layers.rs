@@ -18,7 +18,7 @@ const LAYERS: [(&str, &[&str]); 2] = [
             "metrics peers transfer raft",
             "cluster remote_groups proposal",
             "group reads directory core engine",
-            "formation purge admin service stopped_server",
+            "formation purge admin service stopped_server store_owner",
             "node ops server process",
         ],
     ),

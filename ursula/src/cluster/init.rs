@@ -2,18 +2,23 @@
 //! interrupted may have done some of the steps.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use serde_json::json;
+use tokio::time::timeout;
 use ursula_common::cluster::{Cluster, ClusterChange, ClusterOp, Form, NewNode, Placement};
 use ursula_common::placement::{SlotTable, plan::plan};
 use ursula_common::{ClusterId, Error, GroupId, NodeId};
 use ursula_proto::Dialer;
-use ursula_proto::admin::v1::{NodeStatus, Peer};
+use ursula_proto::admin::v1::{NodeStatus, Peer, StoreOwnerRequest};
 
 use super::change::{Worker, all_in_place};
 use super::failure::Failure;
 use super::view::{View, client, describe_new};
 use super::{NodeAt, checks, zones};
+
+/// The longest wait for the object store of the nodes.
+const STORE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The address and status of each node.
 type Asked = BTreeMap<NodeId, (String, NodeStatus)>;
@@ -22,6 +27,9 @@ pub(super) async fn init(worker: &Worker<'_>, nodes: &[NodeAt], groups: Option<u
     let asked = ask(&worker.dialer, nodes).await?;
     let groups = groups_of(&asked, groups)?;
     let cluster = cluster_of(&asked)?;
+    if cluster.is_none() {
+        store_is_unused(&worker.dialer, &asked).await?;
+    }
     let ids: BTreeSet<NodeId> = asked.keys().copied().collect();
     let new: Placement = (0..=groups).map(|group| (GroupId(group), Vec::new())).collect();
     let zones = zones::reported(asked.values().map(|(_, status)| status));
@@ -71,6 +79,18 @@ async fn ask(dialer: &Dialer, nodes: &[NodeAt]) -> Result<Asked, Failure> {
     let all: Vec<NodeStatus> = asked.values().map(|(_, status)| status.clone()).collect();
     checks::are_compatible(&all)?;
     Ok(asked)
+}
+
+/// Refuses nodes whose object store has the data of an earlier cluster. A store that does not answer is no obstacle.
+async fn store_is_unused(dialer: &Dialer, asked: &Asked) -> Result<(), Failure> {
+    let Some((address, _)) = asked.values().find(|(_, status)| status.store_failing.is_some()) else { return Ok(()) };
+    let mut node = client(dialer, address).map_err(Failure::refused)?;
+    let Ok(Ok(reply)) = timeout(STORE_TIMEOUT, node.store_owner(StoreOwnerRequest {})).await else { return Ok(()) };
+    let Ok(owner) = ursula_proto::cluster_id(&reply.into_inner().cluster) else { return Ok(()) };
+    Err(Failure::refused(format!(
+        "the object store belongs to cluster {owner}: start its nodes with their data directories. If these are lost, choose \
+         another prefix in `store`, and after `init` run `ursula restore --from` with the old one"
+    )))
 }
 
 /// The number of groups for which all nodes are set up.
