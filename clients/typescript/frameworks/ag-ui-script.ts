@@ -1,7 +1,7 @@
 // A scripted AG-UI agent, and what the tests of `ursula-client/ag-ui` share.
 import { AbstractAgent } from "@ag-ui/client"
 import type { BaseEvent, RunAgentInput } from "@ag-ui/client"
-import { from } from "rxjs"
+import { from, mergeMap } from "rxjs"
 import type { Observable } from "rxjs"
 import type { UrsulaAgent } from "ursula-client/ag-ui"
 
@@ -36,7 +36,14 @@ export const CLASSES: Record<string, (script: Script) => AbstractAgent> = {
     new (class extends AbstractAgent {
       readonly model = script
       override run(input: RunAgentInput): Observable<BaseEvent> {
-        return from(this.model({ ...input, messages: this.messages })) as Observable<BaseEvent>
+        return from(this.model(input)) as Observable<BaseEvent>
+      }
+    })(),
+  "late reads of its thread": (script) =>
+    new (class extends AbstractAgent {
+      override run(input: RunAgentInput): Observable<BaseEvent> {
+        const late = () => script({ ...input, threadId: this.threadId, messages: this.messages })
+        return from(Promise.resolve()).pipe(mergeMap(late)) as Observable<BaseEvent>
       }
     })(),
   "private fields": (script) =>

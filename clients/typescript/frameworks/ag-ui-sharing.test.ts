@@ -13,7 +13,9 @@ import { Server, eventually, freshName, suiteOwner } from "./harness.js"
 const server = await Server.start(suiteOwner())
 const RULES: Message = { id: "rules", role: "system", content: "rules" }
 
-const open = (agent: AbstractAgent, options: UrsulaAgentOptions = {}) => new UrsulaAgent(server.url, { agent, threadId: freshName(), ...options })
+function open(agent: AbstractAgent, options: UrsulaAgentOptions = {}): UrsulaAgent {
+  return new UrsulaAgent(server.url, { agent, threadId: freshName(), ...options })
+}
 
 async function stored(threadId: string): Promise<unknown> {
   const reader = new UrsulaAgent(server.url, { threadId })

@@ -1,7 +1,7 @@
 // Keeps threads out of the wrapped agent, which any number of threads can share: each run has its thread in a copy.
 
-import { HttpAgent } from "@ag-ui/client"
-import type { AbstractAgent, BaseEvent } from "@ag-ui/client"
+import { AbstractAgent, HttpAgent } from "@ag-ui/client"
+import type { BaseEvent } from "@ag-ui/client"
 import { Observable } from "rxjs"
 
 import type { View } from "./events.js"
@@ -29,7 +29,12 @@ export function initialView(agent: AbstractAgent, threadId: string): View {
 }
 
 /** Gives `work` an agent that behaves as `agent` does, and has this thread. */
-export async function withThread<T>(agent: AbstractAgent, threadId: string, view: View, work: (copy: AbstractAgent) => Promise<T>): Promise<T> {
+export async function withThread<T>(
+  agent: AbstractAgent,
+  threadId: string,
+  view: View,
+  work: (copy: AbstractAgent) => Promise<T>,
+): Promise<T> {
   const copy = copyOf(agent)
   Object.assign(copy, structuredClone(view), { threadId, pendingInterrupts: [], isRunning: false })
   if (!runsItself(agent, copy)) return work(copy)
@@ -60,16 +65,18 @@ function copyOf(agent: AbstractAgent): AbstractAgent {
   return Object.assign(copy, { subscribers: [...agent.subscribers], middlewares: [...agent["middlewares"]] })
 }
 
-/** Whether `run` needs the original as `this`. A class without its own `clone` gets it if no other run has it. */
+/** Whether `run` gets the original as `this`. Without its own `clone`, a class may rely on more than a copy of its fields has. */
 function runsItself(agent: AbstractAgent, copy: AbstractAgent): boolean {
   if (Object.hasOwn(agent, "run") && agent.run === copy.run) return true
   if (Object.hasOwn(Object.getPrototypeOf(agent), "clone")) return false
-  return !busy.has(agent) || hasPrivateFields(agent.constructor)
+  // No copy has `#` fields, and only a copy has the thread after an `await`. Nothing but the source shows what a class uses.
+  const source = sourceOf(agent.constructor)
+  return source.includes("this.#") || (!busy.has(agent) && !/this\.(threadId|messages|state)\b/.test(source))
 }
 
-/** No copy can have the `#` fields of a class, and only its source shows them. */
-function hasPrivateFields(type: unknown): boolean {
-  return typeof type === "function" && (String(type).includes("this.#") || hasPrivateFields(Object.getPrototypeOf(type)))
+function sourceOf(type: unknown): string {
+  if (typeof type !== "function" || type === AbstractAgent || type === HttpAgent) return ""
+  return String(type) + sourceOf(Object.getPrototypeOf(type))
 }
 
 /** Shows the original the thread of its copy during one synchronous call, in which no other thread can look at it. */
