@@ -162,11 +162,11 @@ export class Http {
     onResponse()
     this.#hasResponded = true
     if (response.ok) return response
-    const error = refusal(response.status, response.headers, await connection.within(RESPONSE_MS, response.text()))
+    const text = await connection.within(RESPONSE_MS, response.text())
+    // Earlier servers also give this advice if the stream only lies outside the scope of the token.
+    const hint = `${token ? " for this token" : ""}: ${path.split("?")[0]}"`
+    const error = refusal(response.status, response.headers, text.replace(': create it with PUT"', hint))
     if (error.status === 401) this.forget(connection)
-    // To a token, a stream outside its scope looks missing.
-    const hint = token ? " for this token: check the prefix" : ""
-    if (error.code === "stream_not_found") error.message = `${path.split("?")[0]}: the stream does not exist${hint}`
     throw error
   }
 

@@ -78,8 +78,9 @@ suite("appends", () => {
       () => other.read(),
       () => other.info(),
     ]
-    for (const call of calls) await assert.rejects(async () => call(), { code: "stream_not_found", message: /bob\/chat: .* this token/ })
-    await assert.rejects(direct.stream("bob/chat").info(), { message: /bob\/chat: the stream does not exist$/ })
+    const refused = { code: "stream_not_found", stack: /^(?=.*bob\/chat)(?=.*token)(?!.*PUT)/ }
+    for (const call of calls) await assert.rejects(async () => call(), refused)
+    await assert.rejects(direct.stream("bob/chat").info(), { message: /^the stream does not exist: .*bob\/chat$/ })
   })
 
   test("a conditional append is stored only at its offset", async () => {
