@@ -9,6 +9,7 @@ import { before, suite, test } from "node:test"
 import type { UIMessage } from "ai"
 import { ursula } from "ursula-client"
 import type { ChatRecord } from "ursula-client/ai-sdk"
+import { attributes } from "ursula-client/find"
 
 import { Backend, Tab, lines, question, shows, words, world } from "./ai-sdk-world.js"
 import { Program, Proxy, Server, eventually, freshName, pushFold, suiteOwner } from "./harness.js"
@@ -117,6 +118,19 @@ suite("ai-sdk: failures", () => {
     await chats.respond(question("slow", "one"), () => words(100).pipeThrough(noticeEnd))
     await chats.flush()
     assert.deepEqual([lines(await chats.messages("slow")), appends], [["one", "x".repeat(100)], 2])
+  })
+
+  test("a late patch does not leave a cleared question as the title", async (t) => {
+    const { id, backend, stream } = await world(t, server)
+    let cleared: Promise<void> | undefined
+    const late: typeof fetch = async (url, init) => {
+      if (init?.method === "PATCH") await (cleared ??= backend.chats.clear(id))
+      return fetch(url, init)
+    }
+    const { chats } = await Backend.start(t, ursula(server.url, { fetch: late }))
+    await chats.respond(question(id, "secret"), () => words(1))
+    await chats.flush()
+    assert.deepEqual((await attributes(stream)).attributes, { framework: "ai-sdk" })
   })
 
   test("a deleted chat ends its answer, and begins again", async (t) => {
