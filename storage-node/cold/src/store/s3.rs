@@ -1,5 +1,6 @@
 //! Objects in S3 or a compatible server. Only this file and those below it use the SDK.
 
+mod complete;
 mod connect;
 mod explain;
 
@@ -8,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use aws_sdk_s3::Client;
 use aws_sdk_s3::config::http::HttpResponse;
+use aws_sdk_s3::operation::get_object::GetObjectOutput;
 use aws_sdk_s3::operation::list_objects_v2::ListObjectsV2Output;
 use aws_sdk_s3::operation::put_object::builders::PutObjectFluentBuilder;
 use aws_sdk_s3::primitives::ByteStream;
@@ -22,6 +24,7 @@ use super::memory::ends_early;
 use super::{
     Answer, Body, Encryption, LISTED_MAX, Listed, Name, Next, Page, Put, S3Options, Store, StoreError, list_all,
 };
+use complete::Complete;
 use explain::Failure;
 
 /// The end of the names of S3 Express buckets.
@@ -70,7 +73,39 @@ impl S3Store {
         let is_express = self.options.bucket.ends_with(EXPRESS);
         let put = put.set_content_md5((!is_express).then(|| STANDARD.encode(Md5::digest(&body))));
         let put = self.encrypt(put.body(ByteStream::from(body)));
-        put.send().await.map(drop).map_err(|error| self.explain(name, error))
+        put.customize().interceptor(Complete::Put).send().await.map(drop).map_err(|error| self.explain(name, error))
+    }
+
+    /// The error for a response with other bytes than a range. Only the size of the object tells damage from a broken response.
+    async fn misfit(&self, name: &Name, range: &Range<u64>) -> StoreError {
+        match self.size(name).await {
+            Ok(bytes) if bytes < range.end => ends_early(name, bytes, range),
+            Ok(_) => StoreError::Unavailable(format!("a response has other bytes of {name} than the requested range")),
+            Err(error) => error,
+        }
+    }
+
+    /// The objects of a page, without foreign ones, and the position of the next page.
+    fn page_of(&self, answer: &ListObjectsV2Output) -> Result<Page, StoreError> {
+        let broken = |what: &str| StoreError::Unavailable(format!("a listing {what}"));
+        let objects = answer.contents();
+        if answer.key_count().is_some_and(|count| usize::try_from(count) != Ok(objects.len())) {
+            return Err(broken("has another number of objects than its KeyCount"));
+        }
+        let mut listed = Vec::with_capacity(objects.len());
+        for object in objects {
+            let (key, bytes) = (object.key(), object.size().and_then(|bytes| u64::try_from(bytes).ok()));
+            let (key, bytes) = key.zip(bytes).ok_or_else(|| broken("lacks the key or the size of an object"))?;
+            listed.extend(self.name(key).map(|name| Listed { name, bytes }));
+        }
+        // An empty page is not the last: S3 also pages through deleted versions.
+        if !answer.is_truncated().ok_or_else(|| broken("lacks IsTruncated"))? {
+            return Ok(Page { listed, next: None });
+        }
+        // Some servers have no tokens.
+        let token = answer.next_continuation_token().map(|token| Next::Token(token.to_owned()));
+        let next = token.or_else(|| Some(Next::After(listed.last()?.name.clone())));
+        Ok(Page { listed, next: Some(next.ok_or_else(|| broken("has no next page"))?) })
     }
 }
 
@@ -79,11 +114,11 @@ fn status_of(answer: &HttpResponse) -> u16 {
     answer.status().as_u16()
 }
 
-/// The position of the next page. Some servers have no tokens.
-fn next_of(answer: &ListObjectsV2Output, listed: &[Listed]) -> Result<Next, StoreError> {
-    let token = answer.next_continuation_token().map(|token| Next::Token(token.to_owned()));
-    let next = token.or_else(|| Some(Next::After(listed.last()?.name.clone())));
-    next.ok_or_else(|| StoreError::Unavailable("a listing has no next page".into()))
+/// Whether the headers of a response announce this range.
+fn announces(answer: &GetObjectOutput, range: &Range<u64>) -> bool {
+    let start = format!("bytes {}-", range.start);
+    answer.content_range().map_or(range.start == 0, |announced| announced.starts_with(&start))
+        && answer.content_length().is_none_or(|bytes| u64::try_from(bytes) == Ok(range.end - range.start))
 }
 
 impl Store for S3Store {
@@ -121,8 +156,8 @@ impl Store for S3Store {
             let get = self.client.get_object().bucket(&self.options.bucket).key(self.key(name));
             let get = get.range(format!("bytes={}-{}", range.start, range.end.saturating_sub(1)));
             let answer = match get.send().await.map_err(|error| self.explain(name, error)) {
-                Ok(answer) => answer,
-                Err(Failure::EndsEarly) => return Err(ends_early(name, self.size(name).await?, &range)),
+                Ok(answer) if announces(&answer, &range) => answer,
+                Ok(_) | Err(Failure::EndsEarly) => return Err(self.misfit(name, &range).await),
                 Err(failure) => return Err(failure.only()),
             };
             let pieces = stream::try_unfold((answer.body, range.start), move |(mut body, at)| {
@@ -134,7 +169,7 @@ impl Store for S3Store {
                     match piece.map(|piece| (at + piece.len() as u64, piece)) {
                         Some((at, piece)) if at <= range.end => Ok(Some((piece, (body, at)))),
                         None if at == range.end => Ok(None),
-                        more => Err(ends_early(name, more.map_or(at, |(at, _)| at), &range)),
+                        _ => Err(self.misfit(name, &range).await),
                     }
                 }
             });
@@ -154,6 +189,7 @@ impl Store for S3Store {
     fn delete<'a>(&'a self, name: &'a Name) -> Answer<'a, ()> {
         Box::pin(async move {
             let delete = self.client.delete_object().bucket(&self.options.bucket).key(self.key(name));
+            let delete = delete.customize().interceptor(Complete::Delete);
             match delete.send().await.map_err(|error| self.explain_delete(name, error)) {
                 Ok(_) | Err(StoreError::NotFound(_)) => Ok(()),
                 Err(error) => Err(error),
@@ -180,19 +216,8 @@ impl Store for S3Store {
                 Some(Next::After(name)) => list.start_after(self.key(name)),
                 Some(Next::Token(token)) => list.continuation_token(token),
             };
-            let answer = list.send().await.map_err(|error| self.explain(folder, error).only())?;
-            // Ignores foreign objects.
-            let listed = answer.contents().iter().filter_map(|object| {
-                let name = self.name(object.key()?)?;
-                Some(Listed { name, bytes: u64::try_from(object.size()?).ok()? })
-            });
-            let listed: Vec<Listed> = listed.collect();
-            // An empty page is not the last: S3 also pages through deleted versions.
-            let next = match answer.is_truncated().unwrap_or(!listed.is_empty()) {
-                false => None,
-                true => Some(next_of(&answer, &listed)?),
-            };
-            Ok(Page { listed, next })
+            let list = list.customize().interceptor(Complete::Listing);
+            self.page_of(&list.send().await.map_err(|error| self.explain(folder, error).only())?)
         })
     }
 }

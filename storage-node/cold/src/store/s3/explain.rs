@@ -104,6 +104,7 @@ impl S3Store {
         let code = error.code().unwrap_or_default().to_owned();
         let text = match (&code[..], error.message(), status) {
             ("", _, None) => causes(error),
+            ("", _, Some(status @ 200..300)) => format!("a response with status {status} is cut off, or not from S3"),
             (code, message, status) => {
                 let status = status.map_or(String::new(), |status| format!("status {status}"));
                 [status.as_str(), code, message.unwrap_or_default()].join(" ").trim().to_owned()

@@ -1,5 +1,6 @@
 //! The store against an S3 server in this process, and against wrong responses.
 
+mod broken;
 mod connect;
 mod faults;
 
@@ -21,16 +22,21 @@ use super::{S3Options, S3Store};
 
 /// A server with the same response for every connection.
 async fn answering(answer: String) -> String {
+    responding(move |_| answer.clone()).await
+}
+
+/// A server whose response depends on the head of the request.
+async fn responding(respond: impl Fn(&str) -> String + Send + Sync + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let endpoint = format!("http://{}", listener.local_addr().expect("an address"));
-    let answer: Arc<str> = answer.into();
+    let respond = Arc::new(respond);
     tokio::spawn(async move {
         while let Ok((mut socket, _)) = listener.accept().await {
-            let answer = answer.clone();
+            let respond = respond.clone();
             tokio::spawn(async move {
                 let mut head = vec![0; 16 << 10];
-                drop(socket.read(&mut head).await);
-                drop(socket.write_all(answer.as_bytes()).await);
+                let bytes = socket.read(&mut head).await.unwrap_or_default();
+                drop(socket.write_all(respond(&String::from_utf8_lossy(&head[..bytes])).as_bytes()).await);
             });
         }
     });
@@ -160,20 +166,4 @@ async fn errors_name_the_setting_to_correct() {
         let error = store.get(&object, 0..4).await.expect_err("an error");
         assert!(!error.is_transient() && error.to_string().contains(says), "{error}");
     }
-}
-
-#[tokio::test]
-async fn rejects_bodies_with_another_length() {
-    let object = name("an/object");
-    let partial = "Content-Range: bytes 0-3/100\r\n";
-    // Fewer and more bytes than requested: a server without ranges.
-    for body in ["bod", "body and what comes after it"] {
-        let store = store(&answering(response("200 OK", partial, body)).await, S3::BUCKET, "secret", None).await;
-        let error = store.get(&object, 0..4).await.expect_err("not four bytes");
-        assert!(matches!(error, StoreError::Damaged { .. }), "{body}: {error:?}");
-    }
-    // The connection ends in the middle of the body.
-    let broken = format!("HTTP/1.1 206 Partial Content\r\n{partial}Content-Length: 4\r\nConnection: close\r\n\r\nbo");
-    let store = store(&answering(broken).await, S3::BUCKET, "secret", None).await;
-    assert!(store.get(&object, 0..4).await.expect_err("half a body").is_transient());
 }
