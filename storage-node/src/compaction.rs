@@ -45,12 +45,9 @@ pub(crate) enum MergeError {
     /// The store fails.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// An object is damaged.
+    /// An object is damaged, or cannot be read.
     #[error("{reason}")]
     Object { nonce: u64, reason: String },
-    /// An object is archived.
-    #[error("{1}")]
-    Archived(u64, StoreError),
     /// Packs do not contain the trim yet that explains a gap between two objects.
     #[error("a stream has a gap that packs do not explain yet")]
     NotYet,
@@ -136,10 +133,9 @@ impl Merge<'_> {
     /// Reads one of the objects, unless it is damaged.
     async fn read(&self, store: &dyn Store, object: &PackRef) -> Result<(Head, Bytes, Vec<Piece>), MergeError> {
         let id = PackId::of(self.id.group, object);
-        let told = |error: StoreError| match error {
-            StoreError::NotFound(_) | StoreError::Damaged { .. } => damaged(object, error.to_string()),
-            StoreError::Archived(_) => MergeError::Archived(object.nonce, error),
-            error => MergeError::Store(error),
+        let told = |error: StoreError| match error.defective() {
+            Some(_) => damaged(object, error.to_string()),
+            None => MergeError::Store(error),
         };
         let body = store.get(&id.name(), 0..object.bytes).await.map_err(told)?;
         if hash(&body) != object.hash {

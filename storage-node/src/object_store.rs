@@ -30,9 +30,7 @@ const AHEAD_BYTES: usize = 16 << 20;
 const PERMIT_BYTES: usize = 1 << 10;
 /// The most that the scrubs of all groups of a node read.
 const SCRUB_BYTES_PER_SECOND: f64 = (4 << 20) as f64;
-/// The object that names the owner of the store.
-const OWNER: &str = "cluster";
-/// The size of that object in this version.
+/// The size of the object that names the owner of the store, in this version.
 const OWNER_BYTES: u64 = "ursula 1 \n".len() as u64 + 32;
 
 /// A handle to the store and its cache. Cheap to clone.
@@ -293,7 +291,7 @@ impl ObjectStore {
 }
 
 async fn claim(store: Arc<RetryingStore>, cluster: ClusterId, has_packs: bool) -> Result<(), StoreError> {
-    let (name, own) = (owner(), format!("ursula 1 {cluster}\n"));
+    let (name, own) = (Name::owner(), format!("ursula 1 {cluster}\n"));
     match read_owner(&*store, &name).await {
         Err(StoreError::NotFound(_)) if has_packs => {
             return Err(StoreError::Foreign(format!(
@@ -322,7 +320,7 @@ async fn claim(store: Arc<RetryingStore>, cluster: ClusterId, has_packs: bool) -
 /// # Errors
 /// If the store fails, or the content is unknown.
 pub(crate) async fn owner_of(store: &dyn Store) -> Result<Option<ClusterId>, StoreError> {
-    let name = owner();
+    let name = Name::owner();
     let found = match read_owner(store, &name).await {
         Err(StoreError::NotFound(_)) => return Ok(None),
         found => found?,
@@ -343,10 +341,6 @@ async fn read_owner(store: &dyn Store, name: &Name) -> Result<Bytes, StoreError>
         }
         read => read,
     }
-}
-
-fn owner() -> Name {
-    Name::parse(OWNER).expect("invariant: it is a name")
 }
 
 fn unavailable(error: io::Error) -> StoreError {

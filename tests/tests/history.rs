@@ -1,5 +1,7 @@
 //! Offloading to S3 is invisible to the clients of a cluster.
 
+mod unreadable;
+
 use std::fs;
 
 use ursula_test_s3::{Fault, S3};

@@ -17,7 +17,7 @@ use futures_util::{StreamExt, stream};
 use ursula_common::{ClusterId, GroupId, Millis};
 
 use crate::pack::{self, Hash, Head, Link, Pack, PackId};
-use crate::store::{ARCHIVED, Name, Store, StoreError};
+use crate::store::{ARCHIVED, Name, Store, StoreError, UNREADABLE};
 
 /// The most concurrent reads of object ends.
 const READS_MAX: usize = 32;
@@ -90,6 +90,7 @@ pub async fn read(
             Err(StoreError::NotFound(_)) => Ok(None),
             Err(StoreError::Damaged { reason, .. }) => Ok(found(Err(format!("is damaged: {reason}")))),
             Err(StoreError::Archived(_)) => Ok(found(Err(ARCHIVED.to_owned()))),
+            Err(StoreError::Unreadable { reason, .. }) => Ok(found(Err(format!("{UNREADABLE}: {reason}")))),
             Err(error) => Err(error),
         }
     };

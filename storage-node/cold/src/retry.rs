@@ -1,5 +1,6 @@
 //! Wraps a store: calls get a deadline, transient errors are retried, and an unavailable store gets a break. The only
-//! place that retries calls. Must not change the meaning of a call.
+//! place that retries calls, and that tells a refused object from a store that refuses all. Must not change the meaning
+//! of a call.
 //!
 //! Uses the time of tokio and a seeded random number generator, so that simulated runs are repeatable.
 
@@ -97,13 +98,16 @@ pub struct RetryingStore {
     breaker: Breaker,
     random: Mutex<StdRng>,
     counters: Counters,
+    /// The object that was stored last, which has the current key of encryption.
+    last_stored: Mutex<Option<Name>>,
 }
 
 impl RetryingStore {
     /// Wraps `inner`; the seed determines the pauses.
     pub fn new(inner: Arc<dyn Store>, options: RetryOptions, seed: u64) -> RetryingStore {
         let random = Mutex::new(StdRng::seed_from_u64(seed));
-        RetryingStore { inner, options, breaker: Breaker::new(&options), random, counters: Counters::default() }
+        let (breaker, counters) = (Breaker::new(&options), Counters::default());
+        RetryingStore { inner, options, breaker, random, counters, last_stored: Mutex::default() }
     }
 
     /// The health of the store, with updates.
@@ -154,6 +158,38 @@ impl RetryingStore {
         }
     }
 
+    /// One attempt to read an object. A refusal concerns only this object if the store gives another one, and then
+    /// refuses it again.
+    fn read<'a, T: Send + 'a>(
+        &'a self,
+        name: &'a Name,
+        request: impl Fn() -> Answer<'a, T> + Send + Sync + 'a,
+    ) -> Answer<'a, T> {
+        Box::pin(async move {
+            let answer = request().await;
+            if !matches!(answer, Err(StoreError::Denied(_))) || !self.gives_other_than(name).await {
+                return answer;
+            }
+            match request().await {
+                Err(StoreError::Denied(reason)) => Err(StoreError::Unreadable { name: name.clone(), reason }),
+                answer => answer,
+            }
+        })
+    }
+
+    async fn gives_other_than(&self, name: &Name) -> bool {
+        let last_stored = self.last_stored.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        for other in [Some(Name::owner()), last_stored].into_iter().flatten() {
+            if other != *name {
+                self.counters.gets.tries.fetch_add(1, Ordering::Relaxed);
+                if self.inner.get(&other, 0..1).await.is_ok() {
+                    return true;
+                }
+            }
+        }
+        false
+    }
+
     /// The time for a transfer.
     fn transfer(&self, bytes: u64) -> Duration {
         Duration::from_secs(bytes.div_ceil(self.options.bytes_per_second_min.max(1)))
@@ -172,19 +208,27 @@ fn late(timeout: Duration) -> StoreError {
 impl Store for RetryingStore {
     fn put<'a>(&'a self, name: &'a Name, body: Bytes) -> Answer<'a, Put> {
         let bytes = body.len() as u64;
-        Box::pin(async move { self.call(&self.counters.puts, bytes, || self.inner.put(name, body.clone())).await })
+        Box::pin(async move {
+            let put = self.call(&self.counters.puts, bytes, || self.inner.put(name, body.clone())).await?;
+            if put == Put::Stored {
+                *self.last_stored.lock().unwrap_or_else(PoisonError::into_inner) = Some(name.clone());
+            }
+            Ok(put)
+        })
     }
 
     fn get<'a>(&'a self, name: &'a Name, range: Range<u64>) -> Answer<'a, Bytes> {
-        let bytes = range.end.saturating_sub(range.start);
-        Box::pin(async move { self.call(&self.counters.gets, bytes, || self.inner.get(name, range.clone())).await })
+        let Range { start, end } = range;
+        let attempt = move || self.read(name, move || self.inner.get(name, start..end));
+        Box::pin(self.call(&self.counters.gets, end.saturating_sub(start), attempt))
     }
 
     fn stream<'a>(&'a self, name: &'a Name, range: Range<u64>) -> Answer<'a, Body<'a>> {
         let calls = &self.counters.gets;
-        let timeout = self.options.try_timeout + self.transfer(range.end.saturating_sub(range.start));
+        let Range { start, end } = range;
+        let timeout = self.options.try_timeout + self.transfer(end.saturating_sub(start));
         Box::pin(async move {
-            let body = self.call(calls, 0, || self.inner.stream(name, range.clone())).await?;
+            let body = self.call(calls, 0, || self.read(name, move || self.inner.stream(name, start..end))).await?;
             let deadline = Instant::now() + timeout;
             // A response that has begun is not retried here: the caller knows what is missing.
             let timely = stream::unfold(Some(body), move |body| async move {
@@ -203,7 +247,7 @@ impl Store for RetryingStore {
     }
 
     fn size<'a>(&'a self, name: &'a Name) -> Answer<'a, u64> {
-        Box::pin(async move { self.call(&self.counters.sizes, 0, || self.inner.size(name)).await })
+        Box::pin(self.call(&self.counters.sizes, 0, move || self.read(name, move || self.inner.size(name))))
     }
 
     fn delete<'a>(&'a self, name: &'a Name) -> Answer<'a, ()> {

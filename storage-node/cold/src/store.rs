@@ -185,6 +185,11 @@ impl Name {
         }
     }
 
+    /// The object that names the owner of a store. Every store in use has it.
+    pub fn owner() -> Name {
+        Name("cluster".to_owned())
+    }
+
     /// The name as text.
     pub fn as_str(&self) -> &str {
         &self.0
@@ -211,6 +216,9 @@ pub struct NameError(String);
 pub(crate) const ARCHIVED: &str =
     "was archived by the store: restore it there, and exclude packs from lifecycle rules that archive";
 
+/// The message about an object that the store refuses.
+pub(crate) const UNREADABLE: &str = "cannot be read, although other objects can";
+
 /// An error of a store.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum StoreError {
@@ -232,6 +240,14 @@ pub enum StoreError {
     /// The object is archived and cannot be read.
     #[error("object {0} {ARCHIVED}")]
     Archived(Name),
+    /// The store refuses this object although it gives others, as when its key of encryption is retired.
+    #[error("object {name} {UNREADABLE}: {reason}")]
+    Unreadable {
+        /// The object.
+        name: Name,
+        /// The reason from the store.
+        reason: String,
+    },
     /// The store does not delete the object now, and may do so later.
     #[error("the object store keeps {name}: {reason}")]
     Retained {
@@ -254,5 +270,20 @@ impl StoreError {
     /// Whether a retry can succeed without an operator.
     pub fn is_transient(&self) -> bool {
         matches!(self, StoreError::Unavailable(_))
+    }
+
+    /// The object that a working store cannot give; `None` if the error says nothing about an object's content.
+    pub fn defective(&self) -> Option<&Name> {
+        match self {
+            StoreError::NotFound(name)
+            | StoreError::Archived(name)
+            | StoreError::Unreadable { name, .. }
+            | StoreError::Damaged { name, .. } => Some(name),
+            StoreError::Unavailable(_)
+            | StoreError::Denied(_)
+            | StoreError::NoPlace(_)
+            | StoreError::Foreign(_)
+            | StoreError::Retained { .. } => None,
+        }
     }
 }

@@ -51,7 +51,7 @@ async fn compare(store: &dyn Store, group: GroupId, object: &PackRef) -> Result<
 /// Separates a defect of an object, the inner error, from a failure of the store.
 fn defect_in<T>(result: Result<T, StoreError>) -> Result<Result<T, String>, StoreError> {
     match result {
-        Err(error @ (StoreError::NotFound(_) | StoreError::Damaged { .. })) => Ok(Err(error.to_string())),
+        Err(error) if error.defective().is_some() => Ok(Err(error.to_string())),
         result => result.map(Ok),
     }
 }

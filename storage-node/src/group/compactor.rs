@@ -66,8 +66,6 @@ pub(crate) struct Compactor {
     sighting: Sighting,
     /// Whether a warning about retained objects was logged.
     is_kept_told: Cell<bool>,
-    /// Whether a warning about archived objects was logged in this round.
-    is_archived_told: bool,
     checks: Checks,
     purge: PurgeWork,
 }
@@ -96,7 +94,6 @@ impl Compactor {
             orphans: BTreeMap::new(),
             sighting: Sighting::default(),
             is_kept_told: Cell::new(false),
-            is_archived_told: false,
             checks: Checks::default(),
             purge: PurgeWork::default(),
         }
@@ -132,12 +129,13 @@ impl Compactor {
         if !self.object_store.is_claimed(cluster, true).await {
             return Err(Failed);
         }
-        self.check(cluster).await?;
+        // A check that fails at one object must not stop the work on others.
+        let checked = self.check(cluster).await;
         self.remove_replaced(newest).await?;
         self.merge_small(cluster, newest).await?;
         self.look_around(newest).await?;
         self.renew(cluster).await?;
-        self.purge(cluster).await
+        self.purge(cluster).await.and(checked)
     }
 
     fn catalogue(&self) -> Arc<Catalogue> {
@@ -242,13 +240,6 @@ impl Compactor {
                 self.refused.extend(run.iter().map(|object| object.nonce));
                 return Ok(());
             }
-            Err(MergeError::Archived(nonce, error)) => {
-                if !std::mem::replace(&mut self.is_archived_told, true) {
-                    warn!("{error}; archived objects are not merged, and their bytes cannot be read");
-                }
-                self.refused.insert(nonce);
-                return Ok(());
-            }
             Err(MergeError::Object { nonce, reason }) => {
                 error!(group = %self.group.id, "{reason}; the object is not merged");
                 run.iter().filter(|object| object.nonce == nonce).for_each(|object| self.suspect(object));
@@ -305,7 +296,6 @@ impl Compactor {
         self.group.pack_health.forget_garbage(|nonce| !present.contains(&nonce));
         self.remove_orphans(listed, newest).await?;
         self.refused.clear();
-        self.is_archived_told = false;
         if self.orphans.is_empty() {
             self.is_kept_told.set(false);
         }
@@ -386,8 +376,8 @@ impl Compactor {
                         self.merge(cluster, vec![object]).await?;
                     }
                 }
-                Ok(_) | Err(StoreError::Archived(_)) => {}
-                Err(StoreError::NotFound(_) | StoreError::Damaged { .. }) => self.suspect(&object),
+                Ok(_) => {}
+                Err(error) if error.defective().is_some() => self.suspect(&object),
                 Err(error) => return Err(self.failed(error)),
             }
         }

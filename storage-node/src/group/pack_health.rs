@@ -43,11 +43,9 @@ impl Garbage {
 const NAMED_MAX: usize = 8;
 
 impl PackHealth {
-    /// Asks for a verification of the object that an error names as missing or damaged.
+    /// Asks for a verification of the object that an error names as missing, damaged or unreadable.
     pub(super) fn suspect(&self, error: &StoreError) {
-        if let StoreError::NotFound(name) | StoreError::Damaged { name, .. } = error {
-            self.suspects.borrow_mut().extend(PackId::parse(name).map(|id| id.last));
-        }
+        self.suspects.borrow_mut().extend(error.defective().and_then(PackId::parse).map(|id| id.last));
     }
 
     /// Records that an object has garbage, and how many bytes of streams that is.

@@ -47,7 +47,7 @@ pub(super) async fn next(
     while let Some((made, metadata)) = later.next().await {
         let removed = match metadata {
             Ok(metadata) => metadata.removed,
-            Err(error @ StoreError::Unavailable(_)) => return Err(error),
+            Err(error) if error.defective().is_none() => return Err(error),
             // Damage after the wanted time is a reason to restore that time.
             Err(_) => continue,
         };

@@ -88,7 +88,7 @@ impl Scan {
         let mut scan = Scan { group: id.group, bytes: *bytes, pieces: Vec::new(), damages: Vec::new() };
         let body = match store.get(&name, 0..*bytes).await {
             Ok(body) => body,
-            Err(error @ (StoreError::NotFound(_) | StoreError::Damaged { .. } | StoreError::Archived(_))) => {
+            Err(error) if error.defective().is_some() => {
                 scan.damages.push(damage(id, error.to_string()));
                 return Ok(scan);
             }

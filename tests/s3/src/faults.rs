@@ -45,6 +45,8 @@ pub enum Fault {
     Retained,
     /// 403 `InvalidObjectState` to a GET: the object lies in an archive.
     Archived,
+    /// 403 `AccessDenied` to a GET of an object, as without the permission to use its key of encryption.
+    Forbidden,
 }
 
 /// Received requests, including those with a fault.
@@ -71,6 +73,8 @@ struct Inner {
     /// Used in turn, with the number of correct requests before each.
     planned: Vec<Fault>,
     every: u64,
+    /// Faults of every suitable request for an object, by its path.
+    pinned: HashMap<String, Fault>,
     /// Requests since faults were planned.
     seen: u64,
     happened: HashMap<Fault, u64>,
@@ -85,6 +89,15 @@ impl Faults {
     pub fn plan(&self, faults: &[Fault], every: u64) {
         let mut inner = self.inner();
         (inner.planned, inner.every, inner.seen) = (faults.to_vec(), every.max(1), 0);
+    }
+
+    /// Injects a fault into every suitable request for an object, in place of planned ones. `None` ends that.
+    pub fn pin(&self, key: &str, fault: Option<Fault>) {
+        let path = format!("/{}/{key}", crate::S3::BUCKET);
+        match fault {
+            Some(fault) => self.inner().pinned.insert(path, fault),
+            None => self.inner().pinned.remove(&path),
+        };
     }
 
     /// The number of occurrences of a fault.
@@ -113,7 +126,7 @@ impl Faults {
         let (method, headers) = (request.method().clone(), request.headers().clone());
         let listing = (method == Method::GET).then(|| request.uri().query().unwrap_or_default());
         let listing = listing.filter(|query| query.contains("list-type")).map(str::to_owned);
-        let fault = self.next(&method, listing.as_deref(), &headers);
+        let fault = self.next(&method, request.uri().path(), listing.as_deref(), &headers);
         match fault {
             None => self.remember(listing, store(request).await?).await,
             Some(Fault::Away) => Err(HttpError::new("the connection ends".into())),
@@ -133,7 +146,7 @@ impl Faults {
             Some(Fault::NoBucket) => Ok(failure(StatusCode::NOT_FOUND, "NoSuchBucket")),
             Some(Fault::Unconditional) => Ok(failure(StatusCode::NOT_IMPLEMENTED, "NotImplemented")),
             Some(Fault::Undigested) => Ok(failure(StatusCode::BAD_REQUEST, "InvalidRequest")),
-            Some(Fault::Retained) => Ok(failure(StatusCode::FORBIDDEN, "AccessDenied")),
+            Some(Fault::Retained | Fault::Forbidden) => Ok(failure(StatusCode::FORBIDDEN, "AccessDenied")),
             Some(Fault::Archived) => Ok(failure(StatusCode::FORBIDDEN, "InvalidObjectState")),
             Some(Fault::Truncated | Fault::Corrupted) => damaged(store(request).await?, fault).await,
             Some(Fault::OddList) => odd(store(request).await?, listing.as_deref().unwrap_or_default()).await,
@@ -148,7 +161,7 @@ impl Faults {
     }
 
     /// Chooses the fault of the next request.
-    fn next(&self, method: &Method, listing: Option<&str>, headers: &HeaderMap) -> Option<Fault> {
+    fn next(&self, method: &Method, path: &str, listing: Option<&str>, headers: &HeaderMap) -> Option<Fault> {
         let mut inner = self.inner();
         let counts = &mut inner.counts;
         let count = match (method, listing) {
@@ -162,11 +175,11 @@ impl Faults {
         inner.seen += 1;
         let (number, every) = (inner.seen, inner.every);
         let planned = inner.planned.len() as u64;
-        if planned == 0 || number % every != 0 {
-            return None;
-        }
+        let due = (planned > 0 && number % every == 0).then(|| inner.planned[(number / every % planned) as usize]);
         let fits = |fault: &Fault| match fault {
-            Fault::Truncated | Fault::Corrupted | Fault::Archived => *method == Method::GET && listing.is_none(),
+            Fault::Truncated | Fault::Corrupted | Fault::Archived | Fault::Forbidden => {
+                *method == Method::GET && listing.is_none()
+            }
             Fault::StaleList | Fault::OddList => listing.is_some(),
             Fault::Precondition | Fault::Conflict => *method == Method::PUT,
             Fault::Unconditional => *method == Method::PUT && headers.contains_key("if-none-match"),
@@ -174,8 +187,7 @@ impl Faults {
             Fault::Retained => *method == Method::DELETE,
             _ => true,
         };
-        let fault = inner.planned[(number / every % planned) as usize];
-        let fault = Some(fault).filter(fits)?;
+        let fault = inner.pinned.get(path).copied().or(due).filter(fits)?;
         *inner.happened.entry(fault).or_default() += 1;
         Some(fault)
     }

@@ -145,6 +145,7 @@ impl Turn<'_> {
                 StoreError::NotFound(_)
                 | StoreError::Damaged { .. }
                 | StoreError::Archived(_)
+                | StoreError::Unreadable { .. }
                 | StoreError::Retained { .. },
             ) => {
                 self.breaker.answered();

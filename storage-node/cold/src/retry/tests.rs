@@ -89,6 +89,30 @@ async fn does_not_retry_permanent_errors() {
     assert_eq!(counts(&store.counters().lists), [1, 0, 0]);
 }
 
+#[tokio::test]
+async fn tells_a_refused_object_from_a_store_that_refuses_all() {
+    let ((faulty, store), denied) = (store(), Some(Fault::Denied));
+    for object in [name(), Name::owner(), Name::parse("the/newest").expect("a name")] {
+        store.put(&object, Bytes::from_static(b"body")).await.expect("stored");
+    }
+    // The requests are for the object, the owner, if that fails the newest object, and the object again.
+    for plan in [&[denied, None, denied][..], &[denied, denied, None, denied]] {
+        faulty.plan(plan.repeat(3));
+        let errors = [
+            store.get(&name(), 0..4).await.err(),
+            store.stream(&name(), 0..4).await.err(),
+            store.size(&name()).await.err(),
+        ];
+        assert!(errors.iter().all(|error| matches!(error, Some(StoreError::Unreadable { .. }))), "{errors:?}");
+        assert!(faulty.is_calm() && failing(&store).is_none());
+    }
+    faulty.plan([denied]);
+    assert_eq!(store.get(&name(), 0..4).await.expect("the credentials are renewed meanwhile"), "body");
+    faulty.plan([denied; 3]);
+    assert!(matches!(store.get(&name(), 0..4).await, Err(StoreError::Denied(_))));
+    assert!(faulty.is_calm() && failing(&store).is_some());
+}
+
 #[tokio::test(start_paused = true)]
 async fn pauses_grow_and_follow_the_seed() {
     let took = async |seed: u64| {

@@ -1,7 +1,8 @@
 //! Finds missing and damaged objects of a group, and reports them until they are repaired.
 //!
 //! Listings, reads and merges only raise a suspicion. An object is damaged when the object itself was read and
-//! differs from the catalogue of a confirmed leader. A marker in the store then tells the next leader to verify it.
+//! differs from the catalogue of a confirmed leader, or when a working store does not give it. A marker in the store
+//! then tells the next leader to verify it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use bytes::Bytes;
 use tokio::time::Instant;
 use tracing::{error, info};
 use ursula_cold::pack::PackId;
-use ursula_cold::store::{Name, Store, StoreError, list_all};
+use ursula_cold::store::{Name, Store, list_all};
 use ursula_common::ClusterId;
 use ursula_common::packs::PackRef;
 
@@ -83,8 +84,8 @@ impl Compactor {
             }
             match self.object_store.ask(|store| async move { store.size(&id.name()).await }).await {
                 Ok(bytes) if bytes == object.bytes => {}
-                Ok(_) | Err(StoreError::NotFound(_)) => self.suspect(object),
-                Err(error) => return Err(self.failed(error)),
+                Err(error) if error.defective().is_none() => return Err(self.failed(error)),
+                Ok(_) | Err(_) => self.suspect(object),
             }
         }
         Ok(())
@@ -155,11 +156,12 @@ impl Compactor {
             Some(_) | None => None,
         };
         let Some(object) = object.filter(|object| self.object_store.admit_scrub(object.bytes)) else { return Ok(()) };
+        // The pass goes on even if the store always fails at this object.
+        self.checks.scrubbed = Some((object.first, Instant::now()));
         if !self.checks.damaged.contains_key(&object.last) {
             self.examine(*object).await?;
         }
         self.group.metrics.object_store.scrubbed_bytes.increment(object.bytes);
-        self.checks.scrubbed = Some((object.first, Instant::now()));
         Ok(())
     }
 
@@ -193,7 +195,6 @@ impl Compactor {
             // A newer leader may have replaced and deleted the object.
             Ok(Some(_)) if !self.group.state.borrow().leadership_is_confirmed() => Err(Failed),
             Ok(defect) => Ok(defect.filter(|_| self.counts(&object))),
-            Err(StoreError::Archived(_)) => Ok(None),
             Err(error) => Err(self.failed(error)),
         }
     }

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use ursula_cold::pack::PackId;
-use ursula_cold::store::StoreError;
 use ursula_common::packs::PackRef;
 use ursula_common::verb::{Op, PurgeStep};
 use ursula_common::{ClusterId, Millis};
@@ -86,7 +85,7 @@ impl Compactor {
             };
             let id = PackId::of(self.group.id, first);
             self.pause_purge(format!(
-                "object {id} cannot be rewritten: it is damaged or archived, or compaction pauses"
+                "object {id} cannot be rewritten: it is damaged or cannot be read, or compaction pauses"
             ));
         }
         self.purge.left = Some((left, kept));
@@ -112,8 +111,7 @@ impl Compactor {
             match self.object_store.ask(|store| async move { kept.usage(&*store, group, &object).await }).await {
                 Ok(usage) if !usage.has_garbage() => return Ok(true),
                 Ok(_) => self.merge(cluster, vec![object]).await?,
-                Err(StoreError::NotFound(_) | StoreError::Damaged { .. }) => self.suspect(&object),
-                Err(StoreError::Archived(_)) => {}
+                Err(error) if error.defective().is_some() => self.suspect(&object),
                 Err(error) => return Err(self.failed(error)),
             }
         }

@@ -8,6 +8,10 @@ use crate::store::{Name, StoreError};
 /// The required permissions.
 const RIGHTS: &str = "s3:GetObject, s3:PutObject, s3:DeleteObject and s3:ListBucket";
 
+/// Errors of an encryption key that last until an operator acts. They have the status 400.
+const KEY_ERRORS: [&str; 4] =
+    ["KMS.AccessDeniedException", "KMS.DisabledException", "KMS.KMSInvalidStateException", "KMS.NotFoundException"];
+
 /// The advice for unsupported profiles.
 const PROFILES: &str = "use access keys, a role, a web identity or credential_process, and with IAM Identity Center (SSO) \
                         `credential_process = aws configure export-credentials --profile NAME`";
@@ -73,6 +77,7 @@ impl S3Store {
             (_, Some(401 | 403)) | ("ExpiredToken" | "InvalidToken" | "ExpiredTokenException", _) => {
                 StoreError::Denied(text)
             }
+            (code, _) if KEY_ERRORS.contains(&code) => StoreError::Denied(text),
             // The SDK reports an unsupported profile with different texts at first and later.
             _ if text.contains("cargo feature") || text.contains("initialization error already taken") => {
                 StoreError::Denied(format!("the AWS profile is of a kind that is not supported; {PROFILES}"))

@@ -130,6 +130,7 @@ async fn distinguishes_error_responses() {
         failure("500 Internal Server Error", "InternalError"),
         failure("409 Conflict", "ConditionalRequestConflict"),
         failure("400 Bad Request", "RequestTimeout"),
+        failure("400 Bad Request", "KMS.ThrottlingException"),
         response("502 Bad Gateway", "", "<html>not of S3</html>"),
         String::new(),
     ];
@@ -140,7 +141,7 @@ async fn distinguishes_error_responses() {
         let error = store.get(&object, 0..4).await.expect_err("an error");
         assert!(error.is_transient(), "{answer}: {error:?}");
     }
-    for code in ["ExpiredToken", "InvalidToken"] {
+    for code in ["ExpiredToken", "InvalidToken", "KMS.DisabledException", "KMS.KMSInvalidStateException"] {
         let store = store(&answering(failure("400 Bad Request", code)).await, S3::BUCKET, "secret", None).await;
         let error = store.get(&object, 0..4).await.expect_err("an error");
         assert!(matches!(error, StoreError::Denied(_)), "{code}: {error:?}");
