@@ -40,6 +40,10 @@ pub struct S3Store {
 }
 
 impl S3Store {
+    fn is_express(&self) -> bool {
+        self.options.bucket.ends_with(EXPRESS)
+    }
+
     fn key(&self, name: &Name) -> String {
         match &self.options.prefix {
             Some(prefix) => format!("{prefix}/{name}"),
@@ -70,8 +74,7 @@ impl S3Store {
         let put = self.client.put_object().bucket(&self.options.bucket).key(self.key(name));
         let put = put.set_if_none_match(is_conditional.then(|| "*".to_owned()));
         // Buckets with Object Lock require it; S3 Express does not support it.
-        let is_express = self.options.bucket.ends_with(EXPRESS);
-        let put = put.set_content_md5((!is_express).then(|| STANDARD.encode(Md5::digest(&body))));
+        let put = put.set_content_md5((!self.is_express()).then(|| STANDARD.encode(Md5::digest(&body))));
         let put = self.encrypt(put.body(ByteStream::from(body)));
         put.customize().interceptor(Complete::Put).send().await.map(drop).map_err(|error| self.explain(name, error))
     }

@@ -7,6 +7,8 @@ use crate::store::{Name, StoreError};
 
 /// The required permissions.
 const RIGHTS: &str = "s3:GetObject, s3:PutObject, s3:DeleteObject and s3:ListBucket";
+/// The same for a directory bucket of S3 Express.
+const EXPRESS_RIGHTS: &str = "s3express:CreateSession";
 
 /// Errors of an encryption key that last until an operator acts. They have the status 400.
 const KEY_ERRORS: [&str; 4] =
@@ -72,6 +74,10 @@ impl S3Store {
             ("PermanentRedirect" | "AuthorizationHeaderMalformed", _) | (_, Some(301)) => {
                 let what = "correct `store_region` or `store_endpoint`";
                 StoreError::Foreign(format!("bucket {bucket:?} is not served here: {text}; {what}"))
+            }
+            // The SDK reports a refused session as the cause of a request that it did not send.
+            _ if self.is_express() && text.contains("AccessDenied") => {
+                StoreError::Denied(format!("{text} (it needs {EXPRESS_RIGHTS})"))
             }
             ("AccessDenied", _) => StoreError::Denied(format!("{text} (it needs {RIGHTS})")),
             (_, Some(401 | 403)) | ("ExpiredToken" | "InvalidToken" | "ExpiredTokenException", _) => {

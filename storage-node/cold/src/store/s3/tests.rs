@@ -168,3 +168,11 @@ async fn errors_name_the_setting_to_correct() {
         assert!(!error.is_transient() && error.to_string().contains(says), "{error}");
     }
 }
+
+#[tokio::test]
+async fn errors_name_the_permission_of_a_directory_bucket() {
+    let endpoint = answering(failure("403 Forbidden", "AccessDenied")).await;
+    let store = store(&endpoint, "streams--euc1-az1--x-s3", "secret", None).await;
+    let error = store.get(&name("an/object"), 0..4).await.expect_err("an error");
+    assert!(matches!(&error, StoreError::Denied(says) if says.contains("s3express:CreateSession")), "{error:?}");
+}
