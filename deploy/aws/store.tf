@@ -1,5 +1,7 @@
 locals {
   store = "s3://${aws_s3_bucket.store.id}/${var.store_prefix}"
+  # Also without versioning, because a bucket that once had it keeps versions of its older objects. One day is the minimum of S3.
+  noncurrent_days = var.store_version_days > 0 ? var.store_version_days : 1
 }
 
 # The offloaded data of all streams, from which the cluster can be restored.
@@ -27,8 +29,9 @@ resource "aws_s3_bucket_server_side_encryption_configuration" "store" {
   }
 }
 
-# Deleted objects can be recovered for a week, in case a node or an intruder with its rights deletes the wrong ones.
+# Off by default, because versions keep erased data. Destroying this resource suspends versioning, and deletes nothing.
 resource "aws_s3_bucket_versioning" "store" {
+  count  = var.store_version_days > 0 ? 1 : 0
   bucket = aws_s3_bucket.store.id
   versioning_configuration {
     status = "Enabled"
@@ -43,7 +46,7 @@ resource "aws_s3_bucket_lifecycle_configuration" "store" {
     status = "Enabled"
     filter {}
     noncurrent_version_expiration {
-      noncurrent_days = 7
+      noncurrent_days = local.noncurrent_days
     }
     expiration {
       expired_object_delete_marker = true

@@ -79,6 +79,16 @@ variable "store_prefix" {
   default     = "cluster"
 }
 
+variable "store_version_days" {
+  description = "Days for which the bucket keeps deleted objects as versions, also those with erased data. With 0 it keeps none."
+  type        = number
+  default     = 0
+  validation {
+    condition     = var.store_version_days >= 0 && floor(var.store_version_days) == var.store_version_days
+    error_message = "store_version_days must be a whole number, 0 or more."
+  }
+}
+
 variable "clients" {
   description = "Networks that may reach the load balancer."
   type        = list(string)

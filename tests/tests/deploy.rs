@@ -153,6 +153,16 @@ fn gateways_get_the_settings_of_identity_providers() {
 }
 
 #[test]
+fn the_bucket_keeps_erased_data_only_on_request() {
+    let versions = |settings: Value| {
+        let module = module_with(&settings);
+        (module.instances("aws_s3_bucket_versioning", "store").len(), module.local("noncurrent_days"))
+    };
+    assert_eq!(versions(json!({})), (0, json!(1)), "versions from an earlier setting still expire");
+    assert_eq!(versions(json!({ "store_version_days": 7 })), (1, json!(7)));
+}
+
+#[test]
 fn tokens_need_encryption() {
     let accepts = |settings: &Value| module_with(settings).accepts("aws_lb_listener", "clients", hcl::value!({}));
     assert!(accepts(&json!({ "certificate_arn": "arn" })) && accepts(&json!({ "tokens": false })));
