@@ -203,7 +203,7 @@ services:
     <<: *command
     profiles: [commands]
     entrypoint: [ursula, token, create, --key, /var/lib/ursula/tokens/tokens.pem]
-    command: [--bucket, "*", --allow, "create,append,read,delete,manage", --expires-in, 30d]
+    command: [--bucket, "*", --allow, "create,append,read,delete,erase,manage", --expires-in, 30d]
     volumes: ["keys:/var/lib/ursula:ro"]
   ca:
     <<: *command

@@ -25,7 +25,7 @@ output "init" {
 
 output "token" {
   description = "Command that prints a token for all streams: run it on any storage node. `ursula token create --help` explains the flags."
-  value       = "sudo ursula token create --key /etc/ursula/secrets/tokens.pem --bucket '*' --allow create,append,read,delete,manage --expires-in 30d${var.token_audience == null ? "" : " --audience '${var.token_audience}'"}"
+  value       = "sudo ursula token create --key /etc/ursula/secrets/tokens.pem --bucket '*' --allow create,append,read,delete,erase,manage --expires-in 30d${var.token_audience == null ? "" : " --audience '${var.token_audience}'"}"
 }
 
 output "store" {

@@ -138,3 +138,24 @@ fn a_page_of_a_list_and_the_log_follow_the_token() {
     }
     assert!(!server.gateway().output().contains(&secret), "the token is in the log");
 }
+
+#[test]
+fn the_tokens_of_compose_and_aws_permit_everything() {
+    let folder = TempDir::new().expect("a folder");
+    let key = key(folder.path(), "backend");
+    let server = Server::dev_with(&["--token-keys", &format!("{}.json", key.display())]);
+    for file in [include_str!("../../compose.yaml"), include_str!("../../deploy/aws/outputs.tf")] {
+        let (_, flags) = file.split_once("--allow").expect("a command that creates a token");
+        let allow = flags.split([' ', '"']).find(|word| word.contains("read")).expect("permissions");
+        let token = token(&key, allow);
+        for (method, path, expected) in [
+            ("PUT", "/v1/stream/a", 201),
+            ("GET", "/v1/stream/a", 200),
+            ("GET", "/default/__ds/subscriptions", 200),
+            ("DELETE", "/v1/stream/a", 204),
+            ("POST", "/default/__ds/erasures?stream=a", 202),
+        ] {
+            assert_eq!(status(&server, method, path, &token), expected, "{method} {path} with {allow}");
+        }
+    }
+}
