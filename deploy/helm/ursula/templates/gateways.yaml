@@ -14,6 +14,12 @@ kind: Deployment
 spec:
   {{- if not $gateway.autoscaling.enabled }}
   replicas: {{ $gateway.replicas }}
+  {{- else if .Release.IsInstall }}
+  {{- /*
+  The autoscaler raises the first gateway to its minimum after 15 s, and Helm fails if that happens just as its wait ends. So the wait
+  outlasts it. With `replicas` instead, upgrades and rollbacks would undo the work of the autoscaler.
+  */}}
+  minReadySeconds: 20
   {{- end }}
   strategy:
     type: RollingUpdate
