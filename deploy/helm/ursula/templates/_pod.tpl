@@ -54,6 +54,8 @@ topologySpreadConstraints:
   - topologyKey: topology.kubernetes.io/zone
     maxSkew: 1
     whenUnsatisfiable: {{ eq $tier.spread.zones "required" | ternary "DoNotSchedule" "ScheduleAnyway" }}
+    {{- /* Otherwise a zone that is down counts as empty, and no pod may start in another one. */}}
+    nodeTaintsPolicy: Honor
     labelSelector: {{- toYaml $selector | nindent 6 }}
 affinity:
   {{- with $tier.nodeAffinity }}
