@@ -3,6 +3,7 @@
 import base64
 import contextlib
 import datetime
+import functools
 import http.client
 import itertools
 import os
@@ -24,6 +25,21 @@ VOLUMES = WORK / "volumes"
 PODS = WORK / "pods"
 
 
+@functools.cache
+def add_machines(plane: ControlPlane) -> None:
+    """Once for all namespaces."""
+    run("ip", "link", "add", "pods", "address", "02:00:00:00:00:01", "type", "bridge")
+    run("ip", "address", "add", "10.244.0.1/24", "dev", "pods")
+    run("ip", "link", "set", "pods", "up")
+    HOSTS.touch(0o644)
+    for name, zone in ZONES.items():
+        capacity = {"cpu": "8", "memory": "32Gi", "pods": "20"}
+        plane.call("POST", "/api/v1/nodes", {
+            "metadata": {"name": name, "labels": {"kubernetes.io/hostname": name, "topology.kubernetes.io/zone": zone}},
+            "status": {"capacity": capacity, "allocatable": capacity, "conditions": [{"type": "Ready", "status": "True"}]},
+        })
+
+
 class Kubelet:
     def __init__(self, plane: ControlPlane, namespace: str) -> None:
         self.plane, self.namespace = plane, namespace
@@ -36,16 +52,7 @@ class Kubelet:
         self.problems: list[str] = []
 
     def start(self) -> None:
-        run("ip", "link", "add", "pods", "address", "02:00:00:00:00:01", "type", "bridge")
-        run("ip", "address", "add", "10.244.0.1/24", "dev", "pods")
-        run("ip", "link", "set", "pods", "up")
-        HOSTS.touch(0o644)
-        for name, zone in ZONES.items():
-            capacity = {"cpu": "8", "memory": "32Gi", "pods": "20"}
-            self.plane.call("POST", "/api/v1/nodes", {
-                "metadata": {"name": name, "labels": {"kubernetes.io/hostname": name, "topology.kubernetes.io/zone": zone}},
-                "status": {"capacity": capacity, "allocatable": capacity, "conditions": [{"type": "Ready", "status": "True"}]},
-            })
+        add_machines(self.plane)
         self.spawn(self.reconcile)
 
     def spawn(self, work: Callable[[], None]) -> None:
@@ -64,11 +71,14 @@ class Kubelet:
                 uid = pod["metadata"]["uid"]
                 if uid not in self.pods and "nodeName" in pod["spec"]:
                     self.pods[uid] = Pod(self, pod, next(self.numbers))
-                    self.spawn(self.pods[uid].live)
+                    self.spawn(functools.partial(self.run_pod, self.pods[uid]))
                 if uid in self.pods and "deletionTimestamp" in pod["metadata"]:
                     self.pods[uid].deleted.set()
             self.publish_names()
             time.sleep(0.25)
+
+    def run_pod(self, pod: "Pod") -> None:
+        pod.live()
 
     def provide_volumes(self) -> None:
         for claim in self.plane.items(f"{self.core}/persistentvolumeclaims"):

@@ -4,15 +4,15 @@ import base64
 import contextlib
 import json
 import os
-import re
 import subprocess
 import time
 from collections.abc import Callable
 
 from appends import Client, Writer
-from commands import HERE, LOGS, ROOT, WORK, Object, assert_refused, eventually, run
+from commands import HERE, LOGS, ROOT, WORK, Object, assert_refused, eventually, page_scripts, run
 from control_plane import ControlPlane
 from kubelet import PODS, ZONES, Kubelet, Pod
+from recovery import REPAIR, RESTORE
 
 KEYS = WORK / "keys"
 # The stand-in serves no streams to the API server, so `kubectl exec POD -- COMMAND` goes to the container directly.
@@ -24,12 +24,8 @@ class Lifecycle:
     def __init__(self, plane: ControlPlane) -> None:
         self.plane, self.kubelet = plane, Kubelet(plane, "ursula")
         self.writers: list[Writer] = []
-        sections = re.split(r"^## ", (ROOT / "docs/kubernetes.md").read_text(), flags=re.MULTILINE)
-        scripts = {section.split("\n")[0]: "".join(re.findall(r"^```text\n(.*?)^```", section, re.M | re.S)) for section in sections}
         # The commands that have not run yet, by their heading.
-        self.scripts = {heading: script for heading, script in scripts.items() if script}
-        # Later sections use the functions that earlier ones define.
-        self.prelude = PRELUDE + "".join(re.findall(r"^\w+\(\) \{.*\n", "".join(self.scripts.values()), re.M))
+        self.scripts = {heading: script for heading, script in page_scripts().items() if heading not in (REPAIR, RESTORE)}
 
     def steps(self) -> list[Callable[[], None]]:
         return [
@@ -44,7 +40,7 @@ class Lifecycle:
 
     def follow(self, heading: str) -> None:
         """Runs a section of the page. Every writer must get on afterwards, and find all that it has written."""
-        script, path = self.prelude + self.scripts.pop(heading), LOGS / f"{heading}.log"
+        script, path = PRELUDE + self.scripts.pop(heading), LOGS / f"{heading}.log"
         environment = os.environ | {"KEYS": str(KEYS), "REPOSITORY": "ursula", "TAG": "next"}
         with open(path, "w") as log:
             shell = subprocess.Popen(["bash", "-euo", "pipefail", "-c", script], cwd=ROOT, env=environment, stdout=log, stderr=log)

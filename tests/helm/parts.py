@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import lifecycle
 import monitoring
+import recovery
 import rendering
 import upgrades
 from commands import LOGS, run
@@ -32,14 +33,19 @@ def main(parts: list[str]) -> int:
     if "rendering" in parts:
         for function in rendering.CHECKS + monitoring.CHECKS:
             check(function)
-    if "upgrades" in parts or "lifecycle" in parts:
-        plane = ControlPlane()
-        steps = {"upgrades": upgrades.Upgrades(plane).steps(), "lifecycle": lifecycle.Lifecycle(plane).steps()}
-        if check(plane.starts_the_control_plane):
-            # Both mostly wait, each in its own namespace. A step builds on the one before, so a failure ends its part.
-            with ThreadPoolExecutor(len(steps)) as pool:
-                for part in steps.keys() & parts:
-                    pool.submit(all, map(check, steps[part]))
+    plane = ControlPlane()
+    steps = {"upgrades": upgrades.Upgrades(plane).steps(), "recovery": recovery.Recovery(plane).steps(),
+             "lifecycle": lifecycle.Lifecycle(plane).steps()}
+
+    def in_turn(*names: str) -> list[bool]:
+        """A step builds on the one before, so a failure ends its part."""
+        return [all(map(check, steps[name])) for name in names if name in parts]
+
+    if steps.keys() & parts and check(plane.starts_the_control_plane):
+        # Parts mostly wait, each in its own namespace. The last two share the machines, of which one takes a zone down.
+        with ThreadPoolExecutor() as pool:
+            pool.submit(in_turn, "upgrades")
+            pool.submit(in_turn, "recovery", "lifecycle")
     if not all(results):
         print(f"logs are in {LOGS}")
     print(f"helm: {results.count(True)} passed, {results.count(False)} failed")

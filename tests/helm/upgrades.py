@@ -100,6 +100,7 @@ class Upgrades:
             "node.volume.size=100Gi": "--cascade=orphan",
             "node.volume.storageClass=fast": "--cascade=orphan",
             "store.url=s3://other": "store.url must stay s3://streams/main",
+            "store.url=s3://other,store.previousUrl=s3://third": "set store.previousUrl=s3://streams/main",
             "clusterDomain=example.org": "clusterDomain must stay cluster.local",
             "clusterTls.existingSecret=": "clusterTls.mode=optional",
         }.items():

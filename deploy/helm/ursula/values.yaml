@@ -51,6 +51,8 @@ operationsToken:
 store:
   # s3://BUCKET or s3://BUCKET/PREFIX. No other cluster may use it.
   url: ""
+  # Permits an upgrade that changes `url` from this value: if nothing was stored there, or all of it is copied.
+  previousUrl: ""
   region: ""
   # For stores other than AWS.
   endpoint: ""

@@ -31,7 +31,7 @@
 {{- if gt (int $gateway.autoscaling.minReplicas) (int $gateway.autoscaling.maxReplicas) -}}
   {{- fail "gateway.autoscaling.minReplicas is above maxReplicas" -}}
 {{- end -}}
-{{- range $key, $value := omit $values.store "url" -}}
+{{- range $key, $value := omit $values.store "url" "previousUrl" -}}
   {{- if and $value (not $values.store.url) }}{{ fail (printf "store.%s needs store.url" $key) }}{{ end -}}
 {{- end -}}
 {{- range $ordinal := until (int $values.node.replicas) -}}
@@ -57,13 +57,13 @@
 {{- $now := include "ursula.installed" . | fromJson -}}
 {{- $before := lookup "v1" "ConfigMap" .Release.Namespace $name | dig "metadata" "annotations" "ursula/installed" (toJson $now) | fromJson -}}
 {{- if ne (int $before.groups) (int $now.groups) -}}
-  {{- fail (printf "node.groups must stay %v: only a restore into a new cluster changes the number of groups" $before.groups) -}}
+  {{- fail (printf "node.groups must stay %v: only a restore into a new cluster changes the number of groups. If the cluster has never formed, uninstall the release and delete its volumes" $before.groups) -}}
 {{- end -}}
 {{- if ne $before.clusterDomain $now.clusterDomain -}}
-  {{- fail (printf "clusterDomain must stay %s: the cluster knows its nodes by these names" $before.clusterDomain) -}}
+  {{- fail (printf "clusterDomain must stay %s: the cluster knows its nodes by these names. If it has never formed, uninstall the release and delete its volumes" $before.clusterDomain) -}}
 {{- end -}}
-{{- if and $before.store (ne $before.store $now.store) -}}
-  {{- fail (printf "store.url must stay %s: the history of the streams is there" $before.store) -}}
+{{- if and $before.store (ne $before.store $now.store) (ne $before.store (.Values.store.previousUrl | default "")) -}}
+  {{- fail (printf "store.url must stay %[1]s: the history of the streams is there. If nothing was stored there, or all of it is copied, also set store.previousUrl=%[1]s. For a restore, uninstall the release and delete its volumes" $before.store) -}}
 {{- end -}}
 {{- if has (list $before.clusterTls $now.clusterTls) (list (list "off" "required") (list "required" "off")) -}}
   {{- fail "restarted pods could not reach the others: first upgrade with clusterTls.existingSecret and clusterTls.mode=optional" -}}

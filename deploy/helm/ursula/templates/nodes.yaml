@@ -30,7 +30,8 @@ spec:
   serviceName: {{ include "ursula.tierName" $tier }}
   {{- /* An ordered start would wait for the first node, which waits for a quorum. Updates still take one pod at a time. */}}
   podManagementPolicy: Parallel
-  updateStrategy: { type: RollingUpdate }
+  {{- /* Without the partition, a pod that is deleted during an update may return with its old template. */}}
+  updateStrategy: { type: RollingUpdate, rollingUpdate: { partition: 0 } }
   minReadySeconds: {{ $node.minReadySeconds }}
   selector:
     matchLabels: {{- include "ursula.selector" $tier | nindent 6 }}
