@@ -179,7 +179,7 @@ impl Rounds {
             None => {
                 let step = found::next(&me, &self.peers, &answers)?;
                 if me.cluster.is_none() && matches!(step, Step::Join(..)) {
-                    self.predecessor.check_none(self.peers.len()).await?;
+                    self.predecessor.check_none().await?;
                 }
                 step
             }

@@ -144,6 +144,22 @@ fn a_node_with_an_outdated_list_founds_no_second_cluster() {
 }
 
 #[test]
+fn an_emptied_node_founds_no_second_cluster_with_new_machines() {
+    let mut world = World::new(5).form();
+    let wrong = [2, 4, 5];
+    world.lose_disk(2);
+    for place in [4, 5, 2] {
+        world.start(place, &wrong, &[]);
+    }
+    world.wait_for_reason(2, |reason| reason.contains("expects one of its nodes at this address"));
+    world.wait_for_reason(4, |reason| reason == format!("waiting for {} to join\n", world.address(2)));
+    world.kill(2);
+    world.start(2, &THREE, &[]);
+    world.wait_for_members(&[1, 102, 3]);
+    world.assert_all_there();
+}
+
+#[test]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn empty_nodes_found_no_cluster_on_the_store_of_a_lost_one() {
     let (s3, mut world) = (S3::start(), World::new(3));

@@ -11,8 +11,6 @@ use crate::peers::Peers;
 
 /// A cluster that has a member at this address calls it within this time.
 const CALL_INTERVAL_MAX: Duration = Duration::from_secs(3);
-/// One or two lost disks empty a shorter list, such as that of a first node whose cluster has grown since.
-const SHORT_LIST_BELOW: usize = 3;
 /// The longest wait for the object store in one round.
 const STORE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -28,15 +26,16 @@ impl Predecessor {
         Predecessor { peers, object_store, started: Instant::now() }
     }
 
-    /// `Ok` if no other cluster calls this address or owns the object store. `listed` is the length of the list of peers.
-    pub(super) async fn check_none(&self, listed: usize) -> Result<(), String> {
+    /// `Ok` if no other cluster calls this address or owns the object store.
+    pub(super) async fn check_none(&self) -> Result<(), String> {
         if let Some((cluster, _)) = self.peers.stray_call().filter(|(_, at)| at.elapsed() < 2 * CALL_INTERVAL_MAX) {
             return Err(format!(
                 "cluster {} expects one of its nodes at this address: name all its nodes in `peers`",
                 ClusterId(cluster)
             ));
         }
-        if listed < SHORT_LIST_BELOW && self.started.elapsed() < CALL_INTERVAL_MAX {
+        // However long the list is: its other entries may be new machines.
+        if self.started.elapsed() < CALL_INTERVAL_MAX {
             return Err("waiting for calls of a cluster that may exist already".to_owned());
         }
         let Some(object_store) = &self.object_store else { return Ok(()) };

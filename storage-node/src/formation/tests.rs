@@ -221,3 +221,14 @@ fn a_new_node_gets_no_groups_while_another_is_drained() {
     let drained = changed(&grown, ClusterChange::SetNodeState { node: NodeId(2), state: NodeState::Draining });
     waits(settles(&drained, &[1, 2, 3, 4]), "node 2 is drained");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_founder_listens_for_calls_before_it_joins() {
+    let metrics = crate::metrics::Metrics::new(1).expect("metrics");
+    let peers = crate::peers::Peers::new(NodeId(1), EMPTY, None, ursula_common::workers::Workers::here(), metrics);
+    let predecessor = Predecessor::new(peers, None);
+    sleep(Duration::from_millis(2900)).await;
+    assert!(predecessor.check_none().await.is_err_and(|reason| reason.starts_with("waiting for calls")));
+    sleep(Duration::from_millis(100)).await;
+    assert_eq!(predecessor.check_none().await, Ok(()));
+}
