@@ -144,6 +144,11 @@ impl Cluster {
         self.0.is_following.load(Ordering::Relaxed) && view.is_known() && self.0.had_all_leaders.load(Ordering::Relaxed)
     }
 
+    /// Whether the gateway has found its cluster, and now reaches none of its nodes.
+    pub(crate) fn is_disconnected(&self) -> bool {
+        self.0.views.get().is_known() && !self.0.is_following.load(Ordering::Relaxed)
+    }
+
     /// Updates the metrics of groups and pending ops.
     pub(crate) fn report(&self) {
         self.0.lanes.report(&self.0.metrics);

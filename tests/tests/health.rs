@@ -1,6 +1,6 @@
 //! What `/ready`, `ursula cluster status --check` and the metrics say about a storage node that is not healthy.
 
-use ursula_tests::{Cluster, Http, Member, Metrics, Options, eventually, run, tree};
+use ursula_tests::{Cluster, Http, Member, Metrics, Options, Server, eventually, run, tree};
 
 const THIRD: Member = Member::Node(3);
 const STREAM: &str = "/v1/stream/health";
@@ -153,4 +153,14 @@ fn a_node_that_learns_late_of_its_rollback_says_to_start_it_again() {
     process.line_with("error: the data directory is an outdated copy: start the node again");
     cluster.restart(THIRD);
     wait_until_healthy(&cluster);
+}
+
+#[test]
+fn a_gateway_that_has_lost_all_nodes_says_so() {
+    let server = Server::tiers();
+    server.node().kill();
+    let answer = eventually("a gateway that is not ready", || {
+        Some(server.request("GET", "/ready", &[], "")).filter(|answer| answer.status == 503)
+    });
+    assert_eq!(answer.text(), r#"{"status":"disconnected"}"#);
 }

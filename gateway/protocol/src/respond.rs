@@ -94,9 +94,28 @@ pub fn health() -> Response<Bytes> {
     json(status::OK, &State { status: "ok" })
 }
 
+/// Whether a gateway serves requests, or why not.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Readiness {
+    /// It serves requests.
+    Ready,
+    /// It has not found its cluster yet, or waits for its first keys.
+    Starting,
+    /// No node of the cluster that it has found answers.
+    Disconnected,
+    /// It is about to stop.
+    Stopping,
+}
+
 /// The response of the readiness probe.
-pub fn ready(ready: bool) -> Response<Bytes> {
-    json(status::ready(ready), &State { status: if ready { "ready" } else { "starting" } })
+pub fn ready(readiness: Readiness) -> Response<Bytes> {
+    let status = match readiness {
+        Readiness::Ready => "ready",
+        Readiness::Starting => "starting",
+        Readiness::Disconnected => "disconnected",
+        Readiness::Stopping => "stopping",
+    };
+    json(status::ready(readiness == Readiness::Ready), &State { status })
 }
 
 /// The absolute URL of a new resource: the path of the request below `public_url`. Without that setting, the URL has

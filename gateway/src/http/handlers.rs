@@ -333,7 +333,15 @@ pub(crate) async fn serve_probe(State(gateway): State<Arc<App>>, request: HttpRe
 }
 
 fn ready(gateway: &App) -> Response<Bytes> {
-    respond::ready(gateway.cluster.is_ready() && gateway.access.is_ready() && !gateway.is_leaving())
+    respond::ready(if gateway.is_leaving() {
+        respond::Readiness::Stopping
+    } else if gateway.cluster.is_ready() && gateway.access.is_ready() {
+        respond::Readiness::Ready
+    } else if gateway.cluster.is_disconnected() {
+        respond::Readiness::Disconnected
+    } else {
+        respond::Readiness::Starting
+    })
 }
 
 async fn describe_cluster(gateway: &App) -> Answer {

@@ -290,8 +290,10 @@ fn renders_buckets_and_probes() {
         (list(&logs, &names, false), 200, r#"{"bucket":"logs","streams":[{"name":"a"},{"name":"b/\"c\""}]}"#),
         (list(&logs, &names[..1], true), 200, r#"{"bucket":"logs","streams":[{"name":"a"}],"next":"a"}"#),
         (health(), 200, r#"{"status":"ok"}"#),
-        (ready(true), 200, r#"{"status":"ready"}"#),
-        (ready(false), 503, r#"{"status":"starting"}"#),
+        (ready(Readiness::Ready), 200, r#"{"status":"ready"}"#),
+        (ready(Readiness::Starting), 503, r#"{"status":"starting"}"#),
+        (ready(Readiness::Disconnected), 503, r#"{"status":"disconnected"}"#),
+        (ready(Readiness::Stopping), 503, r#"{"status":"stopping"}"#),
     ];
     for (response, status, body) in table {
         // HEAD has no body, so a header has the setting, too.
