@@ -99,7 +99,9 @@ impl Machine {
         let start = self.localize(&start.replace("%i", tier));
         let mut words = start.split(' ');
         let mut command = Command::new(program(words.next().expect("a program")));
-        command.args(words).env_clear().envs(S3::env());
+        let variables = text.lines().find_map(|line| line.strip_prefix("EnvironmentFile=-")).expect("a file");
+        let variables = fs::read_to_string(self.localize(&variables.replace("%i", tier))).unwrap_or_default();
+        command.args(words).env_clear().envs(variables.lines().filter_map(|line| line.split_once('=')));
         command.env("URSULA_NODE_STORE_ENDPOINT", &self.store_endpoint).env("URSULA_NODE_STORE_PATH_STYLE", "true");
         // Three nodes share one machine here.
         command.env("URSULA_NODE_CORES", "1").env("URSULA_NODE_SEGMENT_BYTES", (24 << 20).to_string());
@@ -120,6 +122,9 @@ fn the_secure_cluster_serves_and_survives_the_restart_of_a_node() {
     let operator = operator.path();
     run(operator, &keys);
     fs::copy(root().join("deploy").join(UNIT), operator.join(UNIT)).expect("the unit");
+    let with_value = |file: String, (name, value)| file.replace(&format!("{name}=..."), &format!("{name}={value}"));
+    let credentials = S3::env().into_iter().fold(blocks(PAGE, "").remove(0), with_value);
+    fs::write(operator.join("storage-node.env"), credentials).expect("a file");
 
     let mut machines = [1, 2, 3].map(|number| Machine::new(number, &s3));
     for machine in &mut machines {
