@@ -19,7 +19,7 @@ use super::zones::{self, Findings};
 /// Interval in which the nodes are polled.
 const PAUSE: Duration = Duration::from_millis(300);
 /// How long a command waits for groups to elect a leader before it is refused.
-const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Carries out one command.
 pub(crate) struct Worker<'a> {

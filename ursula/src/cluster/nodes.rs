@@ -1,14 +1,16 @@
 //! The commands that change the nodes of a cluster. Each checks the cluster first, refuses changes that would lose data or a
 //! majority, and can be run again after an interruption.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 
 use serde_json::json;
+use tokio::time::Instant;
 use ursula_common::cluster::{ClusterChange, NewNode, NodeState, unused_address};
 use ursula_common::{GroupId, NodeId, Zones};
 use ursula_proto::admin::v1::{NodeStatus, Peer, ReachRequest};
 
-use super::change::{Worker, all_in_place, moves};
+use super::change::{ELECTION_TIMEOUT, Worker, all_in_place, moves};
 use super::failure::Failure;
 use super::view::{View, client, describe_new};
 use super::{NodeAt, checks, zones};
@@ -140,21 +142,25 @@ pub(super) async fn drain(worker: &Worker<'_>, address: &str, node: NodeId) -> R
         return done(worker, &format!("dry run: moving the leadership of {groups} groups away from node {node}"), node);
     }
     let change = ClusterChange::SetNodeState { node, state: NodeState::Draining };
-    let mut view = worker.propose(view, change).await?;
-    let leads_nothing = |view: &View| match view.led_by(node).len() {
-        0 => Ok(()),
-        groups => Err(format!("node {node} still leads {groups} groups")),
-    };
-    loop {
-        // A transfer ends with an election, which can need the vote of this node, or return the group to it.
-        view = worker.after_elections(worker.until(view, leads_nothing).await?).await?;
-        if leads_nothing(&view).is_ok() {
-            break;
-        }
-    }
+    let view = worker.propose(view, change).await?;
+    let elections_end = Cell::new(None);
+    worker.until(view, |view| is_drained(view, node, &elections_end)).await?;
     let text =
         format!("node {node} leads no group and can be stopped; `ursula cluster undrain {node}` lets it lead again");
     done(worker, &text, node)
+}
+
+/// `Ok` if a node leads nothing, and the elections since then have ended or timed out. A transfer ends with an election, which can
+/// need the vote of this node, or return the group to it. `elections_end` is the state between the calls.
+pub(super) fn is_drained(view: &View, node: NodeId, elections_end: &Cell<Option<Instant>>) -> Result<(), String> {
+    if let groups @ 1.. = view.led_by(node).len() {
+        elections_end.set(None);
+        return Err(format!("node {node} still leads {groups} groups"));
+    }
+    let end = elections_end.get().unwrap_or_else(|| Instant::now() + ELECTION_TIMEOUT);
+    elections_end.set(Some(end));
+    let electing = view.electing().filter(|_| Instant::now() < end);
+    electing.map_or(Ok(()), |group| Err(format!("group {group} is electing a leader")))
 }
 
 pub(super) async fn undrain(worker: &Worker<'_>, address: &str, node: NodeId) -> Result<(), Failure> {

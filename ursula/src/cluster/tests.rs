@@ -317,3 +317,22 @@ shop/cheap                               0.3 s       0 B        0
     assert!(text.ends_with(expected), "{text}");
     assert_eq!(status::problems(&view), [""; 0], "the program of a user is no problem of the cluster");
 }
+
+#[test]
+fn drain_waits_for_the_elections_after_a_transfer() {
+    let led_by = |leader: Option<u64>| {
+        let mut view = view(3, 1);
+        for status in view.nodes.values_mut().flatten() {
+            let role = if Some(status.node) == leader { Role::Leader } else { Role::Follower };
+            status.hosted.iter_mut().for_each(|replica| replica.set_role(role));
+        }
+        view
+    };
+    let elections_end = std::cell::Cell::new(None);
+    let drained = |leader| nodes::is_drained(&led_by(leader), NodeId(1), &elections_end);
+    let (leads, elects) = (Err("node 1 still leads 2 groups".into()), Err("group 0 is electing a leader".into()));
+    assert_eq!([Some(1), None].map(drained), [leads.clone(), elects.clone()]);
+    // An election that does not end is given up, and one after a return to the node is not.
+    elections_end.set(Some(tokio::time::Instant::now()));
+    assert_eq!([None, Some(1), None, Some(2)].map(drained), [Ok(()), leads, elects, Ok(())]);
+}
