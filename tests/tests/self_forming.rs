@@ -195,6 +195,13 @@ fn assert_init_refused(world: &World, words: &str) {
 }
 
 #[test]
+fn init_refuses_a_node_without_its_peers() {
+    let mut world = World::new(3);
+    world.start(1, &THREE, &[]);
+    assert_init_refused(&world, "node 1 has 3 `peers`");
+}
+
+#[test]
 fn a_cluster_from_init_keeps_its_ids_and_replaces_a_lost_node() {
     let mut world = World::new(3);
     let ids = ["7", "1", "2"];

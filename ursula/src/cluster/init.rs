@@ -28,6 +28,7 @@ pub(super) async fn init(worker: &Worker<'_>, nodes: &[NodeAt], groups: Option<u
     let groups = groups_of(&asked, groups)?;
     let cluster = cluster_of(&asked)?;
     if cluster.is_none() {
+        names_all_peers(&asked)?;
         store_is_unused(&worker.dialer, &asked).await?;
     }
     let ids: BTreeSet<NodeId> = asked.keys().copied().collect();
@@ -79,6 +80,18 @@ async fn ask(dialer: &Dialer, nodes: &[NodeAt]) -> Result<Asked, Failure> {
     let all: Vec<NodeStatus> = asked.values().map(|(_, status)| status.clone()).collect();
     checks::are_compatible(&all)?;
     Ok(asked)
+}
+
+/// Refuses a part of the nodes that a list of peers names. The others may be a cluster already, or be about to form one.
+fn names_all_peers(asked: &Asked) -> Result<(), Failure> {
+    let Some((node, (_, status))) = asked.iter().find(|(_, (_, status))| status.peers.len() > asked.len()) else {
+        return Ok(());
+    };
+    Err(Failure::refused(format!(
+        "node {node} has {} `peers`, and forms its cluster with them: start all of them, and see its /ready for what it waits \
+         for. For a cluster from `init`, start it without `peers`",
+        status.peers.len()
+    )))
 }
 
 /// Refuses nodes whose object store has the data of an earlier cluster. A store that does not answer is no obstacle.
