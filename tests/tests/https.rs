@@ -286,6 +286,8 @@ fn certificates_are_created_once_by_one_authority() {
     assert!(said.starts_with("created ca.key, ca.pem, server.key, server.pem in "), "{said}");
     let said = folder.create(&["cluster", "--days", "30"]);
     assert!(said.starts_with("created cluster.key, cluster.pem in "), "{said}");
+    let year = |words: &str| said.split_once(words).and_then(|(_, date)| date[..4].parse::<u32>().ok()).expect(&said);
+    assert!(year("its authority ca.pem until ") >= year("cluster.pem is valid until ") + 8, "{said}");
     for (name, mode) in [("ca.key", 0o600), ("server.key", 0o600), ("cluster.key", 0o600), ("ca.pem", 0o644)] {
         let permissions = fs::metadata(folder.path(name)).expect("a file").permissions();
         assert_eq!(permissions.mode() & 0o777, mode, "{name}");

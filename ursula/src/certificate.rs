@@ -140,9 +140,16 @@ fn fulfil(order: &Order, options: &Options, output: &Output) -> Result<(), Strin
     create(&options.out, &new_files)?;
 
     let names: Vec<String> = new_files.iter().map(NewFile::name).collect();
-    let until = signed.until.date();
-    let text = format!("created {} in {}, valid until {until}\n{}", names.join(", "), folder(&options.out), order.hint);
-    output.result(&text, &json!({ "created": names, "valid_until": until.to_string() }));
+    let [until, authority_until] = [signed.until, authority.until()].map(|until| until.date().to_string());
+    let text = format!(
+        "created {} in {}\n{}.pem is valid until {until}, and its authority {}.pem until {authority_until}\n{}",
+        names.join(", "),
+        folder(&options.out),
+        order.certificate,
+        order.authority,
+        order.hint
+    );
+    output.result(&text, &json!({ "created": names, "valid_until": until, "authority_valid_until": authority_until }));
     Ok(())
 }
 

@@ -121,6 +121,11 @@ impl Authority {
         self.certificate.clone()
     }
 
+    /// When it expires.
+    pub(crate) fn until(&self) -> OffsetDateTime {
+        self.until
+    }
+
     /// Its key in PEM format.
     pub(crate) fn key(&self) -> String {
         self.issuer.key().serialize_pem()
