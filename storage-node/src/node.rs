@@ -63,7 +63,7 @@ struct Inner {
     /// For connections of other processes.
     tls: Option<ClusterTls>,
     operations_token: OperationsToken,
-    settings: String,
+    config: NodeConfig,
 }
 
 /// Time for a single-node cluster to elect itself in all groups. Replaying the log takes time.
@@ -190,7 +190,6 @@ impl Node {
             },
         });
         let cores = Mutex::new(cores);
-        let settings = ursula_common::config::shown(config);
         let node = Node(Arc::new(Inner {
             directory,
             metrics,
@@ -210,7 +209,7 @@ impl Node {
             connect: platform.connect,
             tls,
             operations_token,
-            settings,
+            config: config.clone(),
         }));
         if formation == Formation::Alone {
             node.form_single_node_cluster().await?;
@@ -359,9 +358,9 @@ impl Node {
         }
     }
 
-    /// The settings of this node, as text for operators.
-    pub(crate) fn settings(&self) -> &str {
-        &self.0.settings
+    /// The settings of this node, as text for operators. With `peers`, the node has chosen its id itself.
+    pub(crate) fn settings(&self) -> String {
+        ursula_common::config::shown(&NodeConfig { node_id: self.0.peers.node().0, ..self.0.config.clone() })
     }
 
     /// Transfers leadership of all groups to other nodes.

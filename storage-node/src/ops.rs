@@ -56,7 +56,7 @@ async fn answer(node: Node, request: Request<Incoming>) -> Result<Response<Full<
         "/health" => (StatusCode::OK, "ok\n".to_owned()),
         "/ready" if node.is_ready() => (StatusCode::OK, node.readiness_text()),
         "/ready" => (StatusCode::SERVICE_UNAVAILABLE, node.why_not_ready()),
-        "/settings" => (StatusCode::OK, node.settings().to_owned()),
+        "/settings" => (StatusCode::OK, node.settings()),
         "/process" => (StatusCode::OK, process::page()),
         "/log" if request.method() == Method::PUT => match logs::set_filter(request.uri().query()) {
             Ok(said) => (StatusCode::OK, said),

@@ -157,6 +157,8 @@ fn an_emptied_node_founds_no_second_cluster_with_new_machines() {
     world.start(2, &THREE, &[]);
     world.wait_for_members(&[1, 102, 3]);
     world.assert_all_there();
+    let (_, settings) = world.page(2, "/settings");
+    assert!(settings.lines().any(|line| line == "node_id = 102"), "{settings}");
 }
 
 #[test]

@@ -134,8 +134,13 @@ impl World {
     }
 
     fn readiness(&self, place: usize) -> (u16, String) {
+        self.page(place, "/ready")
+    }
+
+    /// The status and the text of a page at the operations address of a node.
+    pub(super) fn page(&self, place: usize, path: &str) -> (u16, String) {
         let url = format!("http://{}", self.nodes[&place].operations);
-        let response = Http::connect(&url).request("GET", "/ready", &[], "");
+        let response = Http::connect(&url).request("GET", path, &[], "");
         (response.status, response.text())
     }
 
