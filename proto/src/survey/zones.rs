@@ -5,7 +5,7 @@ use std::fmt::Display;
 
 use ursula_common::cluster::Placement;
 use ursula_common::placement::review::{Review, review};
-use ursula_common::{GroupId, NodeId, Zone, Zones};
+use ursula_common::{FeatureLevel, GroupId, NodeId, Zone, Zones};
 
 use super::Survey;
 use crate::admin::v1::NodeStatus;
@@ -44,7 +44,11 @@ impl Findings {
 
     /// Those of the desired placement of a cluster.
     pub fn of(survey: &Survey) -> Findings {
-        let found = Findings::new(&survey.cluster.members().collect(), &of(survey, None), &survey.cluster.placement());
+        let mut found =
+            Findings::new(&survey.cluster.members().collect(), &of(survey, None), &survey.cluster.placement());
+        // Without a record, a node that is down may have a zone.
+        let has_record = survey.cluster.feature_level >= FeatureLevel::FIRST;
+        found.review.without_zone.retain(|node| has_record || survey.answers(*node));
         Findings { is_replacing: survey.cluster.replaced().next().is_some(), ..found }
     }
 

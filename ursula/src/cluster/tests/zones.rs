@@ -93,3 +93,13 @@ fn commands_wait_for_the_record_only_if_the_feature_level_allows_it() {
     view.cluster.nodes.get_mut(&NodeId(2)).expect("a node").zone = "b".parse().ok();
     assert_eq!(are_recorded(&view, &nodes), Ok(()));
 }
+
+#[test]
+fn advises_a_zone_for_a_node_that_is_down_only_if_the_cluster_records_zones() {
+    let mut view = in_zones("abc", 1);
+    down(&mut view, 3);
+    let advises = |view: &View| status::problems(view).iter().any(|problem| problem.contains("set `zone`"));
+    assert!(!advises(&view));
+    view.cluster.feature_level = FeatureLevel::FIRST;
+    assert!(advises(&view));
+}
