@@ -159,7 +159,12 @@ impl Backup {
             while let Some((id, images)) = all.next().await {
                 match images {
                     Ok(images) => backup.take(&mut gathered, group, images),
-                    Err(StoreError::Unavailable(why)) => return Err(StoreError::Unavailable(why)),
+                    Err(
+                        error @ (StoreError::Unavailable(_)
+                        | StoreError::Denied(_)
+                        | StoreError::NoPlace(_)
+                        | StoreError::Foreign(_)),
+                    ) => return Err(error),
                     Err(error) => backup.damages.push(damage(id, error.to_string())),
                 }
             }
