@@ -94,7 +94,7 @@ impl v1::admin_server::Admin for AdminService {
             unfit: hosting.fitness().reasons(),
             certificate_warning: self.tls.as_ref().and_then(|tls| tls.validity().warning(hosting.fitness().now())),
             clock_ahead_ms: hosting.fitness().clock_ahead_ms(),
-            fold_reports: self.fold_reports.all(),
+            fold_reports: self.fold_reports.all(self.purger.as_ref().and_then(Purger::stage_began_at)),
             feature_level: identity.feature_level.0,
             zone: identity.zone.map(|zone| zone.to_string()),
             erasures: self.purger.as_ref().and_then(Purger::pending_erasures),

@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures_util::future::join_all;
 use tokio::task::AbortHandle;
+use tokio::time::Instant;
 use ursula_common::{Clock, GroupId, Millis};
 use ursula_proto::admin::v1::{PendingErasures, PurgeReply, PurgeRequest, PurgeStage};
 use ursula_stream_core::{Purges, StorePurge};
@@ -61,6 +62,8 @@ struct Progress {
     purges: Purges,
     /// At the leader of the meta group: what the running purge waits for.
     waiting_for: Vec<String>,
+    /// The last request of the leader, and when it first arrived.
+    stage: Option<(PurgeRequest, Instant)>,
 }
 
 /// How far a replica is.
@@ -90,6 +93,11 @@ impl Purger {
         self.0.parts.deadlines
     }
 
+    /// When this node began the latest stage of a purge.
+    pub(crate) fn stage_began_at(&self) -> Option<Instant> {
+        self.progress().stage.map(|(_, since)| since)
+    }
+
     /// The erasures that are not done, as far as this node knows.
     pub(crate) fn pending_erasures(&self) -> Option<PendingErasures> {
         let (progress, now) = (self.progress(), self.0.parts.clock.now());
@@ -100,6 +108,9 @@ impl Purger {
 
     /// Starts the work of this node for a stage, and says how far it is.
     pub(crate) async fn work(&self, request: PurgeRequest) -> PurgeReply {
+        if self.progress().stage.is_none_or(|(last, _)| last != request) {
+            self.progress().stage = Some((request, Instant::now()));
+        }
         let (PurgerParts { controller, directory, object_store, .. }, purge) = (&self.0.parts, Millis(request.purge));
         let report = |group| directory.on(group, async move |group| report(&group, request));
         let reports = join_all(controller.hosting().hosted().into_iter().map(report)).await;

@@ -35,8 +35,12 @@ impl FoldReports {
         Ok(())
     }
 
-    pub(super) fn all(&self) -> Vec<FoldReport> {
-        self.current().values().map(|(report, _)| report.clone()).collect()
+    /// Reports from before `purged_at` lack their problems, which may name erased streams. Gateways check later ones.
+    pub(super) fn all(&self, purged_at: Option<Instant>) -> Vec<FoldReport> {
+        let mut reports = self.current();
+        let earlier = reports.values_mut().filter(|(_, since)| Some(*since) <= purged_at);
+        earlier.flat_map(|(report, _)| &mut report.folds).for_each(|fold| fold.problem = None);
+        reports.values().map(|(report, _)| report.clone()).collect()
     }
 
     fn current(&self) -> MutexGuard<'_, ByGateway> {
