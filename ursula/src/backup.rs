@@ -104,8 +104,8 @@ impl Source {
         let backup = Backup::read(&store, cluster, self.at).await.map_err(failed)?;
         if let (Some(at), Some(earliest)) = (self.at, backup.earliest_point(&store).await.map_err(failed)?) {
             return Err(Failure::refused(format!(
-                "{} no longer has the state of {}, which is further back than `gc_grace_ms`: the earliest time after it that \
-                 all groups can give is {}",
+                "{} no longer has the state of {}, which is before an erasure, or further back than `gc_grace_ms`: the earliest \
+                 time after it that all groups can give is {}",
                 self.from,
                 text_of(at),
                 text_of(earliest)
