@@ -341,10 +341,11 @@ fn a_store_is_restored_alone_only_while_it_has_everything() {
     let [old_store, new_store] = ["old", "new"].map(|name| machine.folder.path().join(name));
     let store = machine.data().join("store");
     tree::copy(&store, &old_store);
-    // The change of a bucket counts like an append.
-    write("PUT", "/shop", &[], "").process.kill();
-    machine.assert_refused(&machine.restore_of_store(), &cluster, "lacks the last changes");
-    write("POST", &busy(0), &[TEXT], "b").stop();
+    for (method, path, body) in [("PUT", "/shop", ""), ("POST", &busy(0), "b")] {
+        write(method, path, &[TEXT], body).process.kill();
+        machine.assert_refused(&machine.restore_of_store(), &cluster, "lacks the last changes");
+        machine.dev("").stop();
+    }
 
     let swap = |from: &Path, to: &Path| fs::rename(&store, to).and_then(|()| fs::rename(from, &store)).expect("moved");
     swap(&old_store, &new_store);
