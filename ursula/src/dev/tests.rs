@@ -50,7 +50,7 @@ fn tables<S: Settings>(settings: &[Setting], flags: &Command) -> String {
 /// The table of the flags of `ursula dev`.
 fn dev_flags() -> String {
     let command = DevFlags::augment_args(Command::new("dev"));
-    let without_setting = ["config", "check", "print_config", "tls"];
+    let without_setting = ["config", "check", "print_config", "tls", "resume_writes"];
     let flags = command.get_arguments().filter(|flag| !without_setting.contains(&flag.get_id().as_str()));
     let keys = serde_json::to_string(&DevFlags::default()).expect("flags are plain values");
     let keys = keys.split('"').skip(1).step_by(2);
