@@ -235,16 +235,16 @@ class Parts(SessionTest):
                 self.disturb(f"{name}-{step}", step, action, expected)
 
     def disturb(self, id: str, step: int, action: Any, expected: list[str]) -> None:
-        writer, other, append, appends = self.session(id=id), self.session(id=id), AsyncStream.append, itertools.count()
+        writer, other, append, appends = self.session(id=id), self.session(id=id), AsyncStream._store, itertools.count()
 
-        async def disturbed(stream: AsyncStream, record: Any, **options: Any) -> str:
+        async def disturbed(stream: AsyncStream, *arguments: Any) -> str:
             if next(appends) == step:
                 self.assertEqual(texts(await other.get_items()), ["a"])
                 await action(other)
-            return await append(stream, record, **options)
+            return await append(stream, *arguments)
 
         run(writer.add_items([user("a")]))
-        with mock.patch.object(AsyncStream, "append", disturbed), suppress(InterruptedError):
+        with mock.patch.object(AsyncStream, "_store", disturbed), suppress(InterruptedError):
             run(writer.add_items([*map(user, LARGE)]))
         self.assertEqual(texts(run(self.session(id=id).get_items(1))), expected[-1:])
         self.assertEqual([texts(run(session.get_items())) for session in (other, writer)], [expected] * 2)
@@ -303,7 +303,7 @@ class Items(SessionTest):
         model: list[TResponseInputItem] = []
         for step in range(150):
             session = chance.choice(sessions)
-            (action,) = chance.choices(["add", "pop", "get", "clear", "delete", "reopen"], [8, 7, 8, 1, 1, 2])
+            (action,) = chance.choices(["add", "pop", "get", "clear", "delete", "reopen", "compact"], [8, 7, 8, 1, 1, 2, 3])
             if action == "add":
                 items = [user(f"{step}.{number}") for number in range(chance.randrange(4))]
                 await session.add_items(items)
@@ -313,6 +313,8 @@ class Items(SessionTest):
             elif action == "get":
                 limit = chance.choice([None, 0, 1, 2, 5, 100])
                 self.assertEqual(await session.get_items(limit), model if limit is None else model[max(0, len(model) - limit) :])
+            elif action == "compact":
+                model = await self.compact(chance, session, chance.choice(sessions), model, step)
             elif action == "clear":
                 await session.clear_session()
                 model = []
@@ -321,3 +323,16 @@ class Items(SessionTest):
                 model = []
             else:
                 sessions[sessions.index(session)] = self.session(id=id)
+
+    async def compact(self, chance: random.Random, session: UrsulaSession, other: UrsulaSession, model: list[Any], step: int) -> list[Any]:
+        """Returns the model after an automatic compaction."""
+        limit, expired = chance.choice([1, 3, 100]), model[: chance.choice([0, 0, 2])]
+        suffix = await session._get_compaction_snapshot(limit, prune_prefix=expired.__contains__ if expired else None)
+        assert suffix
+        self.assertEqual((suffix.items, suffix.complete), (model[-limit:], len(model) <= limit))
+        start, output = chance.randrange(len(suffix.items) or 1), [user(f"{step} summary {n}") for n in range(chance.randrange(3))]
+        await other.add_items(late := [user(f"{step} late")] * (chance.random() < 0.2))
+        self.assertEqual(await suffix.replace_suffix(start, output), bool(model) and not late)
+        if late or not model:
+            return model + late
+        return [item for item in model[: len(model) - len(suffix.items) + start] if item not in expired] + output

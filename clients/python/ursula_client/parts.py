@@ -12,9 +12,9 @@ RECORD_BYTES_MAX = APPEND_BYTES_MAX - 2
 PART_LENGTH = 2 << 20
 
 
-def split(record: bytes) -> list[dict[str, Any]]:
-    """The `number`, `count` and `text` of each part of a record in JSON. Empty if one append can hold the record."""
-    if len(record) <= RECORD_BYTES_MAX:
+def split(record: bytes, beside: int = 0) -> list[dict[str, Any]]:
+    """The `number`, `count` and `text` of each part of a record in JSON. Empty if an append can hold it `beside` so many bytes."""
+    if len(record) + beside <= RECORD_BYTES_MAX:
         return []
     texts = cut(record.decode())
     return [{"number": number, "count": len(texts), "text": text} for number, text in enumerate(texts)]

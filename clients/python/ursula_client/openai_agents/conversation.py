@@ -9,8 +9,9 @@ from __future__ import annotations
 import asyncio
 import json
 import secrets
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import aclosing, suppress
+from itertools import dropwhile
 from typing import Any
 
 from agents import TResponseInputItem
@@ -19,12 +20,15 @@ from .. import parts, runs
 from ..aio import AsyncUrsula
 from ..aio_stream import AsyncStream
 from ..encoding import JSON
-from ..errors import ConflictError, NotFoundError, TrimmedError, UrsulaError
+from ..errors import ConflictError, NotFoundError, TrimmedError, UrsulaError, log
 from .history import History, is_stale
 from .items import FRAMEWORK, first_user_text, is_compaction
 
 # How often the parts are stored again because another process has cleared or deleted the session in between.
 UPLOADS_MAX = 5
+
+Record = dict[str, Any]
+Expired = Callable[[TResponseInputItem], bool] | None
 
 
 class Conversation:
@@ -66,33 +70,72 @@ class Conversation:
             else:
                 await stream._store(stream._entry_of([record]), None)
 
-    async def _add_parts(self, stream: AsyncStream, pieces: list[dict[str, Any]]) -> None:
+    async def _add_parts(self, stream: AsyncStream, pieces: list[Record]) -> None:
         for _ in range(UPLOADS_MAX):
-            key, start = secrets.token_urlsafe(9), "start"
+            start = "start"
             with suppress(NotFoundError):
                 start = (await stream.info()).tail
-            for piece in pieces:
-                await stream.append({"type": "part", "key": key, **piece})
-            try:
-                if await self._commit(key, len(pieces), start):
-                    return
-            except UrsulaError as error:
-                if error.may_be_applied or not is_stale(error):
-                    raise
+            if await self._store_parts(stream, pieces, start, [], voided_by=["clear"]):
+                return
         raise ConflictError(f"the items are not stored: other programs keep clearing {self.name} (offset_mismatch)", code="offset_mismatch")
 
-    async def _commit(self, key: str, count: int, offset: str) -> bool:
-        """Adds the items of the parts after an offset. False if a part is gone, or is about to be trimmed."""
-        found = 0
-        while True:
-            async with aclosing(self._stream.read(offset, snapshots=False)) as events:
-                async for event in events:
-                    record, offset = event.data if isinstance(event.data, dict) else {}, event.next
-                    found = 0 if record.get("type") == "clear" else found + (record.get("key") == key)
-            if found < count:
+    async def _store_parts(self, stream: AsyncStream, pieces: list[Record], offset: str, first: list[Record], voided_by: list[str]) -> bool:
+        """Stores parts, and then the `first` records together with the `add` that names the parts.
+
+        False if a part is gone, or if a record with one of these types follows the offset.
+        """
+        key, found = secrets.token_urlsafe(9), 0
+        for piece in pieces:
+            await stream.append({"type": "part", "key": key, **piece})
+        try:
+            while True:
+                async with aclosing(self._stream.read(offset, snapshots=False)) as events:
+                    async for event in events:
+                        record, offset = event.data if isinstance(event.data, dict) else {}, event.next
+                        if record.get("type") in voided_by:
+                            return False
+                        found += record.get("key") == key
+                if found < len(pieces):
+                    return False
+                if await self._append_at(offset, *first, {"type": "add", "parts": key}):
+                    return True
+        except UrsulaError as error:
+            if error.may_be_applied or not is_stale(error):
+                raise
+            return False
+
+    async def newest(self, count: int) -> tuple[list[TResponseInputItem], bool, str]:
+        """The newest items, whether they are all, and the offset after them."""
+        async with self._lock:
+            items = await self._history.newest(count + 1)
+            return [json.loads(item) for item in items[-count:]], len(items) <= count, self._history.tail
+
+    async def replace(self, tail: str, count: int, items: list[TResponseInputItem], is_expired: Expired) -> bool:
+        """Replaces the newest items in one step, and removes the oldest ones that have expired. False if the session has changed."""
+        async with self._lock:
+            try:
+                known = await self._history.newest(count + 1 if is_expired is None else None)
+            except TrimmedError:
                 return False
-            if await self._append_at(offset, {"type": "add", "parts": key}):
-                return True
+            if self._history.tail != tail:
+                return False
+            earlier = [json.loads(item) for item in known[:-count]]
+            kept = [*dropwhile(is_expired, earlier)] if is_expired else earlier
+            begins_anew = not kept or len(kept) < len(earlier)
+            first: list[Record] = [{"type": "clear"}] if begins_anew else [{"type": "pop"}] * count
+            record = {"type": "add", "items": [*kept, *items] if begins_anew else items}
+            encoded = self._client._shared.encoder.encode(JSON, record)
+            if pieces := parts.split(encoded, beside=len(json.dumps(first))):
+                is_stored = await self._store_parts(self._stream, pieces, tail, first, voided_by=["add", "pop", "clear"])
+            else:
+                is_stored = await self._append_at(tail, *first, record)
+            if is_stored and begins_anew:
+                # The items are replaced, so this must not fail the run.
+                try:
+                    await self._stream.trim(tail)
+                except UrsulaError as error:
+                    log.warning("the session %s is compacted, but its earlier items still take space: %s", self.name, error)
+            return is_stored
 
     async def pop(self) -> TResponseInputItem | None:
         async with self._lock:
@@ -120,10 +163,10 @@ class Conversation:
                 if error.code == "bucket_not_found":
                     raise
 
-    async def _append_at(self, tail: str, record: dict[str, Any]) -> bool:
-        """Whether the stream still ended there, and has the record now."""
+    async def _append_at(self, tail: str, *records: Record) -> bool:
+        """Whether the stream still ended there, and has the records now."""
         try:
-            await self._stream.append(record, if_match=tail)
+            await self._stream.append_many(records, if_match=tail)
         except (ConflictError, NotFoundError) as error:
             if error.may_be_applied:
                 raise

@@ -78,8 +78,9 @@ class History:
         elif record.get("type") == "pop" and self._items:
             self._bytes -= len(self._items.pop())
         elif record.get("type") == "clear":
-            self._forget()
-            self._is_complete = True
+            # A compaction stores its parts before this record.
+            self._items.clear()
+            self._bytes, self._is_complete = 0, True
         self._last = event
 
     def _joined(self, key: str) -> dict[str, Any]:
