@@ -259,14 +259,10 @@ class Readers(ServerTest):
 
     def test_a_stream_outside_the_prefix_of_a_token_is_named_with_a_hint(self) -> None:
         server = self.own_server("--token-keys", str(keys(Path(self.folder()))))
-        stream = self.connect(server.url, token=token(3600, prefix="chats/ann/")).stream("chats/zoë/1")
+        stream = self.connect(server.url, token=token(3600, prefix="chats/ann/")).stream("chats/bob/1")
         for call in (lambda: stream.append(1), stream.create, stream.info, stream.attributes, lambda: list(stream.read())):
-            self.assertRaisesRegex(
-                NotFoundError, r"^the stream at \S*chats/zoë/1 .* the token's bucket and prefix \(stream_not_found\)$", call
-            )
-        self.assertRaisesRegex(
-            NotFoundError, r"/nothing/here does not exist \(stream_not_found\)$", self.client.stream("nothing/here").info
-        )
+            self.assertRaisesRegex(NotFoundError, r"^(?=.*chats/bob/1)(?=.*token)(?=.*prefix)(?!.*PUT)", call)
+        self.assertRaisesRegex(NotFoundError, r"/no/zoë does not exist \(stream_not_found\)$", self.client.stream("no/zoë").info)
 
     def test_encrypts_connections(self) -> None:
         folder = self.folder()

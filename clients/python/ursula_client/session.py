@@ -224,7 +224,7 @@ class Session:
             self.has_answered = True
             if response.status >= 300:
                 failure = retries.refused(response.status, response.headers, await response.read())
-                if failure.code == "stream_not_found":
+                if failure.code == "stream_not_found" and "token" not in failure.message:
                     failure.message = missing_stream(method, self.address.root, target, "authorization" in headers)
                 return failure
         except Unreachable as error:
@@ -282,7 +282,7 @@ class Session:
 
 
 def missing_stream(method: str, root: str, target: str, has_token: bool) -> str:
-    """The server advises a PUT, which this client sends by itself. It also gives this answer for a stream outside the token's scope."""
+    """The server advises a PUT, which this client sends by itself. Earlier versions do so outside the scope of a token, too."""
     path = unquote(target.partition("?")[0].removeprefix(root))
     if not has_token:
         return f"the stream at {path} does not exist (stream_not_found)"
