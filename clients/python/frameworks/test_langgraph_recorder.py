@@ -19,6 +19,7 @@ from harness import PATIENCE_SECONDS, FrameworkTest, data_of, eventually, in_bac
 from langchain_core.callbacks import CallbackManager
 from langchain_core.messages import AIMessage, HumanMessage, ToolMessage
 from langgraph.config import get_stream_writer
+from langgraph.func import entrypoint, task
 from langgraph.graph import START, MessagesState, StateGraph
 from langgraph.graph.state import CompiledStateGraph
 from langgraph.types import Command, Send
@@ -203,6 +204,20 @@ class RecorderTest(FrameworkTest):
         builder = StateGraph(MessagesState).add_node("work", lambda state: {"messages": [Model().invoke(state["messages"])]})
         self.recorded(builder.add_conditional_edges(START, lambda state: [Send("work", state)] * 2).compile()).invoke(question("hi"))
         self.assertEqual([event["stepName"] for event in self.last_run()[1] if event["type"] == "STEP_STARTED"], ["work", "work (2)"])
+
+    def test_a_task_of_the_functional_api_is_a_step(self) -> None:
+        @task
+        def answer(state: Any) -> Any:
+            return Model().invoke(state["messages"])
+
+        @entrypoint()
+        def flow(state: Any) -> Any:
+            return answer(state).result()
+
+        self.recorded(flow).invoke(question("hi"))
+        self.assertEqual(
+            [turn["text"] or turn["title"] for turn in self.conversation(self.last_run()[0])], ["hi", "flow", "answer", "re: hi"]
+        )
 
     def test_an_interrupt_stops_the_run_and_the_next_one_resumes(self) -> None:
         graph = self.recorded(nested(self.saver))

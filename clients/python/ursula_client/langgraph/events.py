@@ -62,9 +62,9 @@ class Translator:
             outcome = {"type": "interrupt", "interrupts": waiting or [{"id": self._ids["runId"], "reason": "breakpoint"}]}
         return [*events, {"type": "RUN_FINISHED", **self._ids, "outcome": outcome}], "done" if outcome["type"] == "success" else "stopped"
 
-    def step_began(self, task: str) -> Iterator[Json]:
-        """A task is known by its namespace, such as `agent:ID|model:ID`."""
-        path = "/".join(part.partition(":")[0] for part in task.split("|"))
+    def step_began(self, task: str, graphs: Iterable[str], node: str) -> Iterator[Json]:
+        """A task is known by its namespace, such as `agent:ID|model:ID`. `graphs` are the parts of it that are subgraphs."""
+        path = "/".join([*(part.partition(":")[0] for part in graphs), node])
         # Steps that run at the same time need different names.
         names, running = itertools.chain([path], (f"{path} ({number})" for number in itertools.count(2))), set(self._steps.values())
         self._steps[task] = name = next(name for name in names if name not in running)

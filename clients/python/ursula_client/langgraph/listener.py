@@ -11,7 +11,7 @@ from uuid import UUID
 from langchain_core.messages import BaseMessage
 from langgraph.callbacks import GraphCallbackHandler, GraphInterruptEvent
 from langgraph.constants import TAG_HIDDEN
-from langgraph.pregel._messages import StreamMessagesHandler
+from langgraph.pregel._messages import StreamMessagesHandler, graph_namespace
 
 from ..runs import Status
 from .events import Translator
@@ -73,12 +73,12 @@ class Listener(StreamMessagesHandler, GraphCallbackHandler):
                 self._foreign.add(run_id)
                 return
             super().on_chain_start(serialized, inputs, run_id=run_id, **details)
-            is_task = details.get("name") == metadata.get("langgraph_node") and TAG_HIDDEN not in (details.get("tags") or ())
+            is_task = ns and details.get("name") == metadata.get("langgraph_node") and TAG_HIDDEN not in (details.get("tags") or ())
             # A runnable in a node can have the name of the node.
             if is_task and ns not in self._steps.values():
                 self._steps[run_id] = ns
                 self.release()
-                self._pass(partial(self._translator.step_began, ns))
+                self._pass(partial(self._translator.step_began, ns, graph_namespace(metadata), details["name"]))
 
     def on_chain_end(self, response: Any, *, run_id: UUID, **details: Any) -> None:  # type: ignore[override]
         with self._lock:
