@@ -201,7 +201,13 @@ class RecorderTest(FrameworkTest):
         self.assertEqual((events[-1]["outcome"], attributes["status"], program.errors()), ({"type": "cancelled"}, "stopped", ""))
 
     def test_parallel_steps_have_their_own_names(self) -> None:
-        builder = StateGraph(MessagesState).add_node("work", lambda state: {"messages": [Model().invoke(state["messages"])]})
+        together = threading.Barrier(2, timeout=PATIENCE_SECONDS)
+
+        def work(state: MessagesState) -> Any:
+            together.wait()
+            return {"messages": [Model().invoke(state["messages"])]}
+
+        builder = StateGraph(MessagesState).add_node(work)
         self.recorded(builder.add_conditional_edges(START, lambda state: [Send("work", state)] * 2).compile()).invoke(question("hi"))
         self.assertEqual([event["stepName"] for event in self.last_run()[1] if event["type"] == "STEP_STARTED"], ["work", "work (2)"])
 
