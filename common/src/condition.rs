@@ -2,12 +2,16 @@
 //! on the stored text, and build no tree.
 
 mod decimal;
+mod walk;
 
 use std::cmp::Ordering;
+use std::hash::{Hash, Hasher};
 
 use crate::json;
 use crate::limits::FILTER_TERM_BYTES_MAX;
+use crate::work::Meter;
 use decimal::Decimal;
+use walk::Walk;
 
 /// A test of the value at a JSON pointer.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -21,13 +25,15 @@ pub struct Condition {
     is_negated: bool,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 struct Comparison {
     /// How the value may compare with the operand.
     accepted: &'static [Ordering],
     operand: String,
     /// Whether the operand is only a text, even if it looks like a number or a literal.
     is_quoted: bool,
+    /// The operand, if it can mean a number.
+    number: Option<Decimal<'static>>,
 }
 
 /// Each operator comes before those that it begins with.
@@ -64,14 +70,13 @@ impl Condition {
         &self.text
     }
 
-    /// Whether a valid JSON value meets the condition.
-    pub fn matches(&self, value: &[u8]) -> bool {
-        let found = self.path.iter().try_fold(value.trim_ascii(), |value, step| child(value, step));
-        let holds = |found: &[u8]| match &self.comparison {
-            None => true,
-            Some(comparison) => comparison.holds(found) || json::elements(found).any(|one| comparison.holds(one)),
-        };
-        found.is_some_and(holds) != self.is_negated
+    /// Whether a valid JSON value meets the condition. The work is linear in the size of the value, whatever the condition.
+    pub async fn matches(&self, value: &[u8], meter: &mut Meter) -> bool {
+        let mut walk = Walk::new(self, value);
+        while !walk.is_done() {
+            meter.spend(walk.advance()).await;
+        }
+        walk.holds != self.is_negated
     }
 }
 
@@ -86,22 +91,31 @@ impl Comparison {
             );
         }
         let is_quoted = operand.starts_with('"');
-        let operand = match is_quoted {
+        let operand: String = match is_quoted {
             true => serde_json::from_str(operand).map_err(|_| "has a value in quotes that is no JSON string")?,
             false => operand.to_owned(),
         };
-        Ok(Comparison { accepted, operand, is_quoted })
+        let number = Decimal::parse(operand.as_bytes()).filter(|_| !is_quoted).map(Decimal::into_owned);
+        Ok(Comparison { accepted, operand, is_quoted, number })
     }
 
+    /// The work depends on the value, not on the operand.
     fn holds(&self, value: &[u8]) -> bool {
         let operand = self.operand.as_bytes();
         let order = match value.first() {
-            Some(b'"') => Some(json::unescaped(json::inside(value, b'"')).as_ref().cmp(operand)),
+            Some(b'"') => Some(json::unescaped_beyond(json::inside(value, b'"'), operand.len()).as_ref().cmp(operand)),
             _ if self.is_quoted => None,
             Some(b't' | b'f' | b'n') => return self.accepted == [Ordering::Equal] && value == operand,
-            _ => Decimal::parse(value).zip(Decimal::parse(operand)).map(|(value, operand)| value.compare(&operand)),
+            _ => self.number.as_ref().and_then(|operand| Some(Decimal::parse(value)?.compare(operand))),
         };
         order.is_some_and(|order| self.accepted.contains(&order))
+    }
+}
+
+/// The cursors of searches have this hash, so it must stay the same in all versions.
+impl Hash for Comparison {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        (self.accepted, &self.operand, self.is_quoted).hash(state);
     }
 }
 
@@ -128,17 +142,6 @@ fn path(pointer: &str) -> Result<Vec<String>, &'static str> {
         return Err("has an invalid pointer: write ~ in a key as ~0, and / as ~1");
     }
     Ok(pointer.split('/').skip(1).map(|step| step.replace("~1", "/").replace("~0", "~")).collect())
-}
-
-/// The member of an object, or the element of an array. Parsers keep the last of equal keys.
-fn child<'a>(value: &'a [u8], step: &str) -> Option<&'a [u8]> {
-    if value.starts_with(b"[") {
-        let is_index = step == "0" || !step.starts_with(['0', '+']);
-        return json::elements(value).nth(step.parse().ok().filter(|_| is_index)?);
-    }
-    // Escapes only make a key longer.
-    let is_meant = |key: &[u8]| key.len() >= step.len() && *json::unescaped(key) == *step.as_bytes();
-    json::members(value).filter(|(key, _)| is_meant(key)).last().map(|(_, value)| value)
 }
 
 #[cfg(test)]

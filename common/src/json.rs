@@ -47,20 +47,6 @@ pub fn message_ends(record: &[u8]) -> impl Iterator<Item = usize> {
     })
 }
 
-/// The elements of an array; none if the value is no array.
-pub fn elements(value: &[u8]) -> impl Iterator<Item = &[u8]> {
-    messages(inside(value, b'[').trim_ascii()).map(<[u8]>::trim_ascii)
-}
-
-/// The keys of an object, with their escapes and without quotes, and its values; none if the value is no object.
-pub fn members(value: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
-    messages(inside(value, b'{')).filter_map(|member| {
-        let member = member.trim_ascii().strip_prefix(b"\"")?;
-        let (key, rest) = member.split_at(string_end(member, 0));
-        Some((key.strip_suffix(b"\"")?, rest.trim_ascii().strip_prefix(b":")?.trim_ascii()))
-    })
-}
-
 /// What a value has between its brackets or quotes; empty unless it begins with `opening`.
 pub fn inside(value: &[u8], opening: u8) -> &[u8] {
     match value {
@@ -69,18 +55,26 @@ pub fn inside(value: &[u8], opening: u8) -> &[u8] {
     }
 }
 
-/// The text with its escapes decoded. Half of a surrogate pair becomes U+FFFD.
-pub fn unescaped(text: &[u8]) -> Cow<'_, [u8]> {
-    if !text.contains(&b'\\') {
-        return Cow::Borrowed(text);
+/// The text with its escapes decoded, or a beginning of that with more than `length` bytes.
+pub(crate) fn unescaped_beyond(text: &[u8], length: usize) -> Cow<'_, [u8]> {
+    // The longest escape for one byte has six.
+    unescaped_until(text, text.len().min(6 * (length + 1))).0
+}
+
+/// The text before `end` with its escapes decoded, and how much of the text that takes: the last escape can go beyond `end`. Half of a
+/// surrogate pair becomes U+FFFD.
+pub fn unescaped_until(text: &[u8], end: usize) -> (Cow<'_, [u8]>, usize) {
+    if !text[..end].contains(&b'\\') {
+        return (Cow::Borrowed(&text[..end]), end);
     }
-    let (mut decoded, mut at) = (Vec::with_capacity(text.len()), 0);
-    loop {
-        let found = quote_or_backslash(text, at);
+    let (mut decoded, mut at) = (Vec::with_capacity(end), 0);
+    while at < end {
+        let found = quote_or_backslash(&text[..end], at);
         decoded.extend_from_slice(&text[at..found]);
-        let (character, length) = match text[found..] {
-            [] => return Cow::Owned(decoded),
-            [b'\\', b'u', ..] => unicode_escape(&text[found..]),
+        let escape = if found < end { &text[found..] } else { &[] };
+        let (character, length) = match *escape {
+            [] => return (Cow::Owned(decoded), end),
+            [b'\\', b'u', ..] => unicode_escape(escape),
             [b'\\', b'b', ..] => ('\u{8}', 2),
             [b'\\', b'f', ..] => ('\u{c}', 2),
             [b'\\', b'n', ..] => ('\n', 2),
@@ -92,6 +86,7 @@ pub fn unescaped(text: &[u8]) -> Cow<'_, [u8]> {
         decoded.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
         at = found + length;
     }
+    (Cow::Owned(decoded), at)
 }
 
 /// The character of the `\u` escape at the beginning of the text, and the length of the escape.
@@ -108,7 +103,7 @@ fn unicode_escape(text: &[u8]) -> (char, usize) {
 }
 
 /// The position after the quote that ends a string whose content begins at `at`.
-fn string_end(json: &[u8], mut at: usize) -> usize {
+pub(crate) fn string_end(json: &[u8], mut at: usize) -> usize {
     loop {
         at = quote_or_backslash(json, at);
         match json.get(at) {

@@ -45,6 +45,7 @@ pub mod verb;
 #[cfg(feature = "cli")]
 pub mod watched;
 pub mod wire;
+pub mod work;
 #[cfg(feature = "cli")]
 pub mod workers;
 mod zone;

@@ -28,7 +28,7 @@ use crate::http::server::lingering::LingerPool;
 use crate::live::changes::ChangeHub;
 use crate::live::hub::Hub;
 use crate::metrics::Metrics;
-use crate::platform::{Executor, Platform};
+use crate::platform::{Executor, Platform, Turns};
 use crate::services::folds::Folds;
 use crate::services::health::Health;
 use crate::services::scan::Scanner;
@@ -104,7 +104,8 @@ impl Gateway {
         let tls = acceptor(&config, &metrics).map_err(io::Error::other)?;
         let (time, bytes) = (config.op_timeout(), config.upload_bytes_max);
         let cluster = Cluster::start(seeds, connect, rand::random(), time, bytes, metrics.clone());
-        let hub = Hub::new(cluster.clone(), config.tail_bytes_max, clock.clone(), metrics.clone());
+        let turns = Turns::new(executor.clone(), config.fold_threads);
+        let hub = Hub::new(cluster.clone(), config.tail_bytes_max, turns.clone(), clock.clone(), metrics.clone());
         let uploads = Budget::new(config.upload_bytes_max);
         let linger_pool = LingerPool::new(metrics.lingering.clone());
         let pages = PageReader::new(
@@ -113,9 +114,15 @@ impl Gateway {
             config.op_timeout(),
             metrics.delivered_bytes.clone(),
         );
-        let changes =
-            ChangeHub::new(cluster.clone(), pages.clone(), hub.budget().clone(), clock.clone(), metrics.clone());
-        let scanner = Scanner::new(&config, pages.clone(), executor.clone(), metrics.clone());
+        let changes = ChangeHub::new(
+            cluster.clone(),
+            pages.clone(),
+            hub.budget().clone(),
+            turns.clone(),
+            clock.clone(),
+            metrics.clone(),
+        );
+        let scanner = Scanner::new(&config, pages.clone(), turns, metrics.clone());
         let folds = Folds::start(&config, cluster.clone(), pages.clone(), clock.clone(), metrics.clone(), executor);
         let webhooks: Arc<dyn Webhooks> =
             match SignedWebhooks::new(&config, &cluster, clock.clone(), network).map_err(io::Error::other)? {

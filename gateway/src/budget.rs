@@ -1,5 +1,7 @@
 //! Memory budgets. A budget limits the bytes that concurrent requests hold together, and refuses or delays the others.
 
+pub(crate) mod shares;
+
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

@@ -1,5 +1,7 @@
 //! What a gateway uses of its machine: connections, the clock and threads. The simulation replaces all of them.
 
+mod turns;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +10,7 @@ use ursula_common::workers::BackgroundThreads;
 use ursula_webhooks::Network;
 
 use crate::cluster::view::Connect;
+pub(crate) use turns::Turns;
 
 /// The connections, the clock and the threads of a gateway.
 pub struct Platform {

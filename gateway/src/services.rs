@@ -8,5 +8,6 @@ pub(crate) mod lease;
 pub(crate) mod register;
 pub(crate) mod scan;
 pub(crate) mod search;
-mod shares;
 pub(crate) mod subscriptions;
+
+use crate::budget::shares;

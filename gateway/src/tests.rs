@@ -13,6 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::GatewayConfig;
 use crate::metrics::Metrics;
+use crate::platform::{Executor, Turns};
 pub(crate) use changes::FakeChanges;
 pub(crate) use fake::{FakeNode, Mode, OFFLOADED, Role, address, nodes, topology, topology_of};
 pub(crate) use groups::{FakeGroups, Incarnation, RECORD_BYTES};
@@ -32,4 +33,9 @@ pub(crate) async fn within<T>(future: impl Future<Output = T>) -> T {
 /// Returns when every other task waits: paused time advances only then.
 pub(crate) async fn quiet() {
     sleep(Duration::from_millis(1)).await;
+}
+
+/// One thread for filters, on which a turn takes a millisecond.
+pub(crate) fn turns() -> Turns {
+    Turns::new(Executor::Inline(|| Duration::from_millis(1)), 1)
 }

@@ -3,6 +3,7 @@
 
 mod large;
 mod lists;
+mod work;
 
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;

@@ -1,13 +1,16 @@
 //! Compares JSON numbers by their digits. Floating point would take ids beyond 2^53 for equal.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 
-/// A number in the grammar of JSON.
+/// A number in the grammar of JSON. A comparison takes no longer than the shorter of two numbers needs.
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Decimal<'a> {
-    is_negative: bool,
-    whole: &'a [u8],
-    fraction: &'a [u8],
-    exponent: i64,
+    sign: i8,
+    /// The place of the first significant digit.
+    magnitude: i128,
+    /// The digits before and after the point, without zeros at either end of the number.
+    digits: [Cow<'a, [u8]>; 2],
 }
 
 impl<'a> Decimal<'a> {
@@ -21,43 +24,42 @@ impl<'a> Decimal<'a> {
             [b'e' | b'E', b'+', digits @ ..] | [b'e' | b'E', digits @ ..] => exponent(digits)?,
             _ => return None,
         };
-        let number = Decimal { is_negative: text.starts_with(b"-"), whole, fraction, exponent };
-        (whole.len() == 1 || !whole.starts_with(b"0")).then_some(number)
+        let (mut digits, places) = match whole {
+            [b'0'] => {
+                let zeros = fraction.iter().take_while(|digit| **digit == b'0').count();
+                ([&[][..], &fraction[zeros..]], -(zeros as i128))
+            }
+            [b'0', ..] => return None,
+            _ => ([whole, fraction], whole.len() as i128),
+        };
+        digits[1] = without_last_zeros(digits[1]);
+        if digits[1].is_empty() {
+            digits[0] = without_last_zeros(digits[0]);
+        }
+        let sign = match digits {
+            [[], []] => 0,
+            _ if text.starts_with(b"-") => -1,
+            _ => 1,
+        };
+        Some(Decimal { sign, magnitude: i128::from(exponent) + places, digits: digits.map(Cow::Borrowed) })
+    }
+
+    pub(super) fn into_owned(self) -> Decimal<'static> {
+        let digits = self.digits.map(|digits| Cow::Owned(digits.into_owned()));
+        Decimal { sign: self.sign, magnitude: self.magnitude, digits }
     }
 
     pub(super) fn compare(&self, other: &Decimal<'_>) -> Ordering {
-        match (self.sign(), other.sign()) {
-            (1, 1) => self.compare_size(other),
-            (-1, -1) => other.compare_size(self),
+        let by_size = || self.magnitude.cmp(&other.magnitude).then_with(|| self.significant().cmp(other.significant()));
+        match (self.sign, other.sign) {
+            (1, 1) => by_size(),
+            (-1, -1) => by_size().reverse(),
             (own, others) => own.cmp(&others),
         }
     }
 
-    /// Compares numbers that are not zero, without their signs.
-    fn compare_size(&self, other: &Decimal<'_>) -> Ordering {
-        let length = self.significant().count().max(other.significant().count());
-        self.magnitude().cmp(&other.magnitude()).then_with(|| self.padded(length).cmp(other.padded(length)))
-    }
-
-    fn sign(&self) -> i8 {
-        match (self.significant().next(), self.is_negative) {
-            (None, _) => 0,
-            (Some(_), true) => -1,
-            (Some(_), false) => 1,
-        }
-    }
-
-    /// The place of the first significant digit.
-    fn magnitude(&self) -> i128 {
-        i128::from(self.exponent) + self.significant().count() as i128 - self.fraction.len() as i128
-    }
-
-    fn significant(&self) -> impl Iterator<Item = u8> {
-        self.whole.iter().chain(self.fraction).copied().skip_while(|digit| *digit == b'0')
-    }
-
-    fn padded(&self, length: usize) -> impl Iterator<Item = u8> {
-        self.significant().chain(std::iter::repeat(b'0')).take(length)
+    fn significant(&self) -> impl Iterator<Item = &u8> {
+        self.digits[0].iter().chain(self.digits[1].iter())
     }
 }
 
@@ -65,6 +67,10 @@ impl<'a> Decimal<'a> {
 fn split_digits(text: &[u8]) -> Option<(&[u8], &[u8])> {
     let count = text.iter().take_while(|byte| byte.is_ascii_digit()).count();
     (count > 0).then(|| text.split_at(count))
+}
+
+fn without_last_zeros(digits: &[u8]) -> &[u8] {
+    &digits[..digits.iter().rposition(|digit| *digit != b'0').map_or(0, |last| last + 1)]
 }
 
 fn exponent(text: &[u8]) -> Option<i64> {

@@ -1,9 +1,56 @@
 //! What conditions match, and their mistakes.
 
 use super::*;
+use crate::work::{self, SLICE};
 
 fn matches(condition: &str, value: &str) -> bool {
-    Condition::parse(condition).unwrap_or_else(|problem| panic!("{condition} {problem}")).matches(value.as_bytes())
+    measure(condition, value).0
+}
+
+/// Whether the value matches, the work for that, and its slices.
+fn measure(condition: &str, value: &str) -> (bool, usize, usize) {
+    let condition = Condition::parse(condition).unwrap_or_else(|problem| panic!("{condition} {problem}"));
+    let mut meter = Meter::default();
+    let mut test = Box::pin(condition.matches(value.as_bytes(), &mut meter));
+    let (matches, slices) = (1..).find_map(|slices| Some((work::advance(test.as_mut())?, slices))).expect("an end");
+    drop(test);
+    (matches, meter.used(), slices)
+}
+
+#[test]
+fn the_work_is_linear_in_the_value_and_comes_in_slices() {
+    let numbers = format!("[{}2]", "1,".repeat(50_000));
+    let nested = format!("{}{numbers}{}", r#"{"a":"#.repeat(400), "}".repeat(400));
+    let members = format!("{{{}\"a\":2}}", r#""a":1,"#.repeat(20_000));
+    let (deep, long) = ("/a".repeat(400), "7".repeat(1000));
+    for (condition, value, expected) in [
+        (format!("!={long}"), &numbers, true),
+        ("=2".to_owned(), &numbers, true),
+        ("/50000=2".to_owned(), &numbers, true),
+        (format!("{deep}=2"), &nested, true),
+        (format!("{deep}/b"), &nested, false),
+        ("/b".to_owned(), &nested, false),
+        ("/a=1".to_owned(), &members, false),
+    ] {
+        let (matches, used, slices) = measure(&condition, value);
+        assert_eq!(matches, expected, "{condition:.20}");
+        assert!((value.len()..=16 * value.len()).contains(&used), "{condition:.20}: {used}");
+        assert!(used / slices <= SLICE + 100, "{condition:.20}: {used} in {slices} slices");
+    }
+}
+
+#[test]
+fn the_last_of_equal_keys_counts_at_each_step() {
+    assert!(!matches("/a/b", r#"{"a":{"b":1},"a":2}"#) && !matches("/a/0=1", r#"{"a":[1],"a":[]}"#));
+    assert!(matches("/a/b=2", r#"{"a":{"b":[1]},"c":{"b":1},"a":{"b":2,"c":{"b":3}},"b":[{"a":1}]}"#));
+}
+
+#[test]
+fn a_text_is_compared_beyond_the_length_of_the_operand() {
+    let escaped = |count| format!("\"{}\"", r"\u0061".repeat(count));
+    let found =
+        [2, 3, 4, 100].map(|count| ["<aaa", "=aaa", ">aaa"].map(|condition| matches(condition, &escaped(count))));
+    assert_eq!(found, [[true, false, false], [false, true, false], [false, false, true], [false, false, true]]);
 }
 
 #[test]

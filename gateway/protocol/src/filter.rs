@@ -1,16 +1,28 @@
-//! Filters select messages and records: the parameters `where`, `contains` and `ignore-case`.
+//! Filters select messages and records: the parameters `where`, `contains` and `ignore-case`. They count their work, and can pause
+//! within a message: see [`ursula_common::work`].
 
-use std::borrow::Cow;
+mod texts;
+
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use memchr::memmem::{self, Finder};
+use ursula_common::Condition;
 use ursula_common::limits::{FILTER_TERM_BYTES_MAX, FILTER_TERMS_MAX};
-use ursula_common::{Condition, json};
+use ursula_common::work::Meter;
 
 use crate::ProtocolError;
 use crate::query::{self, invalid};
 use crate::sse::DataKind;
+use texts::{PIECE_BYTES, Pieces, lower_case};
+
+/// The work to take a message or record from its page, apart from its bytes.
+const ITEM_WORK: usize = 32;
+/// The work to begin a search for a text.
+const SEARCH_WORK: usize = 16;
+/// The longest spelling that [`Terms::may_hide`] looks for, and how many searches it needs at most.
+const HIDING_BYTES_MAX: usize = 6;
+const HIDING_SEARCHES: usize = 5;
 
 /// What a message or record must meet. By default everything matches. Cheap to clone.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
@@ -62,24 +74,73 @@ impl Filter {
         kind == DataKind::Json || self.0.as_ref().is_none_or(|terms| terms.conditions.is_empty())
     }
 
-    /// Whether a message or record matches, given as it is stored.
-    pub fn matches(&self, kind: DataKind, stored: &[u8]) -> bool {
+    /// Whether a message or record matches, given as it is stored. Also counts the work of taking it from its page.
+    pub async fn matches(&self, kind: DataKind, stored: &[u8], meter: &mut Meter) -> bool {
+        meter.spend(ITEM_WORK + stored.len()).await;
         let Some(terms) = &self.0 else { return true };
-        self.applies_to(kind)
-            && terms.conditions.iter().all(|condition| condition.matches(stored))
-            && (terms.texts.is_empty() || terms.has_texts(kind, stored))
+        if !self.applies_to(kind) {
+            return false;
+        }
+        for condition in &terms.conditions {
+            if !condition.matches(stored, meter).await {
+                return false;
+            }
+        }
+        terms.texts.is_empty() || terms.has_texts(kind, stored, meter).await
     }
 
     /// `false` if none of these stored messages or records can match. Much faster than a look at each of them.
-    pub fn may_match(&self, kind: DataKind, stored: &[u8]) -> bool {
+    pub async fn may_match(&self, kind: DataKind, stored: &[u8], meter: &mut Meter) -> bool {
         let Some(terms) = self.0.as_ref().filter(|terms| !terms.texts.is_empty()) else { return true };
-        let lower = terms.ignores_case.then(|| stored.to_ascii_lowercase());
-        let stored = lower.as_deref().unwrap_or(stored);
-        terms
-            .texts
-            .iter()
-            .all(|Text(finder)| finder.find(stored).is_some() || terms.may_hide(kind, stored, finder.needle()))
+        let (mut missing, overlap) = (Missing::new(terms), terms.overlap().max(HIDING_BYTES_MAX));
+        for start in (0..stored.len()).step_by(PIECE_BYTES) {
+            let piece = &stored[start..stored.len().min(start + PIECE_BYTES + overlap)];
+            let lower = terms.ignores_case.then(|| piece.to_ascii_lowercase());
+            let piece = lower.as_deref().unwrap_or(piece);
+            let searches =
+                missing.remove(|text| text.find(piece).is_some() || terms.may_hide(kind, piece, text.needle()));
+            let each = if terms.ignores_case { 1 + HIDING_SEARCHES } else { 2 };
+            meter.spend(searches * each * search_work(piece)).await;
+            if missing.is_empty() {
+                return true;
+            }
+        }
+        false
     }
+}
+
+/// The texts of a filter that were not found yet.
+struct Missing<'a> {
+    texts: &'a [Text],
+    /// A bit for each.
+    bits: u32,
+}
+
+impl Missing<'_> {
+    fn new(terms: &Terms) -> Missing<'_> {
+        const { assert!(FILTER_TERMS_MAX < u32::BITS as usize) };
+        Missing { texts: &terms.texts, bits: (1 << terms.texts.len()) - 1 }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.bits == 0
+    }
+
+    /// Removes those that are found. Returns how many were sought.
+    fn remove(&mut self, is_found: impl Fn(&Finder<'_>) -> bool) -> usize {
+        let sought = self.bits.count_ones() as usize;
+        for (number, Text(finder)) in self.texts.iter().enumerate() {
+            if self.bits & (1 << number) != 0 && is_found(finder) {
+                self.bits &= !(1 << number);
+            }
+        }
+        sought
+    }
+}
+
+/// The work of a search for one text, which looks at several bytes at a time.
+fn search_work(text: &[u8]) -> usize {
+    SEARCH_WORK + text.len() / 4
 }
 
 impl Terms {
@@ -101,18 +162,27 @@ impl Terms {
         }
     }
 
-    fn has_texts(&self, kind: DataKind, stored: &[u8]) -> bool {
-        let mut decoded = match kind {
-            DataKind::Json if memchr::memchr(b'\\', stored).is_some() => json::unescaped(stored),
-            DataKind::Converted(encoding) => {
-                encoding.decode_without_bom_handling(stored).0.into_owned().into_bytes().into()
+    async fn has_texts(&self, kind: DataKind, stored: &[u8], meter: &mut Meter) -> bool {
+        let (mut missing, mut pieces) = (Missing::new(self), Pieces::new(kind, stored, self.ignores_case));
+        // The end of the pieces so far, where a text can begin.
+        let mut before: Vec<u8> = Vec::new();
+        while let Some((mut piece, work)) = pieces.next() {
+            if !before.is_empty() {
+                piece = [&before, &*piece].concat().into();
             }
-            DataKind::Json | DataKind::Text | DataKind::Base64 => Cow::Borrowed(stored),
-        };
-        if self.ignores_case {
-            decoded = lower_case(&decoded).into();
+            let searches = missing.remove(|text| text.find(&piece).is_some());
+            meter.spend(work + searches * search_work(&piece)).await;
+            if missing.is_empty() || pieces.is_done() {
+                break;
+            }
+            before = piece[piece.len().saturating_sub(self.overlap())..].to_vec();
         }
-        self.texts.iter().all(|Text(finder)| finder.find(&decoded).is_some())
+        missing.is_empty()
+    }
+
+    /// How much of a text can be in the piece before its end.
+    fn overlap(&self) -> usize {
+        self.texts.iter().map(|Text(finder)| finder.needle().len() - 1).max().unwrap_or_default()
     }
 }
 
@@ -140,31 +210,6 @@ pub(crate) fn conditions(text: Option<&str>) -> Result<Vec<Condition>, ProtocolE
         .iter()
         .map(|condition| Condition::parse(condition).map_err(|problem| invalid("where", problem)))
         .collect()
-}
-
-/// Converts each character alone, so that a part of a text stays a part of it. Bytes that are not UTF-8 stay.
-fn lower_case(text: &[u8]) -> Vec<u8> {
-    let ascii = text.to_ascii_lowercase();
-    if ascii.is_ascii() {
-        return ascii;
-    }
-    let mut lower = Vec::with_capacity(text.len());
-    for chunk in ascii.utf8_chunks() {
-        let mut rest = chunk.valid();
-        while let Some(at) = rest.bytes().position(|byte| !byte.is_ascii()) {
-            lower.extend_from_slice(&rest.as_bytes()[..at]);
-            let mut characters = rest[at..].chars();
-            for character in characters.next().into_iter().flat_map(char::to_lowercase) {
-                // Greek has a second small sigma for the end of a word.
-                let character = if character == 'ς' { 'σ' } else { character };
-                lower.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
-            }
-            rest = characters.as_str();
-        }
-        lower.extend_from_slice(rest.as_bytes());
-        lower.extend_from_slice(chunk.invalid());
-    }
-    lower
 }
 
 #[cfg(test)]

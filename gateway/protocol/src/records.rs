@@ -24,6 +24,9 @@ const PIECE_BYTES: usize = 48 << 10;
 /// Room for an object without its data.
 const OBJECT_BYTES: usize = 160;
 
+/// The [work](ursula_common::work) to write the event for an item, apart from its bytes.
+pub const EVENT_WORK: usize = 512;
+
 /// The form in which a response has the content of a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum Format {
@@ -72,6 +75,27 @@ impl Items {
     /// The stored bytes of the items that are left.
     pub fn stored(&self) -> &[u8] {
         &self.stored
+    }
+
+    /// Takes the first items, up to the one that reaches `bytes`, which is not 0. Much faster than taking each of them.
+    pub fn split_to(&mut self, bytes: usize) -> Items {
+        let (start, all) = (self.next, self.stored.len());
+        let message_end =
+            self.is_json.then(|| json::message_ends(&self.stored).find(|end| *end >= bytes).unwrap_or(all));
+        let wanted = Offset(start.0 + message_end.unwrap_or(bytes) as u64);
+        let mut records: Vec<_> = std::iter::from_fn(|| self.records.next_if(|record| record.end < wanted)).collect();
+        // The last record stays here, too, because it can have further messages.
+        let last = self.records.peek().copied();
+        records.extend(last);
+        let record_end = last.and_then(|last| usize::try_from(last.end.0 - start.0).ok());
+        let length = message_end.or(record_end).map_or(all, |length| length.min(all));
+        self.next = Offset(start.0 + length as u64);
+        Items {
+            is_json: self.is_json,
+            next: start,
+            stored: self.stored.split_to(length),
+            records: records.into_iter().peekable(),
+        }
     }
 
     /// Whether no item is left.

@@ -10,6 +10,7 @@
 //! Invariant: the id of an event has the positions of its client, which has everything before them and nothing after them.
 
 mod feeds;
+mod framing;
 pub(crate) mod index;
 mod missing;
 mod read_index;
@@ -29,6 +30,7 @@ use crate::budget::Budget;
 use crate::cluster::Cluster;
 use crate::cluster::pages::PageReader;
 use crate::metrics::Metrics;
+use crate::platform::Turns;
 use read_index::ReadIndexes;
 pub(crate) use reader::{Reader, Start};
 use table::SelectionTable;
@@ -49,6 +51,7 @@ struct Inner {
     pages: PageReader,
     /// The memory for events that readers have not taken.
     budget: Budget,
+    turns: Turns,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
 }
@@ -59,11 +62,12 @@ impl ChangeHub {
         cluster: Cluster,
         pages: PageReader,
         budget: Budget,
+        turns: Turns,
         clock: Arc<dyn Clock>,
         metrics: Arc<Metrics>,
     ) -> ChangeHub {
         let (table, news, read_indexes) = (Mutex::default(), watch::channel(0).0, ReadIndexes::default());
-        ChangeHub(Arc::new(Inner { table, news, read_indexes, cluster, pages, budget, clock, metrics }))
+        ChangeHub(Arc::new(Inner { table, news, read_indexes, cluster, pages, budget, turns, clock, metrics }))
     }
 
     /// Updates the metric of selections.

@@ -16,6 +16,7 @@ use ursula_protocol::{Filter, Format};
 use crate::budget::Budget;
 use crate::cluster::Cluster;
 use crate::metrics::Metrics;
+use crate::platform::Turns;
 use feed::Feed;
 pub(crate) use feed::{Reader, Step};
 pub(crate) use frame::{Content, Form, Frame};
@@ -30,15 +31,22 @@ struct Inner {
     feeds: Mutex<HashMap<FeedKey, Arc<Feed>>>,
     cluster: Cluster,
     budget: Budget,
+    turns: Turns,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
 }
 
 impl Hub {
     /// `kept_bytes_max` limits the buffered frames of all feeds together.
-    pub(crate) fn new(cluster: Cluster, kept_bytes_max: usize, clock: Arc<dyn Clock>, metrics: Arc<Metrics>) -> Hub {
+    pub(crate) fn new(
+        cluster: Cluster,
+        kept_bytes_max: usize,
+        turns: Turns,
+        clock: Arc<dyn Clock>,
+        metrics: Arc<Metrics>,
+    ) -> Hub {
         let budget = Budget::new(kept_bytes_max);
-        Hub(Arc::new(Inner { feeds: Mutex::default(), cluster, budget, clock, metrics }))
+        Hub(Arc::new(Inner { feeds: Mutex::default(), cluster, budget, turns, clock, metrics }))
     }
 
     /// Updates the metric of buffered frames.
@@ -94,9 +102,9 @@ impl Hub {
 }
 
 async fn run(hub: Hub, key: FeedKey, feed: Arc<Feed>) {
-    let Inner { cluster, clock, .. } = &*hub.0;
+    let Inner { cluster, turns, clock, .. } = &*hub.0;
     loop {
-        let ended = feed.pump(cluster, &key, clock.as_ref()).await;
+        let ended = feed.pump(cluster, &key, turns, clock.as_ref()).await;
         if ended {
             return hub.remove(&key);
         }

@@ -1,7 +1,7 @@
 //! Scans a span of a stream for the messages or records that match a filter, forwards or backwards, one page at a time.
 //!
-//! There is no index. A request has a budget, and says how far it came. Storage nodes only return pages. Filters run on the threads
-//! with a low priority, of which each bucket gets a share. See `docs/adr/0046-filters-are-bounded-scans.md`.
+//! There is no index. A request has a budget, and says how far it came. Storage nodes only return pages. Filters run in turns on
+//! the threads with a low priority. See `docs/adr/0046-filters-are-bounded-scans.md`.
 
 mod select;
 
@@ -14,19 +14,19 @@ use ursula_protocol::Filter;
 use ursula_protocol::records::Item;
 use ursula_protocol::respond::Coverage;
 
-use super::shares::{Places, Shares};
 use crate::budget::Reservation;
+use crate::budget::shares::{Places, Shares};
 use crate::cluster::pages::{LISTED_BYTES_MAX, Page, PageReader, Span};
 use crate::config::GatewayConfig;
 use crate::metrics::Metrics;
-use crate::platform::Executor;
+use crate::platform::Turns;
 pub(crate) use select::{Direction, Room};
 use select::{Selected, Selector};
 
 /// Pages that are read or filtered at the same time: for one stream, for one bucket, and in all.
 const PLACES: Places = Places { part: 8, bucket: 16, all: 64 };
-/// A smaller page is filtered in less time than another thread takes to wake up.
-const INLINE_BYTES_MAX: u64 = 16 << 10;
+/// The [work](ursula_common::work) that a byte of a budget pays for: enough for a few conditions on ordinary messages.
+const WORK_PER_BYTE: usize = 8;
 /// The least that a page costs of a budget, because each is a call to a storage node.
 const PAGE_COST_MIN: usize = 16 << 10;
 /// The expected size of a message or record, before any is known.
@@ -37,18 +37,28 @@ const LAST_BYTES_MIN: u64 = 4 << 10;
 /// Scans streams for all requests of a gateway.
 pub(crate) struct Scanner {
     pages: PageReader,
-    executor: Executor,
+    turns: Turns,
     shares: Shares,
     bytes_max: usize,
     timeout: Duration,
     metrics: Arc<Metrics>,
 }
 
-/// What one request may still scan.
+/// What one request may still scan. A page costs its size, or its work if the filter needs more than [`WORK_PER_BYTE`].
 #[derive(Debug)]
 pub(crate) struct ScanBudget {
     bytes_max: usize,
     used: usize,
+    deadline: Instant,
+}
+
+/// What the scan of one page may take.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct PageLimits {
+    /// The size of the page.
+    bytes: u64,
+    /// What it may cost, unless its size is more.
+    cost: usize,
     deadline: Instant,
 }
 
@@ -69,8 +79,8 @@ pub(crate) struct Step {
     pub(crate) items: Vec<Item>,
     /// Where the scan continues.
     pub(crate) position: Offset,
-    /// The size of the page.
-    pub(crate) bytes: usize,
+    /// What the page costs of a budget.
+    pub(crate) cost: usize,
 }
 
 impl ScanBudget {
@@ -78,14 +88,15 @@ impl ScanBudget {
         self.used >= self.bytes_max || Instant::now() >= self.deadline
     }
 
-    /// The bytes that were scanned.
+    /// The cost of what was scanned, in bytes.
     pub(crate) fn used(&self) -> usize {
         self.used
     }
 
-    /// The size of the next page.
-    pub(crate) fn page_bytes(&self) -> u64 {
-        self.bytes_max.saturating_sub(self.used).clamp(1, LISTED_BYTES_MAX) as u64
+    /// The limits of the next page, if so many pages are scanned at the same time.
+    pub(crate) fn next_page(&self, concurrent: usize) -> PageLimits {
+        let left = self.bytes_max.saturating_sub(self.used);
+        PageLimits { bytes: left.clamp(1, LISTED_BYTES_MAX) as u64, cost: left / concurrent, deadline: self.deadline }
     }
 
     pub(crate) fn spend(&mut self, bytes: usize) {
@@ -99,9 +110,9 @@ impl ScanBudget {
 }
 
 impl Scanner {
-    pub(crate) fn new(config: &GatewayConfig, pages: PageReader, executor: Executor, metrics: Arc<Metrics>) -> Scanner {
+    pub(crate) fn new(config: &GatewayConfig, pages: PageReader, turns: Turns, metrics: Arc<Metrics>) -> Scanner {
         let (bytes_max, timeout) = (config.scan_bytes_max, config.scan_timeout());
-        Scanner { pages, executor, shares: Shares::new(PLACES), bytes_max, timeout, metrics }
+        Scanner { pages, turns, shares: Shares::new(PLACES), bytes_max, timeout, metrics }
     }
 
     /// Updates the metric of scans.
@@ -139,7 +150,9 @@ impl Scanner {
             let average = position.0.abs_diff(origin.0).checked_div(items.len() as u64);
             let needed = room.count.saturating_mul(average.map_or(ITEM_BYTES, |average| average + average / 4));
             let bytes = if filter.is_empty() { needed.max(LAST_BYTES_MIN) } else { u64::MAX };
-            let step = match self.step(&span, filter, direction, room, bytes.min(budget.page_bytes())).await {
+            let limits = budget.next_page(1);
+            let limits = PageLimits { bytes: bytes.min(limits.bytes), ..limits };
+            let step = match self.step(&span, filter, direction, room, limits).await {
                 Ok(step) => step,
                 // A trim may move the start, unless the scan has come from there.
                 Err(Error::OffsetGone { earliest, .. })
@@ -151,7 +164,7 @@ impl Scanner {
                 Err(error) if is_first => return Err(error),
                 Err(_) => break,
             };
-            budget.spend(step.bytes);
+            budget.spend(step.cost);
             direction.advance(&mut span, step.position);
             for item in step.items {
                 reserved.force_grow(room.take(&item));
@@ -176,8 +189,8 @@ impl Scanner {
         Ok(Matches { items, coverage, reserved })
     }
 
-    /// Scans about `bytes` at one end of a span that is not empty, and at least one record. Stays where it is only if the first match
-    /// does not fit into the room.
+    /// Scans a page at one end of a span that is not empty, or as much of it as the limits allow, and at least one message. Stays where
+    /// it is only if the first match does not fit into the room.
     ///
     /// # Errors
     /// Those of reading a page.
@@ -187,7 +200,7 @@ impl Scanner {
         filter: &Filter,
         direction: Direction,
         room: Room,
-        bytes: u64,
+        PageLimits { bytes, cost, deadline }: PageLimits,
     ) -> Result<Step, Error> {
         let _place = match filter.is_empty() {
             true => None,
@@ -199,14 +212,17 @@ impl Scanner {
         };
         let (range, bytes) = (start..page.next, page.next.0 - page.start.0);
         self.metrics.scanned_bytes.increment(bytes);
-        let selector = Selector { kind: span.kind(), filter: filter.clone(), direction, room, range };
+        let bytes = bytes as usize;
+        let work_max = cost.max(bytes).saturating_mul(WORK_PER_BYTE);
+        let selector =
+            Selector { kind: span.kind(), filter: filter.clone(), direction, room, range, work_max, deadline };
         // The page keeps its memory reserved until it is scanned.
-        let mut select = move || selector.select(page.take_items());
-        let Selected { items, position } = match filter.is_empty() || bytes <= INLINE_BYTES_MAX {
-            true => select(),
-            false => self.executor.run(select).await.ok_or(Error::Overloaded)?,
+        let select = async move { selector.select(page.take_items()).await };
+        let Selected { items, position, work } = match filter.is_empty() {
+            true => Turns::here(select).await,
+            false => self.turns.filter(&span.key.bucket, bytes, select).await?,
         };
-        Ok(Step { items, position, bytes: bytes as usize })
+        Ok(Step { items, position, cost: bytes.max(work / WORK_PER_BYTE) })
     }
 
     /// A page that ends with a span, and the start of its first whole record within the span.

@@ -133,7 +133,7 @@ impl<'a> Search<'a> {
         let mut scan =
             StreamScan { span, wanted: last.unwrap_or(u64::MAX), maybe_repeated: *maybe_repeated, ahead: None };
         if !scan.span.is_empty() && !self.is_over() {
-            scan.ahead = Some(self.step(&scan).await);
+            scan.ahead = Some(self.step(&scan, CONCURRENT).await);
         }
         Ok(Some(scan))
     }
@@ -162,7 +162,7 @@ impl<'a> Search<'a> {
             }
             let step = match scan.ahead.take() {
                 Some(step) => step,
-                None => self.step(&scan).await,
+                None => self.step(&scan, 1).await,
             };
             let findings = match step {
                 Ok(step) => self.take(&mut scan, step),
@@ -177,14 +177,15 @@ impl<'a> Search<'a> {
         Ok(None)
     }
 
-    async fn step(&self, StreamScan { span, wanted, .. }: &StreamScan) -> Result<Step, Error> {
-        let (room, bytes) = (self.room.at_most(*wanted), self.budget.page_bytes());
-        self.scanner.step(span, &self.parts.filter, self.direction, room, bytes).await
+    /// Scans the next page, as one of so many that share the budget.
+    async fn step(&self, StreamScan { span, wanted, .. }: &StreamScan, concurrent: usize) -> Result<Step, Error> {
+        let (room, limits) = (self.room.at_most(*wanted), self.budget.next_page(concurrent));
+        self.scanner.step(span, &self.parts.filter, self.direction, room, limits).await
     }
 
     /// Takes the matches of a page. A page that was read ahead can have more than fit by now.
-    fn take(&mut self, scan: &mut StreamScan, Step { items, position, bytes }: Step) -> Vec<Finding> {
-        self.budget.spend(bytes);
+    fn take(&mut self, scan: &mut StreamScan, Step { items, position, cost }: Step) -> Vec<Finding> {
+        self.budget.spend(cost);
         let (mut findings, mut is_blocked) = (Vec::new(), position == self.direction.first(&scan.span));
         for item in items {
             is_blocked = !self.room.fits(&item);

@@ -7,13 +7,14 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use ursula_common::name::FIRST_NAME;
 use ursula_common::selection::Part;
 use ursula_common::verb::{ListEntry, ListOrder, ListPart, ListPosition};
+use ursula_common::work::{self, Meter};
 use ursula_common::{Attributes, Condition, Error, Millis, Selection, Stamp, StreamName};
 
 use crate::State;
 use crate::state::Streams;
 use crate::stream::{Presence, Stream};
 
-/// The work of one answer, in bytes of attributes that are compared or sent: about two milliseconds.
+/// The work of one answer, as a [`Meter`] counts it: about two milliseconds.
 const WORK_MAX: usize = if cfg!(test) { 8 * STREAM_WORK } else { 1 << 20 };
 /// The work for a look at a stream.
 const STREAM_WORK: usize = 256;
@@ -100,13 +101,14 @@ impl<'a> Finder<'a> {
             return false;
         }
         let attributes = stream.attributes().map_or(Attributes::NONE, Attributes::as_str).as_bytes();
-        self.work += STREAM_WORK + attributes.len() * conditions.len().max(1);
+        let mut meter = Meter::default();
         let is_visible = !name.is_companion() && !name.is_internal() && !name.is_kept();
         let is_found = is_visible
             && stream.presence == Presence::Live
             && !stream.due(self.now)
             && !matches!(order, ListOrder::MovedSince(since) if stream.created > *since || stream.appended <= *since)
-            && conditions.iter().all(|condition| condition.matches(attributes));
+            && conditions.iter().all(|condition| work::finish(condition.matches(attributes, &mut meter)));
+        self.work += STREAM_WORK + attributes.len().max(meter.used());
         let folder = self.folder(name.as_str()).filter(|_| is_found);
         let stamp = if *order == ListOrder::Recent { stream.appended } else { Stamp(0) };
         let place = (stamp, folder.unwrap_or(name.as_str()));

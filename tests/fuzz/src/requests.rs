@@ -7,6 +7,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};
 use serde_json::Value;
 use serde_json::value::RawValue;
 use ursula_common::verb::Op;
+use ursula_common::work::{self, Meter};
 use ursula_common::{AttributePatch, Attributes, BucketName, Millis, StreamKey, json};
 use ursula_protocol::follow::{FollowPosition, Origin};
 use ursula_protocol::sse::DataKind;
@@ -77,7 +78,7 @@ fn head(input: &[u8]) -> bool {
         Request::Append(parts) => assert!(is_of_client(&parts.key), "{parts:?}"),
         Request::Read(parts) => {
             assert!(is_of_client(&parts.key), "{parts:?}");
-            std::hint::black_box(parts.filter.matches(DataKind::Json, br#"{"a/b":[-2e3,"\u00dc"]}"#));
+            filter(&parts.filter, br#"{"a/b":[-2e3,"\u00dc"]}"#);
         }
         Request::PatchAttributes(parts) => assert!(is_of_client(&parts.key), "{parts:?}"),
         Request::Delete(key) | Request::Attributes(key) | Request::Bootstrap(key, _) => {
@@ -126,7 +127,7 @@ fn append(input: &[u8]) -> bool {
     assert!(!check.is_value() || serde_json::from_str::<&RawValue>(&text).is_ok(), "it is no JSON");
     std::hint::black_box((json::cut(input, 2), json::is_boundary(input, 3), json::messages(input).count()));
     for query in ["where=/b/2%3C0", "contains=%C3%9C&ignore-case=true"] {
-        std::hint::black_box(Filter::parse(Some(query)).expect("a filter").matches(DataKind::Json, input));
+        filter(&Filter::parse(Some(query)).expect("a filter"), input);
     }
     if let Ok(patch) = AttributePatch::parse(input) {
         assert_eq!(AttributePatch::parse(patch.as_str().as_bytes()).as_ref(), Ok(&patch), "the form is canonical");
@@ -148,4 +149,8 @@ fn append(input: &[u8]) -> bool {
         assert_eq!(messages, sent.as_array().cloned().unwrap_or_else(|| vec![sent]));
     }
     true
+}
+
+fn filter(filter: &Filter, message: &[u8]) {
+    std::hint::black_box(work::finish(filter.matches(DataKind::Json, message, &mut Meter::default())));
 }

@@ -2,11 +2,16 @@
 
 use proptest::prelude::*;
 use serde_json::{Value, json};
+use ursula_common::work::{self, SLICE};
 
 use super::*;
 
 fn filter(query: &str) -> Filter {
     Filter::parse(Some(query)).expect(query)
+}
+
+fn matches(filter: &Filter, kind: DataKind, stored: &[u8]) -> bool {
+    work::finish(filter.matches(kind, stored, &mut Meter::default()))
 }
 
 fn encoded(text: &str) -> String {
@@ -32,8 +37,8 @@ fn finds_text_however_it_is_stored() {
         ("contains=a&contains=b", DataKind::Text, b"a"),
         ("where=!/a", DataKind::Text, b"{}"),
     ];
-    found.iter().for_each(|(query, kind, stored)| assert!(filter(query).matches(*kind, stored), "{query}"));
-    missed.iter().for_each(|(query, kind, stored)| assert!(!filter(query).matches(*kind, stored), "{query}"));
+    found.iter().for_each(|(query, kind, stored)| assert!(matches(&filter(query), *kind, stored), "{query}"));
+    missed.iter().for_each(|(query, kind, stored)| assert!(!matches(&filter(query), *kind, stored), "{query}"));
 }
 
 #[test]
@@ -73,7 +78,7 @@ proptest! {
         for (pointer, wanted) in [parts("", &message), parts("", &other)].concat() {
             let matches = |rest: &str| {
                 let condition = encoded(&format!("{}{rest}", json!(pointer)));
-                filter(&format!("where={condition}")).matches(DataKind::Json, stored.as_bytes())
+                self::matches(&filter(&format!("where={condition}")), DataKind::Json, stored.as_bytes())
             };
             let found = message.pointer(&pointer);
             prop_assert_eq!(matches(""), found.is_some());
@@ -84,7 +89,7 @@ proptest! {
         }
         for text in parts("", &message).iter().filter_map(|(_, one)| one.as_str()).filter(|text| !text.is_empty()) {
             let query = format!("contains={}&ignore-case=true", encoded(&text.to_uppercase()));
-            prop_assert!(filter(&query).matches(DataKind::Json, stored.as_bytes()));
+            prop_assert!(matches(&filter(&query), DataKind::Json, stored.as_bytes()));
         }
     }
 }
@@ -102,11 +107,45 @@ fn the_quick_check_rejects_nothing_that_matches() {
         let (filter, mut outcomes) = (Filter::parse(Some(&query)).expect("a filter"), [0; 2]);
         for message in spellings.iter().flat_map(|one| spellings.map(|other| format!("\"{one}{other}\""))) {
             for kind in [DataKind::Json, DataKind::Text] {
-                let may_match = filter.may_match(kind, message.as_bytes());
-                assert!(may_match || !filter.matches(kind, message.as_bytes()), "{query} in {message} of {kind:?}");
+                let may_match = work::finish(filter.may_match(kind, message.as_bytes(), &mut Meter::default()));
+                assert!(may_match || !matches(&filter, kind, message.as_bytes()), "{query} in {message} of {kind:?}");
                 outcomes[usize::from(may_match)] += 1;
             }
         }
         assert!(outcomes[0] > 0 || (query.contains("ignore") && query.contains(['C', 'E'])), "{query} rejects nothing");
+    }
+}
+
+#[test]
+fn a_text_is_found_wherever_the_pieces_end() {
+    let utf16: Vec<u8> = "Grü😀ße".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let query = format!("contains={}&contains=xg&ignore-case=true", encoded("RÜ😀ß"));
+    for (kind, filler, text) in [
+        (DataKind::Json, &b"x"[..], &br"\u0047r\u00fc\ud83d\ude00\u00dfe"[..]),
+        (DataKind::Text, b"x", "GrÜ😀ße".as_bytes()),
+        (DataKind::Converted(encoding_rs::UTF_16LE), b"x\0", &utf16),
+    ] {
+        for count in 0..20 {
+            let stored = [&filler.repeat(count), text, filler].concat();
+            assert_eq!(matches(&filter(&query), kind, &stored), count > 0, "{kind:?} after {count}");
+            assert!(count == 0 || work::finish(filter(&query).may_match(kind, &stored, &mut Meter::default())));
+        }
+    }
+}
+
+#[test]
+fn a_search_for_texts_pauses_within_a_message() {
+    let (filter, stored) = (filter(&format!("{}ignore-case=true", "contains=ab&".repeat(16))), "Ü".repeat(10_000));
+    for is_quick in [false, true] {
+        let mut meter = Meter::default();
+        let mut search = Box::pin(async {
+            match is_quick {
+                true => filter.may_match(DataKind::Json, stored.as_bytes(), &mut meter).await,
+                false => filter.matches(DataKind::Json, stored.as_bytes(), &mut meter).await,
+            }
+        });
+        let (found, slices) = (1..).find_map(|slices| Some((work::advance(search.as_mut())?, slices))).expect("an end");
+        drop(search);
+        assert!(!found && slices > 10 && meter.used() / slices < 2 * SLICE, "{} in {slices} slices", meter.used());
     }
 }

@@ -6,6 +6,7 @@
 use std::fmt::Write;
 
 use bytes::Bytes;
+use ursula_common::work::Meter;
 use ursula_common::{Attributes, Offset};
 
 use crate::Filter;
@@ -26,9 +27,9 @@ pub struct EventChoice {
 
 /// What happened to one stream, in the order of the fields.
 #[derive(Debug)]
-pub struct StreamChange<'a> {
+pub struct StreamChange {
     /// The name of the stream.
-    pub stream: &'a str,
+    pub stream: String,
     /// Where the own records of the new stream begin.
     pub created: Option<Offset>,
     /// Its attributes, if they may be new.
@@ -75,9 +76,10 @@ impl Events {
         }
     }
 
-    /// Adds the chosen events of a stream.
-    pub fn add(&mut self, change: StreamChange<'_>, choice: &EventChoice) {
+    /// Adds the chosen events of a stream, in [slices](ursula_common::work).
+    pub async fn add(&mut self, change: StreamChange, choice: &EventChoice) {
         let StreamChange { stream, created, attributes, trimmed, records, closed, deleted } = change;
+        let (stream, mut meter) = (stream.as_str(), Meter::default());
         self.report("created", stream, created);
         if let Some(attributes) = attributes.filter(|_| choice.has_attributes) {
             self.begin();
@@ -86,8 +88,14 @@ impl Events {
                 .expect("a string takes all");
         }
         self.report("trimmed", stream, trimmed);
-        if let Some((kind, items)) = records {
-            for item in items.filter(|item| choice.filter.matches(kind, &item.data)) {
+        if let Some((kind, items)) = records
+            && choice.filter.may_match(kind, items.stored(), &mut meter).await
+        {
+            for item in items {
+                if !choice.filter.matches(kind, &item.data, &mut meter).await {
+                    continue;
+                }
+                meter.spend(records::EVENT_WORK + item.data.len()).await;
                 self.begin();
                 self.0.push_str("event: data\ndata:");
                 sse::push_messages(&mut self.0, &records::object(kind, item, Some(stream)));

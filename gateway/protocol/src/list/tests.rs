@@ -31,3 +31,13 @@ fn a_cursor_is_valid_only_whole_and_for_its_query() {
         assert!((0..text.len()).all(|length| Cursor::parse(&text[..length], own, 2).is_err()));
     }
 }
+
+/// The checksum depends on how a filter is hashed, and clients change gateways during an upgrade.
+#[test]
+fn the_cursor_of_a_search_is_that_of_earlier_versions() {
+    let query = "where=/n%3E=1.5&where=!/e&where=/t=%22x%22&contains=X&ignore-case=true&limit=1";
+    let search = crate::search::SearchParts::parse(BucketName::default_bucket(), Some(query)).expect("a search");
+    let id = search.id(Some(ClusterId(0x289e_40b8_289e_70bb_ccb6_c793_8fa0_7f14)));
+    let text = "__ds/AAAAAQGiwjQQzwAAAAEAAAAAAAAAAAEAAAAAAAAAEAAAAAAAAAAg__________4BosI0EM8AAGE6Mxvg5GxVaA";
+    assert_eq!(Cursor::parse(text, id, 1).map(|cursor| cursor.text(id)).as_deref(), Ok(text));
+}

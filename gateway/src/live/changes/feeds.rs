@@ -8,17 +8,19 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 use ursula_common::metrics::OpenGauge;
-use ursula_common::{ClusterId, CommitPosition, Error, GroupId, NodeId};
+use ursula_common::{ClusterId, CommitPosition, Error, GroupId, NodeId, work};
 use ursula_proto::v1;
-use ursula_protocol::follow::events::Events;
 
+use super::framing::{Change, PageEvents};
 use super::selected::SelectedChanges;
 use super::table::FeedId;
-use super::{ChangeHub, KEEP_INTERVAL, missing};
+use super::{ChangeHub, KEEP_INTERVAL};
 use crate::cluster::{AfterFeed, Cluster, FeedConsumer, FeedEvents, Tail, WantedChanges};
 
 /// Feeds are opened again this time after a new selection, with all selections that came meanwhile.
 const SELECT_PAUSE: Duration = Duration::from_millis(20);
+/// The most bytes of a page that a feed frames itself. Only a large append makes a page larger.
+const FRAMED_BYTES_MAX: usize = 512 << 10;
 
 /// Runs the feeds until no reader is left.
 pub(super) async fn run(hub: ChangeHub, groups: usize, run: u64) {
@@ -102,7 +104,8 @@ impl FeedConsumer for GroupFeed {
     }
 }
 
-/// Frames the changes of a page, once for each choice of events, and passes them to the selections that contain them.
+/// Passes the changes of a page to the selections that contain them. The feed serves all buckets, so it frames only what takes little
+/// work, once for each choice of events. The rest is left to the readers.
 fn publish(
     hub: &ChangeHub,
     feed: FeedId,
@@ -114,23 +117,31 @@ fn publish(
         let table = hub.table();
         changes.iter().map(|change| table.selecting(&change.bucket, &change.name)).collect()
     };
+    let is_small = changes.iter().map(|change| change.data.len()).sum::<usize>() <= FRAMED_BYTES_MAX;
     // Not under the lock, since large records take a while.
-    let mut framed: Vec<(Arc<SelectedChanges>, Events)> = Vec::new();
+    let (mut pages, mut places) = (Vec::<(Arc<SelectedChanges>, PageEvents)>::new(), HashMap::new());
     for (change, selecting) in changes.into_iter().zip(selecting) {
-        let mut by_choice = HashMap::new();
+        let (change, mut by_choice) = (Arc::new(change), HashMap::new());
         for selected in selecting {
-            let events = by_choice.entry(selected.choice.clone()).or_insert_with(|| {
-                hub.0.metrics.tail_frames.increment(1);
-                missing::frame(change.clone(), &selected.choice)
+            let place = *places.entry(Arc::as_ptr(&selected)).or_insert_with(|| {
+                let events = match is_small && selected.choice.filter.is_empty() {
+                    true => PageEvents::Framed(Default::default()),
+                    false => PageEvents::Deferred(Vec::new()),
+                };
+                pages.push((selected.clone(), events));
+                pages.len() - 1
             });
-            if events.is_empty() {
-                continue;
-            }
-            match framed.iter_mut().find(|(other, _)| Arc::ptr_eq(other, &selected)) {
-                Some((_, all)) => all.extend(events),
-                None => framed.push((selected, events.clone())),
+            match &mut pages[place].1 {
+                PageEvents::Deferred(changes) => changes.push(change.clone()),
+                PageEvents::Framed(events) => {
+                    events.extend(by_choice.entry(selected.choice.clone()).or_insert_with(|| {
+                        hub.0.metrics.tail_frames.increment(1);
+                        work::finish(Change::from((*change).clone()).add(Default::default(), &selected.choice))
+                    }))
+                }
             }
         }
     }
-    hub.table().publish(feed, next, framed, cluster, &hub.0.budget);
+    pages.retain(|(_, events)| !matches!(events, PageEvents::Framed(events) if events.is_empty()));
+    hub.table().publish(feed, next, pages, cluster, hub);
 }

@@ -9,18 +9,16 @@ use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use tokio::time::{Instant, timeout};
 use ursula_common::name::is_internal;
-use ursula_common::{Attributes, CommitPosition, ContentType, Error, Millis, NodeId, Offset, Selection};
+use ursula_common::{CommitPosition, Error, Millis, NodeId, Selection};
 use ursula_proto::{from_status, v1};
 use ursula_protocol::follow::Search;
-use ursula_protocol::follow::events::{EventChoice, Events, Skipped, StreamChange};
-use ursula_protocol::records::Items;
-use ursula_protocol::sse::DataKind;
+use ursula_protocol::follow::events::{EventChoice, Events, Skipped};
 
 use super::ChangeHub;
 use super::feeds::group_id;
+use super::framing::Change;
 use super::search::StreamSearch;
 use crate::backoff::{Backoff, Temporary as _};
-use crate::cluster::link::record_ends;
 use crate::cluster::{Tail, WantedChanges};
 
 /// How long a node may be silent at first before another one is asked: a replica may lag, or be cut off from its group. The time
@@ -164,7 +162,9 @@ impl Source {
                 // A stream that is gone has no type.
                 let is_removed = change.content_type.is_empty() || change.trimmed.is_some();
                 self.may_have_gap |= is_removed && change.data.is_empty() && change.deleted.is_none();
-                events.extend(&frame(change, &self.choice));
+                events = Change::from(change)
+                    .add_in_turns(events, &self.hub.0.turns, self.selection.bucket(), &self.choice)
+                    .await?;
             }
             if let Some(next) = next {
                 self.at = next.into();
@@ -203,28 +203,4 @@ async fn end_of_search(hub: &ChangeHub, group: usize, passed: CommitPosition) ->
         backoff.wait().await;
     }
     Ok(CommitPosition::at(end))
-}
-
-/// The chosen events for a change.
-pub(super) fn frame(change: v1::StreamChange, choice: &EventChoice) -> Events {
-    let v1::StreamChange { name, created, trimmed, content_type, start, data, records, closed, deleted, .. } = change;
-    let records = (!data.is_empty()).then(|| {
-        let kind = DataKind::of(&ContentType::parse(&content_type));
-        (kind, Items::new(kind, Offset(start), data, record_ends(records)))
-    });
-    let mut events = Events::default();
-    if change.is_damaged {
-        events.skip_damaged(&name);
-    }
-    let change = StreamChange {
-        stream: &name,
-        created: created.map(Offset),
-        attributes: change.attributes.and_then(|text| Attributes::from_stored(&text).ok()),
-        trimmed: trimmed.map(Offset),
-        records,
-        closed: closed.map(Offset),
-        deleted: deleted.map(Offset),
-    };
-    events.add(change, choice);
-    events
 }

@@ -15,6 +15,7 @@ use ursula_protocol::follow::events::Events;
 use ursula_protocol::follow::{FollowPosition, Origin, Search};
 
 use super::ChangeHub;
+use super::framing::Framed;
 use super::missing::{Missing, MissingChanges, MissingPart};
 use super::read_index::IndexRequests;
 use super::selected::{Dropped, Entry, Frame, Positions, SelectedChanges};
@@ -39,6 +40,8 @@ pub(crate) struct Reader {
     news: watch::Receiver<u64>,
     /// The next entry of `changes`.
     next: u64,
+    /// That entry, while its events are being framed. The buffer may drop it meanwhile.
+    awaited: Option<Arc<Frame>>,
     /// What the client has of each group. `None` where it begins with the feed.
     at: Positions,
     /// Groups in which the client may have more than the feed: it has read from storage nodes, or comes from a faster gateway.
@@ -72,6 +75,7 @@ impl Reader {
             hub,
             changes,
             next,
+            awaited: None,
             at: Arc::new(at),
             ahead: BTreeSet::new(),
             missing: BTreeMap::new(),
@@ -145,16 +149,15 @@ impl Reader {
             if !self.missing.is_empty() {
                 continue;
             }
-            match self.changes.get(self.next) {
-                Ok(Some(entry)) => {
+            let awaited = self.awaited.take().map(Entry::Events);
+            match awaited.map_or_else(|| self.changes.get(self.next), |entry| Ok(Some(entry))) {
+                Ok(Some(Entry::Begins(group, at))) => {
                     self.next += 1;
-                    match entry {
-                        Entry::Begins(group, at) => self.meet(group, at),
-                        Entry::Events(frame) => {
-                            if let Some(events) = self.take(&frame) {
-                                return Ok(events);
-                            }
-                        }
+                    self.meet(group, at);
+                }
+                Ok(Some(Entry::Events(frame))) => {
+                    if let Some(events) = self.take(frame).await? {
+                        return Ok(events);
                     }
                 }
                 Ok(None) if self.read_indexes.is_none() => {
@@ -239,21 +242,28 @@ impl Reader {
             Some((missing.group, self.hub.read_missing(&self.changes.selection, &self.changes.choice, missing)));
     }
 
-    /// The events of a frame, unless the client has some of them.
-    fn take(&mut self, frame: &Frame) -> Option<Bytes> {
-        let Frame { group, after, next, positions, events, id_at } = frame;
+    /// The events of the next entry, unless the client has some of them, or there are none. Cancel-safe.
+    async fn take(&mut self, frame: Arc<Frame>) -> Result<Option<Bytes>, Error> {
+        let Frame { group, after, next, positions, events } = &*frame;
         if self.ahead.contains(group) && self.own(*group).is_some_and(|own| !after.reaches(&own)) {
+            self.next += 1;
             self.require(*group, *next);
-            return None;
+            return Ok(None);
         }
-        self.hub.0.metrics.tail_deliveries.increment(1);
-        self.hub.0.metrics.delivered_bytes.increment(events.len() as u64);
+        self.awaited = Some(frame.clone());
+        let Framed { events, id_at } = events.get().await?;
+        (self.next, self.awaited) = (self.next + 1, None);
         match positions {
             Some(positions) => self.advance(positions),
             None => self.set(*group, *next),
         }
+        if id_at == 0 {
+            return Ok(None);
+        }
+        self.hub.0.metrics.tail_deliveries.increment(1);
+        self.hub.0.metrics.delivered_bytes.increment(events.len() as u64);
         let has_own_id = positions.is_none() || !self.ahead.is_empty();
-        Some(if has_own_id { Events::refinish(events, *id_at, self.token().as_deref()) } else { events.clone() })
+        Ok(Some(if has_own_id { Events::refinish(&events, id_at, self.token().as_deref()) } else { events }))
     }
 
     /// Moves the client to the positions of the feeds, except where it is further.

@@ -14,6 +14,7 @@ use ursula_protocol::follow::events::{EventChoice, Events, StreamChange};
 
 use super::ChangeHub;
 use super::feeds::group_id;
+use super::framing::Change;
 use crate::cluster::pages::{Extent, Page};
 
 /// A search through the selected streams of one group.
@@ -106,7 +107,7 @@ impl StreamSearch {
         // The client learns of a trim at first, and before it would get records after a gap.
         let trimmed = |info: &StreamInfo| (info.earliest > info.tail.first().max(offset)).then_some(info.earliest);
         let mut change = StreamChange {
-            stream: key.name.as_str(),
+            stream: key.name.to_string(),
             created: None,
             attributes: info.attributes.clone().filter(|_| is_first),
             trimmed: trimmed(info),
@@ -115,10 +116,12 @@ impl StreamSearch {
             deleted: None,
         };
         let mut events = Events::default();
+        let frame = |change: StreamChange| {
+            Change::from(change).add_in_turns(Events::default(), &hub.0.turns, &key.bucket, choice)
+        };
         if own == info.tail {
             change.created = (is_first && change.trimmed.is_none()).then_some(own);
-            events.add(change, choice);
-            return Ok((events, None));
+            return Ok((frame(change).await?, None));
         }
         let page = loop {
             match hub.0.pages.read_within(key, from, false, Extent::of(Format::Records)).await {
@@ -145,13 +148,12 @@ impl StreamSearch {
         if is_cut || has_more {
             change.closed = None;
         }
-        events.add(change, choice);
-        Ok((events, has_more.then_some(next)))
+        Ok((frame(change).await?, has_more.then_some(next)))
     }
 }
 
 /// Adds the records of a page that were committed up to `until`. Returns whether there are later ones.
-fn add_records(change: &mut StreamChange<'_>, mut page: Page, until: CommitPosition) -> bool {
+fn add_records(change: &mut StreamChange, mut page: Page, until: CommitPosition) -> bool {
     let is_later = |time: Millis| if until.index == 0 { time >= until.time } else { time > until.time };
     let later = page.records.iter().position(|record| is_later(record.time));
     if let Some(later) = later {

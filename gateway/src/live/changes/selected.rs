@@ -4,11 +4,11 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use bytes::Bytes;
 use tokio::sync::watch;
 use ursula_common::{CommitPosition, Selection};
 use ursula_protocol::follow::events::EventChoice;
 
+use super::framing::FrameEvents;
 use crate::budget::{Budget, Reservation};
 
 /// Events that a selection buffers for readers that are slightly behind.
@@ -57,15 +57,13 @@ pub(super) struct Frame {
     /// The positions of all groups after them, which the last event has as its id. `None` while the feed of a group lacks the
     /// selection.
     pub(super) positions: Option<Positions>,
-    pub(super) events: Bytes,
-    /// The length of `events` up to the id.
-    pub(super) id_at: usize,
+    pub(super) events: FrameEvents,
 }
 
 impl Entry {
     fn memory_bytes(&self) -> usize {
         let events = match self {
-            Entry::Events(frame) => frame.events.len() + size_of::<Frame>(),
+            Entry::Events(frame) => frame.events.memory_bytes() + size_of::<Frame>(),
             Entry::Begins(..) => 0,
         };
         events + size_of::<Entry>()

@@ -7,9 +7,11 @@ use ursula_common::limits::SELECTED_MAX;
 use ursula_common::name::is_internal;
 use ursula_common::selection::Part;
 use ursula_common::{BucketName, ClusterId, CommitPosition, Millis, Selection};
-use ursula_protocol::follow::events::{EventChoice, Events};
+use ursula_protocol::follow::events::EventChoice;
 use ursula_protocol::follow::{FollowPosition, Origin};
 
+use super::ChangeHub;
+use super::framing::PageEvents;
 use super::index::SelectionIndex;
 use super::selected::{Entry, Frame, Positions, SelectedChanges};
 use crate::budget::Budget;
@@ -174,9 +176,9 @@ impl SelectionTable {
         &mut self,
         feed: FeedId,
         next: CommitPosition,
-        events: Vec<(Arc<SelectedChanges>, Events)>,
+        events: Vec<(Arc<SelectedChanges>, PageEvents)>,
         cluster: Option<ClusterId>,
-        budget: &Budget,
+        hub: &ChangeHub,
     ) {
         let FeedId { run, group } = feed;
         if run != self.run {
@@ -202,8 +204,8 @@ impl SelectionTable {
                     .as_deref(),
                 None => None,
             };
-            let (id_at, events) = (events.len(), events.finish(token));
-            changes.push(Entry::Events(Arc::new(Frame { group, after, next, positions, events, id_at })), budget);
+            let events = events.finish(hub, &changes, token);
+            changes.push(Entry::Events(Arc::new(Frame { group, after, next, positions, events })), &hub.0.budget);
         }
     }
 

@@ -1,5 +1,6 @@
 //! Readers of selections against fake nodes with one group.
 
+mod filtered;
 mod random;
 
 use std::time::Duration;
@@ -55,7 +56,14 @@ fn hub(nodes: &[FakeNode], connect: Arc<crate::cluster::view::Connect>, bytes_ma
     let seeds = nodes.iter().map(FakeNode::seed).collect();
     let cluster = Cluster::start(seeds, connect, 1, Duration::from_secs(5), usize::MAX, metrics.clone());
     let pages = PageReader::new(cluster.clone(), 64 << 20, Duration::from_secs(5), metrics.delivered_bytes.clone());
-    ChangeHub::new(cluster, pages, Budget::new(bytes_max), Arc::new(ManualClock::default()), metrics)
+    ChangeHub::new(
+        cluster,
+        pages,
+        Budget::new(bytes_max),
+        crate::tests::turns(),
+        Arc::new(ManualClock::default()),
+        metrics,
+    )
 }
 
 fn selection(parts: &[Part]) -> Selection {

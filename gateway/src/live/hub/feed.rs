@@ -22,10 +22,11 @@ use crate::cluster::link::{check_records, record_ends};
 use crate::cluster::{AfterFeed, Cluster, FeedConsumer, FeedEvents, Tail};
 use crate::live::outlet::Outlet;
 use crate::metrics::Metrics;
+use crate::platform::Turns;
 
 /// Frames that a feed buffers for readers that are slightly behind.
 const BUFFER_BYTES_MAX: usize = 1 << 20;
-/// The most bytes that a feed filters at a time. Readers scan more than that themselves, on threads with a low priority.
+/// The most bytes that a feed filters at a time. Readers scan more than that themselves, within their budgets.
 const FILTERED_BYTES_MAX: usize = 64 << 10;
 /// How long a feed without readers keeps its tail open.
 const LINGER: Duration = Duration::from_secs(1);
@@ -171,8 +172,8 @@ impl Feed {
 
     /// Frames the events of the node. Returns `true` when the stream has ended, `false` when the feed has had no
     /// readers for a while.
-    pub(crate) async fn pump(&self, cluster: &Cluster, key: &FeedKey, clock: &dyn Clock) -> bool {
-        let mut upstream = Upstream { feed: self, key, clock };
+    pub(crate) async fn pump(&self, cluster: &Cluster, key: &FeedKey, turns: &Turns, clock: &dyn Clock) -> bool {
+        let mut upstream = Upstream { feed: self, key, turns, clock };
         tokio::select! {
             () = cluster.keep_open(&mut upstream) => true,
             () = self.wait_until_unused() => false,
@@ -185,11 +186,11 @@ impl Feed {
         Offset(buffer.next.0 + buffer.rest.len() as u64)
     }
 
-    /// Frames one event; returns whether it was the last one.
+    /// Frames one event; returns whether it was the last one. `matches` has the events for what passes the filter, if there is one.
     ///
     /// # Errors
     /// [`Error::UpgradePending`] if the node does not list records.
-    fn take(&self, event: v1::TailEvent, clock: &dyn Clock) -> Result<bool, Error> {
+    fn take(&self, event: v1::TailEvent, matches: Option<Vec<u8>>, cursor: u64) -> Result<bool, Error> {
         if self.form.format == Format::Records && !event.data.is_empty() {
             check_records(&self.content_type, &event.records)?;
         }
@@ -219,17 +220,12 @@ impl Feed {
         if content.data.is_empty() && !is_news {
             return Ok(false);
         }
-        let cursor = cursor::next(clock.now(), None, 1);
-        let frame = match &self.filter {
+        let frame = match matches {
             None => Frame::new(self.form, content, cursor, event.up_to_date, event.closed),
-            Some((filter, format)) => Frame::of_matches(
-                Form { format: *format, ..self.form },
-                filter,
-                content,
-                cursor,
-                event.up_to_date,
-                event.closed,
-            ),
+            Some(_) if content.data.is_empty() => {
+                Frame::of_matches(content, Vec::new(), cursor, event.up_to_date, event.closed)
+            }
+            Some(events) => Frame::of_matches(content, events, cursor, event.up_to_date, event.closed),
         };
         buffer.up_to_date = None;
         if frame.data.is_empty() && !frame.closed {
@@ -287,7 +283,21 @@ impl Feed {
 struct Upstream<'a> {
     feed: &'a Feed,
     key: &'a FeedKey,
+    turns: &'a Turns,
     clock: &'a dyn Clock,
+}
+
+impl Upstream<'_> {
+    /// The events for what passes the filter; `None` without a filter. Changes nothing, because the tail can move meanwhile.
+    async fn matches(&self, event: &v1::TailEvent, cursor: u64) -> Result<Option<Vec<u8>>, Error> {
+        let Some((filter, format)) = self.feed.filter.clone() else { return Ok(None) };
+        if event.data.len() > FILTERED_BYTES_MAX {
+            return Ok(Some(Vec::new()));
+        }
+        let (form, records) = (Form { format, ..self.feed.form }, record_ends(event.records.clone()));
+        let content = Content { start: Offset(event.start), data: event.data.clone(), records };
+        self.turns.filter(&self.key.0.bucket, event.data.len(), content.matches(form, filter, cursor)).await.map(Some)
+    }
 }
 
 impl FeedConsumer for Upstream<'_> {
@@ -309,7 +319,9 @@ impl FeedConsumer for Upstream<'_> {
             if event.start != self.feed.next().0 {
                 return Err(Error::Unavailable);
             }
-            if self.feed.take(event, self.clock)? {
+            let cursor = cursor::next(self.clock.now(), None, 1);
+            let matches = self.matches(&event, cursor).await?;
+            if self.feed.take(event, matches, cursor)? {
                 return Ok(AfterFeed::Stop);
             }
         }

@@ -1,6 +1,7 @@
 //! An event, framed once for all readers.
 
 use bytes::Bytes;
+use ursula_common::work::Meter;
 use ursula_common::{ContentType, Offset, RecordEnd, json};
 use ursula_protocol::records::{self, Items};
 use ursula_protocol::sse::{self, DataKind};
@@ -84,6 +85,18 @@ impl Content {
     pub(crate) fn next(&self) -> Offset {
         Offset(self.start.0 + self.data.len() as u64)
     }
+
+    /// The events for the messages or records that match, in [slices](ursula_common::work). The content lists its records.
+    pub(crate) async fn matches(self, form: Form, filter: Filter, cursor: u64) -> Vec<u8> {
+        let (mut matches, mut meter) = (Vec::new(), Meter::default());
+        for item in Items::new(form.kind, self.start, self.data, self.records) {
+            if filter.matches(form.kind, &item.data, &mut meter).await {
+                meter.spend(records::EVENT_WORK).await;
+                matches.push(item);
+            }
+        }
+        records::separate_events(form.kind, form.format, matches.into_iter(), cursor)
+    }
 }
 
 impl Frame {
@@ -113,20 +126,16 @@ impl Frame {
         Frame { start, next, data, records, up_to_date, closed, events: events.concat().into() }
     }
 
-    /// Frames the messages or records that match. `content` lists its records.
+    /// Frames the result of [`Content::matches`].
     pub(crate) fn of_matches(
-        form: Form,
-        filter: &Filter,
         content: Content,
+        mut events: Vec<u8>,
         cursor: u64,
         up_to_date: bool,
         closed: bool,
     ) -> Frame {
         let next = content.next();
         let Content { start, data, records } = content;
-        let items = Items::new(form.kind, start, data.clone(), records.clone());
-        let matches = items.filter(|item| filter.matches(form.kind, &item.data));
-        let mut events = records::separate_events(form.kind, form.format, matches, cursor);
         if !events.is_empty() || closed {
             events.extend_from_slice(&sse::control(next, Some(cursor), up_to_date, closed));
         }

@@ -43,7 +43,7 @@ impl World {
             usize::MAX,
             metrics.clone(),
         );
-        let hub = Hub::new(cluster, kept_bytes_max, Arc::new(ManualClock::default()), metrics);
+        let hub = Hub::new(cluster, kept_bytes_max, crate::tests::turns(), Arc::new(ManualClock::default()), metrics);
         World { hub, stored, node }
     }
 

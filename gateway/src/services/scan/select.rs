@@ -1,16 +1,22 @@
-//! Selects the matches in a page that fit into a response. Pure.
+//! Selects the matches in a page that fit into a response, in [slices](ursula_common::work).
 
-use std::collections::VecDeque;
 use std::ops::Range;
 
 use bytes::Bytes;
+use tokio::time::Instant;
 use ursula_common::Offset;
 use ursula_common::limits::PAGE_BYTES_MAX;
+use ursula_common::work::{Meter, SLICE};
 use ursula_protocol::Filter;
 use ursula_protocol::records::{Item, Items};
 use ursula_protocol::sse::DataKind;
 
 use crate::cluster::pages::Span;
+
+/// A scan backwards divides a page into blocks of this size, and reverses one at a time: a record can have millions of messages.
+const BLOCK_BYTES: usize = 16 << 10;
+/// The work between two looks at the limits, and so the least progress of a request.
+const CHECK_WORK: usize = 32 * SLICE;
 
 /// In which order a span is scanned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,61 +83,87 @@ pub(super) struct Selector {
     pub(super) room: Room,
     /// The part of the page that counts. An item that begins before it and ends in it belongs to it.
     pub(super) range: Range<Offset>,
+    /// The scan stops after the message that reaches this work, or this time.
+    pub(super) work_max: usize,
+    pub(super) deadline: Instant,
 }
 
 /// The matches in the direction of the scan, and where it continues.
 pub(super) struct Selected {
     pub(super) items: Vec<Item>,
     pub(super) position: Offset,
+    pub(super) work: usize,
 }
 
 impl Selector {
-    pub(super) fn select(&self, items: Items) -> Selected {
-        let items = self.filter.may_match(self.kind, items.stored()).then_some(items).into_iter().flatten();
-        let matches = items.filter(|item| item.next > self.range.start && self.filter.matches(self.kind, &item.data));
-        let Range { start, end } = self.range;
+    pub(super) async fn select(&self, mut items: Items) -> Selected {
+        let (Range { start, end }, mut meter) = (self.range.clone(), Meter::default());
+        // A page can begin far before the range, with the start of a record.
+        let mut blocks = Vec::new();
+        while !items.is_done() && (self.direction == Direction::Backward || items.position() < start) {
+            let block = items.split_to(BLOCK_BYTES);
+            meter.spend(block.stored().len()).await;
+            blocks.extend((items.position() > start).then_some(block));
+        }
+        blocks.push(items);
+        let is_in_range = move |item: &Item| item.next > start;
+        let items = blocks.into_iter();
         match self.direction {
-            Direction::Forward => self.take(matches, start, Some(end)),
+            Direction::Forward => self.take(items, |block| block.filter(is_in_range), start..end, meter).await,
             Direction::Backward => {
-                let (last, is_all) = self.last(matches);
-                self.take(last.into_iter().rev(), end, is_all.then_some(start))
+                let reversed = |block: Items| block.filter(is_in_range).collect::<Vec<_>>().into_iter().rev();
+                self.take(items.rev(), reversed, end..start, meter).await
             }
         }
     }
 
-    /// Takes matches while they fit. `end` is where the scan continues if all do.
-    fn take(&self, matches: impl Iterator<Item = Item>, start: Offset, end: Option<Offset>) -> Selected {
-        let (mut room, mut selected) = (self.room, Selected { items: Vec::new(), position: start });
-        for item in matches {
-            if !room.fits(&item) {
-                return selected;
+    /// Takes matches while they fit and the limits allow. `way` leads from where the scan begins to where it continues after all items.
+    async fn take<I: Iterator<Item = Item>>(
+        &self,
+        blocks: impl Iterator<Item = Items>,
+        items_of: impl Fn(Items) -> I,
+        way: Range<Offset>,
+        mut meter: Meter,
+    ) -> Selected {
+        let (mut room, mut items, mut position) = (self.room, Vec::new(), way.start);
+        let (before, mut checked) = (meter.used(), meter.used());
+        'scan: {
+            for block in blocks {
+                if !self.filter.may_match(self.kind, block.stored(), &mut meter).await {
+                    continue;
+                }
+                for item in items_of(block) {
+                    let after = self.direction.after(&item);
+                    if self.filter.matches(self.kind, &item.data, &mut meter).await {
+                        if !room.fits(&item) {
+                            break 'scan;
+                        }
+                        room.take(&item);
+                        position = after;
+                        // A copy, so that a small match does not keep its page in memory.
+                        items.push(Item { data: Bytes::copy_from_slice(&item.data), ..item });
+                        if room.is_full() {
+                            break 'scan;
+                        }
+                    }
+                    if meter.used() - checked >= CHECK_WORK {
+                        checked = meter.used();
+                        if checked - before >= self.work_max || Instant::now() >= self.deadline {
+                            position = after.max(self.range.start);
+                            break 'scan;
+                        }
+                    }
+                }
             }
-            room.take(&item);
-            selected.position = self.direction.after(&item);
-            // A copy, so that a small match does not keep its page in memory.
-            selected.items.push(Item { data: Bytes::copy_from_slice(&item.data), ..item });
-            if room.is_full() {
-                return selected;
-            }
+            position = way.end;
         }
-        Selected { position: end.unwrap_or(selected.position), ..selected }
-    }
-
-    /// At least as many of the last matches as can fit, and whether these are all. One record can have millions.
-    fn last(&self, matches: impl Iterator<Item = Item>) -> (VecDeque<Item>, bool) {
-        let most = self.room.count.min((PAGE_BYTES_MAX / size_of::<Item>()) as u64) as usize;
-        let (mut last, mut is_all) = (VecDeque::new(), true);
-        for item in matches {
-            last.push_back(item);
-            if last.len() > most {
-                last.pop_front();
-                is_all = false;
-            }
-        }
-        (last, is_all)
+        Selected { items, position, work: meter.used() }
     }
 }
 
 fn memory_bytes(item: &Item) -> usize {
     item.data.len() + size_of::<Item>()
 }
+
+#[cfg(test)]
+mod tests;

@@ -17,8 +17,8 @@ use super::store::{Needs, Store, SubscriptionKey};
 use super::tracker::record_at;
 use super::webhooks::Webhooks;
 use crate::backoff::Backoff;
+use crate::budget::shares::{Places, Shares};
 use crate::cluster::Cluster;
-use crate::services::shares::{Places, Shares};
 
 /// How long the result of a delivery is offered to the log. Otherwise the delivery is repeated.
 const REPORT_TIME: Duration = Duration::from_secs(1);

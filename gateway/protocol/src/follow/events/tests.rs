@@ -4,12 +4,20 @@ use ursula_common::{ContentType, Millis, RecordEnd};
 
 use super::*;
 
-fn change(stream: &str) -> StreamChange<'_> {
-    StreamChange { stream, created: None, attributes: None, trimmed: None, records: None, closed: None, deleted: None }
+fn change(stream: &str) -> StreamChange {
+    StreamChange {
+        stream: stream.to_owned(),
+        created: None,
+        attributes: None,
+        trimmed: None,
+        records: None,
+        closed: None,
+        deleted: None,
+    }
 }
 
-fn add(events: &mut Events, change: StreamChange<'_>) {
-    events.add(change, &EventChoice::default());
+fn add(events: &mut Events, change: StreamChange) {
+    ursula_common::work::finish(events.add(change, &EventChoice::default()));
 }
 
 fn records(content_type: &str, stored: &'static str, ends: &[u64]) -> Option<(DataKind, Items)> {

@@ -8,17 +8,17 @@ use ursula_common::BucketName;
 
 /// The places for one part of a bucket, such as a host of webhooks, for one bucket, and in all.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Places {
-    pub(super) part: usize,
-    pub(super) bucket: usize,
-    pub(super) all: usize,
+pub(crate) struct Places {
+    pub(crate) part: usize,
+    pub(crate) bucket: usize,
+    pub(crate) all: usize,
 }
 
 /// A bucket, or one of its parts.
 type Share = (BucketName, Option<String>);
 
 /// The places of one gateway for one kind of work. Its callers limit the work that waits.
-pub(super) struct Shares {
+pub(crate) struct Shares {
     places: Places,
     all: Arc<Semaphore>,
     /// A share lives as long as some work has one of its places or waits for one.
@@ -26,19 +26,19 @@ pub(super) struct Shares {
 }
 
 /// A place in each share, until this is dropped.
-pub(super) type Place = Vec<OwnedSemaphorePermit>;
+pub(crate) type Place = Vec<OwnedSemaphorePermit>;
 
 impl Shares {
-    pub(super) fn new(places: Places) -> Shares {
+    pub(crate) fn new(places: Places) -> Shares {
         Shares { places, all: Arc::new(Semaphore::new(places.all)), shares: Mutex::default() }
     }
 
-    pub(super) fn in_flight(&self) -> usize {
+    pub(crate) fn in_flight(&self) -> usize {
         self.places.all - self.all.available_permits()
     }
 
     /// Waits for a place. The narrowest share comes first, so work that waits for it takes nothing from the wider ones.
-    pub(super) async fn acquire(&self, bucket: &BucketName, part: &str) -> Place {
+    pub(crate) async fn acquire(&self, bucket: &BucketName, part: &str) -> Place {
         let of_part = self.share((bucket.clone(), Some(part.to_owned())), self.places.part);
         let mut place = Vec::new();
         for semaphore in [of_part, self.share((bucket.clone(), None), self.places.bucket), self.all.clone()] {
