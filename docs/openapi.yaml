@@ -15,6 +15,7 @@ info:
     - Every path answers the `OPTIONS` requests of browsers: `Origin`, `Sec-Fetch-Site`, `Access-Control-Request-Headers`, `Access-Control-Request-Private-Network`,
       `Access-Control-Allow-Origin`, `Access-Control-Allow-Methods`, `Access-Control-Allow-Headers`, `Access-Control-Allow-Credentials`,
       `Access-Control-Allow-Private-Network`, `Access-Control-Expose-Headers`, `Access-Control-Max-Age`.
+    - A request refuses a parameter of another request with 400 `invalid_query`. Only those for a stream itself, probes and the console ignore it.
     - `Content-Range` is refused: a body is always whole.
     - Every response in a bucket with quotas, or to a token with quotas, has `RateLimit-Policy` and `RateLimit`.
   license:

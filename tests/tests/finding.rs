@@ -159,3 +159,14 @@ fn readers_of_many_streams_get_their_matches_and_attributes() {
     let kinds = std::iter::from_fn(|| plain.next_event()).map(|event| event.kind).filter(|kind| kind != "control");
     assert_eq!(kinds.take(4).collect::<Vec<_>>(), ["created", "data", "data", "closed"]);
 }
+
+#[test]
+fn the_short_path_of_a_state_ignores_no_parameter() {
+    let server = Server::dev();
+    let mut http = server.connect();
+    must(&mut http, "PUT", "/default/__ds/folds/n?prefix=", &[], "count");
+    must(&mut http, "PUT", "/default/doc", &[JSON], "[1,2]");
+    assert_eq!(get(&mut http, "/default/doc/state?colour=red").text(), "2");
+    assert!(http.request("GET", "/default/doc/state?where==1", &[], "").has_code("invalid_query"));
+    assert!(http.request("GET", "/default/doc/state?format=records&limit=1", &[], "").has_code("stream_not_found"));
+}

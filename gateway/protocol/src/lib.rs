@@ -67,7 +67,7 @@ pub use read::{Live, ReadParts, Reconnect, Until, accepts_events};
 pub use records::Format;
 pub use refuse::{ErrorCode, error, missing_stream_or_state, rejection};
 pub use rejection::ProtocolError;
-pub use request::{BucketsParts, ListParts, Request, check_host, parse};
+pub use request::{BucketsParts, ListParts, Request, asks_for_messages, check_host, parse};
 pub use snapshot::{PublishParts, SnapshotParts, WantedSnapshot};
 pub use status::{is_own_failure, is_throttled, status_number};
 

@@ -1,5 +1,7 @@
 //! Parses the head of a request. The body is read later.
 
+mod parameters;
+
 use http::{HeaderMap, HeaderName, Method, Uri};
 use ursula_common::limits::{APPEND_BYTES_MAX, LIST_ITEMS_MAX};
 use ursula_common::verb::{BucketChange, RemoveSnapshot, Trim};
@@ -18,6 +20,7 @@ use crate::{
     PublishParts, ReadParts, Route, SnapshotParts, WantedSnapshot,
 };
 use crate::{bucket, encoding, headers, path, query, route, snapshot};
+pub use parameters::asks_for_messages;
 
 /// A parsed request.
 #[derive(Debug, Clone, PartialEq)]
@@ -144,6 +147,11 @@ pub struct BucketsParts {
 /// # Errors
 /// The first rule that the request breaks.
 pub fn parse(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Request, ProtocolError> {
+    parse_leniently(method, uri, headers)?.check_parameters(uri.query())
+}
+
+/// Parses a request, and passes over the parameters that it does not take.
+fn parse_leniently(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Request, ProtocolError> {
     if method == Method::OPTIONS {
         return Ok(Request::Preflight);
     }

@@ -138,7 +138,6 @@ impl Tenant {
             effect: Effect::None,
         };
         let at = |suffix: &str| format!("{stream}{suffix}");
-        let fold = format!("/{bucket}/__ds/folds/f?prefix={}q/", target.prefix);
         match dice.below(50) {
             0..3 => Step { method: "PUT", body: message, needs: on(&["create"]), effect: writes, ..get },
             3..7 => Step { method: "POST", body: message, needs: on(&["append"]), effect: writes, ..get },
@@ -204,6 +203,8 @@ impl Tenant {
             },
             27 => {
                 let (method, body) = (dice.pick(&["PUT", "DELETE"]), "text /m".to_owned());
+                let query = if method == "PUT" { format!("?prefix={}q/", target.prefix) } else { String::new() };
+                let fold = format!("/{bucket}/__ds/folds/f{query}");
                 Step { method, path: fold, body, needs: whole(&["fold", "manage"]), ..get }
             }
             28 | 29 => {

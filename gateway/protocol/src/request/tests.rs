@@ -34,7 +34,7 @@ fn parses_each_method_of_each_route() {
         ("GET", "/ready?x", Request::Ready),
         ("PUT", "/logs", Request::CreateBucket(new_bucket())),
         ("GET", "/logs", Request::DescribeBucket(bucket())),
-        ("HEAD", "/logs?list", Request::DescribeBucket(bucket())),
+        ("HEAD", "/logs", Request::DescribeBucket(bucket())),
         ("DELETE", "/logs", Request::DeleteBucket(bucket())),
         ("HEAD", "/logs/a", Request::Head(key())),
         ("DELETE", "/logs/a", Request::Delete(key())),
@@ -111,7 +111,7 @@ fn parses_listings() {
         ("limit=1&list", list("", None, 1)),
         ("list&limit=1001", list("", None, LIST_ITEMS_MAX)),
         ("list&limit=18446744073709551615", list("", None, LIST_ITEMS_MAX)),
-        ("prefix=a", Request::DescribeBucket(bucket())),
+        ("x=y", Request::DescribeBucket(bucket())),
     ];
     for (query, expected) in table {
         assert_eq!(ask("GET", &format!("/logs?{query}")), Ok(expected), "{query}");

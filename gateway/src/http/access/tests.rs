@@ -148,7 +148,8 @@ async fn every_route_needs_its_permission() {
                 None => panic!("{method} {path} has no rule"),
             };
             let at = path.replace("{bucket}", "default").replace("{stream}", STREAM).replace("{file}", "index.html");
-            let at = at.replace("{offset}", &ursula_common::Offset(4).to_string()).replace("{fold}", "usage?prefix=");
+            let at = at.replace("{offset}", &ursula_common::Offset(4).to_string());
+            let at = at.replace("{fold}", if method == "PUT" { "usage?prefix=" } else { "usage" });
             let at = if at.ends_with("/erasures") { at + "?all=true" } else { at.replace("{erasure}", "00000001-5") };
             let at = if at.contains("/preview/") { at + "?fold=count" } else { at };
             let is_bucket = !path.contains("{stream}");

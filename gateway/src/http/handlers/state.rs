@@ -46,6 +46,10 @@ pub(super) async fn resolve(
     if !matches!(request, Ok(Request::Read(_) | Request::Head(_)) | Err(ProtocolError::InvalidQuery { .. })) {
         return request;
     }
+    // Clients take a state for the answer that their stream is missing, but not a refusal.
+    if protocol::asks_for_messages(head.uri.query()) {
+        return request;
+    }
     let Ok(Route::Stream(key)) = protocol::route(head.uri.path()) else { return request };
     let owner = key.name.as_str().strip_suffix(STATE).and_then(|name| StreamName::parse(name).ok());
     let Some(owner) = owner.map(|name| StreamKey { bucket: key.bucket.clone(), name }) else { return request };
@@ -58,7 +62,8 @@ pub(super) async fn resolve(
     }
     match may_read(&key).await && gateway.cluster.describe(&key).await != Err(Error::StreamNotFound) {
         true => request,
-        false => StateParts::parse(owner, head.uri.query(), &head.headers).map(Request::State),
+        false => Request::State(StateParts::parse(owner, head.uri.query(), &head.headers)?)
+            .check_parameters(head.uri.query()),
     }
 }
 

@@ -1,0 +1,151 @@
+//! Which query parameters each request takes. A client that sends one of ours relies on it: to ignore a condition would give it too
+//! many streams, which it may then erase. Names that the server does not know are ignored everywhere.
+
+use std::borrow::Cow;
+
+use super::Request;
+use crate::query::{self, ACCESS_TOKEN, LAST_EVENT_ID, invalid};
+use crate::{ControlAction, ProtocolError, WantedSnapshot};
+
+/// The parameters of a request, and what a client is told that sends another one.
+struct Taken {
+    names: &'static [&'static str],
+    problem: &'static str,
+}
+
+macro_rules! only {
+    ($first:literal $(, $name:literal)*) => {
+        Taken {
+            names: &[$first $(, $name)*],
+            problem: concat!("does not apply to this request, which takes only ", $first $(, ", ", $name)*),
+        }
+    };
+}
+
+const NONE: Taken = Taken { names: &[], problem: "does not apply to this request, which takes no parameters" };
+
+/// Parameters that select a part of a stream, and that the protocol does not have.
+const PARTS: [&str; 7] = ["after", "at", "contains", "last", "limit", "until", "where"];
+
+impl Request {
+    /// Refuses the parameters that this request would ignore, also a second value of one that has a single value.
+    ///
+    /// # Errors
+    /// [`ProtocolError::InvalidQuery`].
+    pub fn check_parameters(self, text: Option<&str>) -> Result<Request, ProtocolError> {
+        if matches!(self, Request::Delete(_)) {
+            let problem =
+                "does not apply to DELETE, which removes the whole stream: to remove its beginning, send before";
+            query::refuse(text, &PARTS, problem)?;
+        }
+        let Some(Taken { names, problem }) = text.and_then(|_| self.taken()) else { return Ok(self) };
+        let mut seen: Vec<(&str, Cow<'_, str>)> = Vec::new();
+        for (name, value) in query::pairs(text).filter(|(name, _)| *name != ACCESS_TOKEN) {
+            if !names.contains(&name) {
+                return Err(invalid(name, problem));
+            }
+            // A search and a reader of many streams always get records.
+            if name == "format" && value != "records" && !matches!(self, Request::Bootstrap(..)) {
+                return Err(invalid(name, "must be records or omitted"));
+            }
+            match seen.iter().find(|(other, _)| *other == name) {
+                None => seen.push((name, value)),
+                Some((_, first)) if *first == value || self.takes_several(name) => {}
+                Some(_) => return Err(invalid(name, "must be given only once")),
+            }
+        }
+        Ok(self)
+    }
+
+    /// `None` if the request ignores what it does not take. The match has no default, so a new kind of request needs a rule.
+    fn taken(&self) -> Option<Taken> {
+        Some(match self {
+            // Clients of the protocol can add their own parameters to each request for a stream, whatever their names.
+            Request::Create(_) | Request::Append(_) | Request::Head(_) | Request::Read(_) | Request::Delete(_) => {
+                return None;
+            }
+            // The query of these belongs to another request or to a page. Our clients send `/health?offset=now`, which reads a stream
+            // if their URL is that of a bucket.
+            Request::Preflight | Request::Console(_) | Request::Health | Request::Ready => return None,
+            Request::Trim(_) => only!("before"),
+            Request::ListBuckets(_) | Request::ListDeleted(_) => only!("prefix", "after", "limit"),
+            Request::DescribeBucket(_) => Taken {
+                problem: "does not apply to the description of a bucket: send GET with list, live or a filter",
+                ..NONE
+            },
+            Request::List(_) | Request::ListDetails(_) => {
+                only!("list", "prefix", "after", "limit", "order", "delimiter", "where")
+            }
+            Request::Search(_) => {
+                only!("prefix", "where", "contains", "ignore-case", "at", "until", "last", "limit", "after", "format")
+            }
+            Request::Follow(_) => only!(
+                "live",
+                "prefix",
+                "stream",
+                "after",
+                "at",
+                "where",
+                "contains",
+                "ignore-case",
+                "attributes",
+                "format",
+                "cursor",
+                "lastEventId"
+            ),
+            Request::Undelete(_) => only!("id", "as"),
+            Request::Erase(_) => only!("stream", "prefix", "all", "forks"),
+            Request::HeadSnapshot(parts) | Request::ReadSnapshot(parts) => match parts.wanted {
+                WantedSnapshot::At(_) => NONE,
+                WantedSnapshot::Newest | WantedSnapshot::Before(_) | WantedSnapshot::AsOf(_) => {
+                    only!("before", "at", "list")
+                }
+            },
+            Request::ListSnapshots(_) => only!("list"),
+            Request::Bootstrap(..) => only!("format"),
+            Request::PushFold(_) => only!("prefix", "opt-in", "skip-refused"),
+            Request::State(parts) if parts.is_live => only!("live", "offset", "patch", "cursor", "lastEventId"),
+            Request::State(_) => only!("offset", "at", "live", "patch"),
+            Request::Preview(_) => only!("fold", "offset", "at", "skip-refused"),
+            Request::Control(parts) => match parts.action {
+                ControlAction::List(..) => only!("after", "limit"),
+                ControlAction::Describe(..) => only!("pending_only"),
+                ControlAction::Jwks
+                | ControlAction::Create(_)
+                | ControlAction::Delete(_)
+                | ControlAction::Link(_)
+                | ControlAction::Unlink(..)
+                | ControlAction::Work(..) => NONE,
+            },
+            Request::DescribeCluster
+            | Request::CreateBucket(_)
+            | Request::ChangeBucket(..)
+            | Request::DeleteBucket(_)
+            | Request::Attributes(_)
+            | Request::PatchAttributes(_)
+            | Request::DescribeErasure(..)
+            | Request::PublishSnapshot(_)
+            | Request::RemoveSnapshot(_)
+            | Request::ListFolds(_)
+            | Request::DescribeFold(..)
+            | Request::RemoveFold(..) => NONE,
+        })
+    }
+
+    fn takes_several(&self, name: &str) -> bool {
+        match name {
+            // A polyfill can add its parameter to a URL that has one.
+            "where" | "contains" | LAST_EVENT_ID => true,
+            "prefix" | "stream" => matches!(self, Request::Follow(_)),
+            _ => false,
+        }
+    }
+}
+
+/// Whether a query asks for messages in a way that no state can answer. So a path that ends in `/state` names a stream.
+pub fn asks_for_messages(text: Option<&str>) -> bool {
+    query::has(text, "format") || query::has(text, "limit")
+}
+
+#[cfg(test)]
+mod tests;

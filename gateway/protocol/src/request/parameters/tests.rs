@@ -1,0 +1,122 @@
+//! Every pair of a route and a parameter. A parameter counts as honoured if it changes what the request is parsed to.
+
+use http::{HeaderMap, HeaderValue, Method};
+
+use super::*;
+use crate::headers::{BUCKET_PUBLIC, CONTENT_TYPE};
+use crate::{PARAMETERS, ROUTES, parse};
+
+const OFFSET: &str = "0000000000000000_0000000000000004";
+
+/// Routes that ignore what they do not take.
+const IGNORING: [&str; 5] = ["/{bucket}/{stream}", "/v1/stream/{stream}", "/health", "/ready", "/console/{file}"];
+
+/// The queries that a route needs, or that make it another kind of request. All others have none.
+const FORMS: [(&str, &str, &[&str]); 8] = [
+    ("GET", "/{bucket}", &["", "list", "list&order=recent", "contains=x", "where=/x", "live=sse"]),
+    ("DELETE", "/{bucket}/{stream}", &["before=0000000000000000_0000000000000009"]),
+    ("GET HEAD", "/{bucket}/{stream}/snapshot", &["", "list", "at=9"]),
+    ("PUT", "/{bucket}/__ds/folds/{fold}", &["prefix=x", "opt-in=true"]),
+    ("GET HEAD", "/{bucket}/__ds/state/{stream}", &["", "live=sse"]),
+    ("GET HEAD", "/{bucket}/__ds/preview/{stream}", &["fold=merge"]),
+    ("POST", "/{bucket}/__ds/erasures", &["stream=x", "prefix=x", "all=true"]),
+    ("GET HEAD", "/{bucket}/__ds/deleted", &["", "prefix=x"]),
+];
+
+/// Values that are valid somewhere, and no default. One of them must have an effect, unless all are refused.
+fn values(name: &str) -> &'static [&'static str] {
+    match name {
+        "after" => &["a", "7:a"],
+        "all" | "attributes" | "forks" | "ignore-case" | "opt-in" | "patch" | "pending_only" | "skip-refused" => {
+            &["true"]
+        }
+        "as" | "contains" | "missing" | "prefix" | "stream" => &["wait"],
+        "at" | "cursor" | "id" | "last" | "limit" | "until" => &["7"],
+        "before" | "offset" => &[OFFSET],
+        "delimiter" => &["/"],
+        "fold" => &["count"],
+        "format" => &["json", "records"],
+        "lastEventId" => &["end"],
+        "list" => &[""],
+        "live" => &["sse", "long-poll"],
+        "order" => &["recent"],
+        "where" => &["/a"],
+        _ => panic!("{name} has no values"),
+    }
+}
+
+fn ask(method: &str, path: &str, query: &str) -> Result<Request, ProtocolError> {
+    let names = [("{bucket}", "shop"), ("{offset}", OFFSET), ("{erasure}", "00000001-5"), ("{file}", "index.html")];
+    let path =
+        names.iter().fold(path.to_owned(), |path, (name, value)| path.replace(name, value)).replace(['{', '}'], "");
+    let headers = [(BUCKET_PUBLIC, "true"), (CONTENT_TYPE, "text/plain")];
+    let headers = HeaderMap::from_iter(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
+    let method = Method::from_bytes(method.as_bytes()).expect("a method");
+    parse(&method, &format!("{path}?{query}").parse().expect("a URI"), &headers)
+}
+
+/// Whether a parameter asks for what the request does anyway.
+fn is_implied(plain: &Request, form: &str, pair: &str) -> bool {
+    let is_live = form == "live=sse";
+    let has_records = matches!(plain, Request::Search(_) | Request::Follow(_));
+    let is_repeated = form.split('&').any(|given| given == pair.trim_end_matches('='));
+    // A cursor only makes a URL differ from the one before.
+    is_repeated || (is_live && pair == "cursor=7") || (has_records && pair == "format=records")
+}
+
+#[test]
+fn each_parameter_is_honoured_or_refused_on_our_routes() {
+    let (mut honoured, mut ignored) = (0, Vec::new());
+    for (path, methods) in ROUTES {
+        for method in methods.split(", ").filter(|method| *method != "OPTIONS") {
+            let forms = FORMS.iter().find(|(methods, of, _)| methods.contains(method) && *of == path);
+            let others: &[&str] = if IGNORING.contains(&path) { &[] } else { &[""] };
+            for form in forms.map_or(others, |(.., forms)| forms) {
+                let plain = ask(method, path, form).unwrap_or_else(|error| panic!("{method} {path}?{form}: {error}"));
+                assert_eq!(ask(method, path, &format!("{form}&colour=red&access_token=a")), Ok(plain.clone()));
+                let names = PARAMETERS.into_iter().filter(|name| *name != ACCESS_TOKEN);
+                for pair in names.flat_map(|name| values(name).iter().map(move |value| format!("{name}={value}"))) {
+                    // In both orders, so that neither of two values is lost.
+                    for query in [format!("{form}&{pair}"), format!("{pair}&{form}")] {
+                        match ask(method, path, &query) {
+                            Err(ProtocolError::InvalidQuery { .. }) => {}
+                            Err(error) => panic!("{method} {path}?{query}: {error}"),
+                            Ok(request) if request != plain => honoured += 1,
+                            Ok(_) if is_implied(&plain, form, &pair) => {}
+                            Ok(_) => ignored.push(format!("{method} {path}?{query}")),
+                        }
+                    }
+                }
+            }
+        }
+    }
+    assert_eq!(ignored, [""; 0]);
+    assert!(honoured > 200, "only {honoured} are honoured");
+}
+
+#[test]
+fn streams_and_probes_ignore_what_they_do_not_take() {
+    for (path, methods) in ROUTES.into_iter().filter(|(path, _)| IGNORING.contains(path)) {
+        for method in methods.split(", ") {
+            let plain = ask(method, path, "").expect(path);
+            assert_eq!(ask(method, path, "colour=red&id=7&prefix=a&stream=b&offset=-1"), Ok(plain), "{method} {path}");
+        }
+    }
+}
+
+#[test]
+fn a_refusal_names_the_parameter_and_what_applies_instead() {
+    for (method, path, query, words) in [
+        (
+            "GET",
+            "/shop/__ds/deleted",
+            "where=/user=ada",
+            "where does not apply to this request, which takes only prefix, after, limit",
+        ),
+        ("GET", "/shop", "list&prefix=a&prefix=b", "prefix must be given only once"),
+        ("DELETE", "/shop/a", &format!("until={OFFSET}"), "until does not apply to DELETE"),
+    ] {
+        let refusal = ask(method, path, query).expect_err(query).to_string();
+        assert!(refusal.contains(words), "{refusal}");
+    }
+}
