@@ -244,46 +244,82 @@ async fn assemble_records(
     from: ReadFrom,
     touch: bool,
     extent: Extent,
-    reserved: Reservation,
+    mut reserved: Reservation,
 ) -> Result<Page, Error> {
-    let Extent { until, format, .. } = extent;
-    let own = |from: ReadFrom, room: Room, touch: bool| {
-        cluster.read(key, None, move |target| RangeRequest {
-            target,
-            from,
-            until,
-            bytes_max: room.bytes_max,
-            within_bytes: room.within_bytes,
-            with_records: format == Format::Records,
-            touch,
-            // Only a leader knows the tail, and has all records of a time.
-            applied_is_enough: !matches!(from, ReadFrom::Now | ReadFrom::Time(_)),
-        })
-    };
-    let room = Room::new(&extent);
-    let (group, range) = match from {
-        ReadFrom::Time(time) => {
-            let found = own(from, room, touch).await.map_err(|error| upgrade_pending(&error))?;
-            match found.1.info.fork.as_ref().filter(|fork| found.1.start < fork.at) {
-                // Inherited records may be of this time, too.
-                Some(fork) => {
-                    let start = inherited_start(cluster, fork, time).await?.max(found.1.info.earliest);
-                    own(ReadFrom::At(start), room, false).await?
-                }
-                None => found,
+    // Without an offset the page begins where the stream does, also if a trim comes between the calls for a fork.
+    let (follows_trims, mut gone_before) = (matches!(from, ReadFrom::Start | ReadFrom::Time(_)), None);
+    loop {
+        let (group, ReadRange { info, start, next, pieces, records, proven }) =
+            first_range(cluster, key, from, touch, extent).await?;
+        let mut page =
+            Page { group, info, start, next, pieces, format: extent.format, records, used: 0, proven, reserved };
+        match continue_fork(cluster, key, &mut page, extent).await {
+            Err(Error::OffsetGone { earliest, .. }) if follows_trims && gone_before < Some(earliest) => {
+                (gone_before, reserved) = (Some(earliest), page.reserved);
             }
+            result => return result.map(|()| page),
         }
-        ReadFrom::Start | ReadFrom::Now | ReadFrom::At(_) => own(from, room, touch).await?,
+    }
+}
+
+/// Reads from the stream itself. Before the own records of a fork, the range is empty.
+async fn own_range(
+    cluster: &Cluster,
+    key: &StreamKey,
+    from: ReadFrom,
+    touch: bool,
+    extent: Extent,
+    room: Room,
+) -> Result<(GroupId, ReadRange), Error> {
+    let Extent { until, format, .. } = extent;
+    let request = move |target| RangeRequest {
+        target,
+        from,
+        until,
+        bytes_max: room.bytes_max,
+        within_bytes: room.within_bytes,
+        with_records: format == Format::Records,
+        touch,
+        // Only a leader knows the tail, and has all records of a time.
+        applied_is_enough: !matches!(from, ReadFrom::Now | ReadFrom::Time(_)),
     };
-    let ReadRange { info, start, next, pieces, records, proven } = range;
-    let mut page = Page { group, info, start, next, pieces, format, records, used: 0, proven, reserved };
-    let Some(mut fork) = page.info.fork.clone().filter(|fork| page.next < fork.at) else { return Ok(page) };
+    cluster.read(key, None, request).await
+}
+
+/// The range with which a page begins.
+async fn first_range(
+    cluster: &Cluster,
+    key: &StreamKey,
+    from: ReadFrom,
+    touch: bool,
+    extent: Extent,
+) -> Result<(GroupId, ReadRange), Error> {
+    let own = |from: ReadFrom, touch: bool| own_range(cluster, key, from, touch, extent, Room::new(&extent));
+    let ReadFrom::Time(time) = from else { return own(from, touch).await };
+    let (group, found) = own(from, touch).await.map_err(|error| upgrade_pending(&error))?;
+    // Inherited records may be of this time, too.
+    let Some(fork) = found.info.fork.as_ref().filter(|fork| found.start < fork.at) else { return Ok((group, found)) };
+    let start = inherited_start(cluster, fork, time).await?.max(found.info.earliest);
+    match own(ReadFrom::At(start), false).await {
+        // It was trimmed meanwhile, so all that is left is of this time or later.
+        Err(Error::OffsetGone { .. }) => match own(ReadFrom::Start, false).await? {
+            (group, range) if range.info.id == found.info.id => Ok((group, range)),
+            _ => Err(Error::Unavailable),
+        },
+        range => range,
+    }
+}
+
+/// Fills a page that begins before the own records of a fork.
+async fn continue_fork(cluster: &Cluster, key: &StreamKey, page: &mut Page, extent: Extent) -> Result<(), Error> {
+    let Extent { until, format, .. } = extent;
+    let Some(mut fork) = page.info.fork.clone().filter(|fork| page.next < fork.at) else { return Ok(()) };
     fork.at = until.map_or(fork.at, |until| until.min(fork.at));
     while page.next < fork.at {
-        let Some(room) = Room::after(&page, &extent) else { return Ok(page) };
+        let Some(room) = Room::after(page, &extent) else { return Ok(()) };
         let range = match inherited(cluster, &fork, page.next, room, format).await {
             // The next page reports the error.
-            Err(Error::HistoryDamaged { .. }) if !page.pieces.is_empty() => return Ok(page),
+            Err(Error::HistoryDamaged { .. }) if !page.pieces.is_empty() => return Ok(()),
             range => range?,
         };
         if range.next == page.next {
@@ -293,16 +329,16 @@ async fn assemble_records(
         if page.pieces.is_empty() {
             page.start = range.start;
         } else if !room.has(&range) {
-            return Ok(page);
+            return Ok(());
         }
         page.extend(range);
     }
     if page.next == fork.at
         && until != Some(page.next)
-        && let Some(room) = Room::after(&page, &extent)
+        && let Some(room) = Room::after(page, &extent)
     {
-        let (_, range) = match own(ReadFrom::At(page.next), room, false).await {
-            Err(Error::HistoryDamaged { .. }) if !page.pieces.is_empty() => return Ok(page),
+        let (_, range) = match own_range(cluster, key, ReadFrom::At(page.next), false, extent, room).await {
+            Err(Error::HistoryDamaged { .. }) if !page.pieces.is_empty() => return Ok(()),
             range => range?,
         };
         if range.info.id == page.info.id {
@@ -312,7 +348,7 @@ async fn assemble_records(
             }
         }
     }
-    Ok(page)
+    Ok(())
 }
 
 /// The size of the next range of a page.

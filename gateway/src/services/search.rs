@@ -126,8 +126,9 @@ impl<'a> Search<'a> {
                     let ahead = Some(Err(Error::HistoryDamaged { from: span.start, until: span.end }));
                     return Ok(Some(StreamScan { span, wanted: 1, maybe_repeated: *maybe_repeated, ahead }));
                 }
-                Err(SpanError::Cluster(error)) if !is_gone(&error) => return Err(error),
-                Ok(_) | Err(_) => return Ok(None),
+                Err(SpanError::Cluster(Error::StreamNotFound | Error::StreamGone)) => return Ok(None),
+                Err(SpanError::Cluster(error)) => return Err(error),
+                Ok(_) | Err(SpanError::Refused(_)) => return Ok(None),
             };
         }
         let mut scan =

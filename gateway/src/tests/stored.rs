@@ -214,6 +214,7 @@ impl Stored {
         let position = request.from.and_then(|from| from.position).ok_or(Error::Malformed)?;
         let is_search = matches!(position, Position::AtMs(_)) && request.bytes_max == 0;
         let from = match position {
+            Position::Start(_) if self.fork.is_some() => info.earliest,
             Position::Start(_) => 0,
             Position::Now(_) => info.tail,
             Position::Offset(at) => at.min(info.tail),
@@ -224,6 +225,9 @@ impl Stored {
             || request.target.as_ref().is_some_and(|target| target.inherited_id.is_some_and(|id| id != state.id))
         {
             return Err(Error::StreamNotFound);
+        }
+        if self.fork.is_some() && from < info.earliest && matches!(position, Position::Offset(_)) {
+            return Err(Error::OffsetGone { earliest: Offset(info.earliest), snapshot: None });
         }
         if from < self.base() || from == info.tail || is_search {
             return Ok(v1::ReadChunk { head: Some(head(info, from, from)), ..Default::default() });

@@ -206,3 +206,29 @@ async fn pages_share_one_memory_budget() {
     drop(held);
     assert_eq!(bytes(&waiting.await.expect("no panic").expect("a page")).len(), PAGE_BYTES_MAX);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_read_without_an_offset_follows_a_trim_between_its_calls() {
+    for from in [ReadFrom::Time(Millis(1)), ReadFrom::Start, at(0)] {
+        for earliest in [6, 12] {
+            let world = World::new();
+            let (source, fork) = (world.node.store("a", TEXT), world.fork("b", "a", 9, 1));
+            ["abc", "def", "ghi"].iter().for_each(|record| source.append(record.as_bytes()));
+            ["jkl", "mno"].iter().for_each(|record| fork.append(record.as_bytes()));
+            source.fall_silent(true);
+            let trim = async {
+                quiet().await;
+                fork.trim(earliest);
+                source.fall_silent(false);
+            };
+            let (page, ()) = tokio::join!(world.read("b", from), trim);
+            let expected = match (from, earliest) {
+                (ReadFrom::At(_), 12) => Err(Error::OffsetGone { earliest: Offset(12), snapshot: None }),
+                // It had begun before the trim.
+                (ReadFrom::Start | ReadFrom::At(_), 6) => Ok(b"abcdefghijklmno".to_vec()),
+                _ => Ok(b"abcdefghijklmno"[earliest as usize..].to_vec()),
+            };
+            assert_eq!(page.map(|page| bytes(&page)), expected, "{from:?}, trimmed to {earliest}");
+        }
+    }
+}
