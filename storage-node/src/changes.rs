@@ -3,6 +3,8 @@
 //! Kept from the first request of a gateway until they are of no use to any client that was there. Holds names and offsets; the bytes
 //! are read when a gateway takes the change.
 
+mod erased;
+
 use std::collections::{HashMap, VecDeque};
 use std::rc::Rc;
 
@@ -10,6 +12,8 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use ursula_common::{CommitPosition, Millis, Offset, Selection, StreamId, StreamKey};
 use ursula_stream_core::StreamEvent;
+
+use erased::{Erased, Sieve};
 
 /// Changes that a group remembers. A gateway that needs older ones searches the streams.
 pub(crate) const CHANGES_MAX: usize = 16_384;
@@ -32,13 +36,26 @@ pub(crate) struct RecentChanges {
     kept_until: Instant,
     /// The changes since a gateway last asked for them.
     unasked: usize,
-    /// The last entry that erased a stream.
-    erased: u64,
+    /// The names that were erased since the changes were last marked, each with the last entry that did so.
+    erased: HashMap<StreamKey, u64>,
 }
 
 #[derive(Debug)]
 struct Change {
     entry: CommitPosition,
+    subject: Subject,
+    /// Whether the next purge removes its name.
+    is_erased: bool,
+}
+
+#[derive(Debug)]
+enum Subject {
+    Stream(StreamChange),
+    Erased(Erased),
+}
+
+#[derive(Debug)]
+struct StreamChange {
     key: StreamKey,
     stream: StreamId,
     what: What,
@@ -86,7 +103,7 @@ impl RecentChanges {
             news: Rc::default(),
             kept_until,
             unasked: 0,
-            erased: 0,
+            erased: HashMap::new(),
         }
     }
 
@@ -97,17 +114,33 @@ impl RecentChanges {
         self.news.notify_waiters();
     }
 
-    /// Notes that the current entry erases a stream.
-    pub(crate) fn note_erasure(&mut self) {
-        self.erased = self.end.index;
+    /// Notes that the current entry erases a stream. Earlier streams of that name go with it.
+    pub(crate) fn note_erasure(&mut self, key: &StreamKey) {
+        // One pass over the changes serves many erasures.
+        if self.erased.len() >= CHANGES_MAX {
+            self.mark_erased();
+        }
+        self.erased.insert(key.owner(), self.end.index);
     }
 
-    /// Forgets the changes up to the last erasure, because they have its name.
+    /// Forgets the changes of erased streams, because they have their names.
     pub(crate) fn forget_erased(&mut self) {
-        while let Some(oldest) = self.changes.pop_front_if(|oldest| oldest.entry.index <= self.erased) {
-            self.start = Some(oldest.entry);
+        self.mark_erased();
+        for change in self.changes.iter_mut().filter(|change| change.is_erased) {
+            if let Subject::Stream(StreamChange { key, .. }) = &change.subject {
+                change.subject = Subject::Erased(Erased::of(key));
+            }
         }
         self.created = None;
+    }
+
+    fn mark_erased(&mut self) {
+        let erased = std::mem::take(&mut self.erased);
+        for change in self.changes.iter_mut().take_while(|_| !erased.is_empty()) {
+            if let Subject::Stream(StreamChange { key, .. }) = &change.subject {
+                change.is_erased |= erased.get(key).is_some_and(|last| change.entry.index <= *last);
+            }
+        }
     }
 
     /// Keeps the changes until this time at least.
@@ -170,7 +203,9 @@ impl RecentChanges {
         if self.changes.len() == CHANGES_MAX {
             self.start = self.changes.pop_front().map(|oldest| oldest.entry);
         }
-        self.changes.push_back(Change { entry: CommitPosition { index: self.end.index, time }, key, stream, what });
+        let (entry, subject) =
+            (CommitPosition { index: self.end.index, time }, Subject::Stream(StreamChange { key, stream, what }));
+        self.changes.push_back(Change { entry, subject, is_erased: false });
     }
 
     /// Called when the entry has been applied, with the time of the state.
@@ -191,16 +226,12 @@ impl RecentChanges {
         if !after.reaches(&self.start?) {
             return None;
         }
-        let is_before = |change: &Change| match after.index {
-            0 => change.entry.time < after.time,
-            index => change.entry.index <= index,
-        };
-        let first = self.changes.partition_point(is_before);
+        let sieve = Sieve::new(selections);
         // A replica that lags must not move the position back, or it would repeat changes.
         let next = if after.reaches(&self.end) { *after } else { self.end };
         let mut selected = Selected { streams: Vec::new(), next };
         let (mut runs, mut bytes, mut last) = (HashMap::new(), 0, None);
-        for change in self.changes.range(first..) {
+        for change in self.later(after) {
             if change.entry.index > until {
                 let time = last.map_or(after.time, |last: CommitPosition| last.time);
                 selected.next = CommitPosition { index: until, time };
@@ -211,19 +242,46 @@ impl RecentChanges {
                 break;
             }
             last = Some(change.entry);
+            let of_stream = match &change.subject {
+                Subject::Stream(of_stream) => of_stream,
+                Subject::Erased(erased) if sieve.may_contain(erased) => return None,
+                Subject::Erased(_) => continue,
+            };
             let is_selected = |selection: &Selection| {
-                *selection.bucket() == change.key.bucket && selection.contains(change.key.name.as_str())
+                *selection.bucket() == of_stream.key.bucket && selection.contains(of_stream.key.name.as_str())
             };
             if selections.iter().any(is_selected) {
-                bytes += add(&mut selected.streams, &mut runs, change);
+                bytes += add(&mut selected.streams, &mut runs, of_stream, change.entry.time);
             }
         }
         Some(selected)
     }
+
+    /// The first position from `wanted` on after which no change of these selections was erased.
+    pub(crate) fn after_erased(&self, wanted: CommitPosition, selections: &[Selection]) -> CommitPosition {
+        let sieve = Sieve::new(selections);
+        let is_missed =
+            |change: &&Change| matches!(&change.subject, Subject::Erased(erased) if sieve.may_contain(erased));
+        self.later(&wanted).rfind(is_missed).map_or(wanted, |change| change.entry)
+    }
+
+    /// The changes after a position.
+    fn later(&self, after: &CommitPosition) -> impl DoubleEndedIterator<Item = &Change> + use<'_> {
+        let is_before = |change: &Change| match after.index {
+            0 => change.entry.time < after.time,
+            index => change.entry.index <= index,
+        };
+        self.changes.range(self.changes.partition_point(is_before)..)
+    }
 }
 
 /// Adds a change to the other ones of its stream. `runs` has the place of the last ones. Returns the size of the record.
-fn add(streams: &mut Vec<StreamChanges>, runs: &mut HashMap<StreamId, usize>, change: &Change) -> u64 {
+fn add(
+    streams: &mut Vec<StreamChanges>,
+    runs: &mut HashMap<StreamId, usize>,
+    change: &StreamChange,
+    time: Millis,
+) -> u64 {
     let record_end = match change.what {
         What::Appended(_, end) => end,
         What::Event(_) => Offset::ZERO,
@@ -244,7 +302,7 @@ fn add(streams: &mut Vec<StreamChanges>, runs: &mut HashMap<StreamId, usize>, ch
             if run.records.is_empty() {
                 run.start = at;
             }
-            run.records.push((end, change.entry.time));
+            run.records.push((end, time));
             return end.0 - at.0;
         }
         What::Event(StreamEvent::Created(at)) => run.created = Some(at),

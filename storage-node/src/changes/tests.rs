@@ -191,3 +191,51 @@ async fn changes_are_kept_while_a_client_could_continue_with_them() {
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert!(changes.is_unused());
 }
+
+#[tokio::test]
+async fn an_erasure_drops_only_the_changes_of_its_streams() {
+    let mut changes = recent();
+    append(&mut changes, 5, &[("ada/secret", 0, 1), ("bob/1", 0, 1)]);
+    append(&mut changes, 6, &[("bob/1", 1, 2)]);
+    changes.begin(7, Millis(60));
+    changes.note_erasure(&key("ada/secret"));
+    // A mass erasure marks the changes before the purge comes.
+    (0..=CHANGES_MAX).for_each(|number| changes.note_erasure(&key(&format!("other/{number}"))));
+    assert!(changes.erased.len() <= CHANGES_MAX);
+    changes.finish(Millis(70));
+    assert!(changes.after(&at(4), &all(), u64::MAX, u64::MAX).is_some(), "readers still get the deletion");
+    changes.forget_erased();
+    assert!(!format!("{changes:?}").contains("secret"));
+
+    let of = |bucket: &str, part: Part| [Selection::new(BucketName::parse(bucket).expect("a name"), vec![part])];
+    for (selections, expected) in [
+        (of("other", Part::prefix("")), vec![]),
+        (of("default", Part::prefix("bob/")), vec![("bob/1".to_owned(), 0, vec![1, 2])]),
+        (of("default", Part::name("bob/1")), vec![("bob/1".to_owned(), 0, vec![1, 2])]),
+    ] {
+        assert_eq!(changes.after_erased(at(4), &selections), at(4));
+        assert_eq!(ends(&changes.after(&at(4), &selections, u64::MAX, u64::MAX).expect("known")), expected);
+    }
+    for part in
+        ["", "ad", "ada/", "ada/s", "ada/secret"].map(Part::prefix).into_iter().chain([Part::name("ada/secret")])
+    {
+        let selections = of("default", part);
+        assert_eq!(changes.after(&at(4), &selections, u64::MAX, u64::MAX), None, "{selections:?}");
+        assert_eq!(changes.after_erased(at(4), &selections), at(5));
+        assert!(changes.after(&at(5), &selections, u64::MAX, u64::MAX).is_some());
+    }
+}
+
+#[tokio::test]
+async fn a_new_stream_with_an_erased_name_keeps_its_changes() {
+    let mut changes = recent();
+    append(&mut changes, 5, &[("a", 0, 1)]);
+    changes.note_erasure(&key("a"));
+    append(&mut changes, 6, &[("a", 7, 8)]);
+    changes.forget_erased();
+    let start = changes.after_erased(at(4), &all());
+    assert_eq!(
+        ends(&changes.after(&start, &all(), u64::MAX, u64::MAX).expect("known")),
+        [("a".to_owned(), 7, vec![8])]
+    );
+}

@@ -343,8 +343,8 @@ impl StateMachine for GroupState {
                 Op::Append(append) if self.changes.is_some() => Some(append.key.clone()),
                 _ => None,
             };
-            if let (Op::Erase(_), Some(changes)) = (&command.op, &mut self.changes) {
-                changes.note_erasure();
+            if let (Op::Erase(stream), Some(changes)) = (&command.op, &mut self.changes) {
+                changes.note_erasure(&stream.key);
             }
             answers.push(self.streams.apply(command, &mut effects));
             for effect in effects.drain(..) {

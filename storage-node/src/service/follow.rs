@@ -82,8 +82,8 @@ impl Feed {
                 return Ok(Some(event));
             }
             let Some(at) = self.at else {
-                let wanted = self.wanted;
-                let begin = self.directory.on(self.group, async move |group| group.changes_from(wanted).await);
+                let (wanted, selections) = (self.wanted, self.selections.clone());
+                let begin = self.directory.on(self.group, async move |group| begin(&group, wanted, &selections).await);
                 // The position of the group may not be known yet.
                 let Some(start) = begin.await?.unwrap_or(Err(Error::NOT_HERE))? else { continue };
                 self.at = Some(start);
@@ -105,6 +105,17 @@ impl Feed {
             }
         }
     }
+}
+
+/// Where a feed begins: see [`Group::changes_from`]. It cannot begin before an erased change that it may have selected.
+async fn begin(
+    group: &Group,
+    wanted: Option<CommitPosition>,
+    selections: &[Selection],
+) -> Result<Option<CommitPosition>, Error> {
+    let start = group.changes_from(wanted).await?;
+    let state = group.state.borrow();
+    Ok(start.zip(state.changes()).map(|(start, changes)| changes.after_erased(start, selections)))
 }
 
 /// The messages of a page. Only the last one has its position.
