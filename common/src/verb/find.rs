@@ -50,6 +50,6 @@ pub struct ListPart {
     pub entries: Vec<ListEntry>,
     /// How far the group has looked; `None` if that was to the end.
     pub next: Option<ListPosition>,
-    /// The last stamp of the group at that moment.
+    /// The last stamp of the selected streams at that moment. Only for orders that depend on stamps.
     pub last_stamp: Stamp,
 }

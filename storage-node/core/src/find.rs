@@ -42,10 +42,16 @@ impl State {
     pub fn find(&self, query: &FindQuery, now: Millis) -> Result<ListPart, Error> {
         self.check_open()?;
         let bucket = self.buckets.get(query.selection.bucket()).ok_or(Error::BucketNotFound)?;
-        let part = ListPart { last_stamp: self.last_stamp, ..ListPart::default() };
+        // Clients get this stamp in their cursor, so it is that of the streams that they may see. Any later one is greater all the same.
+        let newest = || bucket.recency.latest(&bucket.streams, &query.selection, None).next();
+        let last_stamp = match query.order {
+            ListOrder::Recent | ListOrder::MovedSince(_) => newest().map_or(Stamp(0), |(_, stream)| stream.appended),
+            ListOrder::Name | ListOrder::Folders(_) => Stamp(0),
+        };
+        let part = ListPart { last_stamp, ..ListPart::default() };
         let mut finder = Finder { query, now: self.now.max(now), work: 0, last: None, part };
         let is_complete = match query.order {
-            ListOrder::MovedSince(since) if since >= self.last_stamp => true,
+            ListOrder::MovedSince(since) if since >= last_stamp => true,
             ListOrder::Recent => {
                 let after = query.after.as_ref().map(|after| (after.stamp.0, after.name.as_str()));
                 let mut latest = bucket.recency.latest(&bucket.streams, &query.selection, after);

@@ -20,7 +20,7 @@ pub(super) const BEGIN: &str = "__ds/";
 /// How far a list by recent appends has come.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Cursor {
-    /// The last stamp of each group when the list began, from group 1 on. Empty before that.
+    /// The last stamp of the selected streams in each group when the list began, from group 1 on. Empty before that.
     pub since: Vec<Stamp>,
     /// Whether the list has come to its last part: the streams with an append since it began, by name.
     pub is_in_moved: bool,

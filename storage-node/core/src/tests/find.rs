@@ -169,3 +169,21 @@ fn streams_with_equal_stamps_are_listed_by_name() {
     let query = FindQuery { selection, conditions: Vec::new(), order: ListOrder::Recent, after: None, limit: 3 };
     assert_eq!(all_pages(&state, query), [&names[21..22], &names[..21], &names[22..]].concat());
 }
+
+#[test]
+fn a_list_has_only_the_stamps_of_its_selection() {
+    let mut state = State::new(GroupId(1), 1);
+    let mut stamps_after = |at: u64, op: Op| {
+        state.apply(Command { at: Millis(at), origin: None, op }, &mut Vec::new());
+        ["own/", "none/"].map(|prefix| {
+            let selection = Selection::new(bucket("default"), vec![Part::prefix(prefix)]);
+            let query =
+                FindQuery { selection, conditions: Vec::new(), order: ListOrder::Recent, after: None, limit: 1 };
+            state.find(&query, Millis(at)).expect("a list").last_stamp.time().0
+        })
+    };
+    assert_eq!(stamps_after(5, Op::Create(create("own/1"))), [5, 0]);
+    assert_eq!(stamps_after(6, Op::Create(create("other"))), [5, 0]);
+    assert_eq!(stamps_after(7, Op::Append(append("own/1", "x"))), [7, 0]);
+    assert_eq!(stamps_after(8, Op::Append(append("other", "x"))), [7, 0]);
+}
