@@ -7,7 +7,7 @@ info:
     Ursula speaks the Durable Streams Protocol and adds buckets, conditions, retention and snapshots. `docs/api.md` explains every request with examples,
     `docs/errors.md` every error code.
 
-    - `/v1/stream/{stream}`, the address of the protocol, is the same as `/default/{stream}`.
+    - `/v1/stream/{stream}`, the address of the protocol, is the same as `/default/{stream}`. So is `/v1/streams/{stream}`.
     - The name of a stream may contain `/`, which clients can also send as `%2F`.
     - Every request can have `X-Request-Id`, which the response returns, and `traceparent` of W3C Trace Context.
     - These headers work as in any server and are not listed: `Host`, `Accept`, `Content-Type`, `Content-Length`, `Transfer-Encoding`, `Connection`;

@@ -108,8 +108,8 @@ impl Route {
     }
 }
 
-/// The mount that the protocol defines. It serves the default bucket.
-const MOUNT: &str = "v1/stream";
+/// The mount that the protocol defines, and the one that its official proxy uses. Both serve the default bucket.
+const MOUNTS: [&str; 2] = ["v1/stream", "v1/streams"];
 /// Suffixes of a stream's path. No stream can have a name that ends with them.
 const SNAPSHOT: &str = "/snapshot";
 const BOOTSTRAP: &str = "/bootstrap";
@@ -135,11 +135,10 @@ pub fn route(path: &str) -> Result<Route, ProtocolError> {
         "v1/cluster" => return Ok(Route::Cluster),
         _ => {}
     }
-    let (bucket, name) = match path.strip_prefix(MOUNT) {
-        Some("") => (DEFAULT_BUCKET, Some("")),
-        Some(rest) if rest.starts_with('/') => (DEFAULT_BUCKET, Some(&rest[1..])),
-        _ if path.starts_with("v1/") => return Err(ProtocolError::NotFound),
-        _ => path.split_once('/').map_or((path, None), |(bucket, name)| (bucket, Some(name))),
+    let (bucket, name) = match below_mount(path) {
+        Some(name) => (DEFAULT_BUCKET, Some(name)),
+        None if path.starts_with("v1/") => return Err(ProtocolError::NotFound),
+        None => path.split_once('/').map_or((path, None), |(bucket, name)| (bucket, Some(name))),
     };
     let bucket = decode(bucket)?;
     Ok(match name {
@@ -166,7 +165,15 @@ pub(crate) fn stream_key(bucket: &BucketName, name: &str) -> Result<StreamKey, P
 
 /// Whether a path is the mount itself, which names no stream.
 pub(crate) fn is_mount(path: &str) -> bool {
-    matches!(path.strip_prefix('/').and_then(|path| path.strip_prefix(MOUNT)), Some("" | "/"))
+    path.strip_prefix('/').and_then(below_mount) == Some("")
+}
+
+/// What follows a mount in a path without its first slash.
+fn below_mount(path: &str) -> Option<&str> {
+    MOUNTS.iter().find_map(|mount| match path.strip_prefix(mount)? {
+        "" => Some(""),
+        rest => rest.strip_prefix('/'),
+    })
 }
 
 /// The route for a name within a bucket: a stream or what belongs to it, or the folds or deletions of the bucket.

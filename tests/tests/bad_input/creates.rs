@@ -225,7 +225,7 @@ const SOURCES: [(&str, &str); 14] = [
     ("a source of an asterisk", "*"),
     ("a bucket as a source", "/bad-input"),
     ("a source with an empty name", "/v1/stream/"),
-    ("a source of no route", "/v1/streams/bad/text"),
+    ("a source of no route", "/v1/streamss/bad/text"),
     ("a probe as a source", "/health"),
     ("a control route as a source", "/v1/stream/__ds/text"),
     ("a source with two dots", "/v1/stream/bad/../text"),

@@ -49,8 +49,16 @@ fn name(bytes: usize) -> String {
     format!("/v1/stream/{}", "n".repeat(bytes))
 }
 
-const NOWHERE: [&str; 8] =
-    ["/", "/?offset=-1", "/v1", "/v1/", "/v1/streams/bad/text", "/v1/streambad", "/v1/STREAM/bad/text", "/v1/bad/text"];
+const NOWHERE: [&str; 8] = [
+    "/",
+    "/?offset=-1",
+    "/v1",
+    "/v1/",
+    "/v1/streamss/bad/text",
+    "/v1/streambad",
+    "/v1/STREAM/bad/text",
+    "/v1/bad/text",
+];
 
 const UNDECODABLE: [(&str, &str); 10] = [
     ("a percent sign at the end", "/v1/stream/bad%"),

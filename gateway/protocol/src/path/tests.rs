@@ -80,7 +80,7 @@ fn refuses_invalid_paths() {
         ("*", ProtocolError::NotFound),
         ("/v1", ProtocolError::NotFound),
         ("/v1/", ProtocolError::NotFound),
-        ("/v1/streams/a", ProtocolError::NotFound),
+        ("/v1/streamss/a", ProtocolError::NotFound),
         ("/v1/stream", InvalidName::EmptyStream.into()),
         ("/v1/stream/", InvalidName::EmptyStream.into()),
         ("/logs/", InvalidName::EmptyStream.into()),
@@ -131,4 +131,12 @@ proptest! {
     fn no_path_panics(path in "(/|%|v1|stream|\\PC|[0-9a-f]){0,40}") {
         _ = route(&path);
     }
+}
+
+#[test]
+fn the_mount_of_the_official_proxy_serves_the_default_bucket() {
+    for name in ["a", "s/a%20b", "a/snapshot", "__ds/state/a", "__ds/subscriptions/a/claim"] {
+        assert_eq!(route(&format!("/v1/streams/{name}")).expect(name), route(&format!("/default/{name}")).expect(name));
+    }
+    assert!(is_mount("/v1/streams") && is_mount("/v1/streams/") && !is_mount("/v1/streams/a"));
 }
