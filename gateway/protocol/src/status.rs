@@ -137,7 +137,9 @@ pub(crate) fn rejection(rejection: &ProtocolError) -> StatusCode {
         ProtocolError::Forbidden { .. } | ProtocolError::ForkForbidden | ProtocolError::OriginNotAllowed => {
             StatusCode::FORBIDDEN
         }
-        ProtocolError::Hidden(hidden) => error(hidden, Context::default()),
+        ProtocolError::Hidden(hidden) | ProtocolError::OutOfScope { error: hidden, .. } => {
+            error(hidden, Context::default())
+        }
         ProtocolError::NotFound
         | ProtocolError::FoldNotFound
         | ProtocolError::StateNotFound

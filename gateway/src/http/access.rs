@@ -237,13 +237,17 @@ async fn verify_again(keys: &KeyRing, sent: &str, error: TokenError, now: Millis
 fn permit(token: &Token, need: &Need<'_>) -> Result<(), ProtocolError> {
     let stream = need.stream.map(StreamName::as_str);
     let knows = token.knows(need.bucket, stream);
+    let out_of_scope = |error| {
+        let path = stream.map_or_else(|| format!("/{}", need.bucket), |stream| format!("/{}/{stream}", need.bucket));
+        Err(ProtocolError::OutOfScope { error, path })
+    };
     match need.permission {
         None if knows => Ok(()),
         Some(permission) if token.permits(permission, need.bucket, stream) => Ok(()),
         Some(permission) if knows => Err(ProtocolError::Forbidden { permission: permission.name() }),
-        _ if need.is_source => Err(ProtocolError::Hidden(Error::ForkSourceNotFound)),
-        _ if stream.is_some() && token.knows(need.bucket, None) => Err(ProtocolError::Hidden(Error::StreamNotFound)),
-        _ => Err(ProtocolError::Hidden(Error::BucketNotFound)),
+        _ if need.is_source => out_of_scope(Error::ForkSourceNotFound),
+        _ if stream.is_some() && token.knows(need.bucket, None) => out_of_scope(Error::StreamNotFound),
+        _ => out_of_scope(Error::BucketNotFound),
     }
 }
 

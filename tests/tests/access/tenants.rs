@@ -155,3 +155,17 @@ fn an_erasure_needs_its_permission_on_every_stream_and_is_audited() {
         assert!(line.contains(part), "{line}");
     }
 }
+
+#[test]
+fn a_token_for_other_streams_is_named_as_the_cause_whether_the_stream_exists_or_not() {
+    let server = Guarded::start("");
+    let token = bearer(json!({ "bucket": "default", "prefix": "own/", "permissions": ["read", "create"] }));
+    for (bucket, code) in [("default", "stream_not_found"), ("other", "bucket_not_found")] {
+        let path = format!("/{bucket}/run/1");
+        let missing = server.ask(&token, "GET", &path, &[], "");
+        assert!(missing.has_code(code) && missing.text().contains(&format!("the token permits nothing on {path}")));
+        server.must("PUT", &format!("/{bucket}"), &[], "");
+        server.must("PUT", &path, &[], "");
+        assert_eq!(server.ask(&token, "PUT", &path, &[], "").text(), missing.text());
+    }
+}

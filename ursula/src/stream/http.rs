@@ -112,6 +112,8 @@ pub(super) fn reworded(error: &Error, mut text: String) -> Failure {
 /// What to do about an error response.
 fn hint(error: &Error) -> String {
     match error.code().unwrap_or_default() {
+        // The server has named the cause, and the token could not create it either.
+        "stream_not_found" | "bucket_not_found" if error.message().contains("the token permits") => String::new(),
         "stream_not_found" => "; create it with `ursula stream create`".to_owned(),
         "bucket_not_found" => "; create it with `curl -X PUT URL/BUCKET`".to_owned(),
         "content_type_mismatch" => "; `ursula stream head` shows the content type".to_owned(),

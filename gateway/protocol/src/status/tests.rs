@@ -141,7 +141,9 @@ fn next(rejection: &ProtocolError) -> Option<ProtocolError> {
         ProtocolError::TokenRefused { code: "token_unsigned", .. } => refused_token("token_malformed"),
         ProtocolError::TokenRefused { code: "token_malformed", .. } => refused_token("token_too_large"),
         // A hidden resource has the code of a missing one.
-        ProtocolError::TokenRefused { .. } | ProtocolError::Hidden(_) => return None,
+        ProtocolError::TokenRefused { .. } | ProtocolError::Hidden(_) | ProtocolError::OutOfScope { .. } => {
+            return None;
+        }
     })
 }
 
