@@ -89,4 +89,21 @@ fn configured_origins_may_send_credentials() {
     };
     assert_eq!(ask("https://app.example"), (Some("https://app.example".into()), Some("true".into())));
     assert_eq!(ask("https://other.example"), (None, None));
+
+    let long = "x".repeat(1_000_000);
+    for (path, header) in [(format!("{PATH}?{long}"), ""), (PATH.to_owned(), &long)] {
+        for (origin, allowed) in [("https://app.example", Some("https://app.example")), ("https://other.example", None)]
+        {
+            let mut http = server.connect();
+            http.request("GET", PATH, &[("Origin", "https://earlier.example")], "");
+            let refusal = http.request("GET", &path, &[("Origin", origin), ("Long", header)], "");
+            assert_eq!((refusal.status, refusal.header("access-control-allow-origin")), (431, allowed));
+        }
+    }
+    for (method, name) in [("PATCH", "allow"), ("POST", "accept-encoding")] {
+        let refusal =
+            server.request(method, PATH, &[("Content-Encoding", if method == "POST" { "lzma" } else { "gzip" })], "");
+        let exposed = refusal.header("access-control-expose-headers").expect("a list");
+        assert!(refusal.header(name).is_some() && exposed.split(", ").any(|one| one == name), "{refusal:?}");
+    }
 }

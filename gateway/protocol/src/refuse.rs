@@ -120,9 +120,13 @@ pub fn rejection(rejection: &ProtocolError) -> Response<Bytes> {
     let mut response =
         refusal(status::rejection(rejection), detail(rejection.code(), &text, retry(rejection), (None, None)));
     match rejection {
-        ProtocolError::Method { allow } => _ = response.headers_mut().insert(ALLOW, HeaderValue::from_static(allow)),
+        ProtocolError::Method { allow } => {
+            response.headers_mut().insert(ALLOW, HeaderValue::from_static(allow));
+            respond::expose(response.headers_mut(), ALLOW.as_str());
+        }
         ProtocolError::UnsupportedEncoding(_) => {
             response.headers_mut().insert(ACCEPT_ENCODING, HeaderValue::from_static(encoding::ACCEPTED));
+            respond::expose(response.headers_mut(), ACCEPT_ENCODING.as_str());
         }
         ProtocolError::TokenKeysMissing | ProtocolError::StatePending => {
             response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
