@@ -1370,7 +1370,7 @@ paths:
             Cache-Control: { $ref: "#/components/headers/Cache-Control" }
           content: { application/json: { schema: { $ref: "#/components/schemas/Status" } } }
         "503":
-          description: The server has not found its cluster yet, or is about to stop.
+          description: The server has not found its cluster yet, has lost it, or is about to stop.
           headers:
             Cache-Control: { $ref: "#/components/headers/Cache-Control" }
           content: { application/json: { schema: { $ref: "#/components/schemas/Status" } } }
@@ -1662,7 +1662,7 @@ components:
       type: object
       required: [status]
       properties:
-        status: { enum: [ok, ready, starting] }
+        status: { enum: [ok, ready, starting, disconnected, stopping] }
     Bucket:
       type: object
       required: [bucket, ack]
