@@ -59,8 +59,12 @@ pub(crate) fn trust(file: Option<&Path>) -> Result<Arc<ClientConfig>, Error> {
     if let Some(file) = file {
         let failed =
             |error: &dyn std::fmt::Display| Error::Authorities(format!("cannot read {}: {error}", file.display()));
-        for certificate in CertificateDer::pem_file_iter(file).map_err(|error| failed(&error))? {
+        let (pem, before) = (std::fs::read(file).map_err(|error| failed(&error))?, trusted.len());
+        for certificate in CertificateDer::pem_slice_iter(pem.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&pem)) {
             trusted.add(certificate.map_err(|error| failed(&error))?).map_err(|error| failed(&error))?;
+        }
+        if trusted.len() == before {
+            return Err(failed(&"it has no certificate in PEM format, saved as UTF-8"));
         }
     }
     let provider = Arc::new(rustls::crypto::ring::default_provider());

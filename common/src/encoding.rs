@@ -14,6 +14,9 @@ pub enum Malformed {
     /// Text in UTF-32, which common tools do not read.
     #[error("it is UTF-32: save it as UTF-8")]
     Utf32,
+    /// A compressed file or an archive of this format.
+    #[error("it is packed with {0}: unpack it first")]
+    Packed(&'static str),
     /// The text is not UTF-8, and nothing tells its encoding.
     #[error("line {line} is not UTF-8: save the file as UTF-8")]
     Unknown {
@@ -48,7 +51,7 @@ impl Decoder {
     /// Decodes the next bytes. An incomplete character at the end is kept for the next call.
     ///
     /// # Errors
-    /// [`Malformed`], but never [`Malformed::Unknown`].
+    /// [`Malformed`], but never [`Malformed::Packed`] or [`Malformed::Unknown`].
     pub fn decode<'a>(&mut self, bytes: &'a [u8], is_last: bool) -> Result<Cow<'a, [u8]>, Malformed> {
         let mut bytes = Cow::Borrowed(bytes);
         if let State::Begin(head) = &mut self.0 {
@@ -74,16 +77,36 @@ impl Decoder {
     }
 }
 
-/// Decodes a whole file.
+/// Decodes a whole file. A line that ends with CR alone gets LF instead, which all parsers know.
 ///
 /// # Errors
 /// [`Malformed`].
 pub fn decode(bytes: &[u8]) -> Result<String, Malformed> {
-    let text = Decoder::default().decode(bytes, true)?.into_owned();
+    if let Some(packing) = packing(bytes) {
+        return Err(Malformed::Packed(packing));
+    }
+    let mut text = Decoder::default().decode(bytes, true)?.into_owned();
+    for at in 0..text.len() {
+        if text[at] == b'\r' && text.get(at + 1) != Some(&b'\n') {
+            text[at] = b'\n';
+        }
+    }
     String::from_utf8(text).map_err(|error| {
         let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
         Malformed::Unknown { line: 1 + valid.iter().filter(|byte| **byte == b'\n').count() }
     })
+}
+
+/// The format of a compressed file or an archive that begins with these bytes.
+pub fn packing(head: &[u8]) -> Option<&'static str> {
+    match head {
+        [0x1f, 0x8b, ..] => Some("gzip"),
+        [0x28, 0xb5, 0x2f, 0xfd, ..] => Some("zstd"),
+        [0xfd, b'7', b'z', b'X', b'Z', ..] => Some("xz"),
+        [b'B', b'Z', b'h', b'1'..=b'9', b'1', b'A', b'Y', b'&', b'S', b'Y', ..] => Some("bzip2"),
+        [b'P', b'K', 3, 4, ..] => Some("zip"),
+        _ => (head.get(256..262) == Some(b"\0ustar")).then_some("tar"),
+    }
 }
 
 fn to_utf8(decoder: &mut encoding_rs::Decoder, bytes: &[u8], is_last: bool) -> Result<Vec<u8>, Malformed> {

@@ -3,6 +3,7 @@
 
 mod export;
 mod finding;
+mod inputs;
 
 use std::io::{Read, Write};
 use std::process::{Child, Command, Output, Stdio};

@@ -190,8 +190,12 @@ fn create(flags: &CreateFlags) -> Result<(String, Value), Failure> {
 fn inspect(flags: &InspectFlags) -> Result<(String, Value), Failure> {
     let token = match &flags.token {
         Some(token) => token.clone(),
-        None => io::read_to_string(io::stdin().take(1 << 20))
-            .map_err(|error| Failure::refused(format!("cannot read standard input: {error}")))?,
+        None => {
+            let unreadable = |why: String| Failure::refused(format!("cannot read standard input: {why}"));
+            let mut bytes = Vec::new();
+            io::stdin().take(1 << 20).read_to_end(&mut bytes).map_err(|error| unreadable(error.to_string()))?;
+            ursula_common::encoding::decode(&bytes).map_err(|error| unreadable(error.to_string()))?
+        }
     };
     let token = token.trim();
     let claims =

@@ -59,7 +59,7 @@ fn names_file_and_line_of_a_wrong_value() {
 }
 
 #[test]
-fn reads_utf_16_and_byte_order_marks() {
+fn reads_utf_16_byte_order_marks_and_all_line_ends() {
     let text = "listen = \"h\u{f6}st\"\r\ncores = 3\r\n";
     let expected = Example { listen: "h\u{f6}st".into(), cores: 3 };
     let utf16 = |to_bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(to_bytes).collect::<Vec<u8>>();
@@ -67,6 +67,7 @@ fn reads_utf_16_and_byte_order_marks() {
     for bytes in [marked, [b"\xff\xfe".to_vec(), utf16(u16::to_le_bytes)].concat(), utf16(u16::to_be_bytes)] {
         assert_eq!(with_file(bytes, &Flags::default()).expect("valid"), expected);
     }
+    assert_eq!(with_file(text.replace("\r\n", "\r"), &Flags::default()).expect("valid"), expected);
     let latin = with_file(b"cores = 3\nlisten = \"h\xf6st\"", &Flags::default()).expect_err("its encoding is unknown");
     assert!(latin.to_string().contains("example.toml: line 2 is not UTF-8"), "{latin}");
 }

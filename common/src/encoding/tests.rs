@@ -54,3 +54,20 @@ fn refuses_text_that_contradicts_its_mark() {
     assert_eq!(decode(b"\xff\xfea"), Err(Malformed::In("UTF-16LE")));
     assert_eq!(decode(b"\xff\xfe\0\0a\0\0\0"), Err(Malformed::Utf32));
 }
+
+#[test]
+fn a_whole_file_gets_line_feeds_for_carriage_returns() {
+    assert_eq!(decode(b"a\rb\r\nc\r\r").as_deref(), Ok("a\nb\r\nc\n\n"));
+    assert_eq!(decode(b"a\rcaf\xe9\r"), Err(Malformed::Unknown { line: 2 }));
+}
+
+#[test]
+fn names_the_format_of_a_packed_file() {
+    let tar = [&[b'a'; 100][..], &[0; 157], b"ustar"].concat();
+    for (bytes, format) in
+        [(&b"\x1f\x8b\x08"[..], "gzip"), (b"PK\x03\x04", "zip"), (b"BZh91AY&SY", "bzip2"), (&tar, "tar")]
+    {
+        assert_eq!(decode(bytes), Err(Malformed::Packed(format)));
+    }
+    assert_eq!(packing(b"BZh9 is text"), None);
+}

@@ -8,7 +8,7 @@ use http::Method;
 use serde_json::value::RawValue;
 use ursula_client::request::{Repeat, Request};
 use ursula_client::{Client, ContentKind, Stream, WriterOptions};
-use ursula_common::encoding::Decoder;
+use ursula_common::encoding::{self, Decoder, Malformed};
 use ursula_common::limits::APPEND_BYTES_MAX;
 
 use super::input::Input;
@@ -62,6 +62,7 @@ pub(super) async fn append(
         None => Input::open(flags.file.as_deref(), decoder).await?,
     };
     let is_json = ContentKind::of(&content_type) == ContentKind::Json;
+    let input = if is_json { input.with_line_feeds() } else { input };
     let options = WriterOptions::default().content_type(&content_type).creates(false).joins(flags.lines && is_json);
     // The message of a failure says how much is stored.
     let options = options.warns(false);
@@ -115,7 +116,10 @@ pub(super) fn is_text(content_type: &str) -> bool {
 pub(super) fn check_text(text: &[u8], what: &str) -> bool {
     let is_utf8 = std::str::from_utf8(text).is_ok();
     if !is_utf8 {
-        let hint = "if it has another encoding, name that with --encoding, such as windows-1252";
+        let hint = match encoding::packing(text) {
+            Some(packing) => Malformed::Packed(packing).to_string(),
+            None => "if it has another encoding, name that with --encoding, such as windows-1252".to_owned(),
+        };
         say(&format!("{what} is not UTF-8, and is stored unchanged: {hint}"));
     }
     is_utf8

@@ -7,7 +7,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use ursula_client::Stream;
 use ursula_common::AttributePatch;
-use ursula_common::encoding::Decoder;
+use ursula_common::encoding;
 use ursula_common::limits::APPEND_BYTES_MAX;
 
 use super::input::Input;
@@ -36,8 +36,9 @@ impl AttributeFlags {
     /// The patch; `None` if the attributes are to be shown.
     pub(super) async fn patch(&self) -> Result<Option<Box<RawValue>>, Failure> {
         let Some(file) = &self.file else { return Ok(self.patch.clone()) };
-        let text = Input::open(Some(file), Some(Decoder::default())).await?.whole(APPEND_BYTES_MAX).await?;
-        object(&text).map(Some).map_err(|why| Failure::refused(format!("{}: {why}", file.display())))
+        let bytes = Input::open(Some(file), None).await?.whole(APPEND_BYTES_MAX).await?;
+        let patch = encoding::decode(&bytes).map_err(|error| error.to_string()).and_then(|text| object_of(&text));
+        patch.map(Some).map_err(|why| Failure::refused(format!("{}: {why}", file.display())))
     }
 }
 
@@ -74,10 +75,6 @@ pub(super) async fn change(
 
 /// Parses a flag with attributes or a patch.
 pub(super) fn object_of(text: &str) -> Result<Box<RawValue>, String> {
-    object(text.as_bytes())
-}
-
-fn object(text: &[u8]) -> Result<Box<RawValue>, String> {
-    let patch = AttributePatch::parse(text).map_err(|why| format!("the attributes are refused: {why}"))?;
+    let patch = AttributePatch::parse(text.as_bytes()).map_err(|why| format!("the attributes are refused: {why}"))?;
     RawValue::from_string(patch.as_str().to_owned()).map_err(|error| error.to_string())
 }

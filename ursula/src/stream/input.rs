@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use bytes::{Bytes, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use ursula_common::encoding::Decoder;
 
@@ -25,6 +25,8 @@ pub(super) struct Input {
     /// Length of the beginning of `buffer` that has no line feed.
     searched: usize,
     is_read: bool,
+    /// If line ends become line feeds: whether the last byte was a carriage return.
+    after_return: Option<bool>,
 }
 
 impl Input {
@@ -44,7 +46,12 @@ impl Input {
 
     pub(super) fn new(source: impl AsyncRead + Unpin + 'static, decoder: Option<Decoder>) -> Input {
         let (encoded, buffer) = (BytesMut::new(), BytesMut::new());
-        Input { source: Box::new(source), decoder, encoded, buffer, searched: 0, is_read: false }
+        Input { source: Box::new(source), decoder, encoded, buffer, searched: 0, is_read: false, after_return: None }
+    }
+
+    /// Turns CR and CRLF into LF, for content in which line ends mean nothing.
+    pub(super) fn with_line_feeds(self) -> Input {
+        Input { after_return: Some(false), ..self }
     }
 
     /// Reads the whole input.
@@ -91,6 +98,7 @@ impl Input {
     /// If the input cannot be read or decoded.
     pub(super) async fn fill(&mut self) -> Result<(), Failure> {
         let wrong = |error: &dyn std::fmt::Display| Failure::refused(format!("cannot read the input: {error}"));
+        let known = self.buffer.len();
         let buffer = if self.decoder.is_some() { &mut self.encoded } else { &mut self.buffer };
         buffer.reserve(READ_BYTES);
         self.is_read = self.source.read_buf(buffer).await.map_err(|error| wrong(&error))? == 0;
@@ -99,6 +107,17 @@ impl Input {
             self.buffer.extend_from_slice(&text);
             drop(text);
             self.encoded.clear();
+        }
+        if let Some(after_return) = &mut self.after_return
+            && (*after_return || self.buffer[known..].contains(&b'\r'))
+        {
+            for byte in self.buffer.split_off(known) {
+                match (byte, std::mem::replace(after_return, byte == b'\r')) {
+                    (b'\n', true) => {}
+                    (b'\r', _) => self.buffer.put_u8(b'\n'),
+                    _ => self.buffer.put_u8(byte),
+                }
+            }
         }
         Ok(())
     }

@@ -148,6 +148,11 @@ impl Records {
         let Some(mut body) = self.input.line(APPEND_BYTES_MAX).await.map_err(numbered)? else { return Ok(None) };
         self.is_text = self.is_text && check_text(&body, &format!("line {line}"));
         if !body.ends_with(b"\n") {
+            if line == 1 && body.trim_ascii_end().contains(&b'\r') {
+                say(
+                    "the input is one line, because CR ends none: for a record of each, pipe it through tr '\\r' '\\n'",
+                );
+            }
             body = [&body[..], b"\n"].concat().into();
         }
         Ok(Some(body))

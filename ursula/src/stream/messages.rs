@@ -5,6 +5,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Deserializer, Error};
+use ursula_common::encoding::{self, Malformed};
 use ursula_common::limits::APPEND_BYTES_MAX;
 
 use crate::cluster::failure::Failure;
@@ -169,6 +170,9 @@ impl Messages {
     }
 
     fn not_json(&self, bytes: &[u8], error: &Error) -> Failure {
+        if let Some(packing) = encoding::packing(bytes).filter(|_| self.lines == 0) {
+            return self.wrong(1, &Malformed::Packed(packing).to_string());
+        }
         // The parser reports invalid UTF-8 only at the end of the value.
         let invalid = std::str::from_utf8(bytes).err().filter(|invalid| invalid.error_len().is_some());
         let valid = invalid.map(|invalid| &bytes[..invalid.valid_up_to()]);

@@ -16,6 +16,7 @@ use aws_smithy_http_client::{Builder as HttpClient, Connector};
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
+use ursula_common::encoding;
 
 use super::{S3Options, S3Store};
 
@@ -88,6 +89,11 @@ pub(super) fn proxy(variable: impl Fn(&str) -> Option<String>) -> Result<ProxyCo
 pub(super) fn trusting(bundle: &Path) -> Result<TlsContext, String> {
     let invalid = |why: &dyn std::fmt::Display| format!("AWS_CA_BUNDLE is {}: {why}", bundle.display());
     let pem = std::fs::read(bundle).map_err(|error| invalid(&error))?;
+    // Comments between the certificates may have any encoding.
+    let pem = match encoding::decode(&pem) {
+        Err(encoding::Malformed::Unknown { .. }) => pem,
+        text => text.map_err(|error| invalid(&error))?.into_bytes(),
+    };
     // The SDK panics at an invalid certificate.
     let mut authorities = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(&pem) {

@@ -124,6 +124,8 @@ async fn trusts_the_authorities_of_a_bundle() {
         S3Store::with(options, loader, ProxyConfig::disabled(), tls).await.size(&name("object")).await
     };
     assert_eq!(size(bundle(&format!("{other}{own}")).expect("a bundle")).await.expect("it is trusted"), 7);
+    let marked = bundle(&format!("\u{feff}{}", own.replace('\n', "\r"))).expect("a bundle");
+    assert_eq!(size(marked).await.expect("it is trusted"), 7);
     let refused = size(TlsContext::default()).await.expect_err("it is not trusted").to_string();
     assert!(refused.contains("set AWS_CA_BUNDLE") && !refused.contains('{'), "{refused}");
 

@@ -1,0 +1,60 @@
+//! Files as other systems save them give the same result, or a message that names the cause.
+
+use super::finding::fill;
+use super::*;
+
+/// What a program prints for this input.
+fn piped(mut command: Command, input: &[u8]) -> Output {
+    let pipes = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = pipes.spawn().expect("it starts");
+    child.stdin.take().expect("a pipe").write_all(input).expect("it reads");
+    child.wait_with_output().expect("it ends")
+}
+
+pub(super) fn gzip(bytes: &[u8]) -> Vec<u8> {
+    piped(Command::new("gzip"), bytes).stdout
+}
+
+fn ursula(url: &str, args: &[&str], input: &[u8]) -> (i32, String, String) {
+    let mut command = Command::new(program("ursula"));
+    command.args(args).env("URSULA_URL", url);
+    result(piped(command, input))
+}
+
+#[test]
+fn json_is_read_with_any_line_ends() {
+    let server = Server::dev();
+    let url = &server.base_url;
+    fill(&server, "json", &[("Content-Type", "application/json")], &[""; 0]);
+    for flags in [&["stream", "append", "json"][..], &["stream", "append", "json", "--lines"]] {
+        let (code, _, err) = ursula(url, flags, b"1\r{\"a\":2}\r\n\r3\r");
+        assert_eq!(code, 0, "{err}");
+        assert!(ursula(url, flags, b"\r\r\nx\r").2.contains("line 3 is not JSON"));
+    }
+    assert_eq!(done(url, &["read", "json"]), "1\n{\"a\":2}\n3\n".repeat(2));
+}
+
+#[test]
+fn text_keeps_its_carriage_returns_and_says_so() {
+    let server = Server::dev();
+    fill(&server, "text", &[("Content-Type", "text/plain")], &[""; 0]);
+    let (code, _, err) = ursula(&server.base_url, &["stream", "append", "text", "--lines"], b"a\rb\r");
+    assert!(code == 0 && err.contains("CR ends none"), "{err}");
+    assert_eq!(done(&server.base_url, &["read", "text"]), "a\rb\r\n");
+}
+
+#[test]
+fn a_compressed_file_is_named() {
+    let server = Server::dev();
+    fill(&server, "json", &[("Content-Type", "application/json")], &[""; 0]);
+    for args in [
+        &["stream", "append", "json"][..],
+        &["stream", "append", "json", "--lines"],
+        &["stream", "attributes", "json", "--file", "-"],
+        &["fold", "test", "count", "-"],
+        &["token", "inspect"],
+    ] {
+        let (code, _, err) = ursula(&server.base_url, args, &gzip(b"{}"));
+        assert!(code == 1 && err.contains("packed with gzip"), "{args:?}: {err}");
+    }
+}
