@@ -3,6 +3,7 @@
 use ursula_tests::{Process, blocks, python};
 
 use super::finding::fill;
+use super::inputs::gzip;
 use super::*;
 
 const JSON: (&str, &str) = ("Content-Type", "application/json");
@@ -36,7 +37,7 @@ fn exported(server: &Server) -> String {
     out
 }
 
-fn import(url: &str, flags: &[&str], input: impl AsRef<[u8]>) -> (i32, String, String) {
+pub(super) fn import(url: &str, flags: &[&str], input: impl AsRef<[u8]>) -> (i32, String, String) {
     let mut shell = Shell::start(url, &[&["import"], flags].concat());
     shell.type_in(input.as_ref());
     shell.end()
@@ -76,8 +77,20 @@ fn an_import_has_the_bytes_of_the_exported_streams() {
     let windows = format!("\u{feff}{}\r\n", export.replace('\n', "\r\n"));
     let utf16 = |bytes: fn(u16) -> [u8; 2]| windows.encode_utf16().flat_map(bytes).collect::<Vec<u8>>();
     let spaced = export.replace("[[]]", "[ [ ] ]").trim_end().to_owned();
-    let inputs =
-        [export.clone().into(), spaced.into(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes), windows.into_bytes()];
+    // As `jq` prints it, which leaves no line with both brackets of a value.
+    let indented = export.replace("{\"kind\"", "{\n  \"kind\"").replace(",\"stream\"", ",\n  \"stream\"");
+    let indented = indented.replace("}\n", "\n}\n").replace("[[]]", "[\n    []\n  ]");
+    let inputs = [
+        export.clone().into(),
+        spaced.into(),
+        utf16(u16::to_le_bytes),
+        utf16(u16::to_be_bytes),
+        gzip(&utf16(u16::to_le_bytes)),
+        windows.into_bytes(),
+        export.replace('\n', "\r").into(),
+        indented.into(),
+        [gzip(&export.as_bytes()[..100]), gzip(&export.as_bytes()[100..])].concat(),
+    ];
     for (number, input) in inputs.iter().enumerate() {
         let prefix = format!("new-{number}/");
         assert_eq!(
@@ -114,11 +127,14 @@ fn invalid_input_names_its_line_and_changes_nothing() {
     refused(&export.as_bytes()[..export.len() - 5], &[&format!("line {}: the export is cut off", lines.len())]);
     refused(export.repeat(2).as_bytes(), &["one export at a time"]);
     refused(b"", &["empty"]);
+    refused(&gzip(export.as_bytes())[..200], &["gzip", "cut off"]);
+    refused(b"\x28\xb5\x2f\xfd\0", &["packed with zstd"]);
+    refused(format!("[\n{}]", lines.join(",")).as_bytes(), &["line 1: ", "array", "jq -c"]);
     refused(b"{\"id\":1}\n", &["line 1: the input is no export"]);
     refused(&[lines[0].as_bytes(), b"\xff\n"].concat(), &["line 2: not UTF-8"]);
     let deep = format!("{}{}", "[".repeat(127), "]".repeat(127));
     for (old, new, why) in [
-        (r#""version":1"#, r#""version":2"#, "version 2"),
+        (r#""version":2"#, r#""version":3"#, "version 3"),
         (r#""kind":"end""#, r#""kind":"fin\u001b""#, "unknown"),
         (r#""data":7"#, r#""data":7x"#, "not JSON"),
         (r#","data":7"#, "", "needs `data`"),
@@ -147,12 +163,23 @@ fn an_import_continues_a_copy_and_refuses_other_streams() {
     let server = Server::dev();
     let (url, export) = (&server.base_url, exported(&server));
     for (prefix, headers, body, why) in [
-        ("a/", &[JSON][..], "[2,4]", "other content"),
-        ("b/", &[JSON], "23", "other content"),
-        ("c/", &[TEXT], "2,", "the type text/plain"),
-        ("d/", &[JSON, ("Stream-Closed", "true")], "2", "closed before"),
+        ("a/", &[JSON][..], "[0,2,4]", "other content"),
+        ("b/", &[JSON], "[0,23]", "other content"),
+        ("c/", &[TEXT], "0,2,", "the type text/plain"),
+        ("d/", &[JSON, ("Stream-Closed", "true")], "[0,2]", "closed before"),
+        ("g/", &[JSON], "[2,3]", "does not begin where"),
     ] {
-        assert_eq!(server.request("PUT", &format!("/v1/stream/{prefix}trimmed"), headers, body).status, 201);
+        // The first message stands for the trimmed one.
+        let (path, (first, rest)) = (format!("/v1/stream/{prefix}trimmed"), body.split_once(',').expect("two parts"));
+        let is_json = headers[0] == JSON;
+        let ends = fill(&server, &format!("{prefix}trimmed"), &headers[..1], &[first.trim_start_matches('[')]);
+        assert_eq!(
+            server.request("POST", &path, headers, if is_json { format!("[{rest}") } else { rest.into() }).status,
+            204
+        );
+        if prefix != "g/" {
+            done(url, &["trim", &format!("{prefix}trimmed"), "--before", &ends[0]]);
+        }
         let (code, _, err) = import(url, &["--as", prefix], &export);
         assert!(code == 1 && err.contains(why) && err.contains("nothing was imported"), "{err}");
         assert_eq!(done(url, &["ls", "--prefix", prefix]), format!("{prefix}trimmed\n"));
@@ -169,14 +196,13 @@ fn an_import_continues_a_copy_and_refuses_other_streams() {
     done(url, &["attributes", "e/json", r#"{"cost":2}"#]);
     let (code, _, err) = import(url, &["--as", "e/"], &export);
     assert!(code == 0 && err.contains("e/json keeps its attributes"), "{err}");
-    assert!(err.contains("e/trimmed exists, and was trimmed before this export"), "{err}");
     assert_eq!(done(url, &["read", "e/trimmed"]), "2\n3\n4\n");
     done(url, &["trim", "e/trimmed", "--before", &end]);
     assert!(import(url, &["--as", "e/"], &export).2.contains("cannot be compared"));
 }
 
 /// The URL of the faulty proxy of the client libraries with this script, and its process.
-fn faulty(server: &Server, faults: &Value) -> (String, Process) {
+pub(super) fn faulty(server: &Server, faults: &Value) -> (String, Process) {
     let mut command = Command::new("python3");
     command.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/../clients/testing/faulty_proxy.py"));
     command.args(["--server", &server.base_url]);
@@ -186,7 +212,7 @@ fn faulty(server: &Server, faults: &Value) -> (String, Process) {
     (url, process)
 }
 
-fn script(proxy: &str, faults: &Value) {
+pub(super) fn script(proxy: &str, faults: &Value) {
     assert!(ursula_tests::Http::connect(proxy).request("PUT", "/_faults", &[], faults.to_string()).status < 300);
 }
 
@@ -284,7 +310,7 @@ fn an_export_shows_progress_on_a_terminal() {
 #[test]
 fn the_example_of_the_format_can_be_imported() {
     let server = Server::dev();
-    let (code, _, err) = import(&server.base_url, &[], &blocks("docs/export.md", "json")[0]);
+    let (code, _, err) = import(&server.base_url, &[], &blocks("docs/formats/export.md", "json")[0]);
     assert_eq!(code, 0, "{err}");
     let without_times = |export: &str| -> Vec<Value> {
         let lines = export.lines().map(json).map(|mut line| {
@@ -294,7 +320,7 @@ fn the_example_of_the_format_can_be_imported() {
         lines.collect()
     };
     let export = done(&server.base_url, &["export", "--prefix", "run/"]);
-    assert_eq!(without_times(&export), without_times(&blocks("docs/export.md", "json")[0]));
+    assert_eq!(without_times(&export), without_times(&blocks("docs/formats/export.md", "json")[0]));
 }
 
 #[test]

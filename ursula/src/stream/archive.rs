@@ -1,5 +1,5 @@
-//! The lines of an export, which `export` writes and `import` reads. docs/export.md defines the format, and a change that
-//! earlier versions would misread needs a new [`VERSION`].
+//! The lines of an export, which `export` writes and `import` reads. docs/formats/export.md defines the format, and a change
+//! that earlier versions would misread needs a new [`VERSION`].
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -8,8 +8,10 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 use ursula_client::{ContentKind, Offset, Settings};
 
-/// The version of the format.
-pub(super) const VERSION: u64 = 1;
+use super::terminal::counted;
+
+/// The version of the format. Version 1 has no snapshots.
+pub(super) const VERSION: u64 = 2;
 
 /// A line. Readers parse [`Kind`] first, because serde cannot keep the text of a value within a tagged enum.
 #[derive(Serialize)]
@@ -18,6 +20,7 @@ pub(super) enum Line<'a> {
     Export(Beginning),
     Stream(Box<Description>),
     Record(Record<'a>),
+    Snapshot(SnapshotPart),
     End(Totals),
 }
 
@@ -50,6 +53,9 @@ pub(super) struct Description {
     pub(super) created_at: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) appended_at: Option<String>,
+    /// Orders streams with the same `appended_at`: a greater number is less recent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) recent_rank: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) forked_from: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -122,11 +128,37 @@ pub(super) struct Record<'a> {
     pub(super) base64: Option<String>,
 }
 
+/// A snapshot, or a part of a large one. It follows the record that ends at its offset.
+#[derive(Serialize, Deserialize)]
+pub(super) struct SnapshotPart {
+    pub(super) stream: String,
+    pub(super) offset: Offset,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) time: Option<String>,
+    pub(super) content_type: String,
+    /// The size of the whole snapshot.
+    pub(super) bytes: u64,
+    /// Counted from 0.
+    pub(super) part: u64,
+    pub(super) base64: String,
+}
+
 /// The last line, which shows that the export is complete.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Totals {
     pub(super) streams: u64,
     pub(super) records: u64,
+    #[serde(default)]
+    pub(super) snapshots: u64,
+}
+
+impl Totals {
+    /// The numbers for people.
+    pub(super) fn text(self) -> String {
+        let mut text = format!("{} with {}", counted(self.streams, "stream"), counted(self.records, "record"));
+        text.extend((self.snapshots > 0).then(|| format!(" and {}", counted(self.snapshots, "snapshot"))));
+        text
+    }
 }
 
 /// Tells the message `null` from an absent field.

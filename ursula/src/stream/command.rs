@@ -75,7 +75,7 @@ pub(super) enum StreamCommand {
         #[command(flatten)]
         report: Report,
     },
-    /// Print streams with their offsets, times and attributes, as one JSON object per line.
+    /// Print streams with their offsets, times, attributes and snapshots, as one JSON object per line.
     Export {
         /// Only streams with this prefix. The default is the whole bucket.
         #[arg(long, default_value = "")]

@@ -1,34 +1,32 @@
 //! `ursula stream import`: creates the streams of an export. Reads its input twice: the first pass checks everything and changes
-//! nothing, the second one stores what the server lacks. So an import can be repeated, and never replaces content.
+//! nothing, the second one stores what the server lacks, the least recent stream first. So an import can be repeated, and never
+//! replaces content.
 
 mod parse;
 mod present;
+mod source;
 mod target;
 
-use std::io::{Seek, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
 use serde_json::{Value, json};
-use tokio::io::{AsyncRead, AsyncReadExt};
 use ursula_client::Client;
-use ursula_common::encoding::Decoder;
 
-use self::parse::{Item, Parser};
+use self::parse::{Activity, Item, Parser};
+use self::source::{Place, Source};
 use self::target::{Pass, Target};
 use super::archive::Totals;
-use super::input::Input;
 use super::terminal::{Meter, counted, printable};
 use crate::cluster::failure::{End, Failure};
-use crate::cluster::paint::size;
 
-/// Size of one read of an input that is copied.
-const COPY_BYTES: usize = 256 << 10;
+/// After this many records, Ctrl-C gets a chance.
+const YIELD_RECORDS: u64 = 1024;
 
 /// Flags of `ursula stream import`.
 #[derive(Debug, Args)]
 pub(super) struct ImportFlags {
-    /// File with the export. The default, and `-`, is standard input.
+    /// File with the export, which may be compressed with gzip. The default, and `-`, is standard input.
     file: Option<PathBuf>,
     /// Replace the prefix of the export by this one in all names.
     #[arg(long = "as", value_name = "PREFIX")]
@@ -38,26 +36,56 @@ pub(super) struct ImportFlags {
     no_settings: bool,
 }
 
+/// One pass over an export.
+struct Run<'a> {
+    client: &'a Client,
+    parser: &'a mut Parser,
+    meter: &'a mut Meter,
+    /// What the first pass has found; `None` during that pass.
+    total: Option<Totals>,
+    counts: Counts,
+}
+
 /// The result of a pass.
 #[derive(Default)]
 struct Counts {
     read: Totals,
     /// Streams and records that the server lacked.
     new: Totals,
+    trimmed: u64,
+    /// The lines of the streams, from the first pass.
+    streams: Vec<(Activity, Place)>,
 }
 
 /// Imports an export. Returns the result as text and as JSON.
 pub(super) async fn import(client: &Client, flags: &ImportFlags) -> Result<(String, Value), Failure> {
-    let mut meter = Meter::new(true);
+    let meter = &mut Meter::new(true);
     let unchanged = |failure| ending(failure, "nothing was imported");
-    let file = open(flags.file.as_deref(), &mut meter).await.map_err(unchanged)?;
-    let total = run(client, flags, &file, Pass::Check, None, &mut meter).await.map_err(unchanged)?.read;
-    let stored = run(client, flags, &file, Pass::Store, Some(total), &mut meter).await;
-    let Counts { read, new } =
-        stored.map_err(|failure| ending(failure, "the import is incomplete: run it again to continue"))?;
-    let mut text = format!("imported {} with {}", counted(read.streams, "stream"), counted(read.records, "record"));
-    if new != read {
-        let (streams, records) = (read.streams - new.streams, read.records - new.records);
+    let source = Source::open(flags.file.as_deref(), meter).await.map_err(unchanged)?;
+    let parser = &mut Parser::new(source, flags.new_prefix.clone(), !flags.no_settings);
+    let mut run = Run { client, parser, meter, total: None, counts: Counts::default() };
+    run.items(Pass::Check).await.map_err(unchanged)?;
+    let Counts { read: total, trimmed, mut streams, .. } = std::mem::take(&mut run.counts);
+    if trimmed > 0 && !run.parser.has_snapshots() {
+        run.meter.say(&format!(
+            "an export of version 1 has no snapshots, so the documents and states of {} lack their beginning: export again if \
+             you need them",
+            counted(trimmed, "trimmed stream")
+        ));
+    }
+    run.total = Some(total);
+    streams.sort_unstable();
+    for (_, place) in streams {
+        let stored = async {
+            run.parser.repeat(place)?;
+            run.items(Pass::Store).await
+        };
+        stored.await.map_err(|failure| ending(failure, "the import is incomplete: run it again to continue"))?;
+    }
+    let Counts { read, new, .. } = run.counts;
+    let mut text = format!("imported {}", read.text());
+    let (streams, records) = (read.streams - new.streams, read.records - new.records);
+    if (streams, records) != (0, 0) {
         text +=
             &format!(", of which {} and {} existed already", counted(streams, "stream"), counted(records, "record"));
     }
@@ -67,81 +95,50 @@ pub(super) async fn import(client: &Client, flags: &ImportFlags) -> Result<(Stri
     Ok((text, value))
 }
 
-/// Reads the whole export once. `total` is what an earlier pass has found.
-async fn run(
-    client: &Client,
-    flags: &ImportFlags,
-    file: &std::fs::File,
-    pass: Pass,
-    total: Option<Totals>,
-    meter: &mut Meter,
-) -> Result<Counts, Failure> {
-    let mut file = file.try_clone().map_err(unreadable)?;
-    file.rewind().map_err(unreadable)?;
-    let input = Input::new(tokio::fs::File::from_std(file), Some(Decoder::default()));
-    let mut parser = Parser::new(input, flags.new_prefix.clone(), !flags.no_settings);
-    let (mut counts, mut current) = (Counts::default(), None::<Target<'_>>);
-    loop {
-        let item = parser.next().await?;
-        if let Some(target) = current.take_if(|_| !matches!(item, Some(Item::Record(_)))) {
-            let name = target.name().to_owned();
-            target.finish().await.map_err(|failure| about(&name, failure))?;
-        }
-        let within = |name: &str, failure| about(&format!("line {}: {name}", parser.line()), failure);
-        match item {
-            None => return Ok(counts),
-            Some(Item::Stream(wanted)) => {
-                let name = wanted.name.clone();
-                let target =
-                    Target::open(client, *wanted, pass, meter).await.map_err(|failure| within(&name, failure))?;
-                counts.read.streams += 1;
-                counts.new.streams += u64::from(target.is_new());
-                current = Some(target);
+impl Run<'_> {
+    /// Handles all items of the parser.
+    async fn items(&mut self, pass: Pass) -> Result<(), Failure> {
+        let (counts, mut current) = (&mut self.counts, None::<Target<'_>>);
+        loop {
+            let item = self.parser.next()?;
+            if let Some(target) = current.take_if(|_| matches!(item, None | Some(Item::Stream(_)))) {
+                let name = target.name().to_owned();
+                target.finish().await.map_err(|failure| about(&name, failure))?;
             }
-            Some(Item::Record(stored)) => {
-                let target = current.as_mut().expect("the parser returns a stream before its records");
-                let is_new = target.add(stored).await.map_err(|failure| within(target.name(), failure))?;
-                counts.read.records += 1;
-                counts.new.records += u64::from(is_new);
+            let place = self.parser.place();
+            let within = |name: &str, failure| about(&format!("line {}: {name}", place.line), failure);
+            match item {
+                None => return Ok(()),
+                Some(Item::Stream(wanted)) => {
+                    counts.streams.extend((pass == Pass::Check).then_some((wanted.activity, place)));
+                    counts.trimmed += u64::from(wanted.positions.start > 0);
+                    let name = wanted.name.clone();
+                    let opened = Target::open(self.client, *wanted, pass, self.meter).await;
+                    let target = current.insert(opened.map_err(|failure| within(&name, failure))?);
+                    counts.read.streams += 1;
+                    counts.new.streams += u64::from(target.is_new());
+                }
+                Some(Item::Record(stored)) => {
+                    let target = current.as_mut().expect("the parser returns a stream before its records");
+                    let is_new = target.add(stored).await.map_err(|failure| within(target.name(), failure))?;
+                    counts.read.records += 1;
+                    counts.new.records += u64::from(is_new);
+                    if counts.read.records.is_multiple_of(YIELD_RECORDS) {
+                        tokio::task::yield_now().await;
+                    }
+                }
+                Some(Item::Snapshot(snapshot)) => {
+                    let target = current.as_mut().expect("the parser returns a stream before its snapshots");
+                    target.add_snapshot(&snapshot).await.map_err(|failure| within(target.name(), failure))?;
+                    counts.read.snapshots += 1;
+                }
             }
+            self.meter.show(|| match self.total {
+                None => format!("checking: {}", counted(counts.read.records, "record")),
+                Some(total) => format!("importing: {} of {}", counts.read.records, counted(total.records, "record")),
+            });
         }
-        meter.show(|| match total {
-            None => format!("checking: {}", counted(counts.read.records, "record")),
-            Some(total) => format!("importing: {} of {}", counts.read.records, counted(total.records, "record")),
-        });
     }
-}
-
-/// The input as a file that can be read twice. A pipe is copied to a temporary file, which has no name and so is never left behind.
-async fn open(path: Option<&Path>, meter: &mut Meter) -> Result<std::fs::File, Failure> {
-    let mut pipe: Box<dyn AsyncRead + Unpin> = match path.filter(|path| *path != Path::new("-")) {
-        None => Box::new(tokio::io::stdin()),
-        Some(path) => {
-            let failed = |error| Failure::refused(format!("cannot read {}: {error}", path.display()));
-            let file = tokio::fs::File::open(path).await.map_err(failed)?;
-            if file.metadata().await.map_err(failed)?.is_file() {
-                return Ok(file.into_std().await);
-            }
-            Box::new(file)
-        }
-    };
-    let no_room = |error| {
-        Failure::refused(format!("cannot keep the input in a temporary file: {error}; name a file, or another TMPDIR"))
-    };
-    let (mut copy, mut buffer, mut bytes) = (tempfile::tempfile().map_err(no_room)?, vec![0; COPY_BYTES], 0);
-    loop {
-        let length = pipe.read(&mut buffer).await.map_err(unreadable)?;
-        if length == 0 {
-            return Ok(copy);
-        }
-        copy.write_all(&buffer[..length]).map_err(no_room)?;
-        bytes += length as u64;
-        meter.show(|| format!("reading: {}", size(bytes)));
-    }
-}
-
-fn unreadable(error: std::io::Error) -> Failure {
-    Failure::refused(format!("cannot read the input: {error}"))
 }
 
 fn about(place: &str, failure: Failure) -> Failure {

@@ -19,7 +19,7 @@ use crate::format::Format;
 use crate::time_flag;
 
 /// The largest snapshot that this program sends. Gateways have a limit of their own.
-const SNAPSHOT_BYTES_MAX: usize = 1 << 30;
+pub(super) const SNAPSHOT_BYTES_MAX: usize = 1 << 30;
 
 #[derive(Debug, Args)]
 pub(super) struct PublishFlags {

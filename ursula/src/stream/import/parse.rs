@@ -1,5 +1,8 @@
 //! Reads an export line by line. Refuses what the server would refuse, and lines that are missing, repeated or out of order.
 
+use std::cmp::Reverse;
+use std::ops::Range;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
@@ -11,17 +14,19 @@ use ursula_common::clock::SystemClock;
 use ursula_common::limits::{
     APPEND_BYTES_MAX, CONTENT_TYPE_BYTES_MAX, RETENTION_BYTES_MAX, SNAPSHOTS_MAX, TTL_SECONDS_MAX,
 };
-use ursula_common::{AttributePatch, Attributes, Clock, ContentType, StreamName};
+use ursula_common::{AttributePatch, Attributes, Clock, ContentType, StreamName, encoding};
 
+use super::source::{Place, Source};
 use crate::cluster::failure::Failure;
 use crate::cluster::paint::size;
-use crate::stream::archive::{Beginning, Description, Kind, Record, Totals, VERSION, beginning, position};
-use crate::stream::input::Input;
+use crate::stream::archive::{
+    Beginning, Description, Kind, Record, SnapshotPart, Totals, VERSION, beginning, position,
+};
+use crate::stream::copy::Snapshot;
 use crate::stream::messages::MESSAGE_BYTES_MAX;
+use crate::stream::snapshot::SNAPSHOT_BYTES_MAX;
 use crate::time_flag::date_of;
 
-/// The longest line: a record with an escape of JSON for each byte, and its other fields.
-const LINE_BYTES_MAX: usize = 7 * APPEND_BYTES_MAX;
 /// The deepest nesting of a message that servers accept.
 const LEVELS_MAX: usize = 126;
 const NO_EXPORT: &str = "the input is no export: `ursula stream export` begins with a line of the kind \"export\"";
@@ -30,9 +35,21 @@ const CUT_OFF: &str = "the export is cut off";
 /// What an export contains.
 pub(super) enum Item {
     Stream(Box<Wanted>),
-    /// The stored form of a record of the last stream: a message of JSON has no white space, and a comma after it.
-    Record(Vec<u8>),
+    /// A record of the last stream.
+    Record(Stored),
+    /// A snapshot that covers the last stream up to its last record.
+    Snapshot(Snapshot),
 }
+
+/// A record in its stored form: a message of JSON has no white space, and a comma after it.
+pub(super) struct Stored {
+    pub(super) bytes: Vec<u8>,
+    /// Whether the record before it has the same time, and so may be of the same append.
+    pub(super) has_last_time: bool,
+}
+
+/// Orders streams by their last append.
+pub(super) type Activity = (Option<OffsetDateTime>, Reverse<Option<u64>>);
 
 /// A stream as it is to be created.
 pub(super) struct Wanted {
@@ -42,15 +59,20 @@ pub(super) struct Wanted {
     /// In their stored form.
     pub(super) attributes: Box<RawValue>,
     pub(super) is_closed: bool,
-    pub(super) is_trimmed: bool,
+    /// Where the exported stream begins and ends.
+    pub(super) positions: Range<u64>,
+    pub(super) activity: Activity,
 }
 
 pub(super) struct Parser {
-    input: Input,
+    source: Source,
     new_prefix: Option<String>,
     keeps_settings: bool,
-    /// The number of the last line.
-    line: u64,
+    /// The place of the last value.
+    place: Place,
+    version: u64,
+    /// Whether the items end with one stream, which a first pass has found.
+    reads_one: bool,
     /// The prefix of the export; `None` before its first line.
     prefix: Option<String>,
     current: Option<Current>,
@@ -65,49 +87,69 @@ struct Current {
     /// The positions of the next record and of the end, in the exported stream.
     at: u64,
     tail: u64,
+    /// The time of the last record.
+    time: Option<String>,
+    has_snapshot_here: bool,
+    /// The last part of a snapshot that has more of them, and its bytes so far.
+    partial: Option<(SnapshotPart, Vec<u8>)>,
 }
 
 impl Parser {
-    pub(super) fn new(input: Input, new_prefix: Option<String>, keeps_settings: bool) -> Parser {
-        let totals = Totals::default();
-        Parser { input, new_prefix, keeps_settings, line: 0, prefix: None, current: None, totals, has_ended: false }
-    }
-
-    /// The number of the line of the last item.
-    pub(super) fn line(&self) -> u64 {
-        self.line
-    }
-
-    /// The next item; `None` after the last line of a complete export.
-    pub(super) async fn next(&mut self) -> Result<Option<Item>, Failure> {
-        loop {
-            let number = self.line + 1;
-            let line = match self.input.line(LINE_BYTES_MAX).await {
-                Ok(Some(line)) => line,
-                Ok(None) if self.has_ended => return Ok(None),
-                Ok(None) if self.prefix.is_none() => return Err(Failure::refused("the input is empty")),
-                Ok(None) => {
-                    let text = format!("{CUT_OFF} after line {}: its last line must be of the kind \"end\"", self.line);
-                    return Err(Failure::refused(text));
-                }
-                Err(_) if self.input.buffer().0.len() > LINE_BYTES_MAX => {
-                    return Err(Failure::refused(format!(
-                        "line {number} is longer than {}",
-                        size(LINE_BYTES_MAX as u64)
-                    )));
-                }
-                Err(failure) => {
-                    return Err(Failure { text: format!("line {number} or later: {}", failure.text), ..failure });
-                }
-            };
-            self.line = number;
-            if let Some(item) = self.item(&line).map_err(|why| Failure::refused(format!("line {number}: {why}")))? {
-                return Ok(Some(item));
-            }
+    pub(super) fn new(source: Source, new_prefix: Option<String>, keeps_settings: bool) -> Parser {
+        Parser {
+            source,
+            new_prefix,
+            keeps_settings,
+            place: Place::default(),
+            version: VERSION,
+            reads_one: false,
+            prefix: None,
+            current: None,
+            totals: Totals::default(),
+            has_ended: false,
         }
     }
 
-    /// `None` for an empty line, the first and the last one.
+    /// The place of the last item.
+    pub(super) fn place(&self) -> Place {
+        self.place
+    }
+
+    /// Whether the version of the export has the snapshots of its streams.
+    pub(super) fn has_snapshots(&self) -> bool {
+        self.version > 1
+    }
+
+    /// Goes back to the place of a stream. The items then end with that stream.
+    pub(super) fn repeat(&mut self, stream: Place) -> Result<(), Failure> {
+        (self.reads_one, self.current, self.has_ended) = (true, None, false);
+        self.source.seek(stream)
+    }
+
+    /// The next item; `None` after the last line of a complete export.
+    pub(super) fn next(&mut self) -> Result<Option<Item>, Failure> {
+        while !(self.reads_one && self.has_ended) {
+            let place = self.source.place();
+            let line = match self.source.value()? {
+                Some(line) => line,
+                None if self.has_ended => break,
+                None if self.prefix.is_none() => return Err(Failure::refused("the input is empty")),
+                None => {
+                    let last = self.place.line.max(place.line - 1);
+                    let text = format!("{CUT_OFF} after line {last}: its last line must be of the kind \"end\"");
+                    return Err(Failure::refused(text));
+                }
+            };
+            self.place = place;
+            let item = self.item(&line).map_err(|why| Failure::refused(format!("line {}: {why}", place.line)))?;
+            if item.is_some() {
+                return Ok(item);
+            }
+        }
+        Ok(None)
+    }
+
+    /// `None` for a line that completes no item.
     fn item(&mut self, line: &[u8]) -> Result<Option<Item>, String> {
         if line.trim_ascii().is_empty() {
             return Ok(None);
@@ -122,9 +164,17 @@ impl Parser {
             Err(why) if !line.ends_with(b"\n") => return Err(format!("{CUT_OFF} within this line ({why})")),
             kind => kind?.kind,
         };
+        if kind != "snapshot" && self.current.as_ref().is_some_and(|current| current.partial.is_some()) {
+            return Err("the last parts of a snapshot are missing before this line".to_owned());
+        }
         match &*kind {
+            "stream" | "end" if self.reads_one && self.current.is_some() => {
+                self.has_ended = true;
+                self.check_complete().map(|()| None)
+            }
             "stream" => self.stream(parsed(line)?).map(|wanted| Some(Item::Stream(Box::new(wanted)))),
-            "record" => self.record(&parsed(line)?).map(|stored| Some(Item::Record(stored))),
+            "record" => self.record(parsed(line)?).map(|stored| Some(Item::Record(stored))),
+            "snapshot" => self.snapshot(parsed(line)?).map(|whole| whole.map(Item::Snapshot)),
             "end" => self.end(parsed(line)?).map(|()| None),
             "export" => Err(format!("{CUT_OFF}, and another one begins")),
             other => Err(format!("the kind {other:?} is unknown")),
@@ -133,13 +183,19 @@ impl Parser {
 
     fn begin(&mut self, line: &[u8]) -> Result<(), String> {
         if !parsed::<Kind<'_>>(line).is_ok_and(|first| first.kind == "export") {
-            return Err(NO_EXPORT.to_owned());
+            return Err(match encoding::packing(line) {
+                Some(packing) => encoding::Malformed::Packed(packing).to_string(),
+                None if line.trim_ascii_start().starts_with(b"[") => {
+                    format!("{NO_EXPORT}, not with an array; `jq -c '.[]'` turns an array into lines")
+                }
+                None => NO_EXPORT.to_owned(),
+            });
         }
         let Beginning { version, prefix, .. } = parsed(line)?;
-        if version != VERSION {
-            return Err(format!("the export has version {version}, and this program reads version {VERSION}"));
+        if !(1..=VERSION).contains(&version) {
+            return Err(format!("the export has version {version}, and this program reads versions 1 to {VERSION}"));
         }
-        self.prefix = Some(prefix);
+        (self.version, self.prefix) = (version, Some(prefix));
         Ok(())
     }
 
@@ -161,13 +217,20 @@ impl Parser {
         let attributes =
             attributes_of(&found.attributes).map_err(|why| format!("the attributes are refused: {why}"))?;
         let (at, tail) = (beginning(found.earliest.as_ref())?, position(&found.tail.to_string())?);
-        self.current = Some(Current { name: found.stream, kind: ContentKind::of(&found.content_type), at, tail });
+        if at > tail {
+            return Err(format!("{name} begins after its tail"));
+        }
+        let time = |text: String| OffsetDateTime::parse(&text, &Rfc3339).map_err(|_| format!("{text:?} is no time"));
+        let activity = (found.appended_at.map(time).transpose()?, Reverse(found.recent_rank));
+        let kind = ContentKind::of(&found.content_type);
+        self.current =
+            Some(Current { name: found.stream, kind, at, tail, time: None, has_snapshot_here: false, partial: None });
         self.totals.streams += 1;
         let settings = Settings { content_type: Some(found.content_type), ..settings };
-        Ok(Wanted { name, content_type, settings, attributes, is_closed: found.closed, is_trimmed: at > 0 })
+        Ok(Wanted { name, content_type, settings, attributes, is_closed: found.closed, positions: at..tail, activity })
     }
 
-    fn record(&mut self, record: &Record<'_>) -> Result<Vec<u8>, String> {
+    fn record(&mut self, record: Record<'_>) -> Result<Stored, String> {
         let Some(current) = self.current.as_mut().filter(|current| current.name == record.stream) else {
             return Err(format!("the record does not follow the line of its stream {:?}", record.stream));
         };
@@ -184,10 +247,11 @@ impl Parser {
                 record.next
             ));
         }
-        current.at = next;
+        let has_last_time = current.time == record.time;
+        (current.at, current.time, current.has_snapshot_here) = (next, record.time, false);
         self.totals.records += 1;
-        let stored = match (current.kind, record.data, &record.base64) {
-            (ContentKind::Json, Some(message), None) => return stored_message(message.get()),
+        let bytes = match (current.kind, record.data, &record.base64) {
+            (ContentKind::Json, Some(message), None) => stored_message(message.get())?,
             (ContentKind::Json, ..) => return Err("a record of a JSON stream needs `data`, and no `base64`".to_owned()),
             (_, Some(text), None) => serde_json::from_str::<String>(text.get())
                 .map_err(|_| "`data` must be a string of Unicode, because the stream is not JSON")?
@@ -197,19 +261,50 @@ impl Parser {
             }
             _ => return Err("a record needs either `data` or `base64`".to_owned()),
         };
-        match stored.len() {
+        match bytes.len() {
             0 => Err("the record is empty".to_owned()),
-            1..=APPEND_BYTES_MAX => Ok(stored),
+            1..=APPEND_BYTES_MAX => Ok(Stored { bytes, has_last_time }),
             _ => Err(too_long()),
         }
+    }
+
+    /// `None` if more parts follow.
+    fn snapshot(&mut self, mut line: SnapshotPart) -> Result<Option<Snapshot>, String> {
+        let Some(current) = self.current.as_mut().filter(|current| current.name == line.stream) else {
+            return Err(format!("the snapshot does not follow the line of its stream {:?}", line.stream));
+        };
+        let (is_next, mut data) = match current.partial.take() {
+            Some((last, data)) => (line.part == last.part + 1 && line.bytes == last.bytes, data),
+            None => (line.part == 0 && !current.has_snapshot_here, Vec::new()),
+        };
+        if !is_next || position(&line.offset.to_string())? != current.at {
+            return Err(format!(
+                "the snapshot at {} does not continue its stream: lines are missing, repeated or out of order",
+                line.offset
+            ));
+        }
+        content_type_of(&line.content_type)?;
+        if line.bytes > SNAPSHOT_BYTES_MAX as u64 {
+            return Err(format!("the snapshot is longer than {}", size(SNAPSHOT_BYTES_MAX as u64)));
+        }
+        let part = std::mem::take(&mut line.base64);
+        STANDARD.decode_vec(part, &mut data).map_err(|error| format!("`base64` is not valid: {error}"))?;
+        if (data.len() as u64) < line.bytes {
+            current.partial = Some((line, data));
+            return Ok(None);
+        }
+        if data.len() as u64 > line.bytes {
+            return Err(format!("the snapshot should have {} bytes, but has {}", line.bytes, data.len()));
+        }
+        current.has_snapshot_here = true;
+        self.totals.snapshots += 1;
+        Ok(Some(Snapshot { content_type: line.content_type, data: data.into() }))
     }
 
     fn end(&mut self, totals: Totals) -> Result<(), String> {
         self.check_complete()?;
         if totals != self.totals {
-            let [named, found] =
-                [totals, self.totals].map(|all| format!("{} streams with {} records", all.streams, all.records));
-            return Err(format!("the export should have {named}, but has {found}"));
+            return Err(format!("the export should have {}, but has {}", totals.text(), self.totals.text()));
         }
         self.has_ended = true;
         Ok(())
@@ -230,7 +325,8 @@ fn parsed<'a, T: Deserialize<'a>>(line: &'a [u8]) -> Result<T, String> {
     }
     serde_json::from_str(text.trim_ascii_end()).map_err(|error| {
         let what = if error.is_data() { "" } else { "not JSON: " };
-        format!("{what}{}", error.to_string().replace(" at line 1 column ", " at column "))
+        let why = error.to_string().replace(" at line 1 column ", " at column ");
+        format!("{what}{}", why.replace(" at line ", " in this object, at its line "))
     })
 }
 

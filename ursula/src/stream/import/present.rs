@@ -8,11 +8,15 @@ use ursula_common::limits::PAGE_BYTES_MAX;
 
 use crate::cluster::failure::Failure;
 use crate::stream::archive::{beginning, position};
+use crate::stream::copy::{changed, conflict};
+
+pub(super) const TRIMMED: &str = "its content was trimmed, and cannot be compared";
 
 /// The content that a stream had when the import looked at it. Positions count stored bytes.
 pub(super) struct Present {
     is_json: bool,
-    /// The position of the next record of the export.
+    /// The positions of the first and of the next record of the export.
+    start: u64,
     at: u64,
     earliest: u64,
     tail: u64,
@@ -22,15 +26,18 @@ pub(super) struct Present {
 }
 
 impl Present {
-    pub(super) fn new(info: &Info) -> Result<Present, Failure> {
+    /// `start` is the position of the first record of the export. A stream that ends before it has none of the records.
+    pub(super) fn new(info: &Info, start: u64) -> Result<Present, Failure> {
         let earliest = beginning(info.earliest_offset.as_ref()).map_err(Failure::refused)?;
-        let tail = position(&info.tail.to_string()).map_err(Failure::refused)?;
-        if earliest > 0 && earliest == tail {
-            return Err(conflict("its content was trimmed, and cannot be compared"));
-        }
+        let tail = position(&info.tail.to_string()).map_err(Failure::refused)?.max(start);
         let is_json = info.settings.content_type.as_deref().map(ContentKind::of) == Some(ContentKind::Json);
         let next = info.earliest_offset.clone().unwrap_or_else(Offset::start);
-        Ok(Present { is_json, at: 0, earliest, tail, page: Bytes::new(), next })
+        Ok(Present { is_json, start, at: start, earliest, tail, page: Bytes::new(), next })
+    }
+
+    /// The position where the stream begins.
+    pub(super) fn earliest(&self) -> u64 {
+        self.earliest
     }
 
     /// Whether the stream has the next record of the export. False at the end of the stream.
@@ -58,9 +65,7 @@ impl Present {
     /// Checks the stream after the last record of the export. An open stream may have grown since an earlier import.
     pub(super) fn check_end(&self, is_closed: bool) -> Result<(), Failure> {
         match self.at < self.tail {
-            true if self.at > 0 && self.at <= self.earliest => {
-                Err(conflict("its content was trimmed, and cannot be compared"))
-            }
+            true if self.at > 0 && self.at <= self.earliest && self.start < self.earliest => Err(conflict(TRIMMED)),
             true if is_closed => Err(conflict("it has more content than the closed stream of the export")),
             _ => Ok(()),
         }
@@ -68,8 +73,7 @@ impl Present {
 
     async fn read(&mut self, client: &Client, stream: &Stream) -> Result<(), Failure> {
         let path = format!("{}?offset={}&limit={PAGE_BYTES_MAX}", stream.path(), encoded(&self.next.to_string()));
-        let response =
-            client.send(&Request::new(Method::GET, path, Repeat::Read)).await.map_err(super::target::changed)?;
+        let response = client.send(&Request::new(Method::GET, path, Repeat::Read)).await.map_err(changed)?;
         self.next = response.next_offset()?;
         self.page = match &*response.body {
             [b'[', messages @ .., b']'] if self.is_json && !messages.is_empty() => [messages, b","].concat().into(),
@@ -78,12 +82,4 @@ impl Present {
         };
         Ok(())
     }
-}
-
-/// The failure for a stream that exists, and is not a copy from this export.
-pub(super) fn conflict(why: &str) -> Failure {
-    let text = format!(
-        "the stream exists, and {why}: import under another prefix with --as, or delete it if it is not needed"
-    );
-    Failure { code: Some("stream_exists".to_owned()), ..Failure::refused(text) }
 }

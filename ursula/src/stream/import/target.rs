@@ -1,18 +1,16 @@
-//! One stream of an import: creates it, and appends the records that it lacks. Each append has the tail as its condition, so neither
-//! a retry nor a second import stores a record twice.
+//! One stream of an import: creates it or compares it with the export, and stores the records and snapshots that it lacks.
 
 use std::mem::take;
 
-use bytes::Bytes;
-use http::Method;
-use ursula_client::request::{Repeat, Request};
-use ursula_client::{Client, CreateOptions, Error, Info, Offset, Stream};
+use ursula_client::{Client, CreateOptions, Info, SnapshotInfo};
+use ursula_common::limits::APPEND_BYTES_MAX;
 use ursula_common::{Attributes, ContentType};
 
-use super::parse::Wanted;
-use super::present::{Present, conflict};
+use super::parse::{Stored, Wanted};
+use super::present::{Present, TRIMMED};
 use crate::cluster::failure::Failure;
-use crate::stream::archive::{other_charset, position};
+use crate::stream::archive::{beginning, other_charset};
+use crate::stream::copy::{self, Copier, Snapshot, changed, conflict};
 use crate::stream::http::reworded;
 use crate::stream::terminal::Meter;
 
@@ -29,18 +27,20 @@ pub(super) enum Pass {
 
 pub(super) struct Target<'a> {
     client: &'a Client,
-    stream: Stream,
+    copier: Copier<'a>,
     wanted: Wanted,
     pass: Pass,
     /// The content that the stream had before; `None` if it is new.
     present: Option<Present>,
+    /// The snapshots that it had before.
+    snapshots: Vec<SnapshotInfo>,
     is_closed: bool,
-    tail: Offset,
+    /// The position in the copy after the last record.
+    at: u64,
     /// Records in their stored form that are not appended yet.
     batch: Vec<u8>,
-    /// The producer of the appends, and the number of the next one.
-    producer: String,
-    sequence: u64,
+    /// Whether the stream was created or appended to, and so has moved in the order by activity.
+    has_moved: bool,
 }
 
 impl<'a> Target<'a> {
@@ -52,22 +52,23 @@ impl<'a> Target<'a> {
     ) -> Result<Target<'a>, Failure> {
         let mut target = Target {
             client,
-            stream: client.stream(&wanted.name),
+            copier: Copier::new(client, &wanted.name, wanted.content_type.clone(), wanted.positions.start),
             wanted,
             pass,
             present: None,
+            snapshots: Vec::new(),
             is_closed: false,
-            tail: Offset::start(),
+            at: 0,
             batch: Vec::new(),
-            producer: format!("ursula-stream-import-{:032x}", rand::random::<u128>()),
-            sequence: 0,
+            has_moved: false,
         };
-        match target.stream.info().await {
-            Ok(info) => target.adopt(info, meter).await?,
+        match target.copier.stream().info().await {
+            Ok(info) => target.adopt(&info, meter).await?,
             Err(error) if error.code() != Some("stream_not_found") => return Err(error.into()),
             Err(_) if pass == Pass::Store => target.create().await?,
             Err(_) => {}
         }
+        target.at = target.copier.start();
         Ok(target)
     }
 
@@ -79,10 +80,11 @@ impl<'a> Target<'a> {
         self.present.is_none()
     }
 
-    /// Adds a record in its stored form. False if the stream has it already.
-    pub(super) async fn add(&mut self, stored: Vec<u8>) -> Result<bool, Failure> {
+    /// Adds a record. False if the stream has it already.
+    pub(super) async fn add(&mut self, Stored { bytes, has_last_time }: Stored) -> Result<bool, Failure> {
+        self.at += bytes.len() as u64;
         if let Some(present) = &mut self.present
-            && present.has(self.client, &self.stream, &stored).await?
+            && present.has(self.client, self.copier.stream(), &bytes).await?
         {
             return Ok(false);
         }
@@ -90,13 +92,28 @@ impl<'a> Target<'a> {
             return Err(conflict("it is closed before this record"));
         }
         if self.pass == Pass::Store {
+            // A retention by size removes whole appends, so it would keep less of one that is split.
+            let stays_whole = has_last_time && self.wanted.settings.max_bytes.is_some();
+            let bytes_max = if stays_whole { APPEND_BYTES_MAX - 1 } else { BATCH_BYTES };
             // Records of other types keep their boundaries.
-            if !self.wanted.content_type.is_json() || self.batch.len() + stored.len() > BATCH_BYTES {
+            if !self.wanted.content_type.is_json() || self.batch.len() + bytes.len() > bytes_max {
                 self.flush().await?;
             }
-            self.batch.extend(stored);
+            self.batch.extend(bytes);
         }
         Ok(true)
+    }
+
+    /// Adds a snapshot after the last record.
+    pub(super) async fn add_snapshot(&mut self, snapshot: &Snapshot) -> Result<(), Failure> {
+        if self.present.as_ref().is_some_and(|present| self.at < present.earliest()) {
+            return Ok(());
+        }
+        self.flush().await?;
+        match self.pass {
+            Pass::Check => self.copier.check(self.at, snapshot, &self.snapshots),
+            Pass::Store => self.copier.publish(self.at, snapshot, &self.snapshots).await,
+        }
     }
 
     /// Completes the stream after its last record.
@@ -104,9 +121,16 @@ impl<'a> Target<'a> {
         if let Some(present) = &self.present {
             present.check_end(self.wanted.is_closed)?;
         }
+        if self.pass == Pass::Check {
+            return Ok(());
+        }
         self.flush().await?;
-        if self.pass == Pass::Store && self.wanted.is_closed && !self.is_closed {
-            self.stream.close().await.map_err(changed)?;
+        self.check_retention().await?;
+        if self.wanted.is_closed && !self.is_closed {
+            self.copier.stream().close().await.map_err(changed)?;
+        }
+        if self.has_moved {
+            copy::next_millisecond().await;
         }
         Ok(())
     }
@@ -116,94 +140,118 @@ impl<'a> Target<'a> {
         if self.wanted.attributes.get() != Attributes::NONE {
             options = options.attributes(&self.wanted.attributes)?;
         }
-        self.tail = self
-            .stream
-            .create_with(&options)
-            .await
-            .map_err(|error| match error.code() {
-                Some("fold_not_found") => {
-                    reworded(&error, format!("{}; push the fold, or use --no-settings", error.message()))
-                }
-                _ => error.into(),
-            })?
-            .next;
-        // A repeated request finds the stream that it has created, and that is empty.
-        match position(&self.tail.to_string()) {
-            Ok(0) => Ok(()),
-            _ => Err(Failure::refused("another client has created the stream during the import")),
+        self.has_moved = self.copier.create(&options).await.map_err(|error| match error.code() {
+            Some("fold_not_found") => {
+                reworded(&error, format!("{}; push the fold, or use --no-settings", error.message()))
+            }
+            _ => error.into(),
+        })?;
+        match self.has_moved {
+            false => Err(Failure::refused("another client has created the stream during the import")),
+            true if self.copier.start() > 0 => self.copier.trim().await,
+            true => Ok(()),
         }
     }
 
     /// Continues a stream that exists. Its settings stay, and so do attributes that it has.
-    async fn adopt(&mut self, info: Info, meter: &mut Meter) -> Result<(), Failure> {
+    async fn adopt(&mut self, info: &Info, meter: &mut Meter) -> Result<(), Failure> {
         let content_type = ContentType::parse(info.settings.content_type.as_deref().unwrap_or_default());
         let [found, wanted] = [&content_type, &self.wanted.content_type].map(|it| other_charset(it.as_str()));
         if !content_type.same_media_type(&self.wanted.content_type) || found != wanted {
             return Err(conflict(&format!("it has the type {content_type}")));
         }
-        (self.present, self.is_closed, self.tail) = (Some(Present::new(&info)?), info.is_closed, info.tail);
+        let earliest = beginning(info.earliest_offset.as_ref()).map_err(Failure::refused)?;
+        self.copier.adopt(earliest, &info.tail)?;
+        self.is_closed = info.is_closed;
+        self.check_beginning(info, earliest).await?;
+        let (start, stream) = (self.copier.start(), self.copier.stream().clone());
+        self.present = Some(Present::new(info, start)?);
+        if info.snapshot_offset.is_some() {
+            self.snapshots = stream.snapshots().await.map_err(changed)?;
+        }
         if self.pass == Pass::Check {
             return Ok(());
         }
-        if self.wanted.is_trimmed && position(&self.tail.to_string()) != Ok(0) {
+        let has_snapshot = earliest == start && !self.snapshots.is_empty();
+        if start > 0 && self.copier.end() <= start && !has_snapshot {
+            self.continue_trim().await?;
+        }
+        if start > 0 && earliest > start {
             let name = self.name();
             meter.say(&format!(
-                "{name} exists, and was trimmed before this export: if its records are from an earlier export, new ones with the \
-                 same content are left out"
+                "{name} exists, and was trimmed further than the export: if its records are from another export, new ones with \
+                 the same content are left out"
             ));
         }
-        let found = self.stream.attributes().await.map_err(changed)?;
+        let found = stream.attributes().await.map_err(changed)?;
         match found.data.text() {
             same if same == self.wanted.attributes.get() => {}
             Attributes::NONE => {
-                self.stream.update_attributes_if_match(&self.wanted.attributes, &found.etag).await.map_err(changed)?;
+                stream.update_attributes_if_match(&self.wanted.attributes, &found.etag).await.map_err(changed)?;
             }
             _ => meter.say(&format!("{} keeps its attributes, which differ from those of the export", self.name())),
         }
         Ok(())
     }
 
+    /// Checks that a stream with this beginning can be a copy of the exported one.
+    async fn check_beginning(&self, info: &Info, earliest: u64) -> Result<(), Failure> {
+        let (start, end, settings) = (self.copier.start(), self.copier.end(), &info.settings);
+        if earliest > start && earliest == end {
+            // The retention of a complete copy may have removed all of it.
+            let has_retention = settings.trims_at_snapshot || settings.max_age.is_some();
+            let is_complete = end - start == self.wanted.positions.end - self.wanted.positions.start;
+            return if has_retention && is_complete { Ok(()) } else { Err(conflict(TRIMMED)) };
+        }
+        if earliest >= start || end == 0 && !info.is_closed {
+            return Ok(());
+        }
+        // An earlier import may have ended before it has trimmed the placeholder.
+        if earliest == 0 && end == start {
+            let (mut present, placeholder) = (Present::new(info, 0)?, self.copier.placeholder());
+            return present.has(self.client, self.copier.stream(), &placeholder).await.map(drop);
+        }
+        Err(conflict("it does not begin where the exported stream was trimmed"))
+    }
+
+    /// Completes the beginning of a copy that has no record of the export yet.
+    async fn continue_trim(&mut self) -> Result<(), Failure> {
+        let had_placeholder = self.copier.end() > 0;
+        self.has_moved = !had_placeholder;
+        self.copier.trim().await?;
+        self.snapshots.clear();
+        // A gateway keeps the state that a reader has asked for, and would continue from it.
+        if had_placeholder
+            && let Some(state) = copy::state(self.client, self.copier.stream(), "now").await?
+            && state.header("stream-fold-start").is_none()
+        {
+            return Err(conflict("its state was read before an earlier import had trimmed it"));
+        }
+        Ok(())
+    }
+
+    /// Checks that the retention by size has left what the source has. A fork can have more than its limit.
+    async fn check_retention(&self) -> Result<(), Failure> {
+        let (settings, start) = (&self.wanted.settings, self.copier.start());
+        let is_at_risk = !settings.trims_at_snapshot && settings.max_bytes.is_some_and(|max| self.at - start > max);
+        if !is_at_risk || self.copier.end() > self.at {
+            return Ok(());
+        }
+        let earliest = self.copier.stream().info().await.map_err(changed)?.earliest_offset;
+        match beginning(earliest.as_ref()).map_err(Failure::refused)? > start {
+            true => Err(Failure::refused(
+                "the retention by size has trimmed records that the export has: delete the copy, and use --no-settings or \
+                 raise `max_bytes` in the file",
+            )),
+            false => Ok(()),
+        }
+    }
+
     async fn flush(&mut self) -> Result<(), Failure> {
         if self.batch.is_empty() {
             return Ok(());
         }
-        let stored = take(&mut self.batch);
-        let expected = position(&self.tail.to_string()).map_err(Failure::refused)? + stored.len() as u64;
-        let mut request = Request::new(Method::POST, self.stream.path(), Repeat::Idempotent);
-        request.headers.extend([
-            ("content-type", self.wanted.content_type.to_string()),
-            ("if-match", format!("\"{}\"", self.tail)),
-            ("producer-id", self.producer.clone()),
-            ("producer-epoch", "0".to_owned()),
-            ("producer-seq", self.sequence.to_string()),
-        ]);
-        request.body = if self.wanted.content_type.is_json() { json_body(stored) } else { stored.into() };
-        self.tail = self.client.send(&request).await.map_err(changed)?.next_offset()?;
-        self.sequence += 1;
-        // The response to a retry has the current tail, which may lie after appends of others.
-        if position(&self.tail.to_string()) == Ok(expected) { Ok(()) } else { Err(Failure::refused(CHANGED)) }
-    }
-}
-
-const CHANGED: &str = "the stream was changed during the import";
-
-/// The body of an append with these stored messages.
-fn json_body(mut stored: Vec<u8>) -> Bytes {
-    stored.pop();
-    // A larger batch is one message, which may be too large for brackets around it.
-    if stored.len() > BATCH_BYTES && !stored.starts_with(b"[") {
-        stored.into()
-    } else {
-        [b"[", &*stored, b"]"].concat().into()
-    }
-}
-
-/// The failure for an error of a request to a stream that existed a moment ago.
-pub(super) fn changed(error: Error) -> Failure {
-    match error.code() {
-        Some(
-            code @ ("offset_mismatch" | "offset_gone" | "stream_not_found" | "stream_closed" | "attributes_mismatch"),
-        ) => reworded(&error, format!("{CHANGED} ({code})")),
-        _ => error.into(),
+        self.has_moved = true;
+        self.copier.append(take(&mut self.batch)).await
     }
 }
