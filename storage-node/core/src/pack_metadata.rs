@@ -7,8 +7,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ursula_common::cluster::Cluster;
 use ursula_common::packs::OffloadWatermark;
-use ursula_common::verb::{BucketSettings, ForkLink, Incarnation};
-use ursula_common::{Attributes, BucketName, ContentType, GroupId, Millis, Offset, StreamId, StreamKey};
+use ursula_common::verb::{BucketSettings, ForkLink, Incarnation, Retention, SnapshotInfo};
+use ursula_common::{Attributes, BucketName, ContentType, GroupId, Millis, Offset, Stamp, StreamId, StreamKey};
 
 use crate::offload::StreamOffload;
 use crate::stream::{ForkStart, Presence, Stream};
@@ -117,6 +117,26 @@ impl StreamMetadata {
     /// Its attributes, if it ever had any.
     pub fn attributes(&self) -> Option<&Attributes> {
         self.stream.attributes()
+    }
+
+    /// What it retains.
+    pub fn retention(&self) -> Retention {
+        self.stream.retention()
+    }
+
+    /// The stamp of its creation.
+    pub fn created(&self) -> Stamp {
+        self.stream.created
+    }
+
+    /// The stamp of its last append with content, or of its creation.
+    pub fn appended(&self) -> Stamp {
+        self.stream.appended
+    }
+
+    /// The snapshot whose bytes are in this upload.
+    pub fn snapshot(&self, upload: u64) -> Option<&SnapshotInfo> {
+        self.stream.snapshots()?.iter().map(|known| &known.info).find(|info| info.upload == upload)
     }
 
     /// Whether it refuses appends.

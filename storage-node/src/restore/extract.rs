@@ -1,5 +1,5 @@
-//! Reads the records of some streams from a backup, in order, with those that forks inherit. Reads only the groups that have
-//! them, and keeps a few objects in memory.
+//! Reads the records of some streams from a backup, in order, with those that forks inherit, and their snapshots. Reads only the
+//! groups that have them, and keeps a few objects in memory.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ursula_cold::store::{Store, StoreError};
-use ursula_common::verb::Incarnation;
+use ursula_common::verb::{Incarnation, SnapshotInfo};
 use ursula_common::{Offset, StreamKey};
 use ursula_stream_core::StreamMetadata;
 
@@ -73,6 +73,29 @@ impl<'a> Extraction<'a> {
     /// The chosen streams, in the order of their names.
     pub fn streams(&self) -> &[&'a StreamMetadata] {
         &self.streams
+    }
+
+    /// The complete snapshots of the chosen streams, oldest first, each with the index of its stream. The second result has a stream
+    /// with the bytes of each.
+    pub fn snapshots(&self) -> (Vec<(usize, SnapshotInfo)>, Extraction<'a>) {
+        let all = self.backup.groups.iter().flat_map(|(group, cut)| cut.streams.values().map(move |it| (*group, it)));
+        let companions: BTreeMap<_, _> =
+            all.filter(|(_, it)| it.key().name.is_companion()).map(|it| (it.1.key(), it)).collect();
+        let mut uploads = Extraction { backup: self.backup, streams: Vec::new(), parts: Vec::new() };
+        let mut snapshots = Vec::new();
+        for (index, stream) in self.streams.iter().enumerate() {
+            let companion = |upload| companions.get(&stream.key().companion(upload)).copied();
+            let is_whole = |upload, bytes| companion(upload).is_some_and(|(_, it)| it.is_whole(bytes));
+            for upload in stream.restorable_snapshots(is_whole) {
+                let info = stream.snapshot(upload).filter(|info| info.at >= stream.earliest());
+                let Some((info, (group, image))) = info.zip(companion(upload)) else { continue };
+                let part = ((group, image.id()), image.earliest()..image.tail());
+                snapshots.push((index, info.clone()));
+                uploads.streams.push(image);
+                uploads.parts.push(Vec::from_iter((!part.1.is_empty()).then_some(part)));
+            }
+        }
+        (snapshots, uploads)
     }
 
     /// Passes each record to `take`, with the index of its stream. Needs a tokio runtime.
