@@ -1,5 +1,7 @@
-//! Logs of a server process, on standard error. The newest lines are also kept in memory for the page `/log`.
+//! Logs of a server process, on standard error. The newest lines are also kept in memory for the page `/log`, without the
+//! names and content of streams.
 
+mod private;
 mod reasons;
 
 use std::collections::VecDeque;
@@ -7,10 +9,13 @@ use std::io::{self, IsTerminal};
 use std::sync::{Mutex, OnceLock, PoisonError};
 
 use serde::{Deserialize, Serialize};
+use tracing::Subscriber;
 use tracing_subscriber::fmt::writer::MakeWriterExt;
 use tracing_subscriber::prelude::*;
-use tracing_subscriber::{EnvFilter, fmt, registry, reload};
+use tracing_subscriber::registry::LookupSpan;
+use tracing_subscriber::{EnvFilter, Layer, fmt, registry, reload};
 
+use private::{PublicFields, public_json};
 pub use reasons::LoggedReasons;
 
 /// The target of the lines of the audit log.
@@ -41,14 +46,22 @@ pub fn start(filter: &str, format: LogFormat) {
     let (filter, handle) = reload::Layer::new(with_audit(filter));
     // Fails only on a second call, and then `init` panics anyway.
     let _ = RELOAD.set(Box::new(move |filter| handle.reload(with_audit(filter)).map_err(|_| "cannot be changed now")));
-    let (logs, lines) = (registry().with(filter), fmt::layer().with_writer(io::stderr.and(|| Keep)));
+    let logs = registry().with(filter);
     match format {
         LogFormat::Text => {
             let colours = io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|no| no.is_empty());
-            logs.with(lines.with_ansi(colours)).init();
+            logs.with(fmt::layer().with_writer(io::stderr).with_ansi(colours)).with(kept_text()).init();
         }
-        LogFormat::Json => logs.with(lines.json().flatten_event(true)).init(),
+        LogFormat::Json => {
+            let writer = io::stderr.and(|| Keep(LogFormat::Json));
+            logs.with(fmt::layer().with_writer(writer).json().flatten_event(true)).init();
+        }
     }
+}
+
+/// Formats each line of text once more, for the memory.
+fn kept_text<S: Subscriber + for<'a> LookupSpan<'a>>() -> impl Layer<S> {
+    fmt::layer().with_writer(|| Keep(LogFormat::Text)).with_ansi(false).fmt_fields(PublicFields)
 }
 
 /// Lets the audit log pass unless the filter names it, so that a quieter log does not switch it off.
@@ -97,11 +110,15 @@ impl Recent {
 }
 
 /// Writes each line to [`RECENT`].
-struct Keep;
+struct Keep(LogFormat);
 
 impl io::Write for Keep {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        RECENT.lock().unwrap_or_else(PoisonError::into_inner).push(line);
+        let keep = |line: &[u8]| RECENT.lock().unwrap_or_else(PoisonError::into_inner).push(line);
+        match self.0 {
+            LogFormat::Text => keep(line),
+            LogFormat::Json => keep(public_json(line).as_bytes()),
+        }
         Ok(line.len())
     }
 

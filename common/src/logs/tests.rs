@@ -1,8 +1,12 @@
-//! The memory keeps the newest lines.
+//! The memory keeps the newest lines, without the names and content of streams.
 
 use std::collections::VecDeque;
 
-use super::{RECENT_BYTES_MAX, Recent};
+use tracing::warn;
+use tracing_subscriber::prelude::*;
+use tracing_subscriber::{fmt, registry};
+
+use super::{Keep, LogFormat, RECENT_BYTES_MAX, Recent, kept_text, recent};
 
 #[test]
 fn keeps_only_the_newest_lines() {
@@ -21,4 +25,25 @@ fn keeps_only_the_newest_lines() {
 fn only_a_filter_that_names_the_audit_log_hides_it() {
     assert_eq!(super::with_audit("warn".into()).to_string(), "ursula::audit=info,warn");
     assert_eq!(super::with_audit("info,ursula::audit=off".into()).to_string(), "ursula::audit=off,info");
+}
+
+#[test]
+fn kept_lines_neither_name_nor_quote_streams() {
+    let json = fmt::layer().with_writer(|| Keep(LogFormat::Json)).json().flatten_event(true);
+    tracing::subscriber::with_default(registry().with(kept_text()).with(json), || {
+        warn!(stream = %"alice", at = 7, problem = "said by alice", "a fold stopped");
+        warn!(method = "GET", path = "/shop/alice", status = 503, "a request failed");
+        warn!(bucket = "shop", prefix = "alice/", source = "alice", reason = "alice waits", "a change");
+        warn!(group = 1, stream = 42, path = "/data/log", reason = "full", "a disk failed");
+    });
+    let lines = recent();
+    assert!(!lines.contains("alice"), "{lines}");
+    let public = [
+        "a fold stopped stream=(hidden) at=7 problem=(hidden)\n",
+        r#"a disk failed group=1 stream=42 path="/data/log" reason="full""#,
+        r#""path":"(hidden)""#,
+        r#""status":503"#,
+        r#""stream":42"#,
+    ];
+    assert!(public.iter().all(|part| lines.contains(part)), "{lines}");
 }

@@ -195,7 +195,7 @@ impl Folds {
         match Box::pin(self.publish_if_due(table, &key)).await {
             Ok(()) | Err(FoldRequestError::Stored(Error::StreamNotFound | Error::StreamGone)) => true,
             Err(error) => {
-                warn!(stream = %key, ?error, "no snapshot of a state");
+                warn!(stream = %key, problem = ?error, "no snapshot of a state");
                 !error.is_temporary()
             }
         }
