@@ -1,11 +1,12 @@
-//! Erasures: when one is done, no file of a node and no object has the content or the name, and all other streams are unchanged.
+//! Erasures: when one is done, no file of a node, no object, no response and no report has the content or the name, and all other
+//! streams are unchanged.
 
 use std::path::PathBuf;
 use std::process::Command;
 
 use serde_json::{Value, json};
 use ursula_test_s3::{Fault, S3};
-use ursula_tests::{Cluster, Http, Member, Options, Response, eventually};
+use ursula_tests::{Cluster, Http, Member, Options, Response, eventually, run};
 
 use super::restore::{NEW, OLD, command, connect, options, read, sum, target, wait_for_packs};
 
@@ -212,6 +213,68 @@ fn an_erasure_outlasts_a_store_that_is_away_or_refuses_deletions_and_a_crash() {
     eventually("the end of the erasure", || is_done(&mut http, &erasure).then_some(()));
     assert_nowhere(&places);
     assert_eq!(others(&mut http), before);
+}
+
+/// Everything that the gateways answer about the buckets, without a name in the request.
+fn responses(cluster: &Cluster, erasure: &str) -> String {
+    let lists = ["/shop?list", "/shop?list&order=recent", "/archive?list", "/shop/__ds/deleted", "/shop/__ds/folds"];
+    let paths = [&lists[..], &["/shop/__ds/subscriptions", "/shop/__ds/subscriptions/mail", erasure]].concat();
+    let of_gateway = |gateway| {
+        let mut http = connect(cluster, gateway);
+        paths.iter().map(|path| must(&mut http, "GET", path, &[], "").text()).collect::<String>()
+    };
+    (0..cluster.gateways().len()).map(of_gateway).collect()
+}
+
+/// The files of a debug bundle: the status of the cluster, and all pages of every operations listener.
+fn bundle(cluster: &Cluster) -> String {
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("bundle.tar.gz").display().to_string();
+    let node = cluster.node_address(1);
+    let mut args = vec!["debug", "bundle", "--address", &node, "--out", &file];
+    for member in cluster.members() {
+        let url = cluster.metrics_url(member).expect("it runs");
+        args.extend(["--metrics-address", url.trim_start_matches("http://").trim_end_matches("/metrics")]);
+    }
+    let output = run("ursula", &args, &[]);
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let files = Command::new("tar").args(["-xzOf", &file]).output().expect("tar runs");
+    String::from_utf8_lossy(&files.stdout).into_owned()
+}
+
+#[test]
+fn nothing_stays_in_responses_reports_or_bundles_of_any_gateway() {
+    let node_flags = ["--cores", "1", "--groups", "2", "--segment-bytes", "25165824", "--disk-reserve-bytes", "0"];
+    let node_flags = node_flags.into_iter().chain(["--erase-deadline-ms", "4000"]).map(str::to_owned).collect();
+    let gateway_settings = "audit_log = true".to_owned();
+    let cluster = Cluster::start(Options { nodes: 1, node_flags, gateway_settings, ..Options::default() });
+    let (mut http, mut other) = (connect(&cluster, 0), connect(&cluster, 1));
+    write(&mut http);
+    // The fold fails in a gateway that does not get the erasure. Its error quotes the event.
+    must(&mut other, "PUT", "/shop/__ds/folds/documents?prefix=users/a", &[], "json-patch");
+    must(&mut other, "PUT", "/shop/__ds/folds/strict?prefix=users/zoe", &[], "sum");
+    let patch = json!([[{ "op": "remove", "path": format!("/{CONTENT}") }]]).to_string();
+    for name in [&format!("{NAME}/doc-1"), &format!("{NAME}/doc-2"), "zoe"] {
+        must(&mut other, "PUT", &format!("/shop/users/{name}"), &[], &patch);
+        let state = must(&mut other, "GET", &format!("/shop/users/{name}/state"), &[], "");
+        assert!(state.header("stream-fold-error").is_some(), "{name}");
+    }
+    let lines_with_either = |text: &str| -> Vec<String> {
+        text.lines().filter(|line| line.contains(NAME) || line.contains(CONTENT)).map(str::to_owned).collect()
+    };
+    let status = || cluster.command(&["status"], 1).expect("a status");
+    eventually("a report of the failure", || status().contains(CONTENT).then_some(()));
+    assert!(responses(&cluster, "/shop").contains(NAME));
+
+    let erasure = erase(&mut http);
+    eventually("the end of the erasure", || is_done(&mut http, &erasure).then_some(()));
+    assert_eq!(lines_with_either(&responses(&cluster, &erasure)), [""; 0]);
+    eventually("a report of only the stream that stays", || {
+        Some(status()).filter(|status| status.contains("users/zoe: invalid_event") && !status.contains(NAME))
+    });
+    let bundle = bundle(&cluster);
+    assert!(bundle.contains("a fold stopped") && bundle.contains("changed by a client"), "it has the logs");
+    assert_eq!(lines_with_either(&bundle), [""; 0]);
 }
 
 /// Here the log is the only copy of the streams that stay.

@@ -1,12 +1,12 @@
 //! What each fold costs this gateway, how far it lags and where it fails: for metrics and `ursula cluster status`. It has no
-//! influence on any state.
+//! influence on any state. A problem names and quotes a stream, so [`Activity::report`] leaves it to its caller to add one.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
-use ursula_common::{BucketName, StreamKey, StreamName};
+use ursula_common::{BucketName, StreamId, StreamKey, StreamName};
 use ursula_proto::admin::v1::FoldStatus;
 use ursula_protocol::fold::{FoldEntry, FoldTable};
 
@@ -21,9 +21,12 @@ const FORGET_AFTER: Duration = Duration::from_secs(3600);
 /// The longest reason of a failure, in characters.
 const PROBLEM_CHARS_MAX: usize = 200;
 
-/// The activity of all folds, by bucket and name.
+/// The bucket and the name of a fold.
+pub(super) type FoldKey = (BucketName, String);
+
+/// The activity of all folds.
 pub(super) struct Activity {
-    folds: Mutex<BTreeMap<(BucketName, String), FoldActivity>>,
+    folds: Mutex<BTreeMap<FoldKey, FoldActivity>>,
     metrics: Arc<Metrics>,
 }
 
@@ -38,8 +41,16 @@ struct FoldActivity {
 /// The part of a stream whose state is needed and not computed.
 struct Lag {
     bytes: u64,
-    problem: Option<String>,
+    problem: Option<Problem>,
     noted_at: Instant,
+}
+
+/// Why a fold stopped in a stream.
+#[derive(Clone)]
+pub(super) struct Problem {
+    /// Tells the stream from a later one of the same name.
+    pub(super) stream: StreamId,
+    pub(super) reason: String,
 }
 
 impl Activity {
@@ -61,14 +72,32 @@ impl Activity {
     }
 
     /// Notes that the fold stopped this many bytes before the tail of a stream.
-    pub(super) fn failed(&self, key: &StreamKey, fold: &FoldEntry, bytes: u64, problem: &str) {
-        let problem = Some(problem.chars().take(PROBLEM_CHARS_MAX).collect());
+    pub(super) fn failed(&self, key: &StreamKey, stream: StreamId, fold: &FoldEntry, bytes: u64, reason: &str) {
+        let problem = Some(Problem { stream, reason: reason.chars().take(PROBLEM_CHARS_MAX).collect() });
         self.update(&key.bucket, fold, |activity| activity.note(&key.name, bytes, problem));
     }
 
     /// Notes that nothing of a stream waits for the fold.
     pub(super) fn done(&self, key: &StreamKey, fold: &FoldEntry) {
         self.update(&key.bucket, fold, |activity| drop(activity.lagging.remove(&key.name)));
+    }
+
+    /// The first stream in which a fold has stopped.
+    pub(super) fn first_problem(&self, fold: &FoldKey) -> Option<(StreamName, Problem)> {
+        self.lock().get(fold)?.lagging.iter().find_map(|(name, lag)| Some((name.clone(), lag.problem.clone()?)))
+    }
+
+    /// Forgets a stream that no longer exists.
+    pub(super) fn forget(&self, fold: &FoldKey, stream: &StreamName) {
+        if let Some(activity) = self.lock().get_mut(fold) {
+            activity.lagging.remove(stream);
+        }
+    }
+
+    /// The folds that have stopped in a stream.
+    pub(super) fn failing(&self) -> Vec<FoldKey> {
+        let has_problem = |activity: &FoldActivity| activity.lagging.values().any(|lag| lag.problem.is_some());
+        self.lock().iter().filter(|(_, activity)| has_problem(activity)).map(|(fold, _)| fold.clone()).collect()
     }
 
     /// The buckets of all folds that were not removed.
@@ -91,16 +120,15 @@ impl Activity {
     pub(super) fn report(&self) -> Vec<FoldStatus> {
         let mut folds = self.lock();
         self.metrics.folds_reported.set(folds.len() as f64);
-        let status = |((bucket, name), activity): (&(BucketName, String), &mut FoldActivity)| {
+        let status = |((bucket, name), activity): (&FoldKey, &mut FoldActivity)| {
             activity.lagging.retain(|_, lag| lag.noted_at.elapsed() < FORGET_AFTER);
-            let failing = || activity.lagging.iter().filter_map(|(stream, lag)| Some((stream, lag.problem.as_ref()?)));
             let status = FoldStatus {
                 bucket: bucket.to_string(),
                 name: name.clone(),
                 busy_ms: activity.busy.as_millis() as u64,
                 lag_bytes: activity.lagging.values().map(|lag| lag.bytes).sum(),
-                failing_streams: failing().count() as u64,
-                problem: failing().next().map(|(stream, problem)| format!("{stream}: {problem}")),
+                failing_streams: activity.lagging.values().filter(|lag| lag.problem.is_some()).count() as u64,
+                problem: None,
             };
             activity.metrics.set(&status);
             activity.version.is_some().then_some(status)
@@ -121,7 +149,7 @@ impl Activity {
         change(activity);
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<(BucketName, String), FoldActivity>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<FoldKey, FoldActivity>> {
         self.folds.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -134,7 +162,7 @@ impl FoldActivity {
         }
     }
 
-    fn note(&mut self, stream: &StreamName, bytes: u64, problem: Option<String>) {
+    fn note(&mut self, stream: &StreamName, bytes: u64, problem: Option<Problem>) {
         if self.lagging.len() < STREAMS_MAX || self.lagging.contains_key(stream) {
             self.lagging.insert(stream.clone(), Lag { bytes, problem, noted_at: Instant::now() });
         }

@@ -104,7 +104,7 @@ impl Folds {
                 if fold_of(&*self.0.tables.newest(&key.bucket).await?, key, info) != Some(fold) {
                     return Ok(None);
                 }
-                self.0.activity.failed(key, fold, bytes_after_snapshot(info), &reason.to_string());
+                self.0.activity.failed(key, info.id, fold, bytes_after_snapshot(info), &reason.to_string());
                 // The last state that was published is still valid.
                 let published = Published::newest(info).filter(|newest| newest.info.at <= until);
                 let state = self.0.snapshots.load(key, &published.ok_or(reason.clone())?).await?;
@@ -200,10 +200,10 @@ impl Folds {
         match result.as_deref() {
             _ if key.at.is_some() => {}
             Ok(State { at, problem: Some((problem, _)), .. }) => {
-                activity.failed(&key.stream, fold, info.tail.0.saturating_sub(at.0), problem);
+                activity.failed(&key.stream, key.id, fold, info.tail.0.saturating_sub(at.0), problem);
             }
             Err(FoldRequestError::Refused(reason)) => {
-                activity.failed(&key.stream, fold, bytes_after_snapshot(info), &reason.to_string());
+                activity.failed(&key.stream, key.id, fold, bytes_after_snapshot(info), &reason.to_string());
             }
             Ok(_) | Err(FoldRequestError::Stored(_)) => activity.done(&key.stream, fold),
         }
