@@ -64,7 +64,7 @@ pub enum Cause {
     Spec,
     /// The module is not valid, or lacks a function.
     Module,
-    /// The module is too large.
+    /// The module is too large, as a file or compiled.
     ModuleSize,
     /// The module uses another version of the interface.
     Abi,

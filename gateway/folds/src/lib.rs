@@ -94,6 +94,14 @@ impl Fold {
         &self.0.content_type
     }
 
+    /// An estimate of the memory that the program occupies. Its instances share it, and keep it alive.
+    pub fn memory(&self) -> usize {
+        match &self.0.kind {
+            Kind::Builtin(_) => size_of::<Program>() + self.0.id.len(),
+            Kind::Module(module) => module.memory(),
+        }
+    }
+
     /// The initial state of a stream whose pages look like `input`.
     ///
     /// # Errors

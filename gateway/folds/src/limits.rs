@@ -7,7 +7,7 @@ use std::time::Duration;
 pub struct Limits {
     /// The largest module.
     pub module_bytes: usize,
-    /// The largest memory of an instance of a module.
+    /// The largest memory of an instance of a module, with its tables and segments.
     pub memory_bytes: usize,
     /// The largest state. For built-in folds, it includes the next event.
     pub state_bytes: usize,

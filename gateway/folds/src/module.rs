@@ -22,8 +22,6 @@ const KEPT_BYTES: usize = 3 << 20;
 /// How many times the time of a call the search for refused events may take in one page. Each of them costs a restart.
 const SEARCH_CALLS: u32 = 2;
 const SKIPPING_SEARCH_CALLS: u32 = 10;
-/// What an instance of a module needs beside its memory: functions, tables and globals.
-const MACHINE_OVERHEAD: usize = 64 << 10;
 
 /// The state of a stream with a module.
 pub(crate) struct Running {
@@ -149,7 +147,7 @@ impl State for Running {
     }
 
     fn memory(&self) -> usize {
-        let machine = self.machine.as_ref().map_or(0, |machine| machine.memory() + MACHINE_OVERHEAD);
+        let machine = self.machine.as_ref().map_or(0, Machine::memory);
         let pages = self.pages_bytes + self.pages.capacity() * size_of::<Box<[u8]>>();
         machine + self.saved.as_ref().map_or(0, Bytes::len) + pages
     }

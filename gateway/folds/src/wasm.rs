@@ -1,17 +1,22 @@
-//! Runs WASM modules with `wasmi`. No other file uses it.
+//! Runs WASM modules with `wasmi`. No other module uses it.
 //!
 //! A module has no imports, so its results depend only on its input. Each call is metered: it gets its fuel in portions, and
 //! the clock is read between them.
 
+mod growth;
+mod metering;
+mod prepare;
+
 use ursula_common::clock::{Clock, SystemClock};
-use wasmi::errors::LimiterError;
 use wasmi::{
-    CompilationMode, Config, EnforcedLimits, Engine, ExternType, FuncType, Memory, ResourceLimiter, Store, TrapCode,
-    TypedFunc, TypedResumableCall, ValType, WasmParams, WasmResults,
+    CompilationMode, Config, EnforcedLimits, Engine, ExternType, FuncType, Memory, Store, TrapCode, TypedFunc,
+    TypedResumableCall, ValType, WasmParams, WasmResults,
 };
 
 use crate::error::{Cause, FoldError};
 use crate::limits::Limits;
+use growth::Growth;
+use prepare::{Prepared, Size, prepare};
 
 /// The version of the interface between modules and this engine.
 const ABI: i32 = 1;
@@ -19,8 +24,6 @@ const ABI: i32 = 1;
 const SAVE_REFUSED: i64 = -2;
 /// What a call gets before the clock is read: a few milliseconds.
 const FUEL_PORTION: u64 = 4_000_000;
-/// Entries of a table, which are functions.
-const TABLE_ENTRIES_MAX: usize = 100_000;
 /// Nested calls, and the size of their local variables. Both are on the heap. The engine for JavaScript stays below them.
 const CALL_DEPTH_MAX: usize = 20_000;
 const STACK_BYTES_MAX: usize = 8 << 20;
@@ -41,7 +44,10 @@ const OPTIONAL: [(&str, &[ValType], &[ValType]); 4] =
 
 /// A compiled module.
 #[derive(Debug)]
-pub(crate) struct Module(wasmi::Module);
+pub(crate) struct Module {
+    compiled: wasmi::Module,
+    size: Size,
+}
 
 impl Module {
     pub(crate) fn compile(bytes: &[u8]) -> Result<Module, FoldError> {
@@ -49,6 +55,7 @@ impl Module {
         if !bytes.starts_with(b"\0asm") {
             return Err(invalid("the file is not a WASM module in binary form".to_owned()));
         }
+        let Prepared { module, size } = prepare(bytes)?;
         let mut config = Config::default();
         config
             .consume_fuel(true)
@@ -57,13 +64,10 @@ impl Module {
             .enforced_limits(EnforcedLimits::strict())
             .set_max_recursion_depth(CALL_DEPTH_MAX)
             .set_max_stack_height(STACK_BYTES_MAX)
-            .ignore_custom_sections(true);
-        let module = wasmi::Module::new(&Engine::new(&config), bytes)
+            // Otherwise an idle module would keep its largest stacks.
+            .set_max_cached_stacks(0);
+        let module = wasmi::Module::new(&Engine::new(&config), module)
             .map_err(|error| invalid(format!("the module is not valid: {error}")))?;
-        if let Some(import) = module.imports().next() {
-            let (from, name) = (import.module(), import.name());
-            return Err(invalid(format!("the module imports {from}.{name}: modules of folds have no imports")));
-        }
         if !matches!(module.get_export("memory"), Some(ExternType::Memory(_))) {
             return Err(invalid("the module does not export its memory under the name memory".to_owned()));
         }
@@ -79,22 +83,27 @@ impl Module {
                 }
             }
         }
-        Ok(Module(module))
+        Ok(Module { compiled: module, size })
+    }
+
+    /// An estimate of the memory that the compiled module occupies.
+    pub(crate) fn memory(&self) -> usize {
+        self.size.program
     }
 
     /// Whether the module wants arrays of JSON values also from streams whose pages are bytes.
     pub(crate) fn reads_json(&self) -> bool {
-        self.0.get_export("reads_json").is_some()
+        self.compiled.get_export("reads_json").is_some()
     }
 
     /// A new instance.
     pub(crate) fn start(&self, limits: &Limits) -> Result<Machine, FoldError> {
-        let mut store = Store::new(self.0.engine(), Growth { bytes_max: limits.memory_bytes, is_refused: false });
+        let mut store = Store::new(self.compiled.engine(), Growth::new(self.size.instance, limits.memory_bytes));
         store.limiter(|growth| growth);
         // What initialises global variables cannot be interrupted.
         let failed = |store: &Store<Growth>, error: wasmi::Error| failure(store, &error, "start");
         store.set_fuel(limits.fuel.min(10 * FUEL_PORTION)).map_err(|error| failed(&store, error))?;
-        let instance = wasmi::Instance::new(&mut store, &self.0, &[]).map_err(|error| failed(&store, error))?;
+        let instance = wasmi::Instance::new(&mut store, &self.compiled, &[]).map_err(|error| failed(&store, error))?;
         let missing = || FoldError::new(Cause::Module, "the module lacks an export");
         let memory = instance.get_memory(&store, "memory").ok_or_else(missing)?;
         let mut machine = Machine {
@@ -157,7 +166,7 @@ impl Machine {
     }
 
     pub(crate) fn save(&mut self) -> Result<Vec<u8>, FoldError> {
-        let place = self.call_for_state(self.save, (), "save", self.memory())?;
+        let place = self.call_for_state(self.save, (), "save", self.memory.data_size(&self.store))?;
         if place == SAVE_REFUSED {
             self.accepted(-2, Cause::Trap, "the module cannot save its state")?;
         }
@@ -190,9 +199,9 @@ impl Machine {
         Some(String::from_utf8_lossy(self.get(place, "log").ok()?).into_owned())
     }
 
-    /// The size of the memory.
+    /// The memory of the instance between calls, when it has no stack.
     pub(crate) fn memory(&self) -> usize {
-        self.memory.data_size(&self.store)
+        self.store.data().bytes()
     }
 
     /// Copies bytes into the memory of the module, and returns their position and length.
@@ -223,7 +232,7 @@ impl Machine {
         if result == 0 {
             return Ok(());
         }
-        let Growth { bytes_max, is_refused } = self.store.data();
+        let Growth { bytes_max, is_refused, .. } = self.store.data();
         if *is_refused {
             return Err(FoldError::new(Cause::Memory, format!("the module needs more memory than {bytes_max} bytes")));
         }
@@ -296,7 +305,7 @@ fn outside(function: &str) -> FoldError {
 
 /// Why a call failed.
 fn failure(store: &Store<Growth>, error: &wasmi::Error, function: &str) -> FoldError {
-    let Growth { bytes_max, is_refused } = store.data();
+    let Growth { bytes_max, is_refused, .. } = store.data();
     let memory = || {
         let message = format!("the function {function} of the module needs more memory than {bytes_max} bytes");
         FoldError::new(Cause::Memory, message)
@@ -315,31 +324,5 @@ fn failure(store: &Store<Growth>, error: &wasmi::Error, function: &str) -> FoldE
     }
 }
 
-/// Limits the memory of an instance, and remembers whether the limit was reached.
-struct Growth {
-    bytes_max: usize,
-    is_refused: bool,
-}
-
-impl ResourceLimiter for Growth {
-    fn memory_growing(&mut self, _: usize, desired: usize, maximum: Option<usize>) -> Result<bool, LimiterError> {
-        self.is_refused |= desired > self.bytes_max;
-        Ok(desired <= maximum.unwrap_or(usize::MAX).min(self.bytes_max))
-    }
-
-    fn table_growing(&mut self, _: usize, desired: usize, maximum: Option<usize>) -> Result<bool, LimiterError> {
-        Ok(desired <= maximum.unwrap_or(TABLE_ENTRIES_MAX).min(TABLE_ENTRIES_MAX))
-    }
-
-    fn instances(&self) -> usize {
-        1
-    }
-
-    fn tables(&self) -> usize {
-        16
-    }
-
-    fn memories(&self) -> usize {
-        1
-    }
-}
+#[cfg(test)]
+mod tests;
