@@ -180,11 +180,11 @@ cluster_settings! {
         fold_instance_bytes: usize = 128 << 20;
         /// New bytes of a stream after which its state is published as a snapshot.
         fold_snapshot_after_bytes: u64 = 1 << 20;
-        /// Memory of a module while it computes a state. At most three times as many run at the same time as there are `fold_threads`.
+        /// Memory of a module while it computes a state, with its tables. At most three times as many run at the same time as there are `fold_threads`.
         fold_memory_bytes_max: usize = Limits::default().memory_bytes;
         /// Largest state.
         fold_state_bytes_max: usize = Limits::default().state_bytes;
-        /// Fuel of one call of a module, which gets about 64 KiB of events. One unit is about one instruction.
+        /// Fuel of one call of a module, which gets about 64 KiB of events. One unit pays for about five instructions.
         fold_fuel_max: u64 = Limits::default().fuel;
         /// Time limit of such a call.
         fold_time_ms_max: u64 = 1000;

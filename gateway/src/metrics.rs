@@ -83,6 +83,7 @@ pub(crate) struct Metrics {
     pub(crate) preview_computations: Gauge,
     pub(crate) preview_state_bytes: Gauge,
     pub(crate) fold_instance_bytes: Gauge,
+    pub(crate) fold_program_bytes: Gauge,
     pub(crate) fold_fork_copies: Gauge,
     pub(crate) fold_deferred_snapshots: Gauge,
     pub(crate) folded_bytes: Counter,
@@ -241,6 +242,10 @@ impl Metrics {
             fold_instance_bytes: gauge(
                 "ursula_gateway_fold_instance_bytes",
                 "Memory used by programs that keep a large state loaded; limit ursula_gateway_fold_instance_budget_bytes",
+            ),
+            fold_program_bytes: gauge(
+                "ursula_gateway_fold_program_bytes",
+                "Estimated memory of compiled modules; limit 256 MiB",
             ),
             fold_fork_copies: gauge("ursula_gateway_fold_fork_copies", "States being copied to new forks; limit 16"),
             fold_deferred_snapshots: gauge(

@@ -218,6 +218,38 @@ fn nightly_online_a_fold_in_javascript_works() {
     }
     let output = run(&format!("{odd}\nconsole.log(JSON.stringify(odd))\nconst reduce = () => odd"));
     assert!(output.starts_with("{\"1\":\"1970") && output.lines().next() == output.lines().last(), "{output}");
+    ordinary_scripts_have_enough_fuel(&folder, &cache);
+}
+
+/// Each event is one call with the default fuel. `cache` has the engine.
+fn ordinary_scripts_have_enough_fuel(folder: &Path, cache: &Path) {
+    let script = r#"function reduce(_, { task }) {
+        const items = []
+        for (let id = 0; id < 100000; id++) items.push({ id, price: (id * 7919) % 100003, group: "group-" + (id % 50) })
+        if (task === "filter") return items.filter((item) => item.id % 4 === 0).length
+        if (task === "sort") return items.sort((a, b) => b.price - a.price)[0].price
+        if (task === "group") return Object.keys(Object.groupBy(items, (item) => item.group)).length
+        for (;;);
+    }"#;
+    let (file, settings) = (folder.join("fold.js"), folder.join("settings.toml"));
+    fs::write(&file, script).expect("a script");
+    fs::write(&settings, "[gateway]\nfold_time_ms_max = 600000\nop_timeout_ms = 600000\n").expect("settings");
+    let server = Server::dev_with(&["--config", settings.to_str().expect("text")]);
+    let mut push = Command::new(program("ursula"));
+    push.args(["fold", "push", "--prefix=", "--url", &server.base_url]).arg(file);
+    succeed(push.env_remove("URSULA_JAVASCRIPT").env("XDG_CACHE_HOME", cache));
+    for (task, state, error) in [
+        ("filter", "25000", None),
+        ("sort", "100002", None),
+        ("group", "50", None),
+        ("loop", "null", Some("out_of_fuel")),
+    ] {
+        let (path, json) = (format!("/v1/stream/{task}"), [("Content-Type", "application/json")]);
+        assert_eq!(server.request("PUT", &path, &json, format!(r#"{{"task":"{task}"}}"#)).status, 201);
+        let read = server.request("GET", &format!("{path}/state"), &[], "");
+        let cause = read.header("stream-fold-error").and_then(|error| error.split(':').next());
+        assert_eq!((&*read.text(), cause), (state, error), "{task}");
+    }
 }
 
 #[test]

@@ -6,6 +6,7 @@ use serde_json::value::RawValue;
 
 use crate::error::FoldError;
 use crate::limits::Limits;
+use crate::pauses::at_once;
 use crate::{Fold, Input, Instance, Kind};
 
 /// How often the events are folded in random parts.
@@ -107,12 +108,12 @@ pub fn check(
 /// What a module logs while it folds events, up to the first one at which it fails. A script logs with `console.log`.
 pub fn log(fold: &Fold, events: &[&RawValue], limits: &Limits) -> Option<String> {
     let Kind::Module(module) = &fold.0.kind else { return None };
-    let mut machine = module.start(limits).ok()?;
+    let mut machine = at_once(module.start(limits)).ok()?;
     // The first call turns the log on.
-    machine.log()?;
+    at_once(machine.log())?;
     // `check` reports the failure.
-    let _ = events.iter().try_for_each(|event| machine.fold(format!("[{event}]").as_bytes()));
-    machine.log().filter(|log| !log.is_empty())
+    let _ = events.iter().try_for_each(|event| at_once(machine.fold(format!("[{event}]").as_bytes(), 1)));
+    at_once(machine.log()).filter(|log| !log.is_empty())
 }
 
 /// Folds events, of which there were `before` before.

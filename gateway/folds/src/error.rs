@@ -11,13 +11,29 @@ pub struct FoldError {
     pub folded: u64,
     /// Whether one event is at fault, and would be on any machine.
     is_refusal: bool,
+    is_interruption: bool,
     message: Box<str>,
 }
 
 impl FoldError {
     /// An error before any event was folded.
     pub(crate) fn new(cause: Cause, message: impl Into<Box<str>>) -> FoldError {
-        FoldError { cause, folded: 0, is_refusal: cause == Cause::Event, message: message.into() }
+        FoldError {
+            cause,
+            folded: 0,
+            is_refusal: cause == Cause::Event,
+            is_interruption: false,
+            message: message.into(),
+        }
+    }
+
+    pub(crate) fn interruption() -> FoldError {
+        FoldError { is_interruption: true, ..FoldError::new(Cause::Time, "the fold was interrupted") }
+    }
+
+    /// Whether nothing failed: the caller of [`Instance::fold_with_pauses`](crate::Instance::fold_with_pauses) asked it to end.
+    pub fn is_interruption(&self) -> bool {
+        self.is_interruption
     }
 
     /// The same error, if a module had it while it folded events. A lack of time or memory is not their fault.

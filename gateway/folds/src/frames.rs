@@ -56,6 +56,15 @@ pub(crate) struct Splitter {
     search: Search,
 }
 
+/// A page as events.
+pub(crate) struct Split<'a> {
+    pub(crate) events: Vec<Event<'a>>,
+    page: &'a [u8],
+    /// Where the incomplete event at its end begins, and the search for the end of that.
+    at: usize,
+    search: Search,
+}
+
 impl Splitter {
     pub(crate) fn new(framing: Framing, bytes_max: usize) -> Splitter {
         Splitter { framing, bytes_max, pending: Vec::new(), search: Search::Begin }
@@ -71,19 +80,14 @@ impl Splitter {
         *self = Splitter::new(self.framing, self.bytes_max);
     }
 
-    /// Passes the events that end in a page to `fold`, which returns the index of an event that stops it.
-    pub(crate) fn split(
-        &mut self,
-        page: &[u8],
-        fold: impl FnOnce(&[Event<'_>]) -> Result<(), (usize, FoldError)>,
-    ) -> Result<(), FoldError> {
+    /// The events that end in a page. `joined` gets the first one if it began earlier. Changes nothing before [`Self::advance`].
+    pub(crate) fn split<'a>(&self, page: &'a [u8], joined: &'a mut Vec<u8>) -> Split<'a> {
         let (mut search, mut at) = (self.search, 0);
-        let joined;
         let mut events = Vec::new();
         if !self.pending.is_empty() {
-            let Some(end) = search.end(self.framing, page) else { return self.keep(page, search) };
-            joined = [&self.pending, &page[..end]].concat();
-            events.push(Event { start: 0, content: self.content(&joined) });
+            let Some(end) = search.end(self.framing, page) else { return Split { events, page, at, search } };
+            *joined = [&self.pending, &page[..end]].concat();
+            events.push(Event { start: 0, content: self.content(joined) });
             at = end;
         }
         loop {
@@ -95,14 +99,26 @@ impl Splitter {
             events.push(Event { start: at as u64, content: self.content(&page[at..at + len]) });
             at += len;
         }
-        if let Err((index, error)) = fold(&events) {
+        Split { events, page, at, search }
+    }
+
+    /// Moves on to the end of a page, or to the index of the event that stopped the fold.
+    pub(crate) fn advance(
+        &mut self,
+        split: &Split<'_>,
+        folded: Result<(), (usize, FoldError)>,
+    ) -> Result<(), FoldError> {
+        let Split { events, page, at, search } = split;
+        if let Err((index, error)) = folded {
             if index > 0 {
                 self.clear();
             }
             return Err(error.after(events[index].start));
         }
-        self.clear();
-        self.keep(&page[at..], search).map_err(|error| error.after(at as u64))
+        if !events.is_empty() {
+            self.clear();
+        }
+        self.keep(&page[*at..], *search).map_err(|error| error.after(*at as u64))
     }
 
     /// Adds to the incomplete event.

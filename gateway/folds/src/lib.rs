@@ -4,6 +4,9 @@
 //! [`Fold`] is the program, and [`Instance`] the state of one stream. Folding a stream in parts, with the state saved and
 //! loaded between them, gives the same state as folding it at once. Has no sockets, files or threads: the caller reads the
 //! stream and stores the state.
+//!
+//! The methods that end with `_with_pauses` are pending before each call of a module, and every few milliseconds within it. They
+//! wait for nothing, so the caller polls them again when it is their turn. Pauses do not count as the time of a module.
 
 mod builtin;
 mod cached;
@@ -16,6 +19,7 @@ mod json;
 mod limits;
 mod module;
 pub mod patch;
+mod pauses;
 mod spec;
 mod wasm;
 mod yjs;
@@ -33,6 +37,7 @@ pub use limits::Limits;
 use error::Skips;
 use frames::{Content, Event, Framing, Splitter};
 use module::Running;
+use pauses::at_once;
 use spec::Spec;
 use wasm::Module;
 
@@ -69,12 +74,17 @@ impl Fold {
     /// # Errors
     /// If it is not a module with the interface of folds, or fails when it starts.
     pub fn compile(module: &[u8], limits: &Limits) -> Result<Fold, FoldError> {
+        at_once(Fold::compile_with_pauses(module, limits))
+    }
+
+    /// [`Self::compile`] with pauses.
+    pub async fn compile_with_pauses(module: &[u8], limits: &Limits) -> Result<Fold, FoldError> {
         if module.len() > limits.module_bytes {
             let message = format!("the module has {} bytes, more than {}", module.len(), limits.module_bytes);
             return Err(FoldError::new(Cause::ModuleSize, message));
         }
         let compiled = Module::compile(module)?;
-        let content_type = compiled.start(limits)?.content_type()?;
+        let content_type = compiled.start(limits).await?.content_type().await?;
         let digest: String = Sha256::digest(module).iter().map(|byte| format!("{byte:02x}")).collect();
         Ok(Fold(Arc::new(Program {
             id: format!("sha256:{digest}"),
@@ -107,9 +117,16 @@ impl Fold {
     /// # Errors
     /// If the fold does not support such streams.
     pub fn start(&self, input: Input, limits: &Limits) -> Result<Instance, FoldError> {
-        let (state, reads_json, reads_frames): (Box<dyn State>, _, _) = match &self.0.kind {
-            Kind::Builtin(spec) => (Box::new(builtin::start(spec, input, limits)?), true, true),
-            Kind::Module(module) => (Box::new(Running::start(module.clone(), limits)?), module.reads_json(), false),
+        at_once(self.start_with_pauses(input, limits))
+    }
+
+    /// [`Self::start`] with pauses.
+    pub async fn start_with_pauses(&self, input: Input, limits: &Limits) -> Result<Instance, FoldError> {
+        let (state, reads_json, reads_frames) = match &self.0.kind {
+            Kind::Builtin(spec) => (AnyState::Builtin(Box::new(builtin::start(spec, input, limits)?)), true, true),
+            Kind::Module(module) => {
+                (AnyState::Module(Box::new(Running::start(module.clone(), limits).await?)), module.reads_json(), false)
+            }
         };
         let split = |framing| Pages::Split(Splitter::new(framing, limits.state_bytes));
         let pages = match input {
@@ -158,7 +175,7 @@ impl Input {
 
 /// The state of one stream. It can be kept: [`Self::fold`] and [`Self::save`] may be called in any order.
 pub struct Instance {
-    state: Box<dyn State>,
+    state: AnyState,
     pages: Pages,
     skips: Skips,
 }
@@ -182,17 +199,33 @@ impl Instance {
     /// # Errors
     /// If an event or a limit stops the fold. The state then contains everything before that event, and the instance can still be used.
     pub fn fold(&mut self, page: &[u8]) -> Result<(), FoldError> {
+        at_once(self.fold_with_pauses(page, &|| false))
+    }
+
+    /// [`Self::fold`] with pauses. A module that has got further asks `must_end` between its calls, and then ends with an error
+    /// that [is an interruption](FoldError::is_interruption).
+    pub async fn fold_with_pauses(
+        &mut self,
+        page: &[u8],
+        must_end: &(dyn Fn() -> bool + Sync),
+    ) -> Result<(), FoldError> {
         match &mut self.pages {
             Pages::Messages => {
                 let events = frames::messages(page)?;
-                self.state.fold(&events, &mut self.skips).map_err(|(index, error)| error.after(events[index].start))
+                let folded = self.state.fold(&events, &mut self.skips, must_end).await;
+                folded.map_err(|(index, error)| error.after(events[index].start))
             }
-            Pages::Split(splitter) => splitter.split(page, |events| self.state.fold(events, &mut self.skips)),
+            Pages::Split(splitter) => {
+                let mut joined = Vec::new();
+                let split = splitter.split(page, &mut joined);
+                let folded = self.state.fold(&split.events, &mut self.skips, must_end).await;
+                splitter.advance(&split, folded)
+            }
             Pages::Bytes if page.is_empty() => Ok(()),
             // A page is not an event, so it is never skipped.
             Pages::Bytes => {
                 let events = [Event { start: 0, content: Content::Bytes(page) }];
-                self.state.fold(&events, &mut Skips::default()).map_err(|(_, error)| error)
+                self.state.fold(&events, &mut Skips::default(), must_end).await.map_err(|(_, error)| error)
             }
         }
     }
@@ -222,7 +255,15 @@ impl Instance {
     /// # Errors
     /// If the state is too large, or a module fails.
     pub fn save(&mut self) -> Result<Bytes, FoldError> {
-        self.state.save()
+        at_once(self.save_with_pauses())
+    }
+
+    /// [`Self::save`] with pauses.
+    pub async fn save_with_pauses(&mut self) -> Result<Bytes, FoldError> {
+        match &mut self.state {
+            AnyState::Builtin(state) => state.save(),
+            AnyState::Module(state) => state.save().await,
+        }
     }
 
     /// Replaces the state by a saved one, and resets [`Self::pending`] and [`Self::skipped`].
@@ -230,7 +271,15 @@ impl Instance {
     /// # Errors
     /// If the fold cannot read it. The instance is then unchanged.
     pub fn load(&mut self, state: &[u8]) -> Result<(), FoldError> {
-        self.state.load(state)?;
+        at_once(self.load_with_pauses(state))
+    }
+
+    /// [`Self::load`] with pauses.
+    pub async fn load_with_pauses(&mut self, saved: &[u8]) -> Result<(), FoldError> {
+        match &mut self.state {
+            AnyState::Builtin(state) => state.load(saved)?,
+            AnyState::Module(state) => state.load(saved).await?,
+        }
         self.skips.count = 0;
         if let Pages::Split(splitter) = &mut self.pages {
             splitter.clear();
@@ -240,7 +289,11 @@ impl Instance {
 
     /// An estimate of the memory that the instance occupies.
     pub fn memory(&self) -> usize {
-        self.state.memory() + self.pending() as usize
+        let state = match &self.state {
+            AnyState::Builtin(state) => state.memory(),
+            AnyState::Module(state) => state.memory(),
+        };
+        state + self.pending() as usize
     }
 }
 
@@ -250,7 +303,27 @@ impl fmt::Debug for Instance {
     }
 }
 
-/// What [`Instance`] calls.
+/// The state in an [`Instance`].
+enum AnyState {
+    Builtin(Box<dyn State>),
+    Module(Box<Running>),
+}
+
+impl AnyState {
+    async fn fold(
+        &mut self,
+        events: &[Event<'_>],
+        skips: &mut Skips,
+        must_end: &(dyn Fn() -> bool + Sync),
+    ) -> Result<(), (usize, FoldError)> {
+        match self {
+            AnyState::Builtin(state) => state.fold(events, skips),
+            AnyState::Module(state) => Box::pin(state.fold(events, skips, must_end)).await,
+        }
+    }
+}
+
+/// The state of a built-in fold.
 trait State: Send {
     /// An error comes with the index of the first event that was neither folded nor skipped.
     fn fold(&mut self, events: &[Event<'_>], skips: &mut Skips) -> Result<(), (usize, FoldError)>;

@@ -11,7 +11,7 @@ pub struct Limits {
     pub memory_bytes: usize,
     /// The largest state. For built-in folds, it includes the next event.
     pub state_bytes: usize,
-    /// The fuel of one call of a module, which is roughly a number of instructions. A call gets at most one page.
+    /// The fuel of one call of a module. One unit pays for about five instructions. A call gets at most one page.
     /// For a built-in fold, it is the bytes of memory that a page may copy or search.
     /// `save` and `load` get more for a large state: at most once more for each MiB of `state_bytes`.
     pub fuel: u64,

@@ -4,14 +4,14 @@
 //! module again from them.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use ursula_common::clock::{Clock, SystemClock};
 
-use crate::State;
 use crate::error::{Cause, FoldError, Skips};
 use crate::frames::{Content, Event};
 use crate::limits::Limits;
+use crate::pauses::timed;
 use crate::wasm::{Machine, Module};
 
 /// How many bytes of events a module gets at once.
@@ -19,16 +19,17 @@ const PAGE_BYTES: usize = 64 << 10;
 /// How many bytes of events are kept before the state is saved, beside twice its size. A module saves a byte much more slowly
 /// than it folds one.
 const KEPT_BYTES: usize = 3 << 20;
-/// How many times the time of a call the search for refused events may take in one page. Each of them costs a restart.
-const SEARCH_CALLS: u32 = 2;
-const SKIPPING_SEARCH_CALLS: u32 = 10;
+/// How many times the time of a call the events of a page may take that are folded one by one, because they failed together.
+const SEARCH_CALLS: u32 = 10;
+/// Only a lack of fuel skips an event, because time differs between gateways. Slow ones need this many times the time to find it.
+const SKIPPING_OVERTIME_FACTOR: u32 = 10;
 
 /// The state of a stream with a module.
 pub(crate) struct Running {
     module: Arc<Module>,
     limits: Limits,
     /// `None` after a failure.
-    machine: Option<Machine>,
+    machine: Option<Box<Machine>>,
     /// The last saved or loaded state, and what was folded after it.
     saved: Option<Bytes>,
     pages: Vec<Box<[u8]>>,
@@ -38,43 +39,43 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    pub(crate) fn start(module: Arc<Module>, limits: &Limits) -> Result<Running, FoldError> {
-        let (machine, pages) = (Some(module.start(limits)?), Vec::new());
+    pub(crate) async fn start(module: Arc<Module>, limits: &Limits) -> Result<Running, FoldError> {
+        let (machine, pages) = (Some(module.start(limits).await?), Vec::new());
         Ok(Running { module, limits: *limits, machine, saved: None, pages, pages_bytes: 0, is_loaded: false })
     }
 
     /// The instance of the module, started again if it failed.
-    fn machine(&mut self) -> Result<&mut Machine, FoldError> {
+    async fn machine(&mut self) -> Result<&mut Machine, FoldError> {
         let machine = match self.machine.take() {
             Some(machine) => machine,
-            None => self.restart().map_err(FoldError::in_no_event)?,
+            None => Box::pin(self.restart()).await.map_err(FoldError::in_no_event)?,
         };
-        Ok(self.machine.insert(machine))
+        Ok(&mut **self.machine.insert(machine))
     }
 
-    fn restart(&self) -> Result<Machine, FoldError> {
-        let mut machine = self.module.start(&self.limits)?;
+    async fn restart(&self) -> Result<Box<Machine>, FoldError> {
+        let mut machine = self.module.start(&self.limits).await?;
         if let Some(saved) = &self.saved {
-            machine.load(saved)?;
+            machine.load(saved).await?;
         }
         for page in &self.pages {
-            machine.fold(page)?;
+            machine.fold(page, 1).await?;
         }
         Ok(machine)
     }
 
     /// Folds a page as a whole or not at all.
-    fn fold_page(&mut self, page: Vec<u8>) -> Result<(), FoldError> {
+    async fn fold_page(&mut self, page: Vec<u8>, overtime_factor: u32) -> Result<(), FoldError> {
         // After a failure, others are likely. A saved state spares their restarts the same events.
         let kept_max = if self.machine.is_some() { KEPT_BYTES } else { 0 };
-        if let Err(error) = self.machine()?.fold(&page) {
+        if let Err(error) = self.machine().await?.fold(&page, overtime_factor).await {
             self.machine = None;
             return Err(error);
         }
         self.pages_bytes += page.len();
         self.pages.push(page.into());
         if self.pages_bytes > kept_max.max(PAGE_BYTES) + 2 * self.saved.as_ref().map_or(0, Bytes::len)
-            && let Err(error) = self.save()
+            && let Err(error) = self.save().await
         {
             self.pages_bytes -= self.pages.pop().map_or(0, |page| page.len());
             return Err(error);
@@ -82,10 +83,10 @@ impl Running {
         Ok(())
     }
 
-    fn fold_event(&mut self, event: &Content<'_>) -> Result<(), FoldError> {
+    async fn fold_event(&mut self, event: &Content<'_>, overtime_factor: u32) -> Result<(), FoldError> {
         match event {
-            Content::Json(event) => self.fold_page(array(&[event])),
-            Content::Bytes(page) => self.fold_page(page.to_vec()),
+            Content::Json(event) => self.fold_page(array(&[event]), overtime_factor).await,
+            Content::Bytes(page) => self.fold_page(page.to_vec(), overtime_factor).await,
             Content::Invalid(error) => Err(error.clone()),
         }
     }
@@ -94,29 +95,41 @@ impl Running {
         (self.saved, self.is_loaded) = (Some(state), is_loaded);
         (self.pages, self.pages_bytes) = (Vec::new(), 0);
     }
-}
 
-impl State for Running {
-    fn fold(&mut self, events: &[Event<'_>], skips: &mut Skips) -> Result<(), (usize, FoldError)> {
-        let calls = if skips.is_enabled { SKIPPING_SEARCH_CALLS } else { SEARCH_CALLS };
-        let mut deadline = None;
+    /// An error comes with the index of the first event that was neither folded nor skipped.
+    pub(crate) async fn fold(
+        &mut self,
+        events: &[Event<'_>],
+        skips: &mut Skips,
+        must_end: &(dyn Fn() -> bool + Sync),
+    ) -> Result<(), (usize, FoldError)> {
+        let go_on =
+            |index: usize| if index > 0 && must_end() { Err((index, FoldError::interruption())) } else { Ok(()) };
+        let overtime_factor = if skips.is_enabled { SKIPPING_OVERTIME_FACTOR } else { 1 };
+        let mut search = Duration::ZERO;
         let mut next = 0;
         while next < events.len() {
+            go_on(next)?;
             let batch = batch(&events[next..]);
             let indexes = next..next + batch.len().max(1);
             next = indexes.end;
-            if batch.len() > 1 && self.fold_page(array(&batch)).is_ok() {
+            if batch.len() > 1 && self.fold_page(array(&batch), 1).await.is_ok() {
                 continue;
             }
             // The events are folded one by one, to find those that fail.
             for index in indexes {
-                if deadline.is_some_and(|deadline| SystemClock.now() > deadline) {
-                    let message = "the module fails, and the search for the events that cause it takes too long";
+                // What follows an interruption begins with a failed call again, which must be worth its time.
+                if search >= self.limits.time {
+                    go_on(index)?;
+                }
+                if search > self.limits.time.saturating_mul(SEARCH_CALLS) {
+                    let message = "the module fails at several events together, and takes too long for them one by one";
                     return Err((index, FoldError::new(Cause::Time, message)));
                 }
-                let folded = self.fold_event(&events[index].content);
-                if batch.len() > 1 || self.machine.is_none() {
-                    deadline.get_or_insert_with(|| SystemClock.now().after(self.limits.time.saturating_mul(calls)));
+                let mut busy = Duration::ZERO;
+                let folded = timed(&mut busy, self.fold_event(&events[index].content, overtime_factor)).await;
+                if batch.len() > 1 || self.machine.is_none() || !search.is_zero() {
+                    search += busy;
                 }
                 folded.or_else(|error| skips.skip(error)).map_err(|error| (index, error))?;
             }
@@ -124,30 +137,33 @@ impl State for Running {
         Ok(())
     }
 
-    fn save(&mut self) -> Result<Bytes, FoldError> {
+    pub(crate) async fn save(&mut self) -> Result<Bytes, FoldError> {
         if let Some(saved) = self.saved.as_ref().filter(|_| self.pages.is_empty() && !self.is_loaded) {
             return Ok(saved.clone());
         }
-        let state = self.machine()?.save().map(Bytes::from).inspect_err(|_| self.machine = None)?;
+        let state = self.machine().await?.save().await.map(Bytes::from).inspect_err(|_| self.machine = None)?;
         self.remember(state.clone(), false);
         Ok(state)
     }
 
-    fn load(&mut self, state: &[u8]) -> Result<(), FoldError> {
+    pub(crate) async fn load(&mut self, state: &[u8]) -> Result<(), FoldError> {
         if state.len() > self.limits.state_bytes {
             let message = format!("the state has {} bytes, more than {}", state.len(), self.limits.state_bytes);
             return Err(FoldError::new(Cause::StateSize, message));
         }
         let unused = self.machine.take_if(|_| self.saved.is_none() && self.pages.is_empty());
-        let mut machine = unused.map_or_else(|| self.module.start(&self.limits), Ok)?;
-        machine.load(state)?;
+        let mut machine = match unused {
+            Some(machine) => machine,
+            None => self.module.start(&self.limits).await?,
+        };
+        machine.load(state).await?;
         self.machine = Some(machine);
         self.remember(Bytes::copy_from_slice(state), true);
         Ok(())
     }
 
-    fn memory(&self) -> usize {
-        let machine = self.machine.as_ref().map_or(0, Machine::memory);
+    pub(crate) fn memory(&self) -> usize {
+        let machine = self.machine.as_deref().map_or(0, Machine::memory);
         let pages = self.pages_bytes + self.pages.capacity() * size_of::<Box<[u8]>>();
         machine + self.saved.as_ref().map_or(0, Bytes::len) + pages
     }

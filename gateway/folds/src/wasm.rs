@@ -1,13 +1,14 @@
 //! Runs WASM modules with `wasmi`. No other module uses it.
 //!
 //! A module has no imports, so its results depend only on its input. Each call is metered: it gets its fuel in portions, and
-//! the clock is read between them.
+//! pauses before each of them. Only the time between its pauses counts.
 
 mod growth;
 mod metering;
 mod prepare;
 
-use ursula_common::clock::{Clock, SystemClock};
+use std::time::Duration;
+
 use wasmi::{
     CompilationMode, Config, EnforcedLimits, Engine, ExternType, FuncType, Memory, Store, TrapCode, TypedFunc,
     TypedResumableCall, ValType, WasmParams, WasmResults,
@@ -15,6 +16,7 @@ use wasmi::{
 
 use crate::error::{Cause, FoldError};
 use crate::limits::Limits;
+use crate::pauses::{pause, timed};
 use growth::Growth;
 use prepare::{Prepared, Size, prepare};
 
@@ -22,7 +24,10 @@ use prepare::{Prepared, Size, prepare};
 const ABI: i32 = 1;
 /// What `save` returns instead of a place if it cannot save the state.
 const SAVE_REFUSED: i64 = -2;
-/// What a call gets before the clock is read: a few milliseconds.
+/// What one unit of [`Limits::fuel`] pays for. The default then outlasts the default time, also on fast machines: a script
+/// needs about 2,400,000,000 instructions to sort 100,000 items.
+const INSTRUCTIONS_PER_FUEL: u64 = 5;
+/// The instructions that a call gets before it pauses: a few milliseconds.
 const FUEL_PORTION: u64 = 4_000_000;
 /// Nested calls, and the size of their local variables. Both are on the heap. The engine for JavaScript stays below them.
 const CALL_DEPTH_MAX: usize = 20_000;
@@ -97,16 +102,36 @@ impl Module {
     }
 
     /// A new instance.
-    pub(crate) fn start(&self, limits: &Limits) -> Result<Machine, FoldError> {
+    pub(crate) async fn start(&self, limits: &Limits) -> Result<Box<Machine>, FoldError> {
+        pause().await;
+        let (mut machine, instance) = self.instantiate(limits)?;
+        if let Ok(abi) = instance.get_typed_func::<(), i32>(&machine.store, "abi") {
+            let version = machine.call(abi, (), "abi").await?;
+            if version != ABI {
+                let message =
+                    format!("the module uses version {version} of the interface, and this server version {ABI}");
+                return Err(FoldError::new(Cause::Abi, message));
+            }
+        }
+        if let Ok(start) = instance.get_typed_func::<(), i32>(&machine.store, "start") {
+            let result = machine.call(start, (), "start").await?;
+            machine.accepted(result, Cause::Module, "the module cannot start").await?;
+        }
+        Ok(machine)
+    }
+
+    fn instantiate(&self, limits: &Limits) -> Result<(Box<Machine>, wasmi::Instance), FoldError> {
         let mut store = Store::new(self.compiled.engine(), Growth::new(self.size.instance, limits.memory_bytes));
         store.limiter(|growth| growth);
         // What initialises global variables cannot be interrupted.
         let failed = |store: &Store<Growth>, error: wasmi::Error| failure(store, &error, "start");
-        store.set_fuel(limits.fuel.min(10 * FUEL_PORTION)).map_err(|error| failed(&store, error))?;
+        store
+            .set_fuel(limits.fuel.saturating_mul(INSTRUCTIONS_PER_FUEL).min(10 * FUEL_PORTION))
+            .map_err(|error| failed(&store, error))?;
         let instance = wasmi::Instance::new(&mut store, &self.compiled, &[]).map_err(|error| failed(&store, error))?;
         let missing = || FoldError::new(Cause::Module, "the module lacks an export");
         let memory = instance.get_memory(&store, "memory").ok_or_else(missing)?;
-        let mut machine = Machine {
+        let machine = Machine {
             alloc: instance.get_typed_func(&store, "alloc").map_err(|_| missing())?,
             fold: instance.get_typed_func(&store, "fold").map_err(|_| missing())?,
             save: instance.get_typed_func(&store, "save").map_err(|_| missing())?,
@@ -118,19 +143,7 @@ impl Module {
             memory,
             store,
         };
-        if let Ok(abi) = instance.get_typed_func::<(), i32>(&machine.store, "abi") {
-            let version = machine.call(abi, (), "abi")?;
-            if version != ABI {
-                let message =
-                    format!("the module uses version {version} of the interface, and this server version {ABI}");
-                return Err(FoldError::new(Cause::Abi, message));
-            }
-        }
-        if let Ok(start) = instance.get_typed_func::<(), i32>(&machine.store, "start") {
-            let result = machine.call(start, (), "start")?;
-            machine.accepted(result, Cause::Module, "the module cannot start")?;
-        }
-        Ok(machine)
+        Ok((Box::new(machine), instance))
     }
 }
 
@@ -149,26 +162,27 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// Folds a page.
-    pub(crate) fn fold(&mut self, page: &[u8]) -> Result<(), FoldError> {
-        let place = self.put(page)?;
-        let result = self.call(self.fold, place, "fold");
-        result
-            .and_then(|result| self.accepted(result, Cause::Event, "the module refuses an event"))
-            .map_err(FoldError::in_event)
+    /// Folds a page. A call that exceeds its time fails, but runs up to `overtime_factor` times as long to see whether its fuel ends.
+    pub(crate) async fn fold(&mut self, page: &[u8], overtime_factor: u32) -> Result<(), FoldError> {
+        let place = self.put(page).await?;
+        let budget = Budget { shares: 1, overtime_factor };
+        let result = self.call_within(self.fold, place, "fold", budget).await.map_err(FoldError::in_event)?;
+        self.accepted(result, Cause::Event, "the module refuses an event").await.map_err(FoldError::in_event)
     }
 
     /// Loads a saved state.
-    pub(crate) fn load(&mut self, state: &[u8]) -> Result<(), FoldError> {
-        let place = self.put(state)?;
-        let result = self.call_for_state(self.load, place, "load", state.len() * MEMORY_PER_STATE)?;
-        self.accepted(result, Cause::State, "the module refuses the saved state")
+    pub(crate) async fn load(&mut self, state: &[u8]) -> Result<(), FoldError> {
+        let place = self.put(state).await?;
+        let budget = self.budget_for_state(state.len() * MEMORY_PER_STATE);
+        let result = self.call_within(self.load, place, "load", budget).await?;
+        self.accepted(result, Cause::State, "the module refuses the saved state").await
     }
 
-    pub(crate) fn save(&mut self) -> Result<Vec<u8>, FoldError> {
-        let place = self.call_for_state(self.save, (), "save", self.memory.data_size(&self.store))?;
+    pub(crate) async fn save(&mut self) -> Result<Vec<u8>, FoldError> {
+        let budget = self.budget_for_state(self.memory.data_size(&self.store));
+        let place = self.call_within(self.save, (), "save", budget).await?;
         if place == SAVE_REFUSED {
-            self.accepted(-2, Cause::Trap, "the module cannot save its state")?;
+            self.accepted(-2, Cause::Trap, "the module cannot save its state").await?;
         }
         let state = self.get(place, "save")?;
         let bytes_max = self.limits.state_bytes;
@@ -180,9 +194,9 @@ impl Machine {
     }
 
     /// The content type of the state.
-    pub(crate) fn content_type(&mut self) -> Result<String, FoldError> {
+    pub(crate) async fn content_type(&mut self) -> Result<String, FoldError> {
         let Some(function) = self.content_type else { return Ok("application/json".to_owned()) };
-        let place = self.call(function, (), "content_type")?;
+        let place = self.call(function, (), "content_type").await?;
         let text = self.get(place, "content_type")?;
         let is_valid = text.len() <= CONTENT_TYPE_BYTES_MAX
             && text.contains(&b'/')
@@ -194,8 +208,8 @@ impl Machine {
     }
 
     /// What the module has logged, if it has a log and can still return it.
-    pub(crate) fn log(&mut self) -> Option<String> {
-        let place = self.call(self.log?, (), "log").ok()?;
+    pub(crate) async fn log(&mut self) -> Option<String> {
+        let place = self.call(self.log?, (), "log").await.ok()?;
         Some(String::from_utf8_lossy(self.get(place, "log").ok()?).into_owned())
     }
 
@@ -205,10 +219,10 @@ impl Machine {
     }
 
     /// Copies bytes into the memory of the module, and returns their position and length.
-    fn put(&mut self, bytes: &[u8]) -> Result<(i32, i32), FoldError> {
+    async fn put(&mut self, bytes: &[u8]) -> Result<(i32, i32), FoldError> {
         let too_large = || FoldError::new(Cause::Memory, format!("the module has no room for {} bytes", bytes.len()));
         let len = i32::try_from(bytes.len()).map_err(|_| too_large())?;
-        let pointer = self.call(self.alloc, len, "alloc")?;
+        let pointer = self.call(self.alloc, len, "alloc").await?;
         if pointer == 0 {
             return Err(too_large());
         }
@@ -228,7 +242,7 @@ impl Machine {
     }
 
     /// Turns a result other than 0 into an error, with the message of the module.
-    fn accepted(&mut self, result: i32, cause: Cause, reason: &str) -> Result<(), FoldError> {
+    async fn accepted(&mut self, result: i32, cause: Cause, reason: &str) -> Result<(), FoldError> {
         if result == 0 {
             return Ok(());
         }
@@ -239,41 +253,47 @@ impl Machine {
         let Some(function) = self.error else {
             return Err(FoldError::new(cause, format!("{reason}: it returned {result}")));
         };
-        let place = self.call(function, (), "error")?;
+        let place = self.call(function, (), "error").await?;
         let text = self.get(place, "error")?;
         let text = String::from_utf8_lossy(&text[..text.len().min(MESSAGE_BYTES_MAX)]);
         Err(FoldError::new(cause, format!("{reason}: {text}")))
     }
 
     /// Calls a function within the limits.
-    fn call<P: WasmParams, R: WasmResults>(
+    async fn call<P: WasmParams, R: WasmResults>(
         &mut self,
         function: TypedFunc<P, R>,
         parameters: P,
         name: &str,
     ) -> Result<R, FoldError> {
-        self.call_for_state(function, parameters, name, 0)
+        self.call_within(function, parameters, name, Budget { shares: 1, overtime_factor: 1 }).await
     }
 
-    /// Calls a function that reads or writes a state in this much memory, within limits that grow with it.
-    fn call_for_state<P: WasmParams, R: WasmResults>(
+    /// The budget of a function that reads or writes a state in this much memory.
+    fn budget_for_state(&self, memory_bytes: usize) -> Budget {
+        let shares = u32::try_from(1 + memory_bytes.min(self.limits.state_bytes) / SHARE_BYTES).unwrap_or(u32::MAX);
+        Budget { shares, overtime_factor: 1 }
+    }
+
+    async fn call_within<P: WasmParams, R: WasmResults>(
         &mut self,
         function: TypedFunc<P, R>,
         parameters: P,
         name: &str,
-        memory_bytes: usize,
+        Budget { shares, overtime_factor }: Budget,
     ) -> Result<R, FoldError> {
-        let shares = u32::try_from(1 + memory_bytes.min(self.limits.state_bytes) / SHARE_BYTES).unwrap_or(u32::MAX);
         let (fuel, time) = (self.limits.fuel.saturating_mul(shares.into()), self.limits.time.saturating_mul(shares));
         // Earlier calls may have done without more memory.
         self.store.data_mut().is_refused = false;
-        let deadline = SystemClock.now().after(time);
-        let mut left = fuel;
+        let too_slow =
+            || FoldError::new(Cause::Time, format!("the function {name} of the module takes longer than {time:?}"));
+        let (mut left, mut busy, mut is_late) = (fuel.saturating_mul(INSTRUCTIONS_PER_FUEL), Duration::ZERO, false);
         let mut portion = left.min(FUEL_PORTION);
         self.refuel(portion, name)?;
-        let mut call = function.call_resumable(&mut self.store, parameters);
+        let mut call = timed_after_pause(&mut busy, || function.call_resumable(&mut self.store, parameters)).await;
         loop {
             let paused = match call.map_err(|error| failure(&self.store, &error, name))? {
+                TypedResumableCall::Finished(_) if is_late => return Err(too_slow()),
                 TypedResumableCall::Finished(results) => return Ok(results),
                 TypedResumableCall::OutOfFuel(paused) => paused,
                 // Modules call no functions of the host.
@@ -284,19 +304,33 @@ impl Machine {
                 let message = format!("the function {name} of the module uses more fuel than {fuel}");
                 return Err(FoldError::new(Cause::Fuel, message));
             }
-            if SystemClock.now() >= deadline {
-                let message = format!("the function {name} of the module takes longer than {time:?}");
-                return Err(FoldError::new(Cause::Time, message));
+            if busy >= time.saturating_mul(overtime_factor) {
+                return Err(too_slow());
             }
+            is_late = busy >= time;
             portion = left.min(FUEL_PORTION.max(paused.required_fuel()));
             self.refuel(portion, name)?;
-            call = paused.resume(&mut self.store);
+            call = timed_after_pause(&mut busy, || paused.resume(&mut self.store)).await;
         }
     }
 
     fn refuel(&mut self, fuel: u64, name: &str) -> Result<(), FoldError> {
         self.store.set_fuel(fuel).map_err(|error| failure(&self.store, &error, name))
     }
+}
+
+/// What a call may use.
+#[derive(Clone, Copy)]
+struct Budget {
+    /// How many times it gets the fuel and the time of the limits.
+    shares: u32,
+    /// How many times its time it may run before it is stopped. It succeeds only within its time.
+    overtime_factor: u32,
+}
+
+async fn timed_after_pause<T>(busy: &mut Duration, work: impl FnOnce() -> T) -> T {
+    pause().await;
+    timed(busy, async { work() }).await
 }
 
 fn outside(function: &str) -> FoldError {

@@ -24,6 +24,7 @@ mod report;
 mod snapshots;
 mod states;
 mod tables;
+mod turns;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,7 +62,7 @@ struct Inner {
     activity: Arc<Activity>,
     tables: Tables,
     modules: Modules,
-    programs: Programs,
+    programs: Arc<Programs>,
     states: Arc<States>,
     snapshots: Snapshots,
     computer: Computer,
@@ -90,11 +91,19 @@ impl Folds {
         let modules = Modules::new(cluster.clone(), pages.clone(), clock.clone());
         let snapshots = Snapshots::new(cluster.clone(), pages.clone(), metrics.fold_snapshots.clone());
         let bases = Bases::new(cluster.clone(), snapshots.clone(), states.clone());
-        let computer =
-            Computer::new(config, pages.clone(), bases.clone(), threads.clone(), activity.clone(), metrics.clone());
+        let programs = Arc::new(Programs::new(config, modules.clone(), threads.clone()));
+        let computer = Computer::new(
+            config,
+            pages.clone(),
+            bases.clone(),
+            programs.clone(),
+            threads,
+            activity.clone(),
+            metrics.clone(),
+        );
         let folds = Folds(Arc::new(Inner {
             tables: Tables::new(cluster.clone()),
-            programs: Programs::new(config, modules.clone(), threads),
+            programs,
             previews: Arc::new(Previews::new(config, &computer, &bases)),
             computer,
             cluster,
@@ -117,11 +126,12 @@ impl Folds {
 
     /// Updates the metrics of states.
     pub(crate) fn report(&self) {
-        let Inner { activity, metrics, states, computer, previews, fork_copies, .. } = &*self.0;
+        let Inner { activity, metrics, states, programs, computer, previews, fork_copies, .. } = &*self.0;
         activity.report();
         metrics.fold_state_bytes.set(states.bytes() as f64);
         metrics.fold_computations.set(states.computations() as f64);
         metrics.fold_instance_bytes.set(computer.instance_bytes() as f64);
+        metrics.fold_program_bytes.set(programs.bytes() as f64);
         metrics.preview_state_bytes.set(previews.states.bytes() as f64);
         metrics.preview_computations.set(previews.states.computations() as f64);
         metrics.fold_fork_copies.set(fork_copies.in_flight() as f64);

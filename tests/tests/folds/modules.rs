@@ -1,6 +1,7 @@
 //! Folds that are WASM modules: they are stored in the bucket, and harm nobody but their own streams.
 
 use serde_json::json;
+use tempfile::NamedTempFile;
 use ursula_tests::{Server, eventually};
 
 use super::{FOLDS, JSON, add, push, state, value};
@@ -12,6 +13,14 @@ fn adder(at_nine: &str) -> Vec<u8> {
     let text = ADDER.replacen("(nop)", at_nine, 1);
     assert!(at_nine == "(nop)" || text != ADDER, "the module has a place for the harm");
     wat::parse_str(text).unwrap_or_else(|error| panic!("{at_nine}: {error}"))
+}
+
+/// A server with one thread for folds, whose calls have any time and fuel.
+fn patient_server() -> Server {
+    let file = NamedTempFile::new().expect("a file");
+    let settings = "[gateway]\nfold_threads = 1\nfold_time_ms_max = 3600000\nfold_fuel_max = 1000000000000000\n";
+    std::fs::write(&file, settings).expect("settings");
+    Server::dev_with(&["--config", file.path().to_str().expect("text")])
 }
 
 #[test]
@@ -133,4 +142,84 @@ fn a_module_can_be_removed_while_it_is_in_use() {
     add(&mut http, "POST", "/v1/stream/a", &json!([1]));
     push(&server, "adder", "", adder("(nop)"));
     assert_eq!(state(&server, "/v1/stream/a/state").text(), "0002");
+}
+
+#[test]
+fn buckets_take_turns_with_endless_calls_and_long_streams() {
+    let server = patient_server();
+    let put = |path: &str, body: &[u8]| assert_eq!(server.request("PUT", path, &[JSON], body).status, 201, "{path}");
+    let fill = |bucket: &str, fold: &[u8], events: &str| {
+        put(&format!("/{bucket}"), b"");
+        put(&format!("/{bucket}/__ds/folds/all?prefix="), fold);
+        put(&format!("/{bucket}/events"), events.as_bytes());
+    };
+    let count_down = "(loop $on (br_if $on (local.tee $digit (i32.sub (local.get $digit) (i32.const 1)))))";
+    let slow = adder(&format!("(local.set $digit (i32.const 20000000)) {count_down}"));
+    // A call for each event. With the endless call, these are more computations than may have an instance.
+    let long = json!(vec![format!("9{}", "x".repeat(33_000)); 200]).to_string();
+    let busy = ["endless", "long-1", "long-2", "long-3"];
+    fill(busy[0], &adder("(loop $forever (br $forever))"), "[9]");
+    busy[1..].iter().for_each(|bucket| fill(bucket, &slow, &long));
+    fill("quick", &adder("(nop)"), "[1,2]");
+    let _waiting = busy.map(|bucket| {
+        let mut http = server.connect();
+        http.send_request("GET", &format!("/{bucket}/events/state"), &[], "");
+        http
+    });
+    let computations = || server.gateway_metrics().value("ursula_gateway_fold_computations") as usize;
+    eventually("all busy buckets", || (computations() == busy.len()).then_some(()));
+    let read = eventually("a state", || {
+        Some(server.request("GET", "/quick/events/state", &[], "")).filter(|read| !read.has_code("state_pending"))
+    });
+    assert_eq!(read.text(), "0003");
+    assert!(computations() >= busy.len(), "it has waited for the end of no other stream");
+}
+
+#[test]
+fn states_are_the_same_in_slices() {
+    let server = patient_server();
+    let mut http = server.connect();
+    let count_down = "(loop $on (br_if $on (local.tee $digit (i32.sub (local.get $digit) (i32.const 1)))))";
+    let events = json!((0..24).map(|number| format!("9{}{}", number % 4, "x".repeat(33_000))).collect::<Vec<_>>());
+    // Each bucket has an instance, so none is free, and slices end within the only record.
+    let buckets = ["first", "second", "third"].map(|bucket| {
+        let slow = adder(&format!("(local.set $digit (i32.const 1000000)) {count_down}"));
+        assert_eq!(http.request("PUT", &format!("/{bucket}"), &[], "").status, 201);
+        assert_eq!(http.request("PUT", &format!("/{bucket}/__ds/folds/all?prefix="), &[], slow).status, 201);
+        add(&mut http, "PUT", &format!("/{bucket}/events"), &events);
+        format!("/{bucket}/events/state")
+    });
+    std::thread::scope(|scope| {
+        for path in &buckets {
+            scope.spawn(|| {
+                let ask = || Some(server.request("GET", path, &[], "")).filter(|read| !read.has_code("state_pending"));
+                let read = eventually("a state", ask);
+                assert_eq!((&*read.text(), read.header("stream-fold-error")), ("0252", None));
+            });
+        }
+    });
+}
+
+#[test]
+fn large_programs_leave_the_cache_with_their_instances() {
+    const PROGRAMS: usize = 8;
+    let server = Server::dev();
+    let mut http = server.connect();
+    for number in 0..PROGRAMS {
+        // A state of 20,000 bytes keeps its instance, and the estimate of the program is 60 MB.
+        let module = ADDER.replace("0x10_0000_0004", "0x10_0000_4e20");
+        let large = format!(
+            "(func {} {} unreachable)",
+            format!("i32.const {number} ").repeat(2000),
+            "block end ".repeat(29_000)
+        );
+        let module = module.replace("(func $again", &format!("{large} (func $again"));
+        push(&server, &format!("large-{number}"), &format!("{number}/"), wat::parse_str(module).expect("a module"));
+        add(&mut http, "PUT", &format!("/v1/stream/{number}/a"), &json!([1]));
+        assert_eq!(state(&server, &format!("/v1/stream/{number}/a/state")).body.len(), 20_000);
+    }
+    let mib = |name: &str| server.gateway_metrics().value(&format!("ursula_gateway_fold_{name}_bytes")) / 1_048_576.0;
+    assert!((128.0..=256.0).contains(&mib("program")), "{}", mib("program"));
+    // An instance has 128 KiB of memory and its state.
+    assert!((0.125..1.0).contains(&mib("instance")), "{}", mib("instance"));
 }

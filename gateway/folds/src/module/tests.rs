@@ -274,3 +274,53 @@ fn refuses_what_is_no_module_of_this_interface() {
         assert!(error.to_string().contains(message), "{message}: {error}");
     }
 }
+
+/// The result of some work, and how often it paused.
+fn count_pauses<T>(work: impl Future<Output = T>) -> (T, usize) {
+    let (mut work, mut pauses) = (std::pin::pin!(work), 0);
+    let counting = std::future::poll_fn(|context| {
+        let result = work.as_mut().poll(context);
+        pauses += usize::from(result.is_pending());
+        result
+    });
+    (crate::pauses::at_once(counting), pauses)
+}
+
+#[test]
+fn pauses_before_each_call_and_within_a_long_one() {
+    let mut instance = start(&module("(nop)", "(loop $forever (br $forever))"), &Limits { fuel: 4_000_000, ..LIMITS });
+    let page = format!("[{}]", [format!("\"{}1\"", "x".repeat(40_000)).as_str(); 8].join(","));
+    assert_eq!(count_pauses(instance.fold_with_pauses(page.as_bytes(), &|| false)), (Ok(()), 2 * 8));
+    let (folded, pauses) = count_pauses(instance.fold_with_pauses(b"[9]", &|| false));
+    assert!(folded.is_err_and(|error| error.cause == Cause::Fuel) && pauses > 5, "{pauses}");
+    // The restart folds the eight events again.
+    let (saved, pauses) = count_pauses(instance.save_with_pauses());
+    assert!(saved == Ok("0008".into()) && pauses > 2 * 8, "{saved:?}, {pauses}");
+}
+
+#[test]
+fn an_interrupted_page_continues_where_it_ended() {
+    let fold = compile(&module("(func $again", "(func $again (export \"reads_json\")")).expect("a module");
+    for seed in 0..20 {
+        let mut random = crate::tests::Random(seed);
+        let digits: Vec<usize> = (0..12).map(|_| random.below(9)).collect();
+        let events: Vec<String> =
+            digits.iter().map(|digit| format!("\"{}{digit}\"", "x".repeat(random.below(40_000)))).collect();
+        let (input, end) = random.pick(&[(Input::Json, ","), (Input::Lines, "\n")]);
+        let stored = events.join(end) + end;
+        let mut instance = fold.start(input, &Limits { fuel: u64::MAX, ..LIMITS }).expect("an instance");
+        let (mut at, mut interruptions) = (0, 0);
+        loop {
+            let page = if input == Input::Json {
+                format!("[{}]", &stored[at..stored.len() - 1])
+            } else {
+                stored[at..].to_owned()
+            };
+            let Err(error) = count_pauses(instance.fold_with_pauses(page.as_bytes(), &|| true)).0 else { break };
+            assert!(error.is_interruption() && error.folded > 0, "seed {seed}: {error}");
+            (at, interruptions) = (at + error.folded as usize, interruptions + 1);
+        }
+        assert!(interruptions > 0, "seed {seed}");
+        assert_state(&mut instance, &format!("{:04}", digits.iter().sum::<usize>()));
+    }
+}

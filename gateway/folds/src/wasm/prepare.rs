@@ -187,6 +187,7 @@ fn instruction_bytes(operator: &Operator<'_>, function: &Function) -> usize {
     };
     let copies = match operator {
         Operator::LocalGet { .. } | Operator::I32Const { .. } | Operator::I64Const { .. } => return OPERAND_BYTES,
+        Operator::Nop | Operator::Drop => return OPERAND_BYTES,
         Operator::Block { blockty } | Operator::Loop { blockty } | Operator::If { blockty } => {
             let (parameters, results) = signature(function, *blockty);
             // The start of a block searches the stack for variables.
@@ -225,7 +226,7 @@ fn result_without_operands(function: &Function) -> Option<u8> {
     if frame.unreachable || frame.height != function.operand_stack_height() as usize {
         return None;
     }
-    let results = match &frame.block_type {
+    let results: &[ValType] = match &frame.block_type {
         BlockType::Empty => &[],
         BlockType::Type(result) => std::slice::from_ref(result),
         BlockType::FuncType(index) => function.resources().sub_type_at(*index)?.unwrap_func().results(),

@@ -1,9 +1,8 @@
 //! Prepared modules compute the same as their originals, pay for what they execute, and count their memory.
 
-use std::time::Duration;
-
 use super::prepare::PROGRAM_BYTES_MAX;
 use super::*;
+use crate::pauses::at_once;
 use crate::tests::Random;
 use crate::{Fold, Input};
 
@@ -11,7 +10,7 @@ const LIMITS: Limits = Limits {
     module_bytes: 4 << 20,
     memory_bytes: 64 << 20,
     state_bytes: 100_000,
-    fuel: 1_000_000,
+    fuel: 1_000_000 / INSTRUCTIONS_PER_FUEL,
     time: Duration::from_secs(3600),
 };
 /// Instructions of [`step`].
@@ -41,7 +40,7 @@ fn code(random: &mut Random, labels: &mut Vec<Option<usize>>) -> String {
             labels.pop();
             inner
         };
-        text += &match choice {
+        let next = match choice {
             0..4 if targets.is_empty() => continue,
             0..3 => format!("{} (br_if {} (i32.eqz {bits})) {mix}", values(results), random.pick(&targets)),
             3 => {
@@ -64,6 +63,7 @@ fn code(random: &mut Random, labels: &mut Vec<Option<usize>>) -> String {
                 format!("(loop {result} {} {again}) {mix}", inner(random, None))
             }
         };
+        text += &next;
     }
     text
 }
@@ -80,8 +80,8 @@ fn run(module: &[u8], input: i32) -> (i32, u64, u64) {
 }
 
 #[test]
-fn random_functions_compute_the_same_and_pay_for_what_they_execute() {
-    let (mut executed, mut before, mut after) = (0, 0, 0);
+fn random_functions_compute_the_same_with_less_fuel() {
+    let (mut before, mut after) = (0, 0);
     for seed in 0..150 {
         let body = code(&mut Random(seed), &mut vec![Some(1)]);
         let original = wat::parse_str(format!(
@@ -96,11 +96,10 @@ fn random_functions_compute_the_same_and_pay_for_what_they_execute() {
                 (run(&original, input), run(&prepared, input));
             assert_eq!((result, same_steps), (expected, steps), "seed {seed}");
             assert!(fuel >= steps * STEP_INSTRUCTIONS, "seed {seed}: nothing is free");
-            (executed, before, after) = (executed + steps * STEP_INSTRUCTIONS, before + fuel_before, after + fuel);
+            (before, after) = (before + fuel_before, after + fuel);
         }
     }
-    // Conditions and branches are no steps.
-    assert!(after < 3 * executed && after < before, "{executed} instructions, fuel {before} before and {after} after");
+    assert!(5 * after < 4 * before, "skipped code costs less: fuel {before} before and {after} after");
 }
 
 /// A fold with more items, and more code in `fold`.
@@ -136,6 +135,21 @@ fn an_interpreter_pays_only_for_the_cases_that_it_runs() {
 }
 
 #[test]
+fn a_late_call_fails_for_its_fuel_if_that_ends_in_the_overtime() {
+    let limits = Limits { fuel: 3 * FUEL_PORTION / INSTRUCTIONS_PER_FUEL, time: Duration::from_micros(1), ..LIMITS };
+    let fold = |steps: u32, overtime_factor| {
+        let next =
+            format!("(i32.lt_u (local.tee $step (i32.add (local.get $step) (i32.const 1))) (i32.const {steps}))");
+        let module = Module::compile(&fold_with("", &format!("(loop $next (br_if $next {next}))"))).expect("a module");
+        let mut machine = at_once(module.start(&limits)).expect("an instance");
+        at_once(machine.fold(b"[1]", overtime_factor)).map_err(|error| error.cause)
+    };
+    assert_eq!(fold(u32::MAX, 0), Err(Cause::Time));
+    assert_eq!(fold(u32::MAX, u32::MAX), Err(Cause::Fuel));
+    assert_eq!(fold(1_400_000, u32::MAX), Err(Cause::Time), "no call succeeds after its time");
+}
+
+#[test]
 fn an_instance_counts_all_that_it_has() {
     let exports: String = (0..3000).map(|number| format!(r#"(export "{number:01000}" (func $alloc))"#)).collect();
     let grow = |table| {
@@ -151,7 +165,7 @@ fn an_instance_counts_all_that_it_has() {
     ];
     for (name, items, code, bytes) in cases {
         let fold = Fold::compile(&fold_with(&items, &code), &LIMITS).expect(name);
-        let memory = |limits| {
+        let memory = |limits: &Limits| {
             let mut instance = fold.start(Input::Json, limits)?;
             instance.fold(b"[1]").map(|()| instance.memory())
         };

@@ -1,25 +1,29 @@
 //! Computes a state: begins with a base, and folds the pages that follow. Keeps the instances of large states, so that the next
 //! computation need not load them.
+//!
+//! Computations share the threads in turns, and the memory for instances in slices: a slice ends with a saved state, and the
+//! next one queues behind the other computations.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use ursula_common::verb::{ReadFrom, StreamInfo};
 use ursula_common::{ContentType, Error, Offset, json, pieces};
-use ursula_folds::{Cause, FoldError, Input, Instance, Limits, patch};
+use ursula_folds::{Cause, Fold, FoldError, Input, Instance, Limits, patch};
 use ursula_protocol::fold::FoldEntry;
 use ursula_protocol::respond::{self, Part};
 use ursula_protocol::{Format, ProtocolError};
 
-use super::FoldRequestError;
 use super::activity::Activity;
 use super::bases::{Bases, Wanted};
 use super::mark::Mark;
-use super::programs::Program;
+use super::programs::Programs;
 use super::snapshots::is_trimmed;
 use super::states::{Memory, State, StateCache, StateKey, state_cache};
+use super::{FoldRequestError, turns};
 use crate::backoff::Backoff;
 use crate::cluster::pages::{Extent, PageReader};
 use crate::config::GatewayConfig;
@@ -27,14 +31,16 @@ use crate::metrics::Metrics;
 use crate::platform::Executor;
 use crate::services::shares::{Place, Places, Shares};
 
-/// A call of a program gets about this much, so that other computations have their turn.
+/// A built-in fold gets about this much in one turn.
 const PAGE_BYTES: usize = 1 << 20;
 /// How long a page is read again when no storage node can serve it.
 const RETRY_TIME: Duration = Duration::from_secs(10);
 /// Smaller states load so quickly that their instances are not worth their memory.
 const KEPT_STATE_BYTES_MIN: usize = 16 << 10;
-/// A preview folds for about this long. Then its state is cached, and others have their turn.
+/// The least time of a slice.
 const SLICE_TIME: Duration = Duration::from_millis(250);
+/// The slice of a fold lasts once more for each this many bytes of its state, which take time to save.
+const SLICE_STATE_BYTES: usize = 1 << 20;
 
 /// A state to compute.
 #[derive(Clone)]
@@ -43,7 +49,6 @@ pub(super) struct Job {
     /// The stream when the state was requested.
     pub(super) info: StreamInfo,
     pub(super) fold: FoldEntry,
-    pub(super) program: Arc<Program>,
     pub(super) until: Offset,
 }
 
@@ -51,16 +56,24 @@ impl Job {
     pub(super) fn wanted(&self) -> Wanted<'_> {
         Wanted { key: &self.key, info: &self.info, until: self.until }
     }
+
+    /// Whether no further slice follows a state.
+    pub(super) fn ends_with(&self, state: &State) -> bool {
+        state.problem.is_some() || state.reached() >= self.until
+    }
 }
 
 /// Runs programs within the limits of the gateway.
 pub(super) struct Computer {
     pages: PageReader,
     bases: Bases,
+    programs: Arc<Programs>,
     threads: Executor,
-    /// Each computation holds an instance of its program. The streams of one program wait for each other, not in front of
-    /// other folds, and those of one bucket not in front of other buckets.
+    /// The computations that have begun. The streams of one program wait for each other, not in front of other folds, and those
+    /// of one bucket not in front of other buckets.
     running: Shares,
+    /// A permit for each slice of a fold, which has an instance in memory. While none is free, slices end early.
+    slices: Arc<Semaphore>,
     limits: Limits,
     instances: StateCache<Kept>,
     purpose: Purpose,
@@ -71,12 +84,13 @@ pub(super) struct Computer {
 enum Purpose {
     /// The folds of buckets, whose work and failures operators see.
     Folds(Arc<Activity>),
-    /// Previews, which are computed in slices. Their failures concern only their clients.
+    /// Previews, whose slices always end early. Their failures concern only their clients.
     Previews,
 }
 
 /// A program that has folded a part of a stream.
 struct Run {
+    program: Arc<Fold>,
     instance: Instance,
     /// The end of the bytes that the instance got.
     reached: Offset,
@@ -89,7 +103,9 @@ struct Kept {
     /// Identifies that state: its offset and its tag.
     state: (Offset, u64),
     memory: usize,
-    run: Mutex<Option<Run>>,
+    /// That of a module. `memory` does not count it, so the instance goes when the program has left its cache.
+    program: Option<Weak<Fold>>,
+    run: Mutex<Option<(Instance, Offset, Mark)>>,
 }
 
 impl Memory for Kept {
@@ -109,18 +125,21 @@ impl Computer {
         config: &GatewayConfig,
         pages: PageReader,
         bases: Bases,
+        programs: Arc<Programs>,
         threads: Executor,
         activity: Arc<Activity>,
         metrics: Arc<Metrics>,
     ) -> Computer {
         let part = config.fold_threads;
-        let running = Shares::new(Places { part, bucket: 2 * part, all: 3 * part });
+        let running = Shares::new(Places { part, bucket: 2 * part, all: 16 * part });
         let instances = state_cache(config.fold_instance_bytes);
         Computer {
             pages,
             bases,
+            programs,
             threads,
             running,
+            slices: Arc::new(Semaphore::new(3 * part)),
             limits: config.fold_limits(),
             instances,
             purpose: Purpose::Folds(activity),
@@ -133,8 +152,10 @@ impl Computer {
         Computer {
             pages: self.pages.clone(),
             bases,
+            programs: self.programs.clone(),
             threads: self.threads.clone(),
             running: Shares::new(Places { part: 1, bucket: 1, all: config.fold_threads.max(2) }),
+            slices: Arc::new(Semaphore::new(0)),
             limits: self.limits,
             // Only instances of newest states are kept, and each preview has a position.
             instances: state_cache(1),
@@ -150,7 +171,12 @@ impl Computer {
 
     /// Memory of the kept instances.
     pub(super) fn instance_bytes(&self) -> u64 {
+        self.drop_instances_without_program();
         self.instances.weight()
+    }
+
+    fn drop_instances_without_program(&self) {
+        self.instances.retain(|_, kept| kept.program.as_ref().is_none_or(|program| program.strong_count() > 0));
     }
 
     /// Computes the state of a stream up to `until`, or to the event that stops the fold. Live readers get a patch from `previous`
@@ -158,18 +184,25 @@ impl Computer {
     pub(super) async fn compute(&self, job: &Job, previous: Option<Arc<State>>) -> Result<State, FoldRequestError> {
         let _place = self.place(job).await;
         let since = Instant::now();
-        let mut state = self.advance(job, None).await?;
+        let mut base = None;
+        let (mut state, _slice) = loop {
+            let slice = self.slices.acquire().await;
+            match self.advance(job, base).await? {
+                state if job.ends_with(&state) => break (state, slice),
+                state => base = Some(Arc::new(state)),
+            }
+        };
         if let Some(previous) = previous.filter(|previous| previous.patches.are_wanted()) {
             let (old, new) = (previous.content.clone(), state.content.clone());
             let are_json = previous.content_type.is_json() && state.content_type.is_json();
-            let patch = self.run(job, move || are_json.then(|| patch::diff(&old, &new)).flatten()).await?;
+            let patch = self.run(job, async move { are_json.then(|| patch::diff(&old, &new)).flatten() }).await?;
             state.patches = previous.patches.then(previous.tag, patch.map(Bytes::from), state.content.len());
         }
         self.metrics.fold_seconds.record(since.elapsed().as_secs_f64());
         Ok(state)
     }
 
-    /// Folds on from `base`, or from the best base that is known. A preview may end before `until` without a problem. The caller
+    /// Folds one slice from `base`, or from the best base that is known. It may end before `until` without a problem. The caller
     /// has a [`Computer::place`].
     pub(super) async fn advance(&self, job: &Job, base: Option<Arc<State>>) -> Result<State, FoldRequestError> {
         let base = match base {
@@ -178,7 +211,11 @@ impl Computer {
         };
         match self.begin(job, base.clone()).await? {
             Ok(run) => {
-                let (run, problem) = self.fold(job, run).await?;
+                let slices = match (&self.purpose, &base) {
+                    (Purpose::Folds(_), Some(base)) => 1 + (base.content.len() / SLICE_STATE_BYTES) as u32,
+                    (Purpose::Folds(_), None) | (Purpose::Previews, _) => 1,
+                };
+                let (run, problem) = self.fold(job, run, Instant::now() + SLICE_TIME * slices).await?;
                 self.save(job, run, problem, base.filter(|base| base.mark.digest == job.key.digest)).await
             }
             Err(stopped) => Ok(stopped),
@@ -188,54 +225,71 @@ impl Computer {
     /// An instance with the state of the base. A program that cannot load it begins at the start of the stream. If that is gone,
     /// the base is the result, with the problem.
     async fn begin(&self, job: &Job, base: Option<Arc<State>>) -> Result<Result<Run, State>, FoldRequestError> {
-        let Job { key, info, program, .. } = job;
-        if let Some(run) = base.as_ref().and_then(|base| self.resume(key, base)) {
-            return Ok(Ok(run));
+        let Job { key, info, fold, .. } = job;
+        let program = self.programs.get(&key.stream.bucket, fold).await.map_err(|error| match error {
+            // The request found the program a moment ago. It begins again, and handles the reason.
+            FoldRequestError::Refused(_) => Error::StreamNotFound,
+            FoldRequestError::Stored(error) => error,
+        })?;
+        if let Some((instance, reached, mark)) = base.as_ref().and_then(|base| self.resume(key, base, &program)) {
+            return Ok(Ok(Run { program, instance, reached, mark }));
         }
-        if let Some(base) = base.as_ref().filter(|base| base.mark.digest != key.digest && !program.is_module()) {
+        if let Some(base) = base.as_ref().filter(|base| base.mark.digest != key.digest && fold.module.is_none()) {
             // A module can load what its earlier version saved. The state of another built-in fold means something else.
             self.metrics.fold_failed(Cause::State.name());
             let problem = "the state is that of an earlier fold, and the beginning of the stream was trimmed";
             return Ok(Err(base.stopped(format!("{}: {problem}", Cause::State.name()).into())));
         }
-        let (fold, limits, input) = (program.fold.clone(), self.limits, Input::of(info.content_type.as_str()));
+        let (fold, limits, input) = (program.clone(), self.limits, Input::of(info.content_type.as_str()));
         let (content, skip_refused) = (base.as_ref().map(|base| base.content.clone()), key.skip_refused);
-        let starting = self.run(job, move || {
-            let mut instance = fold.start(input, &limits)?;
-            let loaded = content.map_or(Ok(()), |content| instance.load(&content));
+        let starting = self.run(job, async move {
+            let mut instance = fold.start_with_pauses(input, &limits).await?;
+            let loaded = match content {
+                Some(content) => instance.load_with_pauses(&content).await,
+                None => Ok(()),
+            };
             if skip_refused {
                 instance.skip_refused();
             }
             Ok::<_, FoldError>((instance, loaded))
         });
-        let (instance, loaded) = starting.await?.map_err(|error| self.refusal(program, &error))?;
+        let (instance, loaded) = starting.await?.map_err(|error| self.refusal(&program, &error))?;
         let digest = key.digest.clone();
         Ok(match (base, loaded) {
-            (Some(base), Ok(())) => Ok(Run { instance, reached: base.at, mark: Mark { digest, ..base.mark } }),
+            (Some(base), Ok(())) => Ok(Run { program, instance, reached: base.at, mark: Mark { digest, ..base.mark } }),
             (Some(base), Err(error)) if is_trimmed(info) => Err(base.stopped(self.problem(&error))),
             _ => {
                 let start = is_trimmed(info).then_some(info.earliest);
-                Ok(Run { instance, reached: info.earliest, mark: Mark { digest, start, skipped: 0 } })
+                Ok(Run { program, instance, reached: info.earliest, mark: Mark { digest, start, skipped: 0 } })
             }
         })
     }
 
-    /// Takes the kept instance of a stream, if it has this state.
-    fn resume(&self, key: &StateKey, base: &State) -> Option<Run> {
+    /// Takes the kept instance of a stream, if it has this state and this program.
+    fn resume(&self, key: &StateKey, base: &State, program: &Arc<Fold>) -> Option<(Instance, Offset, Mark)> {
         let (_, kept) = self.instances.remove(key).filter(|(_, kept)| kept.state == (base.at, base.tag))?;
+        if kept.program.as_ref().is_some_and(|own| own.as_ptr() != Arc::as_ptr(program)) {
+            return None;
+        }
         kept.run.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
-    /// Folds the stream up to `until`. Also returns the problem that stopped the fold before that.
-    async fn fold(&self, job: &Job, run: Run) -> Result<(Run, Option<Arc<str>>), Error> {
-        let Run { mut instance, mut reached, mark } = run;
-        let (first, since) = (reached, Instant::now());
+    /// Folds the stream up to `until`, or to the end of a slice that may end at `slice_end`. Also returns the problem that stopped
+    /// the fold before that.
+    async fn fold(&self, job: &Job, run: Run, slice_end: Instant) -> Result<(Run, Option<Arc<str>>), Error> {
+        let Run { program, mut instance, mut reached, mark } = run;
+        let (first, slices) = (reached, self.slices.clone());
+        let must_end = move || Instant::now() >= slice_end && slices.available_permits() == 0;
+        // The next slice gets the pending bytes again, so this one must have completed an event.
+        let has_advanced = |reached: Offset, instance: &Instance| reached.0 - instance.pending() > first.0;
+        let is_preview = matches!(self.purpose, Purpose::Previews);
         let mut next = self.range(job, reached).await?;
         while let Some(Range { next: end, pieces }) = next.take() {
             let page = respond::part(&job.info.content_type, pieces, Part { is_first: true, is_last: true });
             let page = pieces::join(&page);
-            let folding = self.run(job, move || {
-                let folded = instance.fold(&page);
+            let ends = must_end.clone();
+            let folding = self.run(job, async move {
+                let folded = instance.fold_with_pauses(&page, &ends).await;
                 (instance, folded)
             });
             // Reads ahead while the program works.
@@ -247,24 +301,20 @@ impl Computer {
             self.metrics.folded_bytes.increment(bytes);
             next = match folded {
                 // A preview caches what it has folded. Its next slice reads the page again, and reports the error.
-                Ok(()) if following.is_err() && self.may_end_slice(reached, &instance, first) => None,
+                Ok(()) if following.is_err() && is_preview && has_advanced(reached, &instance) => None,
                 Ok(()) => following?,
-                // Each skipped event restarts a module, so a page can need several turns.
+                Err(error) if error.is_interruption() => None,
+                // Each skipped event restarts a module, so a page can need more than its time.
                 Err(error) if error.cause == Cause::Time && job.key.skip_refused && bytes > 0 => {
                     self.range(job, reached).await?
                 }
-                Err(error) => return Ok((Run { instance, reached, mark }, Some(self.problem(&error)))),
+                Err(error) => return Ok((Run { program, instance, reached, mark }, Some(self.problem(&error)))),
             };
-            if since.elapsed() >= SLICE_TIME && self.may_end_slice(reached, &instance, first) {
+            if must_end() && has_advanced(reached, &instance) {
                 break;
             }
         }
-        Ok((Run { instance, reached, mark }, None))
-    }
-
-    /// Whether this is a preview that has completed an event after `first`. The next slice gets the pending bytes again.
-    fn may_end_slice(&self, reached: Offset, instance: &Instance, first: Offset) -> bool {
-        matches!(self.purpose, Purpose::Previews) && reached.0 - instance.pending() > first.0
+        Ok((Run { program, instance, reached, mark }, None))
     }
 
     /// The state of a run. If the program cannot save it, the result is the base with the problem.
@@ -275,43 +325,49 @@ impl Computer {
         problem: Option<Arc<str>>,
         base: Option<Arc<State>>,
     ) -> Result<State, FoldRequestError> {
-        let content_type = ContentType::parse(job.program.fold.content_type());
-        let saving = self.run(job, move || {
+        let content_type = ContentType::parse(run.program.content_type());
+        let saving = self.run(job, async move {
             let pending = run.instance.pending();
             let mark = Mark { skipped: run.mark.skipped.saturating_add(run.instance.skipped()), ..run.mark.clone() };
+            let saved = run.instance.save_with_pauses().await;
             let state = |content| State::new(content, content_type, Offset(run.reached.0 - pending), mark);
-            let saved = run.instance.save().map(state).map(|state| State { pending, ..state });
+            let saved = saved.map(state).map(|state| State { pending, ..state });
             (run, saved)
         });
         let (run, saved) = saving.await?;
         match (saved, problem) {
             (Err(error), _) => match base {
                 Some(base) => Ok(base.stopped(self.problem(&error))),
-                None => Err(self.refusal(&job.program, &error)),
+                None => Err(self.refusal(&run.program, &error)),
             },
             (Ok(state), Some(problem)) => Ok(state.stopped(problem)),
             (Ok(state), None) => {
                 if job.key.at.is_none() && state.content.len() >= KEPT_STATE_BYTES_MIN {
-                    let (memory, run) = (run.instance.memory(), Mutex::new(Some(run)));
-                    self.instances
-                        .insert(job.key.clone(), Arc::new(Kept { state: (state.at, state.tag), memory, run }));
+                    let kept = Kept {
+                        state: (state.at, state.tag),
+                        memory: run.instance.memory(),
+                        program: job.fold.module.as_ref().map(|_| Arc::downgrade(&run.program)),
+                        run: Mutex::new(Some((run.instance, run.reached, run.mark))),
+                    };
+                    self.drop_instances_without_program();
+                    self.instances.insert(job.key.clone(), Arc::new(kept));
                 }
                 Ok(state)
             }
         }
     }
 
-    /// Calls the program on a background thread, and charges the time to its fold.
-    async fn run<T: Send + 'static>(&self, job: &Job, call: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
-        let timed = self.threads.run(move || {
-            let since = Instant::now();
-            (call(), since.elapsed())
-        });
-        let (result, time) = timed.await.ok_or(Error::Unavailable)?;
-        if let Purpose::Folds(activity) = &self.purpose {
-            activity.ran(&job.key.stream.bucket, &job.fold, time);
-        }
-        Ok(result)
+    /// Runs the program on the background threads, and charges the time to its fold.
+    async fn run<T: Send + 'static>(
+        &self,
+        job: &Job,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> Result<T, Error> {
+        let charge = |time| match &self.purpose {
+            Purpose::Folds(activity) => activity.ran(&job.key.stream.bucket, &job.fold, time),
+            Purpose::Previews => {}
+        };
+        turns::run(&self.threads, work, charge).await
     }
 
     /// Reads the part of the stream that begins at `at`; `None` at the end of the job.
@@ -352,8 +408,8 @@ impl Computer {
         format!("{}: {error}", error.cause.name()).into()
     }
 
-    fn refusal(&self, program: &Program, error: &FoldError) -> FoldRequestError {
+    fn refusal(&self, program: &Fold, error: &FoldError) -> FoldRequestError {
         let reason = self.problem(error).to_string();
-        ProtocolError::FoldFailed { fold: program.fold.id().to_owned(), reason }.into()
+        ProtocolError::FoldFailed { fold: program.id().to_owned(), reason }.into()
     }
 }

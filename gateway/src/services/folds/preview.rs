@@ -13,7 +13,6 @@ use ursula_protocol::fold::{FoldEntry, PreviewParts};
 
 use super::bases::Bases;
 use super::compute::{Computer, Job};
-use super::programs::Program;
 use super::read::{RESTART_BACKOFF, is_current};
 use super::states::{State, StateKey, States};
 use super::{FoldRequestError, Folds, StreamState};
@@ -47,7 +46,7 @@ impl Previews {
         let mut state = cached();
         loop {
             match state {
-                Some(state) if is_final(job, &state) => return Ok(state),
+                Some(state) if job.ends_with(&state) => return Ok(state),
                 base => state = Some(self.slice(job, base).await?),
             }
         }
@@ -60,7 +59,7 @@ impl Previews {
         let (previews, job) = (self.clone(), job.clone());
         let work = async move {
             let state = Arc::new(previews.computer.advance(&job, base).await?);
-            let at = if is_final(&job, &state) { job.until } else { state.reached() };
+            let at = if job.ends_with(&state) { job.until } else { state.reached() };
             previews.states.insert(StateKey { at: Some(at), ..job.key }, state.clone());
             drop(place);
             Ok(state)
@@ -69,25 +68,19 @@ impl Previews {
     }
 }
 
-/// Whether no further slice follows a state.
-fn is_final(job: &Job, state: &State) -> bool {
-    state.problem.is_some() || state.reached() >= job.until
-}
-
 impl Folds {
     /// The state that a built-in fold would compute. Does not count as an access of the stream.
     pub(crate) async fn preview(&self, parts: &PreviewParts) -> Result<StreamState, FoldRequestError> {
         let PreviewParts { key: stream, fold, skip_refused, at, .. } = parts;
         let fold = Fold::parse(fold.trim()).map_err(|error| ProtocolError::InvalidFold(error.to_string()))?;
         let (version, skip_refused) = (fold.id().to_owned(), *skip_refused);
-        let program = Arc::new(Program { fold });
         let fold = FoldEntry { name: NAME.to_owned(), prefix: None, version, module: None, skip_refused };
         let (deadline, mut backoff) = (Instant::now() + self.0.timeout, RESTART_BACKOFF);
         while Instant::now() < deadline {
             let info = self.0.cluster.describe(stream).await?;
             let until = self.position(stream, &info, *at).await?;
             let key = StateKey { at: Some(until), ..StateKey::newest(stream, info.id, &fold) };
-            let job = Job { key, info, fold: fold.clone(), program: program.clone(), until };
+            let job = Job { key, info, fold: fold.clone(), until };
             let Ok(state) = timeout_at(deadline, self.0.previews.state(&job)).await else { break };
             match state {
                 // The base or the stream was replaced, or the stream was trimmed, since they were looked up.

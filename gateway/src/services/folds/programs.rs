@@ -1,101 +1,111 @@
 //! Compiled programs of folds.
 
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::hash::RandomState;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use quick_cache::sync::{Cache, DefaultLifecycle};
+use quick_cache::{OptionsBuilder, Weighter};
+use tokio::sync::Semaphore;
 use ursula_common::{BucketName, Error};
 use ursula_folds::{Fold, FoldError, Limits};
 use ursula_protocol::ProtocolError;
 use ursula_protocol::fold::FoldEntry;
 
-use super::FoldRequestError;
 use super::modules::Modules;
+use super::{FoldRequestError, turns};
 use crate::config::GatewayConfig;
 use crate::platform::Executor;
 use crate::services::shares::{Places, Shares};
 
-/// Compiled programs in memory.
-const PROGRAMS_MAX: usize = 64;
+/// Memory for compiled modules: four of the largest.
+const PROGRAM_BYTES_MAX: u64 = 256 << 20;
+/// Expected number of compiled modules.
+const PROGRAMS: usize = 256;
 /// One compilation of a bucket at a time, so that its pushes cannot fill the queue of the threads.
 const COMPILATIONS: Places = Places { part: 1, bucket: 1, all: 16 };
 
-/// A program that can compute states.
-#[derive(Debug)]
-pub(super) struct Program {
-    pub(super) fold: Fold,
-}
-
-impl Program {
-    /// Whether the program is a module, not a built-in fold.
-    pub(super) fn is_module(&self) -> bool {
-        self.fold.id().starts_with("sha256:")
-    }
-}
-
-/// Compiles programs, and keeps those that were used recently.
+/// Compiles modules, and keeps those that were used recently.
 pub(super) struct Programs {
     modules: Modules,
     threads: Executor,
     limits: Limits,
     compiling: Shares,
-    by_version: Mutex<HashMap<String, Arc<Program>>>,
+    /// A permit for each compilation that has begun. It has a program and an instance in memory.
+    begun: Semaphore,
+    by_version: Cache<String, Arc<Fold>, Weight, RandomState>,
+}
+
+#[derive(Clone)]
+struct Weight;
+
+impl Weighter<String, Arc<Fold>> for Weight {
+    fn weight(&self, _: &String, program: &Arc<Fold>) -> u64 {
+        program.memory() as u64
+    }
 }
 
 impl Programs {
     pub(super) fn new(config: &GatewayConfig, modules: Modules, threads: Executor) -> Programs {
-        let compiling = Shares::new(COMPILATIONS);
-        Programs { modules, threads, limits: config.fold_limits(), compiling, by_version: Mutex::default() }
+        // A single shard, so that a large program fits.
+        let options = OptionsBuilder::new()
+            .weight_capacity(PROGRAM_BYTES_MAX)
+            .estimated_items_capacity(PROGRAMS)
+            .shards(1)
+            .build()
+            .expect("invariant: both sizes are set");
+        Programs {
+            modules,
+            threads,
+            limits: config.fold_limits(),
+            compiling: Shares::new(COMPILATIONS),
+            begun: Semaphore::new(config.fold_threads),
+            by_version: Cache::with_options(options, Weight, RandomState::new(), DefaultLifecycle::default()),
+        }
     }
 
-    /// The program of a fold.
+    /// Memory of the kept programs.
+    pub(super) fn bytes(&self) -> u64 {
+        self.by_version.weight()
+    }
+
+    /// The program of a fold. Work that waits must not hold it, or the limit of the cache would not free it.
     ///
     /// # Errors
     /// [`FoldRequestError::Refused`] if the program is missing or cannot be used.
-    pub(super) async fn get(&self, bucket: &BucketName, entry: &FoldEntry) -> Result<Arc<Program>, FoldRequestError> {
-        let known = || self.by_version.lock().unwrap_or_else(PoisonError::into_inner).get(&entry.version).cloned();
-        if let Some(program) = known() {
+    pub(super) async fn get(&self, bucket: &BucketName, entry: &FoldEntry) -> Result<Arc<Fold>, FoldRequestError> {
+        let failed = |reason: String| ProtocolError::FoldFailed { fold: entry.name.clone(), reason };
+        let Some(module) = &entry.module else {
+            return Ok(Arc::new(Fold::parse(&entry.version).map_err(|error| failed(error.to_string()))?));
+        };
+        if let Some(program) = self.by_version.get(&entry.version) {
             return Ok(program);
         }
         // Of the requests that need a module at the same time, only the first one compiles it.
-        let _place = if entry.module.is_some() { Some(self.compiling.acquire(bucket, "").await) } else { None };
-        if let Some(program) = known() {
+        let _place = self.compiling.acquire(bucket, "").await;
+        if let Some(program) = self.by_version.get(&entry.version) {
             return Ok(program);
         }
-        let failed = |reason: String| ProtocolError::FoldFailed { fold: entry.name.clone(), reason };
-        let compiled = match &entry.module {
-            None => Fold::parse(&entry.version),
-            Some(module) => match self.modules.read(bucket, module).await {
-                Ok(module) => self.compile_now(module).await?,
-                Err(Error::StreamNotFound) => {
-                    return Err(failed("its module was deleted; push the fold again".to_owned()).into());
-                }
-                Err(error) => return Err(error.into()),
-            },
+        let compiled = match self.modules.read(bucket, module).await {
+            Ok(module) => self.compile_now(module).await?,
+            Err(Error::StreamNotFound) => {
+                return Err(failed("its module was deleted; push the fold again".to_owned()).into());
+            }
+            Err(error) => return Err(error.into()),
         };
-        Ok(self.keep(&entry.version, compiled.map_err(|error| failed(error.to_string()))?))
+        let program = Arc::new(compiled.map_err(|error| failed(error.to_string()))?);
+        self.by_version.insert(entry.version.clone(), program.clone());
+        Ok(program)
     }
 
-    /// Compiles a module on a thread of its own.
+    /// Compiles a module on a background thread.
     pub(super) async fn compile(&self, bucket: &BucketName, module: Bytes) -> Result<Result<Fold, FoldError>, Error> {
         let _place = self.compiling.acquire(bucket, "").await;
         self.compile_now(module).await
     }
 
     async fn compile_now(&self, module: Bytes) -> Result<Result<Fold, FoldError>, Error> {
-        let limits = self.limits;
-        self.threads.run(move || Fold::compile(&module, &limits)).await.ok_or(Error::Unavailable)
-    }
-
-    /// Keeps a program, unless a concurrent request was faster. Returns the kept one.
-    fn keep(&self, version: &str, fold: Fold) -> Arc<Program> {
-        let mut known = self.by_version.lock().unwrap_or_else(PoisonError::into_inner);
-        if known.len() >= PROGRAMS_MAX {
-            known.retain(|_, program| Arc::strong_count(program) > 1);
-        }
-        if known.len() >= PROGRAMS_MAX {
-            known.clear();
-        }
-        known.entry(version.to_owned()).or_insert_with(|| Arc::new(Program { fold })).clone()
+        let (_permit, limits) = (self.begun.acquire().await, self.limits);
+        turns::run(&self.threads, async move { Fold::compile_with_pauses(&module, &limits).await }, |_| {}).await
     }
 }

@@ -98,8 +98,8 @@ impl Folds {
         (from, until): (ReadFrom, Offset),
         deadline: Instant,
     ) -> Result<Option<Arc<State>>, FoldRequestError> {
-        let program = match self.0.programs.get(&key.bucket, fold).await {
-            Ok(program) => program,
+        match self.0.programs.get(&key.bucket, fold).await.map(drop) {
+            Ok(()) => {}
             Err(FoldRequestError::Refused(reason)) => {
                 if fold_of(&*self.0.tables.newest(&key.bucket).await?, key, info) != Some(fold) {
                     return Ok(None);
@@ -111,9 +111,9 @@ impl Folds {
                 return Ok(Some(Arc::new(state.stopped(reason.to_string().into()))));
             }
             Err(error) => return Err(error),
-        };
+        }
         let key = StateKey { at: (until < info.tail).then_some(until), ..StateKey::newest(key, info.id, fold) };
-        let mut job = Job { key, info: info.clone(), fold: fold.clone(), program, until };
+        let mut job = Job { key, info: info.clone(), fold: fold.clone(), until };
         let state = self.state(&job, deadline).await?;
         if state.reached() <= until || from == ReadFrom::Now {
             return Ok(Some(state));
