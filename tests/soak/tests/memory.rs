@@ -41,6 +41,17 @@ fn reports_nothing_for_one_process() {
 }
 
 #[test]
+fn reports_nothing_for_one_process_whose_clock_jumps() {
+    let mut told = String::new();
+    let mut options = options(0, &[Kind::ClockJump]);
+    // With nodes, this seed would choose the clock of the leader.
+    options.load.seed = 2;
+    let report = run(options, &mut |line| told += &format!("{line}\n")).expect("it runs");
+    assert!(report.good, "{told}{}", report.text());
+    assert_eq!(report.gaps(Kind::ClockJump).len(), 1);
+}
+
+#[test]
 fn reports_nothing_for_two_tiers_with_faults() {
     let kinds = [Kind::PartitionOut, Kind::CutGateway, Kind::ResetConnections, Kind::FreezeNode];
     let mut told = String::new();

@@ -115,7 +115,9 @@ impl Nemesis<'_> {
             self.cluster.jump(member, 0);
         }
         // Leaders decide about expiry.
-        let member = if self.random.random_ratio(1, 2) { Member::Node(self.leader()) } else { self.any(|_| true) };
+        let has_nodes = self.cluster.options().nodes > 0;
+        let member =
+            if has_nodes && self.random.random_ratio(1, 2) { Member::Node(self.leader()) } else { self.any(|_| true) };
         let ms = *CLOCK_JUMPS_MS.choose(&mut self.random).expect("some jumps");
         self.cluster.jump(member, ms);
         self.hold();
