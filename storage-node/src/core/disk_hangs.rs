@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
+use tracing::debug;
 
 use super::{Core, Hosted, Log};
 use crate::fitness::Reason;
@@ -51,6 +52,9 @@ impl Core {
             }
             let leaderless = led_at.get().elapsed();
             let can_be_spared = || fitness.can_spare(self.peers.node(), &replica.voters());
+            if leaderless >= LEADERLESS_MAX && sync_age < SLOW_SYNC_FOR_VOTE && !fitness.is_fit() && can_be_spared() {
+                debug!(situation = "unfit_candidates", group = %group.id, "the fit nodes elect no leader");
+            }
             replica.mute(should_mute(replica.leads(), sync_age, leaderless, fitness.is_fit(), can_be_spared));
         }
         if sync_age >= SYNC_MAX {

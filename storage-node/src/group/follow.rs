@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::time::{Instant, timeout_at};
+use tracing::debug;
 use ursula_common::verb::Op;
 use ursula_common::{Attributes, CommitPosition, Error, Millis, Selection, pieces};
 
@@ -74,6 +75,9 @@ impl Group {
         until: u64,
     ) -> Result<ChangesPage, Error> {
         let has_applied = |changes: &RecentChanges| changes.range().filter(|(_, end)| end.index >= until).map(|_| true);
+        if until != u64::MAX && self.state.borrow().changes().and_then(has_applied).is_none() {
+            debug!(situation = "lagging_feeds", group = %self.id, until, "a reader waits for this replica");
+        }
         if until != u64::MAX && !self.await_changes(has_applied, |_| false).await? {
             return Ok(ChangesPage { changes: Vec::new(), next: after });
         }

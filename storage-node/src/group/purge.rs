@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tokio::task::yield_now;
 use tokio::time::sleep;
+use tracing::debug;
 use ursula_common::verb::{Op, PurgeStep};
 use ursula_common::{GroupId, Millis, Offset, SagaId, StreamId, StreamKey};
 use ursula_stream_core::{State, StorePurge};
@@ -20,6 +21,8 @@ const STREAMS_AT_ONCE: usize = 4096;
 const POLL: Duration = Duration::from_millis(50);
 /// A failed fork ends with a release, so the sagas are awaited twice.
 const SETTLE_ROUNDS: u8 = 2;
+/// Only a wrong clock puts the time of a group this far ahead of its leader.
+const FAR_AHEAD: Duration = Duration::from_secs(60);
 
 /// What a replica remembers of the last purge. A new replica of the group begins again.
 #[derive(Debug, Default)]
@@ -70,7 +73,13 @@ impl Group {
 
     /// What the group still has to do in the object store after the mark, and what its leader waits for.
     pub(crate) fn store_purge(&self) -> (StorePurge, Option<String>) {
-        (self.state.borrow().streams().purge().store, self.purge.store_obstacle.borrow().clone())
+        let store = self.state.borrow().streams().purge().store;
+        if matches!(store, StorePurge::Delete(until) if until.since(self.clock.now()) > FAR_AHEAD)
+            && self.replica.leads()
+        {
+            debug!(situation = "purges_ahead_of_the_clock", group = %self.id, "objects were replaced at a future time");
+        }
+        (store, self.purge.store_obstacle.borrow().clone())
     }
 
     /// Notes that the segments will be sealed for a purge. Returns `false` if that is too early.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::time::sleep;
-use tracing::warn;
+use tracing::{debug, warn};
 use ursula_common::Millis;
 use ursula_wal::GroupDamage;
 
@@ -25,6 +25,7 @@ pub(super) async fn clean(purger: Purger, dir: DataDir, purge: Millis) {
         warn!(%error, "cannot remove deleted data from the disk; retrying");
         // Only a repair lets the purge go on, and `repair` recreates only replicas that are reported.
         if let Some(damage) = GroupDamage::of(&error) {
+            debug!(situation = "damage_in_purges", group = %damage.group, "the purge waits for a repair");
             purger.0.parts.signals.report_damage(damage.group, &error);
         }
         purger.progress().disk_status = format!("it cannot clean its disk: {error}");

@@ -4,6 +4,7 @@
 //! Runs the real gateway, the real storage node with its log, and real gRPC, with the load and the checker of
 //! `ursula-soak`. A process simulates a single seed, because randomness and statics are initialized once.
 
+mod choice;
 mod clock;
 mod damage;
 mod determinism;
@@ -21,8 +22,10 @@ mod replicas;
 mod report;
 mod seeds;
 mod simulation;
+mod situations;
 mod trace;
 
+pub use choice::Choice;
 pub use formation::Model;
 pub use plan::{Accident, Disks, Plan};
 pub use report::report;

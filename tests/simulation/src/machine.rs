@@ -32,6 +32,8 @@ const DISK_BYTES: u64 = 256 << 20;
 struct Hangs {
     log_until_us: AtomicU64,
     other_until_us: AtomicU64,
+    /// The latest end of a hang that a call has met.
+    last_return_us: AtomicU64,
 }
 
 impl Hangs {
@@ -45,7 +47,9 @@ impl Hangs {
     /// How long a new call hangs.
     fn left(&self, work: Work) -> Duration {
         let now = turmoil::sim_elapsed().unwrap_or_default();
-        Duration::from_micros(self.until(work).load(Ordering::Relaxed)).saturating_sub(now)
+        let until_us = self.until(work).load(Ordering::Relaxed);
+        self.last_return_us.fetch_max(until_us, Ordering::Relaxed);
+        Duration::from_micros(until_us).saturating_sub(now)
     }
 }
 
@@ -136,6 +140,11 @@ impl Machine {
     /// Makes new disk calls hang until `end`.
     pub(crate) fn hang(&self, works: &[Work], end: Duration) {
         works.iter().for_each(|work| self.hangs.until(*work).store(end.as_micros() as u64, Ordering::Relaxed));
+    }
+
+    /// Whether a call waits for the end of a hang.
+    pub(crate) fn has_hanging_call(&self, now: Duration) -> bool {
+        now < Duration::from_micros(self.hangs.last_return_us.load(Ordering::Relaxed))
     }
 
     /// Copies the files of a stopped machine.

@@ -3,8 +3,9 @@
 use std::io::Write as _;
 use std::process::ExitCode;
 
-use clap::Parser;
-use ursula_simulation::{Scenario, Seeds, report, run_seeds};
+use clap::error::ErrorKind;
+use clap::{CommandFactory as _, Parser};
+use ursula_simulation::{Choice, Scenario, Seeds, report, run_seeds};
 
 /// Simulates clusters with faults, and checks every response. The seed determines everything that happens.
 #[derive(Debug, Parser)]
@@ -18,6 +19,8 @@ struct Arguments {
     /// What is simulated. Each scenario has seeds of its own.
     #[arg(long, value_enum, default_value_t = Scenario::Faults)]
     scenario: Scenario,
+    #[command(flatten)]
+    choice: Choice,
     /// Number of parallel processes.
     #[arg(long, default_value_t = 2)]
     jobs: usize,
@@ -33,14 +36,18 @@ struct Arguments {
 }
 
 fn main() -> ExitCode {
-    let Arguments { seed, count, scenario, jobs, first, verbose, trace } = Arguments::parse();
+    let Arguments { seed, count, scenario, choice, jobs, first, verbose, trace } = Arguments::parse();
+    if scenario == Scenario::Formation && !choice.flags().is_empty() {
+        let why = "--load, --accident and --faults belong to --scenario faults";
+        Arguments::command().error(ErrorKind::ArgumentConflict, why).exit();
+    }
     let mut out = std::io::stdout();
     let mut tell = |line: &str| drop(writeln!(out, "{line}").and_then(|()| out.flush()));
     let good = match count {
         Some(count) => {
-            run_seeds(&Seeds { scenario, first: seed, count, jobs, stop_at_first: first }, &mut tell).is_empty()
+            run_seeds(&Seeds { scenario, choice, first: seed, count, jobs, stop_at_first: first }, &mut tell).is_empty()
         }
-        None => report(scenario, seed, verbose, trace, &mut tell),
+        None => report(scenario, &choice, seed, verbose, trace, &mut tell),
     };
     if good { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

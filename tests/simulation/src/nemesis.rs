@@ -3,6 +3,7 @@
 mod accident;
 mod disk;
 mod election;
+mod failover;
 mod island;
 mod kind;
 mod laggard;
@@ -25,7 +26,7 @@ use crate::operator::{OperatorHandle, Order};
 use crate::plan::Plan;
 use crate::simulation::World;
 use disk::DiskFault;
-use kind::Kind;
+pub(crate) use kind::Kind;
 
 /// Speeds of faults and repairs in percent. Each simulation has one.
 const PACES: [u32; 4] = [30, 60, 100, 150];
@@ -139,7 +140,7 @@ impl Nemesis {
         let mut random = StdRng::seed_from_u64(plan.seed ^ 0xfa17);
         Nemesis {
             plan: plan.clone(),
-            kinds: Kind::some(&mut random, plan.has_zones),
+            kinds: Kind::some(&mut random, plan),
             pace: *PACES.choose(&mut random).expect("some paces"),
             random,
             desk,
@@ -273,7 +274,7 @@ impl Nemesis {
 
     fn strike(&mut self, world: &mut World) {
         let mut kind = *self.kinds.choose(&mut self.random).expect("there are faults");
-        if self.faults.is_empty() {
+        if self.faults.is_empty() && self.plan.faults.is_empty() {
             // These need a healthy cluster, and time.
             kind = match self.random.random_range(0..10) {
                 0 | 1 => Kind::OldLeader,

@@ -1,6 +1,5 @@
 //! What a seed determines before the simulation starts.
 
-use std::ops::Range;
 use std::time::Duration;
 
 use rand::SeedableRng as _;
@@ -9,28 +8,17 @@ use rand::seq::IndexedRandom as _;
 use ursula_soak::{DeletionOptions, FeatureOptions, LoadOptions};
 use ursula_storage_node::Work;
 
+use crate::choice::{AccidentKind, Choice, Load};
 use crate::clock;
+use crate::nemesis::Kind;
 
-/// Every 200th seed starts with an accident. The kinds take turns.
-const ACCIDENT_EVERY: u64 = 200;
-/// The first seed with an accident.
-const ACCIDENT_FIRST: u64 = 100;
 /// Duration of other faults after an accident, which takes long itself.
 const TIME_AFTER_ACCIDENT: Duration = Duration::from_secs(2);
+/// The default `op_timeout_ms` of a gateway, which outlasts an election and a slow disk call.
+const OP_TIMEOUT_MS: u64 = 10_000;
 
-/// Seeds with these last digits have the load of many-stream reads, states, subscriptions and quotas, unless they end with a restore.
-const FEATURE_DIGITS: [u64; 3] = [4, 7, 9];
-
-/// Seeds with this last digit have five nodes and a spare one in zones.
-const ZONE_DIGIT: u64 = 5;
 /// The zones that nodes take in turn.
 pub(crate) const ZONES: [&str; 3] = ["a", "b", "c"];
-
-/// Seeds with these last two digits have the load of deletions and erasures. If they end with a restore, they have a subscription.
-const ERASURE_DIGITS: Range<u64> = 65..95;
-
-/// Seeds with these last two digits have the load of last messages, filters, searches and lists.
-const FINDING_DIGITS: Range<u64> = 35..50;
 
 /// The plan of a simulation.
 #[derive(Debug, Clone)]
@@ -71,6 +59,8 @@ pub struct Plan {
     pub scan_bytes_max: usize,
     /// An accident before the other faults.
     pub accident: Option<Accident>,
+    /// The kinds of faults, if they are named.
+    pub(crate) faults: Vec<Kind>,
     /// Duration of the faults.
     pub time: Duration,
     /// The load.
@@ -111,6 +101,12 @@ pub enum Accident {
     OlderCopies,
     /// Clocks of nodes jump, one after the other.
     Clocks,
+    /// Leaders are killed, one after the other.
+    Failovers,
+    /// Only a node that is unfit to lead has the whole log.
+    UnfitSurvivor,
+    /// Bits flip in records that a follower has applied, and has no reason to read again.
+    DamagedRecords,
 }
 
 /// A selection of disks.
@@ -159,12 +155,18 @@ pub struct Packs {
 }
 
 impl Plan {
-    /// The plan of a seed.
+    /// The plan of a seed whose last digits choose its load.
     pub fn of(seed: u64) -> Plan {
+        Plan::new(seed, &Choice::default())
+    }
+
+    /// The plan of a seed. It is the same whether flags or the last digits choose a load.
+    pub fn new(seed: u64, choice: &Choice) -> Plan {
+        let (loads, accident) = choice.of(seed);
         let mut random = StdRng::seed_from_u64(seed);
         let mut choose = |from: &[u64]| *from.choose(&mut random).expect("there is something to choose from");
         let nodes = choose(&[3, 3, 3, 5]);
-        let has_zones = seed % 10 == ZONE_DIGIT;
+        let has_zones = loads.contains(&Load::Zones);
         let latency_min = Duration::from_millis(choose(&[1, 1, 2, 4]));
         let load = LoadOptions {
             seed,
@@ -208,13 +210,14 @@ impl Plan {
             op_timeout_ms: choose(&[1500, 4000, 10_000]),
             scan_bytes_max: 64 << 20,
             accident: None,
+            faults: choice.faults.clone(),
             time: Duration::from_secs(choose(&[3, 3, 4, 4, 5, 6, 6, 10])),
             load,
             packs: None,
             loss: None,
             erasures: None,
         };
-        plan.packs = (choose(&[0, 1]) > 0).then(|| Packs {
+        plan.packs = (choose(&[0, 1]) > 0 || loads.contains(&Load::Store)).then(|| Packs {
             bytes: choose(&[1 << 10, 8 << 10, 64 << 10]),
             interval: Duration::from_millis(choose(&[50, 200, 1000])),
             log_segments: choose(&[0, 1, 4]),
@@ -240,28 +243,39 @@ impl Plan {
             (Some(_), Some(loss)) if loss.under_load => true,
             (Some(_), _) => choose(&[1, 0, 0]) > 0,
         };
-        if seed % ACCIDENT_EVERY == ACCIDENT_FIRST {
+        if choice.loads.contains(&Load::Features) {
+            plan.loss = None;
+        }
+        if let Some(accident) = accident {
             let time = Duration::from_secs(choose(&[40, 40, 60, 120]));
-            let hang = |disks, works| Accident::Hang { disks, works, time };
             let works = HANGING[choose(&[0, 1]) as usize];
-            let accidents = [
-                Accident::OlderCopies,
-                hang(Disks::OfFollower, works),
-                hang(Disks::OfLeader, works),
-                Accident::Clocks,
-                hang(Disks::All, works),
-            ];
-            plan.accident = Some(accidents[(seed / ACCIDENT_EVERY) as usize % accidents.len()]);
+            let hang = |disks| Accident::Hang { disks, works, time };
+            plan.accident = Some(match accident {
+                AccidentKind::OlderCopies => Accident::OlderCopies,
+                AccidentKind::FollowerDiskHangs => hang(Disks::OfFollower),
+                AccidentKind::LeaderDiskHangs => hang(Disks::OfLeader),
+                AccidentKind::AllDisksHang => hang(Disks::All),
+                AccidentKind::Clocks => Accident::Clocks,
+                AccidentKind::Failovers => Accident::Failovers,
+                AccidentKind::UnfitSurvivor => Accident::UnfitSurvivor,
+                AccidentKind::DamagedRecords => Accident::DamagedRecords,
+            });
             plan.loss = None;
             plan.time = TIME_AFTER_ACCIDENT;
             // Enough load for an accident, which takes long.
             plan.load =
                 LoadOptions { lifetimes: 1, lives: 0, followers: 1, rate: Some(30.0), doublings: 0, ..plan.load };
-            if let Some(Accident::Hang { disks: Disks::All, time, .. }) = plan.accident {
+            if accident == AccidentKind::AllDisksHang {
                 plan.load.planned_outage = time;
+            } else if accident == AccidentKind::Failovers {
+                // An append that waits for the object store would take longer without any failover.
+                (plan.op_timeout_ms, plan.load.offloaded) = (OP_TIMEOUT_MS, false);
+            } else if matches!(accident, AccidentKind::UnfitSurvivor | AccidentKind::DamagedRecords) {
+                // These need two nodes that lead no streams, and that have all of them.
+                (plan.nodes, plan.groups) = (3, 1);
             }
         }
-        if FEATURE_DIGITS.contains(&(seed % 10)) && plan.loss.is_none() {
+        if loads.contains(&Load::Features) && plan.loss.is_none() {
             // Gateways publish the first states after 5 s.
             let calm = Duration::from_secs(choose(&[1, 2, 6]));
             let features = Some(FeatureOptions { calm, steady_clocks: choose(&[0, 1, 1]) > 0 });
@@ -272,7 +286,7 @@ impl Plan {
             plan.load =
                 LoadOptions { features, rate, followers, auditors: 0, probes: 0, lives: 0, keepers: 0, ..plan.load };
         }
-        if ERASURE_DIGITS.contains(&(seed % 100)) {
+        if loads.contains(&Load::Erasures) {
             let calm = Duration::from_millis(choose(&[300, 700, 1500, 3000]));
             plan.erasures = Some(Erasures { deadline_ms: choose(&[1000, 2000, 4000]), calm });
             let offloaded = plan.loss.is_some_and(|loss| loss.under_load);
@@ -282,7 +296,7 @@ impl Plan {
             let (rate, followers) = (plan.load.rate.map(|rate| rate.min(20.0)), plan.load.followers.min(1));
             plan.load = LoadOptions { rate, followers, probes: 0, ..plan.load };
         }
-        if FINDING_DIGITS.contains(&(seed % 100)) {
+        if loads.contains(&Load::Finding) {
             plan.scan_bytes_max = choose(&[1 << 10, 8 << 10, 64 << 20]) as usize;
             // The other load makes room, so that these seeds do not take much longer.
             let (rate, followers) = (plan.load.rate.map(|rate| rate.min(30.0)), plan.load.followers.min(1));

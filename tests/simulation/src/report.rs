@@ -1,6 +1,7 @@
 //! Simulates a seed in this process and prints the result.
 
-use std::fmt::Debug;
+use std::collections::BTreeMap;
+use std::fmt::{Debug, Display};
 
 use tracing::Level;
 use tracing::level_filters::LevelFilter;
@@ -8,18 +9,27 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer as _, filter, fmt};
 
+use crate::choice::Choice;
 use crate::damage::DamageReports;
 use crate::formation::{self, FormationPlan};
 use crate::plan::Plan;
 use crate::seeds::Scenario;
 use crate::simulation::{Outcome, simulate};
+use crate::situations::Situations;
 use crate::trace::Fingerprint;
 
 /// Log levels with --verbose.
 const VERBOSE: &str = "info,openraft=warn,turmoil=warn,ursula=debug";
 
 /// Simulates a seed and passes the result to `tell`. Returns whether nothing was wrong. A panic ends the process.
-pub fn report(scenario: Scenario, seed: u64, verbose: bool, trace: bool, tell: &mut dyn FnMut(&str)) -> bool {
+pub fn report(
+    scenario: Scenario,
+    choice: &Choice,
+    seed: u64,
+    verbose: bool,
+    trace: bool,
+    tell: &mut dyn FnMut(&str),
+) -> bool {
     let say = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         say(panic);
@@ -35,7 +45,10 @@ pub fn report(scenario: Scenario, seed: u64, verbose: bool, trace: bool, tell: &
         *metadata.level() == Level::ERROR && DamageReports::is_from_node(metadata.target())
     });
     let heard = complaints.clone().with_filter(of_nodes.with_max_level_hint(LevelFilter::ERROR));
-    tracing_subscriber::registry().with(messages).with(traced).with(heard).init();
+    let situations = Situations::default();
+    let marks = filter::filter_fn(Situations::is_mark).with_max_level_hint(LevelFilter::DEBUG);
+    let marked = situations.clone().with_filter(marks);
+    tracing_subscriber::registry().with(messages).with(traced).with(heard).with(marked).init();
     let mut show = |plan: &dyn Debug| {
         if verbose {
             tell(&format!("{plan:#?}"));
@@ -43,7 +56,7 @@ pub fn report(scenario: Scenario, seed: u64, verbose: bool, trace: bool, tell: &
     };
     let mut outcome = match scenario {
         Scenario::Faults => {
-            let plan = Plan::of(seed);
+            let plan = Plan::new(seed, choice);
             show(&plan);
             simulate(&plan)
         }
@@ -66,17 +79,20 @@ pub fn report(scenario: Scenario, seed: u64, verbose: bool, trace: bool, tell: &
     violations.iter().for_each(|violation| tell(violation));
     let (count, seconds) = (faults.len(), time.as_secs_f64());
     tell(&format!("seed {seed}: {acked} appends, {count} faults, {seconds:.3} s, {disk_calls} calls of disks"));
-    if !checked.is_empty() {
-        tell(&format!(
-            "checked: {}",
-            checked.iter().map(|(what, count)| format!("{count} {what}")).collect::<Vec<_>>().join(", ")
-        ));
-    }
+    tell_counts("checked", checked, tell);
+    tell_counts("reached", &situations.counts(), tell);
     if trace {
         let (hash, events) = fingerprint.get();
         tell(&format!("fingerprint {hash:016x} of {events} events"));
     }
     violations.is_empty()
+}
+
+fn tell_counts(title: &str, counts: &BTreeMap<impl Display, u64>, tell: &mut dyn FnMut(&str)) {
+    let counts: Vec<String> = counts.iter().map(|(what, count)| format!("{count} {what}")).collect();
+    if !counts.is_empty() {
+        tell(&format!("{title}: {}", counts.join(", ")));
+    }
 }
 
 /// Prints simulated time.

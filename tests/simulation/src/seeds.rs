@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 
+use crate::choice::Choice;
+
 /// What a seed simulates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Scenario {
@@ -21,6 +23,8 @@ pub enum Scenario {
 pub struct Seeds {
     /// What they simulate.
     pub scenario: Scenario,
+    /// Their load and their faults.
+    pub choice: Choice,
     /// The first seed.
     pub first: u64,
     /// Number of seeds.
@@ -56,7 +60,7 @@ pub fn run_seeds_with(program: &PathBuf, seeds: &Seeds, tell: &mut dyn FnMut(&st
     while !running.is_empty() || next < end {
         while running.len() < seeds.jobs && next < end {
             let mut command = Command::new(program);
-            command.args(["--scenario", scenario.get_name(), "--seed", &next.to_string()]);
+            command.args(["--scenario", scenario.get_name(), "--seed", &next.to_string()]).args(seeds.choice.flags());
             command.stdout(Stdio::piped()).stderr(Stdio::piped());
             running.push(Running { seed: next, child: command.spawn().expect("it starts"), looks: 0 });
             next += 1;

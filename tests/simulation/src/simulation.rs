@@ -145,7 +145,10 @@ fn run(plan: &Plan) -> Outcome {
         }
         match desk.found().is_some() || world.sim.elapsed() < begun + START_UNDER_FAULTS_MAX {
             true => nemesis.act(world),
-            false => nemesis.run_scheduled(world),
+            false => {
+                tracing::debug!(situation = "late_starts", "faults pause until the load has created its streams");
+                nemesis.run_scheduled(world);
+            }
         }
         if let Some(packs) = &plan.packs {
             world.objects.inject_faults(packs, world.sim.elapsed() - begun);

@@ -4,12 +4,15 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use ursula_simulation::{Scenario, Seeds, run_seeds_with};
+use clap::Parser;
+use ursula_simulation::{Choice, Plan, Scenario, Seeds, run_seeds_with};
 
 /// Seeds that a change must pass. Most planted bugs fail one of them: see `just mutants`.
 const COUNT: u64 = 100;
 /// The seeds are divided among this many tests, which run in parallel.
 const PARTS: u64 = 10;
+/// How many seeds after a pinned one may reach its case instead.
+const SPARE_SEEDS: u64 = 15;
 
 fn program() -> PathBuf {
     env!("CARGO_BIN_EXE_ursula-simulate").into()
@@ -22,7 +25,8 @@ fn from_environment(name: &str, default: u64) -> u64 {
 /// Simulates seeds in sequence, and returns those that fail.
 #[expect(clippy::print_stdout, reason = "shown if the test fails")]
 fn failures(first: u64, count: u64) -> Vec<u64> {
-    let seeds = Seeds { scenario: Scenario::Faults, first, count, jobs: 1, stop_at_first: false };
+    let seeds =
+        Seeds { scenario: Scenario::Faults, choice: Choice::default(), first, count, jobs: 1, stop_at_first: false };
     run_seeds_with(&program(), &seeds, &mut |line| println!("{line}"))
 }
 
@@ -52,85 +56,117 @@ parts! {
     seeds_of_part_10_pass = 9;
 }
 
+/// The output of a seed that passes.
+fn simulate(flags: &str, seed: u64) -> String {
+    let output = Command::new(program()).args(flags.split_whitespace()).args(["--seed", &seed.to_string()]).output();
+    let output = output.expect("it runs");
+    assert!(output.status.success(), "see: ursula-simulate --verbose {flags} --seed {seed}\n{output:?}");
+    String::from_utf8(output.stdout).expect("text")
+}
+
+/// Whether a simulation has checked a kind of response, or reached a situation.
+fn has_counted(output: &str, what: &str) -> bool {
+    let lines = output.lines().filter_map(|line| line.strip_prefix("checked: ").or(line.strip_prefix("reached: ")));
+    lines.flat_map(|line| line.split(", ")).any(|count| count.split_once(' ').is_some_and(|(_, name)| name == what))
+}
+
+/// Simulates a pinned seed, which must pass and raise these counters. A change of timing can move a seed out of its case. Then
+/// the next seeds with the same flags must pass, too, until one raises them.
+#[expect(clippy::print_stdout, reason = "names the seed that should be pinned")]
+fn pinned(flags: &str, seed: u64, counters: &[&str]) {
+    let reaches = |seed: &u64| {
+        let output = simulate(flags, *seed);
+        counters.iter().all(|counter| has_counted(&output, counter))
+    };
+    let reached = (seed..=seed + SPARE_SEEDS).find(reaches);
+    let reached = reached.unwrap_or_else(|| panic!("`{flags} --seed {seed}` and the next seeds miss {counters:?}"));
+    println!("seed {reached} reaches {counters:?}");
+}
+
+#[test]
+fn hides_a_killed_leader_from_clients_and_serves_them_within_four_seconds() {
+    for seed in 1..=2 {
+        pinned("--accident failovers", seed, &["failovers"]);
+    }
+}
+
 #[test]
 fn passes_when_the_disk_of_a_follower_hangs() {
-    assert_eq!(failures(300, 1), [0; 0]);
+    pinned("--accident follower-disk-hangs", 300, &["service_beside_a_hanging_disk"]);
 }
 
 #[test]
 fn passes_when_a_reader_catches_up_at_a_replica_that_lags() {
-    assert_eq!(failures(349, 1), [0; 0]);
+    pinned("--load features", 349, &["lagging_feeds"]);
 }
 
 #[test]
 fn passes_when_a_group_needs_an_unfit_node_as_its_leader() {
-    assert_eq!(failures(645, 1), [0; 0]);
+    pinned("--accident unfit-survivor", 1, &["unfit_candidates"]);
 }
 
 #[test]
 fn passes_when_a_purge_is_the_first_to_read_damaged_bytes() {
-    assert_eq!(failures(191, 1), [0; 0]);
+    pinned("--load erasures --accident damaged-records", 1, &["damage_in_purges"]);
 }
 
 #[test]
 fn passes_when_an_erasure_follows_a_leader_whose_clock_was_ahead() {
-    assert_eq!(failures(372, 1), [0; 0]);
+    pinned("--load erasures,store --faults clock", 372, &["purges_ahead_of_the_clock"]);
 }
 
 #[test]
 fn passes_when_a_state_is_read_between_a_replaced_snapshot_and_the_next() {
-    assert_eq!(failures(497, 1), [0; 0]);
+    pinned("--load features,store", 497, &["retired_bases"]);
 }
 
 #[test]
 fn nightly_passes_when_all_disks_hang_for_two_minutes() {
-    // In a debug build this seed computes for longer than `failures` waits.
-    let output = Command::new(program()).args(["--seed", "1798257900"]).output().expect("it runs");
-    assert!(output.status.success(), "{output:?}");
+    pinned("--accident all-disks-hang", 1_798_257_900, &["recoveries_after_two_minutes"]);
 }
 
 #[test]
 fn nightly_passes_when_power_losses_delay_the_start_of_the_load() {
-    assert_eq!(failures(1_798_257_826, 1), [0; 0]);
+    pinned("--load plain --faults power-loss-of-most", 1, &["late_starts"]);
 }
 
 #[test]
 fn reports_what_the_models_have_checked() {
-    let output = trace(24);
-    for what in ["selection_events", "states", "claims", "webhooks", "quota_decisions"] {
-        assert!(output.lines().any(|line| line.starts_with("checked: ") && line.contains(what)), "{output}");
-    }
+    pinned("--load features", 24, &["selection_events", "states", "claims", "webhooks", "quota_decisions"]);
 }
 
 #[test]
 fn compares_each_way_to_find_things_with_a_full_scan() {
-    let output = trace(36);
-    for what in ["attributes", "pages_backwards", "ranges", "live_filters", "searches", "lists", "folders"] {
-        assert!(output.lines().any(|line| line.starts_with("checked: ") && line.contains(what)), "{output}");
-    }
+    let ways = ["attributes", "pages_backwards", "ranges", "live_filters", "searches", "lists", "folders"];
+    pinned("--load finding", 36, &ways);
 }
 
 #[test]
 fn checks_erasures_and_subscriptions_through_a_restore() {
-    let output = trace(78);
-    for what in ["erasures", "undeletes", "former_offsets", "restored_subscriptions"] {
-        assert!(output.lines().any(|line| line.starts_with("checked: ") && line.contains(what)), "{output}");
-    }
+    pinned("--load erasures", 78, &["erasures", "undeletes", "former_offsets", "restored_subscriptions"]);
 }
 
 #[test]
 fn passes_when_zones_lose_their_power_and_their_network() {
-    let output = Command::new(program()).args(["--verbose", "--seed", "5"]).output().expect("it runs");
-    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    let has = |fault: &str| ["a", "b", "c"].iter().any(|zone| text.contains(&format!("zone {zone} loses {fault}")));
-    assert!(output.status.success() && has("power") && has("its network"), "{text}");
+    pinned("--load zones", 5, &["zones_without_power", "zones_without_network"]);
+}
+
+#[derive(Parser)]
+struct Flags {
+    #[command(flatten)]
+    choice: Choice,
+}
+
+#[test]
+fn a_flag_names_the_load_that_the_last_digits_choose() {
+    let plan = |flags: &[&str]| format!("{:?}", Plan::new(349, &Flags::parse_from([&[""], flags].concat()).choice));
+    assert_eq!(plan(&["--load", "features,finding"]), plan(&[]));
+    assert_ne!(plan(&["--load", "features"]), plan(&[]));
 }
 
 /// The fingerprint of all messages of a seed, and the number of events.
 fn trace(seed: u64) -> String {
-    let output = Command::new(program()).args(["--trace", "--seed", &seed.to_string()]).output().expect("it runs");
-    assert!(output.status.success(), "seed {seed}: {output:?}");
-    String::from_utf8(output.stdout).expect("text")
+    simulate("--trace", seed)
 }
 
 #[test]

@@ -22,7 +22,7 @@ pub use load::{
 pub use model::{PERSON, PERSON_DIGITS};
 pub use nemesis::Kind;
 pub use program::Program;
-pub use record::{Format, Record, Tag};
+pub use record::{Format, IN_EVERY_RECORD, Record, Tag};
 pub use report::{Report, percentile};
 pub use run::{RunOptions, run};
 pub use violation::{Findings, Violation, ViolationKind};

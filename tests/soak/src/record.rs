@@ -65,8 +65,11 @@ pub enum Format {
 const FILLING_MIN: usize = 16;
 /// ...and the range above it.
 const FILLING_SPREAD: u64 = 200;
-/// The filling; each record begins at another position of it.
+/// The filling.
 const FILLING: &[u8; 256] = &filling();
+
+/// Bytes that every record contains.
+pub const IN_EVERY_RECORD: &[u8] = FILLING.split_at(FILLING_MIN).0;
 
 const fn filling() -> [u8; 256] {
     let mut bytes = [0; 256];

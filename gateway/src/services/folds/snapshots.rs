@@ -2,6 +2,7 @@
 
 use metrics::Counter;
 use sha2::{Digest, Sha256};
+use tracing::debug;
 use ursula_common::verb::{Op, PublishSnapshot, RemoveSnapshot, Reply, SnapshotCondition, SnapshotInfo, StreamInfo};
 use ursula_common::{Error, StreamId, StreamKey};
 
@@ -81,7 +82,8 @@ impl Snapshots {
         if (listed.info.id, listed.info.earliest) != (stream.id, stream.earliest) {
             return Err(Error::SnapshotNotFound);
         }
-        Ok(listed.retired_base.as_ref().and_then(Published::of))
+        let base = listed.retired_base.as_ref().and_then(Published::of);
+        Ok(base.inspect(|_| debug!(situation = "retired_bases", "a state begins with a replaced snapshot")))
     }
 
     /// Reads a state.

@@ -9,6 +9,7 @@ use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use ursula_storage_node::Work;
 
 use super::{Action, CLOCK_JUMPS_MS, Nemesis};
+use crate::machine::Files;
 use crate::operator::Order;
 use crate::plan::{Accident, Disks};
 use crate::simulation::{LoadControl, World};
@@ -20,9 +21,11 @@ const TAKEOVER: Duration = Duration::from_secs(10);
 /// Time within which clients that waited for a response retry.
 const ASK_AGAIN: Duration = Duration::from_secs(8);
 /// Timeout until clients are served after disks have recovered, or nodes have failed.
-const SERVED_MAX: Duration = Duration::from_secs(15);
-/// Timeout until a node with an older copy of its data has caught up.
+pub(super) const SERVED_MAX: Duration = Duration::from_secs(15);
+/// Timeout until a restarted node has caught up, also with an older copy of its data.
 const HEALED_MAX: Duration = Duration::from_secs(60);
+/// A hang that outlasts the usual patience of clients.
+const LONG_HANG: Duration = Duration::from_secs(120);
 /// Pause between the parts of an accident, in milliseconds.
 const PAUSE_MS: Range<u64> = 1000..3000;
 
@@ -37,6 +40,10 @@ impl Nemesis {
             Accident::Hang { disks, works, time } => self.hang(world, desk, disks, works, time),
             Accident::OlderCopies => self.restore_older_copies(world, desk),
             Accident::Clocks => self.jump_clocks(world),
+            Accident::Failovers => self.kill_leaders(world, desk),
+            Accident::UnfitSurvivor => self.leave_unfit_survivor(world, desk),
+            // The cluster cannot lose another node until the replica is repaired.
+            Accident::DamagedRecords => return self.damage_records(world),
         };
         if !world.is_good() || !desk.is_good() {
             return;
@@ -60,11 +67,8 @@ impl Nemesis {
         works: &[Work],
         time: Duration,
     ) -> Vec<usize> {
-        self.desk.order(Order::Look);
-        let orders = self.desk.clone();
-        world.step_until(BEGIN_MAX, |_, _| orders.is_idle());
         let mut voters = self.voters();
-        let leader = orders.leader().map_or(voters[0], |node| node as usize - 1);
+        let leader = self.find_leader(world).unwrap_or(voters[0]);
         // The leader comes first.
         voters.sort_by_key(|index| *index != leader);
         let hung = match disks {
@@ -81,10 +85,16 @@ impl Nemesis {
         if disks != Disks::All && time > TAKEOVER {
             self.pass(world, TAKEOVER);
             self.wait_until_served(world, desk, ASK_AGAIN, "while one disk hangs");
+            if hung.iter().all(|index| world.machines[*index].has_hanging_call(world.sim.elapsed())) {
+                tracing::info!(situation = "service_beside_a_hanging_disk", "clients are served");
+            }
         }
         let left = end.saturating_sub(world.sim.elapsed());
         self.pass(world, left);
         self.wait_until_served(world, desk, SERVED_MAX, "after disks have recovered");
+        if time >= LONG_HANG {
+            tracing::info!(situation = "recoveries_after_two_minutes", "clients are served");
+        }
         let pause = self.time(PAUSE_MS);
         self.pass(world, pause);
         self.majority_with(&hung)
@@ -95,35 +105,54 @@ impl Nemesis {
     fn restore_older_copies(&mut self, world: &mut World, desk: &LoadControl) -> Vec<usize> {
         let victims = self.majority_with(&[]);
         for index in &victims {
-            self.stop(world, *index, false);
-            let copy = world.machines[*index].copy_files();
-            self.later_by(world, Duration::ZERO, Action::Start(*index));
-            self.wait_until_served(world, desk, SERVED_MAX, "while a node is copied");
+            let copy = self.copy_node(world, desk, *index);
             let pause = self.time(PAUSE_MS);
             self.pass(world, pause);
-            self.stop(world, *index, false);
-            self.note(world, format!("node {} gets an older copy of its data directory", index + 1));
-            world.machines[*index].replace_files(&copy);
-            self.later_by(world, Duration::ZERO, Action::Start(*index));
+            self.put_copy_back(world, *index, &copy);
             let pause = self.time(PAUSE_MS);
             self.pass(world, pause);
-            self.desk.order(Order::Heal(*index as u64 + 1));
-            let orders = self.desk.clone();
-            let healed = world.step_until(HEALED_MAX, |world, _| {
-                self.run_scheduled(world);
-                orders.is_idle() || !world.is_good() || !desk.is_good()
-            });
-            if !healed {
-                world.add_violation(&format!(
-                    "node {} has not caught up {HEALED_MAX:?} after it was restored from an older copy",
-                    index + 1
-                ));
-            }
+            self.heal(world, desk, *index, "it was restored from an older copy");
             if !world.is_good() || !desk.is_good() {
                 break;
             }
         }
         victims
+    }
+
+    /// Stops a node, copies its files, and starts it again.
+    pub(super) fn copy_node(&mut self, world: &mut World, desk: &LoadControl, index: usize) -> Files {
+        self.stop(world, index, false);
+        let copy = world.machines[index].copy_files();
+        self.later_by(world, Duration::ZERO, Action::Start(index));
+        self.wait_until_served(world, desk, SERVED_MAX, "while a node is copied");
+        copy
+    }
+
+    /// Restarts a node with older files.
+    pub(super) fn put_copy_back(&mut self, world: &mut World, index: usize, copy: &Files) {
+        self.stop(world, index, false);
+        self.note(world, format!("node {} gets an older copy of its data directory", index + 1));
+        world.machines[index].replace_files(copy);
+        self.later_by(world, Duration::ZERO, Action::Start(index));
+    }
+
+    /// Waits until a node has caught up. Adds a violation if that takes too long `after` an event.
+    pub(super) fn heal(&mut self, world: &mut World, desk: &LoadControl, index: usize, after: &str) {
+        self.desk.order(Order::Heal(index as u64 + 1));
+        let healed = world.step_until(HEALED_MAX, |world, _| {
+            self.run_scheduled(world);
+            self.desk.is_idle() || !world.is_good() || !desk.is_good()
+        });
+        if !healed {
+            world.add_violation(&format!("node {} has not caught up {HEALED_MAX:?} after {after}", index + 1));
+        }
+    }
+
+    /// The machine that leads most groups with streams.
+    pub(super) fn find_leader(&self, world: &mut World) -> Option<usize> {
+        self.desk.order(Order::Look);
+        world.step_until(BEGIN_MAX, |_, _| self.desk.is_idle());
+        self.desk.leader().map(|node| node as usize - 1)
     }
 
     /// Makes clocks of nodes jump for a moment, one after the other. The last clock may stay wrong.
@@ -160,7 +189,7 @@ impl Nemesis {
     }
 
     /// A minimal majority of voters that contains as many of `wanted` as possible.
-    fn majority_with(&mut self, wanted: &[usize]) -> Vec<usize> {
+    pub(super) fn majority_with(&mut self, wanted: &[usize]) -> Vec<usize> {
         let mut voters = self.voters();
         voters.shuffle(&mut self.random);
         voters.sort_by_key(|index| !wanted.contains(index));
@@ -168,7 +197,7 @@ impl Nemesis {
         voters
     }
 
-    fn pass(&mut self, world: &mut World, time: Duration) {
+    pub(super) fn pass(&mut self, world: &mut World, time: Duration) {
         world.step_until(time, |world, _| {
             self.run_scheduled(world);
             !world.is_good()
@@ -176,7 +205,13 @@ impl Nemesis {
     }
 
     /// Waits until every stream has accepted an append. Adds a violation after `time`.
-    fn wait_until_served(&mut self, world: &mut World, desk: &LoadControl, time: Duration, when: &str) -> bool {
+    pub(super) fn wait_until_served(
+        &mut self,
+        world: &mut World,
+        desk: &LoadControl,
+        time: Duration,
+        when: &str,
+    ) -> bool {
         let Some(found) = desk.found().filter(|_| world.is_good()) else { return false };
         found.expect_service();
         let served = world.step_until(time, |world, _| {

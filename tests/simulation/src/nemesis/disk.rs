@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use rand::Rng as _;
 use rand::seq::IndexedRandom as _;
+use ursula_soak::IN_EVERY_RECORD;
 use ursula_wal::io::FaultIo;
 use ursula_wal::io::fault::{Call, Fault};
 
@@ -175,6 +176,20 @@ impl Nemesis {
         if from < to {
             self.later_by(world, PROVEN_AFTER, Action::Damage(index, file, from..to));
         }
+    }
+
+    /// Flips a bit in each record in the log of a follower, and leaves time for a purge to find that.
+    pub(super) fn damage_records(&mut self, world: &mut World) {
+        let index = usize::from(self.find_leader(world) == Some(0));
+        (self.victim, self.damaged) = (Some(index), true);
+        self.note(world, format!("the records in the log of node {} are damaged", index + 1));
+        let disk = &world.machines[index].disk;
+        for file in disk.files().iter().filter(|file| is_log(file)) {
+            let contents = disk.contents(file).unwrap_or_default();
+            let places = (0..used_bits(disk, file) / 8).zip(contents.windows(IN_EVERY_RECORD.len()));
+            places.filter(|(_, bytes)| *bytes == IN_EVERY_RECORD).for_each(|(at, _)| disk.flip(file, at * 8));
+        }
+        self.pass(world, PROVEN_AFTER + Duration::from_millis(self.plan.erasures.map_or(0, |it| it.deadline_ms)));
     }
 
     /// Flips a few bits of a file. The machine should notice, even if it stops first.

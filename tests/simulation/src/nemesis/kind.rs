@@ -1,15 +1,18 @@
 //! Kinds of faults. Important ones are listed several times.
 
+use clap::ValueEnum;
 use rand::Rng as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
+
+use crate::plan::Plan;
 
 /// Size of a small selection.
 const FEW: usize = 4;
 
 /// A kind of fault.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Kind {
     Kill,
     PowerLoss,
     PowerLossOfMost,
@@ -32,7 +35,7 @@ pub(super) enum Kind {
     Drain,
     Members,
     Damage,
-    /// Only where nodes have zones, and there always.
+    /// Unless it is named: only where nodes have zones, and there always.
     LoseZone,
 }
 
@@ -78,9 +81,12 @@ impl Kind {
         Kind::Damage,
     ];
 
-    /// The kinds of a simulation: all of them in a quarter of simulations, about half in another quarter, else a few.
+    /// The kinds of a simulation, unless they are named: all in a quarter of simulations, about half in another quarter, else a few.
     /// Fewer kinds meet each other more often (Groce et al.: Swarm Testing).
-    pub(super) fn some(random: &mut StdRng, has_zones: bool) -> Vec<Kind> {
+    pub(super) fn some(random: &mut StdRng, plan: &Plan) -> Vec<Kind> {
+        if !plan.faults.is_empty() {
+            return plan.faults.clone();
+        }
         let kinds: Vec<&[Kind]> = Kind::ALL.chunk_by(PartialEq::eq).collect();
         let count = match random.random_range(0..4) {
             0 => kinds.len(),
@@ -88,7 +94,7 @@ impl Kind {
             _ => random.random_range(1..=FEW),
         };
         let mut some: Vec<Kind> = kinds.choose_multiple(random, count).copied().flatten().copied().collect();
-        if has_zones {
+        if plan.has_zones {
             some.extend(vec![Kind::LoseZone; some.len().div_ceil(3)]);
         }
         some

@@ -16,11 +16,13 @@ impl Nemesis {
             (0..self.down.len()).partition(|index| self.plan.zone(*index as u64 + 1) == Some(zone));
         if self.random.random_ratio(1, 2) {
             self.note(world, format!("zone {zone} loses its network"));
+            tracing::debug!(situation = "zones_without_network");
             let host = |index: usize| world.machines[index].host.clone();
             let others = outside.into_iter().map(host).chain((0..self.plan.gateways).map(gateway::host)).collect();
             return self.cut(world, inside.into_iter().map(host).collect(), others);
         }
         self.note(world, format!("zone {zone} loses power"));
+        tracing::debug!(situation = "zones_without_power");
         let time = self.paced(HOLD_MS);
         for index in inside {
             if !self.down[index] {

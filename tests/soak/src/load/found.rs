@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use crate::load::Shared;
 use crate::violation::Violation;
@@ -30,6 +31,21 @@ impl Found {
     /// Whether each stream has accepted one.
     pub fn is_served(&self) -> bool {
         self.0.acks.have_come()
+    }
+
+    /// Starts a new measurement of [`Found::longest_gap`].
+    pub fn measure_gaps(&self) {
+        self.0.acks.mark();
+    }
+
+    /// The longest time that a writer has had no acknowledgement.
+    pub fn longest_gap(&self) -> Duration {
+        self.0.acks.gap().worst
+    }
+
+    /// The number of appends that were refused temporarily, or have an unknown outcome.
+    pub fn failed_appends(&self) -> u64 {
+        self.0.counters.refused.load(Ordering::Relaxed) + self.0.counters.unknown.load(Ordering::Relaxed)
     }
 
     /// How often the models of features, deletions, finding and restores have checked each kind of response.

@@ -1,0 +1,110 @@
+//! The load, the faults and the accident of a simulation, by name. Without names, the last digits of the seed choose them.
+
+use std::ops::Range;
+
+use clap::ValueEnum;
+
+use crate::nemesis::Kind;
+
+/// Seeds with these last digits have [`Load::Features`], unless they end with a restore.
+const FEATURE_DIGITS: [u64; 3] = [4, 7, 9];
+/// Seeds with this last digit have [`Load::Zones`].
+const ZONE_DIGIT: u64 = 5;
+/// Seeds with these last two digits have [`Load::Finding`].
+const FINDING_DIGITS: Range<u64> = 35..50;
+/// Seeds with these last two digits have [`Load::Erasures`].
+const ERASURE_DIGITS: Range<u64> = 65..95;
+
+/// Every 200th seed starts with an accident.
+const ACCIDENT_EVERY: u64 = 200;
+/// The first seed with an accident.
+const ACCIDENT_FIRST: u64 = 100;
+/// The accidents that these seeds take in turn.
+const ACCIDENTS: [AccidentKind; 5] = [
+    AccidentKind::OlderCopies,
+    AccidentKind::FollowerDiskHangs,
+    AccidentKind::LeaderDiskHangs,
+    AccidentKind::Clocks,
+    AccidentKind::AllDisksHang,
+];
+
+/// What the flags name. The seed draws everything else.
+#[derive(Debug, Clone, Default, clap::Args)]
+pub struct Choice {
+    /// The load. Without --load and --accident, the last digits of the seed choose both.
+    #[arg(long = "load", value_name = "LOAD", value_enum, value_delimiter = ',')]
+    pub(crate) loads: Vec<Load>,
+    /// An accident before the other faults.
+    #[arg(long, value_enum)]
+    pub(crate) accident: Option<AccidentKind>,
+    /// Only these kinds of faults, instead of those that the seed draws.
+    #[arg(long, value_enum, value_delimiter = ',')]
+    pub(crate) faults: Vec<Kind>,
+}
+
+/// A part of the load, or of the cluster that it needs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Load {
+    /// Only writers and readers of single streams, which every simulation has.
+    Plain,
+    /// An object store, also if the seed draws none.
+    Store,
+    /// Five nodes and a spare one in three zones.
+    Zones,
+    /// Readers of many streams, states, subscriptions and quotas.
+    Features,
+    /// Last messages, filters, searches and lists.
+    Finding,
+    /// Deletions, undeletes and erasures.
+    Erasures,
+}
+
+/// A common accident in a healthy cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum AccidentKind {
+    /// Nodes get older copies of their data directories, one after the other.
+    OlderCopies,
+    /// The disk of a follower hangs.
+    FollowerDiskHangs,
+    /// The disk of a leader hangs.
+    LeaderDiskHangs,
+    /// All disks hang.
+    AllDisksHang,
+    /// Clocks of nodes jump, one after the other.
+    Clocks,
+    /// Leaders are killed, one after the other.
+    Failovers,
+    /// Only a node that is unfit to lead has the whole log.
+    UnfitSurvivor,
+    /// Bits flip in records that a follower has applied, and has no reason to read again.
+    DamagedRecords,
+}
+
+impl Choice {
+    /// The loads and the accident of a seed.
+    pub(crate) fn of(&self, seed: u64) -> (Vec<Load>, Option<AccidentKind>) {
+        if !self.loads.is_empty() || self.accident.is_some() {
+            return (self.loads.clone(), self.accident);
+        }
+        let loads = [
+            (Load::Zones, seed % 10 == ZONE_DIGIT),
+            (Load::Features, FEATURE_DIGITS.contains(&(seed % 10))),
+            (Load::Finding, FINDING_DIGITS.contains(&(seed % 100))),
+            (Load::Erasures, ERASURE_DIGITS.contains(&(seed % 100))),
+        ];
+        let accident = ACCIDENTS[(seed / ACCIDENT_EVERY) as usize % ACCIDENTS.len()];
+        let loads = loads.into_iter().filter_map(|(load, is_chosen)| is_chosen.then_some(load));
+        (loads.collect(), (seed % ACCIDENT_EVERY == ACCIDENT_FIRST).then_some(accident))
+    }
+
+    /// The flags that name the same.
+    pub fn flags(&self) -> Vec<String> {
+        let loads = self.loads.iter().map(|load| flag("load", load));
+        let accident = self.accident.iter().map(|accident| flag("accident", accident));
+        loads.chain(accident).chain(self.faults.iter().map(|kind| flag("faults", kind))).collect()
+    }
+}
+
+fn flag(name: &str, value: &impl ValueEnum) -> String {
+    format!("--{name}={}", value.to_possible_value().expect("no value is hidden").get_name())
+}
