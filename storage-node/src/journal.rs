@@ -17,7 +17,7 @@ use tracing::error;
 use ursula_common::{GroupId, Offset, StreamId};
 use ursula_wal::{Appender, Location, LogDir, Metadata, ReadError, SegmentId};
 
-use crate::runtime::{LogWriter, Runtime};
+use crate::runtime::{LogWriter, Runtime, Work};
 
 /// New entries wait this long at most for the current batch: other replicas may commit them meanwhile.
 const IDLE_WAIT_MAX: Duration = Duration::from_millis(500);
@@ -201,7 +201,7 @@ impl Journal {
         group: GroupId,
         read: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
-        let read = self.blocking(read).await;
+        let read = self.0.runtime.blocking_as(Work::Read, read).await;
         if let Err(error) = &read
             && is_damage(error)
         {

@@ -42,6 +42,8 @@ pub type CallDuration = Arc<dyn Fn(Work) -> Duration + Send + Sync>;
 pub enum Work {
     /// A write and sync of the log.
     Log,
+    /// A read of the log or of a checkpoint for a group.
+    Read,
     /// Anything else.
     Other,
 }
@@ -115,6 +117,18 @@ impl Runtime {
         &self,
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
+        self.blocking_as(Work::Other, work).await
+    }
+
+    /// Like [`Runtime::blocking`], for a kind of call that a simulation can tell from the others.
+    ///
+    /// # Errors
+    /// Those of `work`, or if it panicked.
+    pub(crate) async fn blocking_as<T: Send + 'static>(
+        &self,
+        kind: Work,
+        work: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
         match self {
             Runtime::Threads(blocking) => {
                 let busy = blocking.0.clone().read_owned().await;
@@ -126,7 +140,7 @@ impl Runtime {
                 tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
             }
             Runtime::Tasks(duration) => {
-                sleep(duration(Work::Other)).await;
+                sleep(duration(kind)).await;
                 work()
             }
         }

@@ -12,6 +12,8 @@ const FEATURE_DIGITS: [u64; 3] = [4, 7, 9];
 const ZONE_DIGIT: u64 = 5;
 /// Seeds with these last two digits have [`Load::Finding`].
 const FINDING_DIGITS: Range<u64> = 35..50;
+/// Seeds with these last two digits have [`Load::Times`].
+const TIMES_DIGITS: Range<u64> = 56..59;
 /// Seeds with these last two digits have [`Load::Erasures`].
 const ERASURE_DIGITS: Range<u64> = 65..95;
 
@@ -57,6 +59,8 @@ pub(crate) enum Load {
     Finding,
     /// Deletions, undeletes and erasures.
     Erasures,
+    /// Reads by time and offset of records that leave the log for the object store, with slow disk calls.
+    Times,
 }
 
 /// A common accident in a healthy cluster.
@@ -91,6 +95,7 @@ impl Choice {
             (Load::Features, FEATURE_DIGITS.contains(&(seed % 10))),
             (Load::Finding, FINDING_DIGITS.contains(&(seed % 100))),
             (Load::Erasures, ERASURE_DIGITS.contains(&(seed % 100))),
+            (Load::Times, TIMES_DIGITS.contains(&(seed % 100))),
         ];
         let accident = ACCIDENTS[(seed / ACCIDENT_EVERY) as usize % ACCIDENTS.len()];
         let loads = loads.into_iter().filter_map(|(load, is_chosen)| is_chosen.then_some(load));

@@ -1,6 +1,7 @@
 //! The machine of a storage node: the node, and what survives its crash.
 
 use std::io;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -26,12 +27,16 @@ pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(500);
 const UNPACKED: &str = "ursula_node_unpacked_streams{";
 /// Capacity of its disk.
 const DISK_BYTES: u64 = 256 << 20;
+/// Duration of a slow call, in milliseconds: enough to offload a segment and to remove it.
+const SLOW_CALL_MS: Range<u64> = 1000..8000;
 
-/// When hanging disk calls return, in microseconds of simulated time.
+/// When hanging disk calls return, and until when single calls are slow, in microseconds of simulated time.
 #[derive(Default)]
 struct Hangs {
     log_until_us: AtomicU64,
+    read_until_us: AtomicU64,
     other_until_us: AtomicU64,
+    slow_until_us: AtomicU64,
     /// The latest end of a hang that a call has met.
     last_return_us: AtomicU64,
 }
@@ -40,6 +45,7 @@ impl Hangs {
     fn until(&self, work: Work) -> &AtomicU64 {
         match work {
             Work::Log => &self.log_until_us,
+            Work::Read => &self.read_until_us,
             Work::Other => &self.other_until_us,
         }
     }
@@ -50,6 +56,20 @@ impl Hangs {
         let until_us = self.until(work).load(Ordering::Relaxed);
         self.last_return_us.fetch_max(until_us, Ordering::Relaxed);
         Duration::from_micros(until_us).saturating_sub(now)
+    }
+
+    /// How much longer a new call takes because it alone is slow. Other calls overtake it.
+    fn delay(&self, work: Work) -> Duration {
+        let now = turmoil::sim_elapsed().unwrap_or_default();
+        let one_in = match work {
+            // Writes of the log are sequential, so a slow one is a hang.
+            Work::Log => return Duration::ZERO,
+            Work::Read => 3,
+            Work::Other => 200,
+        };
+        let may_be_slow = now < Duration::from_micros(self.slow_until_us.load(Ordering::Relaxed));
+        let is_slow = may_be_slow && rand::random_ratio(1, one_in);
+        Duration::from_millis(if is_slow { rand::random_range(SLOW_CALL_MS) } else { 0 })
     }
 }
 
@@ -147,6 +167,11 @@ impl Machine {
         now < Duration::from_micros(self.hangs.last_return_us.load(Ordering::Relaxed))
     }
 
+    /// Makes some of the disk calls slow that begin before `end`.
+    pub(crate) fn slow_calls(&self, end: Duration) {
+        self.hangs.slow_until_us.fetch_max(end.as_micros() as u64, Ordering::Relaxed);
+    }
+
     /// Copies the files of a stopped machine.
     pub(crate) fn copy_files(&self) -> Files {
         let files = self.disk.files().into_iter();
@@ -192,7 +217,7 @@ impl Machine {
         let takes = move |work| {
             let time = rand::random_range(50..=disk_max_us.load(Ordering::Relaxed).max(51));
             let log = if work == Work::Log { log_us.load(Ordering::Relaxed) } else { 0 };
-            hangs.left(work) + Duration::from_micros(time.max(log))
+            hangs.left(work) + hangs.delay(work) + Duration::from_micros(time.max(log))
         };
         let platform = Platform {
             clock: self.clock.clone(),

@@ -345,6 +345,7 @@ impl Nemesis {
                 let index = self.random.random_range(0..world.machines.len());
                 self.slow_disk(world, index);
             }
+            Kind::SlowCalls => self.slow_calls(world),
             Kind::FullDisk => {
                 let index = self.random.random_range(0..world.machines.len());
                 self.note(world, format!("the disk of node {} is full", index + 1));

@@ -83,7 +83,7 @@ pub struct Erasures {
 }
 
 /// Disk calls that hang: all of them, or only those of the log.
-const HANGING: [&[Work]; 2] = [&[Work::Log, Work::Other], &[Work::Log]];
+const HANGING: [&[Work]; 2] = [&[Work::Log, Work::Read, Work::Other], &[Work::Log]];
 
 /// A common accident in a healthy cluster.
 #[derive(Debug, Clone, Copy)]
@@ -179,6 +179,7 @@ impl Plan {
             keepers: 0,
             lifetimes: 0,
             seekers: 0,
+            times: false,
             time_of_day: clock::time_of_day,
             offloaded: false,
             records_max: choose(&[40, 100, 1000]) as usize,
@@ -243,7 +244,7 @@ impl Plan {
             (Some(_), Some(loss)) if loss.under_load => true,
             (Some(_), _) => choose(&[1, 0, 0]) > 0,
         };
-        if choice.loads.contains(&Load::Features) {
+        if choice.loads.contains(&Load::Features) || loads.contains(&Load::Times) {
             plan.loss = None;
         }
         if let Some(accident) = accident {
@@ -302,7 +303,26 @@ impl Plan {
             let (rate, followers) = (plan.load.rate.map(|rate| rate.min(30.0)), plan.load.followers.min(1));
             plan.load = LoadOptions { seekers: 2, rate, followers, probes: 0, ..plan.load };
         }
-        plan
+        if loads.contains(&Load::Times) { plan.with_times() } else { plan }
+    }
+
+    /// Adds [`Load::Times`]. Records stay only in the log for seconds, and leave it soon after their offload, within one slow call.
+    fn with_times(self) -> Plan {
+        let (interval, away) = (Duration::from_secs(2), Duration::ZERO);
+        let packs = Packs { bytes: 4 << 20, interval, log_segments: 0, cache_bytes: 1 << 20, faults_percent: 0, away };
+        // The other load makes room, and must not ask for earlier offloads.
+        let load = LoadOptions { rate: Some(10.0), doublings: 0, probes: 0, lives: 0, offloaded: false, ..self.load };
+        Plan {
+            ring_bytes: 16 << 10,
+            // Otherwise replication would wait for slow calls, too, and few records would be written.
+            recent_bytes: 1 << 20,
+            segment_bytes: 256 << 10,
+            op_timeout_ms: OP_TIMEOUT_MS,
+            time: Duration::from_secs(12),
+            load: LoadOptions { times: true, ..load },
+            packs: Some(packs),
+            ..self
+        }
     }
 
     /// Time between the start of the load and the first fault.

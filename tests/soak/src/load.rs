@@ -406,6 +406,9 @@ async fn start_tasks(shared: &Arc<Shared>, listener: Listener) -> (JoinSet<()>, 
     for index in 0..shared.options.seekers {
         writers.spawn(shared.clone().run_finding(index));
     }
+    if shared.options.times {
+        writers.spawn(shared.clone().run_times());
+    }
     if shared.options.mail {
         writers.spawn(shared.clone().run_mail());
     }

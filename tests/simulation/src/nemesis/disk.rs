@@ -1,4 +1,4 @@
-//! Disk faults: calls that fail or crash the machine, and damaged files.
+//! Disk faults: calls that are slow, fail or crash the machine, and damaged files.
 
 use std::io::ErrorKind;
 use std::ops::Range;
@@ -55,6 +55,13 @@ const LAGS: Duration = Duration::from_millis(600);
 const PROVEN_AFTER: Duration = Duration::from_secs(1);
 
 impl Nemesis {
+    /// Lets single calls of all disks take seconds for a while.
+    pub(super) fn slow_calls(&mut self, world: &World) {
+        let time = self.paced(HOLD_MS);
+        self.note(world, format!("single disk calls are slow for {time:?}"));
+        world.machines.iter().for_each(|machine| machine.slow_calls(world.sim.elapsed() + time));
+    }
+
     /// Makes a disk call fail, or crashes the machine during or after the call. Sometimes calls are slow as well.
     pub(super) fn arm_disk_fault(&mut self, world: &mut World, crashes: bool) {
         let Some(index) = self.any_up() else { return };

@@ -37,6 +37,8 @@ pub(crate) enum Kind {
     Damage,
     /// Unless it is named: only where nodes have zones, and there always.
     LoseZone,
+    /// Unless it is named: only with the load `times`, and there always.
+    SlowCalls,
 }
 
 impl Kind {
@@ -96,6 +98,9 @@ impl Kind {
         let mut some: Vec<Kind> = kinds.choose_multiple(random, count).copied().flatten().copied().collect();
         if plan.has_zones {
             some.extend(vec![Kind::LoseZone; some.len().div_ceil(3)]);
+        }
+        if plan.load.times {
+            some.extend(vec![Kind::SlowCalls; some.len()]);
         }
         some
     }

@@ -6,6 +6,7 @@
 mod change;
 mod lists;
 mod reads;
+mod times;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError};

@@ -31,6 +31,8 @@ pub struct LoadOptions {
     pub lifetimes: usize,
     /// Connections that write streams of their own, and ask for last messages, filters, searches and lists.
     pub seekers: usize,
+    /// Whether recent records are read by time and by offset while a large stream pushes them out of memory and out of the log.
+    pub times: bool,
     /// The clock of the clients.
     pub time_of_day: fn() -> OffsetDateTime,
     /// Whether some streams are in a bucket with `Bucket-Ack: offloaded`.
@@ -80,6 +82,7 @@ impl Default for LoadOptions {
             keepers: 1,
             lifetimes: 0,
             seekers: 0,
+            times: false,
             time_of_day: OffsetDateTime::now_utc,
             offloaded: false,
             records_max: 10_000,
