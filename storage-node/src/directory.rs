@@ -8,7 +8,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_local;
 use ursula_common::placement::SlotTable;
 use ursula_common::verb::{Op, OpResult, StreamInfo};
-use ursula_common::{BucketName, Error, GroupId, Offset, StreamId, StreamKey};
+use ursula_common::{Error, GroupId, Offset, StreamId, StreamKey};
 use ursula_wal::SegmentId;
 
 use crate::data_dir::Tombstone;
@@ -182,7 +182,7 @@ impl Directory {
             // Only the leader certainly knows the stream.
             group.replica.confirm_leadership().await?;
             let info = group.state.borrow().info(&key, Some(id), group.now())?;
-            directory.record_of(&group, &key.bucket, &info, at, Some(until)).await
+            directory.record_of(&group, &key, &info, at, Some(until)).await
         };
         self.on(group, find).await?.unwrap_or(Err(Error::NOT_HERE))
     }
@@ -195,7 +195,7 @@ impl Directory {
     pub(crate) async fn record_of(
         &self,
         group: &Group,
-        bucket: &BucketName,
+        key: &StreamKey,
         info: &StreamInfo,
         at: Offset,
         until: Option<Offset>,
@@ -205,7 +205,7 @@ impl Directory {
                 let until = until.map_or(fork.at, |until| until.min(fork.at));
                 self.record(&fork.source, fork.source_id, at, until).await
             }
-            None => group.record_at(bucket, info, at, until).await,
+            None => group.record_at(key, info, at, until).await,
         }
     }
 }

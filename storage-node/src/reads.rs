@@ -180,10 +180,9 @@ pub(crate) async fn describe_bucket(group: &Group, bucket: &BucketName) -> Resul
 
 async fn range(group: &Group, read: &Read, now: Millis) -> Result<ReadDone, Error> {
     let info = group.state.borrow().info(&read.key, read.inherited, now)?;
-    let Read { from, until, bytes_max, ends, .. } = *read;
-    let bucket = &read.key.bucket;
+    let Read { ref key, from, until, bytes_max, ends, .. } = *read;
     let start = match from {
-        ReadFrom::Time(time) => group.find_time(bucket, &info, time).await?,
+        ReadFrom::Time(time) => group.find_time(key, &info, time).await?,
         ReadFrom::Start | ReadFrom::Now | ReadFrom::At(_) => info.start_of(from)?.min(info.tail),
     };
     let elsewhere = info.fork.as_ref().is_some_and(|fork| start < fork.at);
@@ -194,11 +193,11 @@ async fn range(group: &Group, read: &Read, now: Millis) -> Result<ReadDone, Erro
     }
     let (until, bytes_max) = limits(group, read, &info, start).await?;
     let (start, range) = match is_divisible(&info) {
-        true => (start, group.bytes(bucket, &info, start, until, bytes_max, ends).await?),
-        false => group.records(bucket, &info, start, until, bytes_max, ends).await?,
+        true => (start, group.bytes(key, &info, start, until, bytes_max, ends).await?),
+        false => group.records(key, &info, start, until, bytes_max, ends).await?,
     };
     if range.next == start {
-        // The stream has ended in the meantime, or its bytes are damaged.
+        // The stream has ended or was trimmed in the meantime.
         return Err(group.state.borrow().info(&read.key, read.inherited, now).err().unwrap_or(Error::Unavailable));
     }
     Ok(ReadDone { info, start, range, proven: true })
@@ -217,7 +216,7 @@ async fn limits(
         return Ok((read.until, read.bytes_max));
     };
     // The record that contains the limit does not fit. Only its start is needed.
-    let record = group.record_at(&read.key.bucket, info, at, Some(Offset::ZERO)).await?;
+    let record = group.record_at(&read.key, info, at, Some(Offset::ZERO)).await?;
     Ok(match record {
         Some((begin, _)) if begin > start => (Some(begin), read.bytes_max),
         _ => (read.until, 1),

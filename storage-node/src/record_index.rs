@@ -19,7 +19,7 @@ use ursula_common::{GroupId, Millis, Offset, Record, StreamId};
 use ursula_wal::{Extent, SegmentId};
 
 use crate::journal::Journal;
-pub(crate) use find::Found;
+use find::Found;
 pub(crate) use find_time::TimeHit;
 use table::Table;
 pub(crate) use table::{GroupIndex, IndexedStream};

@@ -38,7 +38,7 @@ async fn find_cut(group: &Group, acquire: &mut AcquireFork, directory: &Director
         return Ok(());
     };
     let record = match anchor < info.tail {
-        true => directory.record_of(group, &acquire.fork_ref.source.bucket, &info, anchor, None).await?,
+        true => directory.record_of(group, &acquire.fork_ref.source, &info, anchor, None).await?,
         false => None,
     };
     let at = place(&info, anchor, acquire.sub_offset, record)?;
@@ -63,7 +63,7 @@ async fn find_record(
         return Ok(None);
     }
     // Only the start of the record is needed, not its bytes.
-    let found = directory.record_of(group, &key.bucket, &info, at, Some(Offset::ZERO)).await?;
+    let found = directory.record_of(group, key, &info, at, Some(Offset::ZERO)).await?;
     Ok(found.map(|(start, _)| ForkCut { stream: info.id, at: start }))
 }
 

@@ -162,7 +162,7 @@ impl Group {
         let end = changes.records.last().map_or(changes.start, |(end, _)| *end);
         let (mut next, mut found, mut is_damaged) = (changes.start, Vec::new(), false);
         while next < end {
-            let range = match self.bytes(&changes.key.bucket, &info, next, Some(end), usize::MAX, Ends::Last).await {
+            let range = match self.bytes(&changes.key, &info, next, Some(end), usize::MAX, Ends::Last).await {
                 // An error would stop the feed for the other streams, too.
                 Err(Error::HistoryDamaged { .. }) => {
                     is_damaged = true;
@@ -171,7 +171,7 @@ impl Group {
                 range => range?,
             };
             if range.next == next {
-                // Unless the stream has ended meanwhile, its bytes have moved: a snapshot was installed, or the log trimmed.
+                // Unless the stream has ended meanwhile, it was trimmed. The next page says so.
                 match self.state.borrow().info(&changes.key, None, self.now()) {
                     Ok(now) if now.id == info.id => return Err(Error::Unavailable),
                     Ok(_) | Err(_) => break,

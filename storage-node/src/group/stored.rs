@@ -11,14 +11,13 @@ use ursula_cold::reader::{ReadError as PackError, Wanted};
 use ursula_cold::store::StoreError;
 use ursula_common::packs::{Catalogue, OffloadWatermark};
 use ursula_common::verb::StreamInfo;
-use ursula_common::{BucketName, Error, Offset, Record, RecordEnd, StreamId, StreamKey, pieces};
+use ursula_common::{Error, Offset, Record, RecordEnd, StreamId, StreamKey, pieces};
 use ursula_wal::ReadError;
 
 use super::Group;
 use crate::hot::{Ends, Range};
 use crate::journal::read_error;
 use crate::object_store::ObjectStore;
-use crate::record_index::Found;
 use crate::tails::{TailPage, TailWaiter};
 
 impl Group {
@@ -29,7 +28,7 @@ impl Group {
     /// [`Error::Unavailable`] if the log cannot be read, [`Error::StoreUnavailable`], [`Error::HistoryDamaged`].
     pub(crate) async fn bytes(
         &self,
-        bucket: &BucketName,
+        key: &StreamKey,
         info: &StreamInfo,
         from: Offset,
         until: Option<Offset>,
@@ -41,7 +40,7 @@ impl Group {
         if !range.pieces.is_empty() || from >= end {
             return Ok(range);
         }
-        let (start, records) = self.logged(bucket, info, from, end, bytes_max).await?;
+        let (start, records) = self.logged(key, info, from, end, bytes_max).await?;
         Ok(cut(start, records, from, end, ends))
     }
 
@@ -51,7 +50,7 @@ impl Group {
     /// [`Error::Unavailable`] if the log cannot be read, [`Error::StoreUnavailable`], [`Error::HistoryDamaged`].
     pub(crate) async fn records(
         &self,
-        bucket: &BucketName,
+        key: &StreamKey,
         info: &StreamInfo,
         from: Offset,
         until: Option<Offset>,
@@ -60,11 +59,11 @@ impl Group {
     ) -> Result<(Offset, Range), Error> {
         let hot = self.state.borrow().hot_record(info.id, from);
         if let Some((start, _)) = hot {
-            return Ok((start, self.bytes(bucket, info, start, until, bytes_max, ends).await?));
+            return Ok((start, self.bytes(key, info, start, until, bytes_max, ends).await?));
         }
         // One read instead of two: a lookup of the start would be a separate request to the store.
         let end = until.map_or(info.tail, |until| until.min(info.tail));
-        let (start, records) = self.logged(bucket, info, from, end, bytes_max).await?;
+        let (start, records) = self.logged(key, info, from, end, bytes_max).await?;
         Ok((start, cut(start, records, start, end, ends)))
     }
 
@@ -74,7 +73,7 @@ impl Group {
     /// [`Error::Unavailable`] if the log cannot be read, [`Error::StoreUnavailable`], [`Error::HistoryDamaged`].
     pub(crate) async fn record_at(
         &self,
-        bucket: &BucketName,
+        key: &StreamKey,
         info: &StreamInfo,
         at: Offset,
         until: Option<Offset>,
@@ -85,7 +84,7 @@ impl Group {
             let range = self.state.borrow().read_hot(info.id, start, Some(end), usize::MAX, Ends::Last);
             return Ok(Some((start, pieces::join(&range.pieces))));
         }
-        let (start, records) = self.logged(bucket, info, at, info.tail, 1).await?;
+        let (start, records) = self.logged(key, info, at, info.tail, 1).await?;
         let cut = |Record { mut data, .. }: Record| {
             let end = until.map_or(u64::MAX, |until| until.0).saturating_sub(start.0);
             data.truncate(end.min(data.len() as u64) as usize);
@@ -100,7 +99,7 @@ impl Group {
         let Some((waiter, info)) = behind else { return };
         // The bytes have left memory.
         spawn_local(async move {
-            let range = self.bytes(&key.bucket, &info, waiter.from, None, waiter.bytes_max, waiter.ends).await;
+            let range = self.bytes(&key, &info, waiter.from, None, waiter.bytes_max, waiter.ends).await;
             let page = range.map(|range| {
                 TailPage::new(waiter.from, range, &info, || self.state.borrow().leadership_is_confirmed())
             });
@@ -128,10 +127,11 @@ impl Group {
         }
     }
 
-    /// Whole records, beginning with the one that contains `from`, from the log or else from packs.
+    /// Whole records, beginning with the one that contains `from`, from the log or else from packs. None if they were removed
+    /// meanwhile.
     async fn logged(
         &self,
-        bucket: &BucketName,
+        key: &StreamKey,
         info: &StreamInfo,
         from: Offset,
         end: Offset,
@@ -139,41 +139,53 @@ impl Group {
     ) -> Result<(Offset, Vec<Record>), Error> {
         let record_index = self.state.borrow().record_index().cloned();
         let Some(record_index) = record_index.filter(|_| from < end) else { return Ok((from, Vec::new())) };
-        let in_packs = info.offloaded.filter(|offloaded| from < offloaded.end);
-        let found = match record_index.read(self.id, info.id, from, end, bytes_max).await {
-            Ok(found) => found,
-            Err(error) => {
-                self.log_failed(info.id, from, in_packs.is_some(), &error)?;
-                Found::default()
-            }
+        let error = match record_index.read(self.id, info.id, from, end, bytes_max).await {
+            Ok(found) if !found.records.is_empty() => return Ok((found.start, found.records)),
+            found => found.err(),
         };
-        match in_packs {
-            Some(offloaded) if found.records.is_empty() => {
-                self.packed(bucket, info.id, offloaded, from, end.min(offloaded.end), bytes_max).await
-            }
-            _ => Ok((found.start, found.records)),
+        match self.instead_of_log(key, info.id, from, error)? {
+            Some(offloaded) => self.packed(key, info.id, offloaded, from, end.min(offloaded.end), bytes_max).await,
+            None => Ok((from, Vec::new())),
         }
     }
 
-    /// Reports that the log cannot be read. Returns an error unless packs can answer instead.
-    pub(super) fn log_failed(
+    /// How far packs have a stream whose bytes at `from` the log has not returned, with or without an error. `None` if they are
+    /// trimmed or deleted.
+    ///
+    /// Asks the state of now: while a reader waits for the disk, bytes can be offloaded, and their segment can be removed. So
+    /// its description of the stream cannot tell where they are.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`] if only the log should have the bytes.
+    pub(super) fn instead_of_log(
         &self,
+        key: &StreamKey,
         stream: StreamId,
         from: Offset,
-        has_packs: bool,
-        error: &io::Error,
-    ) -> Result<(), Error> {
-        // A segment is removed after its bytes are offloaded, even during a read.
-        if !has_packs || !matches!(read_error(error), Some(ReadError::Gone(_))) {
+        error: Option<io::Error>,
+    ) -> Result<Option<OffloadWatermark>, Error> {
+        let place = match self.still_needed(key, stream, from) {
+            Some(info) => info.offloaded.filter(|offloaded| from < offloaded.end).map(Some).ok_or(Error::Unavailable),
+            None => Ok(None),
+        };
+        let is_removed = |error: &io::Error| {
+            error.kind() == io::ErrorKind::NotFound || matches!(read_error(error), Some(ReadError::Gone(_)))
+        };
+        if let Some(error) = error.filter(|error| place.is_err() || !is_removed(error)) {
             error!(group = %self.id, stream = stream.0, offset = from.0, %error, "cannot read stored bytes from the log");
         }
-        if has_packs { Ok(()) } else { Err(Error::Unavailable) }
+        place
+    }
+
+    /// An incarnation as it is now, if readers or forks still need its bytes at `from`.
+    fn still_needed(&self, key: &StreamKey, stream: StreamId, from: Offset) -> Option<StreamInfo> {
+        self.state.borrow().streams().info_for_fork(key, stream).ok().filter(|info| info.earliest <= from)
     }
 
     /// Whole records from packs.
     async fn packed(
         &self,
-        bucket: &BucketName,
+        key: &StreamKey,
         stream: StreamId,
         offloaded: OffloadWatermark,
         from: Offset,
@@ -181,7 +193,7 @@ impl Group {
         bytes_max: usize,
     ) -> Result<(Offset, Vec<Record>), Error> {
         let wanted = |packs| Wanted {
-            bucket: bucket.clone(),
+            bucket: key.bucket.clone(),
             group: self.id,
             packs,
             stream,
@@ -190,13 +202,14 @@ impl Group {
             until,
             bytes_max,
         };
-        let found = self.ask_packs(wanted, async |store, wanted| store.read(wanted).await).await?;
+        let found = self.ask_packs(key, wanted, async |store, wanted| store.read(wanted).await).await?;
         Ok((found.start, found.records))
     }
 
     /// Asks for something in packs, again if compaction replaces an object meanwhile.
     pub(super) async fn ask_packs<T>(
         &self,
+        key: &StreamKey,
         wanted: impl Fn(Arc<Catalogue>) -> Wanted,
         ask: impl AsyncFn(&ObjectStore, Wanted) -> Result<T, PackError>,
     ) -> Result<T, Error> {
@@ -221,12 +234,15 @@ impl Group {
                 packs = now;
                 continue;
             }
+            // Compaction leaves out what was trimmed or deleted meanwhile. That is no damage.
+            self.still_needed(key, stream, from).ok_or(Error::Unavailable)?;
+            self.pack_health.suspect(&error);
+            // Readers must not skip the bytes of an object that is only archived or refused.
             if !matches!(error, StoreError::NotFound(_) | StoreError::Damaged { .. }) {
                 store.log_read(Some(&error));
                 return Err(Error::StoreUnavailable);
             }
             error!(group = %self.id, stream = stream.0, offset = from.0, %error, "cannot read offloaded bytes");
-            self.pack_health.suspect(&error);
             return Err(Error::HistoryDamaged { from, until: resumes.map_or(until, |resumes| resumes.min(until)) });
         }
     }

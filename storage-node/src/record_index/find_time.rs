@@ -48,7 +48,7 @@ impl TimePlan {
         self.unindexed.filter(|hit| self.newest.is_none() || hit.is_final(self.from))
     }
 
-    /// Searches all records in the log from the offset on. `None` if the log has none.
+    /// Searches the records that the log still has from the offset on. `None` if it has none.
     ///
     /// # Errors
     /// If the log cannot be read, or is damaged.
@@ -58,7 +58,7 @@ impl TimePlan {
         let (mut hit, mut first) = (self.unindexed, None);
         let mut next = self.newest;
         while let Some(at) = next {
-            // A removed segment had no bytes that are still needed.
+            // A segment can be removed even during the search. The result then begins later, and is final only if it says so.
             let Some(row) = self.dir.index_row(at, self.group, self.stream)? else { break };
             if row.end <= self.from.0 {
                 break;

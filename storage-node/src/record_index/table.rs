@@ -173,10 +173,9 @@ impl Table {
             let Some(first) = extents.first() else { continue };
             let hit = unindexed.get_or_insert(TimeHit { start: Offset(first.offset), at: None });
             let later = extents.get(extents.partition_point(|extent| is_earlier(extent, time)));
-            hit.at = later.map(|extent| Offset(extent.offset));
-            if hit.at.is_some() {
-                break;
-            }
+            // A displaced record is in a later segment than the records after it: see `docs/formats/index.md`.
+            hit.start = hit.start.min(Offset(first.offset));
+            hit.at = hit.at.into_iter().chain(later.map(|extent| Offset(extent.offset))).min();
         }
         let newest = self.indexed_stream(&key).and_then(|ends| ends.newest);
         TimePlan { dir, group, stream, from, time, newest, unindexed }

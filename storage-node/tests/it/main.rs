@@ -16,6 +16,7 @@ mod purge;
 mod refusals;
 mod repair;
 mod sessions;
+mod slow_reads;
 mod snapshots;
 mod tails;
 mod times;

@@ -318,6 +318,8 @@ impl Plan {
             recent_bytes: 1 << 20,
             segment_bytes: 256 << 10,
             op_timeout_ms: OP_TIMEOUT_MS,
+            // A segment stays until all its groups have released it, which takes longer with more of them.
+            groups: if self.load.features.is_some() { self.groups } else { 1 },
             time: Duration::from_secs(12),
             load: LoadOptions { times: true, ..load },
             packs: Some(packs),

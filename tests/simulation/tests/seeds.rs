@@ -121,6 +121,11 @@ fn passes_when_a_state_is_read_between_a_replaced_snapshot_and_the_next() {
 }
 
 #[test]
+fn passes_when_records_leave_the_log_during_a_slow_read_by_time() {
+    pinned("--load times --faults slow-calls", 6, &["offloads_during_searches"]);
+}
+
+#[test]
 fn nightly_passes_when_all_disks_hang_for_two_minutes() {
     pinned("--accident all-disks-hang", 1_798_257_900, &["recoveries_after_two_minutes"]);
 }
