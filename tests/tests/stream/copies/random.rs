@@ -53,6 +53,19 @@ impl Changes {
         json!({ "update": STANDARD.encode(update), "note": "x".repeat(if self.below(8) == 0 { 9000 } else { 0 }) })
     }
 
+    /// Applies the retention by snapshot. After a trim between two snapshots, the server does that only with the next snapshot,
+    /// and so at once in a copy.
+    fn settle(&mut self) {
+        for name in self.names.clone() {
+            let head = self.http.request("HEAD", &format!("/v1/stream/{name}"), &[], "");
+            if head.header("stream-retention-snapshot").is_some()
+                && let Some(oldest) = snapshots(&mut self.http, &name).first().and_then(|it| it["offset"].as_str())
+            {
+                self.send("DELETE", &format!("{name}?before={oldest}"), &[], "");
+            }
+        }
+    }
+
     fn step(&mut self) {
         if self.names.len() < 3 || self.below(20) == 0 {
             let kinds = [&[JSON, COUNTED][..], &[JSON, COUNTED], &[JSON, ("Stream-Fold", "yjs")], &[JSON], &[TEXT]];
@@ -144,6 +157,7 @@ fn check(seeds: Range<u64>) {
         let random = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let mut changes = Changes { http: server.connect(), random, prefix: old.clone(), names: Vec::new(), edits: 0 };
         (0..STEPS).for_each(|_| changes.step());
+        changes.settle();
         let (code, export, notes) = stream(url, &["export", "--prefix", &old]);
         assert_eq!(code, 0, "{notes}");
         for _ in 0..2 {
