@@ -46,6 +46,14 @@ export const CLASSES: Record<string, (script: Script) => AbstractAgent> = {
         return from(Promise.resolve()).pipe(mergeMap(late)) as Observable<BaseEvent>
       }
     })(),
+  "late reads of its thread in a helper": (script) => {
+    const late = (agent: AbstractAgent, input: RunAgentInput) => script({ ...input, threadId: agent.threadId, messages: agent.messages })
+    return new (class extends AbstractAgent {
+      override run(input: RunAgentInput): Observable<BaseEvent> {
+        return from(Promise.resolve()).pipe(mergeMap(() => late(this, input))) as Observable<BaseEvent>
+      }
+    })()
+  },
   "private fields": (script) =>
     new (class extends AbstractAgent {
       readonly #model = script

@@ -2,8 +2,10 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
 
-import { HttpAgent } from "@ag-ui/client"
-import type { AbstractAgent, Message } from "@ag-ui/client"
+import { AbstractAgent, HttpAgent } from "@ag-ui/client"
+import type { BaseEvent, Message, RunAgentInput } from "@ag-ui/client"
+import { from } from "rxjs"
+import type { Observable } from "rxjs"
 import { UrsulaAgent } from "ursula-client/ag-ui"
 import type { UrsulaAgentOptions } from "ursula-client/ag-ui"
 
@@ -44,6 +46,20 @@ for (const [name, make] of Object.entries({ ...CLASSES, "a `clone`": (script: Sc
     assert.deepEqual([texts(shared), shared.state], [["rules"], {}])
   })
 }
+
+test("an agent without `clone` keeps what its runs assign to its own fields, and nothing of their threads", async () => {
+  class Counting extends AbstractAgent {
+    runs = 0
+    override run(input: RunAgentInput): Observable<BaseEvent> {
+      this.runs += 1
+      return from(answer()(input)) as Observable<BaseEvent>
+    }
+  }
+  const shared = new Counting()
+  const { threadId } = shared
+  for (const user of ["ann", "bob"]) await say(open(shared), user)
+  assert.deepEqual([shared.runs, shared.threadId, shared.agentId, shared.messages, shared.state], [2, threadId, undefined, [], {}])
+})
 
 test("an abort ends only its own request of a shared subclass of HttpAgent", async (t) => {
   t.mock.method(console, "error", () => {})

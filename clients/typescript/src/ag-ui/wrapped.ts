@@ -37,7 +37,7 @@ export async function withThread<T>(
 ): Promise<T> {
   const copy = copyOf(agent)
   Object.assign(copy, structuredClone(view), { threadId, pendingInterrupts: [], isRunning: false })
-  if (!runsItself(agent, copy)) return work(copy)
+  if (!runsItself(agent, copy)) return hasClone(agent) ? work(copy) : keepingFields(agent, copy, work)
   const use = busy.get(agent) ?? { runs: 0, before: structuredClone({ messages: agent.messages, state: agent.state }) }
   busy.set(agent, use)
   use.runs += 1
@@ -65,13 +65,28 @@ function copyOf(agent: AbstractAgent): AbstractAgent {
   return Object.assign(copy, { subscribers: [...agent.subscribers], middlewares: [...agent["middlewares"]] })
 }
 
-/** Whether `run` gets the original as `this`. Without its own `clone`, a class may rely on more than a copy of its fields has. */
+/** Whether `run` needs the original as `this`. Only a copy has the thread after an `await`. */
 function runsItself(agent: AbstractAgent, copy: AbstractAgent): boolean {
   if (Object.hasOwn(agent, "run") && agent.run === copy.run) return true
-  if (Object.hasOwn(Object.getPrototypeOf(agent), "clone")) return false
-  // No copy has `#` fields, and only a copy has the thread after an `await`. Nothing but the source shows what a class uses.
-  const source = sourceOf(agent.constructor)
-  return source.includes("this.#") || (!busy.has(agent) && !/this\.(threadId|messages|state)\b/.test(source))
+  // No copy has `#` fields, or what compilers make of them. Nothing but the source shows whether a class has any.
+  return !hasClone(agent) && /this\.#|__private[A-Z]|PrivateField|_private_field/.test(sourceOf(agent.constructor))
+}
+
+function hasClone(agent: AbstractAgent): boolean {
+  return Object.hasOwn(Object.getPrototypeOf(agent), "clone")
+}
+
+/** Gives the original what a run has assigned to fields of its subclass, such as a counter or a renewed token. */
+async function keepingFields<T>(agent: AbstractAgent, copy: AbstractAgent, work: (copy: AbstractAgent) => Promise<T>): Promise<T> {
+  const before = new Map(Object.entries(copy))
+  try {
+    return await work(copy)
+  } finally {
+    const base = new HttpAgent({ url: "" })
+    for (const [key, value] of Object.entries(copy)) {
+      if (value !== before.get(key) && !(key in base) && !key.startsWith("activeRun")) Reflect.set(agent, key, value)
+    }
+  }
 }
 
 function sourceOf(type: unknown): string {
