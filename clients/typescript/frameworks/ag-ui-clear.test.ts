@@ -55,3 +55,14 @@ test("the initial messages and state begin a thread again after clear", async (t
   await say(agent, "two")
   assert.deepEqual([await stored(server), agent.state], [["be brief", "two", "re: two"], { turns: 11 }])
 })
+
+test("the initial instructions, and no others, begin a thread again that another object has cleared", async (t) => {
+  const server = await Server.start(t)
+  const initialMessages = [{ id: "rules", role: "system" as const, content: "be brief" }]
+  const agent = new UrsulaAgent(server.url, { threadId, agent: new Scripted(), initialMessages })
+  agent.addMessage({ id: "summary", role: "system", content: "about this user" })
+  await say(agent, "one")
+  await new UrsulaAgent(server.url, { threadId }).clear()
+  await say(agent, "two")
+  assert.deepEqual(await stored(server), ["be brief", "two", "re: two"])
+})

@@ -123,14 +123,15 @@ export class UrsulaAgent extends AbstractAgent {
     const threadId = idText(given.threadId)
     const isOwn = given.runId === this.ownRunId && threadId === this.threadId
     return this.operate(threadId, { isOwn, needsSubscriber: false }, async (work) => {
-      const { agent, attributes, leaseMs, initialState } = this.options
+      const { agent, attributes, leaseMs, initialMessages = [], initialState } = this.options
       if (!agent) throw new TypeError("this UrsulaAgent can only connect: pass the option `agent` to run")
       // An invalid message in the stream would fail every reader.
       const input = enforceOutgoingInput({ ...given, threadId }, { maxEntries: this.maxEnforcedEntries })
       const messages = isOwn ? [...this.messages] : input.messages
       const hasSeen = isOwn && this.seen?.threadId === input.threadId
       const seen = hasSeen ? await this.seen!.view() : { messages: [], state: initialState }
-      await record({ ...work, agent, input, messages, seen, attributes, leaseMs })
+      const instructions = new Set(initialMessages.filter(isInstruction).map(({ id }) => id))
+      await record({ ...work, agent, input, messages, seen, instructions, attributes, leaseMs })
     })
   }
 

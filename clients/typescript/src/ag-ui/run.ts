@@ -23,6 +23,8 @@ export interface Run {
   messages: Message[]
   /** The thread as the caller last received it. */
   seen: View
+  /** The ids of the initial instructions, which also begin a thread that another caller has emptied. */
+  instructions: Set<string>
   attributes: object | undefined
   leaseMs: number
   /** Stops the run. */
@@ -66,13 +68,14 @@ function failed(error: unknown): BaseEvent {
 }
 
 /** Waits until no run is open or its lease has expired, and stores the start of this run. */
-async function claim({ thread, input, seen, leaseMs, signal }: Run): Promise<{ started: BaseEvent; view: View }> {
+async function claim({ thread, input, seen, instructions, leaseMs, signal }: Run): Promise<{ started: BaseEvent; view: View }> {
   for (;;) {
     await thread.refresh(signal)
     await thread.yield(signal)
     if ((await thread.watch({ signal, leaseMs, until: () => !thread.transcript.isRunning })) === "lost") continue
     const stored = await thread.transcript.view()
-    const view = merge(seen, stored, { messages: input.messages, state: input.state })
+    const known = stored.messages.length > 0 ? seen.messages : seen.messages.filter(({ id }) => !instructions.has(id))
+    const view = merge({ ...seen, messages: known }, stored, { messages: input.messages, state: input.state })
     const isExtended = stored.messages.every((message, n) => isEqual(message, view.messages[n]))
     // Frameworks pass credentials in `forwardedProps`.
     const { state: _state, forwardedProps: _props, ...rest } = input
