@@ -136,6 +136,23 @@ fn a_fork_keeps_the_state_that_it_takes_from_its_source() {
 }
 
 #[test]
+fn an_export_names_a_fork_whose_history_only_its_source_has() {
+    let server = with_folds();
+    trimmed_streams(&server);
+    change(&server, "PUT", "old/fork", &[("Stream-Forked-From", "/v1/stream/old/document")], "");
+    let notes = || stream(&server.base_url, &["export", "--prefix", "old/"]).2;
+    let warned = notes();
+    assert!(
+        warned.contains("old/fork is a trimmed fork without a snapshot") && !warned.contains("document"),
+        "{warned}"
+    );
+    let head = server.request("HEAD", "/v1/stream/old/fork", &[], "");
+    let tail = head.header("stream-next-offset").expect("a tail");
+    change(&server, "PUT", &format!("old/fork/snapshot/{tail}"), &[TEXT], "all");
+    assert_eq!(notes(), "");
+}
+
+#[test]
 fn an_import_of_trimmed_streams_can_be_repeated_after_any_change() {
     let server = with_folds();
     trimmed_streams(&server);

@@ -254,3 +254,11 @@ pub(super) fn changed(error: Error) -> Failure {
         _ => error.into(),
     }
 }
+
+/// The warning for a fork whose history only a snapshot of its source can have. A copy has no source.
+pub(super) fn fork_without_snapshot(name: &str) -> String {
+    format!(
+        "{name} is a trimmed fork without a snapshot, and its copy has no source: if its client takes the earlier history from \
+         the source, load the fork with that client and copy it again"
+    )
+}

@@ -20,6 +20,7 @@ use self::snapshots::Snapshots;
 use super::archive::{
     Beginning, Description, Kept, Line, Record, SnapshotPart, Totals, VERSION, beginning, other_charset, position,
 };
+use super::copy::fork_without_snapshot;
 use super::filter::unconfirmed;
 use super::http::reworded;
 use super::sink::{Sink, json_line};
@@ -109,6 +110,9 @@ impl Exporter<'_> {
                 "{} has no room for a snapshot with the state of its fold: the state of a copy will be incomplete",
                 listed.name
             ));
+        }
+        if snapshots.is_empty() && info.earliest_offset.is_some() && info.earliest_offset <= info.fork_offset {
+            self.meter.say(&fork_without_snapshot(&listed.name));
         }
         self.totals.streams += 1;
         self.write(json_line(&Line::Stream(Box::new(description(listed, &info, rank)?)))).await?;

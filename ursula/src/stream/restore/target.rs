@@ -31,6 +31,8 @@ pub(super) struct Target<'a> {
     settings: Settings,
     attributes: Option<Attributes>,
     is_closed: bool,
+    /// Whether it is a fork that begins after a trim of its source.
+    is_cut_fork: bool,
     /// The positions in the source that the copy lacks.
     missing: Range<u64>,
     /// The snapshots that it lacks, with the places of their bytes.
@@ -59,6 +61,8 @@ impl<'a> Target<'a> {
             },
             attributes: stream.attributes().cloned(),
             is_closed: stream.is_closed(),
+            is_cut_fork: stream.earliest().bytes() > 0
+                && stream.fork().is_some_and(|link| stream.earliest() <= link.at),
             missing: stream.earliest().bytes()..stream.tail().bytes(),
             snapshots: VecDeque::new(),
             last_record: None,
@@ -93,6 +97,9 @@ impl<'a> Target<'a> {
         }
         if self.is_closed {
             self.copier.stream().close().await?;
+        }
+        if self.is_cut_fork && self.published == 0 {
+            say(&copy::fork_without_snapshot(&self.from));
         }
         copy::next_millisecond().await;
         Ok(())
