@@ -383,6 +383,24 @@ fn a_refused_move_leaves_the_server_as_it_is() {
     machine.assert_refused(&the_move(), &cluster, "streams of its own");
 }
 
+#[test]
+#[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
+fn a_second_move_into_one_cluster_is_refused_and_says_how_to_resume() {
+    let machine = Machine::new();
+    let cluster = machine.cluster(1);
+    let fill_and_move = |text: &str| {
+        let dev = machine.dev("");
+        accepted(&mut dev.connect(), "PUT", &busy(0), &[TEXT], text);
+        dev.stop();
+        machine.restore(&the_move(), &cluster)
+    };
+    fill_and_move("first").expect("a move");
+    fs::remove_dir_all(machine.data()).expect("removed");
+    let said = fill_and_move("second").expect_err("a refusal");
+    assert!(said.contains("refuses writes until `ursula dev --resume-writes`"), "{said}");
+    assert_eq!(read(&mut connect(&cluster, 0), &busy(0)), "first");
+}
+
 /// Checks that a server ends with an error that names the restore.
 #[track_caller]
 fn assert_names_the_restore(server: &Process) {

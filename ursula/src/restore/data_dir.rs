@@ -88,7 +88,10 @@ pub(super) async fn move_server(
             dir.display()
         ));
     }
-    restore(&found, flags, output, begun).await
+    restore(&found, flags, output, begun).await.map_err(|failure| {
+        let undo = format!("{} refuses writes until `ursula dev --resume-writes` gives the move up", dir.display());
+        Failure { text: format!("{}; {undo}", failure.text), ..failure }
+    })
 }
 
 /// What the store of the server has; `None` if the server has used none yet.
