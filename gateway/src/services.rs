@@ -9,5 +9,3 @@ pub(crate) mod register;
 pub(crate) mod scan;
 pub(crate) mod search;
 pub(crate) mod subscriptions;
-
-use crate::budget::shares;

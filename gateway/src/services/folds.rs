@@ -32,12 +32,12 @@ use std::time::Duration;
 use ursula_common::{BucketName, Clock, Error, StreamKey};
 use ursula_protocol::fold::{FoldName, FoldTable, chosen};
 
+use crate::budget::shares::Shares;
 use crate::cluster::Cluster;
 use crate::cluster::pages::PageReader;
 use crate::config::GatewayConfig;
 use crate::metrics::Metrics;
 use crate::platform::Executor;
-use crate::services::shares::Shares;
 use activity::Activity;
 use bases::Bases;
 use compute::Computer;

@@ -25,11 +25,11 @@ use super::snapshots::is_trimmed;
 use super::states::{Memory, State, StateCache, StateKey, state_cache};
 use super::{FoldRequestError, turns};
 use crate::backoff::Backoff;
+use crate::budget::shares::{Place, Places, Shares};
 use crate::cluster::pages::{Extent, PageReader};
 use crate::config::GatewayConfig;
 use crate::metrics::Metrics;
 use crate::platform::Executor;
-use crate::services::shares::{Place, Places, Shares};
 
 /// A built-in fold gets about this much in one turn.
 const PAGE_BYTES: usize = 1 << 20;

@@ -15,7 +15,7 @@ use super::snapshots::{Published, has_client_snapshot, is_trimmed};
 use super::states::{State, StateKey};
 use super::{FoldRequestError, Folds, mark};
 use crate::backoff::{Backoff, Temporary};
-use crate::services::shares::{Place, Places};
+use crate::budget::shares::{Place, Places};
 
 /// States that are being copied to forks. Each is in memory meanwhile.
 pub(super) const FORK_COPIES: Places = Places { part: 12, bucket: 12, all: 16 };

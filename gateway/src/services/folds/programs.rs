@@ -14,9 +14,9 @@ use ursula_protocol::fold::FoldEntry;
 
 use super::modules::Modules;
 use super::{FoldRequestError, turns};
+use crate::budget::shares::{Places, Shares};
 use crate::config::GatewayConfig;
 use crate::platform::Executor;
-use crate::services::shares::{Places, Shares};
 
 /// Memory for compiled modules: four of the largest.
 const PROGRAM_BYTES_MAX: u64 = 256 << 20;
