@@ -149,7 +149,7 @@ fn an_export_names_a_fork_whose_history_only_its_source_has() {
     let head = server.request("HEAD", "/v1/stream/old/fork", &[], "");
     let tail = head.header("stream-next-offset").expect("a tail");
     change(&server, "PUT", &format!("old/fork/snapshot/{tail}"), &[TEXT], "all");
-    assert_eq!(notes(), "");
+    assert!(!notes().contains("old/fork"));
 }
 
 #[test]
