@@ -155,7 +155,8 @@ fn an_emptied_node_founds_no_second_cluster_with_new_machines() {
     world.wait_for_reason(4, |reason| reason == format!("waiting for {} to join\n", world.address(2)));
     world.kill(2);
     world.start(2, &THREE, &[]);
-    world.wait_for_members(&[1, 102, 3]);
+    // The new machines learn of the cluster from the second place, so they join after it.
+    world.wait_for_members(&[1, 102, 3, 202, 103]);
     world.assert_all_there();
     let (_, settings) = world.page(2, "/settings");
     assert!(settings.lines().any(|line| line == "node_id = 102"), "{settings}");
