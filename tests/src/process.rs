@@ -221,13 +221,13 @@ impl Process {
 }
 
 impl Drop for Process {
-    #[expect(clippy::print_stdout, reason = "shown if the test fails")]
+    #[expect(clippy::print_stderr, reason = "shown if the test fails, after the reason")]
     fn drop(&mut self) {
         self.signal(Signal::KILL);
         // Not `wait`, which may panic. A killed process exits.
         let _ = self.child().wait();
         if thread::panicking() {
-            println!("--- output of {} ---\n{}\n---", self.name, self.output());
+            eprintln!("--- output of {} ---\n{}\n---", self.name, self.output());
         }
     }
 }
