@@ -303,5 +303,6 @@ fn group_status(status: ReplicaStatus, task: Option<Task>) -> v1::GroupStatus {
         catching_up: status.catching_up,
         writes_stopped: status.writes_stopped,
         had_own_streams: status.had_own_streams,
+        is_restored: status.is_restored,
     }
 }

@@ -207,9 +207,10 @@ impl Hosting for Engine {
             let unpacked_bytes = group.state.borrow().streams().offload_lag().map(|packing| packing.bytes);
             let writes_stopped = group.state.borrow().streams().are_writes_stopped();
             let had_own_streams = group.state.borrow().streams().had_own_streams();
+            let is_restored = group.state.borrow().streams().is_restored();
             let damaged_objects = group.pack_health.report();
             let replica = group.replica.report(group.id).await;
-            ReplicaStatus { unpacked_bytes, writes_stopped, had_own_streams, damaged_objects, ..replica }
+            ReplicaStatus { unpacked_bytes, writes_stopped, had_own_streams, is_restored, damaged_objects, ..replica }
         };
         self.directory.on(group, status).await.ok()?
     }

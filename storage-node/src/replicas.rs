@@ -41,6 +41,8 @@ pub(crate) struct ReplicaStatus {
     pub(crate) writes_stopped: bool,
     /// Whether clients have created streams in the group, so that it refuses a restore.
     pub(crate) had_own_streams: bool,
+    /// Whether a restore has filled the group, so that it refuses every other one.
+    pub(crate) is_restored: bool,
     /// Sentences about missing or damaged objects; known to the leader only.
     pub(crate) damaged_objects: Vec<String>,
 }

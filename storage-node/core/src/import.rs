@@ -58,6 +58,11 @@ impl State {
         self.group != GroupId::META && self.import.is_none() && !self.is_new()
     }
 
+    /// Whether an import has ended, so that the group refuses every other one.
+    pub fn is_restored(&self) -> bool {
+        self.import.as_ref().is_some_and(|import| import.ended)
+    }
+
     /// Whether the group never had a stream, or a reference on one.
     fn is_new(&self) -> bool {
         let is_empty = self.stream_count == 0 && self.sagas.running.is_empty() && self.released_forks.is_empty();

@@ -229,6 +229,7 @@ impl<M: StateMachine> Replica<M> {
             unpacked_bytes: None,
             writes_stopped: false,
             had_own_streams: false,
+            is_restored: false,
             damaged_objects: Vec::new(),
         }
     }

@@ -385,19 +385,19 @@ fn a_refused_move_leaves_the_server_as_it_is() {
 
 #[test]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
-fn a_second_move_into_one_cluster_is_refused_and_says_how_to_resume() {
+fn a_second_move_into_one_cluster_leaves_its_server_as_it_is() {
     let machine = Machine::new();
     let cluster = machine.cluster(1);
-    let fill_and_move = |text: &str| {
+    let fill = |text: &str| {
         let dev = machine.dev("");
         accepted(&mut dev.connect(), "PUT", &busy(0), &[TEXT], text);
         dev.stop();
-        machine.restore(&the_move(), &cluster)
     };
-    fill_and_move("first").expect("a move");
+    fill("first");
+    machine.restore(&the_move(), &cluster).expect("a move");
     fs::remove_dir_all(machine.data()).expect("removed");
-    let said = fill_and_move("second").expect_err("a refusal");
-    assert!(said.contains("refuses writes until `ursula dev --resume-writes`"), "{said}");
+    fill("second");
+    machine.assert_refused(&the_move(), &cluster, "streams of another restore");
     assert_eq!(read(&mut connect(&cluster, 0), &busy(0)), "first");
 }
 

@@ -62,6 +62,12 @@ pub(super) async fn move_server(
     // New packs would make it another restore than the one that an earlier run has begun.
     let found = match stored.filter(|found| server.is_final_in(&found.backup)) {
         Some(found) => found,
+        None if view.nodes.values().flatten().flat_map(|node| &node.hosted).any(|replica| replica.is_restored) => {
+            return Err(Failure::refused(format!(
+                "cluster {} has the streams of another restore, and nothing was restored: restore into a new cluster",
+                view.cluster.id
+            )));
+        }
         None if flags.dry_run => {
             let (from, to) = (server.cluster.to_string(), view.cluster.id.to_string());
             let text =

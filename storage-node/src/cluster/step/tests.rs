@@ -35,6 +35,7 @@ fn status(voters: &[u64], learners: &[u64]) -> ReplicaStatus {
         unpacked_bytes: None,
         writes_stopped: false,
         had_own_streams: false,
+        is_restored: false,
         damaged_objects: Vec::new(),
     }
 }

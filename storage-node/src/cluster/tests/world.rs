@@ -405,6 +405,7 @@ impl Hosting for Engine {
             unpacked_bytes: None,
             writes_stopped: false,
             had_own_streams: false,
+            is_restored: false,
             damaged_objects: Vec::new(),
         })
     }
