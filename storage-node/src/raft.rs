@@ -10,7 +10,6 @@ mod channels;
 pub(crate) mod codec;
 mod config;
 mod disk;
-mod lease;
 mod log;
 mod machine;
 mod members;
@@ -28,10 +27,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use openraft::alias::LeaderIdOf;
 use openraft::async_runtime::WatchReceiver;
-use openraft::errors::{ClientWriteError, Fatal, LinearizableReadError, RaftError};
-use openraft::raft::ReadPolicy;
-use openraft::{Config, RaftLogReader, ServerState};
+use openraft::errors::{ClientWriteError, Fatal, RaftError};
+use openraft::{Config, Instant as _, LinearizerOption, RaftLogReader, ServerState};
 use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::error;
@@ -47,9 +46,8 @@ use crate::journal::Journal;
 use crate::peers::Peers;
 use crate::record_index::{GroupIndex, LoggedEntry, RecordIndex};
 use catch_up::CatchUp;
-use config::{CONFIRM_TIMEOUT, READ_LEASE, RESTART_SILENCE, config};
+use config::{CONFIRM_TIMEOUT, READ_LEASE, config};
 use disk::DiskLog;
-use lease::Acks;
 use log::MemoryLog;
 use machine::{Disk, Machine};
 use network::Network;
@@ -87,14 +85,13 @@ pub(crate) struct Replica<M: StateMachine> {
     /// The log and the checkpoint. Without a data directory there are none: the replica is the only member of its group, and commands
     /// go directly to the state. A log would end with the process, as the state does, and no other replica needs one.
     disk: Option<Disk>,
-    acks: Rc<Acks>,
+    /// The last leadership that this replica began to transfer. Another leader may be elected at once, so its lease proves nothing.
+    transferred: Rc<Cell<Option<LeaderIdOf<TypeConfig>>>>,
     /// While this is set, the replica sends nothing that would keep or win leadership.
     muted: Rc<Cell<bool>>,
     /// When the leader last sent a request.
     leader_heard_at: Cell<Option<Instant>>,
     catch_up: Cell<CatchUp>,
-    /// No votes before this time: a promise to the leader may have been lost in a restart.
-    no_vote_until: Option<Instant>,
     /// The entry that the log must reach before the replica votes: it lacks entries that were acknowledged here.
     forgotten: Rc<Cell<Option<Tombstone>>>,
     /// While fenced, the replica refuses all requests of others: it may be about to be deleted.
@@ -154,10 +151,9 @@ impl<M: StateMachine> Replica<M> {
         let was_here = log.read_vote().await?.is_some();
         let config = Config { enable_elect: forgotten.is_none(), ..config(group) };
         let config = Arc::new(config.validate().map_err(io::Error::other)?);
-        let (acks, muted) = (Rc::new(Acks::default()), Rc::new(Cell::new(false)));
-        let network = Network { group, peers, acks: acks.clone(), muted: muted.clone() };
+        let muted = Rc::new(Cell::new(false));
+        let network = Network { group, peers, muted: muted.clone() };
         let raft = Raft::new(node.0, config, network, log, machine).await.map_err(io::Error::other)?;
-        let no_vote_until = was_here.then(|| Instant::now() + RESTART_SILENCE);
         let (requests, installing, forgotten) = (Rc::new(()), Rc::new(()), Rc::new(Cell::new(forgotten)));
         if forgotten.get().is_some() {
             spawn_local(restore_vote(raft.clone(), forgotten.clone()));
@@ -167,12 +163,11 @@ impl<M: StateMachine> Replica<M> {
             raft,
             state,
             disk,
-            acks,
+            transferred: Rc::default(),
             muted,
             leader_heard_at,
             // A new replica is a learner until its leader knows that it has caught up, or its group is new.
             catch_up: Cell::new(if was_here { CatchUp::Waiting } else { CatchUp::Done }),
-            no_vote_until,
             forgotten,
             fenced,
             requests,
@@ -244,30 +239,16 @@ impl<M: StateMachine> Replica<M> {
         if self.leads_in_memory() {
             return Ok(());
         }
-        if self.is_alone() {
-            return self.read_index(ReadPolicy::LeaseRead).await.map_err(|_| self.not_leader());
-        }
         let confirmed = async {
-            let asked = Instant::now();
-            let in_lease = self.led_since().is_some_and(|since| asked < since + READ_LEASE);
-            if in_lease && self.read_index(ReadPolicy::LeaseRead).await.is_ok() {
-                return Ok(());
-            }
-            self.read_index(ReadPolicy::ReadIndex).await.map_err(|_| self.not_leader())?;
-            loop {
-                let next = self.acks.next();
-                match self.led_since() {
-                    Some(since) if since > asked => return Ok(()),
-                    Some(_) | None => next.await,
-                }
-            }
+            // Without a lease, this sends heartbeats and waits for their replies.
+            let read = self.raft.get_read_linearizer(LinearizerOption::new(Some(READ_LEASE), true)).await.ok()?;
+            let ready = read.await_ready(&self.raft).await.ok()?;
+            // Until its first entry is committed, a leader can be deposed within its lease: see `docs/adr/0010-own-read-lease.md`.
+            (ready.applied()?.committed_leader_id() == ready.noop_log_id().committed_leader_id()).then_some(())
         };
-        timeout(CONFIRM_TIMEOUT, confirmed).await.unwrap_or_else(|_| Err(self.not_leader()))
-    }
-
-    /// The start of the newest time for which this replica is proven to be the only leader.
-    fn led_since(&self) -> Option<Instant> {
-        led_since(&self.raft, &self.acks)
+        let confirmed =
+            if self.is_alone() { confirmed.await } else { timeout(CONFIRM_TIMEOUT, confirmed).await.ok().flatten() };
+        confirmed.ok_or_else(|| self.not_leader())
     }
 
     /// Returns a check that needs no messages: whether the state applied here has every acknowledged command. It holds
@@ -275,21 +256,14 @@ impl<M: StateMachine> Replica<M> {
     ///
     /// The check fails with [`Error::NotLeader`].
     pub(crate) fn prover(&self) -> impl Fn() -> Result<(), Error> + use<M> {
-        let (raft, acks) = (self.raft.clone(), self.acks.clone());
+        let (raft, transferred) = (self.raft.clone(), self.transferred.clone());
         move || {
             let term = raft.server_metrics().borrow_watched().vote.leader_id.term;
             let applied = raft.data_metrics().borrow_watched().last_applied;
             let own_term = applied.is_some_and(|id| id.committed_leader_id().term == term);
-            let leads = led_since(&raft, &acks).is_some_and(|since| Instant::now() < since + READ_LEASE);
+            let leads = quorum_age(&raft, transferred.get()).is_some_and(|age| age < READ_LEASE);
             if own_term && leads { Ok(()) } else { Err(not_leader(&raft)) }
         }
-    }
-
-    async fn read_index(
-        &self,
-        policy: ReadPolicy,
-    ) -> Result<(), RaftError<TypeConfig, LinearizableReadError<TypeConfig>>> {
-        self.raft.ensure_linearizable(policy).await.map(drop)
     }
 
     /// Whether this replica is the only member.
@@ -401,15 +375,20 @@ impl<M: StateMachine> Replica<M> {
     }
 }
 
-/// The start of the newest time for which this replica is proven to be the only leader.
-fn led_since<M: StateMachine>(raft: &Raft<M>, acks: &Acks) -> Option<Instant> {
+/// The time since this leader sent the newest request that a quorum has acknowledged. `None` if it does not lead, or gives that up.
+fn quorum_age<M: StateMachine>(raft: &Raft<M>, transferred: Option<LeaderIdOf<TypeConfig>>) -> Option<Duration> {
     let server = raft.server_metrics();
     let server = server.borrow_watched();
     let membership = server.membership_config.membership();
-    let configs = membership.get_joint_config();
     // openraft itself replaces a leader that is no longer a member.
     let leads = server.state == ServerState::Leader && membership.get_node(&server.id).is_some();
-    leads.then(|| acks.since(server.id, server.vote.leader_id, configs)).flatten()
+    if !leads || transferred == Some(server.vote.leader_id) {
+        return None;
+    }
+    if membership.get_joint_config().iter().flatten().all(|voter| *voter == server.id) {
+        return Some(Duration::ZERO);
+    }
+    raft.data_metrics().borrow_watched().last_quorum_acked.map(|sent| sent.elapsed())
 }
 
 /// The error that this replica does not lead, with the known leader. An isolated replica may still believe that it

@@ -38,9 +38,6 @@ impl<M: StateMachine> Replica<M> {
         }
         match body {
             Body::Append(append) => self.append(append, reply),
-            Body::Vote(Ballot { transfer: false, .. }) | Body::PreVote(_) if self.may_have_promised() => {
-                reply.refuse(Reason::Unavailable, "the replica was restarted and does not vote yet");
-            }
             Body::Vote(_) | Body::PreVote(_) | Body::Transfer(_) if self.forgotten.get().is_some() => {
                 reply.refuse(Reason::Unavailable, "the replica lacks acknowledged entries and does not vote yet");
             }
@@ -57,11 +54,6 @@ impl<M: StateMachine> Replica<M> {
     /// Fences the replica: it refuses all requests of others. Or ends that.
     pub(crate) fn hold(&self, fenced: bool) {
         self.fenced.set(fenced);
-    }
-
-    /// Whether the replica may have promised its vote before a restart.
-    fn may_have_promised(&self) -> bool {
-        self.no_vote_until.is_some_and(|until| Instant::now() < until)
     }
 
     /// Whether this leader precedes the one that removed a replica here. It may still count this node as a member,

@@ -5,7 +5,7 @@
 //! ```
 //! After each message of its leader a follower promises no vote for 800 ms, and stands for election 500 to 800 ms
 //! later. So a dead leader is replaced after 1.2 to 1.6 s. A leader trusts its lease for 400 ms after it sent the
-//! request that renewed it: less than a follower keeps its promise, even if a restart made it forget
+//! request that renewed it: less than a follower keeps its promise, also one of version 0.2.0 after a restart
 //! (docs/adr/0010-own-read-lease.md).
 
 use std::time::Duration;
@@ -13,12 +13,8 @@ use std::time::Duration;
 use openraft::{Config, SnapshotPolicy};
 use ursula_common::GroupId;
 
-use crate::journal::SYNC_MAX;
-
 /// Interval of heartbeats.
 const HEARTBEAT_MS: u64 = 150;
-/// Interval in which openraft checks its timers, each time with a notice to itself.
-const TICK_MS: u64 = HEARTBEAT_MS * 13 / 64;
 /// Capacity for notices of a replica to itself. It reads none while it waits for the disk to store a vote, and would
 /// deadlock if the queue were full then. An empty queue takes no memory (`channels/mpsc.rs`).
 const NOTICES_MAX: u64 = 65_536;
@@ -34,8 +30,6 @@ const QUORUM_PROBE_MS: u64 = 2 * ELECTION_MAX_MS;
 
 /// How long an acknowledged request proves, from its sending on, that no other replica leads.
 pub(super) const READ_LEASE: Duration = Duration::from_millis(400);
-/// A restarted replica has forgotten its promises: it does not vote for this time.
-pub(super) const RESTART_SILENCE: Duration = Duration::from_millis(ELECTION_MIN_MS);
 /// Longest wait of a read for proof of leadership.
 pub(super) const CONFIRM_TIMEOUT: Duration = Duration::from_millis(ELECTION_MAX_MS);
 /// A leader without a quorum of replies for this time is reported as no leader.
@@ -44,8 +38,6 @@ pub(super) const MAJORITY_LOST: Duration = Duration::from_millis(2 * ELECTION_MA
 pub(super) const TRANSFER_TIMEOUT: Duration = Duration::from_millis(2 * ELECTION_MAX_MS);
 
 const _: () = assert!(READ_LEASE.as_millis() < ELECTION_MIN_MS as u128);
-// The process ends long before a disk that hangs lets the queue fill up.
-const _: () = assert!(SYNC_MAX.as_millis() < (NOTICES_MAX / 4 * TICK_MS) as u128);
 
 /// The configuration of openraft. Snapshots and purges are triggered by [`Replica`](super::Replica).
 pub(super) fn config(group: GroupId) -> Config {
@@ -60,14 +52,14 @@ pub(super) fn config(group: GroupId) -> Config {
         enable_leader_restore: Some(false),
         // A rolled back follower gets all entries again. It has no vote until then.
         allow_log_reversion: Some(true),
-        backoff: "20ms 50ms 100ms 200ms ...400ms".to_owned(),
+        backoff: Some("20ms 50ms 100ms 200ms ...400ms".to_owned()),
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: 0,
         purge_batch_size: 1,
         // A group has one proposal in flight, so its queues are short. The default of `log_stage_capacity` would
         // reserve memory for each group.
         api_channel_size: Some(64),
-        api_batch_capacity: 64,
+        api_batch_capacity: Some(64),
         notification_channel_size: Some(NOTICES_MAX),
         state_machine_channel_size: Some(64),
         log_stage_capacity: Some(64),

@@ -13,7 +13,7 @@ use ursula_common::{GroupId, NodeId};
 use super::catch_up::CatchUp;
 use super::config::{MAJORITY_LOST, TRANSFER_TIMEOUT};
 use super::types::TypeConfig;
-use super::{Replica, StateMachine};
+use super::{Replica, StateMachine, quorum_age};
 use crate::metrics::Standing;
 use crate::replicas::{Lead, Progress, ReplicaStatus, Role};
 
@@ -132,7 +132,7 @@ impl<M: StateMachine> Replica<M> {
     /// If that voter does not lead in time. The voters may then elect any leader.
     pub(crate) async fn transfer_leader(&self, to: NodeId) -> io::Result<()> {
         let leader = self.raft.server_metrics().borrow_watched().vote.leader_id;
-        self.acks.revoke(leader);
+        self.transferred.set(Some(leader));
         self.raft.trigger().transfer_leader(to.0).await.map_err(io::Error::other)?;
         let handed_over = async {
             let mut known = self.lead();
@@ -163,12 +163,11 @@ impl<M: StateMachine> Replica<M> {
     /// Whether the group has a working leader: this replica with a quorum, or another one that sent a request
     /// recently.
     pub(crate) fn is_led(&self) -> bool {
-        let is_recent = |at: Option<tokio::time::Instant>| at.is_some_and(|at| at.elapsed() < MAJORITY_LOST);
-        if self.leads() {
-            is_recent(self.led_since())
-        } else {
-            self.lead().leader.is_some() && is_recent(self.leader_heard_at.get())
-        }
+        let silence = match self.leads() {
+            true => quorum_age(&self.raft, self.transferred.get()),
+            false => self.lead().leader.and(self.leader_heard_at.get()).map(|at| at.elapsed()),
+        };
+        silence.is_some_and(|silence| silence < MAJORITY_LOST)
     }
 
     /// Whether this replica has, at some time since its start, led its group or applied what its leader had just
@@ -221,7 +220,7 @@ impl<M: StateMachine> Replica<M> {
             last: metrics.last_log_index.unwrap_or(0),
             applied: metrics.last_applied.as_ref().map_or(0, |id| id.index),
             voters: membership.get_joint_config().iter().map(nodes).collect(),
-            learners: membership.learner_ids().map(NodeId).collect(),
+            learners: membership.non_write_voter_ids().map(NodeId).collect(),
             progress: metrics.replication.iter().flatten().map(progress).collect(),
             pristine: false,
             is_led: self.is_led(),

@@ -2,7 +2,8 @@
 
 use std::io;
 
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse};
+use openraft::alias::{LogIdOf, VoteOf};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest, VoteResponse};
 use ursula_proto::peer::v1 as wire;
 use ursula_proto::raft::v1::Vote;
 
@@ -13,7 +14,7 @@ fn missing() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, "a message has no vote")
 }
 
-fn vote(vote: Option<Vote>) -> io::Result<openraft::alias::VoteOf<TypeConfig>> {
+fn vote(vote: Option<Vote>) -> io::Result<VoteOf<TypeConfig>> {
     vote.map(vote_from_wire).ok_or_else(missing)
 }
 
@@ -37,30 +38,33 @@ pub(super) fn append_from_wire(append: wire::Append) -> io::Result<AppendEntries
     })
 }
 
-/// An append is stored completely or not at all, so a partial success cannot occur.
-pub(super) fn appended_to_wire(response: &AppendEntriesResponse<TypeConfig>) -> wire::Appended {
-    match response {
-        AppendEntriesResponse::Success => wire::Appended::default(),
-        AppendEntriesResponse::PartialSuccess(_) | AppendEntriesResponse::Conflict => {
-            wire::Appended { conflict: true, higher: None }
-        }
-        AppendEntriesResponse::HigherVote(vote) => wire::Appended { conflict: false, higher: Some(vote_to_wire(vote)) },
+pub(super) fn appended_to_wire(result: &AppendResult<TypeConfig>) -> wire::Appended {
+    match result {
+        Ok(_) => wire::Appended::default(),
+        Err(AppendError::Conflict { .. }) => wire::Appended { conflict: true, higher: None },
+        Err(AppendError::HigherVote(vote)) => wire::Appended { conflict: false, higher: Some(vote_to_wire(vote)) },
     }
 }
 
-pub(super) fn appended_from_wire(appended: wire::Appended) -> AppendEntriesResponse<TypeConfig> {
-    match appended.higher {
-        Some(vote) => AppendEntriesResponse::HigherVote(vote_from_wire(vote)),
-        None if appended.conflict => AppendEntriesResponse::Conflict,
-        None => AppendEntriesResponse::Success,
-    }
+/// The result of a request with the entries after `previous` up to `last`, which are stored completely or not at all. `None` if no
+/// replica would reply so.
+pub(super) fn appended_from_wire(
+    appended: wire::Appended,
+    previous: Option<LogIdOf<TypeConfig>>,
+    last: Option<LogIdOf<TypeConfig>>,
+) -> Option<AppendResult<TypeConfig>> {
+    Some(match appended.higher {
+        Some(vote) => Err(AppendError::HigherVote(vote_from_wire(vote))),
+        None if appended.conflict => Err(AppendError::Conflict { log_id: previous?, hint: None }),
+        None => Ok(last),
+    })
 }
 
 pub(super) fn ballot_to_wire(request: &VoteRequest<TypeConfig>) -> wire::Ballot {
     wire::Ballot {
         vote: Some(vote_to_wire(&request.vote)),
         last: request.last_log_id.as_ref().map(log_id_to_wire),
-        transfer: request.leadership_transfer,
+        transfer: request.leadership_transfer_from.is_some(),
     }
 }
 
@@ -68,7 +72,9 @@ pub(super) fn ballot_to_wire(request: &VoteRequest<TypeConfig>) -> wire::Ballot 
 /// If it was not written by [`ballot_to_wire`] writes.
 pub(super) fn ballot_from_wire(ballot: wire::Ballot) -> io::Result<VoteRequest<TypeConfig>> {
     let mut request = VoteRequest::new(vote(ballot.vote)?, ballot.last.map(log_id_from_wire));
-    request.leadership_transfer = ballot.transfer;
+    // The target of a transfer has the whole log of the leader that asked for it, so its last entry names that leader.
+    let leader = request.last_log_id.filter(|_| ballot.transfer).map(|last| *last.committed_leader_id());
+    request.leadership_transfer_from = leader.map(|leader_id| VoteOf::<TypeConfig> { leader_id, committed: true });
     Ok(request)
 }
 

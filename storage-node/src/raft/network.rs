@@ -16,14 +16,13 @@ use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError
 use openraft::impls::EmptyNode;
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use tokio::time::timeout;
 use ursula_common::{GroupId, NodeId};
 use ursula_proto::peer::v1::message::Body;
 
-use super::lease::Acks;
 use super::messages::{ballot_to_wire, transfer_to_wire, voted_from_wire};
 use super::types::TypeConfig;
 use crate::peers::{Link, PeerError, Peers, Priority};
@@ -34,7 +33,6 @@ use append::AppendPipeline;
 pub(super) struct Network {
     pub(super) group: GroupId,
     pub(super) peers: Peers,
-    pub(super) acks: Rc<Acks>,
     /// While this is set, nothing is sent that would keep or win leadership.
     pub(super) muted: Rc<Cell<bool>>,
 }
@@ -44,7 +42,6 @@ pub(super) struct Client {
     target: NodeId,
     group: GroupId,
     peers: Peers,
-    acks: Rc<Acks>,
     muted: Rc<Cell<bool>>,
     /// The priority of appends. Votes are always urgent.
     priority: Priority,
@@ -52,9 +49,8 @@ pub(super) struct Client {
 
 impl Network {
     fn client(&self, target: u64, priority: Priority) -> Client {
-        let Network { group, peers, acks, muted } = self;
-        let (peers, acks, muted) = (peers.clone(), acks.clone(), muted.clone());
-        Client { target: NodeId(target), group: *group, peers, acks, muted, priority }
+        let (peers, muted) = (self.peers.clone(), self.muted.clone());
+        Client { target: NodeId(target), group: self.group, peers, muted, priority }
     }
 }
 
@@ -119,36 +115,25 @@ impl RaftNetworkV2<TypeConfig> for Client {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let one = futures_util::stream::iter([request]);
-        let mut answers = RaftNetworkV2::stream_append(self, one, option).await?;
-        match answers.next().await {
-            Some(answer) => Ok(answer?.into()),
-            None => Err(failed(PeerError::Lost)),
-        }
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
+        let mut answers = RaftNetworkV2::stream_append(self, stream::iter([request]), option).await?;
+        answers.next().await.unwrap_or_else(|| Err(failed(PeerError::Lost)))
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
-        mut input: S,
-        _option: RPCOption,
+        input: S,
+        option: RPCOption,
     ) -> BoxFuture<
         's,
-        Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>, RPCError<TypeConfig>>,
+        Result<BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>, RPCError<TypeConfig>>,
     >
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
-        let answers: BoxStream<'s, _> = match self.link(self.priority) {
-            Ok(link) => AppendPipeline::new(self, link, input).boxed_local(),
-            // openraft applies its backoff only when the next request is taken from `input`. Without that it would
-            // retry at once, for ever.
-            Err(error) => Box::pin(stream::once(async move {
-                input.next().await;
-                Err(failed(error))
-            })),
-        };
-        Box::pin(async { Ok(answers) })
+        let link = self.link(self.priority).map_err(failed);
+        let answers = link.map(|link| AppendPipeline::new(self, link, input, &option).boxed_local());
+        Box::pin(async { answers })
     }
 
     async fn vote(
@@ -204,6 +189,3 @@ impl RaftNetworkV2<TypeConfig> for Client {
 fn refused(error: &PeerError) -> io::Error {
     io::Error::other(error.to_string())
 }
-
-#[cfg(test)]
-mod tests;

@@ -25,7 +25,7 @@ fn command(body: &'static [u8]) -> Command {
     Command { at: Millis(1000), origin: None, op: Op::Append(append) }
 }
 
-fn entry(payload: EntryPayload<Batch, u64, EmptyNode>) -> EntryOf<TypeConfig> {
+fn entry(payload: EntryPayload<Batch, Membership>) -> EntryOf<TypeConfig> {
     EntryOf::<TypeConfig> { log_id: log_id(3, 2, 300), payload }
 }
 

@@ -10,19 +10,19 @@ use std::time::Duration;
 
 use futures_util::Stream;
 use futures_util::future::LocalBoxFuture;
-use openraft::alias::{LeaderIdOf, LogIdOf};
+use openraft::alias::LogIdOf;
 use openraft::errors::RPCError;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult};
+use openraft::network::RPCOption;
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 use prost::Message;
 use tokio::time::{Instant, Sleep, sleep_until};
-use ursula_common::{GroupId, NodeId};
+use ursula_common::GroupId;
 use ursula_proto::peer::v1::message::Body;
 
-use super::super::lease::Acks;
 use super::super::messages::{append_to_wire, appended_from_wire};
 use super::super::types::TypeConfig;
 use super::{Client, failed, muted};
-use crate::peers::{Link, PeerError, PendingReply, QueueSpace};
+use crate::peers::{Link, PeerError, PendingReply, Priority, QueueSpace};
 
 /// Limits of requests in flight and of their bytes. Beyond either the next request waits.
 const IN_FLIGHT_MAX: usize = 64;
@@ -32,18 +32,13 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a request without entries waits for the next entries, which carry the same commit index. Under load that
 /// halves the requests; only the state of the followers lags by this time.
 const COMMIT_UPDATE_DELAY: Duration = Duration::from_millis(20);
-/// After a replica has reverted its log, openraft can go on with entries that are purged by now. It then repeats the same
-/// request without entries every 10 ms, for ever. So many repeats end the pipeline, and the next one begins at the right place.
-const REPEATS_MAX: u32 = 50;
 
-type Item = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
+type Item = Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
 /// The requests in flight to one replica. Ends after the first reply that is not a success.
 pub(super) struct AppendPipeline<S> {
     input: Option<S>,
-    target: NodeId,
     group: GroupId,
-    acks: Rc<Acks>,
     muted: Rc<Cell<bool>>,
     link: Link,
     /// A request without entries, and when it is sent unless a request with entries replaces it.
@@ -55,15 +50,12 @@ pub(super) struct AppendPipeline<S> {
     bytes: usize,
     /// The deadline of the oldest request.
     deadline: Pin<Box<Sleep>>,
-    /// The previous entry and the commit index of the last request, if it had no entries, and how often it was repeated.
-    last_empty: Option<[Option<LogIdOf<TypeConfig>>; 2]>,
-    repeats: u32,
+    reply_timeout: Duration,
     ended: bool,
 }
 
 /// What is kept of a request until its reply.
 struct Pending {
-    leader: LeaderIdOf<TypeConfig>,
     previous: Option<LogIdOf<TypeConfig>>,
     last: Option<LogIdOf<TypeConfig>>,
     sent: Instant,
@@ -71,12 +63,15 @@ struct Pending {
 }
 
 impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendPipeline<S> {
-    pub(super) fn new(client: &Client, link: Link, input: S) -> AppendPipeline<S> {
+    pub(super) fn new(client: &Client, link: Link, input: S, option: &RPCOption) -> AppendPipeline<S> {
+        let reply_timeout = match client.priority {
+            // The next heartbeat waits for the end of this one.
+            Priority::Urgent => option.hard_ttl(),
+            Priority::Bulk => REPLY_TIMEOUT,
+        };
         AppendPipeline {
             input: Some(input),
-            target: client.target,
             group: client.group,
-            acks: client.acks.clone(),
             muted: client.muted.clone(),
             link,
             commit_update: None,
@@ -84,9 +79,8 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendPipeline<
             blocked: None,
             in_flight: VecDeque::new(),
             bytes: 0,
-            deadline: Box::pin(sleep_until(Instant::now() + REPLY_TIMEOUT)),
-            last_empty: None,
-            repeats: 0,
+            deadline: Box::pin(sleep_until(Instant::now() + reply_timeout)),
+            reply_timeout,
             ended: false,
         }
     }
@@ -105,15 +99,13 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendPipeline<
             let Some(input) = &mut self.input else { return };
             match Pin::new(input).poll_next(context) {
                 Poll::Ready(Some(request)) if request.entries.is_empty() => {
-                    let empty = Some([request.prev_log_id, request.leader_commit]);
-                    self.repeats += u32::from(std::mem::replace(&mut self.last_empty, empty) == empty);
                     if self.commit_update.is_none() {
                         self.commit_update_due.as_mut().reset(Instant::now() + COMMIT_UPDATE_DELAY);
                     }
                     self.commit_update = Some(request);
                 }
                 Poll::Ready(Some(request)) => {
-                    (self.commit_update, self.last_empty, self.repeats) = (None, None, 0);
+                    self.commit_update = None;
                     self.submit(&request);
                 }
                 // The input of a single heartbeat ends after it: it must not wait.
@@ -138,7 +130,6 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendPipeline<
     fn submit(&mut self, request: &AppendEntriesRequest<TypeConfig>) {
         let append = append_to_wire(request);
         let pending = Pending {
-            leader: request.vote.leader_id,
             previous: request.prev_log_id,
             last: request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id),
             sent: Instant::now(),
@@ -156,7 +147,7 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendPipeline<
 
     fn send(&mut self, pending: Pending, body: Body, space: QueueSpace) {
         if self.in_flight.is_empty() {
-            self.deadline.as_mut().reset(Instant::now() + REPLY_TIMEOUT);
+            self.deadline.as_mut().reset(Instant::now() + self.reply_timeout);
         }
         self.bytes += pending.bytes;
         let reply = self.link.send(self.group, body, space);
@@ -178,20 +169,13 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendPipeline<
         let (pending, _) = self.in_flight.pop_front().expect("invariant: it was there");
         self.bytes -= pending.bytes;
         if let Some((next, _)) = self.in_flight.front() {
-            self.deadline.as_mut().reset(next.sent + REPLY_TIMEOUT);
+            self.deadline.as_mut().reset(next.sent + self.reply_timeout);
         }
-        Poll::Ready(Some(self.check_reply(&pending, reply)))
-    }
-
-    fn check_reply(&self, pending: &Pending, reply: Result<Body, PeerError>) -> Item {
-        let Body::Appended(appended) = reply.map_err(failed)? else { return Err(failed(PeerError::Malformed)) };
-        let response = appended_from_wire(appended);
-        match &response {
-            AppendEntriesResponse::Conflict if pending.previous.is_none() => return Err(failed(PeerError::Malformed)),
-            AppendEntriesResponse::HigherVote(_) => {}
-            _ => self.acks.note(self.target.0, pending.leader, pending.sent),
-        }
-        Ok(response.into_stream_result(pending.previous, pending.last))
+        let result = reply.and_then(|body| {
+            let Body::Appended(appended) = body else { return Err(PeerError::Malformed) };
+            appended_from_wire(appended, pending.previous, pending.last).ok_or(PeerError::Malformed)
+        });
+        Poll::Ready(Some(result.map_err(failed)))
     }
 }
 
@@ -207,10 +191,6 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Stream for Appe
             return Poll::Ready(Some(Err(failed(muted()))));
         }
         self.poll_input(context);
-        if self.repeats >= REPEATS_MAX {
-            self.ended = true;
-            return Poll::Ready(Some(Err(failed(PeerError::TimedOut))));
-        }
         let item = ready!(self.poll_reply(context));
         self.ended = !matches!(item, Some(Ok(Ok(_))));
         Poll::Ready(item)

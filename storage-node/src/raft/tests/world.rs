@@ -97,6 +97,8 @@ pub(super) enum Mode {
     Freeze,
     /// No request arrives, but replies do.
     Mute,
+    /// Requests with entries are lost.
+    NoEntries,
 }
 
 /// The link from one node to another.
@@ -154,12 +156,16 @@ impl Wire {
                 frame
             }
         };
-        let through = move |frame: Frame| {
+        let through = move |mut frame: Frame| {
             seen += 1;
             self.count(&frame);
             stream::iter(match self.mode() {
                 Mode::Lose if seen % 7 == 0 => vec![],
                 Mode::Repeat => vec![frame.clone(), frame],
+                Mode::NoEntries => {
+                    frame.messages.retain(|it| !matches!(&it.body, Some(Body::Append(it)) if !it.entries.is_empty()));
+                    vec![frame]
+                }
                 _ => vec![frame],
             })
         };
