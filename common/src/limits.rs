@@ -98,3 +98,5 @@ pub const FRAME_OPS_MAX: usize = 1024;
 pub const MESSAGE_BYTES_MAX: usize = APPEND_BYTES_MAX + FRAME_BYTES_MAX;
 /// Interval at which gateways report the activity of their folds to storage nodes.
 pub const FOLD_REPORT_INTERVAL: std::time::Duration = std::time::Duration::from_secs(5);
+/// The most folds of a bucket.
+pub const FOLDS_MAX: usize = 100;

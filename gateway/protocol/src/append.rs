@@ -3,14 +3,17 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName};
+use http::{HeaderMap, HeaderName, Response};
 use ursula_common::limits::{PRODUCER_ID_BYTES_MAX, PRODUCER_NUMBER_MAX, STREAM_SEQ_BYTES_MAX};
-use ursula_common::verb::{Append, Op, Producer};
+use ursula_common::verb::{Append, Appended, Op, Producer};
 use ursula_common::{ContentType, Offset, StreamKey};
 
 use crate::body::{self, StoredBody};
-use crate::headers::{self, IF_MATCH, PRODUCER_EPOCH, PRODUCER_ID, PRODUCER_SEQ, STREAM_EXPECTED_OFFSET, STREAM_SEQ};
-use crate::{ProtocolError, request};
+use crate::headers::{
+    self, IF_MATCH, ORIGIN, PRODUCER_EPOCH, PRODUCER_ID, PRODUCER_SEQ, STREAM_EXPECTED_OFFSET, STREAM_SEQ,
+};
+use crate::response::{self, position};
+use crate::{Context, ProtocolError, status};
 
 /// The head of an append request.
 #[derive(Debug, Clone, PartialEq)]
@@ -35,17 +38,6 @@ pub struct AppendOp {
     pub context: Context,
 }
 
-/// Properties of the request that the response depends on. The default is right for everything but appends.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Context {
-    /// The expected offset was sent as `If-Match`.
-    pub if_match: bool,
-    /// The request has no body and only closes the stream.
-    pub close_only: bool,
-    /// A repeated request would be applied twice.
-    pub repeatable: bool,
-}
-
 impl AppendParts {
     /// Whether the append closes the stream.
     pub fn closes(&self) -> bool {
@@ -55,7 +47,7 @@ impl AppendParts {
     /// Parses the headers, those of producers first, like the reference server.
     pub(crate) fn parse(key: StreamKey, headers: &HeaderMap) -> Result<Self, ProtocolError> {
         if headers::are_common(headers) {
-            request::check_length(headers)?;
+            headers::check_length(headers)?;
             let content_type = body::content_type(headers)?;
             return Ok(AppendParts {
                 key,
@@ -68,7 +60,7 @@ impl AppendParts {
             });
         }
         let producer = producer(headers)?;
-        request::check_length(headers)?;
+        headers::check_length(headers)?;
         let (expected_offset, if_match) = expected_offset(headers)?;
         Ok(AppendParts {
             key,
@@ -169,6 +161,20 @@ fn expected_offset(headers: &HeaderMap) -> Result<(Option<Offset>, bool), Protoc
             Ok((Some(offset.ok_or_else(|| headers::invalid(IF_MATCH, problem))?), true))
         }
     }
+}
+
+/// The append is stored.
+pub fn appended(reply: &Appended, context: Context, request: &HeaderMap) -> Response<Bytes> {
+    // A browser sends `Origin` with each POST. No cache stores this response, so it needs no `Vary`.
+    let new = if request.contains_key(ORIGIN) { response::new } else { response::short };
+    let mut response = new(status::appended(reply, context), Bytes::new());
+    let headers = response.headers_mut();
+    position(headers, reply.tail, reply.closed);
+    if let Some((epoch, seq)) = reply.producer {
+        headers.insert(PRODUCER_EPOCH, epoch.into());
+        headers.insert(PRODUCER_SEQ, seq.into());
+    }
+    response
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The query parameter `at`: a point in time, as RFC 3339 or in milliseconds since 1970.
+//! Points in time. Responses have them as RFC 3339, and the query parameter `at` also in milliseconds since 1970.
 
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -41,6 +41,24 @@ pub(crate) fn parse_named(name: &'static str, text: &str) -> Result<Millis, Prot
     let millis = date.unix_timestamp_nanos().div_euclid(1_000_000);
     let is_whole = date.unix_timestamp_nanos().rem_euclid(1_000_000) == 0;
     Ok(Millis(u64::try_from(if is_whole { millis } else { millis + 1 }).unwrap_or(0)))
+}
+
+/// Formats a time like a client's `Stream-Expires-At`, in whole seconds.
+pub fn in_seconds(at: Millis) -> String {
+    let seconds = i64::try_from(at.0 / 1000).unwrap_or(i64::MAX);
+    let date = OffsetDateTime::from_unix_timestamp(seconds).ok().and_then(|date| date.format(&Rfc3339).ok());
+    date.unwrap_or_else(|| format!("{seconds} s after 1970"))
+}
+
+/// A point in time as RFC 3339 with milliseconds. `None` if it is not known or after the year 9999.
+pub(crate) fn in_millis(time: Millis) -> Option<String> {
+    if time == Millis(0) {
+        return None;
+    }
+    let at = OffsetDateTime::from_unix_timestamp(i64::try_from(time.0 / 1000).ok()?).ok()?;
+    let (year, month, day) = (at.year(), u8::from(at.month()), at.day());
+    let (hour, minute, second, milli) = (at.hour(), at.minute(), at.second(), time.0 % 1000);
+    Some(format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{milli:03}Z"))
 }
 
 #[cfg(test)]

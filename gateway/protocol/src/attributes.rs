@@ -6,8 +6,8 @@ use ursula_common::verb::{Op, PatchAttributes};
 use ursula_common::{AttributePatch, Attributes, StreamKey};
 
 use crate::headers::{self, CACHE_CONTROL, CONTENT_TYPE, ETAG, IF_MATCH, STREAM_ATTRIBUTES};
-use crate::respond::{JSON, NO_STORE, expose, response};
-use crate::{ProtocolError, request, status};
+use crate::response::{self, JSON, NO_STORE, expose};
+use crate::{ProtocolError, status};
 
 /// The head of a request that changes attributes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub struct PatchParts {
 
 impl PatchParts {
     pub(crate) fn parse(key: StreamKey, headers: &HeaderMap) -> Result<PatchParts, ProtocolError> {
-        request::check_length(headers)?;
+        headers::check_length(headers)?;
         let parse = |text: &str| {
             // A proxy that compresses a response makes its tag weak.
             let text = text.strip_prefix("W/").unwrap_or(text);
@@ -62,14 +62,14 @@ pub fn confirm(request: &HeaderMap, is_new: bool, response: &mut HeaderMap) {
 
 /// The attributes of a stream.
 pub fn found(attributes: &Attributes) -> Response<Bytes> {
-    let mut response = response(status::OK, Bytes::copy_from_slice(attributes.as_str().as_bytes()));
+    let mut response = response::new(status::OK, Bytes::copy_from_slice(attributes.as_str().as_bytes()));
     response.headers_mut().extend([(CONTENT_TYPE, JSON), (CACHE_CONTROL, NO_STORE), (ETAG, etag(attributes.tag()))]);
     response
 }
 
 /// The attributes are changed, and have this tag.
 pub fn patched(tag: u64) -> Response<Bytes> {
-    let mut response = response(status::NO_CONTENT, Bytes::new());
+    let mut response = response::new(status::NO_CONTENT, Bytes::new());
     response.headers_mut().insert(ETAG, etag(tag));
     response
 }

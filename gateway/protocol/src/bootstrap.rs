@@ -18,11 +18,13 @@ use serde::Serialize;
 use ursula_common::ContentType;
 use ursula_common::verb::SnapshotInfo;
 
-use crate::fold::plain_type;
+use crate::content::DataKind;
+use crate::fold_name::plain_type;
 use crate::headers::{CACHE_CONTROL, CONTENT_TYPE};
 use crate::multipart::Multipart;
-use crate::respond::{self, PageHead};
-use crate::sse::DataKind;
+use crate::read::page::PageHead;
+use crate::response::{self, JSON, NO_STORE};
+use crate::snapshot::response::{page_part, snapshot_part};
 use crate::{ProtocolError, query, status};
 
 /// How many bytes are converted at a time. A multiple of three, so that base64 has no padding in between.
@@ -120,9 +122,9 @@ impl Bootstrap {
         match self {
             Bootstrap::Multipart(multipart) => multipart.response(()),
             Bootstrap::Json(_) => {
-                let mut response = respond::response(status::OK, ());
-                response.headers_mut().insert(CONTENT_TYPE, respond::JSON);
-                response.headers_mut().insert(CACHE_CONTROL, respond::NO_STORE);
+                let mut response = response::new(status::OK, ());
+                response.headers_mut().insert(CONTENT_TYPE, JSON);
+                response.headers_mut().insert(CACHE_CONTROL, NO_STORE);
                 response
             }
         }
@@ -136,7 +138,7 @@ impl Bootstrap {
     /// Begins the snapshot, which must come first. `is_json` is the result of the check.
     pub fn snapshot(&mut self, info: &SnapshotInfo, is_json: bool) -> Bytes {
         match self {
-            Bootstrap::Multipart(multipart) => multipart.part(&respond::snapshot_part(info)),
+            Bootstrap::Multipart(multipart) => multipart.part(&snapshot_part(info)),
             Bootstrap::Json(json) => {
                 let content_type = info.content_type.as_str();
                 let head = SnapshotHead { offset: info.at.to_string(), content_type };
@@ -154,7 +156,7 @@ impl Bootstrap {
     /// Begins the stream, which must come last. It has all stored bytes between the offsets of `head`.
     pub fn stream(&mut self, head: &PageHead) -> Bytes {
         match self {
-            Bootstrap::Multipart(multipart) => multipart.part(&respond::page_part(head)),
+            Bootstrap::Multipart(multipart) => multipart.part(&page_part(head)),
             Bootstrap::Json(json) => {
                 let content_type = plain_type(&head.content_type);
                 let start = match json.has_snapshot {

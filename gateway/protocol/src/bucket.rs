@@ -1,4 +1,6 @@
-//! The settings of a bucket in request headers.
+//! Requests about buckets: their settings in headers, and lists of them and their names.
+
+pub(crate) mod response;
 
 use http::{HeaderMap, HeaderName};
 use ursula_common::BucketName;
@@ -87,6 +89,30 @@ fn limit(
             limit => Ok(Some(limit)),
         },
     }
+}
+
+/// A page of the names in a bucket.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ListParts {
+    /// The bucket.
+    pub bucket: BucketName,
+    /// Only names with this prefix.
+    pub prefix: String,
+    /// Only names after this one.
+    pub after: Option<String>,
+    /// The most names to return, 1 to [`LIST_ITEMS_MAX`].
+    pub limit: u32,
+}
+
+/// A page of the list of buckets.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BucketsParts {
+    /// Only names with this prefix.
+    pub prefix: String,
+    /// Only names after this one.
+    pub after: String,
+    /// The most buckets to return, 1 to [`LIST_ITEMS_MAX`].
+    pub limit: u32,
 }
 
 #[cfg(test)]

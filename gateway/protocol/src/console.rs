@@ -7,7 +7,7 @@ use crate::headers::{
     ACCEPT, ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_SECURITY_POLICY, CONTENT_TYPE,
     CROSS_ORIGIN_OPENER_POLICY, ETAG, LOCATION, REFERRER_POLICY, VARY, X_FRAME_OPTIONS,
 };
-use crate::respond::{NO_STORE, response};
+use crate::response::{self, NO_STORE};
 use crate::{IfNoneMatch, status};
 
 /// The console runs only its own scripts, calls only its own origin, and cannot turn text into markup.
@@ -85,9 +85,9 @@ impl ConsoleFile {
     pub fn response(&self, accepts_gzip: bool, if_none_match: &IfNoneMatch) -> Response<Bytes> {
         let is_known = if_none_match.matches(&self.etag);
         let mut response = match (is_known, accepts_gzip) {
-            (true, _) => response(status::NOT_MODIFIED, Bytes::new()),
-            (false, true) => response(status::OK, self.gzipped.clone()),
-            (false, false) => response(status::OK, self.plain.clone()),
+            (true, _) => response::new(status::NOT_MODIFIED, Bytes::new()),
+            (false, true) => response::new(status::OK, self.gzipped.clone()),
+            (false, false) => response::new(status::OK, self.plain.clone()),
         };
         let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, self.content_type.clone());
@@ -110,7 +110,7 @@ impl ConsoleFile {
 
 /// The redirect to the console. Its location is relative, so that it also works below a path of a proxy.
 pub fn entrance() -> Response<Bytes> {
-    let mut response = response(status::FOUND, Bytes::new());
+    let mut response = response::new(status::FOUND, Bytes::new());
     let headers = response.headers_mut();
     headers.insert(LOCATION, HeaderValue::from_static("console/"));
     headers.insert(VARY, HeaderValue::from_static("accept"));

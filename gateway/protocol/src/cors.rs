@@ -8,7 +8,7 @@ use crate::headers::{
     ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_ALLOW_PRIVATE_NETWORK, ACCESS_CONTROL_MAX_AGE,
     ACCESS_CONTROL_REQUEST_HEADERS, ACCESS_CONTROL_REQUEST_PRIVATE_NETWORK, ORIGIN, SEC_FETCH_SITE, VARY,
 };
-use crate::respond::{TRUE, response};
+use crate::response::{self, TRUE};
 use crate::{ProtocolError, status};
 
 const ALLOWED_METHODS: HeaderValue = HeaderValue::from_static("GET, POST, PUT, PATCH, DELETE, HEAD, OPTIONS");
@@ -147,7 +147,7 @@ impl Cors {
 
 /// The response to a preflight request, which allows all headers that the page lists.
 pub fn preflight(request: &HeaderMap) -> Response<Bytes> {
-    let mut response = response(status::NO_CONTENT, Bytes::new());
+    let mut response = response::new(status::NO_CONTENT, Bytes::new());
     let headers = response.headers_mut();
     headers.insert(ACCESS_CONTROL_ALLOW_METHODS, ALLOWED_METHODS);
     headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, requested(request).unwrap_or(ALLOWED_HEADERS));

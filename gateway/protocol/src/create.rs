@@ -1,21 +1,22 @@
 //! PUT: create a stream or a fork.
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, Uri};
+use http::{HeaderMap, HeaderName, HeaderValue, Response, Uri};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use ursula_common::limits::{EXPIRES_AT_BYTES_MAX, RETENTION_BYTES_MAX, SNAPSHOTS_MAX, TTL_SECONDS_MAX};
-use ursula_common::verb::{Create, ForkFrom, Lifetime, Op, Retention};
+use ursula_common::verb::{Create, Created, ForkFrom, Lifetime, Op, Retention};
 use ursula_common::{Attributes, ContentType, Millis, Offset, StreamKey};
 
 use crate::body::{self, StoredBody};
-use crate::fold::{self, FoldName};
+use crate::fold_name::{FoldName, stored_type};
 use crate::headers::{
-    self, STREAM_EXPIRES_AT, STREAM_FOLD, STREAM_FORK_OFFSET, STREAM_FORK_SUB_OFFSET, STREAM_FORKED_FROM,
-    STREAM_RETENTION_MAX_AGE, STREAM_RETENTION_MAX_BYTES, STREAM_RETENTION_MAX_SNAPSHOTS, STREAM_RETENTION_SNAPSHOT,
-    STREAM_TTL,
+    self, CONTENT_TYPE, LOCATION, STREAM_EXPIRES_AT, STREAM_FOLD, STREAM_FORK_OFFSET, STREAM_FORK_SUB_OFFSET,
+    STREAM_FORKED_FROM, STREAM_RETENTION_MAX_AGE, STREAM_RETENTION_MAX_BYTES, STREAM_RETENTION_MAX_SNAPSHOTS,
+    STREAM_RETENTION_SNAPSHOT, STREAM_TTL,
 };
-use crate::{ProtocolError, Route, attributes, request, route};
+use crate::response::{self, content_type, position};
+use crate::{ProtocolError, Route, at, attributes, route, status};
 
 /// The head of a create request.
 #[derive(Debug, Clone, PartialEq)]
@@ -34,7 +35,7 @@ pub struct CreateParts {
 
 impl CreateParts {
     pub(crate) fn parse(key: StreamKey, headers: &HeaderMap) -> Result<Self, ProtocolError> {
-        request::check_length(headers)?;
+        headers::check_length(headers)?;
         let (content_type, lifetime, mut retention) =
             (body::content_type(headers)?, lifetime(headers)?, retention(headers)?);
         let (closed, fork) = (headers::closed(headers)?, fork(headers)?);
@@ -63,7 +64,9 @@ impl CreateParts {
     /// [`ProtocolError::ExpiresInThePast`].
     pub fn check_lifetime(&self, now: Millis) -> Result<(), ProtocolError> {
         match &self.lifetime {
-            Lifetime::ExpiresAt { at, .. } if *at <= now => Err(ProtocolError::ExpiresInThePast { now: date(now) }),
+            Lifetime::ExpiresAt { at, .. } if *at <= now => {
+                Err(ProtocolError::ExpiresInThePast { now: at::in_seconds(now) })
+            }
             _ => Ok(()),
         }
     }
@@ -87,7 +90,7 @@ impl CreateParts {
     /// If both together are too long.
     pub fn choose_fold(&mut self) -> Result<(), ProtocolError> {
         if let Some(name) = &self.fold {
-            self.content_type = Some(fold::stored_type(&self.content_type.take().unwrap_or_default(), name)?);
+            self.content_type = Some(stored_type(&self.content_type.take().unwrap_or_default(), name)?);
         }
         Ok(())
     }
@@ -164,13 +167,6 @@ fn retention(headers: &HeaderMap) -> Result<Retention, ProtocolError> {
     })
 }
 
-/// Formats a time like a client's `Stream-Expires-At`, in whole seconds.
-pub(crate) fn date(at: Millis) -> String {
-    let seconds = i64::try_from(at.0 / 1000).unwrap_or(i64::MAX);
-    let date = OffsetDateTime::from_unix_timestamp(seconds).ok().and_then(|date| date.format(&Rfc3339).ok());
-    date.unwrap_or_else(|| format!("{seconds} s after 1970"))
-}
-
 fn point_in_time(text: &str) -> Option<Millis> {
     if text.len() > EXPIRES_AT_BYTES_MAX {
         return None;
@@ -214,6 +210,18 @@ fn source_key(text: &str) -> Result<StreamKey, ProtocolError> {
         Some(Route::Stream(key)) => Ok(key),
         _ => Err(headers::invalid(STREAM_FORKED_FROM, problem)),
     }
+}
+
+/// The stream exists; `location` is sent if it is new.
+pub fn created(reply: &Created, location: Option<HeaderValue>) -> Response<Bytes> {
+    let mut response = response::new(status::created(reply.new), Bytes::new());
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_TYPE, content_type(&reply.content_type));
+    position(headers, reply.tail, reply.closed);
+    if let Some(location) = location.filter(|_| reply.new) {
+        headers.insert(LOCATION, location);
+    }
+    response
 }
 
 #[cfg(test)]

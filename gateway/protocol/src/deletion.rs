@@ -1,6 +1,4 @@
-//! Requests and responses about deleted streams: listing and undeleting those that a bucket keeps, and erasures.
-
-use std::fmt;
+//! Deletions: trims, the list of the streams that a bucket keeps, their return, and erasures.
 
 use bytes::Bytes;
 use http::Response;
@@ -8,45 +6,18 @@ use serde::Serialize;
 use ursula_common::limits::STREAM_NAME_BYTES_MAX;
 use ursula_common::selection::Part;
 use ursula_common::verb::StreamInfo;
-use ursula_common::{BucketName, ClusterId, Error, Millis, StreamId, StreamKey, StreamName};
+use ursula_common::{BucketName, Error, Millis, Offset, StreamId, StreamKey, StreamName};
 
-use crate::control::created_at;
-use crate::fold::plain_type;
+use crate::fold_name::plain_type;
+use crate::headers::{self, STREAM_EARLIEST_OFFSET};
+pub use crate::path::{DeletionRoute, ErasureId};
+use crate::query::{self, list_limit};
 use crate::refuse::error_with_forks;
-use crate::request::list_limit;
-use crate::{ProtocolError, headers, path, query, respond, status};
+use crate::response::{self, offset};
+use crate::{ProtocolError, at, path, status};
 
 /// The most forks that a refusal names.
 pub const NAMED_FORKS_MAX: usize = 100;
-
-/// A path about deletions, below `__ds/`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum DeletionRoute {
-    /// The deleted streams that the bucket keeps.
-    Deleted,
-    /// Those with this name.
-    Undelete(String),
-    /// The erasures of the bucket.
-    Erasures,
-    /// One erasure.
-    Erasure(ErasureId),
-}
-
-impl DeletionRoute {
-    /// `None` for other paths.
-    pub(crate) fn parse(path: &str) -> Result<Option<DeletionRoute>, ProtocolError> {
-        Ok(Some(match path.split_once('/').map_or((path, None), |(kind, rest)| (kind, Some(rest))) {
-            ("deleted", None) => DeletionRoute::Deleted,
-            ("deleted", Some(_)) => return Err(ProtocolError::NotFound),
-            ("undelete", name) => DeletionRoute::Undelete(name.unwrap_or_default().to_owned()),
-            ("erasures", None) => DeletionRoute::Erasures,
-            ("erasures", Some(id)) => {
-                DeletionRoute::Erasure(ErasureId::parse(id).ok_or(ProtocolError::ErasureNotFound)?)
-            }
-            _ => return Ok(None),
-        }))
-    }
-}
 
 /// A page of the deleted streams of a bucket.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -106,7 +77,7 @@ pub struct EraseParts {
 impl EraseParts {
     pub(crate) fn parse(bucket: BucketName, text: Option<&str>) -> Result<EraseParts, ProtocolError> {
         let wrong = |name, problem| Err(ProtocolError::InvalidQuery { name, problem });
-        let part = match (stream_in(&bucket, text, "stream")?, prefix(text)?, flag(text, "all")?) {
+        let part = match (stream_in(&bucket, text, "stream")?, prefix(text)?, query::flag(text, "all")?) {
             (Some(key), None, false) => Part::name(key.name.as_str()),
             // A variable that is not set must not erase a bucket.
             (None, Some(prefix), false) if prefix.is_empty() => {
@@ -116,7 +87,7 @@ impl EraseParts {
             (None, None, true) => Part::prefix(""),
             _ => return wrong("stream", "or prefix or all=true must say what to erase, and only one of them"),
         };
-        Ok(EraseParts { bucket, part, with_forks: flag(text, "forks")? })
+        Ok(EraseParts { bucket, part, with_forks: query::flag(text, "forks")? })
     }
 }
 
@@ -140,43 +111,8 @@ fn prefix(text: Option<&str>) -> Result<Option<String>, ProtocolError> {
     }
 }
 
-fn flag(text: Option<&str>, name: &'static str) -> Result<bool, ProtocolError> {
-    match query::single(text, name)?.as_deref() {
-        None | Some("false") => Ok(false),
-        Some("true") => Ok(true),
-        Some(_) => Err(ProtocolError::InvalidQuery { name, problem: "must be true or false" }),
-    }
-}
-
 fn stream_id(text: &str) -> Option<StreamId> {
     headers::canonical_digits(text).map(StreamId)
-}
-
-/// Names an erasure. Another cluster does not know it, also after a restore.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ErasureId {
-    cluster: u32,
-    /// The number of its request for a purge, which is its time.
-    pub number: Millis,
-}
-
-impl ErasureId {
-    /// The id of a request in a cluster.
-    pub fn new(cluster: ClusterId, number: Millis) -> ErasureId {
-        ErasureId { cluster: cluster.0 as u32, number }
-    }
-
-    fn parse(text: &str) -> Option<ErasureId> {
-        let (cluster, number) = text.split_once('-')?;
-        let id = ErasureId { cluster: u32::from_str_radix(cluster, 16).ok()?, number: Millis(number.parse().ok()?) };
-        (id.to_string() == text).then_some(id)
-    }
-}
-
-impl fmt::Display for ErasureId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:08x}-{}", self.cluster, self.number.0)
-    }
 }
 
 /// A deleted stream that its bucket keeps.
@@ -218,11 +154,11 @@ pub fn deleted(bucket: &BucketName, streams: &[DeletedStream], has_more: bool) -
         id: info.id.0.to_string(),
         content_type: plain_type(&info.content_type),
         bytes: info.tail.0 - info.earliest.0,
-        deleted_at: created_at(deleted_at.0),
-        kept_until: created_at(kept_until.0),
+        deleted_at: at::in_seconds(*deleted_at),
+        kept_until: at::in_seconds(*kept_until),
     });
     let next = streams.last().filter(|_| has_more).map(|last| format!("{}:{}", last.info.id.0, last.name.owner()));
-    respond::json(status::OK, &DeletedList { bucket: bucket.as_str(), streams: entries.collect(), next })
+    response::json(status::OK, &DeletedList { bucket: bucket.as_str(), streams: entries.collect(), next })
 }
 
 #[derive(Serialize)]
@@ -240,11 +176,11 @@ pub fn erasure(id: ErasureId, deadline: Millis, is_done: bool, erased: Option<u6
     let body = Erasure {
         id: id.to_string(),
         status: if is_done { "done" } else { "pending" },
-        requested_at: created_at(id.number.0),
-        deadline: created_at(deadline.0),
+        requested_at: at::in_seconds(id.number),
+        deadline: at::in_seconds(deadline),
         streams: erased,
     };
-    let mut response = respond::json(if erased.is_some() { status::ACCEPTED } else { status::OK }, &body);
+    let mut response = response::json(if erased.is_some() { status::ACCEPTED } else { status::OK }, &body);
     response.extensions_mut().insert(id);
     response
 }
@@ -260,6 +196,13 @@ pub fn has_forks(forks: &[StreamKey]) -> Response<Bytes> {
         }
     };
     error_with_forks(&Error::HasForks, &message, &names)
+}
+
+/// The beginning of the stream was removed.
+pub fn trimmed(earliest: Offset) -> Response<Bytes> {
+    let mut response = response::new(status::NO_CONTENT, Bytes::new());
+    response.headers_mut().insert(STREAM_EARLIEST_OFFSET, offset(earliest));
+    response
 }
 
 #[cfg(test)]

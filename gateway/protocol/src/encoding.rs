@@ -5,8 +5,6 @@ use http::HeaderMap;
 use crate::ProtocolError;
 use crate::headers::CONTENT_ENCODING;
 
-/// The supported codings, as in `Accept-Encoding`.
-pub(crate) const ACCEPTED: &str = "gzip, deflate, zstd, br";
 /// The most codings that can be applied to one body.
 const CODINGS_MAX: usize = 4;
 /// Characters of an unsupported value that the error quotes.

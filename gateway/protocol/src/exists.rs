@@ -5,7 +5,7 @@ use http::Response;
 use ursula_common::verb::{Create, Lifetime, Retention, StreamInfo};
 use ursula_common::{ContentType, Error, Offset, StreamKey};
 
-use crate::fold::{chosen, plain_type};
+use crate::fold_name::{chosen, plain_type};
 use crate::refuse;
 
 const FORKS_NAMED_MAX: usize = 10;

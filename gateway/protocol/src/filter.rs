@@ -12,8 +12,8 @@ use ursula_common::limits::{FILTER_TERM_BYTES_MAX, FILTER_TERMS_MAX};
 use ursula_common::work::Meter;
 
 use crate::ProtocolError;
+use crate::content::DataKind;
 use crate::query::{self, invalid};
-use crate::sse::DataKind;
 use texts::{PIECE_BYTES, Pieces, lower_case};
 
 /// The work to take a message or record from its page, apart from its bytes.

@@ -1,49 +1,21 @@
 //! Folds: requests that push, list and remove them, requests for the states that they compute, and the table in which a
 //! bucket keeps them.
 
-mod choice;
+pub mod events;
 mod preview;
+pub(crate) mod response;
 mod state;
 
 use serde::{Deserialize, Serialize};
 use ursula_common::BucketName;
-use ursula_common::limits::STREAM_NAME_BYTES_MAX;
+use ursula_common::limits::{FOLDS_MAX, STREAM_NAME_BYTES_MAX};
 use ursula_common::name::is_internal;
 
+pub use crate::fold_name::{FoldName, chosen};
 use crate::headers::{self, STREAM_FOLD};
 use crate::{ProtocolError, query};
-pub use choice::chosen;
-pub(crate) use choice::{plain_type, stored_type};
 pub use preview::PreviewParts;
 pub use state::{StateId, StateParts};
-
-/// The most folds of a bucket.
-pub const FOLDS_MAX: usize = 100;
-/// The longest name of a fold.
-const NAME_BYTES_MAX: usize = 64;
-
-/// The name of a fold in its bucket: 1 to 64 characters of a-z, A-Z, 0-9, `_`, `-` and `.`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FoldName(String);
-
-impl FoldName {
-    /// Checks a name.
-    ///
-    /// # Errors
-    /// [`ProtocolError::FoldName`].
-    pub fn parse(text: &str) -> Result<FoldName, ProtocolError> {
-        let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte);
-        match (1..=NAME_BYTES_MAX).contains(&text.len()) && text.bytes().all(is_valid) {
-            true => Ok(FoldName(text.to_owned())),
-            false => Err(ProtocolError::FoldName),
-        }
-    }
-
-    /// The name as text.
-    pub fn as_str(&self) -> &str {
-        &self.0
-    }
-}
 
 /// The head of a request that pushes a fold. The body is a module, or the text of a built-in fold.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,7 +34,7 @@ impl PushFoldParts {
     pub(crate) fn parse(bucket: BucketName, name: FoldName, text: Option<&str>) -> Result<Self, ProtocolError> {
         let wrong = |problem| ProtocolError::InvalidQuery { name: "prefix", problem };
         let prefix = query::text(text, "prefix")?;
-        let skip_refused = skip_refused(text)?;
+        let skip_refused = query::boolean("skip-refused", query::text(text, "skip-refused")?)?;
         match (&prefix, query::text(text, "opt-in")?.as_deref()) {
             // With a default, a new version that is pushed without its prefix would apply to other streams.
             (None, None) => Err(wrong(
@@ -77,14 +49,6 @@ impl PushFoldParts {
                 Err(ProtocolError::InvalidQuery { name: "opt-in", problem: "must be true, and excludes prefix" })
             }
         }
-    }
-}
-
-fn skip_refused(text: Option<&str>) -> Result<bool, ProtocolError> {
-    match query::text(text, "skip-refused")?.as_deref() {
-        None | Some("false") => Ok(false),
-        Some("true") => Ok(true),
-        Some(_) => Err(ProtocolError::InvalidQuery { name: "skip-refused", problem: "must be true or false" }),
     }
 }
 

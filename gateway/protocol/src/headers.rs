@@ -3,6 +3,7 @@
 //! Other modules take names only from here, so [`REQUEST`] and [`RESPONSE`] are complete.
 
 use http::{HeaderMap, HeaderName};
+use ursula_common::limits::APPEND_BYTES_MAX;
 
 use crate::ProtocolError;
 
@@ -173,4 +174,13 @@ pub(crate) fn digits(text: &str) -> Option<u64> {
 /// Parses a `u64` that has only digits and no leading zeros.
 pub(crate) fn canonical_digits(text: &str) -> Option<u64> {
     digits(text).filter(|_| text.len() == 1 || !text.starts_with('0'))
+}
+
+/// Rejects a request whose `Content-Length` is too large.
+pub(crate) fn check_length(headers: &HeaderMap) -> Result<(), ProtocolError> {
+    match single(headers, CONTENT_LENGTH)?.map(digits) {
+        None => Ok(()),
+        Some(Some(length)) if length <= APPEND_BYTES_MAX as u64 => Ok(()),
+        Some(_) => Err(ProtocolError::BodyTooLarge),
+    }
 }

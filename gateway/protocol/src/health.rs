@@ -1,10 +1,11 @@
-//! The response that describes the health of the cluster.
+//! The responses of the probes, and the one that describes the health of the cluster.
 
 use bytes::Bytes;
 use http::Response;
 use serde::Serialize;
 
-use crate::{respond, status};
+use crate::response::{self, json};
+use crate::status;
 
 /// The health of a cluster at one moment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -24,7 +25,7 @@ pub struct ClusterHealth {
 impl ClusterHealth {
     /// The status is 200 whatever the verdict: the request has succeeded.
     pub fn response(&self) -> Response<Bytes> {
-        respond::json(status::OK, self)
+        response::json(status::OK, self)
     }
 }
 
@@ -100,4 +101,38 @@ pub enum ReplicaRole {
     Follower,
     /// It has no vote.
     Learner,
+}
+
+#[derive(Serialize)]
+struct State {
+    status: &'static str,
+}
+
+/// The response of the liveness probe.
+pub fn health() -> Response<Bytes> {
+    json(status::OK, &State { status: "ok" })
+}
+
+/// Whether a gateway serves requests, or why not.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Readiness {
+    /// It serves requests.
+    Ready,
+    /// It has not found its cluster yet, or waits for its first keys.
+    Starting,
+    /// No node of the cluster that it has found answers.
+    Disconnected,
+    /// It is about to stop.
+    Stopping,
+}
+
+/// The response of the readiness probe.
+pub fn ready(readiness: Readiness) -> Response<Bytes> {
+    let status = match readiness {
+        Readiness::Ready => "ready",
+        Readiness::Starting => "starting",
+        Readiness::Disconnected => "disconnected",
+        Readiness::Stopping => "stopping",
+    };
+    json(status::ready(readiness == Readiness::Ready), &State { status })
 }

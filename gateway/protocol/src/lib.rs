@@ -7,6 +7,9 @@
 //! 2. [`AppendParts::store`] and [`CreateParts::store`] check the body and convert it to its stored form (snapshots are
 //!    stored unchanged). `into_op` makes the verb.
 //! 3. [`respond`], [`records`], [`multipart`] and [`sse`] render replies; [`error`] and [`rejection`] render failures.
+//!
+//! The modules have three layers, which `tests/tests/tidy/layers.rs` lists: headers, queries, paths and errors; one module for
+//! each feature, with its parser and its responses; and the router.
 
 mod access;
 mod append;
@@ -16,22 +19,26 @@ pub mod body;
 mod bootstrap;
 mod bucket;
 pub mod console;
+mod content;
 pub mod control;
 mod cors;
 mod create;
 pub mod cursor;
 pub mod deletion;
+mod describe;
 mod encoding;
 mod etag;
 mod exists;
 mod filter;
 pub mod fold;
+mod fold_name;
 pub mod follow;
 pub mod headers;
 pub mod health;
 mod json_check;
 pub mod list;
 pub mod multipart;
+mod parameters;
 mod path;
 mod query;
 mod quota;
@@ -41,18 +48,22 @@ mod refuse;
 mod rejection;
 mod request;
 pub mod respond;
+mod response;
+mod router;
 pub mod search;
 mod snapshot;
 pub mod sse;
 mod status;
 
 pub use access::{header_token, take_query_token};
-pub use append::{AppendOp, AppendParts, Context};
+pub use append::{AppendOp, AppendParts};
+pub use at::in_seconds;
 pub use body::StoredBody;
 pub use bootstrap::{Bootstrap, BootstrapForm, JsonParts};
-pub use bucket::CreateBucketParts;
-pub use control::{ControlAction, ControlParts, ControlRoute, WorkerAction};
-pub use cors::{Cors, preflight};
+pub use bucket::{BucketsParts, CreateBucketParts, ListParts};
+pub use content::Format;
+pub use control::{ControlAction, ControlParts};
+pub use cors::{Cors, RequestOrigin, preflight};
 pub use create::CreateParts;
 pub use encoding::{Coding, codings};
 pub use etag::IfNoneMatch;
@@ -60,16 +71,18 @@ pub use exists::{name_reserved, stream_exists};
 pub use filter::Filter;
 pub use follow::{FollowFrom, FollowParts};
 pub use json_check::JsonCheck;
-pub use path::{ROUTES, Route, route};
+pub use parameters::asks_for_messages;
+pub use path::{ControlRoute, ROUTES, Route, WorkerAction, route};
 pub use query::PARAMETERS;
-pub use quota::{Quota, QuotaOwner, QuotaUnit, add_quotas};
+pub use quota::add_quotas;
 pub use read::{Live, ReadParts, Reconnect, Until, accepts_events};
-pub use records::Format;
 pub use refuse::{ErrorCode, error, missing_stream_or_state, rejection};
 pub use rejection::ProtocolError;
-pub use request::{BucketsParts, ListParts, Request, asks_for_messages, check_host, parse};
+pub use rejection::quota::{Quota, QuotaOwner, QuotaUnit};
+pub use request::Request;
+pub use router::{check_host, parse};
 pub use snapshot::{PublishParts, SnapshotParts, WantedSnapshot};
-pub use status::{is_own_failure, is_throttled, status_number};
+pub use status::{Context, is_own_failure, is_throttled, status_number};
 
 #[cfg(test)]
 mod tests;

@@ -9,10 +9,9 @@ use serde_json::value::RawValue;
 use ursula_common::verb::{ListEntry, ListOrder, StreamInfo};
 use ursula_common::{Attributes, BucketName, ClusterId, Condition, StreamKey};
 
-use crate::fold::plain_type;
+use crate::fold_name::plain_type;
 use crate::query::{self, invalid};
-use crate::records::date;
-use crate::{ListParts, ProtocolError, filter, path, respond, status};
+use crate::{ListParts, ProtocolError, at, filter, path, response, status};
 pub use cursor::{Cursor, QueryId, StreamRest};
 
 /// The head of a request for a list with details.
@@ -107,7 +106,7 @@ pub fn page(
     let folders = listed.iter().filter(|listed| listed.entry.info.is_none());
     let folders = folders.map(|listed| listed.entry.position.name.as_str());
     let folders = matches!(order, ListOrder::Folders(_)).then(|| folders.collect());
-    respond::json(status::OK, &Page { bucket: bucket.as_str(), streams: streams.collect(), folders, next })
+    response::json(status::OK, &Page { bucket: bucket.as_str(), streams: streams.collect(), folders, next })
 }
 
 fn details<'a>(listed: &'a Listed, info: &'a StreamInfo, may_name: impl Fn(&StreamKey) -> bool) -> Details<'a> {
@@ -118,8 +117,8 @@ fn details<'a>(listed: &'a Listed, info: &'a StreamInfo, may_name: impl Fn(&Stre
         tail: info.tail.to_string(),
         earliest: (info.earliest > info.tail.first()).then(|| info.earliest.to_string()),
         closed: info.closed,
-        created_at: date(info.created.time()),
-        appended_at: date(info.appended.time()),
+        created_at: at::in_millis(info.created.time()),
+        appended_at: at::in_millis(info.appended.time()),
         forked_from: info.fork.as_ref().filter(|fork| may_name(&fork.source)).map(|fork| path::of(&fork.source)),
         fork_offset: info.fork.as_ref().map(|fork| fork.at.to_string()),
         attributes: serde_json::from_str(info.attributes.as_ref().map_or(Attributes::NONE, Attributes::as_str)).ok(),

@@ -4,7 +4,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use http::{HeaderMap, HeaderValue, Response};
 
 use crate::headers::{CACHE_CONTROL, CONTENT_TYPE};
-use crate::respond::{self, NO_STORE};
+use crate::response::{self, NO_STORE};
 use crate::status;
 
 /// Writes the boundaries and headers of the parts.
@@ -23,7 +23,7 @@ impl Multipart {
 
     /// The head of the response. The parts show the present state, so caches must not store them.
     pub fn response<B>(&self, body: B) -> Response<B> {
-        let mut response = respond::response(status::OK, body);
+        let mut response = response::new(status::OK, body);
         let content_type = HeaderValue::try_from(format!("multipart/mixed; boundary={}", self.boundary));
         response.headers_mut().insert(CONTENT_TYPE, content_type.expect("digits and letters are valid in a header"));
         response.headers_mut().insert(CACHE_CONTROL, NO_STORE);

@@ -1,14 +1,17 @@
 //! Maps paths to routes. All paths that name a stream are parsed here, also those in headers.
 
-use std::borrow::Cow;
+mod control;
+mod deletion;
 
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use ursula_common::name::DEFAULT_BUCKET;
 use ursula_common::{BucketName, Offset, StreamKey};
 
-use crate::deletion::DeletionRoute;
-use crate::fold::FoldName;
-use crate::{ControlRoute, ProtocolError};
+use crate::ProtocolError;
+use crate::fold_name::FoldName;
+use crate::query::percent_decoded;
+pub use control::{ControlRoute, WorkerAction};
+pub use deletion::{DeletionRoute, ErasureId};
 
 /// The resource that a path names.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -140,11 +143,11 @@ pub fn route(path: &str) -> Result<Route, ProtocolError> {
         None if path.starts_with("v1/") => return Err(ProtocolError::NotFound),
         None => path.split_once('/').map_or((path, None), |(bucket, name)| (bucket, Some(name))),
     };
-    let bucket = decode(bucket)?;
+    let bucket = percent_decoded(bucket)?;
     Ok(match name {
         Some(name) => match ControlRoute::parse(name)? {
             Some(control) => Route::Control(BucketName::parse(&bucket)?, control),
-            None => within(&bucket, &decode(name)?)?,
+            None => within(&bucket, &percent_decoded(name)?)?,
         },
         None => Route::Bucket(BucketName::parse(&bucket)?),
     })
@@ -214,21 +217,6 @@ fn of_stream(bucket: &str, name: &str) -> Result<Route, ProtocolError> {
         (_, Some(stream)) => Route::Bootstrap(key(stream)?),
         (None, None) => Route::Stream(key(name)?),
     })
-}
-
-/// Decodes percent-encoded text.
-pub(crate) fn decode(text: &str) -> Result<Cow<'_, str>, ProtocolError> {
-    let mut rest = text.as_bytes();
-    if !rest.contains(&b'%') {
-        return Ok(Cow::Borrowed(text));
-    }
-    while let Some(at) = rest.iter().position(|byte| *byte == b'%') {
-        match rest[at..] {
-            [_, high, low, ..] if high.is_ascii_hexdigit() && low.is_ascii_hexdigit() => rest = &rest[at + 3..],
-            _ => return Err(ProtocolError::InvalidPath),
-        }
-    }
-    percent_decode_str(text).decode_utf8().map_err(|_| ProtocolError::InvalidPath)
 }
 
 #[cfg(test)]

@@ -3,8 +3,9 @@
 use std::borrow::Cow;
 
 use percent_encoding::percent_decode_str;
+use ursula_common::limits::LIST_ITEMS_MAX;
 
-use crate::{ProtocolError, headers, path};
+use crate::{ProtocolError, headers, query};
 
 /// The query parameters that the server reads. It ignores all others.
 pub const PARAMETERS: [&str; 31] = [
@@ -62,8 +63,9 @@ pub(crate) fn text(query: Option<&str>, wanted: &'static str) -> Result<Option<S
 /// [`ProtocolError::InvalidQuery`].
 pub(crate) fn all(query: Option<&str>, wanted: &'static str) -> Result<Vec<String>, ProtocolError> {
     let problem = "must be UTF-8, with two hexadecimal digits after each %";
-    let decode =
-        |value: &str| path::decode(&value.replace('+', " ")).map(Cow::into_owned).map_err(|_| invalid(wanted, problem));
+    let decode = |value: &str| {
+        percent_decoded(&value.replace('+', " ")).map(Cow::into_owned).map_err(|_| invalid(wanted, problem))
+    };
     encoded_pairs(query).filter(|(name, _)| *name == wanted).map(|(_, value)| decode(value)).collect()
 }
 
@@ -72,7 +74,15 @@ pub(crate) fn all(query: Option<&str>, wanted: &'static str) -> Result<Vec<Strin
 /// # Errors
 /// [`ProtocolError::InvalidQuery`] unless it is `true`, `false` or missing.
 pub(crate) fn flag(query: Option<&str>, name: &'static str) -> Result<bool, ProtocolError> {
-    match single(query, name)?.as_deref() {
+    boolean(name, single(query, name)?)
+}
+
+/// The same for a value of the parameter `name`.
+///
+/// # Errors
+/// Those of [`flag`].
+pub(crate) fn boolean(name: &'static str, value: Option<String>) -> Result<bool, ProtocolError> {
+    match value.as_deref() {
         None | Some("false") => Ok(false),
         Some("true") => Ok(true),
         Some(_) => Err(invalid(name, "must be true or false")),
@@ -147,4 +157,31 @@ fn decode(text: &str) -> Cow<'_, str> {
         return percent_decode_str(text).decode_utf8_lossy();
     }
     Cow::Owned(percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned())
+}
+
+/// The most entries of a page of a list.
+pub(crate) fn list_limit(text: Option<&str>) -> Result<u32, ProtocolError> {
+    let mut limit = LIST_ITEMS_MAX;
+    for (_, value) in query::pairs(text).filter(|(name, _)| *name == "limit") {
+        let problem = "must be a number, at least 1";
+        let wanted = headers::digits(&value).filter(|limit| *limit > 0);
+        let wanted = wanted.ok_or(ProtocolError::InvalidQuery { name: "limit", problem })?;
+        limit = u32::try_from(wanted).unwrap_or(LIST_ITEMS_MAX).min(LIST_ITEMS_MAX);
+    }
+    Ok(limit)
+}
+
+/// Decodes percent-encoded text, which must be valid.
+pub(crate) fn percent_decoded(text: &str) -> Result<Cow<'_, str>, ProtocolError> {
+    let mut rest = text.as_bytes();
+    if !rest.contains(&b'%') {
+        return Ok(Cow::Borrowed(text));
+    }
+    while let Some(at) = rest.iter().position(|byte| *byte == b'%') {
+        match rest[at..] {
+            [_, high, low, ..] if high.is_ascii_hexdigit() && low.is_ascii_hexdigit() => rest = &rest[at + 3..],
+            _ => return Err(ProtocolError::InvalidPath),
+        }
+    }
+    percent_decode_str(text).decode_utf8().map_err(|_| ProtocolError::InvalidPath)
 }

@@ -1,12 +1,16 @@
 //! GET: read a stream, once or live.
 
+pub(crate) mod page;
+pub(crate) mod scan;
+pub(crate) mod whole;
+
 use http::HeaderMap;
 use ursula_common::verb::{ReadFrom, StreamInfo};
 use ursula_common::{Millis, Offset, StreamKey};
 
 use crate::headers::{self, ACCEPT, LAST_EVENT_ID};
-use crate::query::invalid;
-use crate::{Filter, Format, IfNoneMatch, ProtocolError, at, cursor, query, sse};
+use crate::query::{self, invalid};
+use crate::{Filter, Format, IfNoneMatch, ProtocolError, at, cursor, sse};
 
 /// The head of a read request.
 #[derive(Debug, Clone, PartialEq)]

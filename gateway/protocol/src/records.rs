@@ -12,10 +12,10 @@ use std::vec;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use time::OffsetDateTime;
 use ursula_common::{Millis, Offset, RecordEnd, json};
 
-use crate::sse::{self, DataKind};
+use crate::content::DataKind;
+use crate::{Format, at, sse};
 
 /// [`Lines`] returns the next chunk when it has at least this size.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -26,16 +26,6 @@ const OBJECT_BYTES: usize = 160;
 
 /// The [work](ursula_common::work) to write the event for an item, apart from its bytes.
 pub const EVENT_WORK: usize = 512;
-
-/// The form in which a response has the content of a stream.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
-pub enum Format {
-    /// The bytes as they were appended, and JSON messages in an array.
-    #[default]
-    Content,
-    /// An object for each message or record.
-    Records,
-}
 
 /// A message of a JSON stream, or a record of another stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -219,7 +209,7 @@ fn begin(kind: DataKind, item: Item, stream: Option<&str>, object: &mut String) 
         object.push_str("\",");
     }
     write!(object, "\"offset\":\"{offset}\",\"next\":\"{next}\"").expect("a string takes all");
-    if let Some(time) = date(time) {
+    if let Some(time) = at::in_millis(time) {
         write!(object, ",\"time\":\"{time}\"").expect("a string takes all");
     }
     let value = Value::new(kind, data);
@@ -229,17 +219,6 @@ fn begin(kind: DataKind, item: Item, stream: Option<&str>, object: &mut String) 
         Form::Base64 => ",\"base64\":\"",
     });
     value
-}
-
-/// A point in time as RFC 3339 with milliseconds. `None` if it is not known or after the year 9999.
-pub(crate) fn date(time: Millis) -> Option<String> {
-    if time == Millis(0) {
-        return None;
-    }
-    let at = OffsetDateTime::from_unix_timestamp(i64::try_from(time.0 / 1000).ok()?).ok()?;
-    let (year, month, day) = (at.year(), u8::from(at.month()), at.day());
-    let (hour, minute, second, milli) = (at.hour(), at.minute(), at.second(), time.0 % 1000);
-    Some(format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{milli:03}Z"))
 }
 
 /// The part of an item that is not converted yet.

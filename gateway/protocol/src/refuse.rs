@@ -7,14 +7,15 @@ use ursula_common::error::{Error, Retry};
 use ursula_common::{ContentType, Offset};
 use ursula_subscriptions::SubscriptionError;
 
-use crate::fold::plain_type;
+use crate::fold_name::plain_type;
 use crate::headers::{
     ACCEPT_ENCODING, ALLOW, CACHE_CONTROL, CONTENT_TYPE, ETAG, PRODUCER_EPOCH, PRODUCER_EXPECTED_SEQ,
     PRODUCER_RECEIVED_SEQ, RETRY_AFTER, STREAM_CLOSED, STREAM_EARLIEST_OFFSET, STREAM_NEXT_OFFSET,
     STREAM_SNAPSHOT_OFFSET, WWW_AUTHENTICATE,
 };
-use crate::respond::{self, TRUE};
-use crate::{Context, ProtocolError, encoding, etag, status};
+use crate::rejection::CODINGS;
+use crate::response::{self, JSON, NO_STORE, TRUE};
+use crate::{Context, ProtocolError, etag, status};
 
 #[derive(Serialize)]
 struct Body<'a> {
@@ -78,22 +79,22 @@ pub(crate) fn error_with_message(error: &Error, context: Context, message: &str)
     match error {
         Error::StreamClosed { tail } => {
             headers.insert(STREAM_CLOSED, TRUE);
-            headers.insert(STREAM_NEXT_OFFSET, respond::offset(*tail));
+            headers.insert(STREAM_NEXT_OFFSET, response::offset(*tail));
         }
         Error::StreamExists { tail, .. } | Error::StreamSeqConflict { tail } | Error::OffsetMismatch { tail } => {
-            headers.insert(STREAM_NEXT_OFFSET, respond::offset(*tail));
+            headers.insert(STREAM_NEXT_OFFSET, response::offset(*tail));
         }
         Error::OffsetGone { earliest, snapshot } => {
-            headers.insert(STREAM_EARLIEST_OFFSET, respond::offset(*earliest));
+            headers.insert(STREAM_EARLIEST_OFFSET, response::offset(*earliest));
             if let Some(at) = snapshot {
-                headers.insert(STREAM_SNAPSHOT_OFFSET, respond::offset(*at));
+                headers.insert(STREAM_SNAPSHOT_OFFSET, response::offset(*at));
             }
         }
         Error::HistoryDamaged { until, .. } => {
-            headers.insert(STREAM_NEXT_OFFSET, respond::offset(*until));
+            headers.insert(STREAM_NEXT_OFFSET, response::offset(*until));
         }
         Error::SnapshotStale { newest } => {
-            headers.insert(STREAM_SNAPSHOT_OFFSET, respond::offset(*newest));
+            headers.insert(STREAM_SNAPSHOT_OFFSET, response::offset(*newest));
         }
         Error::SnapshotMismatch { current: Some(digest) } => {
             headers.insert(ETAG, etag::of_digest(digest));
@@ -122,11 +123,11 @@ pub fn rejection(rejection: &ProtocolError) -> Response<Bytes> {
     match rejection {
         ProtocolError::Method { allow } => {
             response.headers_mut().insert(ALLOW, HeaderValue::from_static(allow));
-            respond::expose(response.headers_mut(), ALLOW.as_str());
+            response::expose(response.headers_mut(), ALLOW.as_str());
         }
         ProtocolError::UnsupportedEncoding(_) => {
-            response.headers_mut().insert(ACCEPT_ENCODING, HeaderValue::from_static(encoding::ACCEPTED));
-            respond::expose(response.headers_mut(), ACCEPT_ENCODING.as_str());
+            response.headers_mut().insert(ACCEPT_ENCODING, HeaderValue::from_static(CODINGS));
+            response::expose(response.headers_mut(), ACCEPT_ENCODING.as_str());
         }
         ProtocolError::TokenKeysMissing | ProtocolError::StatePending => {
             response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
@@ -193,9 +194,9 @@ fn detail<'a>(
 fn refusal(status: StatusCode, error: Detail<'_>) -> Response<Bytes> {
     let code = error.code;
     let body = serde_json::to_vec(&Body { error }).expect("texts are always valid in JSON");
-    let mut response = respond::response(status, body.into());
-    response.headers_mut().insert(CONTENT_TYPE, respond::JSON);
-    response.headers_mut().insert(CACHE_CONTROL, respond::NO_STORE);
+    let mut response = response::new(status, body.into());
+    response.headers_mut().insert(CONTENT_TYPE, JSON);
+    response.headers_mut().insert(CACHE_CONTROL, NO_STORE);
     response.extensions_mut().insert(ErrorCode(code));
     response
 }

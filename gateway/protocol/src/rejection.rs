@@ -1,14 +1,17 @@
 //! Why a request was rejected before it became a verb. The module `status` has the HTTP statuses.
 
+pub(crate) mod quota;
+
 use http::HeaderName;
 use ursula_common::Error;
 use ursula_common::attributes::InvalidAttributes;
-use ursula_common::limits::APPEND_BYTES_MAX;
+use ursula_common::limits::{APPEND_BYTES_MAX, FOLDS_MAX};
 use ursula_common::name::InvalidName;
 
 use crate::Quota;
-use crate::encoding::ACCEPTED;
-use crate::fold::FOLDS_MAX;
+
+/// The supported codings, as in `Accept-Encoding`.
+pub(crate) const CODINGS: &str = "gzip, deflate, zstd, br";
 
 /// Why a request is invalid or incomplete.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -196,7 +199,7 @@ pub enum ProtocolError {
     #[error("the SHA-256 of the body differs from {0}: nothing was published, send the snapshot again")]
     DigestMismatch(HeaderName),
     /// The compression format of the body is not supported.
-    #[error("Content-Encoding: {0} is not supported: send the body uncompressed, or use one of {ACCEPTED}")]
+    #[error("Content-Encoding: {0} is not supported: send the body uncompressed, or use one of {CODINGS}")]
     UnsupportedEncoding(String),
     /// The compressed body is damaged.
     #[error(

@@ -1,26 +1,21 @@
-//! Parses the head of a request. The body is read later.
+//! All kinds of requests.
 
-mod parameters;
-
-use http::{HeaderMap, HeaderName, Method, Uri};
-use ursula_common::limits::{APPEND_BYTES_MAX, LIST_ITEMS_MAX};
 use ursula_common::verb::{BucketChange, RemoveSnapshot, Trim};
 use ursula_common::{BucketName, StreamKey};
 
 use crate::attributes::PatchParts;
 use crate::console::ConsoleParts;
-use crate::deletion::{self, DeletedParts, DeletionRoute, EraseParts, ErasureId, UndeleteParts};
-use crate::fold::{FoldName, PreviewParts, PushFoldParts, StateParts};
+use crate::deletion::{DeletedParts, EraseParts, UndeleteParts};
+use crate::fold::{PreviewParts, PushFoldParts, StateParts};
+use crate::fold_name::FoldName;
 use crate::follow::events::EventChoice;
-use crate::headers::{CONTENT_LENGTH, CONTENT_RANGE, HOST, IF_MATCH, IF_NONE_MATCH, TRANSFER_ENCODING};
 use crate::list::DetailsParts;
+use crate::path::ErasureId;
 use crate::search::SearchParts;
 use crate::{
-    AppendParts, BootstrapForm, ControlParts, CreateBucketParts, CreateParts, FollowParts, Live, ProtocolError,
-    PublishParts, ReadParts, Route, SnapshotParts, WantedSnapshot,
+    AppendParts, BootstrapForm, BucketsParts, ControlParts, CreateBucketParts, CreateParts, FollowParts, ListParts,
+    Live, PublishParts, ReadParts, SnapshotParts,
 };
-use crate::{bucket, encoding, headers, path, query, route, snapshot};
-pub use parameters::asks_for_messages;
 
 /// A parsed request.
 #[derive(Debug, Clone, PartialEq)]
@@ -106,6 +101,43 @@ pub enum Request {
 }
 
 impl Request {
+    /// The bucket that it is about.
+    pub fn bucket(&self) -> Option<&BucketName> {
+        match self {
+            Request::Health | Request::Ready | Request::Preflight | Request::Console(_) => None,
+            Request::ListBuckets(_) | Request::DescribeCluster => None,
+            Request::CreateBucket(parts) => Some(&parts.bucket),
+            Request::ChangeBucket(bucket, _) | Request::DescribeBucket(bucket) | Request::DeleteBucket(bucket) => {
+                Some(bucket)
+            }
+            Request::List(list) => Some(&list.bucket),
+            Request::ListDetails(parts) => Some(&parts.list.bucket),
+            Request::Search(parts) => Some(&parts.bucket),
+            Request::PatchAttributes(parts) => Some(&parts.key.bucket),
+            Request::Control(parts) => Some(&parts.bucket),
+            Request::Follow(parts) => Some(parts.selection.bucket()),
+            Request::Create(parts) => Some(&parts.key.bucket),
+            Request::Append(parts) => Some(&parts.key.bucket),
+            Request::Delete(key) | Request::Head(key) | Request::Attributes(key) => Some(&key.bucket),
+            Request::ListSnapshots(key) | Request::Bootstrap(key, _) => Some(&key.bucket),
+            Request::ListDeleted(parts) => Some(&parts.bucket),
+            Request::Undelete(parts) => Some(&parts.key.bucket),
+            Request::Erase(parts) => Some(&parts.bucket),
+            Request::DescribeErasure(bucket, _) => Some(bucket),
+            Request::Trim(trim) => Some(&trim.key.bucket),
+            Request::Read(parts) => Some(&parts.key.bucket),
+            Request::PublishSnapshot(parts) => Some(&parts.key.bucket),
+            Request::RemoveSnapshot(remove) => Some(&remove.key.bucket),
+            Request::HeadSnapshot(parts) | Request::ReadSnapshot(parts) => Some(&parts.key.bucket),
+            Request::ListFolds(bucket) | Request::DescribeFold(bucket, _) | Request::RemoveFold(bucket, _) => {
+                Some(bucket)
+            }
+            Request::PushFold(parts) => Some(&parts.bucket),
+            Request::State(parts) => Some(&parts.key.bucket),
+            Request::Preview(parts) => Some(&parts.key.bucket),
+        }
+    }
+
     /// Whether it asks for events with parameters that earlier releases ignore. The response confirms them.
     pub fn chooses_events(&self) -> bool {
         match self {
@@ -117,257 +149,3 @@ impl Request {
         }
     }
 }
-
-/// A page of the names in a bucket.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ListParts {
-    /// The bucket.
-    pub bucket: BucketName,
-    /// Only names with this prefix.
-    pub prefix: String,
-    /// Only names after this one.
-    pub after: Option<String>,
-    /// The most names to return, 1 to [`LIST_ITEMS_MAX`].
-    pub limit: u32,
-}
-
-/// A page of the list of buckets.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct BucketsParts {
-    /// Only names with this prefix.
-    pub prefix: String,
-    /// Only names after this one.
-    pub after: String,
-    /// The most buckets to return, 1 to [`LIST_ITEMS_MAX`].
-    pub limit: u32,
-}
-
-/// Parses the head of a request.
-///
-/// # Errors
-/// The first rule that the request breaks.
-pub fn parse(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Request, ProtocolError> {
-    parse_leniently(method, uri, headers)?.check_parameters(uri.query())
-}
-
-/// Parses a request, and passes over the parameters that it does not take.
-fn parse_leniently(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Request, ProtocolError> {
-    if method == Method::OPTIONS {
-        return Ok(Request::Preflight);
-    }
-    let has_options = !headers::are_common(headers);
-    if has_options {
-        check_framing(headers)?;
-    }
-    let is_about_streams = || ["live", "list", "where", "contains"].iter().any(|name| query::has(uri.query(), name));
-    let route = match route(uri.path()) {
-        // The streams of the default bucket can be followed, listed and searched at the address under which they are read.
-        Err(_) if method == Method::GET && path::is_mount(uri.path()) && is_about_streams() => {
-            Route::Bucket(BucketName::default_bucket())
-        }
-        // The paths of the console name nothing else, so other requests pay nothing for them.
-        Err(rejection) if matches!(*method, Method::GET | Method::HEAD) => {
-            return ConsoleParts::parse(uri.path(), headers).map(Request::Console).ok_or(rejection);
-        }
-        route => route?,
-    };
-    if has_options {
-        check_conditions(method, &route, headers)?;
-    }
-    let unsupported = Err(ProtocolError::Method { allow: route.allow() });
-    let is_read = matches!(*method, Method::GET | Method::HEAD);
-    match route {
-        Route::Health if is_read => Ok(Request::Health),
-        Route::Ready if is_read => Ok(Request::Ready),
-        Route::Buckets if is_read => list_buckets(uri.query()),
-        Route::Cluster if is_read => Ok(Request::DescribeCluster),
-        Route::Health | Route::Ready | Route::Buckets | Route::Cluster => unsupported,
-        Route::Bucket(name) => match *method {
-            Method::PUT => CreateBucketParts::parse(name, headers).map(Request::CreateBucket),
-            Method::PATCH => Ok(Request::ChangeBucket(name, bucket::change(headers)?)),
-            Method::GET if query::has(uri.query(), "live") => {
-                FollowParts::parse(name, uri.query(), headers).map(Request::Follow)
-            }
-            Method::GET => describe_or_list(name, uri.query()),
-            Method::HEAD => Ok(Request::DescribeBucket(name)),
-            Method::DELETE => Ok(Request::DeleteBucket(name)),
-            _ => unsupported,
-        },
-        Route::Stream(key) => match *method {
-            Method::POST => AppendParts::parse(key, headers).map(Request::Append),
-            Method::GET => ReadParts::parse(key, uri.query(), headers).map(Request::Read),
-            Method::PUT => CreateParts::parse(key, headers).map(Request::Create),
-            Method::HEAD => Ok(Request::Head(key)),
-            Method::DELETE => delete_or_trim(key, uri.query()),
-            _ => unsupported,
-        },
-        Route::Snapshot(key, at) => match *method {
-            Method::PUT => PublishParts::parse(key, at, headers).map(Request::PublishSnapshot),
-            Method::GET => Ok(Request::ReadSnapshot(SnapshotParts::new(key, WantedSnapshot::At(at), headers))),
-            Method::HEAD => Ok(Request::HeadSnapshot(SnapshotParts::new(key, WantedSnapshot::At(at), headers))),
-            Method::DELETE => snapshot::remove(key, at, headers).map(Request::RemoveSnapshot),
-            _ => unsupported,
-        },
-        Route::NewestSnapshot(key) => match *method {
-            _ if is_read => {
-                let Some(wanted) = WantedSnapshot::parse(uri.query())? else { return Ok(Request::ListSnapshots(key)) };
-                let parts = SnapshotParts::new(key, wanted, headers);
-                Ok(if *method == Method::HEAD { Request::HeadSnapshot(parts) } else { Request::ReadSnapshot(parts) })
-            }
-            Method::PUT => Err(ProtocolError::SnapshotPath),
-            _ => unsupported,
-        },
-        Route::Control(bucket, route) => {
-            ControlParts::parse(bucket, route, method, uri.query(), headers).map(Request::Control)
-        }
-        Route::Bootstrap(key) => match *method {
-            _ if is_read => Ok(Request::Bootstrap(key, BootstrapForm::parse(uri.query())?)),
-            Method::PUT => Err(ProtocolError::SnapshotPath),
-            _ => unsupported,
-        },
-        Route::Deletion(bucket, route) => match (route, *method == Method::POST) {
-            (DeletionRoute::Deleted, _) if is_read => {
-                DeletedParts::parse(bucket, uri.query()).map(Request::ListDeleted)
-            }
-            (DeletionRoute::Undelete(name), true) => {
-                deletion::undelete(&bucket, &name, uri.query()).map(Request::Undelete)
-            }
-            (DeletionRoute::Erasures, true) => EraseParts::parse(bucket, uri.query()).map(Request::Erase),
-            (DeletionRoute::Erasure(id), _) if is_read => Ok(Request::DescribeErasure(bucket, id)),
-            _ => unsupported,
-        },
-        Route::Folds(bucket) if is_read => Ok(Request::ListFolds(bucket)),
-        Route::Fold(bucket, fold) => match *method {
-            _ if is_read => Ok(Request::DescribeFold(bucket, fold)),
-            Method::PUT => PushFoldParts::parse(bucket, fold, uri.query()).map(Request::PushFold),
-            Method::DELETE => Ok(Request::RemoveFold(bucket, fold)),
-            _ => unsupported,
-        },
-        Route::State(key) if is_read => StateParts::parse(key, uri.query(), headers).map(Request::State),
-        Route::Preview(key) if is_read => PreviewParts::parse(key, uri.query(), headers).map(Request::Preview),
-        Route::Attributes(key) if is_read => Ok(Request::Attributes(key)),
-        Route::Attributes(key) if method == Method::PATCH => {
-            PatchParts::parse(key, headers).map(Request::PatchAttributes)
-        }
-        Route::Folds(_) | Route::State(_) | Route::Preview(_) | Route::Attributes(_) => unsupported,
-    }
-}
-
-/// Rejects conditions and ranges that the server does not support, because the client relies on them.
-/// `If-Modified-Since`, `If-Unmodified-Since` and `Range` are ignored instead: HTTP requires that of a server without
-/// dates and ranges.
-fn check_conditions(method: &Method, route: &Route, headers: &HeaderMap) -> Result<(), ProtocolError> {
-    let refuse = |name: HeaderName, problem| match headers.contains_key(&name) {
-        true => Err(headers::invalid(name, problem)),
-        false => Ok(()),
-    };
-    let is_snapshot = matches!(route, Route::Snapshot(..));
-    match *method {
-        Method::PATCH if matches!(route, Route::Attributes(_)) => {
-            let conditions = [headers::STREAM_EXPECTED_OFFSET, IF_NONE_MATCH, CONTENT_RANGE];
-            conditions.into_iter().try_for_each(|name| refuse(name, "is not supported here"))?;
-            encoding::codings(headers)?;
-        }
-        Method::PUT | Method::PATCH | Method::DELETE => {
-            let on_offsets = "is not supported here: only appends have a condition on the offset";
-            refuse(headers::STREAM_EXPECTED_OFFSET, on_offsets)?;
-            if !is_snapshot {
-                refuse(IF_MATCH, on_offsets)?;
-                refuse(IF_NONE_MATCH, on_offsets)?;
-            }
-        }
-        Method::POST if matches!(route, Route::Deletion(..)) => {
-            let conditions = [headers::STREAM_EXPECTED_OFFSET, IF_MATCH, IF_NONE_MATCH];
-            conditions.into_iter().try_for_each(|name| refuse(name, "is not supported here"))?;
-        }
-        Method::POST => {
-            refuse(IF_NONE_MATCH, "is not supported here: send the expected offset of an append as If-Match")?;
-        }
-        // `*` only requires that the resource exists, which a read reports anyway.
-        Method::GET | Method::HEAD if headers.get(IF_MATCH).is_none_or(|tag| tag == "*") => {}
-        Method::GET | Method::HEAD => refuse(IF_MATCH, "is not supported for reads: send If-None-Match")?,
-        _ => {}
-    }
-    if matches!(*method, Method::PUT | Method::POST) {
-        refuse(CONTENT_RANGE, "is not supported: send the whole body")?;
-        encoding::codings(headers)?;
-    }
-    Ok(())
-}
-
-fn delete_or_trim(key: StreamKey, text: Option<&str>) -> Result<Request, ProtocolError> {
-    let wrong = |problem| Err(ProtocolError::InvalidQuery { name: "before", problem });
-    let mut before = query::pairs(text).filter(|(name, _)| *name == "before");
-    match (before.next(), before.next()) {
-        (None, _) => Ok(Request::Delete(key)),
-        (Some(_), Some(_)) => wrong("must be given only once"),
-        (Some((_, offset)), None) => match offset.parse() {
-            Ok(to) => Ok(Request::Trim(Trim { key, to, cut: None })),
-            Err(_) => wrong("must be an offset that the stream returned"),
-        },
-    }
-}
-
-fn list_buckets(text: Option<&str>) -> Result<Request, ProtocolError> {
-    let (prefix, after) =
-        (query::text(text, "prefix")?.unwrap_or_default(), query::text(text, "after")?.unwrap_or_default());
-    Ok(Request::ListBuckets(BucketsParts { prefix, after, limit: list_limit(text)? }))
-}
-
-fn describe_or_list(bucket: BucketName, text: Option<&str>) -> Result<Request, ProtocolError> {
-    let is_list = query::has(text, "list");
-    if !is_list && (query::has(text, "where") || query::has(text, "contains")) {
-        return SearchParts::parse(bucket, text).map(Request::Search);
-    }
-    let (limit, prefix) = (list_limit(text)?, query::text(text, "prefix")?.unwrap_or_default());
-    let list = ListParts { bucket, prefix, after: query::text(text, "after")?, limit };
-    if !is_list {
-        query::refuse(text, &["order", "delimiter"], "needs list")?;
-        query::refuse(text, &["last", "until", "ignore-case"], "needs where or contains, for a search")?;
-        return Ok(Request::DescribeBucket(list.bucket));
-    }
-    Ok(DetailsParts::parse(&list, text)?.map_or(Request::List(list), Request::ListDetails))
-}
-
-/// The most entries of a page of a list.
-pub(crate) fn list_limit(text: Option<&str>) -> Result<u32, ProtocolError> {
-    let mut limit = LIST_ITEMS_MAX;
-    for (_, value) in query::pairs(text).filter(|(name, _)| *name == "limit") {
-        let problem = "must be a number, at least 1";
-        let wanted = headers::digits(&value).filter(|limit| *limit > 0);
-        let wanted = wanted.ok_or(ProtocolError::InvalidQuery { name: "limit", problem })?;
-        limit = u32::try_from(wanted).unwrap_or(LIST_ITEMS_MAX).min(LIST_ITEMS_MAX);
-    }
-    Ok(limit)
-}
-
-/// Checks what HTTP/1.1 requires and the HTTP library ignores.
-fn check_framing(headers: &HeaderMap) -> Result<(), ProtocolError> {
-    match headers::single(headers, TRANSFER_ENCODING)? {
-        None => Ok(()),
-        Some(coding) if coding.eq_ignore_ascii_case("chunked") => Ok(()),
-        Some(_) => Err(headers::invalid(TRANSFER_ENCODING, "must be chunked")),
-    }
-}
-
-/// Checks the `Host` header.
-///
-/// # Errors
-/// If there is not exactly one valid `Host`.
-pub fn check_host(headers: &HeaderMap) -> Result<(), ProtocolError> {
-    let host = headers::single(headers, HOST)?.ok_or_else(|| headers::invalid(HOST, "is missing"))?;
-    let valid = host.is_empty() || (host.parse::<http::uri::Authority>().is_ok() && !host.contains('@'));
-    if valid { Ok(()) } else { Err(headers::invalid(HOST, "must be a host and a port")) }
-}
-
-/// Rejects a request whose `Content-Length` is too large.
-pub(crate) fn check_length(headers: &HeaderMap) -> Result<(), ProtocolError> {
-    match headers::single(headers, CONTENT_LENGTH)?.map(headers::digits) {
-        None => Ok(()),
-        Some(Some(length)) if length <= APPEND_BYTES_MAX as u64 => Ok(()),
-        Some(_) => Err(ProtocolError::BodyTooLarge),
-    }
-}
-
-#[cfg(test)]
-mod tests;

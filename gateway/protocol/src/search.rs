@@ -6,11 +6,12 @@ use std::sync::Arc;
 use http::{HeaderValue, Response};
 use ursula_common::{BucketName, ClusterId, Millis, Offset};
 
+use crate::content::DataKind;
 use crate::headers::{CACHE_CONTROL, CONTENT_TYPE, STREAM_NEXT_PAGE};
 use crate::list::QueryId;
+use crate::read::scan::has_more;
 use crate::records::{self, Item};
-use crate::respond::{self, NDJSON, NO_STORE};
-use crate::sse::DataKind;
+use crate::response::{self, NDJSON, NO_STORE};
 use crate::{Filter, ProtocolError, at, query, status};
 
 /// The matches in a response, unless the request has a limit.
@@ -101,10 +102,10 @@ impl Line {
 
 /// The head of the response. `next` continues the search.
 pub fn response(next: Option<String>) -> Response<()> {
-    let mut response = respond::response(status::OK, ());
+    let mut response = response::new(status::OK, ());
     let headers = response.headers_mut();
     headers.extend([(CONTENT_TYPE, NDJSON), (CACHE_CONTROL, NO_STORE)]);
-    respond::has_more(headers, next.is_some());
+    has_more(headers, next.is_some());
     if let Some(next) = next {
         headers.insert(STREAM_NEXT_PAGE, HeaderValue::try_from(next).expect("a cursor is valid in a header"));
     }

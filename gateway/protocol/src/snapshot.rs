@@ -1,5 +1,7 @@
 //! Parses requests for snapshots: publish, remove and read.
 
+pub(crate) mod response;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderMap, HeaderName};

@@ -5,8 +5,6 @@
 //! last event of a stream has the id [`END_ID`]. It is the `control` event of a closed stream, or an `error` event with
 //! another reason.
 
-pub mod state;
-
 use std::borrow::Cow;
 use std::fmt::Write;
 use std::time::Duration;
@@ -14,12 +12,13 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use encoding_rs::{Encoding, UTF_8};
 use http::{HeaderValue, Response};
-use ursula_common::{ContentType, Error, Offset};
+use ursula_common::{Error, Offset};
 
+pub use crate::content::DataKind;
 use crate::headers::{CACHE_CONTROL, CONTENT_TYPE, STREAM_SSE_DATA_ENCODING, X_ACCEL_BUFFERING};
-use crate::{Context, Format, ProtocolError, refuse, respond, status};
+use crate::response::NO_STORE;
+use crate::{Context, Format, ProtocolError, refuse, status};
 
 /// The types of events.
 pub const EVENTS: [&str; 3] = ["data", "control", "error"];
@@ -35,50 +34,9 @@ pub(crate) const END_ID: &str = "end";
 /// of them events, to 64 KiB.
 pub const LINE_BYTES: usize = 32 << 10;
 
-/// How stored bytes are converted to text.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DataKind {
-    /// UTF-8. Invalid bytes are replaced.
-    Text,
-    /// Converted from this charset, because events are always UTF-8.
-    Converted(&'static Encoding),
-    /// An array of messages.
-    Json,
-    /// Base64, for each event separately.
-    Base64,
-}
-
-impl DataKind {
-    /// The conversion for a content type.
-    pub fn of(content_type: &ContentType) -> DataKind {
-        if content_type.is_json() {
-            DataKind::Json
-        } else if content_type.is_text() {
-            charset(content_type).map_or(DataKind::Text, DataKind::Converted)
-        } else {
-            DataKind::Base64
-        }
-    }
-
-    /// Whether an event may end between any two characters.
-    pub fn is_text(self) -> bool {
-        matches!(self, DataKind::Text | DataKind::Converted(_))
-    }
-}
-
-/// The charset of a content type, unless it is unknown, UTF-8 or ASCII.
-fn charset(content_type: &ContentType) -> Option<&'static Encoding> {
-    let parameters = content_type.as_str().split(';').skip(1).filter_map(|parameter| parameter.split_once('='));
-    let (_, label) = parameters.into_iter().find(|(name, _)| name.trim().eq_ignore_ascii_case("charset"))?;
-    let label = label.trim().trim_matches('"');
-    let is_ascii = ["ascii", "us-ascii"].iter().any(|ascii| label.eq_ignore_ascii_case(ascii));
-    let encoding = Encoding::for_label_no_replacement(label.as_bytes())?;
-    (encoding != UTF_8 && !is_ascii).then_some(encoding)
-}
-
 /// The head of a response with events.
 pub fn response(kind: DataKind, format: Format) -> Response<()> {
-    let mut response = respond::response(status::OK, ());
+    let mut response = response::new(status::OK, ());
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
@@ -133,13 +91,13 @@ pub fn come_back(pause: Duration, rejection: &ProtocolError) -> Response<Bytes> 
 /// that of events.
 pub fn stop_reconnects(is_polyfill: bool) -> Response<Bytes> {
     let mut response = match is_polyfill {
-        false => respond::response(status::NO_CONTENT, Bytes::new()),
-        true => respond::response(status::OK, Bytes::from_static(b"the stream has ended\n")),
+        false => response::new(status::NO_CONTENT, Bytes::new()),
+        true => response::new(status::OK, Bytes::from_static(b"the stream has ended\n")),
     };
     if is_polyfill {
         response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
     }
-    response.headers_mut().insert(CACHE_CONTROL, respond::NO_STORE);
+    response.headers_mut().insert(CACHE_CONTROL, NO_STORE);
     response
 }
 
@@ -244,7 +202,7 @@ pub fn until_reached(next: Offset) -> Bytes {
     format!("event: control\ndata:{{\"streamNextOffset\":\"{next}\"}}\nid:{END_ID}\n\n").into()
 }
 
-fn finish(mut event: String, next: Offset) -> Bytes {
+pub(crate) fn finish(mut event: String, next: Offset) -> Bytes {
     write!(event, "\nid:{next}\n\n").expect("a string takes all");
     event.into()
 }

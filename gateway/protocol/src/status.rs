@@ -5,7 +5,7 @@ use ursula_common::Error;
 use ursula_common::verb::Appended;
 use ursula_subscriptions::SubscriptionError;
 
-use crate::{Context, ProtocolError};
+use crate::ProtocolError;
 
 pub(crate) const OK: StatusCode = StatusCode::OK;
 pub(crate) const ACCEPTED: StatusCode = StatusCode::ACCEPTED;
@@ -171,6 +171,17 @@ pub(crate) fn refused(refusal: &SubscriptionError) -> StatusCode {
         | SubscriptionError::NamesTooLong
         | SubscriptionError::TooManyStreams(_) => StatusCode::CONFLICT,
     }
+}
+
+/// Properties of the request that the response depends on. The default is right for everything but appends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Context {
+    /// The expected offset was sent as `If-Match`.
+    pub if_match: bool,
+    /// The request has no body and only closes the stream.
+    pub close_only: bool,
+    /// A repeated request would be applied twice.
+    pub repeatable: bool,
 }
 
 #[cfg(test)]

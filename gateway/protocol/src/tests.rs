@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use http::{HeaderMap, Method};
 
 use super::*;
+use crate::{fold, headers, sse};
 
 /// The files of this crate without tests.
 fn sources(folder: &Path) -> Vec<PathBuf> {
@@ -91,7 +92,7 @@ fn the_reference_lists_every_route_header_parameter_and_event() {
     assert_eq!(names_in_tables(reference, "request header"), lower(headers::REQUEST));
     assert_eq!(names_in_tables(reference, "response header"), lower(headers::RESPONSE));
     assert_eq!(names_in_tables(reference, "parameter"), lower(&PARAMETERS));
-    let events = [&sse::EVENTS[..], &follow::events::FOLLOW_EVENTS, &sse::state::STATE_EVENTS].concat();
+    let events = [&sse::EVENTS[..], &follow::events::FOLLOW_EVENTS, &fold::events::STATE_EVENTS].concat();
     assert_eq!(names_in_tables(reference, "event"), lower(&events));
 
     let requests = names_in_tables(reference, "request");

@@ -28,21 +28,18 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use ursula_common::{BucketName, Clock, Error, Millis, Selection, StreamKey};
 use ursula_common::limits::LIST_ITEMS_MAX;
-use ursula_common::{BucketName, Clock, Error, Selection, StreamKey};
-use ursula_protocol::control::created_at;
-use ursula_subscriptions::{
-    AckBody, AddBody, ClaimAccess, ClaimBody, Claimed, Config, Kind, Link, Linked, ReleaseBody, State,
-    SubscriptionError, SubscriptionId, View,
-};
+use ursula_protocol::in_seconds;
+use ursula_subscriptions::{AckBody, AddBody, ClaimAccess, ClaimBody, Claimed, Config, Kind, Link, Linked, ReleaseBody, State, SubscriptionError, SubscriptionId, View};
 
 use crate::backoff::Temporary;
 use crate::cluster::Cluster;
 use crate::metrics::Metrics;
 use election::Election;
-pub(crate) use store::SubscriptionKey;
 use store::{Decided, KIND, Needs, Store};
 use waker::Waker;
+pub(crate) use store::SubscriptionKey;
 pub(crate) use webhooks::{SignedWebhooks, Webhooks, WebhooksOff};
 
 /// Limit of concurrent subscription updates in an erasure.
@@ -367,6 +364,6 @@ impl Subscriptions {
             Kind::Webhook(_) => self.webhooks.signing(&key.bucket).await?,
             Kind::PullWake(_) => None,
         };
-        Ok(View::new(&key.id, state, links, signing, created_at(state.created_at)))
+        Ok(View::new(&key.id, state, links, signing, in_seconds(Millis(state.created_at))))
     }
 }

@@ -1,5 +1,7 @@
 //! Parsing of append requests.
 
+use std::vec;
+
 use http::HeaderValue;
 use ursula_common::limits::APPEND_BYTES_MAX;
 

@@ -1,5 +1,7 @@
 //! Conversion of JSON to its stored form and back.
 
+use std::vec;
+
 use proptest::prelude::*;
 use ursula_common::json;
 

@@ -1,5 +1,7 @@
 //! The JSON form has the same content as the multipart form, wherever its bytes are divided.
 
+use std::vec;
+
 use serde_json::{Value, json};
 use ursula_common::verb::{Lifetime, ReadFrom, Retention};
 use ursula_common::{GroupId, Offset, StreamId, StreamKey};

@@ -12,7 +12,7 @@ fn cors(origins: &[&str]) -> Result<Cors, String> {
 
 /// `Access-Control-Allow-Origin`, and whether credentials are allowed.
 fn allowed(cors: &Cors, origin: &'static str) -> (Option<String>, bool) {
-    let mut answer = response(status::OK, ()).into_parts().0.headers;
+    let mut answer = response::new(status::OK, ()).into_parts().0.headers;
     if let Some(page) = cors.origin(&headers(&[("origin", origin)])) {
         cors.apply(page, &mut answer);
         assert_eq!(answer[VARY], "origin");

@@ -1,6 +1,7 @@
 //! Requests and responses about deleted streams and erasures.
 
 use http::{HeaderMap, Method};
+use ursula_common::ClusterId;
 
 use super::*;
 use crate::Request;

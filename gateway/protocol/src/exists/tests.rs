@@ -46,7 +46,7 @@ fn message(create: &Create, found: Option<&StreamInfo>) -> String {
     let response = stream_exists(&Error::StreamExists { tail: Offset(9), closed: false }, create, found);
     assert_eq!(
         (response.status().as_u16(), &response.headers()["stream-next-offset"]),
-        (409, &crate::respond::offset(Offset(9)))
+        (409, &crate::response::offset(Offset(9)))
     );
     let body: serde_json::Value = serde_json::from_slice(response.body()).expect("JSON");
     assert_eq!(body["error"]["code"], "stream_exists");

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use encoding_rs::Decoder;
 use ursula_common::json;
 
-use crate::sse::DataKind;
+use crate::content::DataKind;
 
 /// The stored bytes of a piece.
 pub(super) const PIECE_BYTES: usize = if cfg!(test) { 5 } else { 8 << 10 };

@@ -4,7 +4,7 @@ use http::HeaderMap;
 use ursula_common::StreamKey;
 use ursula_common::verb::ReadFrom;
 
-use super::{StateParts, skip_refused};
+use super::StateParts;
 use crate::{IfNoneMatch, ProtocolError, query};
 
 /// The head of a request for the state that a built-in fold would compute from a stream.
@@ -28,6 +28,7 @@ impl PreviewParts {
         let problem = "is missing: send the text of a built-in fold, such as fold=merge";
         let fold = query::text(text, "fold")?.ok_or(ProtocolError::InvalidQuery { name: "fold", problem })?;
         let StateParts { key, at, if_none_match, .. } = StateParts::parse(key, text, headers)?;
-        Ok(PreviewParts { key, fold, skip_refused: skip_refused(text)?, at, if_none_match })
+        let skip_refused = query::boolean("skip-refused", query::text(text, "skip-refused")?)?;
+        Ok(PreviewParts { key, fold, skip_refused, at, if_none_match })
     }
 }

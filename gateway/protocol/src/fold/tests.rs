@@ -2,12 +2,10 @@
 
 use http::{HeaderValue, Method};
 use ursula_common::verb::ReadFrom;
-use ursula_common::{Millis, Offset, StreamKey};
-
-use ursula_common::InternalKind;
+use ursula_common::{InternalKind, Millis, Offset, StreamKey};
 
 use super::*;
-use crate::{Reconnect, Request, parse};
+use crate::{Reconnect, Request, at, parse};
 
 fn entry(name: &str, prefix: &str) -> FoldEntry {
     let (name, prefix) = (name.to_owned(), Some(prefix.to_owned()));

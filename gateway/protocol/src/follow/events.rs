@@ -9,9 +9,9 @@ use bytes::Bytes;
 use ursula_common::work::Meter;
 use ursula_common::{Attributes, Offset};
 
-use crate::Filter;
+use crate::content::DataKind;
 use crate::records::{self, Items, quoted};
-use crate::sse::{self, DataKind};
+use crate::{Filter, sse};
 
 /// The types of events that only these connections have.
 pub const FOLLOW_EVENTS: [&str; 6] = ["created", "attributes", "trimmed", "closed", "deleted", "skipped"];

@@ -1,6 +1,7 @@
 //! Cursors.
 
 use std::cmp::Reverse;
+use std::vec;
 
 use ursula_common::verb::ListPosition;
 use ursula_common::{Offset, Stamp, StreamId};

@@ -1,8 +1,12 @@
 //! The headers of quotas, and the refusal of a request beyond one.
 
+use std::time::Duration;
+
+use ursula_common::BucketName;
+
 use super::*;
 use crate::headers::RETRY_AFTER;
-use crate::{ProtocolError, rejection};
+use crate::{ProtocolError, QuotaOwner, rejection};
 
 fn quota(unit: QuotaUnit, max: u64, left: u64, wait_ms: u64) -> Quota {
     Quota { owner: QuotaOwner::Token, unit, max, left, wait: Duration::from_millis(wait_ms) }

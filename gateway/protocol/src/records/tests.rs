@@ -161,10 +161,10 @@ fn events_have_the_next_position_as_their_id() {
 
 #[test]
 fn unknown_times_are_left_out() {
-    assert_eq!(date(TIME).as_deref(), Some("2027-01-01T08:19:28.123Z"));
-    assert_eq!(date(Millis(951_782_400_005)).as_deref(), Some("2000-02-29T00:00:00.005Z"));
-    assert_eq!(date(Millis(253_402_300_799_999)).as_deref(), Some("9999-12-31T23:59:59.999Z"));
-    assert_eq!([0, 253_402_300_800_000, u64::MAX].map(|time| date(Millis(time))), [None, None, None]);
+    assert_eq!(at::in_millis(TIME).as_deref(), Some("2027-01-01T08:19:28.123Z"));
+    assert_eq!(at::in_millis(Millis(951_782_400_005)).as_deref(), Some("2000-02-29T00:00:00.005Z"));
+    assert_eq!(at::in_millis(Millis(253_402_300_799_999)).as_deref(), Some("9999-12-31T23:59:59.999Z"));
+    assert_eq!([0, 253_402_300_800_000, u64::MAX].map(|time| at::in_millis(Millis(time))), [None, None, None]);
 }
 
 proptest! {

@@ -1,5 +1,7 @@
 //! Errors as responses.
 
+use std::vec;
+
 use ursula_common::{ContentType, Offset};
 
 use super::*;
@@ -10,7 +12,7 @@ const AT: &str = "0000000000000000_0000000000000042";
 /// The status, the error code, and the headers that other errors do not have, ordered by name.
 fn summary(response: &Response<Bytes>) -> (u16, String, Vec<(String, String)>) {
     let body: serde_json::Value = serde_json::from_slice(response.body()).expect("JSON");
-    let common = respond::response(status::OK, ());
+    let common = response::new(status::OK, ());
     let own = response.headers().iter().filter(|(name, _)| !common.headers().contains_key(*name));
     let mut own: Vec<_> = own.map(|(n, v)| (n.to_string(), v.to_str().expect("ASCII").to_owned())).collect();
     own.retain(|(name, _)| name != "content-type" && name != "cache-control");

@@ -1,12 +1,20 @@
 //! Replies as responses.
 
-use ursula_common::verb::{Ack, BucketLimits, BucketSettings, Retention, SnapshotInfo};
-use ursula_common::{BucketName, Millis, StreamName};
+use std::vec;
+
+use bytes::Bytes;
+use http::{HeaderMap, HeaderValue, Response, Uri};
+use ursula_common::verb::{
+    Ack, Appended, BucketLimits, BucketSettings, Created, Lifetime, ReadFrom, Retention, SnapshotInfo, StreamInfo,
+};
+use ursula_common::{BucketName, ContentType, GroupId, Millis, Offset, StreamId, StreamName};
 
 use super::*;
+use crate::headers::{ACCESS_CONTROL_EXPOSE_HEADERS, ETAG, HOST, ORIGIN, STREAM_NEXT_OFFSET, VARY};
+use crate::{Context, Format, IfNoneMatch, response, status};
 
 const NOW: Millis = Millis(0);
-pub(super) const AT: &str = "0000000000000000_0000000000000042";
+pub(crate) const AT: &str = "0000000000000000_0000000000000042";
 const CORS: [&str; 4] = [
     "access-control-allow-origin",
     "access-control-expose-headers",
@@ -15,7 +23,7 @@ const CORS: [&str; 4] = [
 ];
 
 /// The status, and the headers that other responses do not have, as lines ordered by name.
-pub(super) fn lines<B>(response: &Response<B>) -> (u16, Vec<String>) {
+pub(crate) fn lines<B>(response: &Response<B>) -> (u16, Vec<String>) {
     let headers = response.headers();
     CORS.iter().for_each(|name| assert!(headers.contains_key(*name), "{name}"));
     let own = headers.iter().filter(|(name, _)| !CORS.contains(&name.as_str()));
@@ -29,7 +37,7 @@ fn of_a_page() -> HeaderMap {
     HeaderMap::from_iter([(ORIGIN, HeaderValue::from_static("https://example.com"))])
 }
 
-pub(super) fn head_of_page() -> PageHead {
+pub(crate) fn head_of_page() -> PageHead {
     PageHead {
         group: GroupId(1),
         stream: StreamId(2),
@@ -48,7 +56,7 @@ pub(super) fn head_of_page() -> PageHead {
     }
 }
 
-pub(super) fn if_none_match(tag: &'static str) -> IfNoneMatch {
+pub(crate) fn if_none_match(tag: &'static str) -> IfNoneMatch {
     IfNoneMatch::from_headers(&HeaderMap::from_iter([(http::header::IF_NONE_MATCH, HeaderValue::from_static(tag))]))
 }
 
@@ -336,7 +344,7 @@ fn renders_the_settings_of_a_bucket() {
 #[test]
 fn exposes_all_headers_of_the_protocol_to_browsers() {
     let of_bucket = bucket(&BucketName::parse("logs").expect("a bucket name"), BucketSettings::default());
-    let mut found = response(status::OK, ()).headers().clone();
+    let mut found = response::new(status::OK, ()).headers().clone();
     add_history(&mut found, &info(Lifetime::Forever, false), |_| true);
     has_more(&mut found, true);
     let sent = HeaderMap::from_iter([(crate::headers::STREAM_ATTRIBUTES, HeaderValue::from_static("{}"))]);

@@ -1,6 +1,9 @@
 //! The bytes of events.
 
+use std::vec;
+
 use proptest::prelude::*;
+use ursula_common::ContentType;
 
 use super::*;
 

@@ -36,35 +36,9 @@ pub(super) async fn quotas(gateway: &App, request: &Request, caller: &Caller) ->
 /// changed, nor those for the keys of webhooks, which need no token.
 fn counted_bucket(request: &Request) -> Option<&BucketName> {
     match request {
-        Request::Health | Request::Ready | Request::Preflight | Request::Console(_) => None,
-        Request::ListBuckets(_) | Request::DescribeCluster => None,
-        Request::CreateBucket(_)
-        | Request::ChangeBucket(..)
-        | Request::DescribeBucket(_)
-        | Request::DeleteBucket(_) => None,
-        Request::List(list) => Some(&list.bucket),
-        Request::ListDetails(parts) => Some(&parts.list.bucket),
-        Request::Search(parts) => Some(&parts.bucket),
-        Request::PatchAttributes(parts) => Some(&parts.key.bucket),
-        Request::Control(parts) => Some(&parts.bucket).filter(|_| parts.action != ControlAction::Jwks),
-        Request::Follow(parts) => Some(parts.selection.bucket()),
-        Request::Create(parts) => Some(&parts.key.bucket),
-        Request::Append(parts) => Some(&parts.key.bucket),
-        Request::Delete(key) | Request::Head(key) | Request::Attributes(key) => Some(&key.bucket),
-        Request::ListSnapshots(key) | Request::Bootstrap(key, _) => Some(&key.bucket),
-        Request::ListDeleted(parts) => Some(&parts.bucket),
-        Request::Undelete(parts) => Some(&parts.key.bucket),
-        Request::Erase(parts) => Some(&parts.bucket),
-        Request::DescribeErasure(bucket, _) => Some(bucket),
-        Request::Trim(trim) => Some(&trim.key.bucket),
-        Request::Read(parts) => Some(&parts.key.bucket),
-        Request::PublishSnapshot(parts) => Some(&parts.key.bucket),
-        Request::RemoveSnapshot(remove) => Some(&remove.key.bucket),
-        Request::HeadSnapshot(parts) | Request::ReadSnapshot(parts) => Some(&parts.key.bucket),
-        Request::ListFolds(bucket) | Request::DescribeFold(bucket, _) | Request::RemoveFold(bucket, _) => Some(bucket),
-        Request::PushFold(parts) => Some(&parts.bucket),
-        Request::State(parts) => Some(&parts.key.bucket),
-        Request::Preview(parts) => Some(&parts.key.bucket),
+        Request::CreateBucket(_) | Request::ChangeBucket(..) | Request::DescribeBucket(_) | Request::DeleteBucket(_) => None,
+        Request::Control(parts) if parts.action == ControlAction::Jwks => None,
+        request => request.bucket(),
     }
 }
 

@@ -10,7 +10,7 @@ use http::{Method, Response};
 use tokio::time::{Instant, sleep_until};
 use ursula_common::verb::ReadFrom;
 use ursula_common::{Error, StreamKey, StreamName};
-use ursula_protocol::fold::{PreviewParts, StateId, StateParts};
+use ursula_protocol::fold::{PreviewParts, StateId, StateParts, events};
 use ursula_protocol::sse::{self, DataKind};
 use ursula_protocol::{
     self as protocol, ErrorCode, Format, IfNoneMatch, ProtocolError, Reconnect, Request, Route, respond,
@@ -170,8 +170,8 @@ impl LiveState {
         }
         let from = seen.and_then(StateId::state_tag).filter(|_| self.accepts_patches);
         Ok(Some(match from.and_then(|from| state.patches.since(from)) {
-            Some(patch) => sse::state::patch(&head, &patch),
-            None => sse::state::whole(&head, &state.content),
+            Some(patch) => events::patch(&head, &patch),
+            None => events::whole(&head, &state.content),
         }))
     }
 }

@@ -1,5 +1,7 @@
 //! Resume tokens: size, round trips, and tokens of others.
 
+use std::vec;
+
 use super::*;
 
 fn bucket(name: &str) -> BucketName {

@@ -6,17 +6,19 @@ use serde::Serialize;
 use ursula_common::verb::SnapshotInfo;
 use ursula_common::{Millis, Offset};
 
-use super::caching::NO_CACHE;
-use super::{PageHead, content_type, json, offset, place, response, response_bytes};
 use crate::headers::{
     CACHE_CONTROL, CONTENT_LENGTH, CONTENT_LOCATION, CONTENT_TYPE, ETAG, LOCATION, REPR_DIGEST, STREAM_NEXT_OFFSET,
     STREAM_SNAPSHOT_OFFSET,
 };
-use crate::{IfNoneMatch, etag, records, snapshot::repr_digest, status};
+use crate::read::page::{PageHead, place};
+use crate::read::whole::response_bytes;
+use crate::response::{self, NO_CACHE, content_type, json, offset};
+use crate::snapshot::repr_digest;
+use crate::{IfNoneMatch, at, etag, status};
 
 /// The snapshot exists; `location` is sent if it is `new`.
 pub fn published(new: bool, at: Offset, digest: &[u8; 32], location: Option<HeaderValue>) -> Response<Bytes> {
-    let mut response = response(status::created(new), Bytes::new());
+    let mut response = response::new(status::created(new), Bytes::new());
     let headers = response.headers_mut();
     headers.insert(ETAG, etag::of_digest(digest));
     headers.insert(STREAM_SNAPSHOT_OFFSET, offset(at));
@@ -31,7 +33,7 @@ pub fn published(new: bool, at: Offset, digest: &[u8; 32], location: Option<Head
 pub fn snapshot(info: &SnapshotInfo, if_none_match: &IfNoneMatch, location: Option<&HeaderValue>) -> Response<()> {
     let part = snapshot_part(info);
     let is_known = if_none_match.matches(&part[ETAG]);
-    let mut response = response(if is_known { status::NOT_MODIFIED } else { status::OK }, ());
+    let mut response = response::new(if is_known { status::NOT_MODIFIED } else { status::OK }, ());
     let headers = response.headers_mut();
     headers.extend(part);
     headers.insert(CACHE_CONTROL, NO_CACHE);
@@ -65,7 +67,7 @@ struct Listed<'a> {
 pub fn snapshots(listed: &[(SnapshotInfo, Millis)]) -> Response<Bytes> {
     let snapshots = listed.iter().map(|(info, time)| Listed {
         offset: info.at.to_string(),
-        time: records::date(*time),
+        time: at::in_millis(*time),
         content_type: info.content_type.as_str(),
         bytes: info.bytes,
         etag: etag::of_digest(&info.digest).to_str().unwrap_or_default().to_owned(),

@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use super::Request;
+use crate::Request;
 use crate::query::{self, ACCESS_TOKEN, LAST_EVENT_ID, invalid};
 use crate::{ControlAction, ProtocolError, WantedSnapshot};
 

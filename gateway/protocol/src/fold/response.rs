@@ -8,13 +8,12 @@ use serde::Serialize;
 use ursula_common::verb::StreamInfo;
 use ursula_common::{ContentType, Offset};
 
-use super::caching::NO_CACHE;
-use super::{NO_STORE, TRUE, beginning, content_type, json, offset, position, response};
 use crate::fold::{FoldEntry, FoldTable, StateId};
 use crate::headers::{
     CACHE_CONTROL, CONTENT_TYPE, ETAG, STREAM_FOLD, STREAM_FOLD_ERROR, STREAM_FOLD_SKIPPED, STREAM_FOLD_START,
     STREAM_FOLD_VERSION, STREAM_UP_TO_DATE,
 };
+use crate::response::{self, NO_CACHE, NO_STORE, TRUE, beginning, content_type, json, offset, position};
 use crate::{IfNoneMatch, status};
 
 /// The state of a stream, without its bytes.
@@ -79,7 +78,7 @@ impl StateHead<'_> {
 pub fn state(head: &StateHead<'_>, if_none_match: &IfNoneMatch) -> Response<bool> {
     let tag = head.etag();
     let known = if_none_match.matched(&tag);
-    let mut response = response(if known.is_some() { status::NOT_MODIFIED } else { status::OK }, known.is_none());
+    let mut response = response::new(if known.is_some() { status::NOT_MODIFIED } else { status::OK }, known.is_none());
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, content_type(head.content_type));
     headers.insert(CACHE_CONTROL, NO_CACHE);

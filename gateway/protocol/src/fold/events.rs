@@ -3,8 +3,9 @@
 use bytes::Bytes;
 use serde::Serialize;
 
-use super::{DataKind, END_ID, data, escape_separators, finish, push_messages};
-use crate::respond::StateHead;
+use crate::content::DataKind;
+use crate::fold::response::StateHead;
+use crate::sse::{END_ID, data, escape_separators, finish, push_messages};
 
 /// The types of events that only states have.
 pub const STATE_EVENTS: [&str; 1] = ["patch"];

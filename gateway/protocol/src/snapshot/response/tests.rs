@@ -1,5 +1,7 @@
 //! Snapshots as responses.
 
+use std::vec;
+
 use ursula_common::ContentType;
 
 use super::*;

@@ -4,7 +4,8 @@ use bytes::Bytes;
 use http::{HeaderName, HeaderValue};
 use proptest::prelude::*;
 use ursula_common::Offset;
-use ursula_common::verb::{Ack, ReadFrom};
+use ursula_common::limits::LIST_ITEMS_MAX;
+use ursula_common::verb::{Ack, BucketChange, ReadFrom};
 
 use super::*;
 use crate::Live;

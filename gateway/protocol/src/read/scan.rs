@@ -5,12 +5,12 @@ use http::{HeaderMap, HeaderValue, Response};
 use ursula_common::Offset;
 use ursula_common::verb::StreamInfo;
 
-use super::{NDJSON, NO_STORE, TRUE, beginning, content_type, expose, offset, position, response};
+use crate::content::DataKind;
 use crate::headers::{
     CACHE_CONTROL, CONTENT_TYPE, STREAM_CURSOR, STREAM_HAS_MORE, STREAM_START_OFFSET, STREAM_UP_TO_DATE,
 };
 use crate::records::{self, Item};
-use crate::sse::DataKind;
+use crate::response::{self, NDJSON, NO_STORE, TRUE, beginning, content_type, expose, offset, position};
 use crate::{Format, status};
 
 /// The part of a stream that a scan has covered.
@@ -47,7 +47,7 @@ pub fn confirm_choice<B>(response: &mut Response<B>) {
 
 /// The head of the response. `cursor` is for a long poll.
 pub fn scanned(info: &StreamInfo, format: Format, coverage: Coverage, cursor: Option<u64>) -> Response<()> {
-    let mut response = response(status::OK, ());
+    let mut response = response::new(status::OK, ());
     let (headers, up_to_date) = (response.headers_mut(), coverage.next >= info.tail);
     headers.insert(CONTENT_TYPE, if format == Format::Records { NDJSON } else { content_type(&info.content_type) });
     position(headers, coverage.next, up_to_date && info.closed);

@@ -6,11 +6,11 @@ use serde::Serialize;
 use ursula_common::verb::{BucketLimits, BucketSettings};
 use ursula_common::{BucketName, StreamName};
 
-use super::{TRUE, json};
 use crate::headers::{
     ACCESS_CONTROL_EXPOSE_HEADERS, BUCKET_ACK, BUCKET_KEEP_DELETED, BUCKET_MAX_BYTES, BUCKET_MAX_BYTES_PER_SECOND,
     BUCKET_MAX_READERS, BUCKET_MAX_REQUESTS_PER_SECOND, BUCKET_MAX_STREAMS, BUCKET_PUBLIC, LOCATION,
 };
+use crate::response::{TRUE, json};
 use crate::status;
 
 /// Other responses do not have these headers, and should not become longer.

@@ -1,5 +1,7 @@
 //! Responses that a gateway sends page by page, up to the tail.
 
+use std::vec;
+
 use bytes::Bytes;
 use ursula_common::ContentType;
 

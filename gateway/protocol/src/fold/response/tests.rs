@@ -78,6 +78,6 @@ fn a_state_names_what_it_lacks_in_headers_and_in_events() {
          \"streamFoldStart\":\"{start}\",\"streamFoldSkipped\":2,\"streamFoldVersion\":\"count\"}}\n\
          id:{at}~0000000000000156\n\n"
     );
-    assert_eq!(crate::sse::state::whole(&lacking, b"7"), format!("event: data\ndata:7\nid:{at}\n\n{control}"));
-    assert_eq!(crate::sse::state::patch(&lacking, b"[]"), format!("event: patch\ndata:[]\nid:{at}\n\n{control}"));
+    assert_eq!(crate::fold::events::whole(&lacking, b"7"), format!("event: data\ndata:7\nid:{at}\n\n{control}"));
+    assert_eq!(crate::fold::events::patch(&lacking, b"[]"), format!("event: patch\ndata:[]\nid:{at}\n\n{control}"));
 }

@@ -1,0 +1,129 @@
+//! What all responses have in common, and the headers that several features send.
+
+use bytes::Bytes;
+use http::{HeaderMap, HeaderValue, Response, StatusCode, Uri};
+use serde::Serialize;
+use ursula_common::{ContentType, Offset};
+
+use crate::fold_name::plain_type;
+use crate::headers::{
+    ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE,
+    CROSS_ORIGIN_RESOURCE_POLICY, HOST, STREAM_CLOSED, STREAM_EARLIEST_OFFSET, STREAM_NEXT_OFFSET, VARY,
+    X_CONTENT_TYPE_OPTIONS,
+};
+use crate::status;
+
+pub(crate) const TRUE: HeaderValue = HeaderValue::from_static("true");
+pub(crate) const JSON: HeaderValue = HeaderValue::from_static("application/json");
+/// One object on each line.
+pub(crate) const NDJSON: HeaderValue = HeaderValue::from_static("application/x-ndjson");
+pub(crate) const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
+/// Caches must revalidate the response, because streams grow and snapshots can be replaced.
+pub(crate) const NO_CACHE: HeaderValue = HeaderValue::from_static("no-cache");
+
+const EXPOSED: HeaderValue = HeaderValue::from_static(
+    "stream-next-offset, stream-cursor, stream-up-to-date, stream-closed, stream-earliest-offset, stream-ttl, \
+     stream-expires-at, stream-retention-max-age, stream-retention-max-bytes, stream-retention-snapshot, \
+     stream-retention-max-snapshots, stream-snapshot-offset, stream-sse-data-encoding, stream-fold, \
+     stream-fold-version, stream-fold-error, stream-fold-start, stream-fold-skipped, producer-epoch, producer-seq, \
+     producer-expected-seq, producer-received-seq, etag, repr-digest, content-type, content-encoding, \
+     content-location, vary, location, retry-after, ratelimit, ratelimit-policy, bucket-ack, www-authenticate, \
+     x-request-id",
+);
+
+/// A response with the headers that all responses have.
+pub(crate) fn new<B>(status: StatusCode, body: B) -> Response<B> {
+    let mut response = short(status, body);
+    response.headers_mut().insert(ACCESS_CONTROL_EXPOSE_HEADERS, EXPOSED);
+    response
+}
+
+/// A response without the list of exposed headers, which is longer than all else and which only web pages need.
+pub(crate) fn short<B>(status: StatusCode, body: B) -> Response<B> {
+    let mut headers = HeaderMap::with_capacity(12);
+    headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    headers.insert(CROSS_ORIGIN_RESOURCE_POLICY, HeaderValue::from_static("cross-origin"));
+    headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"));
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    *response.headers_mut() = headers;
+    response
+}
+
+pub(crate) fn json(status: StatusCode, body: &impl Serialize) -> Response<Bytes> {
+    let body = serde_json::to_vec(body).expect("texts are always valid in JSON");
+    let mut response = new(status, body.into());
+    response.headers_mut().insert(CONTENT_TYPE, JSON);
+    response.headers_mut().insert(CACHE_CONTROL, NO_STORE);
+    response
+}
+
+/// The stream or bucket was deleted.
+pub fn deleted() -> Response<Bytes> {
+    new(status::NO_CONTENT, Bytes::new())
+}
+
+/// Lets web pages read further headers. Responses without these should not become longer.
+pub(crate) fn expose(headers: &mut HeaderMap, names: &str) {
+    let before = headers.get(ACCESS_CONTROL_EXPOSE_HEADERS).map_or(&[][..], HeaderValue::as_bytes);
+    if let Ok(all) = HeaderValue::from_bytes(&[before, b", ", names.as_bytes()].concat()) {
+        headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, all);
+    }
+}
+
+/// Gives content that a browser opens as a page an origin of its own. Its scripts still run.
+pub fn sandbox(headers: &mut HeaderMap) {
+    let policy = "sandbox allow-scripts allow-forms allow-popups allow-modals allow-downloads";
+    headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(policy));
+}
+
+/// Forbids caches that several people share, such as those of a CDN, to keep a response to a request with a token, and
+/// the cache of a browser to reuse it for another token.
+pub fn keep_private(headers: &mut HeaderMap) {
+    let Some(text) = headers.get(CACHE_CONTROL).and_then(|value| value.to_str().ok()) else { return };
+    let private = match text {
+        "no-store" => return,
+        text => format!("private, {}", text.trim_start_matches("public, ")),
+    };
+    if let Ok(private) = HeaderValue::try_from(private) {
+        headers.insert(CACHE_CONTROL, private);
+    }
+    headers.append(VARY, HeaderValue::from_static("authorization"));
+}
+
+/// The absolute URL of a new resource: the path of the request below `public_url`. Without that setting, the URL has
+/// the host of the request, and the `scheme` that the client used with the first proxy.
+pub fn location(public_url: Option<&str>, scheme: Option<&str>, uri: &Uri, headers: &HeaderMap) -> Option<HeaderValue> {
+    let host = match uri.authority() {
+        Some(authority) => Some(authority.as_str()),
+        None => headers.get(HOST).and_then(|host| host.to_str().ok()),
+    };
+    let text = match (public_url, host) {
+        (Some(base), _) => format!("{}{}", base.trim_end_matches('/'), uri.path()),
+        (None, Some(host)) => format!("{}://{host}{}", scheme.or(uri.scheme_str()).unwrap_or("http"), uri.path()),
+        (None, None) => uri.path().to_owned(),
+    };
+    HeaderValue::try_from(text).ok()
+}
+
+pub(crate) fn offset(offset: Offset) -> HeaderValue {
+    HeaderValue::from_bytes(&offset.text()).expect("digits and an underscore are valid in a header")
+}
+
+pub(crate) fn content_type(content_type: &ContentType) -> HeaderValue {
+    HeaderValue::from_str(plain_type(content_type)).unwrap_or(HeaderValue::from_static(ContentType::DEFAULT))
+}
+
+pub(crate) fn position(headers: &mut HeaderMap, next: Offset, closed: bool) {
+    headers.insert(STREAM_NEXT_OFFSET, offset(next));
+    if closed {
+        headers.insert(STREAM_CLOSED, TRUE);
+    }
+}
+
+/// The earliest retained offset, if the stream was trimmed.
+pub(crate) fn beginning(headers: &mut HeaderMap, earliest: Offset) {
+    if earliest > earliest.first() {
+        headers.insert(STREAM_EARLIEST_OFFSET, offset(earliest));
+    }
+}
