@@ -28,18 +28,21 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use ursula_common::{BucketName, Clock, Error, Millis, Selection, StreamKey};
 use ursula_common::limits::LIST_ITEMS_MAX;
+use ursula_common::{BucketName, Clock, Error, Millis, Selection, StreamKey};
 use ursula_protocol::in_seconds;
-use ursula_subscriptions::{AckBody, AddBody, ClaimAccess, ClaimBody, Claimed, Config, Kind, Link, Linked, ReleaseBody, State, SubscriptionError, SubscriptionId, View};
+use ursula_subscriptions::{
+    AckBody, AddBody, ClaimAccess, ClaimBody, Claimed, Config, Kind, Link, Linked, ReleaseBody, State,
+    SubscriptionError, SubscriptionId, View,
+};
 
 use crate::backoff::Temporary;
 use crate::cluster::Cluster;
 use crate::metrics::Metrics;
 use election::Election;
+pub(crate) use store::SubscriptionKey;
 use store::{Decided, KIND, Needs, Store};
 use waker::Waker;
-pub(crate) use store::SubscriptionKey;
 pub(crate) use webhooks::{SignedWebhooks, Webhooks, WebhooksOff};
 
 /// Limit of concurrent subscription updates in an erasure.

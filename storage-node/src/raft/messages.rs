@@ -3,7 +3,9 @@
 use std::io;
 
 use openraft::alias::{LogIdOf, VoteOf};
-use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest, VoteResponse};
+use openraft::raft::{
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest, VoteResponse,
+};
 use ursula_proto::peer::v1 as wire;
 use ursula_proto::raft::v1::Vote;
 

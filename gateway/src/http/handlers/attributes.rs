@@ -6,8 +6,8 @@ use ursula_common::StreamKey;
 use ursula_common::verb::Reply;
 use ursula_protocol::attributes::{self, PatchParts};
 
-use super::upload::Upload;
-use super::{Answer, HandlerError, read_body};
+use super::answer::{Answer, HandlerError};
+use super::upload::{Upload, read_body};
 use crate::app::App;
 
 pub(super) async fn read(gateway: &App, key: &StreamKey) -> Answer {

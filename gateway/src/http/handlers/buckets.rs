@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use tokio::time::sleep;
-use ursula_common::verb::{BucketChange, BucketSettings, ConfigureBucket, Op, Reply};
 use ursula_common::{BucketName, Error};
+use ursula_common::verb::{BucketChange, BucketSettings, ConfigureBucket, Op, Reply};
 use ursula_protocol::{BucketsParts, CreateBucketParts, ListParts, respond};
 
-use super::{Answer, HandlerError, location};
 use crate::app::App;
 use crate::cluster::bucket_settings::PUBLIC_AGE_MAX;
 use crate::http::access::Caller;
+use super::answer::{Answer, HandlerError, location};
 
 /// After this time, all gateways know that a bucket is no longer public, and have ended its live reads.
 const WITHDRAWAL_TIME: Duration = PUBLIC_AGE_MAX.saturating_add(Duration::from_millis(500));

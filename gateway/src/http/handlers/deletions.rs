@@ -1,19 +1,19 @@
 //! Handlers of deleted streams: list and undelete those that a bucket keeps, and erase streams for good.
 
 use bytes::Bytes;
+use ursula_common::{Error, StreamKey};
 use ursula_common::selection::Part;
 use ursula_common::verb::{Create, Created, ForkFrom, Incarnation, Lifetime, Op, Reply, Retention};
-use ursula_common::{Error, StreamKey};
-use ursula_protocol::deletion::{self, DeletedParts, DeletedStream, EraseParts, ErasureId, UndeleteParts};
 use ursula_protocol::{ProtocolError, respond};
+use ursula_protocol::deletion::{self, DeletedParts, DeletedStream, EraseParts, ErasureId, UndeleteParts};
 use ursula_tokens::Permission;
 
-use super::{Answer, HandlerError};
 use crate::app::App;
 use crate::cluster::companions;
 use crate::cluster::stored::{StoredQuery, StoredStream};
 use crate::http::access::{Caller, Readable};
 use crate::services::erasure::{Erasure, ErasureError};
+use super::answer::{Answer, HandlerError};
 
 /// Lists the deleted streams that the caller could read.
 pub(super) async fn list(gateway: &App, parts: DeletedParts, caller: &Caller) -> Answer {

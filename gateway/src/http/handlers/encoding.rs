@@ -1,10 +1,10 @@
 //! Decompresses request bodies while they are read, so that the limits of size, time and memory apply to the
 //! decompressed bytes.
 
+mod error;
 mod meter;
 
 use std::error::Error;
-use std::fmt;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -16,45 +16,19 @@ use futures_util::{TryStreamExt, stream};
 use http::HeaderMap;
 use http::header::CONTENT_ENCODING;
 use sha2::{Digest, Sha256};
-use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 use tokio::task::yield_now;
 use tokio_util::io::StreamReader;
 use ursula_protocol::{Coding, codings};
 
 use crate::budget::{Budget, Reservation};
-use meter::{Meter, Metered};
+use meter::{Meter, Metered, PART_BYTES, Reader};
+pub(super) use error::DecodeError;
 
-/// Bytes that are decoded before other tasks may run.
-const PART_BYTES: usize = 64 << 10;
 /// An 8 MiB window, the maximum of RFC 9659. The format allows 2 GiB.
 const ZSTD_WINDOW_LOG_MAX: u32 = 23;
 /// The most memory that a decoder needs for its window: that of Brotli.
 const WINDOW_BYTES_MAX: usize = 16 << 20;
-
-type Reader = Box<dyn AsyncBufRead + Send + Unpin>;
-
-/// Why a body cannot be decompressed.
-#[derive(Debug)]
-pub(super) enum DecodeError {
-    /// The bytes are no valid data in this `Content-Encoding`.
-    Damaged(String),
-    /// A decoder has got far more bytes than the content needs.
-    Wasteful,
-    /// There is no memory for the decoder.
-    Overloaded,
-}
-
-impl fmt::Display for DecodeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            DecodeError::Damaged(encoding) => write!(f, "the body is not valid {encoding}"),
-            DecodeError::Wasteful => f.write_str("the body is far larger than its content"),
-            DecodeError::Overloaded => f.write_str("no memory for the decoder"),
-        }
-    }
-}
-
-impl Error for DecodeError {}
 
 /// The SHA-256 of the compressed body: digests in the request refer to it.
 #[derive(Clone, Default)]

@@ -24,6 +24,7 @@ use ursula_protocol::sse::{self, DataKind};
 
 use crate::app::App;
 use crate::backoff::Temporary as _;
+use crate::cluster::pages::SpanError;
 use crate::http::access::Admission;
 use timers::{Due, Timers};
 
@@ -163,5 +164,14 @@ impl<F: Future<Output = Result<(), End>>> http_body::Body for EventBody<F> {
             events = Poll::Ready(Some([sse::retry(reconnect_delay()).as_bytes(), &first].concat().into()));
         }
         events.map(|events| events.map(|events| Ok(Frame::data(events))))
+    }
+}
+
+impl From<SpanError> for End {
+    fn from(error: SpanError) -> End {
+        match error {
+            SpanError::Cluster(error) => error.into(),
+            SpanError::Refused(rejection) => End(Some(sse::rejected(&rejection))),
+        }
     }
 }

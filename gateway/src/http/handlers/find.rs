@@ -8,7 +8,7 @@ use ursula_common::verb::{ListOrder, ListPosition};
 use ursula_protocol::list::{self, Cursor, DetailsParts, QueryId};
 use ursula_protocol::search::{self, SearchParts};
 
-use super::{Answer, HandlerError};
+use super::answer::{Answer, HandlerError};
 use crate::app::App;
 use crate::cluster::listing::Listing;
 use crate::cluster::pages;

@@ -8,7 +8,8 @@ use ursula_common::BucketName;
 use ursula_protocol::fold::{FoldName, FoldTable, PushFoldParts};
 use ursula_protocol::{ProtocolError, respond};
 
-use super::{Answer, HandlerError, read_body, upload};
+use super::answer::{Answer, HandlerError};
+use super::upload::{self, read_body};
 use crate::app::App;
 use crate::http::access::Caller;
 use crate::services::folds::FoldRequestError;

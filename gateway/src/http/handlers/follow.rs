@@ -13,7 +13,7 @@ use ursula_protocol::follow::{FollowFrom, FollowParts, FollowPosition, Origin};
 use ursula_protocol::sse::{self, DataKind};
 use ursula_protocol::{Format, ProtocolError, Reconnect};
 
-use super::Answer;
+use super::answer::Answer;
 use super::event_stream::{self, End, EventSink, reconnect_delay};
 use crate::app::App;
 use crate::http::access::Caller;

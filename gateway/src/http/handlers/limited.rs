@@ -11,7 +11,9 @@ use tokio::time::sleep;
 use ursula_common::BucketName;
 use ursula_protocol::{self as protocol, ControlAction, Live, ProtocolError, Quota, Request, sse};
 
-use super::{handle, upload};
+use super::answer::closing;
+use super::dispatch::handle;
+use super::upload;
 use crate::app::App;
 use crate::http::access::Caller;
 use crate::http::origin::Peer;
@@ -36,7 +38,10 @@ pub(super) async fn quotas(gateway: &App, request: &Request, caller: &Caller) ->
 /// changed, nor those for the keys of webhooks, which need no token.
 fn counted_bucket(request: &Request) -> Option<&BucketName> {
     match request {
-        Request::CreateBucket(_) | Request::ChangeBucket(..) | Request::DescribeBucket(_) | Request::DeleteBucket(_) => None,
+        Request::CreateBucket(_)
+        | Request::ChangeBucket(..)
+        | Request::DescribeBucket(_)
+        | Request::DeleteBucket(_) => None,
         Request::Control(parts) if parts.action == ControlAction::Jwks => None,
         request => request.bucket(),
     }
@@ -93,5 +98,5 @@ async fn refuse(
     };
     let mut response = refusal.map(Body::from);
     response.headers_mut().extend(limits);
-    if skipped { response } else { upload::closing(response) }
+    if skipped { response } else { closing(response) }
 }

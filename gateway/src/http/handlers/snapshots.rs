@@ -16,9 +16,9 @@ use ursula_common::verb::{Op, RemoveSnapshot, Reply};
 use ursula_common::{Error, StreamKey};
 use ursula_protocol::{ProtocolError, PublishParts, SnapshotParts, WantedSnapshot, respond};
 
+use super::answer::{Answer, HandlerError, location};
 use super::encoding::{self, SentDigest};
 use super::upload::{self, BodyReader, Upload};
-use super::{Answer, HandlerError, location};
 use crate::app::App;
 use crate::cluster::companions;
 use crate::http::quotas;

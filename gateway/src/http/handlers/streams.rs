@@ -8,8 +8,9 @@ use ursula_common::{ContentType, Error, StreamKey};
 use ursula_protocol::fold::chosen;
 use ursula_protocol::{self as protocol, AppendParts, CreateParts, ProtocolError, respond};
 
-use super::upload::Upload;
-use super::{Answer, HandlerError, location, producers, read_body};
+use super::answer::{Answer, HandlerError, location};
+use super::producers;
+use super::upload::{Upload, read_body};
 use crate::app::App;
 use crate::http::access::Caller;
 

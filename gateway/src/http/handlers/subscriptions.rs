@@ -9,7 +9,8 @@ use ursula_subscriptions::{
 };
 use ursula_tokens::Permission;
 
-use super::{Answer, HandlerError, read_body};
+use super::answer::{Answer, HandlerError};
+use super::upload::read_body;
 use crate::app::App;
 use crate::http::access::Caller;
 use crate::http::audit::Unchanged;

@@ -9,17 +9,20 @@ use std::time::Duration;
 use axum::body::Body;
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
-use http::header::{CONNECTION, EXPECT, TRANSFER_ENCODING};
-use http::{HeaderMap, HeaderValue, Response};
+use http::header::{EXPECT, TRANSFER_ENCODING};
+use http::{HeaderMap, HeaderValue};
 use http_body::Body as _;
 use http_body_util::BodyExt;
 use tokio::time::timeout;
+use ursula_common::BucketName;
 use ursula_common::limits::APPEND_BYTES_MAX;
 use ursula_protocol::ProtocolError;
 
-use super::HandlerError;
-use super::encoding::DecodeError;
+use super::answer::HandlerError;
+use super::encoding::{self, DecodeError};
+use crate::app::App;
 use crate::budget::{Budget, Reservation};
+use crate::http::quotas;
 
 /// Longer bodies of requests without a valid token or beyond a quota are not read. Their connections close instead.
 pub(super) const SKIPPED_BYTES_MAX: usize = 64 << 10;
@@ -105,12 +108,6 @@ impl BodyReader {
     }
 }
 
-/// Announces that the connection closes after this response, because the rest of the body is not read.
-pub(super) fn closing<B>(mut response: Response<B>) -> Response<B> {
-    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
-    response
-}
-
 /// Reads a body that is not needed, so that the next request can follow. Returns `false` if the body is too long, if
 /// the client waits for `100 Continue`, or if the end of the body is ambiguous.
 pub(super) async fn skip(headers: &HeaderMap, body: Body, time: Duration) -> bool {
@@ -163,4 +160,18 @@ fn unreadable(error: &(dyn Error + 'static)) -> HandlerError {
 pub(super) struct Upload {
     pub(super) bytes: Bytes,
     pub(super) reserved: Reservation,
+}
+
+/// Reads a whole body within the share of its bucket, decompressed if the client compressed it.
+pub(super) async fn read_body(
+    gateway: &App,
+    bucket: &BucketName,
+    head: &http::request::Parts,
+    mut body: Body,
+) -> Result<Upload, HandlerError> {
+    let budget = gateway.uploads.share(bucket);
+    if encoding::is_encoded(&head.headers) {
+        body = encoding::decode(&head.headers, body, &budget, None);
+    }
+    read(&budget, quotas::count_bytes(&head.extensions, body), gateway.config.body_timeout()).await
 }

@@ -9,8 +9,12 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncBufRead, AsyncRead, ReadBuf};
 
-use super::{DecodeError, PART_BYTES, Reader};
+use super::error::DecodeError;
 
+pub(super) type Reader = Box<dyn AsyncBufRead + Send + Unpin>;
+
+/// Bytes that are decoded before other tasks may run.
+pub(super) const PART_BYTES: usize = 64 << 10;
 /// Each decoder may get this many bytes, and so many more for each byte of content. A flush after every byte of gzip takes 7.
 const FREE_BYTES: usize = 1 << 20;
 const RATIO_MAX: usize = 8;

@@ -1,58 +1,17 @@
-//! The beginning of the event stream of one stream: its first page, and the wait for a stream that is not readable yet.
+//! Lets an event stream wait for a stream that is not readable yet.
 
-use ursula_common::verb::ReadFrom;
 use ursula_common::{Error, Offset};
-use ursula_protocol::respond::Coverage;
-use ursula_protocol::sse::{self, DataKind};
+use ursula_common::verb::ReadFrom;
 use ursula_protocol::{Format, ReadParts, Reconnect};
+use ursula_protocol::sse::{self, DataKind};
 
-use super::event_page;
 use crate::app::App;
 use crate::backoff::{Backoff, Temporary as _};
-use crate::cluster::pages::{Page, Span, SpanError};
+use crate::cluster::pages::SpanError;
 use crate::http::handlers::event_stream::{End, EventSink};
-use crate::http::handlers::read::scanned::{Scanned, scan};
 
 /// Pauses between the attempts to read a stream that is not readable yet. They stay short, since they delay its first message.
 const AWAIT_BACKOFF: Backoff = Backoff::from_millis(50, 200);
-
-/// How an event stream without a filter begins.
-pub(super) struct Opening {
-    pub(super) page: Page,
-    /// What `last` has found.
-    pub(super) coverage: Option<Coverage>,
-    /// Where `until` is.
-    pub(super) end: Option<Offset>,
-}
-
-impl From<SpanError> for End {
-    fn from(error: SpanError) -> End {
-        match error {
-            SpanError::Cluster(error) => error.into(),
-            SpanError::Refused(rejection) => End(Some(sse::rejected(&rejection))),
-        }
-    }
-}
-
-pub(super) async fn first_page(gateway: &App, parts: &ReadParts) -> Result<Opening, SpanError> {
-    if parts.last.is_some() || parts.until.is_some() {
-        return Box::pin(first_page_of_span(gateway, parts)).await;
-    }
-    let page = gateway.pages.read_within(&parts.key, parts.from, true, event_page(parts.format, parts.limit)).await?;
-    Ok(Opening { page, coverage: None, end: None })
-}
-
-async fn first_page_of_span(gateway: &App, parts: &ReadParts) -> Result<Opening, SpanError> {
-    let (mut span, coverage) = match parts.last {
-        Some(_) => {
-            let Scanned { span, matches } = scan(gateway, parts, true, &mut gateway.scanner.budget()).await?;
-            (Span { start: matches.coverage.start, ..span }, Some(matches.coverage))
-        }
-        None => (gateway.pages.span(&parts.key, parts.from, parts.until, true).await?, None),
-    };
-    let page = gateway.pages.read_span(&mut span, event_page(parts.format, parts.limit)).await?;
-    Ok(Opening { page, coverage, end: parts.until.map(|_| span.end) })
-}
 
 /// Whether the error of the first attempt becomes the status of the response. An `EventSource` gives up after any status but 200.
 pub(super) fn is_reported(error: &SpanError, parts: &ReadParts) -> bool {

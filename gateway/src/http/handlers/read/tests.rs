@@ -8,11 +8,11 @@ use serde_json::{Value, json};
 use ursula_common::Offset;
 use ursula_common::clock::ManualClock;
 
-use super::*;
 use crate::app::Gateway;
 use crate::config::GatewayConfig;
 use crate::http::handlers;
 use crate::tests::{FakeNode, Stored, quiet, within};
+use super::*;
 
 const JSON: &str = "application/json";
 const TEXT: &str = "text/plain";

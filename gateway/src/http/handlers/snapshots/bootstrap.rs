@@ -14,7 +14,7 @@ use ursula_protocol::{Bootstrap as Writer, BootstrapForm, WantedSnapshot};
 
 use super::content::{self, Content};
 use crate::app::App;
-use crate::http::handlers::Answer;
+use crate::http::handlers::answer::Answer;
 use crate::http::handlers::read::whole;
 
 pub(in crate::http::handlers) async fn bootstrap(

@@ -2,20 +2,22 @@
 
 mod relayed;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::{Request, Response};
 use http_body_util::BodyExt;
 use tokio::time::{Instant, sleep};
+use ursula_common::Error;
 use ursula_common::clock::ManualClock;
 
-use super::event_stream::RECONNECT;
-use super::event_stream::timers::LEAVE_SPACING;
-use super::*;
 use crate::app::Gateway;
 use crate::config::GatewayConfig;
 use crate::http::handlers;
 use crate::tests::{FakeNode, Stored, quiet, within};
+use super::*;
+use super::event_stream::RECONNECT;
+use super::event_stream::timers::LEAVE_SPACING;
 
 const TEXT: &str = "text/plain";
 

@@ -1,0 +1,123 @@
+//! Calls the handler of a request that was admitted.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use bytes::Bytes;
+use http::Response;
+use ursula_common::limits::APPEND_BYTES_MAX;
+use ursula_protocol::{self as protocol, ProtocolError, Request, respond};
+
+use super::answer::{Answer, closing, respond_with};
+use super::{
+    attributes, buckets, console, deletions, find, folds, follow, read, snapshots, state, streams, subscriptions,
+    upload,
+};
+use crate::app::App;
+use crate::http::access::Caller;
+use crate::http::origin::Peer;
+
+pub(super) async fn handle(
+    gateway: &Arc<App>,
+    parsed: Result<Request, ProtocolError>,
+    peer: Option<Peer>,
+    caller: &Caller,
+    mut head: http::request::Parts,
+    body: Body,
+) -> Response<Body> {
+    match parsed {
+        Ok(Request::Append(parts)) => respond_with(streams::append(gateway, parts, &head, body).await),
+        // A future is as large as the largest future that it awaits, and is copied when the request begins. So the
+        // rest is boxed.
+        parsed => {
+            if let Some(peer) = peer {
+                head.extensions.insert(peer);
+            }
+            Box::pin(handle_any(gateway, parsed, caller, head, body)).await
+        }
+    }
+}
+
+/// Calls the handler of a request.
+async fn handle_any(
+    gateway: &Arc<App>,
+    parsed: Result<Request, ProtocolError>,
+    caller: &Caller,
+    head: http::request::Parts,
+    mut body: Body,
+) -> Response<Body> {
+    let skipped_bytes_max = match &parsed {
+        Ok(Request::Append(_) | Request::Create(_) | Request::PublishSnapshot(_) | Request::PushFold(_)) => None,
+        Ok(Request::PatchAttributes(_)) => None,
+        Ok(Request::Control(parts)) if parts.takes_body() => None,
+        _ if gateway.access.is_open() || caller.token().is_some() => Some(APPEND_BYTES_MAX),
+        _ => Some(upload::SKIPPED_BYTES_MAX),
+    };
+    let time = gateway.config.body_timeout();
+    let is_reusable = match skipped_bytes_max {
+        Some(bytes_max) => upload::skip_at_most(bytes_max, &head.headers, std::mem::take(&mut body), time).await,
+        None => true,
+    };
+    let response = match parsed {
+        Err(rejection) => respond_with::<Bytes>(Err(rejection.into())),
+        Ok(Request::Health) => respond::health().map(Body::from),
+        Ok(Request::Ready) => ready(gateway).map(Body::from),
+        Ok(Request::Preflight) => protocol::preflight(&head.headers).map(Body::from),
+        Ok(Request::Console(parts)) => respond_with(console::serve(&parts).map_err(Into::into)),
+        Ok(Request::DescribeCluster) => respond_with(describe_cluster(gateway).await),
+        Ok(Request::ListBuckets(parts)) => respond_with(buckets::list_buckets(gateway, &parts, caller).await),
+        Ok(Request::CreateBucket(parts)) => respond_with(buckets::create(gateway, parts, &head).await),
+        Ok(Request::ChangeBucket(bucket, change)) => respond_with(buckets::change(gateway, bucket, change).await),
+        Ok(Request::DescribeBucket(bucket)) => respond_with(buckets::describe(gateway, bucket).await),
+        Ok(Request::DeleteBucket(bucket)) => respond_with(buckets::delete(gateway, bucket).await),
+        Ok(Request::List(list)) => respond_with(buckets::list(gateway, list, caller).await),
+        Ok(Request::ListDetails(parts)) => respond_with(Box::pin(find::list(gateway, parts, caller)).await),
+        Ok(Request::Search(parts)) => respond_with(Box::pin(find::search(gateway, parts, caller, &head)).await),
+        Ok(Request::Attributes(key)) => respond_with(attributes::read(gateway, &key).await),
+        Ok(Request::PatchAttributes(parts)) => respond_with(attributes::patch(gateway, parts, &head, body).await),
+        Ok(Request::Follow(parts)) => respond_with(follow::events(gateway, parts, caller).await),
+        Ok(Request::Create(parts)) => respond_with(streams::create(gateway, parts, caller, &head, body).await),
+        Ok(Request::Append(parts)) => respond_with(streams::append(gateway, parts, &head, body).await),
+        Ok(Request::Read(parts)) if state::may_be_state(&head) => {
+            state::explain_missing(read::serve(gateway, parts, caller, head).await)
+        }
+        Ok(Request::Read(parts)) => read::serve(gateway, parts, caller, head).await,
+        Ok(Request::Head(key)) => respond_with(streams::head(gateway, key, caller, &head).await),
+        Ok(Request::Trim(trim)) => respond_with(streams::trim(gateway, trim).await),
+        Ok(Request::Delete(key)) => respond_with(streams::delete(gateway, key).await),
+        Ok(Request::ListDeleted(parts)) => respond_with(deletions::list(gateway, parts, caller).await),
+        Ok(Request::Undelete(parts)) => respond_with(Box::pin(deletions::undelete(gateway, parts, caller)).await),
+        Ok(Request::Erase(parts)) => respond_with(Box::pin(deletions::erase(gateway, parts, caller)).await),
+        Ok(Request::DescribeErasure(_, id)) => respond_with(deletions::describe(gateway, id).await),
+        Ok(Request::PublishSnapshot(parts)) => respond_with(snapshots::publish(gateway, parts, &head, body).await),
+        Ok(Request::ReadSnapshot(parts)) => respond_with(snapshots::read(gateway, &parts, &head).await),
+        Ok(Request::HeadSnapshot(parts)) => respond_with(snapshots::head(gateway, &parts, &head).await),
+        Ok(Request::ListSnapshots(key)) => respond_with(snapshots::list(gateway, &key).await),
+        Ok(Request::RemoveSnapshot(remove)) => respond_with(snapshots::remove(gateway, remove).await),
+        Ok(Request::Bootstrap(key, form)) => respond_with(snapshots::bootstrap(gateway, key, form).await),
+        Ok(Request::PushFold(parts)) => respond_with(folds::push(gateway, parts, &head, body).await),
+        Ok(Request::ListFolds(bucket)) => respond_with(folds::list(gateway, &bucket, caller).await),
+        Ok(Request::DescribeFold(bucket, fold)) => respond_with(folds::describe(gateway, &bucket, &fold, caller).await),
+        Ok(Request::RemoveFold(bucket, fold)) => respond_with(folds::remove(gateway, &bucket, &fold).await),
+        Ok(Request::State(parts)) => respond_with(state::read(gateway, parts, caller, &head).await),
+        Ok(Request::Preview(parts)) => respond_with(Box::pin(state::preview(gateway, &parts)).await),
+        Ok(Request::Control(parts)) => respond_with(subscriptions::serve(gateway, parts, caller, &head, body).await),
+    };
+    if is_reusable { response } else { closing(response) }
+}
+
+pub(super) fn ready(gateway: &App) -> Response<Bytes> {
+    respond::ready(if gateway.is_leaving() {
+        respond::Readiness::Stopping
+    } else if gateway.cluster.is_ready() && gateway.access.is_ready() {
+        respond::Readiness::Ready
+    } else if gateway.cluster.is_disconnected() {
+        respond::Readiness::Disconnected
+    } else {
+        respond::Readiness::Starting
+    })
+}
+
+async fn describe_cluster(gateway: &App) -> Answer {
+    Ok(gateway.health.get().await?.response())
+}
