@@ -7,7 +7,7 @@ mod walk;
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 
-use crate::json;
+use crate::json::{self, InvalidPointer};
 use crate::limits::FILTER_TERM_BYTES_MAX;
 use crate::work::Meter;
 use decimal::Decimal;
@@ -135,13 +135,12 @@ fn split_pointer(text: &str) -> Result<(String, &str), &'static str> {
 }
 
 fn path(pointer: &str) -> Result<Vec<String>, &'static str> {
-    if !pointer.is_empty() && !pointer.starts_with('/') {
-        return Err("must begin with a JSON pointer, and that with /: write /type=tool_call");
-    }
-    if pointer.split('~').skip(1).any(|escaped| !escaped.starts_with(['0', '1'])) {
-        return Err("has an invalid pointer: write ~ in a key as ~0, and / as ~1");
-    }
-    Ok(pointer.split('/').skip(1).map(|step| step.replace("~1", "/").replace("~0", "~")).collect())
+    let step = |step: Result<Vec<u8>, InvalidPointer>| match step {
+        Ok(step) => Ok(String::from_utf8_lossy(&step).into_owned()),
+        Err(InvalidPointer::Start) => Err("must begin with a JSON pointer, and that with /: write /type=tool_call"),
+        Err(InvalidPointer::Tilde) => Err("has an invalid pointer: write ~ in a key as ~0, and / as ~1"),
+    };
+    json::steps(pointer.as_bytes()).map(step).collect()
 }
 
 #[cfg(test)]

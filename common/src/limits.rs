@@ -100,3 +100,6 @@ pub const MESSAGE_BYTES_MAX: usize = APPEND_BYTES_MAX + FRAME_BYTES_MAX;
 pub const FOLD_REPORT_INTERVAL: std::time::Duration = std::time::Duration::from_secs(5);
 /// The most folds of a bucket.
 pub const FOLDS_MAX: usize = 100;
+/// The deepest nesting of arrays and objects in a message. Common parsers accept 127 levels, and a page adds one around
+/// all messages.
+pub const JSON_DEPTH_MAX: usize = 126;

@@ -118,7 +118,7 @@ impl<'a> Walk<'a> {
         self.holds = step.is_none() && comparison.is_none();
         let container = match (token, step) {
             (b"{", Some(_)) => Some(Container::Key),
-            (b"[", Some(step)) => Some(Container::Element(index(step))),
+            (b"[", Some(step)) => Some(Container::Element(json::index(step.as_bytes()))),
             (b"[", None) if comparison.is_some() => Some(Container::Compared),
             (_, None) if !is_opening(token) => return self.compare(token),
             _ => None,
@@ -153,8 +153,4 @@ fn is_opening(token: &[u8]) -> bool {
 /// Whether a stored key is this step of a pointer. Escapes only make a key longer.
 fn is_key(key: &[u8], step: &str) -> bool {
     key.len() >= step.len() && *json::unescaped_beyond(key, step.len()) == *step.as_bytes()
-}
-
-fn index(step: &str) -> Option<usize> {
-    step.parse().ok().filter(|_| step == "0" || !step.starts_with(['0', '+']))
 }

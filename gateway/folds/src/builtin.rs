@@ -13,15 +13,14 @@ mod value;
 
 use bytes::Bytes;
 use serde_json::value::RawValue;
+use ursula_common::json::{type_of, write_wtf8};
 
 use crate::cached::CachedMap;
 use crate::error::{Cause, FoldError, Skips};
 use crate::frames::{Content, Event};
-use crate::json::{type_of, write_wtf8};
 use crate::limits::Limits;
 use crate::spec::{Kind, Spec};
 use crate::{Input, State, yjs};
-
 use ag_ui::Thread;
 use count::Count;
 use entities::Entities;

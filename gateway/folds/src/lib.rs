@@ -15,7 +15,6 @@ mod error;
 pub mod examples;
 mod frames;
 pub mod javascript;
-mod json;
 mod limits;
 mod module;
 pub mod patch;

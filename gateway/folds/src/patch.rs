@@ -7,7 +7,7 @@ mod cursor;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use crate::json::{write_wtf8, wtf8};
+use ursula_common::json::{write_wtf8, wtf8};
 
 use cursor::Cursor;
 

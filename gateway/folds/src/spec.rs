@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::json::Pointer;
+use ursula_common::json::Pointer;
 
 /// The longest description.
 const SPEC_BYTES_MAX: usize = 1024;

@@ -13,11 +13,10 @@ use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use ursula_common::json::{Pointer, type_of, wtf8};
 
 use crate::builtin::Reduce;
 use crate::cached::CachedMap;
-use crate::json::{Pointer, type_of, wtf8};
-
 use item::Item;
 use ranges::{Deletes, Ranges};
 use wire::{Invalid, NUMBER_MAX, Reader, put_number};

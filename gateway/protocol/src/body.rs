@@ -6,15 +6,11 @@
 use bytes::Bytes;
 use http::HeaderMap;
 use serde_json::value::RawValue;
-use ursula_common::ContentType;
-use ursula_common::limits::{APPEND_BYTES_MAX, CONTENT_TYPE_BYTES_MAX};
+use ursula_common::limits::{APPEND_BYTES_MAX, CONTENT_TYPE_BYTES_MAX, JSON_DEPTH_MAX};
+use ursula_common::{ContentType, json};
 
-use crate::headers::CONTENT_TYPE;
-use crate::{ProtocolError, headers};
-
-/// The deepest nesting of arrays and objects in a message. Common parsers accept 127 levels, and a page adds one around
-/// all messages.
-pub const JSON_DEPTH_MAX: usize = 126;
+use crate::ProtocolError;
+use crate::headers::{self, CONTENT_TYPE};
 
 /// A validated body in its stored form.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,48 +49,12 @@ fn flatten(body: &[u8]) -> Result<Bytes, ProtocolError> {
         serde_json::from_slice(body).map_err(|error| ProtocolError::InvalidJson(error.to_string()))?;
     let text = value.get();
     let inner = text.strip_prefix('[').and_then(|text| text.strip_suffix(']'));
-    let mut stored = Vec::with_capacity(text.len() + 1);
-    compact(inner.unwrap_or(text).as_bytes(), &mut stored)?;
+    let too_deep = || ProtocolError::InvalidJson(format!("nested deeper than {JSON_DEPTH_MAX} levels"));
+    let mut stored = json::compact(inner.unwrap_or(text).as_bytes()).ok_or_else(too_deep)?;
     if !stored.is_empty() {
         stored.push(b',');
     }
     Ok(stored.into())
-}
-
-/// Copies valid JSON without white space between tokens.
-fn compact(text: &[u8], stored: &mut Vec<u8>) -> Result<(), ProtocolError> {
-    let mut depth = 0usize;
-    let mut copied = 0;
-    let mut at = 0;
-    while at < text.len() {
-        match text[at] {
-            b'"' => at = end_of_string(text, at),
-            b' ' | b'\t' | b'\n' | b'\r' => {
-                stored.extend_from_slice(&text[copied..at]);
-                copied = at + 1;
-            }
-            b'[' | b'{' => {
-                depth += 1;
-                if depth > JSON_DEPTH_MAX {
-                    return Err(ProtocolError::InvalidJson(format!("nested deeper than {JSON_DEPTH_MAX} levels")));
-                }
-            }
-            b']' | b'}' => depth = depth.saturating_sub(1),
-            _ => {}
-        }
-        at += 1;
-    }
-    stored.extend_from_slice(&text[copied..]);
-    Ok(())
-}
-
-/// The position of the quote that ends the string which starts at `start`.
-fn end_of_string(text: &[u8], start: usize) -> usize {
-    let mut at = start + 1;
-    while at < text.len() && text[at] != b'"' {
-        at += if text[at] == b'\\' { 2 } else { 1 };
-    }
-    at
 }
 
 /// The response body for stored bytes that begin and end between messages. The pieces are shared, not copied.

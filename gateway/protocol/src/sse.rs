@@ -13,11 +13,12 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http::{HeaderValue, Response};
+use ursula_common::json::outside_strings;
 use ursula_common::{Error, Offset};
 
 pub use crate::content::DataKind;
 use crate::headers::{CACHE_CONTROL, CONTENT_TYPE, STREAM_SSE_DATA_ENCODING, X_ACCEL_BUFFERING};
-use crate::response::NO_STORE;
+use crate::response::{self, NO_STORE};
 use crate::{Context, Format, ProtocolError, refuse, status};
 
 /// The types of events.
@@ -153,19 +154,13 @@ fn text_event(text: &str) -> String {
 
 /// Copies JSON, and splits long lines after commas between tokens.
 pub(crate) fn push_messages(event: &mut String, json: &str) {
-    let (mut begun, mut is_string, mut is_escaped) = (0, false, false);
+    let mut begun = 0;
     if json.len() > LINE_BYTES {
-        for (at, byte) in json.bytes().enumerate() {
-            match byte {
-                _ if is_escaped => is_escaped = false,
-                b'\\' => is_escaped = true,
-                b'"' => is_string = !is_string,
-                b',' if !is_string && at - begun >= LINE_BYTES => {
-                    push_lines(event, &json[begun..=at]);
-                    event.push_str("\ndata:");
-                    begun = at + 1;
-                }
-                _ => {}
+        for (at, byte) in outside_strings(json.as_bytes(), 0) {
+            if byte == b',' && at - begun >= LINE_BYTES {
+                push_lines(event, &json[begun..=at]);
+                event.push_str("\ndata:");
+                begun = at + 1;
             }
         }
     }

@@ -77,11 +77,5 @@ fn words(text: &str) -> Vec<String> {
 
 /// JSON without white space between its tokens, as the console writes it.
 fn compact(json: &str) -> String {
-    let (mut in_string, mut is_escaped) = (false, false);
-    let is_kept = |letter: &char| {
-        in_string ^= *letter == '"' && !is_escaped;
-        is_escaped = *letter == '\\' && !is_escaped;
-        in_string || !letter.is_ascii_whitespace()
-    };
-    json.chars().filter(is_kept).collect()
+    String::from_utf8_lossy(&ursula_common::json::compact(json.as_bytes()).expect("samples are not deep")).into_owned()
 }

@@ -7,11 +7,11 @@ mod events;
 mod messages;
 mod open;
 
+use ursula_common::json::Pointer;
+
 use super::json_patch::{Cost, Refusal, apply};
 use super::value::{DEPTH_MAX, Size, Value};
 use super::{Members, Reduce, valid};
-use crate::json::Pointer;
-
 use events::{Action, Event, Part};
 use messages::Messages;
 use open::Open;

@@ -3,8 +3,9 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use ursula_common::json::{Scanner, type_of, wtf8};
+
 use super::{Members, Reduce, member_overhead, object, object_overhead, valid, write_object};
-use crate::json::{Scanner, type_of, wtf8};
 
 /// The entities of the State protocol, by type and key.
 pub(super) struct Entities {

@@ -1,7 +1,8 @@
 //! One state for all events ([`Alone`]), or one for each key ([`Grouped`]).
 
+use ursula_common::json::{Pointer, Scanner, type_of, wtf8};
+
 use super::{Accumulate, Members, Reduce, member_overhead, object, valid, write_object};
-use crate::json::{Pointer, Scanner, type_of, wtf8};
 
 /// One state for all events.
 pub(super) struct Alone<A> {

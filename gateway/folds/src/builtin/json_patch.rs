@@ -2,10 +2,10 @@
 
 mod edit;
 
+use ursula_common::json::Pointer;
+
 use super::value::{DEPTH_MAX, Size, Value};
 use super::{Members, Reduce, valid};
-use crate::json::Pointer;
-
 pub(super) use edit::{Cost, Refusal, apply};
 
 /// A JSON document to which events apply patches. It is `{}` at first.

@@ -2,9 +2,10 @@
 
 use std::borrow::Cow;
 
+use ursula_common::json::{Scanner, wtf8};
+
 use super::value::{DEPTH_MAX, Size};
 use super::{Accumulate, Members, member_overhead, object_overhead, write_object};
-use crate::json::{Scanner, wtf8};
 
 /// A JSON document to which events are merged: objects member by member, where `null` removes a member, and other values
 /// as a whole.

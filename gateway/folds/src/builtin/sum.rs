@@ -1,7 +1,8 @@
 //! [`Sum`]: a sum of numbers, exact to 18 decimal places.
 
+use ursula_common::json::type_of;
+
 use super::Accumulate;
-use crate::json::type_of;
 
 /// A sum of numbers in units of 10^-18, so that 0.1 and 0.2 make 0.3.
 #[derive(Default)]

@@ -4,8 +4,9 @@
 //! variation selectors, which are invisible and spell the last hexadecimal digits of the first half. So a saved state is valid UTF-8 and
 //! still has everything that the next event needs. A half without a partner becomes U+FFFD.
 
+use ursula_common::json::{leading_half, type_of, write_escaped, wtf8};
+
 use super::Accumulate;
-use crate::json::{leading_half, type_of, write_escaped, wtf8};
 
 /// All texts, one after the other. If they are saved as a JSON string, they are kept with its escapes.
 #[derive(Default)]

@@ -4,8 +4,9 @@ use std::borrow::Cow;
 use std::iter::Sum;
 use std::ops::{Add, Sub};
 
+use ursula_common::json::{Scanner, wtf8};
+
 use super::{Members, member_overhead, object_overhead, write_object};
-use crate::json::{Scanner, wtf8};
 
 /// The deepest nesting of a document or an event.
 pub(super) const DEPTH_MAX: usize = 128;

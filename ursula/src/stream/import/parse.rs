@@ -10,25 +10,20 @@ use serde_json::value::RawValue;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use ursula_client::{ContentKind, Settings};
-use ursula_common::clock::SystemClock;
-use ursula_common::limits::{
-    APPEND_BYTES_MAX, CONTENT_TYPE_BYTES_MAX, RETENTION_BYTES_MAX, SNAPSHOTS_MAX, TTL_SECONDS_MAX,
-};
 use ursula_common::{AttributePatch, Attributes, Clock, ContentType, StreamName, encoding};
+use ursula_common::clock::SystemClock;
+use ursula_common::json::compact;
+use ursula_common::limits::{APPEND_BYTES_MAX, CONTENT_TYPE_BYTES_MAX, JSON_DEPTH_MAX, RETENTION_BYTES_MAX, SNAPSHOTS_MAX, TTL_SECONDS_MAX};
 
-use super::source::{Place, Source};
 use crate::cluster::failure::Failure;
 use crate::cluster::paint::size;
-use crate::stream::archive::{
-    Beginning, Description, Kind, Record, SnapshotPart, Totals, VERSION, beginning, position,
-};
+use crate::stream::archive::{Beginning, Description, Kind, Record, SnapshotPart, Totals, VERSION, beginning, position};
 use crate::stream::copy::Snapshot;
 use crate::stream::messages::MESSAGE_BYTES_MAX;
 use crate::stream::snapshot::SNAPSHOT_BYTES_MAX;
 use crate::time_flag::date_of;
+use super::source::{Place, Source};
 
-/// The deepest nesting of a message that servers accept.
-const LEVELS_MAX: usize = 126;
 const NO_EXPORT: &str = "the input is no export: `ursula stream export` begins with a line of the kind \"export\"";
 const CUT_OFF: &str = "the export is cut off";
 
@@ -370,21 +365,7 @@ fn check_settings(settings: &Settings) -> Result<(), String> {
 
 /// Valid JSON as the server stores it.
 fn stored_message(json: &str) -> Result<Vec<u8>, String> {
-    let (mut stored, mut depth, mut in_string, mut is_escaped) = (Vec::with_capacity(json.len() + 1), 0, false, false);
-    for byte in json.bytes() {
-        match byte {
-            _ if is_escaped => is_escaped = false,
-            b'\\' => is_escaped = true,
-            b'"' => in_string = !in_string,
-            _ if in_string => {}
-            b' ' | b'\t' | b'\r' | b'\n' => continue,
-            b'[' | b'{' if depth == LEVELS_MAX => return Err(format!("the message has more than {LEVELS_MAX} levels")),
-            b'[' | b'{' => depth += 1,
-            b']' | b'}' => depth -= 1,
-            _ => {}
-        }
-        stored.push(byte);
-    }
+    let mut stored = compact(json.as_bytes()).ok_or_else(|| format!("the message has more than {JSON_DEPTH_MAX} levels"))?;
     // An array needs brackets around it to stay one message. Any other message can be sent alone.
     if stored.len() > MESSAGE_BYTES_MAX + usize::from(!json.starts_with('[')) {
         return Err(too_long());

@@ -8,6 +8,7 @@ use std::path::Path;
 use flate2::read::MultiGzDecoder;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use ursula_common::encoding::{self, Decoder, Malformed};
+use ursula_common::json;
 use ursula_common::limits::APPEND_BYTES_MAX;
 
 use crate::cluster::failure::Failure;
@@ -109,18 +110,7 @@ impl Source {
 
 /// How many more brackets a line of JSON opens than it closes.
 fn nesting(line: &[u8]) -> i64 {
-    let (mut depth, mut in_string, mut is_escaped) = (0, false, false);
-    for byte in line {
-        match byte {
-            _ if is_escaped => is_escaped = false,
-            b'\\' => is_escaped = true,
-            b'"' => in_string = !in_string,
-            b'[' | b'{' if !in_string => depth += 1,
-            b']' | b'}' if !in_string => depth -= 1,
-            _ => {}
-        }
-    }
-    depth
+    json::outside_strings(line, 0).map(|(_, byte)| json::nesting(byte) as i64).sum()
 }
 
 /// The file itself, or the copy of a pipe.

@@ -1,7 +1,8 @@
 //! The types of AG-UI events: what each does, and which members it needs.
 
+use ursula_common::json::{member, wtf8};
+
 use crate::builtin::value::{DEPTH_MAX, Value};
-use crate::json::{member, wtf8};
 
 /// An event that has the members of its type.
 pub(super) struct Event {

@@ -2,6 +2,8 @@
 
 use std::mem;
 
+use ursula_common::json;
+
 use crate::builtin::member_overhead;
 use crate::builtin::value::{DEPTH_MAX, Size, Value};
 
@@ -185,32 +187,14 @@ fn find<'a>(document: &'a mut Value, path: &[Vec<u8>]) -> Result<&'a mut Value, 
 
 /// The index of an element, which is below `end`.
 fn index(token: &[u8], end: usize) -> Result<usize, &'static str> {
-    let is_canonical = matches!(token, b"0" | [b'1'..=b'9', ..]);
-    let index = str::from_utf8(token).ok().filter(|_| is_canonical).and_then(|text| text.parse().ok());
-    index.filter(|index| *index < end).ok_or("the array has no such index")
+    json::index(token).filter(|index| *index < end).ok_or("the array has no such index")
 }
 
 /// The JSON pointer (RFC 6901) in a member of an operation.
 fn pointer(operation: &Value, name: &str) -> Result<Path, Refusal> {
     let invalid = || Refusal::Invalid(format!("{name:?} is not a JSON pointer, such as \"/user/id\""));
     let text = operation.text_of(name).ok_or_else(invalid)?;
-    let mut path = Path::new();
-    let mut bytes = text.iter();
-    while let Some(byte) = bytes.next() {
-        let byte = match byte {
-            b'/' if path.len() > DEPTH_MAX => return Err(MISSING.into()),
-            b'/' => {
-                path.push(Vec::new());
-                continue;
-            }
-            b'~' => match bytes.next() {
-                Some(b'0') => b'~',
-                Some(b'1') => b'/',
-                _ => return Err(invalid()),
-            },
-            other => *other,
-        };
-        path.last_mut().ok_or_else(invalid)?.push(byte);
-    }
-    Ok(path)
+    let mut steps = json::steps(&text);
+    let path = steps.by_ref().take(DEPTH_MAX + 1).collect::<Result<_, _>>().map_err(|_| invalid())?;
+    if steps.next().is_some() { Err(MISSING.into()) } else { Ok(path) }
 }
