@@ -59,7 +59,7 @@ pub use content_type::ContentType;
 pub use error::{Error, Outcome};
 pub use feature_level::FeatureLevel;
 pub use ids::{GroupId, NodeId, SagaId, SessionId, Slot, StreamId};
-pub use name::{BucketName, InternalKind, StreamKey, StreamName};
+pub use name::{BucketName, InternalKind, StreamKey, StreamKind, StreamName};
 pub use offset::{Former, Offset};
 pub use record::{Record, RecordEnd};
 pub use selection::Selection;

@@ -2,6 +2,7 @@
 
 mod internal;
 mod kept;
+mod kind;
 
 use std::borrow::Borrow;
 use std::fmt;
@@ -10,6 +11,7 @@ use std::sync::Arc;
 use crate::limits::{BUCKET_NAME_BYTES_MAX, STREAM_NAME_BYTES_MAX};
 pub use internal::{InternalKind, is_internal};
 pub use kept::{FIRST_NAME, kept_prefix};
+pub use kind::StreamKind;
 
 /// Bucket names that are reserved for routes of the server.
 pub const RESERVED_BUCKETS: [&str; 5] = ["v1", "health", "ready", "metrics", "console"];
@@ -145,9 +147,17 @@ impl StreamName {
         companion.map_or_else(|| Self::parse_stored(name), Ok)
     }
 
-    /// Whether this is the name of an internal stream. Clients do not see these.
-    pub fn is_internal(&self) -> bool {
-        is_internal(&self.0)
+    /// What its stream is for.
+    pub fn kind(&self) -> StreamKind {
+        if self.is_kept() {
+            StreamKind::Kept
+        } else if is_internal(&self.0) {
+            StreamKind::Internal
+        } else if self.is_companion() {
+            StreamKind::Companion
+        } else {
+            StreamKind::Client
+        }
     }
 
     /// The name of the companion of this stream for an upload.

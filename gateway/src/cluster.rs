@@ -316,7 +316,7 @@ impl Cluster {
         loop {
             let (mut names, more) = self.list_all(bucket, prefix, &after, limit).await?;
             let last = names.last().map(ToString::to_string);
-            names.retain(|name| !name.is_internal());
+            names.retain(|name| name.kind().is_visible());
             match last {
                 Some(last) if more && names.is_empty() => after = last,
                 _ => return Ok((names, more)),

@@ -185,7 +185,7 @@ impl RecentChanges {
     ) {
         let created = self.created.as_ref().filter(|(created, _)| *created == stream).map(|(_, key)| key);
         // Readers cannot see companions: their creation is no event.
-        if let Some(key) = created.or(appended_to).filter(|key| !key.name.is_companion()) {
+        if let Some(key) = created.or(appended_to).filter(|key| key.name.kind().is_announced()) {
             self.push(key.clone(), stream, What::Appended(at, end), time);
         }
     }

@@ -44,13 +44,13 @@ fn checks_stream_names() {
 fn internal_streams_have_names_of_their_own() {
     let name = InternalKind::Subscription.name("a b").expect("a name");
     assert_eq!(name.as_str(), "~ds/subscriptions/a b/bootstrap");
-    assert!(name.is_internal() && name.as_str().starts_with(&InternalKind::Subscription.prefix()));
+    assert!(name.kind() == StreamKind::Internal && name.as_str().starts_with(&InternalKind::Subscription.prefix()));
     assert_eq!((InternalKind::Subscription.id(&name), InternalKind::SubscribedBucket.id(&name)), (Some("a b"), None));
     assert_eq!(InternalKind::of(&name.companion(2)), Some(InternalKind::Subscription));
     assert_eq!(StreamName::parse(name.as_str()), Err(InvalidName::InternalStream));
     assert_eq!(StreamName::parse_stored(name.as_str()), Ok(name));
     for name in ["~ds", "~ds/subscriptions/a", "a/~ds/subscriptions/a/bootstrap"] {
-        assert!(!StreamName::parse(name).expect("a name").is_internal(), "{name}");
+        assert!(StreamName::parse(name).expect("a name").kind().is_visible(), "{name}");
     }
     for id in ["", "..", "a\0"] {
         assert!(InternalKind::Subscription.name(id).is_err(), "{id:?}");

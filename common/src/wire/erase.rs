@@ -4,13 +4,13 @@ use prost::Message;
 
 use super::Key;
 use super::field::{fields, message};
-use crate::{Millis, verb};
+use crate::{Millis, StreamKind, verb};
 
 message! {
     Incarnation = verb::Incarnation {
         key: Key = 1 (message, required),
         id: u64 = 2 (uint64),
-    } if |incarnation| !incarnation.key.name.is_kept() && !incarnation.key.name.is_internal()
+    } if |incarnation| matches!(incarnation.key.name.kind(), StreamKind::Client | StreamKind::Companion)
 }
 
 /// The message for [`verb::PurgeStep`].

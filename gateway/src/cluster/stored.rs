@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use ursula_common::limits::LIST_ITEMS_MAX;
 use ursula_common::selection::Part;
 use ursula_common::verb::{Incarnation, StreamInfo};
-use ursula_common::{BucketName, Error, FeatureLevel, GroupId, Millis, StreamId, StreamKey, StreamName};
+use ursula_common::{BucketName, Error, FeatureLevel, GroupId, Millis, StreamId, StreamKey, StreamKind, StreamName};
 use ursula_proto::{from_status, v1};
 
 use super::{Cluster, ReadCandidate, UpgradeWait};
@@ -29,8 +29,8 @@ pub(crate) struct StoredStream {
 pub(crate) struct StoredQuery<'a> {
     pub(crate) bucket: &'a BucketName,
     pub(crate) part: &'a Part,
-    /// Whether kept streams are wanted, or else the others.
-    pub(crate) kept: bool,
+    /// [`StreamKind::Client`] or [`StreamKind::Kept`].
+    pub(crate) kind: StreamKind,
     /// The most streams of each group in a page.
     pub(crate) limit: u32,
 }
@@ -53,7 +53,8 @@ impl Cluster {
         after: Option<&StreamName>,
     ) -> Result<StoredPage, Error> {
         self.await_level().await?;
-        let StoredQuery { bucket, part, kept, limit } = query;
+        let StoredQuery { bucket, part, kind, limit } = query;
+        let kept = kind == StreamKind::Kept;
         let groups: Vec<GroupId> = match part.is_name {
             true => vec![
                 self.group_of(&StreamKey::parse(bucket.as_str(), &part.text).map_err(|_| Error::Malformed)?).await?,
@@ -85,7 +86,7 @@ impl Cluster {
     /// Of the streams of a name that can be undeleted, the one that was deleted last.
     pub(crate) async fn last_kept(&self, key: &StreamKey) -> Result<Option<StreamId>, Error> {
         let part = &Part::name(key.name.as_str());
-        let query = StoredQuery { bucket: &key.bucket, part, kept: true, limit: LIST_ITEMS_MAX };
+        let query = StoredQuery { bucket: &key.bucket, part, kind: StreamKind::Kept, limit: LIST_ITEMS_MAX };
         let (mut last, mut after) = (None, None);
         loop {
             let streams;
@@ -103,7 +104,7 @@ impl Cluster {
         if self.view(self.deadline()).await?.feature_level < FeatureLevel::FIRST {
             return Ok(false);
         }
-        let query = StoredQuery { bucket, part: &Part::prefix(""), kept: true, limit: 1 };
+        let query = StoredQuery { bucket, part: &Part::prefix(""), kind: StreamKind::Kept, limit: 1 };
         Ok(!self.list_stored(query, None).await?.0.is_empty())
     }
 

@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use tokio::time::Instant;
+use ursula_common::{BucketName, Error, Millis, Selection, StreamKey, StreamKind, StreamName};
 use ursula_common::limits::LIST_ITEMS_MAX;
 use ursula_common::selection::Part;
 use ursula_common::verb::{Incarnation, Op, Reply};
-use ursula_common::{BucketName, Error, Millis, Selection, StreamKey, StreamName};
 use ursula_protocol::deletion::{EraseParts, NAMED_FORKS_MAX};
 
-use super::subscriptions::Subscriptions;
 use crate::backoff::Backoff;
 use crate::cluster::Cluster;
 use crate::cluster::stored::{StoredQuery, StoredStream};
+use super::subscriptions::Subscriptions;
 
 /// Limit of concurrent stream removals in an erasure.
 const STREAMS_AT_ONCE: usize = 128;
@@ -172,20 +172,20 @@ impl<'a> Erasure<'a> {
 struct SelectedPages<'a> {
     cluster: &'a Cluster,
     parts: &'a EraseParts,
-    /// For each list that remains, whether it has the kept streams.
-    lists: &'static [bool],
+    /// The lists that remain.
+    lists: &'static [StreamKind],
     after: Option<StreamName>,
 }
 
 impl<'a> SelectedPages<'a> {
     fn new(cluster: &'a Cluster, parts: &'a EraseParts) -> SelectedPages<'a> {
-        SelectedPages { cluster, parts, lists: &[true, false, true], after: None }
+        SelectedPages { cluster, parts, lists: &[StreamKind::Kept, StreamKind::Client, StreamKind::Kept], after: None }
     }
 
     async fn next(&mut self) -> Result<Option<Vec<StoredStream>>, Error> {
-        let Some((kept, rest)) = self.lists.split_first() else { return Ok(None) };
+        let Some((kind, rest)) = self.lists.split_first() else { return Ok(None) };
         let query =
-            StoredQuery { bucket: &self.parts.bucket, part: &self.parts.part, kept: *kept, limit: LIST_ITEMS_MAX };
+            StoredQuery { bucket: &self.parts.bucket, part: &self.parts.part, kind: *kind, limit: LIST_ITEMS_MAX };
         let streams;
         (streams, self.after) = self.cluster.list_stored(query, self.after.as_ref()).await?;
         if self.after.is_none() {

@@ -5,7 +5,7 @@ use ursula_common::verb::{Append, Appended, ClusterQuota, Producer, Reply};
 use ursula_common::{Error, Millis, Offset};
 
 use crate::retained::Retained;
-use crate::state::{Bucket, live};
+use crate::state::Bucket;
 use crate::stream::{Presence, ProducerState, RareState, Stream};
 use crate::{Effect, State, StreamEvent, producers, trim};
 
@@ -17,9 +17,8 @@ pub(crate) fn append(state: &mut State, append: Append, effects: &mut Vec<Effect
 /// Usually nothing has expired, and one lookup is enough. Otherwise the first attempt removes that, and makes a second one.
 fn try_append(state: &mut State, append: Append, is_first: bool, effects: &mut Vec<Effect>) -> Result<Reply, Error> {
     let (now, evicts, counting) = (state.now, state.eviction.is_enabled, state.counting);
-    let Bucket { streams, shares, recency, .. } =
-        state.buckets.get_mut(&append.key.bucket).ok_or(Error::BucketNotFound)?;
-    let stream = live(streams, &append.key.name)?;
+    let Bucket { streams, shares, .. } = state.buckets.get_mut(&append.key.bucket).ok_or(Error::BucketNotFound)?;
+    let stream = streams.live(&append.key.name)?;
     if is_first && (stream.due(now) || stream.has_expired_records(now)) {
         state.expire_if_due(&append.key, effects);
         return try_append(state, append, false, effects);
@@ -69,7 +68,7 @@ fn try_append(state: &mut State, append: Append, is_first: bool, effects: &mut V
         effects.push(Effect::Closed { stream: id });
     }
     if let Some((old, new)) = stamps {
-        recency.renew(streams, &append.key.name, old, new);
+        streams.renew(&append.key.name, old, new);
     }
     if is_retained {
         trim::apply_retention(state, &append.key, at, effects);

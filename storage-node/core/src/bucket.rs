@@ -227,16 +227,16 @@ fn expire_due_streams(state: &mut State, name: &BucketName, effects: &mut Vec<Ef
     let now = state.now;
     let Some(bucket) = state.buckets.get(name) else { return Ok(()) };
     // Companions end with their stream.
-    let streams = bucket.streams.iter().filter(|(name, _)| !name.is_companion());
+    let streams = bucket.streams.all().filter(|(name, _)| !name.is_companion());
     let due = streams.take_while(|(_, stream)| stream.due(now)).take(EXPIRE_STREAMS_MAX);
     let due: Vec<_> = due.map(|(stream, _)| stream.clone()).collect();
     for stream in due {
         state.end_stream(&StreamKey { bucket: name.clone(), name: stream }, Presence::Expired, effects);
     }
-    match state.buckets.get(name).and_then(|bucket| bucket.streams.values().next()) {
+    match state.buckets.get(name).and_then(|bucket| bucket.streams.all().next()) {
         None => Ok(()),
         // One command may not be enough: the meta group asks again.
-        Some(stream) if stream.due(now) => Err(Error::Overloaded),
+        Some((_, stream)) if stream.due(now) => Err(Error::Overloaded),
         Some(_) => Err(Error::BucketNotEmpty),
     }
 }

@@ -1,11 +1,13 @@
 //! All invariants of the state in one place, for tests.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::sync::Arc;
 
 use ursula_common::limits::{FORKS_MAX, PRODUCERS_ACTIVE_MAX, PRODUCERS_EVICTED, SESSION_RESULTS_MAX, SESSIONS_MAX};
+use ursula_common::selection::Part;
 use ursula_common::verb::{Ack, ClusterQuota};
-use ursula_common::{GroupId, Offset, StreamId, StreamKey, StreamName};
+use ursula_common::{GroupId, Offset, StreamKey, StreamName};
 
 use crate::bucket::DROPPED_MAX;
 use crate::cluster::is_sound;
@@ -41,7 +43,7 @@ impl State {
     pub(crate) fn all_streams(&self) -> impl Iterator<Item = (StreamKey, &Arc<Stream>)> {
         self.buckets.iter().flat_map(|(bucket, known)| {
             let key = |name: &StreamName| StreamKey { bucket: bucket.clone(), name: name.clone() };
-            known.streams.iter().map(move |(name, stream)| (key(name), stream))
+            known.streams.all().map(move |(name, stream)| (key(name), stream))
         })
     }
 
@@ -63,7 +65,7 @@ impl State {
                 indexed.insert((stream.indexed, stream.id), key);
             }
         }
-        self.buckets.values().for_each(|bucket| bucket.recency.check(&bucket.streams));
+        self.buckets.values().for_each(|bucket| bucket.streams.check());
         assert_eq!(ids.len(), self.stream_count, "the number of streams is right");
         assert_eq!(kept, self.kept, "the index of kept streams is right");
         assert_eq!(indexed, self.deadlines, "the index holds exactly the live streams with a deadline");
@@ -72,9 +74,7 @@ impl State {
     fn check_snapshots(&self, key: &StreamKey, stream: &Stream) {
         if key.name.is_companion() {
             let owner = key.owner();
-            let kept = self.buckets[&key.bucket]
-                .streams
-                .range(owner.name.kept(StreamId(0))..=owner.name.kept(StreamId(u64::MAX)));
+            let kept = self.buckets[&key.bucket].streams.walk_kept(&Part::name(owner.name.as_str()), Bound::Unbounded);
             let live = self.stream(&owner).filter(|owner| owner.presence == Presence::Live);
             let is_named = kept.map(|(_, kept)| &**kept).chain(live).any(|owner| owner.names_upload(&key.name));
             assert!(is_named || live.is_some(), "an upload belongs to a live or a kept stream");

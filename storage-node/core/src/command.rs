@@ -98,7 +98,7 @@ pub enum Effect {
 impl Effect {
     /// An event of a stream; `None` for a companion or a kept stream, which readers cannot see.
     pub(crate) fn event(key: &StreamKey, stream: StreamId, event: StreamEvent) -> Option<Effect> {
-        (!key.name.is_companion() && !key.name.is_kept()).then(|| Effect::Event { key: key.clone(), stream, event })
+        key.name.kind().is_announced().then(|| Effect::Event { key: key.clone(), stream, event })
     }
 }
 

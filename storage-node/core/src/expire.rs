@@ -16,7 +16,7 @@ pub(crate) fn delete(state: &mut State, key: &StreamKey, effects: &mut Vec<Effec
     if key.name.is_companion() && stream.life == Life::Forever {
         return Ok(Reply::Done);
     }
-    let is_of_client = !key.name.is_companion() && !key.name.is_internal() && !key.name.is_kept();
+    let is_of_client = key.name.kind().is_visible();
     match state.buckets.get(&key.bucket).and_then(|bucket| bucket.settings.keep_deleted).filter(|_| is_of_client) {
         Some(seconds) => keep::keep(state, key, seconds, effects),
         None => state.end_stream(key, Presence::Deleted, effects),

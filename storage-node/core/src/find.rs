@@ -2,17 +2,16 @@
 //! amount of work, and says where to continue.
 
 use std::cmp::Reverse;
-use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::ops::Bound::{Excluded, Included};
 
-use ursula_common::name::FIRST_NAME;
 use ursula_common::selection::Part;
 use ursula_common::verb::{ListEntry, ListOrder, ListPart, ListPosition};
 use ursula_common::work::{self, Meter};
 use ursula_common::{Attributes, Condition, Error, Millis, Selection, Stamp, StreamName};
 
 use crate::State;
-use crate::state::Streams;
 use crate::stream::{Presence, Stream};
+use crate::streams::Streams;
 
 /// The work of one answer, as a [`Meter`] counts it: about two milliseconds.
 const WORK_MAX: usize = if cfg!(test) { 8 * STREAM_WORK } else { 1 << 20 };
@@ -43,7 +42,7 @@ impl State {
         self.check_open()?;
         let bucket = self.buckets.get(query.selection.bucket()).ok_or(Error::BucketNotFound)?;
         // Clients get this stamp in their cursor, so it is that of the streams that they may see. Any later one is greater all the same.
-        let newest = || bucket.recency.latest(&bucket.streams, &query.selection, None).next();
+        let newest = || bucket.streams.latest(&query.selection, None).next();
         let last_stamp = match query.order {
             ListOrder::Recent | ListOrder::MovedSince(_) => newest().map_or(Stamp(0), |(_, stream)| stream.appended),
             ListOrder::Name | ListOrder::Folders(_) => Stamp(0),
@@ -54,7 +53,7 @@ impl State {
             ListOrder::MovedSince(since) if since >= last_stamp => true,
             ListOrder::Recent => {
                 let after = query.after.as_ref().map(|after| (after.stamp.0, after.name.as_str()));
-                let mut latest = bucket.recency.latest(&bucket.streams, &query.selection, after);
+                let mut latest = bucket.streams.latest(&query.selection, after);
                 latest.all(|(name, stream)| finder.look_at(name, stream))
             }
             ListOrder::Name | ListOrder::Folders(_) | ListOrder::MovedSince(_) => {
@@ -85,10 +84,8 @@ impl<'a> Finder<'a> {
             // No stream has a name that ends with `/`, and `0` is the character after it.
             let past_folder = after.strip_suffix('/').filter(|_| self.folder(after) == Some(after));
             let past_folder = past_folder.map(|folder| format!("{folder}0"));
-            let first = part.text.as_str().max(FIRST_NAME).max(past_folder.as_deref().unwrap_or_default());
-            let from = if after < first { Included(first) } else { Excluded(after) };
-            let range = streams.range::<str, _>((from, Unbounded));
-            for (name, stream) in range.take_while(|(name, _)| part.contains(name.as_str())) {
+            let from = past_folder.as_deref().map_or(Excluded(after), Included);
+            for (name, stream) in streams.walk(part, from) {
                 if !self.look_at(name, stream) {
                     return false;
                 }
@@ -108,8 +105,7 @@ impl<'a> Finder<'a> {
         }
         let attributes = stream.attributes().map_or(Attributes::NONE, Attributes::as_str).as_bytes();
         let mut meter = Meter::default();
-        let is_visible = !name.is_companion() && !name.is_internal() && !name.is_kept();
-        let is_found = is_visible
+        let is_found = name.kind().is_visible()
             && stream.presence == Presence::Live
             && !stream.due(self.now)
             && !matches!(order, ListOrder::MovedSince(since) if stream.created > *since || stream.appended <= *since)

@@ -8,7 +8,7 @@
 use ursula_common::limits::{FORK_DEPTH_MAX, FORKS_MAX};
 use ursula_common::placement::slot_of;
 use ursula_common::verb::{AcquireFork, Created, ForkLink, ForkPoint, ForkRef, Reply};
-use ursula_common::{BucketName, Error, Former, InternalKind, Offset, SagaId, StreamId, StreamKey};
+use ursula_common::{BucketName, Error, Former, InternalKind, Offset, SagaId, StreamId, StreamKey, StreamKind};
 
 use crate::saga::{ForkSaga, Saga};
 use crate::stream::{ForkId, ForkStart, Presence, Stream};
@@ -114,7 +114,7 @@ fn was_released(state: &State, id: &ForkId) -> bool {
 
 /// The fork without its name. The slot tells forks of different groups apart, whose ids can be equal.
 pub(crate) fn anonymous((key, id): &ForkId) -> ForkId {
-    let is_anonymous = key.name.is_internal();
+    let is_anonymous = key.name.kind() == StreamKind::Internal;
     let name = InternalKind::AnonymousFork.name(&slot_of(key).to_string()).ok().filter(|_| !is_anonymous);
     (name.map_or_else(|| key.clone(), |name| StreamKey { bucket: BucketName::default_bucket(), name }), *id)
 }

@@ -13,6 +13,7 @@ use ursula_common::{Error, GroupId, StreamId};
 use crate::keep::KeptIndex;
 use crate::offload::Packs;
 use crate::stream::{Presence, Stream};
+use crate::streams::Streams;
 use crate::{State, StreamMetadata, pack_metadata};
 
 /// The state of an import, running or ended.
@@ -87,7 +88,7 @@ pub(crate) fn begin(state: &mut State, run: ImportRun) -> Result<Reply, Error> {
         }
     }
     for bucket in state.buckets.values_mut() {
-        bucket.take_streams();
+        bucket.streams = Streams::default();
         bucket.shares.clear();
     }
     (state.stream_count, state.next_stream) = (0, 1);

@@ -9,10 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ursula_common::limits::{LIST_ITEMS_MAX, SEARCHED_STREAMS_MAX};
-use ursula_common::name::{FIRST_NAME, kept_prefix};
 use ursula_common::selection::Part;
 use ursula_common::verb::{Created, Incarnation, Reply, StreamInfo};
-use ursula_common::{BucketName, Error, Millis, StreamId, StreamKey, StreamName};
+use ursula_common::{BucketName, Error, Millis, StreamId, StreamKey, StreamKind, StreamName};
 
 use crate::offload::Queued;
 use crate::stream::{ForkId, Presence, Stream};
@@ -111,8 +110,8 @@ pub(crate) fn erase(state: &mut State, wanted: &Incarnation, effects: &mut Vec<E
 
 /// Applies a new setting of a bucket to the streams that it keeps.
 pub(crate) fn reschedule(state: &mut State, bucket: &BucketName, seconds: Option<u32>) {
-    let streams = state.buckets.get(bucket).into_iter().flat_map(|bucket| &bucket.streams);
-    let kept = streams.take_while(|(name, _)| name.is_kept()).filter_map(|(name, stream)| {
+    let Some(known) = state.buckets.get(bucket) else { return };
+    let kept = known.streams.walk_kept(&Part::prefix(""), Bound::Unbounded).filter_map(|(name, stream)| {
         let deletion = stream.deletion().filter(|_| stream.presence == Presence::Live && !stream.due(state.now))?;
         Some((StreamKey { bucket: bucket.clone(), name: name.clone() }, Deletion::new(deletion.at, seconds)))
     });
@@ -124,7 +123,7 @@ pub(crate) fn reschedule(state: &mut State, bucket: &BucketName, seconds: Option
 /// Moves a live stream to a name that is free, and changes its deadline.
 fn rename(state: &mut State, from: &StreamKey, to: &StreamKey, change: impl FnOnce(&mut Stream)) {
     let Some(bucket) = state.buckets.get_mut(&from.bucket) else { return };
-    let Some(mut shared) = bucket.remove(&from.name) else { return };
+    let Some(mut shared) = bucket.streams.remove(&from.name) else { return };
     let stream = Arc::make_mut(&mut shared);
     state.kept.remove(from, stream);
     state.deadlines.remove(&(stream.indexed, stream.id));
@@ -137,7 +136,7 @@ fn rename(state: &mut State, from: &StreamKey, to: &StreamKey, change: impl FnOn
         // The turn stays, because a pack that is being made may have it.
         packs.queue.extend(stream.offload.as_ref().map(|offload| (offload.turn, Queued::Stream(to.clone()))));
     }
-    bucket.insert(&to.name, shared);
+    bucket.streams.insert(&to.name, shared);
 }
 
 /// A question for the streams that have or had some names.
@@ -207,12 +206,12 @@ impl State {
             page.streams.extend(found.map(|(key, stream)| stored(&key.name, stream, now, &mut room)));
             return Ok(page);
         }
-        let part = if *kept { Part::prefix(kept_prefix(&part.text, part.is_name)) } else { part.clone() };
-        let first = if *kept { &part.text } else { part.text.as_str().max(FIRST_NAME) };
-        let from = if after.as_str() < first { Bound::Included(first) } else { Bound::Excluded(after.as_str()) };
-        let range = streams.range::<str, _>((from, Bound::Unbounded));
-        for (searched, (name, stream)) in (1..).zip(range.take_while(|(name, _)| part.contains(name.as_str()))) {
-            if !name.is_companion() && !name.is_internal() {
+        let (kind, walk): (_, &mut dyn Iterator<Item = _>) = match kept {
+            true => (StreamKind::Kept, &mut streams.walk_kept(part, Bound::Excluded(after))),
+            false => (StreamKind::Client, &mut streams.walk(part, Bound::Excluded(after))),
+        };
+        for (searched, (name, stream)) in (1..).zip(walk) {
+            if name.kind() == kind {
                 page.streams.push(stored(name, stream, now, &mut room));
             }
             if page.streams.len() >= *limit || searched == SEARCHED_STREAMS_MAX {

@@ -34,6 +34,7 @@ mod snapshot;
 mod state;
 mod stream;
 mod stream_snapshots;
+mod streams;
 mod trim;
 mod writes;
 

@@ -228,7 +228,7 @@ pub(crate) fn enable(state: &mut State) -> Result<Reply, Error> {
     }
     let mut packs = Box::<Packs>::default();
     for (bucket, known) in &mut state.buckets {
-        for (name, stream) in &mut known.streams {
+        for (name, stream) in known.streams.all_mut() {
             packs.add(&StreamKey { bucket: bucket.clone(), name: name.clone() }, Arc::make_mut(stream));
         }
     }

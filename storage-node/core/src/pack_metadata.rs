@@ -59,7 +59,7 @@ pub(crate) fn decode(records: Bytes) -> Result<PackMetadata, CodecError> {
     let buckets = state.buckets.iter().map(|(name, bucket)| (name.clone(), bucket.settings)).collect();
     let removed = state.removed_streams().collect();
     let streams = state.buckets.iter().flat_map(|(bucket, known)| {
-        known.streams.iter().map(|(name, stream)| StreamMetadata {
+        known.streams.all().map(|(name, stream)| StreamMetadata {
             key: StreamKey { bucket: bucket.clone(), name: name.clone() },
             stream: stream.clone(),
         })

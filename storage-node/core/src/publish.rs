@@ -187,9 +187,7 @@ impl State {
     }
 
     fn companions(&self, key: &StreamKey, is_wanted: impl Fn(&StreamName, &Stream) -> bool) -> Vec<StreamKey> {
-        let streams = self.buckets.get(&key.bucket).map(|bucket| &bucket.streams);
-        let all = streams.into_iter().flat_map(|streams| streams.range(key.name.companion(0)..));
-        let all = all.take_while(|(name, _)| name.is_companion_of(&key.name));
+        let all = self.buckets.get(&key.bucket).into_iter().flat_map(|bucket| bucket.streams.companions(&key.name));
         let wanted = all.filter(|(name, companion)| is_wanted(name, companion));
         wanted.map(|(name, _)| StreamKey { bucket: key.bucket.clone(), name: name.clone() }).collect()
     }

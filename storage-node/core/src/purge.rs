@@ -104,8 +104,8 @@ impl State {
     pub(crate) fn drop_fork_names(&mut self) {
         self.released_forks.clear();
         self.sagas.running.retain(|_, saga| matches!(saga, Saga::Bucket(_) | Saga::Collect(_)));
-        let streams = self.buckets.values_mut().flat_map(|bucket| bucket.streams.values_mut());
-        for stream in streams.filter(|stream| stream.has_forks()) {
+        let streams = self.buckets.values_mut().flat_map(|bucket| bucket.streams.all_mut());
+        for (_, stream) in streams.filter(|(_, stream)| stream.has_forks()) {
             let forks = &mut Arc::make_mut(stream).rare_mut().forks;
             *forks = forks.iter().map(|(id, start)| (fork::anonymous(id), *start)).collect();
         }
@@ -117,7 +117,7 @@ impl State {
         let has_names = |stream: &Stream| stream.forks().any(is_named);
         !self.released_forks.is_empty()
             || self.has_fork_sagas(self.last_saga())
-            || self.buckets.values().flat_map(|bucket| bucket.streams.values()).any(|stream| has_names(stream))
+            || self.buckets.values().flat_map(|bucket| bucket.streams.all()).any(|(_, stream)| has_names(stream))
     }
 }
 

@@ -3,7 +3,7 @@
 use std::ops::Bound;
 
 use ursula_common::limits::{LIST_ITEMS_MAX, SEARCHED_STREAMS_MAX};
-use ursula_common::name::FIRST_NAME;
+use ursula_common::selection::Part;
 use ursula_common::verb::{Ack, BucketSettings, Lifetime, SnapshotInfo, StreamInfo};
 use ursula_common::{BucketName, Error, Millis, Offset, Selection, StreamId, StreamKey, StreamName};
 
@@ -163,8 +163,8 @@ impl State {
         self.max_snapshots_enabled
     }
 
-    /// The streams of a bucket that clients can see, without companions, in the order of their names: those
-    /// after `after` that start with `prefix`.
+    /// The live streams of clients and gateways in a bucket, in the order of their names: those after `after` that start with
+    /// `prefix`.
     ///
     /// # Errors
     /// [`Error::BucketNotFound`]; [`Error::Restoring`].
@@ -179,12 +179,8 @@ impl State {
         self.check_open()?;
         let streams = &self.buckets.get(bucket).ok_or(Error::BucketNotFound)?.streams;
         let now = self.now.max(now);
-        let first = prefix.max(FIRST_NAME);
-        let from = if after < first { Bound::Included(first) } else { Bound::Excluded(after) };
-        let range = streams.range::<str, _>((from, Bound::Unbounded));
-        let live = range
-            .take_while(|(name, _)| name.as_str().starts_with(prefix))
-            .filter(|(name, stream)| !name.is_companion() && stream.presence == Presence::Live && !stream.due(now));
+        let part = Part::prefix(prefix);
+        let live = streams.walk(&part, Bound::Excluded(after)).filter(|(name, stream)| is_listed(name, stream, now));
         Ok(live.take(limit).map(|(name, stream)| (name.clone(), stream.info(stream.earliest(now)))).collect())
     }
 
@@ -206,16 +202,13 @@ impl State {
         let mut found = ChangedStreams::default();
         let mut searched = 0;
         for part in selection.parts() {
-            let first = from.max(part.text.as_str()).max(FIRST_NAME);
-            let selected = streams.range::<str, _>((Bound::Included(first), Bound::Unbounded));
-            for (name, stream) in selected.take_while(|(name, _)| part.contains(name.as_str())) {
+            for (name, stream) in streams.walk(part, Bound::Included(from)) {
                 if searched == SEARCHED_STREAMS_MAX || found.streams.len() == LIST_ITEMS_MAX as usize {
                     found.next = Some(name.clone());
                     return Ok(found);
                 }
                 searched += 1;
-                let is_visible = !name.is_companion() && stream.presence == Presence::Live && !stream.due(now);
-                if is_visible && stream.touched >= since {
+                if is_listed(name, stream, now) && stream.touched >= since {
                     found.streams.push((name.clone(), stream.info(stream.earliest(now))));
                 }
             }
@@ -230,9 +223,12 @@ impl State {
 
     /// The streams' own bytes that readers or forks need and that are not offloaded.
     pub fn unoffloaded_ranges(&self) -> impl Iterator<Item = StreamRange> {
-        let streams = self.buckets.values().flat_map(|bucket| bucket.streams.values());
-        let ranges =
-            streams.map(|stream| StreamRange { stream: stream.id, start: stream.offload_start(), end: stream.tail });
+        let streams = self.buckets.values().flat_map(|bucket| bucket.streams.all());
+        let ranges = streams.map(|(_, stream)| StreamRange {
+            stream: stream.id,
+            start: stream.offload_start(),
+            end: stream.tail,
+        });
         ranges.filter(|range| range.start < range.end)
     }
 
@@ -246,4 +242,8 @@ impl State {
             sagas: self.sagas.running.len(),
         }
     }
+}
+
+fn is_listed(name: &StreamName, stream: &Stream, now: Millis) -> bool {
+    name.kind().is_announced() && stream.presence == Presence::Live && !stream.due(now)
 }

@@ -7,11 +7,11 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::sync::Arc;
 
 use ursula_common::name::FIRST_NAME;
 use ursula_common::{Selection, Stamp, StreamName};
 
-use crate::state::Streams;
 use crate::stream::Stream;
 
 /// A block with more stamps is split.
@@ -20,6 +20,9 @@ const BLOCK_MAX: usize = if cfg!(test) { 4 } else { 128 };
 const SECTION_MAX: usize = if cfg!(test) { 2 } else { 64 };
 /// A block grows by this many stamps. Doubling would waste more memory than the stamps need.
 const GROWTH: usize = 8;
+
+/// The streams that an index describes.
+pub(crate) type ByName = BTreeMap<StreamName, Arc<Stream>>;
 
 /// Sections in the order of their names. Together they have one stamp for each stream of the bucket.
 #[derive(Debug, Clone, Default)]
@@ -61,7 +64,7 @@ impl Section {
 
 impl RecencyIndex {
     /// Adds a stream that `streams` has already.
-    pub(crate) fn add(&mut self, streams: &Streams, name: &StreamName, stamp: Stamp) {
+    pub(crate) fn add(&mut self, streams: &ByName, name: &StreamName, stamp: Stamp) {
         if self.0.is_empty() {
             self.0 = vec![Section { first: name.clone(), blocks: Blocks::default(), greatest: stamp }];
         }
@@ -80,7 +83,7 @@ impl RecencyIndex {
     }
 
     /// Removes a stream that `streams` no longer has. Its name does not stay as that of a section or block: it may be erased.
-    pub(crate) fn remove(&mut self, streams: &Streams, name: &StreamName) {
+    pub(crate) fn remove(&mut self, streams: &ByName, name: &StreamName) {
         let number = self.section_of(name.as_str());
         let mut blocks = std::mem::take(&mut self.0[number].blocks);
         blocks.remove(streams, name);
@@ -95,17 +98,17 @@ impl RecencyIndex {
     }
 
     /// Replaces the stamp of a stream by a greater one.
-    pub(crate) fn renew(&mut self, streams: &Streams, name: &StreamName, old: Stamp, new: Stamp) {
+    pub(crate) fn renew(&mut self, streams: &ByName, name: &StreamName, old: Stamp, new: Stamp) {
         let number = self.section_of(name.as_str());
         let section = &mut self.0[number];
         section.blocks.renew(streams, name, old, new);
         section.greatest = section.greatest.max(new);
     }
 
-    /// The selected streams by descending stamp, and those with equal stamps by name. Begins after this stamp and name.
+    /// See [`Streams::latest`](crate::streams::Streams::latest).
     pub(crate) fn latest<'a>(
         &'a self,
-        streams: &'a Streams,
+        streams: &'a ByName,
         selection: &'a Selection,
         after: Option<(Stamp, &'a str)>,
     ) -> impl Iterator<Item = (&'a StreamName, &'a Stream)> {
@@ -159,7 +162,7 @@ impl RecencyIndex {
     }
 
     /// Asserts that the index agrees with the streams.
-    pub(crate) fn check(&self, streams: &Streams) {
+    pub(crate) fn check(&self, streams: &ByName) {
         for section in &self.0 {
             let expected = Section::new(section.blocks.clone()).map(|section| (section.first, section.greatest));
             assert_eq!(expected, Some((section.first.clone(), section.greatest)), "a section describes its blocks");
@@ -178,7 +181,7 @@ impl RecencyIndex {
 }
 
 impl Blocks {
-    fn add(&mut self, streams: &Streams, name: &StreamName, stamp: Stamp) {
+    fn add(&mut self, streams: &ByName, name: &StreamName, stamp: Stamp) {
         if self.0.first_key_value().is_none_or(|(first, _)| name < first) {
             let block = self.0.pop_first().map(|(_, block)| block).unwrap_or_default();
             self.0.insert(name.clone(), block);
@@ -197,7 +200,7 @@ impl Blocks {
         }
     }
 
-    fn remove(&mut self, streams: &Streams, name: &StreamName) {
+    fn remove(&mut self, streams: &ByName, name: &StreamName) {
         let first = self.block_of(name).0.clone();
         let mut stamps = self.0.remove(&first).unwrap_or_default().stamps;
         stamps.remove(place(streams, &first, name));
@@ -211,7 +214,7 @@ impl Blocks {
         self.0.insert(nth(streams, &first, 0).0.clone(), Block::new(stamps));
     }
 
-    fn renew(&mut self, streams: &Streams, name: &StreamName, old: Stamp, new: Stamp) {
+    fn renew(&mut self, streams: &ByName, name: &StreamName, old: Stamp, new: Stamp) {
         let (first, block) = self.block_of(name);
         // A search for the old stamp is faster than a walk over the names. Only stamps of earlier versions and of restores repeat.
         let mut places = block.stamps.iter().enumerate().filter(|(_, stamp)| **stamp == old).map(|(at, _)| at);
@@ -256,11 +259,11 @@ fn bounds<T>(
 }
 
 /// The place of a name in the block that begins with `first`.
-fn place(streams: &Streams, first: &StreamName, name: &StreamName) -> usize {
+fn place(streams: &ByName, first: &StreamName, name: &StreamName) -> usize {
     streams.range::<StreamName, _>(first..name).count()
 }
 
-fn nth<'a>(streams: &'a Streams, first: &StreamName, place: usize) -> (&'a StreamName, &'a Stream) {
+fn nth<'a>(streams: &'a ByName, first: &StreamName, place: usize) -> (&'a StreamName, &'a Stream) {
     let found = streams.range::<StreamName, _>(first..).nth(place);
     found.map(|(name, stream)| (name, &**stream)).expect("invariant: each stamp has its stream")
 }

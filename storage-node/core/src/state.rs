@@ -6,24 +6,22 @@ use std::sync::Arc;
 
 use ursula_common::cluster::Cluster;
 use ursula_common::verb::{BucketChange, BucketSettings, ForkRef, Op, Reply};
-use ursula_common::{
-    BucketName, Error, GroupId, Millis, Offset, SagaId, SessionId, Stamp, StreamId, StreamKey, StreamName,
-};
+use ursula_common::{BucketName, Error, GroupId, Millis, Offset, SagaId, SessionId, Stamp, StreamId, StreamKey};
 
-use crate::import::Import;
-use crate::keep::KeptIndex;
-use crate::offload::Packs;
-use crate::producers::Eviction;
-use crate::purge::{GroupPurge, Purges};
+use crate::import::{self, Import};
+use crate::keep::{self, KeptIndex};
+use crate::offload::{self, Packs};
+use crate::producers::{self, Eviction};
+use crate::purge::{self, GroupPurge, Purges};
 use crate::quota::pool::{self, Pools};
 use crate::quota::share::{self, Counting, Shares};
-use crate::recency::RecencyIndex;
-use crate::saga::{Saga, Sagas};
+use crate::saga::{self, Saga, Sagas};
 use crate::session::Sessions;
 use crate::stream::{ContentTypes, ForkId, Presence, Stream};
+use crate::streams::Streams;
 use crate::{
-    Answer, Command, Effect, StreamEvent, append, attributes, bucket, cluster, create, expire, fork, import, keep,
-    offload, producers, publish, purge, saga, trim, writes,
+    Answer, Command, Effect, StreamEvent, append, attributes, bucket, cluster, create, expire, fork, publish, trim,
+    writes,
 };
 
 /// Largest number of data groups in a cluster.
@@ -92,34 +90,7 @@ pub(crate) struct Bucket {
     pub(crate) shares: Shares,
     /// What each group may use of the quotas; only in the meta group.
     pub(crate) pools: Pools,
-    /// Shared with frozen copies of the state; see [`State::freeze`].
     pub(crate) streams: Streams,
-    /// Derived from the streams, so only the methods of this type may add or remove one.
-    pub(crate) recency: RecencyIndex,
-}
-
-/// The streams of a bucket, by their stored names.
-pub(crate) type Streams = BTreeMap<StreamName, Arc<Stream>>;
-
-impl Bucket {
-    /// Adds a stream under a name that is free.
-    pub(crate) fn insert(&mut self, name: &StreamName, stream: Arc<Stream>) {
-        let stamp = stream.appended;
-        self.streams.insert(name.clone(), stream);
-        self.recency.add(&self.streams, name, stamp);
-    }
-
-    pub(crate) fn remove(&mut self, name: &StreamName) -> Option<Arc<Stream>> {
-        let stream = self.streams.remove(name)?;
-        self.recency.remove(&self.streams, name);
-        Some(stream)
-    }
-
-    /// Removes all streams.
-    pub(crate) fn take_streams(&mut self) -> Streams {
-        self.recency = RecencyIndex::default();
-        std::mem::take(&mut self.streams)
-    }
 }
 
 /// The session and sequence number of the op that waits for a saga.
@@ -249,18 +220,18 @@ impl State {
 
     /// The stream of this name, live or hidden.
     pub(crate) fn stream(&self, key: &StreamKey) -> Option<&Stream> {
-        Some(self.buckets.get(&key.bucket)?.streams.get(&key.name)?)
+        self.buckets.get(&key.bucket)?.streams.get(&key.name)
     }
 
     /// Like [`State::stream`], but mutable.
     pub(crate) fn stream_mut(&mut self, key: &StreamKey) -> Option<&mut Stream> {
-        Some(Arc::make_mut(self.buckets.get_mut(&key.bucket)?.streams.get_mut(&key.name)?))
+        self.buckets.get_mut(&key.bucket)?.streams.get_mut(&key.name)
     }
 
     /// The live stream of this name. If its time is over, the stream ends first.
     pub(crate) fn live_stream(&mut self, key: &StreamKey, effects: &mut Vec<Effect>) -> Result<&mut Stream, Error> {
         self.expire_if_due(key, effects);
-        live(&mut self.buckets.get_mut(&key.bucket).ok_or(Error::BucketNotFound)?.streams, &key.name)
+        self.buckets.get_mut(&key.bucket).ok_or(Error::BucketNotFound)?.streams.live(&key.name)
     }
 
     /// Ends an expired stream, or trims the expired records of a live one. So the meaning of a command does not
@@ -293,7 +264,7 @@ impl State {
             bucket.shares.add(self.counting, &key.name, &stream);
             self.kept.add(key, &stream);
             self.last_stamp = self.last_stamp.max(stream.appended);
-            bucket.insert(&key.name, Arc::new(stream));
+            bucket.streams.insert(&key.name, Arc::new(stream));
             self.stream_count += 1;
         }
     }
@@ -316,7 +287,7 @@ impl State {
     /// Removes a stream that no fork needs. A removed fork releases its source.
     pub(crate) fn remove_stream(&mut self, key: &StreamKey, effects: &mut Vec<Effect>) {
         let Some(bucket) = self.buckets.get_mut(&key.bucket) else { return };
-        let Some(stream) = bucket.remove(&key.name) else { return };
+        let Some(stream) = bucket.streams.remove(&key.name) else { return };
         bucket.shares.remove(self.counting, &key.name, &stream);
         self.stream_count -= 1;
         self.kept.remove(key, &stream);
@@ -367,14 +338,5 @@ impl State {
             self.sessions.resolve(caller, saga, &outcome);
         }
         effects.push(Effect::Finished { saga, outcome });
-    }
-}
-
-/// The live stream of this name. Its time may be over.
-pub(crate) fn live<'a>(streams: &'a mut Streams, name: &StreamName) -> Result<&'a mut Stream, Error> {
-    let stream = streams.get_mut(name).ok_or(Error::StreamNotFound)?;
-    match stream.presence {
-        Presence::Live => Ok(Arc::make_mut(stream)),
-        Presence::Deleted | Presence::Expired => Err(Error::StreamGone),
     }
 }

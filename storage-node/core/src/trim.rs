@@ -1,8 +1,6 @@
 //! Trimming removes the beginning of a stream: on request, by its retention, or because the last fork that
 //! needed it has ended. Forks keep what they could read when they were created, also if the source is trimmed.
 
-use std::sync::Arc;
-
 use ursula_common::verb::{Reply, Trim};
 use ursula_common::{Error, Offset, StreamKey};
 
@@ -58,7 +56,7 @@ pub(crate) fn trim_expired(state: &mut State, key: &StreamKey, effects: &mut Vec
 /// the deadline.
 pub(crate) fn change(state: &mut State, key: &StreamKey, effects: &mut Vec<Effect>, change: impl FnOnce(&mut Stream)) {
     let Some(Bucket { streams, shares, .. }) = state.buckets.get_mut(&key.bucket) else { return };
-    let Some(stream) = streams.get_mut(&key.name).map(Arc::make_mut) else { return };
+    let Some(stream) = streams.get_mut(&key.name) else { return };
     let (floor, left, begins) = (stream.floor(), stream.not_offloaded_bytes(), stream.begins());
     let was_due = stream.due_at().map(|_| stream.indexed);
     change(stream);

@@ -48,7 +48,7 @@ impl<'a> Extraction<'a> {
         let (mut streams, mut parts) = (Vec::new(), Vec::new());
         for &(mut group, stream) in all.values() {
             let name = &stream.key().name;
-            let is_visible = stream.is_live() && !name.is_companion() && !name.is_internal() && !name.is_kept();
+            let is_visible = stream.is_live() && name.kind().is_visible();
             if !is_visible || !is_wanted(stream.key()) {
                 continue;
             }

@@ -68,7 +68,7 @@ fn head(input: &[u8]) -> bool {
         Ok(request) => request,
         Err(rejection) => return protocol::rejection(&rejection).status().is_success(),
     };
-    let is_of_client = |key: &StreamKey| !key.name.is_internal() && !key.name.is_companion();
+    let is_of_client = |key: &StreamKey| key.name.kind().is_visible();
     match request {
         Request::Create(parts) => {
             assert!(is_of_client(&parts.key) && parts.source().is_none_or(is_of_client), "{parts:?}");

@@ -5,7 +5,7 @@ use ursula_common::verb::ReadFrom;
 use ursula_common::{InternalKind, Millis, Offset, StreamKey};
 
 use super::*;
-use crate::{Reconnect, Request, at, parse};
+use crate::{Reconnect, Request, parse};
 
 fn entry(name: &str, prefix: &str) -> FoldEntry {
     let (name, prefix) = (name.to_owned(), Some(prefix.to_owned()));
@@ -150,7 +150,7 @@ fn no_request_names_the_streams_of_the_server() {
                 Ok(Request::ReadSnapshot(parts)) => Some(parts.key),
                 _ => None,
             };
-            assert!(named.is_none_or(|key| !key.name.is_internal()), "{method} {path}");
+            assert!(named.is_none_or(|key| key.name.kind().is_visible()), "{method} {path}");
         }
     }
 }

@@ -1,19 +1,19 @@
 //! Handlers of deleted streams: list and undelete those that a bucket keeps, and erase streams for good.
 
 use bytes::Bytes;
-use ursula_common::{Error, StreamKey};
 use ursula_common::selection::Part;
 use ursula_common::verb::{Create, Created, ForkFrom, Incarnation, Lifetime, Op, Reply, Retention};
-use ursula_protocol::{ProtocolError, respond};
+use ursula_common::{Error, StreamKey, StreamKind};
 use ursula_protocol::deletion::{self, DeletedParts, DeletedStream, EraseParts, ErasureId, UndeleteParts};
+use ursula_protocol::{ProtocolError, respond};
 use ursula_tokens::Permission;
 
+use super::answer::{Answer, HandlerError};
 use crate::app::App;
 use crate::cluster::companions;
 use crate::cluster::stored::{StoredQuery, StoredStream};
 use crate::http::access::{Caller, Readable};
 use crate::services::erasure::{Erasure, ErasureError};
-use super::answer::{Answer, HandlerError};
 
 /// Lists the deleted streams that the caller could read.
 pub(super) async fn list(gateway: &App, parts: DeletedParts, caller: &Caller) -> Answer {
@@ -24,7 +24,7 @@ pub(super) async fn list(gateway: &App, parts: DeletedParts, caller: &Caller) ->
         let (part, mut after) = (Part { text, is_name }, after.clone());
         // One more than the page, to know whether another one follows.
         while found.len() <= limit as usize {
-            let query = StoredQuery { bucket: &bucket, part: &part, kept: true, limit: limit + 1 };
+            let query = StoredQuery { bucket: &bucket, part: &part, kind: StreamKind::Kept, limit: limit + 1 };
             let streams;
             (streams, after) = gateway.cluster.list_stored(query, after.as_ref()).await?;
             found.extend(streams.into_iter().filter_map(deleted));

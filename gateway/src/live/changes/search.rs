@@ -53,7 +53,7 @@ impl StreamSearch {
                 let Search { group, since, name, .. } = &self.progress;
                 let page = hub.0.cluster.list_changed(group_id(*group), selection, *since, name).await?;
                 self.is_complete = page.next.is_none();
-                self.found = page.streams.into_iter().filter(|(name, _)| !name.is_internal()).collect();
+                self.found = page.streams.into_iter().filter(|(name, _)| name.kind().is_visible()).collect();
                 if self.found.is_empty()
                     && let Some(next) = page.next
                 {

@@ -156,7 +156,7 @@ impl Scheduler {
             self.queue.enqueue(Task::Check(key));
         } else if let Some(bucket) = registry::bucket(&bucket, &stream) {
             self.on_bucket(bucket, now);
-        } else if !stream.is_internal() {
+        } else if stream.kind().is_visible() {
             for (key, checked) in self.watched.selecting(&bucket, name) {
                 let task = Task::Check(key.clone());
                 // A running check may find the subscription idle or with other links, and may not have seen this change.

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ursula_common::packs::PackRef;
 use ursula_common::verb::{MergePacks, Op, Reply};
-use ursula_common::{BucketName, Error, FeatureLevel, Millis, Offset, StreamId, StreamKey, StreamName};
+use ursula_common::{BucketName, Error, FeatureLevel, Millis, Offset, StreamId, StreamKey};
 
 use super::Queued;
 use crate::stream::Stream;
@@ -96,11 +96,8 @@ impl State {
         let from = after.map_or(Bound::Unbounded, |key| Bound::Included(&key.bucket));
         let all = self.buckets.range::<BucketName, _>((from, Bound::Unbounded)).flat_map(|(bucket, known)| {
             let last = after.filter(|key| key.bucket == *bucket);
-            let from = last.map_or(Bound::Unbounded, |key| Bound::Excluded(&key.name));
-            known
-                .streams
-                .range::<StreamName, _>((from, Bound::Unbounded))
-                .map(move |(name, stream)| (bucket, name, stream))
+            let from = last.map_or(Bound::Unbounded, |key| Bound::Excluded(key.name.as_str()));
+            known.streams.all_from(from).map(move |(name, stream)| (bucket, name, stream))
         });
         let (mut retained, mut last) = (Vec::new(), None);
         for (bucket, name, stream) in all.take(count) {
@@ -151,7 +148,7 @@ pub fn merge_metadata(
         for (bucket, here) in &mut state.buckets {
             let bucket_is_there =
                 merged.as_ref().is_none_or(|merged| merged.buckets.contains_key(bucket) || is_of_restore(merged));
-            for (name, stream) in here.take_streams() {
+            for (name, stream) in here.streams.take() {
                 let is_newest = known.insert(stream.id);
                 if !is_newest || !is_wanted(stream.id) || !bucket_is_there {
                     continue;

@@ -1,14 +1,12 @@
 //! The share of a group in a quota: its allotment, and what its streams use. Every change of a stream's size passes
 //! here, and costs one branch in a bucket without quotas.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
 use ursula_common::verb::{Allotment, AskAllotment, ClusterQuota, CollectAllotment, Op, Reply, SetAllotment};
 use ursula_common::{BucketName, Error, InternalKind, StreamName};
 
 use super::PerQuota;
 use crate::stream::Stream;
+use crate::streams::Streams;
 use crate::{Effect, State, append, expire};
 
 /// The shares of a group in the quotas of a bucket; `None` without the quota.
@@ -59,8 +57,8 @@ impl Counting {
     }
 
     /// How much of a quota the streams of a bucket use in this group.
-    pub(crate) fn used(self, quota: ClusterQuota, streams: &BTreeMap<StreamName, Arc<Stream>>) -> u64 {
-        streams.iter().fold(0, |used: u64, (name, stream)| used.saturating_add(self.size(quota, name, stream)))
+    pub(crate) fn used(self, quota: ClusterQuota, streams: &Streams) -> u64 {
+        streams.all().fold(0, |used: u64, (name, stream)| used.saturating_add(self.size(quota, name, stream)))
     }
 }
 

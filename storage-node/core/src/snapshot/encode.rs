@@ -21,7 +21,7 @@ use crate::{Answer, PackPlan, PlannedStream, Replaced, State, fork as forks};
 /// All records of a state, in the order of the format.
 pub(super) fn records(state: &State) -> impl Iterator<Item = Kind> {
     let buckets = state.buckets.iter().flat_map(|(name, known)| {
-        let streams = known.streams.iter().map(|(name, known)| Kind::Stream(stream(name, known)));
+        let streams = known.streams.all().map(|(name, known)| Kind::Stream(stream(name, known)));
         std::iter::once(bucket(name, known)).chain(streams)
     });
     std::iter::once(head(state))
@@ -122,7 +122,7 @@ fn replaced(replaced: &Replaced) -> record::Replaced {
 }
 
 fn bucket(name: &BucketName, bucket: &Bucket) -> Kind {
-    let Bucket { busy, order, settings, shares, pools, streams: _, recency: _ } = bucket;
+    let Bucket { busy, order, settings, shares, pools, streams: _ } = bucket;
     let BucketSettings { ack, is_public, limits, keep_deleted } = settings;
     Kind::Bucket(record::Bucket {
         name: name.to_string(),
