@@ -132,6 +132,57 @@ impl Registry {
     }
 }
 
+/// A counter, gauge or histogram, for [`metrics!`](crate::metrics!).
+pub trait Metric {
+    /// Registers the series with these labels.
+    fn register(registry: &Registry, name: &'static str, help: &'static str, labels: &[(&'static str, &str)]) -> Self;
+}
+
+impl Metric for Counter {
+    fn register(registry: &Registry, name: &'static str, help: &'static str, labels: &[(&'static str, &str)]) -> Self {
+        registry.counter_of(name, help, labels)
+    }
+}
+
+impl Metric for Gauge {
+    fn register(registry: &Registry, name: &'static str, help: &'static str, labels: &[(&'static str, &str)]) -> Self {
+        registry.gauge_of(name, help, labels)
+    }
+}
+
+impl Metric for Histogram {
+    fn register(registry: &Registry, name: &'static str, help: &'static str, labels: &[(&'static str, &str)]) -> Self {
+        registry.histogram_of(name, help, labels)
+    }
+}
+
+/// Declares a struct of metrics, each with its name, perhaps a label, and its help. Its function `register` takes the arguments in
+/// parentheses, the first of which is the [`Registry`]. All series get the labels in brackets. Other fields come after `with`.
+#[macro_export]
+macro_rules! metrics {
+    (
+        $(#[$meta:meta])* $vis:vis struct $name:ident($registry:ident: $registry_type:ty $(, $argument:ident: $type:ty)*) $labels:tt {
+            $($field_vis:vis $field:ident: $kind:ident = $series:literal $([$label:literal = $value:literal])?, $help:expr;)*
+        }
+        $(with { $($(#[$other_meta:meta])* $other_vis:vis $other:ident: $other_type:ty = $init:expr;)* })?
+    ) => {
+        $(#[$meta])* $vis struct $name {
+            $($field_vis $field: $kind,)*
+            $($($(#[$other_meta])* $other_vis $other: $other_type,)*)?
+        }
+
+        impl $name {
+            pub(crate) fn register($registry: $registry_type $(, $argument: $type)*) -> $name {
+                let labels: &[(&'static str, &str)] = &$labels;
+                $name {
+                    $($field: $crate::metrics::Metric::register(&$registry, $series, $help, &[labels, &[$(($label, $value))?]].concat()),)*
+                    $($($other: $init,)*)?
+                }
+            }
+        }
+    };
+}
+
 /// The lines of a series under its old name; `None` if there is no such series. `metrics` has the type and the series of each
 /// name.
 fn repeated(metrics: &BTreeMap<&str, &str>, series: &str, old: &str) -> Option<String> {

@@ -32,66 +32,106 @@ const OLD_NAMES: [OldName; 14] = [
     ("ursula_node_unpacked_streams", "ursula_node_offload_lag_streams"),
 ];
 
-/// Handles to every metric of one node.
-pub(crate) struct Metrics {
-    pub(crate) registry: Registry,
-    pub(crate) batch_ops: Histogram,
-    pub(crate) frame_ops: Histogram,
-    pub(crate) refused_overloaded: Counter,
-    pub(crate) refused_memory: Counter,
-    pub(crate) refused_disk: Counter,
-    pub(crate) refused_store: Counter,
-    pub(crate) refused_quota: Counter,
-    pub(crate) held_seconds: Histogram,
-    pub(crate) log_sync_seconds: Histogram,
-    pub(crate) log_bytes: Gauge,
-    pub(crate) log_scrubbed_segments: Counter,
-    pub(crate) log_scrub_passes: Counter,
-    pub(crate) disk_free_bytes: Gauge,
-    pub(crate) ready: Gauge,
-    pub(crate) refused_replicas: Gauge,
-    pub(crate) erasures_pending: Gauge,
-    pub(crate) erasures_overdue_seconds: Gauge,
-    pub(crate) purged_at: Gauge,
-    pub(crate) object_store: ObjectStoreMetrics,
-    pub(crate) connections: Connections,
-    pub(crate) certificate_expires: Gauge,
-    pub(crate) lanes: Gauge,
-    pub(crate) placement: PlacementGauges,
-    pub(crate) tails: Gauge,
-    pub(crate) change_feeds: Gauge,
-    pub(crate) peer_links: Gauge,
-    pub(crate) peer_queue_bytes: Gauge,
-    pub(crate) peer_frame_messages: Histogram,
-    pub(crate) cores: Vec<CoreGauges>,
+ursula_common::metrics! {
+    /// Handles to every metric of one node.
+    pub(crate) struct Metrics(registry: Registry, cores: usize) [] {
+        pub(crate) batch_ops: Histogram = "ursula_node_batch_ops", "Ops in a Raft entry";
+        pub(crate) frame_ops: Histogram = "ursula_node_frame_ops", "Ops in a frame from a gateway";
+        pub(crate) refused_overloaded: Counter = "ursula_node_refused_overloaded_total",
+            "Ops refused because a queue was full";
+        pub(crate) refused_memory: Counter = "ursula_node_refused_memory_total",
+            "Ops refused because the hot buffer was full";
+        pub(crate) refused_disk: Counter = "ursula_node_refused_disk_total",
+            "Ops refused because the disk was nearly full";
+        pub(crate) refused_store: Counter = "ursula_node_refused_store_total",
+            "Ops refused because they need the object store, which failed";
+        pub(crate) refused_quota: Counter = "ursula_node_refused_quota_total",
+            "Ops refused because their bucket has all streams or bytes that it may have";
+        pub(crate) held_seconds: Histogram = "ursula_node_held_seconds",
+            "How long acknowledgements waited for an offload (Bucket-Ack: offloaded)";
+        pub(crate) log_sync_seconds: Histogram = "ursula_node_log_sync_seconds",
+            "Time to write and sync a batch of the log";
+        pub(crate) log_bytes: Gauge = "ursula_node_log_bytes", "Size of the log on disk";
+        pub(crate) log_scrubbed_segments: Counter = "ursula_node_log_scrubbed_segments_total",
+            "Log files that were read in the background to find damage";
+        pub(crate) log_scrub_passes: Counter = "ursula_node_log_scrub_passes_total",
+            "Background checks of all complete log files";
+        pub(crate) disk_free_bytes: Gauge = "ursula_node_disk_free_bytes", "Free space on the disk with the log";
+        pub(crate) ready: Gauge = "ursula_node_ready", "1 while /ready returns 200";
+        pub(crate) refused_replicas: Gauge = "ursula_node_refused_replicas",
+            "Replicas on this node that are damaged, cannot start, or recover from an outdated directory";
+        pub(crate) erasures_pending: Gauge = "ursula_node_erasures_pending",
+            "Erasures of the cluster that are not done";
+        pub(crate) erasures_overdue_seconds: Gauge = "ursula_node_erasures_overdue_seconds",
+            "Time since the deadline of the oldest pending erasure; 0 before it";
+        pub(crate) purged_at: Gauge = "ursula_node_purged_timestamp_seconds",
+            "When the last finished purge began, in seconds since 1970; at first when the cluster got its feature level";
+        pub(crate) certificate_expires: Gauge = "ursula_node_cluster_certificate_expires_timestamp_seconds",
+            "When the certificate for other processes expires, in seconds since 1970; 0 without TLS";
+        pub(crate) lanes: Gauge = "ursula_node_lanes", "Open lanes from gateways";
+        pub(crate) tails: Gauge = "ursula_node_tails", "Open tails of gateways";
+        pub(crate) change_feeds: Gauge = "ursula_node_change_feeds",
+            "Open feeds of gateways with changes of many streams";
+        pub(crate) peer_links: Gauge = "ursula_node_peer_links", "Open links to other nodes, two per node";
+        pub(crate) peer_queue_bytes: Gauge = "ursula_node_peer_queue_bytes",
+            "Messages waiting to be sent to other nodes; limit 67108864 per node and priority";
+        pub(crate) peer_frame_messages: Histogram = "ursula_node_peer_frame_messages",
+            "Messages in a frame to another node";
+    }
+    with {
+        pub(crate) object_store: ObjectStoreMetrics = ObjectStoreMetrics::register(&registry);
+        pub(crate) connections: Connections = Connections::new(&registry);
+        pub(crate) placement: PlacementGauges = PlacementGauges::new(&registry);
+        pub(crate) cores: Vec<CoreGauges> = (0..cores).map(|core| CoreGauges::register(&registry, &core.to_string())).collect();
+        pub(crate) registry: Registry = registry;
+    }
 }
 
-/// The gauges of one core; the label `core` has its number.
-pub(crate) struct CoreGauges {
-    pub(crate) ring_used_bytes: Gauge,
-    pub(crate) ring_budget_bytes: Gauge,
-    pub(crate) queued_ops: Gauge,
-    pub(crate) mailbox_requests: Gauge,
-    pub(crate) held_answers: Gauge,
-    pub(crate) lacking_ops: Gauge,
-    pub(crate) waiting_tails: Gauge,
-    pub(crate) recent_changes: Gauge,
-    pub(crate) streams: Gauge,
-    pub(crate) sessions: Gauge,
-    pub(crate) log_sync_age_seconds: Gauge,
-    pub(crate) log_pending_bytes: Gauge,
-    pub(crate) log_unindexed_records: Gauge,
-    pub(crate) unpacked_bytes: Gauge,
-    pub(crate) unpacked_streams: Gauge,
-    pub(crate) store_objects: Gauge,
-    pub(crate) store_bytes: Gauge,
-    pub(crate) kept_streams: Gauge,
-    pub(crate) writes_stopped: Gauge,
-    pub(crate) store_damaged: Gauge,
-    pub(crate) garbage_objects: Gauge,
-    pub(crate) garbage_bytes: Gauge,
-    pub(crate) garbage_age_seconds: Gauge,
-    pub(crate) store_replaced: Gauge,
+ursula_common::metrics! {
+    /// The gauges of one core; the label `core` has its number.
+    pub(crate) struct CoreGauges(registry: &Registry, core: &str) [("core", core)] {
+        pub(crate) ring_used_bytes: Gauge = "ursula_node_hot_used_bytes",
+            "Memory used by the hot buffer; limit ursula_node_hot_budget_bytes";
+        pub(crate) ring_budget_bytes: Gauge = "ursula_node_hot_budget_bytes",
+            "Memory limit of the hot buffer (hot_bytes)";
+        pub(crate) queued_ops: Gauge = "ursula_node_queued_ops", "Ops waiting to be proposed; limit 16384 per group";
+        pub(crate) mailbox_requests: Gauge = "ursula_node_mailbox_requests", "Requests waiting for the core; limit 128";
+        pub(crate) held_answers: Gauge = "ursula_node_acks_waiting_for_offload",
+            "Acknowledgements that wait for an offload (Bucket-Ack: offloaded)";
+        pub(crate) lacking_ops: Gauge = "ursula_node_ops_waiting_for_quota",
+            "Ops that wait until it is known what is left of a quota of their bucket";
+        pub(crate) waiting_tails: Gauge = "ursula_node_waiting_tails", "Tails waiting for new bytes";
+        pub(crate) recent_changes: Gauge = "ursula_node_recent_changes",
+            "Changes remembered for clients that follow many streams; limit 16384 per group";
+        pub(crate) streams: Gauge = "ursula_node_streams", "Streams in the groups of this node";
+        pub(crate) sessions: Gauge = "ursula_node_sessions", "Gateway sessions; limit 4096 per group";
+        pub(crate) log_sync_age_seconds: Gauge = "ursula_node_log_sync_age_seconds",
+            "Age of the log write in progress, 0 if there is none";
+        pub(crate) log_pending_bytes: Gauge = "ursula_node_log_pending_bytes", "Bytes waiting to be written to the log";
+        pub(crate) log_unindexed_records: Gauge = "ursula_node_log_unindexed_records",
+            "Records whose position in the log is kept in memory, until their file has an index";
+        pub(crate) unpacked_bytes: Gauge = "ursula_node_offload_lag_bytes",
+            "Stream bytes that are not offloaded yet, of groups led here";
+        pub(crate) unpacked_streams: Gauge = "ursula_node_offload_lag_streams",
+            "Streams that are not offloaded completely, of groups led here";
+        pub(crate) store_objects: Gauge = "ursula_node_store_objects",
+            "Objects in use in the store, of groups led here";
+        pub(crate) store_bytes: Gauge = "ursula_node_store_bytes", "Size of the objects in use, of groups led here";
+        pub(crate) kept_streams: Gauge = "ursula_node_kept_streams",
+            "Deleted streams that buckets keep, in the groups here";
+        pub(crate) writes_stopped: Gauge = "ursula_node_writes_stopped",
+            "Groups here whose writes an operator has stopped";
+        pub(crate) store_damaged: Gauge = "ursula_node_store_damaged_objects",
+            "Missing or damaged objects that are not repaired, of groups led here";
+        pub(crate) garbage_objects: Gauge = "ursula_node_store_garbage_objects",
+            "Objects with deleted or trimmed data that are still in the store, of groups led here";
+        pub(crate) garbage_bytes: Gauge = "ursula_node_store_garbage_bytes",
+            "Deleted and trimmed bytes in these objects";
+        pub(crate) garbage_age_seconds: Gauge = "ursula_node_store_garbage_age_seconds",
+            "Time since this leader found the oldest of these objects; limit gc_deadline_ms";
+        pub(crate) store_replaced: Gauge = "ursula_node_store_replaced",
+            "Replaced objects that wait for deletion, of groups led here; limit 262144 per group";
+    }
 }
 
 impl Metrics {
@@ -101,145 +141,11 @@ impl Metrics {
     /// If the registry cannot be made.
     pub(crate) fn new(cores: usize) -> std::io::Result<Arc<Metrics>> {
         let registry = Registry::new().map_err(std::io::Error::other)?.with_old_names(&OLD_NAMES);
-        let core = |core: usize| {
-            let core = core.to_string();
-            let gauge = |name, help| registry.gauge_of(name, help, &[("core", &core)]);
-            CoreGauges {
-                ring_used_bytes: gauge(
-                    "ursula_node_hot_used_bytes",
-                    "Memory used by the hot buffer; limit ursula_node_hot_budget_bytes",
-                ),
-                ring_budget_bytes: gauge("ursula_node_hot_budget_bytes", "Memory limit of the hot buffer (hot_bytes)"),
-                queued_ops: gauge("ursula_node_queued_ops", "Ops waiting to be proposed; limit 16384 per group"),
-                mailbox_requests: gauge("ursula_node_mailbox_requests", "Requests waiting for the core; limit 128"),
-                held_answers: gauge(
-                    "ursula_node_acks_waiting_for_offload",
-                    "Acknowledgements that wait for an offload (Bucket-Ack: offloaded)",
-                ),
-                lacking_ops: gauge(
-                    "ursula_node_ops_waiting_for_quota",
-                    "Ops that wait until it is known what is left of a quota of their bucket",
-                ),
-                waiting_tails: gauge("ursula_node_waiting_tails", "Tails waiting for new bytes"),
-                recent_changes: gauge(
-                    "ursula_node_recent_changes",
-                    "Changes remembered for clients that follow many streams; limit 16384 per group",
-                ),
-                streams: gauge("ursula_node_streams", "Streams in the groups of this node"),
-                sessions: gauge("ursula_node_sessions", "Gateway sessions; limit 4096 per group"),
-                log_sync_age_seconds: gauge(
-                    "ursula_node_log_sync_age_seconds",
-                    "Age of the log write in progress, 0 if there is none",
-                ),
-                log_pending_bytes: gauge("ursula_node_log_pending_bytes", "Bytes waiting to be written to the log"),
-                log_unindexed_records: gauge(
-                    "ursula_node_log_unindexed_records",
-                    "Records whose position in the log is kept in memory, until their file has an index",
-                ),
-                unpacked_bytes: gauge(
-                    "ursula_node_offload_lag_bytes",
-                    "Stream bytes that are not offloaded yet, of groups led here",
-                ),
-                unpacked_streams: gauge(
-                    "ursula_node_offload_lag_streams",
-                    "Streams that are not offloaded completely, of groups led here",
-                ),
-                store_objects: gauge("ursula_node_store_objects", "Objects in use in the store, of groups led here"),
-                store_bytes: gauge("ursula_node_store_bytes", "Size of the objects in use, of groups led here"),
-                garbage_objects: gauge(
-                    "ursula_node_store_garbage_objects",
-                    "Objects with deleted or trimmed data that are still in the store, of groups led here",
-                ),
-                garbage_bytes: gauge("ursula_node_store_garbage_bytes", "Deleted and trimmed bytes in these objects"),
-                garbage_age_seconds: gauge(
-                    "ursula_node_store_garbage_age_seconds",
-                    "Time since this leader found the oldest of these objects; limit gc_deadline_ms",
-                ),
-                kept_streams: gauge(
-                    "ursula_node_kept_streams",
-                    "Deleted streams that buckets keep, in the groups here",
-                ),
-                writes_stopped: gauge("ursula_node_writes_stopped", "Groups here whose writes an operator has stopped"),
-                store_damaged: gauge(
-                    "ursula_node_store_damaged_objects",
-                    "Missing or damaged objects that are not repaired, of groups led here",
-                ),
-                store_replaced: gauge(
-                    "ursula_node_store_replaced",
-                    "Replaced objects that wait for deletion, of groups led here; limit 262144 per group",
-                ),
-            }
-        };
-        let counter = |name, help| registry.counter(name, help);
-        let histogram = |name, help| registry.histogram(name, help);
-        let metrics = Metrics {
-            batch_ops: histogram("ursula_node_batch_ops", "Ops in a Raft entry"),
-            frame_ops: histogram("ursula_node_frame_ops", "Ops in a frame from a gateway"),
-            refused_overloaded: counter("ursula_node_refused_overloaded_total", "Ops refused because a queue was full"),
-            refused_memory: counter("ursula_node_refused_memory_total", "Ops refused because the hot buffer was full"),
-            refused_disk: counter("ursula_node_refused_disk_total", "Ops refused because the disk was nearly full"),
-            refused_store: counter(
-                "ursula_node_refused_store_total",
-                "Ops refused because they need the object store, which failed",
-            ),
-            refused_quota: counter(
-                "ursula_node_refused_quota_total",
-                "Ops refused because their bucket has all streams or bytes that it may have",
-            ),
-            held_seconds: histogram(
-                "ursula_node_held_seconds",
-                "How long acknowledgements waited for an offload (Bucket-Ack: offloaded)",
-            ),
-            log_sync_seconds: histogram("ursula_node_log_sync_seconds", "Time to write and sync a batch of the log"),
-            log_bytes: registry.gauge("ursula_node_log_bytes", "Size of the log on disk"),
-            log_scrubbed_segments: counter(
-                "ursula_node_log_scrubbed_segments_total",
-                "Log files that were read in the background to find damage",
-            ),
-            log_scrub_passes: counter(
-                "ursula_node_log_scrub_passes_total",
-                "Background checks of all complete log files",
-            ),
-            disk_free_bytes: registry.gauge("ursula_node_disk_free_bytes", "Free space on the disk with the log"),
-            ready: registry.gauge("ursula_node_ready", "1 while /ready returns 200"),
-            refused_replicas: registry.gauge(
-                "ursula_node_refused_replicas",
-                "Replicas on this node that are damaged, cannot start, or recover from an outdated directory",
-            ),
-            erasures_pending: registry.gauge("ursula_node_erasures_pending", "Erasures of the cluster that are not done"),
-            erasures_overdue_seconds: registry.gauge(
-                "ursula_node_erasures_overdue_seconds",
-                "Time since the deadline of the oldest pending erasure; 0 before it",
-            ),
-            purged_at: registry.gauge(
-                "ursula_node_purged_timestamp_seconds",
-                "When the last finished purge began, in seconds since 1970; at first when the cluster got its feature level",
-            ),
-            object_store: ObjectStoreMetrics::new(&registry),
-            connections: Connections::new(&registry),
-            certificate_expires: registry.gauge(
-                "ursula_node_cluster_certificate_expires_timestamp_seconds",
-                "When the certificate for other processes expires, in seconds since 1970; 0 without TLS",
-            ),
-            lanes: registry.gauge("ursula_node_lanes", "Open lanes from gateways"),
-            placement: PlacementGauges::new(&registry),
-            tails: registry.gauge("ursula_node_tails", "Open tails of gateways"),
-            change_feeds: registry
-                .gauge("ursula_node_change_feeds", "Open feeds of gateways with changes of many streams"),
-            peer_links: registry.gauge("ursula_node_peer_links", "Open links to other nodes, two per node"),
-            peer_queue_bytes: registry.gauge(
-                "ursula_node_peer_queue_bytes",
-                "Messages waiting to be sent to other nodes; limit 67108864 per node and priority",
-            ),
-            peer_frame_messages: histogram("ursula_node_peer_frame_messages", "Messages in a frame to another node"),
-            cores: (0..cores).map(core).collect(),
-            registry,
-        };
-        Ok(Arc::new(metrics))
+        Ok(Arc::new(Metrics::register(registry, cores)))
     }
 
     /// The gauges of the replica of a group.
     pub(crate) fn replica(&self, group: GroupId) -> ReplicaGauges {
-        ReplicaGauges::new(&self.registry, group)
+        ReplicaGauges::register(&self.registry, &group.0.to_string())
     }
 }

@@ -4,61 +4,39 @@ use metrics::{Counter, Gauge};
 use ursula_common::metrics::Registry;
 use ursula_subscriptions::{Event, Note};
 
-/// See the documentation of the module.
-pub(crate) struct SubscriptionMetrics {
-    pub(crate) known: Gauge,
-    pub(crate) failing: Gauge,
-    pub(crate) oldest_wake: Gauge,
-    pub(crate) cached_bytes: Gauge,
-    pub(crate) tails_bytes: Gauge,
-    pub(crate) checks: Gauge,
-    pub(crate) webhooks: Gauge,
-    wakes: Counter,
-    claims: Counter,
-    delivered: Counter,
-    failed: Counter,
-    stalls: Counter,
-    dead_letters: Counter,
-    finished: Counter,
+const DELIVERIES: &str = "Wakes sent to receivers and wake streams, by result";
+
+ursula_common::metrics! {
+    /// See the documentation of the module.
+    pub(crate) struct SubscriptionMetrics(registry: &Registry) [] {
+        pub(crate) known: Gauge = "ursula_gateway_subscriptions",
+            "Subscriptions of the cluster; 0 in gateways that do not wake workers at present";
+        pub(crate) failing: Gauge = "ursula_gateway_subscriptions_failing",
+            "Subscriptions with the status failed: deliveries fail, workers make no progress, or a limit is exceeded";
+        pub(crate) oldest_wake: Gauge = "ursula_gateway_subscription_oldest_wake_seconds",
+            "Age of the oldest wake that no worker has taken";
+        pub(crate) cached_bytes: Gauge = "ursula_gateway_subscription_cache_bytes",
+            "Memory used by states of subscriptions; limit 64 MiB";
+        pub(crate) tails_bytes: Gauge = "ursula_gateway_subscription_tails_bytes",
+            "Memory used by the tails of linked streams; limit 128 MiB";
+        pub(crate) checks: Gauge = "ursula_gateway_subscription_checks",
+            "Subscriptions that are checked for work at this moment; limit 256";
+        pub(crate) webhooks: Gauge = "ursula_gateway_subscription_webhooks_in_flight",
+            "Webhooks whose answers are awaited; limit 2048";
+        wakes: Counter = "ursula_gateway_subscription_wakes_total", "Wakes of subscriptions";
+        claims: Counter = "ursula_gateway_subscription_claims_total", "Leases given to workers";
+        delivered: Counter = "ursula_gateway_subscription_deliveries_total" ["result" = "delivered"], DELIVERIES;
+        failed: Counter = "ursula_gateway_subscription_deliveries_total" ["result" = "failed"], DELIVERIES;
+        stalls: Counter = "ursula_gateway_subscription_wakes_without_progress_total",
+            "Leases that ended without an acknowledgement";
+        dead_letters: Counter = "ursula_gateway_subscription_dead_letters_total",
+            "Messages moved to dead-letter streams";
+        finished: Counter = "ursula_gateway_subscription_finished_streams_total",
+            "Closed and processed streams whose cursors were removed";
+    }
 }
 
 impl SubscriptionMetrics {
-    pub(super) fn new(registry: &Registry) -> SubscriptionMetrics {
-        let deliveries = |result| {
-            let help = "Wakes sent to receivers and wake streams, by result";
-            registry.counter_of("ursula_gateway_subscription_deliveries_total", help, &[("result", result)])
-        };
-        SubscriptionMetrics {
-            known: registry.gauge(
-                "ursula_gateway_subscriptions",
-                "Subscriptions of the cluster; 0 in gateways that do not wake workers at present",
-            ),
-            failing: registry
-                .gauge("ursula_gateway_subscriptions_failing", "Subscriptions with the status failed: deliveries fail, workers make no progress, or a limit is exceeded"),
-            oldest_wake: registry.gauge(
-                "ursula_gateway_subscription_oldest_wake_seconds",
-                "Age of the oldest wake that no worker has taken",
-            ),
-            cached_bytes: registry.gauge(
-                "ursula_gateway_subscription_cache_bytes",
-                "Memory used by states of subscriptions; limit 64 MiB",
-            ),
-            tails_bytes: registry.gauge("ursula_gateway_subscription_tails_bytes", "Memory used by the tails of linked streams; limit 128 MiB"),
-            webhooks: registry.gauge("ursula_gateway_subscription_webhooks_in_flight", "Webhooks whose answers are awaited; limit 2048"),
-            stalls: registry.counter("ursula_gateway_subscription_wakes_without_progress_total", "Leases that ended without an acknowledgement"),
-            dead_letters: registry.counter("ursula_gateway_subscription_dead_letters_total", "Messages moved to dead-letter streams"),
-            finished: registry.counter("ursula_gateway_subscription_finished_streams_total", "Closed and processed streams whose cursors were removed"),
-            checks: registry.gauge(
-                "ursula_gateway_subscription_checks",
-                "Subscriptions that are checked for work at this moment; limit 256",
-            ),
-            wakes: registry.counter("ursula_gateway_subscription_wakes_total", "Wakes of subscriptions"),
-            claims: registry.counter("ursula_gateway_subscription_claims_total", "Leases given to workers"),
-            delivered: deliveries("delivered"),
-            failed: deliveries("failed"),
-        }
-    }
-
     /// Counts what happened to a subscription.
     pub(crate) fn count(&self, events: &[Event]) {
         for event in events {

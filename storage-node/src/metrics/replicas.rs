@@ -1,18 +1,20 @@
 //! Gauges of each replica. Their label is the group, so a cluster has a fixed number of series.
 
 use metrics::Gauge;
-use ursula_common::GroupId;
 use ursula_common::metrics::Registry;
 
 use crate::replicas::Role;
 
-/// The gauges of one replica. Dropped gauges report that there is no replica.
-pub(crate) struct ReplicaGauges {
-    role: Gauge,
-    term: Gauge,
-    leaderless: Gauge,
-    unapplied: Gauge,
-    behind: Gauge,
+ursula_common::metrics! {
+    /// The gauges of one replica. Dropped gauges report that there is no replica.
+    pub(crate) struct ReplicaGauges(registry: &Registry, group: &str) [("group", group)] {
+        role: Gauge = "ursula_node_raft_role", "Role: 0 no replica here, 1 learner, 2 follower, 3 candidate, 4 leader";
+        term: Gauge = "ursula_node_raft_term", "Raft term; each election begins a new one";
+        leaderless: Gauge = "ursula_node_raft_leaderless", "1 while the replica knows no leader with a quorum";
+        unapplied: Gauge = "ursula_node_raft_apply_lag_entries", "Log entries that this replica did not apply yet";
+        behind: Gauge = "ursula_node_raft_replication_lag_entries",
+            "Log entries that the slowest responsive voter does not have yet; reported by the leader";
+    }
 }
 
 /// Values of the gauges.
@@ -29,24 +31,6 @@ pub(crate) struct Standing {
 }
 
 impl ReplicaGauges {
-    pub(super) fn new(registry: &Registry, group: GroupId) -> ReplicaGauges {
-        let group = group.0.to_string();
-        let gauge = |name, help| registry.gauge_of(name, help, &[("group", &group)]);
-        ReplicaGauges {
-            role: gauge(
-                "ursula_node_raft_role",
-                "Role: 0 no replica here, 1 learner, 2 follower, 3 candidate, 4 leader",
-            ),
-            term: gauge("ursula_node_raft_term", "Raft term; each election begins a new one"),
-            leaderless: gauge("ursula_node_raft_leaderless", "1 while the replica knows no leader with a quorum"),
-            unapplied: gauge("ursula_node_raft_apply_lag_entries", "Log entries that this replica did not apply yet"),
-            behind: gauge(
-                "ursula_node_raft_replication_lag_entries",
-                "Log entries that the slowest responsive voter does not have yet; reported by the leader",
-            ),
-        }
-    }
-
     pub(crate) fn set(&self, standing: Standing) {
         let Standing { role, term, knows_leader, unapplied, behind } = standing;
         self.role.set(match role {

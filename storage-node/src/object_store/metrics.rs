@@ -9,80 +9,44 @@ use ursula_common::metrics::Registry;
 
 use super::timed::Latencies;
 
-/// The series about the store and its cache.
-pub(crate) struct ObjectStoreMetrics {
-    pub(crate) latencies: Latencies,
-    pub(crate) packs: Counter,
-    pub(crate) pack_bytes: Histogram,
-    pub(crate) merged: Counter,
-    pub(crate) deleted: Counter,
-    pub(crate) orphans: Counter,
-    pub(crate) repaired: Counter,
-    pub(crate) scrubbed_bytes: Counter,
-    pack_memory_bytes: Gauge,
-    gets: Counter,
-    got_bytes: Counter,
-    damaged: Counter,
-    cache_hits: Counter,
-    cache_misses: Counter,
-    cache_bytes: Gauge,
-    cache_budget_bytes: Gauge,
-    ahead_bytes: Gauge,
-    gets_under_way: Gauge,
-    gets_waiting: Gauge,
-    failing: Gauge,
-    errors: Counter,
-    sent_bytes: Counter,
-    calls: [Counter; 5],
+ursula_common::metrics! {
+    /// The series about the store and its cache.
+    pub(crate) struct ObjectStoreMetrics(registry: &Registry) [] {
+        pub(crate) packs: Counter = "ursula_node_packs_total", "Packs committed";
+        pub(crate) pack_bytes: Histogram = "ursula_node_pack_bytes", "Size of a pack";
+        pub(crate) merged: Counter = "ursula_node_store_merged_total", "Objects replaced by compaction";
+        pub(crate) deleted: Counter = "ursula_node_store_deleted_total", "Replaced objects deleted from the store";
+        pub(crate) orphans: Counter = "ursula_node_store_orphans_total", "Orphaned objects deleted from the store";
+        pub(crate) repaired: Counter = "ursula_node_store_repaired_total",
+            "Missing or damaged objects that were stored again";
+        pub(crate) scrubbed_bytes: Counter = "ursula_node_store_scrubbed_bytes_total",
+            "Bytes of objects that the scrub verified";
+        pack_memory_bytes: Gauge = "ursula_node_pack_memory_bytes",
+            "Memory reserved for packs on their way to the store; limit offload_memory_bytes";
+        gets: Counter = "ursula_node_pack_gets_total", "Reads of packs from the store";
+        got_bytes: Counter = "ursula_node_store_fetched_bytes_total", "Bytes of packs read from the store";
+        damaged: Counter = "ursula_node_pack_damaged_total", "Parts of packs with a wrong checksum";
+        cache_hits: Counter = "ursula_node_pack_cache_hits_total", "Parts of packs found in the cache";
+        cache_misses: Counter = "ursula_node_pack_cache_misses_total", "Parts of packs not found in the cache";
+        cache_bytes: Gauge = "ursula_node_pack_cache_bytes",
+            "Memory used by the cache of packs; limit ursula_node_pack_cache_budget_bytes";
+        cache_budget_bytes: Gauge = "ursula_node_pack_cache_budget_bytes",
+            "Memory limit of the cache of packs (cache_bytes)";
+        ahead_bytes: Gauge = "ursula_node_readahead_bytes",
+            "Part of the cache that was read ahead and not used yet; limit a third of cache_bytes";
+        gets_under_way: Gauge = "ursula_node_pack_gets", "Reads of packs in progress; limit store_reads_max";
+        gets_waiting: Gauge = "ursula_node_pack_gets_waiting", "Reads of packs that wait for others to end";
+        failing: Gauge = "ursula_node_store_failing", "1 while requests to the object store fail";
+        errors: Counter = "ursula_node_store_errors_total", "Failed requests to the object store";
+        sent_bytes: Counter = "ursula_node_store_sent_bytes_total", "Bytes written to the object store";
+    }
+    with {
+        pub(crate) latencies: Latencies = Latencies::new(registry);
+        calls: [Counter; 5] = ["put", "get", "head", "list", "delete"].map(|op| requests(registry, op));
+    }
 }
 
 impl ObjectStoreMetrics {
-    pub(crate) fn new(registry: &Registry) -> ObjectStoreMetrics {
-        let request = |op| {
-            let help = "Requests to the object store by kind, retries included";
-            registry.counter_of("ursula_node_store_requests_total", help, &[("op", op)])
-        };
-        ObjectStoreMetrics {
-            latencies: Latencies::new(registry),
-            packs: registry.counter("ursula_node_packs_total", "Packs committed"),
-            pack_bytes: registry.histogram("ursula_node_pack_bytes", "Size of a pack"),
-            merged: registry.counter("ursula_node_store_merged_total", "Objects replaced by compaction"),
-            deleted: registry.counter("ursula_node_store_deleted_total", "Replaced objects deleted from the store"),
-            orphans: registry.counter("ursula_node_store_orphans_total", "Orphaned objects deleted from the store"),
-            repaired: registry
-                .counter("ursula_node_store_repaired_total", "Missing or damaged objects that were stored again"),
-            scrubbed_bytes: registry
-                .counter("ursula_node_store_scrubbed_bytes_total", "Bytes of objects that the scrub verified"),
-            pack_memory_bytes: registry.gauge(
-                "ursula_node_pack_memory_bytes",
-                "Memory reserved for packs on their way to the store; limit offload_memory_bytes",
-            ),
-            gets: registry.counter("ursula_node_pack_gets_total", "Reads of packs from the store"),
-            got_bytes: registry.counter("ursula_node_store_fetched_bytes_total", "Bytes of packs read from the store"),
-            damaged: registry.counter("ursula_node_pack_damaged_total", "Parts of packs with a wrong checksum"),
-            cache_hits: registry.counter("ursula_node_pack_cache_hits_total", "Parts of packs found in the cache"),
-            cache_misses: registry
-                .counter("ursula_node_pack_cache_misses_total", "Parts of packs not found in the cache"),
-            cache_bytes: registry.gauge(
-                "ursula_node_pack_cache_bytes",
-                "Memory used by the cache of packs; limit ursula_node_pack_cache_budget_bytes",
-            ),
-            cache_budget_bytes: registry
-                .gauge("ursula_node_pack_cache_budget_bytes", "Memory limit of the cache of packs (cache_bytes)"),
-            ahead_bytes: registry.gauge(
-                "ursula_node_readahead_bytes",
-                "Part of the cache that was read ahead and not used yet; limit a third of cache_bytes",
-            ),
-            gets_under_way: registry
-                .gauge("ursula_node_pack_gets", "Reads of packs in progress; limit store_reads_max"),
-            gets_waiting: registry.gauge("ursula_node_pack_gets_waiting", "Reads of packs that wait for others to end"),
-            failing: registry.gauge("ursula_node_store_failing", "1 while requests to the object store fail"),
-            errors: registry.counter("ursula_node_store_errors_total", "Failed requests to the object store"),
-            sent_bytes: registry.counter("ursula_node_store_sent_bytes_total", "Bytes written to the object store"),
-            calls: ["put", "get", "head", "list", "delete"].map(request),
-        }
-    }
-
     pub(super) fn report(
         &self,
         store: &RetryingStore,
@@ -112,4 +76,9 @@ impl ObjectStoreMetrics {
         self.cache_hits.absolute(read(&counters.hits));
         self.cache_misses.absolute(read(&counters.misses));
     }
+}
+
+fn requests(registry: &Registry, op: &'static str) -> Counter {
+    let help = "Requests to the object store by kind, retries included";
+    registry.counter_of("ursula_node_store_requests_total", help, &[("op", op)])
 }
