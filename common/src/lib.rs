@@ -5,6 +5,8 @@
 
 pub mod attributes;
 #[cfg(feature = "cli")]
+pub mod backoff;
+#[cfg(feature = "cli")]
 pub mod cli;
 pub mod clock;
 pub mod cluster;

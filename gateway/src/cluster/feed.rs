@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use tokio::time::{Instant, sleep};
+use ursula_common::backoff::Backoff;
 use ursula_common::{Error, NodeId};
 use ursula_proto::from_status;
 use ursula_proto::in_process::Messages;
 
 use super::{Cluster, Tail, TailSource};
-use crate::backoff::Backoff;
 
 /// How long a replica serves a feed before the gateway tries the leader again.
 const RETURN_TO_LEADER_AFTER: Duration = Duration::from_secs(5);

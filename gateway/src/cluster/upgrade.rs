@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use ursula_common::Error;
-
-use crate::backoff::Backoff;
+use ursula_common::backoff::Backoff;
 
 /// The longest wait.
 const WAIT_MAX: Duration = Duration::from_secs(3);

@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use tokio::time::Instant;
-use ursula_common::{BucketName, Error, Millis, Selection, StreamKey, StreamKind, StreamName};
+use ursula_common::backoff::Backoff;
 use ursula_common::limits::LIST_ITEMS_MAX;
 use ursula_common::selection::Part;
 use ursula_common::verb::{Incarnation, Op, Reply};
+use ursula_common::{BucketName, Error, Millis, Selection, StreamKey, StreamKind, StreamName};
 use ursula_protocol::deletion::{EraseParts, NAMED_FORKS_MAX};
 
-use crate::backoff::Backoff;
+use super::subscriptions::Subscriptions;
 use crate::cluster::Cluster;
 use crate::cluster::stored::{StoredQuery, StoredStream};
-use super::subscriptions::Subscriptions;
 
 /// Limit of concurrent stream removals in an erasure.
 const STREAMS_AT_ONCE: usize = 128;

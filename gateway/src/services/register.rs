@@ -3,10 +3,10 @@
 use std::marker::PhantomData;
 
 use tracing::debug;
+use ursula_common::backoff::Backoff;
 use ursula_common::{Error, Offset, json};
 
 use super::internal_log::{InternalLog, Log, LogPart};
-use crate::backoff::Backoff;
 
 /// Attempts of a change that conflicts with the changes of other gateways.
 const ATTEMPTS_MAX: usize = 100;

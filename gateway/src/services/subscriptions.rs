@@ -28,6 +28,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use ursula_common::backoff::Temporary;
 use ursula_common::limits::LIST_ITEMS_MAX;
 use ursula_common::{BucketName, Clock, Error, Millis, Selection, StreamKey};
 use ursula_protocol::in_seconds;
@@ -36,7 +37,6 @@ use ursula_subscriptions::{
     SubscriptionError, SubscriptionId, View,
 };
 
-use crate::backoff::Temporary;
 use crate::cluster::Cluster;
 use crate::metrics::Metrics;
 use election::Election;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep};
 use tracing::{error, info, warn};
+use ursula_common::backoff::Backoff;
 use ursula_common::cluster::{Cluster, GroupRecord, NodeState};
 use ursula_common::{ClusterId, GroupId, NodeId};
 
@@ -17,8 +18,8 @@ use crate::replicas::ReplicaCommand;
 /// Interval of retries, and of checks for decisions of other nodes.
 const TICK: Duration = Duration::from_secs(1);
 
-/// Longest pause between attempts to start a replica. It begins with `TICK` and doubles.
-const REFUSED_PAUSE_MAX: Duration = Duration::from_secs(60);
+/// Pauses between attempts to start a replica.
+const REFUSED: Backoff = Backoff::from_millis(1000, 60_000);
 
 /// How often the leader of the meta group is asked whether this node is still a member. It sends nothing to removed
 /// nodes.
@@ -66,7 +67,7 @@ struct Agent {
     /// The tasks that follow other nodes.
     nodes: BTreeMap<NodeId, AbortHandle>,
     /// Groups that could not be started: the time of the next attempt, and the pause after it.
-    refused: BTreeMap<GroupId, (Instant, Duration)>,
+    refused: BTreeMap<GroupId, (Instant, Backoff)>,
     /// When the leader of the meta group was last asked for the cluster.
     asked: Instant,
 }
@@ -211,8 +212,8 @@ impl Agent {
             }
             // The engine has logged the reason.
             if hosting.host(group).await.is_err() {
-                let pause = refused.map_or(TICK, |(_, pause)| REFUSED_PAUSE_MAX.min(2 * pause));
-                self.refused.insert(group, (Instant::now() + pause, pause));
+                let mut backoff = refused.map_or(REFUSED, |(_, backoff)| backoff);
+                self.refused.insert(group, (Instant::now() + backoff.next_limit(), backoff));
                 return;
             }
         }

@@ -15,6 +15,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Streaming};
 use tracing::{info, warn};
+use ursula_common::backoff::Backoff;
 use ursula_common::metrics::OpenGauge;
 use ursula_common::{GroupId, NodeId};
 use ursula_proto::peer::v1::message::Body;
@@ -41,9 +42,8 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// How often silence is checked.
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
-/// Backoff between attempts to connect: doubles from the first value to the second.
-const PAUSE_MIN: Duration = Duration::from_millis(50);
-const PAUSE_MAX: Duration = Duration::from_millis(800);
+/// Pauses between attempts to connect.
+const RECONNECT: Backoff = Backoff::from_millis(50, 800);
 
 /// The traffic that a link carries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -177,12 +177,12 @@ impl LinkTask {
 
     /// Keeps the link connected until all handles are dropped.
     async fn keep_connected(&mut self) {
-        let mut pause = PAUSE_MIN;
+        let mut backoff = RECONNECT;
         loop {
             let failure = match self.open().await {
                 Ok(connection) => {
                     self.report(None);
-                    pause = PAUSE_MIN;
+                    backoff.reset();
                     match self.serve(connection).await {
                         Some(failure) => failure,
                         None => return,
@@ -191,10 +191,9 @@ impl LinkTask {
                 Err(failure) => failure,
             };
             self.report(Some(failure));
-            if !self.refuse_for(pause).await {
+            if !self.refuse_for(backoff.next_limit()).await {
                 return;
             }
-            pause = PAUSE_MAX.min(2 * pause);
         }
     }
 

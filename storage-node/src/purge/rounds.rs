@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
+use ursula_common::backoff::Backoff;
 use ursula_common::verb::{Op, PurgeStep};
 use ursula_common::{GroupId, NodeId};
 use ursula_proto::admin::v1::{PurgeReply, PurgeRequest, PurgeStage};
@@ -20,8 +21,7 @@ use crate::group::Group;
 /// Interval of the checks whether a purge is due.
 const IDLE_PAUSE: Duration = Duration::from_millis(500);
 /// Pause between the questions to all nodes; doubled while a stage lasts.
-const POLL_MIN: Duration = Duration::from_millis(50);
-const POLL_MAX: Duration = Duration::from_secs(1);
+const POLL: Backoff = Backoff::from_millis(50, 1000);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The most sentences about what a purge waits for.
 const SENTENCES_MAX: usize = 16;
@@ -88,7 +88,7 @@ async fn lead(purger: &Purger, purge: Purge) -> Option<Duration> {
 /// Asks all nodes until they have finished a stage. `None` if this node no longer leads that purge.
 async fn finish(purger: &Purger, purge: Purge, stage: PurgeStage) -> Option<()> {
     let request = PurgeRequest { purge: purge.number.0, stage: stage.into(), with_store: purge.requests.count > 0 };
-    let mut pause = POLL_MIN;
+    let mut backoff = POLL;
     loop {
         read_purges(purger).await.filter(|purges| purges.running == Some(purge))?;
         let cluster = purger.0.parts.controller.cluster()?;
@@ -100,8 +100,7 @@ async fn finish(purger: &Purger, purge: Purge, stage: PurgeStage) -> Option<()> 
             return Some(());
         }
         purger.progress().waiting_for = waiting_for;
-        sleep(pause).await;
-        pause = (2 * pause).min(POLL_MAX);
+        sleep(backoff.next_limit()).await;
     }
 }
 

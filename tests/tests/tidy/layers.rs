@@ -25,7 +25,7 @@ const LAYERS: [(&str, &[&str]); 2] = [
     (
         "gateway/src",
         &[
-            "http/access/address backoff budget cluster/jitter http/origin live/outlet http/requests cluster/traced",
+            "http/access/address budget cluster/jitter http/origin live/outlet http/requests cluster/traced",
             "config metrics cluster/link cluster/view platform",
             "cluster/lanes cluster cluster/pages cluster/companions",
             "live services",

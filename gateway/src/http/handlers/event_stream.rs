@@ -19,11 +19,11 @@ use http::Response;
 use http_body::Frame;
 use tokio::time::Instant;
 use ursula_common::Error;
+use ursula_common::backoff::Temporary as _;
 use ursula_protocol::Format;
 use ursula_protocol::sse::{self, DataKind};
 
 use crate::app::App;
-use crate::backoff::Temporary as _;
 use crate::cluster::pages::SpanError;
 use crate::http::access::Admission;
 use timers::{Due, Timers};

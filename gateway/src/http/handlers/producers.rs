@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use ursula_common::Error;
+use ursula_common::backoff::Backoff;
 use ursula_common::verb::{Op, OpResult};
 
 use crate::app::App;
-use crate::backoff::Backoff;
 
 /// A stream with too many producers may evict old ones soon: it needs to know that all replicas of its group support
 /// that.

@@ -5,22 +5,24 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
-use http::{Method, Response};
 use http::request::Parts;
+use http::{Method, Response};
 use tokio::time::{Instant, sleep_until};
-use ursula_common::{Error, StreamKey, StreamName};
+use ursula_common::backoff::{Backoff, Temporary};
 use ursula_common::verb::ReadFrom;
-use ursula_protocol::{self as protocol, ErrorCode, Format, IfNoneMatch, ProtocolError, Reconnect, Request, Route, respond};
+use ursula_common::{Error, StreamKey, StreamName};
 use ursula_protocol::fold::{PreviewParts, StateId, StateParts, events};
 use ursula_protocol::sse::{self, DataKind};
+use ursula_protocol::{
+    self as protocol, ErrorCode, Format, IfNoneMatch, ProtocolError, Reconnect, Request, Route, respond,
+};
 
+use super::answer::Answer;
+use super::event_stream::{self, End, EventSink};
 use crate::app::App;
-use crate::backoff::{Backoff, Temporary};
 use crate::http::access::Caller;
 use crate::live::hub::{Reader, Step};
 use crate::services::folds::{FoldRequestError, StreamState};
-use super::answer::Answer;
-use super::event_stream::{self, End, EventSink};
 
 /// What follows the name of a stream in the short form of the path of its state.
 const STATE: &str = "/state";

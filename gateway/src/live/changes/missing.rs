@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use tokio::time::{Instant, timeout};
+use ursula_common::backoff::{Backoff, Temporary as _};
 use ursula_common::name::is_internal;
 use ursula_common::{CommitPosition, Error, Millis, NodeId, Selection};
 use ursula_proto::{from_status, v1};
@@ -18,7 +19,6 @@ use super::ChangeHub;
 use super::feeds::group_id;
 use super::framing::Change;
 use super::search::StreamSearch;
-use crate::backoff::{Backoff, Temporary as _};
 use crate::cluster::{Tail, WantedChanges};
 
 /// How long a node may be silent at first before another one is asked: a replica may lag, or be cut off from its group. The time

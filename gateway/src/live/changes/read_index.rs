@@ -2,16 +2,16 @@
 //! only this position tells a reader when it is up to date. Readers that ask at the same time share one call.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::task::JoinSet;
 use tracing::debug;
 use ursula_common::{CommitPosition, Error};
+use ursula_common::backoff::Backoff;
 
 use super::ChangeHub;
 use super::feeds::group_id;
-use crate::backoff::Backoff;
 
 /// The last answer of each group.
 #[derive(Default)]

@@ -10,26 +10,26 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
-use ursula_common::verb::{ReadFrom, StreamInfo};
 use ursula_common::{ContentType, Error, Offset, json, pieces};
+use ursula_common::backoff::Backoff;
+use ursula_common::verb::{ReadFrom, StreamInfo};
 use ursula_folds::{Cause, Fold, FoldError, Input, Instance, Limits, patch};
+use ursula_protocol::{Format, ProtocolError};
 use ursula_protocol::fold::FoldEntry;
 use ursula_protocol::respond::{self, Part};
-use ursula_protocol::{Format, ProtocolError};
 
+use crate::budget::shares::{Place, Places, Shares};
+use crate::cluster::pages::{Extent, PageReader};
+use crate::config::GatewayConfig;
+use crate::metrics::Metrics;
+use crate::platform::Executor;
+use super::{FoldRequestError, turns};
 use super::activity::Activity;
 use super::bases::{Bases, Wanted};
 use super::mark::Mark;
 use super::programs::Programs;
 use super::snapshots::is_trimmed;
 use super::states::{Memory, State, StateCache, StateKey, state_cache};
-use super::{FoldRequestError, turns};
-use crate::backoff::Backoff;
-use crate::budget::shares::{Place, Places, Shares};
-use crate::cluster::pages::{Extent, PageReader};
-use crate::config::GatewayConfig;
-use crate::metrics::Metrics;
-use crate::platform::Executor;
 
 /// A built-in fold gets about this much in one turn.
 const PAGE_BYTES: usize = 1 << 20;

@@ -1,9 +1,8 @@
 //! Why a request for a fold or a state failed.
 
 use ursula_common::Error;
+use ursula_common::backoff::Temporary;
 use ursula_protocol::ProtocolError;
-
-use crate::backoff::Temporary;
 
 /// The error of a request for a fold or a state.
 #[derive(Debug, Clone, PartialEq, Eq)]

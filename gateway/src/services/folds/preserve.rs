@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 use tracing::warn;
+use ursula_common::backoff::{Backoff, Temporary};
 use ursula_common::verb::{Create, ReadFrom, StreamInfo};
 use ursula_common::{Error, Offset, StreamId, StreamKey};
 use ursula_protocol::fold::{FoldEntry, chosen};
@@ -14,7 +15,6 @@ use super::read::fold_of;
 use super::snapshots::{Published, has_client_snapshot, is_trimmed};
 use super::states::{State, StateKey};
 use super::{FoldRequestError, Folds, mark};
-use crate::backoff::{Backoff, Temporary};
 use crate::budget::shares::{Place, Places};
 
 /// States that are being copied to forks. Each is in memory meanwhile.

@@ -13,6 +13,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
+use ursula_common::backoff::Temporary;
 use ursula_common::selection::Part;
 use ursula_common::verb::{ReadFrom, StreamInfo};
 use ursula_common::{BucketName, Error, GroupId, Millis, Selection, StreamKey, StreamName};
@@ -21,7 +22,6 @@ use ursula_protocol::fold::FoldTable;
 use super::due::{Due, due};
 use super::read::{bytes_after_snapshot, fold_of};
 use super::{FoldRequestError, Folds, Inner, mark};
-use crate::backoff::Temporary;
 use crate::services::internal_log::InternalLog;
 use crate::services::lease::{Held, Lease};
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
+use ursula_common::backoff::Backoff;
 use ursula_common::verb::{ReadFrom, StreamInfo};
 use ursula_common::{Error, Millis, Offset, StreamKey};
 use ursula_protocol::fold::{FoldEntry, FoldTable, chosen};
@@ -17,7 +18,6 @@ use super::compute::Job;
 use super::snapshots::{Published, is_trimmed};
 use super::states::{State, StateKey};
 use super::{FoldRequestError, Folds, mark};
-use crate::backoff::Backoff;
 use crate::cluster::pages::Extent;
 
 /// A state that ends before a problem is computed again after this time: the problem may be gone.

@@ -7,12 +7,12 @@ use quick_cache::sync::Cache;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use tokio::time::Instant;
+use ursula_common::backoff::Temporary;
 use ursula_common::{BucketName, Error, InternalKind};
 use ursula_protocol::ProtocolError;
 use ursula_protocol::fold::FoldTable;
 
 use super::FoldRequestError;
-use crate::backoff::Temporary;
 use crate::cluster::Cluster;
 use crate::services::internal_log::InternalLog;
 use crate::services::register::{Record, Register};

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 use tracing::{debug, warn};
+use ursula_common::backoff::Backoff;
 use ursula_common::limits::APPEND_BYTES_MAX;
 use ursula_common::verb::{Append, Op, Producer, Reply};
 use ursula_common::{BucketName, ContentType, Error, Offset, StreamKey, json, pieces};
@@ -16,7 +17,6 @@ use super::check::DueDelivery;
 use super::store::{Needs, Store, SubscriptionKey};
 use super::tracker::record_at;
 use super::webhooks::Webhooks;
-use crate::backoff::Backoff;
 use crate::budget::shares::{Places, Shares};
 use crate::cluster::Cluster;
 

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use tokio::time::{Instant, timeout};
+use ursula_common::backoff::Backoff;
 use ursula_common::selection::Part;
 use ursula_common::verb::ReadFrom;
 use ursula_common::{BucketName, CommitPosition, Error, GroupId, Millis, Offset, Selection, StreamKey};
 use ursula_subscriptions::{Linked, State, Tail, Tails, UNFINISHED_MAX};
 
-use crate::backoff::Backoff;
 use crate::cluster::Cluster;
 use crate::cluster::link::RangeRequest;
 

@@ -10,6 +10,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::{debug, info, warn};
+use ursula_common::backoff::Backoff;
 use ursula_common::{GroupId, Millis};
 
 use super::delivery::Deliverer;
@@ -18,7 +19,6 @@ use super::scheduler::{Action, Counts, Event, Scheduler, Task};
 use super::store::Store;
 use super::webhooks::Webhooks;
 use super::{RequestError, check, registry};
-use crate::backoff::Backoff;
 use crate::cluster::Cluster;
 use crate::metrics::Metrics;
 

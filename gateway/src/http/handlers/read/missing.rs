@@ -1,12 +1,12 @@
 //! Lets an event stream wait for a stream that is not readable yet.
 
-use ursula_common::{Error, Offset};
+use ursula_common::backoff::{Backoff, Temporary as _};
 use ursula_common::verb::ReadFrom;
-use ursula_protocol::{Format, ReadParts, Reconnect};
+use ursula_common::{Error, Offset};
 use ursula_protocol::sse::{self, DataKind};
+use ursula_protocol::{Format, ReadParts, Reconnect};
 
 use crate::app::App;
-use crate::backoff::{Backoff, Temporary as _};
 use crate::cluster::pages::SpanError;
 use crate::http::handlers::event_stream::{End, EventSink};
 

@@ -14,13 +14,13 @@ use futures_util::{Stream, StreamExt};
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use tokio::task::yield_now;
 use tracing::debug;
+use ursula_common::backoff::Backoff;
 use ursula_common::verb::ReadFrom;
 use ursula_common::{ContentType, Error, Offset, StreamId, StreamKey};
 use ursula_protocol::Format;
 use ursula_protocol::respond::{self, Part};
 
 use crate::app::App;
-use crate::backoff::Backoff;
 use crate::budget::Reservation;
 use crate::cluster::pages::{Extent, Page};
 
