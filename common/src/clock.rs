@@ -4,9 +4,9 @@ mod steady;
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
 
 pub use steady::SteadyClock;
@@ -59,15 +59,15 @@ impl Clock for SystemClock {
     fn now(&self) -> Millis {
         let uptime = Duration::try_from(clock_gettime(UPTIME)).unwrap_or_default();
         let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        STEADY.lock().unwrap_or_else(PoisonError::into_inner).read(uptime, wall)
+        STEADY.lock().read(uptime, wall)
     }
 
     fn clock_jump_ms(&self) -> i64 {
-        STEADY.lock().unwrap_or_else(PoisonError::into_inner).clock_jump_ms()
+        STEADY.lock().clock_jump_ms()
     }
 
     fn adopt_system_time(&self) {
-        STEADY.lock().unwrap_or_else(PoisonError::into_inner).adopt();
+        STEADY.lock().adopt();
     }
 }
 

@@ -6,8 +6,9 @@ mod reasons;
 
 use std::collections::VecDeque;
 use std::io::{self, IsTerminal};
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::OnceLock;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tracing::Subscriber;
 use tracing_subscriber::fmt::writer::MakeWriterExt;
@@ -88,7 +89,7 @@ pub fn set_filter(query: Option<&str>) -> Result<String, &'static str> {
 
 /// The page `/log` of an operations listener: the newest lines, oldest first.
 pub fn recent() -> String {
-    let recent = RECENT.lock().unwrap_or_else(PoisonError::into_inner);
+    let recent = RECENT.lock();
     recent.lines.iter().map(|line| String::from_utf8_lossy(line)).collect()
 }
 
@@ -114,7 +115,7 @@ struct Keep(LogFormat);
 
 impl io::Write for Keep {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let keep = |line: &[u8]| RECENT.lock().unwrap_or_else(PoisonError::into_inner).push(line);
+        let keep = |line: &[u8]| RECENT.lock().push(line);
         match self.0 {
             LogFormat::Text => keep(line),
             LogFormat::Json => keep(public_json(line).as_bytes()),

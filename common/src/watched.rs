@@ -1,9 +1,10 @@
 //! Values that are read from files, and read again when the files change: certificates, keys and secrets.
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError, RwLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::{Mutex, RwLock};
 use tracing::{info, warn};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -40,7 +41,7 @@ impl<T: Send + Sync + 'static> Watched<T> {
 
     /// The newest valid value.
     pub fn get(&self) -> Arc<T> {
-        self.value.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.value.read().clone()
     }
 
     /// Reads the files again. Returns whether the value has changed.
@@ -50,7 +51,7 @@ impl<T: Send + Sync + 'static> Watched<T> {
     pub fn refresh(&self) -> Result<bool, String> {
         let contents = read(&self.paths)?;
         let found = digests(&contents);
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = self.seen.lock();
         let is_same = seen.0 == found;
         if is_same && seen.1 {
             return Ok(false);
@@ -62,7 +63,7 @@ impl<T: Send + Sync + 'static> Watched<T> {
             Err(_) if is_same => return Ok(false),
             parsed => Arc::new(parsed?),
         };
-        *self.value.write().unwrap_or_else(PoisonError::into_inner) = value;
+        *self.value.write() = value;
         Ok(true)
     }
 

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use http::Uri;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tower::{ServiceExt, service_fn};
 use tracing::warn;
@@ -86,11 +87,11 @@ impl TlsDialer {
     }
 
     fn plain_connection(&self, address: &str) -> Option<Arc<()>> {
-        self.plain.lock().unwrap_or_else(PoisonError::into_inner).get(address)?.upgrade()
+        self.plain.lock().get(address)?.upgrade()
     }
 
     fn remember_plain(&self, address: Arc<str>) -> Arc<()> {
-        let mut plain = self.plain.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut plain = self.plain.lock();
         plain.retain(|_, open| open.strong_count() > 0);
         // Another connection may have been faster.
         plain.get(&address).and_then(Weak::upgrade).unwrap_or_else(|| {

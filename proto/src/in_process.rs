@@ -4,11 +4,12 @@
 //! Extensions never cross a network, so the same calls work with a remote node: then the messages are encoded.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt};
+use parking_lot::Mutex;
 use tonic::{Extensions, Request, Response, Status, Streaming};
 
 /// The messages of one direction of a call, in order.
@@ -33,7 +34,7 @@ impl<T: Send + 'static> Slot<T> {
     }
 
     fn take_from(extensions: &mut Extensions) -> Option<T> {
-        extensions.remove::<Slot<T>>()?.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+        extensions.remove::<Slot<T>>()?.0.lock().take()
     }
 }
 
@@ -42,7 +43,7 @@ impl<M> Stream for Slot<BoxStream<'static, M>> {
     type Item = M;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<M>> {
-        match &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner) {
+        match &mut *self.0.lock() {
             Some(messages) => messages.poll_next_unpin(context),
             None => Poll::Ready(None),
         }

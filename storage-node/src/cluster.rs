@@ -18,9 +18,10 @@ mod topology;
 mod zone;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
@@ -94,7 +95,7 @@ impl ClusterController {
             reported_cluster: Mutex::default(),
         }));
         let agent = tokio::spawn(agent::run(controller.clone())).abort_handle();
-        *controller.0.agent.lock().unwrap_or_else(PoisonError::into_inner) = Some(agent);
+        *controller.0.agent.lock() = Some(agent);
         controller
     }
 
@@ -105,7 +106,7 @@ impl ClusterController {
 
     /// Stops the controller. Replicas keep running.
     pub(crate) fn stop(&self) {
-        if let Some(agent) = self.0.agent.lock().unwrap_or_else(PoisonError::into_inner).take() {
+        if let Some(agent) = self.0.agent.lock().take() {
             agent.abort();
         }
     }
@@ -122,11 +123,11 @@ impl ClusterController {
     /// The cluster as the meta group here has it, or as other nodes report it.
     pub(crate) fn cluster(&self) -> Option<Arc<Cluster>> {
         let own = self.hosting().cluster().borrow().clone();
-        own.or_else(|| self.0.reported_cluster.lock().unwrap_or_else(PoisonError::into_inner).clone())
+        own.or_else(|| self.0.reported_cluster.lock().clone())
     }
 
     fn set_reported_cluster(&self, cluster: Option<Arc<Cluster>>) {
-        *self.0.reported_cluster.lock().unwrap_or_else(PoisonError::into_inner) = cluster;
+        *self.0.reported_cluster.lock() = cluster;
     }
 
     /// The leader of a group, as this node knows it or as others report it.
@@ -137,11 +138,11 @@ impl ClusterController {
 
     /// What the leader of a group is doing, if it is on this node.
     pub(crate) fn task(&self, group: GroupId) -> Option<Task> {
-        self.0.tasks.lock().unwrap_or_else(PoisonError::into_inner).get(&group).cloned()
+        self.0.tasks.lock().get(&group).cloned()
     }
 
     fn set_task(&self, group: GroupId, task: Option<Task>) {
-        let mut tasks = self.0.tasks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tasks = self.0.tasks.lock();
         match task {
             Some(task) => drop(tasks.insert(group, task)),
             None => drop(tasks.remove(&group)),
@@ -150,13 +151,13 @@ impl ClusterController {
 
     /// Excludes a replica from a group that is led here in `term`, for a limited time.
     pub(crate) fn exclude_replica(&self, group: GroupId, term: u64, node: NodeId) {
-        let mut excluded = self.0.excluded.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut excluded = self.0.excluded.lock();
         excluded.insert(group, Exclusion { node, term, until: Instant::now() + EXCLUDED_FOR });
     }
 
     /// The replica that a group excludes now, if the group is led here in `term`.
     fn excluded(&self, group: GroupId, term: u64) -> Option<NodeId> {
-        let mut excluded = self.0.excluded.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut excluded = self.0.excluded.lock();
         excluded.retain(|_, exclusion| Instant::now() < exclusion.until);
         excluded.get(&group).filter(|exclusion| exclusion.term == term).map(|exclusion| exclusion.node)
     }

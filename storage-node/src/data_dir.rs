@@ -14,9 +14,10 @@ mod starts;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32};
-use std::sync::{Arc, Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use ursula_common::GroupId;
 use ursula_wal::io::Lock;
 use ursula_wal::{DiskSpace, Io, LogDir, OpenError, Options, RecoveredGroup, SegmentId};
@@ -124,7 +125,7 @@ pub(crate) enum DataDirError {
 impl DataDir {
     /// Unlocks the directory. The caller guarantees that nothing uses it any more.
     pub(crate) fn release(&self) {
-        drop(self.0.lock.lock().unwrap_or_else(PoisonError::into_inner).take());
+        drop(self.0.lock.lock().take());
         self.0.log.unlock();
     }
 

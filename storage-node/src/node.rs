@@ -4,9 +4,10 @@ mod single;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 use tonic::service::Routes;
 use tonic::service::interceptor::InterceptedService;
@@ -377,7 +378,7 @@ impl Node {
         self.0.cluster.stop();
         self.0.purger.stop();
         let _ = self.0.stop.send(true);
-        let cores = std::mem::take(&mut *self.0.cores.lock().unwrap_or_else(PoisonError::into_inner));
+        let cores = std::mem::take(&mut *self.0.cores.lock());
         for ended in cores {
             // The channel carries no message. A core that panicked has already logged it.
             drop(ended.await);

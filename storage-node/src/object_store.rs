@@ -6,10 +6,11 @@ mod reach;
 mod timed;
 
 use std::io;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore, SemaphorePermit, watch};
 use tokio::time::Instant;
 use ursula_cold::pack::PackId;
@@ -148,7 +149,7 @@ impl ObjectStore {
 
     /// Whether the scrub may read an object of this size now. If so, it counts for the rate limit of the node.
     pub(crate) fn admit_scrub(&self, bytes: u64) -> bool {
-        let (mut next, now) = (self.0.next_scrub.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
+        let (mut next, now) = (self.0.next_scrub.lock(), Instant::now());
         let is_due = next.is_none_or(|next| next <= now);
         if is_due {
             *next = Some(now + Duration::from_secs_f64(bytes as f64 / SCRUB_BYTES_PER_SECOND));

@@ -13,8 +13,9 @@ mod starts;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
 use tracing::warn;
@@ -23,14 +24,13 @@ use ursula_common::workers::Workers;
 use ursula_common::{Error, NodeId};
 use ursula_proto::{Handshake, NodeChannel, PROTOCOL, PROTOCOL_MIN, PeerClient};
 
+use crate::metrics::Metrics;
 pub(crate) use address::PeerAddress;
 pub(crate) use error::PeerError;
 pub(crate) use inbound::{InboundRequest, InboundSnapshot, QueuedReply, Responder, SnapshotPart};
 pub(crate) use link::{FRAME_MESSAGES_MAX, Link, PendingReply, Priority, QueueSpace};
 pub(crate) use reach::{describe, reach};
 pub(crate) use starts::is_followed;
-
-use crate::metrics::Metrics;
 
 /// The identity of this node and its address book. Clones share it.
 #[derive(Clone)]
@@ -164,11 +164,11 @@ impl Peers {
     }
 
     fn read(&self) -> RwLockReadGuard<'_, AddressBook> {
-        self.0.book.read().unwrap_or_else(PoisonError::into_inner)
+        self.0.book.read()
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, AddressBook> {
-        self.0.book.write().unwrap_or_else(PoisonError::into_inner)
+        self.0.book.write()
     }
 
     /// The version of the address book. After each change admitted callers are checked again.
@@ -207,7 +207,7 @@ impl Peers {
             Err(reason) => {
                 if caller.to_incarnation != self.0.incarnation {
                     let call = Some((caller.cluster, Instant::now()));
-                    *self.0.stray_call.lock().unwrap_or_else(PoisonError::into_inner) = call;
+                    *self.0.stray_call.lock() = call;
                 }
                 // Other nodes know a new node before it has joined: these refusals are expected.
                 if self.read().cluster.is_some() || caller.to_incarnation != self.0.incarnation {
@@ -220,7 +220,7 @@ impl Peers {
 
     /// The cluster that last expected another data directory at the address of this node, and when.
     pub(crate) fn stray_call(&self) -> Option<(u128, Instant)> {
-        *self.0.stray_call.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.0.stray_call.lock()
     }
 
     /// Logs a refusal unless it repeats the last one: refused callers retry all the time.

@@ -1,9 +1,9 @@
 //! Prevents that a party that fails again and again fills the log with the same line.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// Parties that are remembered. A caller can claim any identity, so there must be a limit.
@@ -18,7 +18,7 @@ pub struct LoggedReasons(Mutex<BTreeMap<String, (String, Instant)>>);
 impl LoggedReasons {
     /// Whether a reason must be logged now: it is new for the party, or the last line is old.
     pub fn is_due(&self, party: &str, reason: &str) -> bool {
-        let mut logged = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.0.lock();
         let is_known = |(before, at): &(String, Instant)| before == reason && at.elapsed() < REMINDER;
         if logged.get(party).is_some_and(is_known) {
             return false;

@@ -4,9 +4,10 @@
 use std::collections::VecDeque;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::oneshot;
 use tracing::warn;
 
@@ -91,8 +92,7 @@ impl Inner {
                 continue;
             }
             queue.idle += 1;
-            let (woken, waited) = self.news.wait_timeout(queue, IDLE_MAX).unwrap_or_else(PoisonError::into_inner);
-            queue = woken;
+            let waited = self.news.wait_for(&mut queue, IDLE_MAX);
             queue.idle -= 1;
             if waited.timed_out() && queue.jobs.is_empty() {
                 queue.threads -= 1;
@@ -102,7 +102,7 @@ impl Inner {
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.lock()
     }
 }
 

@@ -1,8 +1,9 @@
 //! Places for concurrent work, of which each bucket gets a share: one that hangs or is busy does not delay the others.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use ursula_common::BucketName;
 
@@ -48,7 +49,7 @@ impl Shares {
     }
 
     fn share(&self, share: Share, places: usize) -> Arc<Semaphore> {
-        let mut shares = self.shares.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shares = self.shares.lock();
         shares.get(&share).and_then(Weak::upgrade).unwrap_or_else(|| {
             shares.retain(|_, semaphore| semaphore.strong_count() > 0);
             let semaphore = Arc::new(Semaphore::new(places));

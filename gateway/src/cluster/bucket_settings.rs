@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, timeout};
 use ursula_common::name::DEFAULT_BUCKET;
 use ursula_common::verb::{Ack, BucketLimits, BucketSettings, ConfigureBucket, Op, OpResult};
@@ -96,7 +96,7 @@ impl SettingsCache {
     }
 
     fn buckets(&self) -> MutexGuard<'_, Buckets> {
-        self.buckets.lock().unwrap_or_else(PoisonError::into_inner)
+        self.buckets.lock()
     }
 
     fn find(&self, bucket: &BucketName, now: Instant) -> Cached {

@@ -1,11 +1,11 @@
 //! Logs each request that failed on the server side, at a limited rate, and gives responses their request ids.
 
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use axum::body::Body;
 use http::{HeaderName, HeaderValue, Method, Response, Uri};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::warn;
 use ursula_protocol::{ErrorCode, is_own_failure, status_number};
@@ -64,7 +64,7 @@ struct LogInterval {
 impl FailureLog {
     /// Whether another line may be written; returns how many were left out before it.
     fn line(&self) -> Option<u64> {
-        let mut interval = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut interval = self.0.lock();
         if interval.since.is_none_or(|since| since.elapsed() >= INTERVAL) {
             interval.since = Some(Instant::now());
             interval.lines = 0;

@@ -8,13 +8,14 @@ mod rate;
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
 use http::{Extensions, HeaderMap};
 use http_body_util::BodyExt;
+use parking_lot::RwLock;
 use tokio::time::Instant;
 use ursula_common::BucketName;
 use ursula_common::limits::PAGE_BYTES_MAX;
@@ -114,7 +115,7 @@ impl Quotas {
 
     /// Updates the metric of allowances.
     pub(crate) fn report(&self) {
-        let mut allowances = self.allowances.write().unwrap_or_else(PoisonError::into_inner);
+        let mut allowances = self.allowances.write();
         allowances.sweep(self.since.elapsed());
         self.metrics.quotas_used.set(allowances.by_hash.len() as f64);
     }
@@ -122,10 +123,10 @@ impl Quotas {
     fn allowance(&self, owner: Owner<'_>, limits: Limits) -> Arc<Allowance> {
         let hash = self.hasher.hash_one((owner, (!matches!(owner, Owner::Bucket(_))).then_some(limits)));
         let current = |all: &Allowances| all.by_hash.get(&hash).filter(|known| known.limits == limits).cloned();
-        if let Some(known) = current(&self.allowances.read().unwrap_or_else(PoisonError::into_inner)) {
+        if let Some(known) = current(&self.allowances.read()) {
             return known;
         }
-        let mut allowances = self.allowances.write().unwrap_or_else(PoisonError::into_inner);
+        let mut allowances = self.allowances.write();
         allowances.make_room(self.since.elapsed());
         current(&allowances).unwrap_or_else(|| {
             let before = allowances.by_hash.get(&hash).map(|before| &**before);

@@ -19,9 +19,10 @@ mod search;
 mod selected;
 mod table;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use ursula_common::{Clock, Error, Selection};
 use ursula_protocol::follow::events::EventChoice;
@@ -105,7 +106,7 @@ impl ChangeHub {
     }
 
     fn table(&self) -> MutexGuard<'_, SelectionTable> {
-        self.0.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.table.lock()
     }
 }
 

@@ -8,9 +8,11 @@ mod frame;
 mod relay;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
-use ursula_common::{Clock, Offset, StreamId, StreamKey, verb::StreamInfo};
+use parking_lot::Mutex;
+use ursula_common::verb::StreamInfo;
+use ursula_common::{Clock, Offset, StreamId, StreamKey};
 use ursula_protocol::{Filter, Format};
 
 use crate::budget::Budget;
@@ -74,7 +76,7 @@ impl Hub {
         from: Offset,
     ) -> Reader {
         let feed_key = (key.clone(), info.id, format, filter.clone());
-        let mut feeds = self.0.feeds.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut feeds = self.0.feeds.lock();
         let feed = feeds.entry(feed_key.clone()).or_insert_with(|| {
             let (budget, metrics) = (self.0.budget.clone(), self.0.metrics.clone());
             let feed = Arc::new(Feed::new(&info.content_type, format, from, budget, metrics).with_filter(filter));
@@ -87,7 +89,7 @@ impl Hub {
 
     /// Removes a feed if it has no readers. Returns whether it had none.
     fn remove_if_idle(&self, key: &FeedKey, feed: &Feed) -> bool {
-        let mut feeds = self.0.feeds.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut feeds = self.0.feeds.lock();
         let idle = feed.readers() == 0;
         if idle {
             feeds.remove(key);
@@ -97,7 +99,7 @@ impl Hub {
 
     /// Removes a feed that has ended. Its readers keep the buffered frames; new readers open a new feed.
     fn remove(&self, key: &FeedKey) {
-        self.0.feeds.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
+        self.0.feeds.lock().remove(key);
     }
 }
 

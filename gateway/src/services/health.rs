@@ -2,11 +2,12 @@
 //! Changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared, join_all};
+use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 use ursula_common::{Error, GroupId, NodeId};
 use ursula_proto::admin::v1::NodeStatus;
@@ -46,7 +47,7 @@ impl Health {
     }
 
     fn inquiry(&self) -> Inquiry {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock();
         last.take_if(|inquiry| inquiry.peek().is_some_and(|(_, ended)| ended.elapsed() >= FRESH_TIME));
         let begin = || {
             let view = self.cluster.known();

@@ -1,9 +1,10 @@
 //! The changes of a fake group: one for each entry of its log.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use futures_util::{StreamExt, stream};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tonic::Status;
 use ursula_common::{CommitPosition, Error, Millis, Selection};
@@ -77,7 +78,7 @@ impl FakeChanges {
 
     /// Requests for feeds that have no end.
     pub(crate) fn feeds(&self) -> Vec<v1::FollowRequest> {
-        let requests = self.requests.lock().expect("no panic");
+        let requests = self.requests.lock();
         requests.iter().filter(|request| request.until == 0).cloned().collect()
     }
 
@@ -86,7 +87,7 @@ impl FakeChanges {
         if log.borrow().is_old {
             return Err(Status::unimplemented(""));
         }
-        self.requests.lock().expect("no panic").push(request.clone());
+        self.requests.lock().push(request.clone());
         let selections: Vec<Selection> =
             request.selections.into_iter().map(|selection| selection.try_into().expect("a selection")).collect();
         let (end, forgotten) = (log.borrow().entries.len() as u64, log.borrow().forgotten);
@@ -132,7 +133,7 @@ impl FakeChanges {
         if self.log.borrow().is_old {
             return Err(to_status(Error::Malformed));
         }
-        self.kept.lock().expect("no panic").push(request.time_ms);
+        self.kept.lock().push(request.time_ms);
         let last = position(self.log.borrow().entries.len() as u64);
         if last.time.0 < request.time_ms {
             self.push(v1::StreamChange::default());

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 use tokio_stream::wrappers::UnboundedReceiverStream;
@@ -162,18 +163,18 @@ impl FakeNode {
 
     /// Adds a stream that other nodes may share.
     pub(crate) fn put(&self, name: &str, stored: Arc<Stored>) -> Arc<Stored> {
-        self.inner.streams.lock().expect("no panic").insert(name.to_owned(), stored.clone());
+        self.inner.streams.lock().insert(name.to_owned(), stored.clone());
         stored
     }
 
     /// The changes of group 1.
     pub(crate) fn changes(&self) -> Arc<FakeChanges> {
-        self.inner.changes.lock().expect("no panic").clone()
+        self.inner.changes.lock().clone()
     }
 
     /// Shares the changes of another replica.
     pub(crate) fn share_changes(&self, changes: &Arc<FakeChanges>) {
-        *self.inner.changes.lock().expect("no panic") = changes.clone();
+        *self.inner.changes.lock() = changes.clone();
     }
 
     /// Serves readers of many streams from these groups.
@@ -183,7 +184,7 @@ impl FakeNode {
 
     /// Adds, changes or removes a bucket.
     pub(crate) fn set_bucket(&self, bucket: &BucketName, settings: Option<BucketSettings>) {
-        let mut buckets = self.inner.buckets.lock().expect("no panic");
+        let mut buckets = self.inner.buckets.lock();
         buckets.remove(bucket.as_str());
         buckets.extend(settings.map(|settings| (bucket.to_string(), settings)));
     }
@@ -271,7 +272,7 @@ impl Service {
     async fn stored(&self, target: Option<&v1::Target>) -> Result<Arc<Stored>, Status> {
         self.alive().await?;
         let name = &target.ok_or_else(|| to_status(Error::Malformed))?.name;
-        let known = self.0.streams.lock().expect("no panic").get(name).cloned();
+        let known = self.0.streams.lock().get(name).cloned();
         let stored = known.ok_or_else(|| to_status(Error::StreamNotFound))?;
         stored.speaks().await;
         Ok(stored)
@@ -358,7 +359,7 @@ impl v1::node_server::Node for Service {
         if let Some(groups) = self.0.groups.get() {
             return Ok(Response::new(groups.follow(request.into_inner())));
         }
-        let changes = self.0.changes.lock().expect("no panic").clone();
+        let changes = self.0.changes.lock().clone();
         Ok(Response::new(self.guard(changes.follow(request.into_inner())?)))
     }
 
@@ -370,7 +371,7 @@ impl v1::node_server::Node for Service {
         if let Some(groups) = self.0.groups.get() {
             return Ok(Response::new(groups.list(request.into_inner()).await));
         }
-        Ok(Response::new(changes::list(&self.0.streams.lock().expect("no panic"), request.into_inner())))
+        Ok(Response::new(changes::list(&self.0.streams.lock(), request.into_inner())))
     }
 
     async fn list_recent(&self, _: Request<v1::ListRecentRequest>) -> Result<Response<v1::ListRecentReply>, Status> {
@@ -384,7 +385,7 @@ impl v1::node_server::Node for Service {
         self.alive().await?;
         match self.0.groups.get() {
             Some(groups) => groups.move_time(request.into_inner().time_ms),
-            None => self.0.changes.lock().expect("no panic").keep(&request.into_inner())?,
+            None => self.0.changes.lock().keep(&request.into_inner())?,
         }
         Ok(Response::new(v1::KeepChangesReply {}))
     }
@@ -392,7 +393,7 @@ impl v1::node_server::Node for Service {
     async fn list(&self, request: Request<v1::ListRequest>) -> Result<Response<v1::ListReply>, Status> {
         self.alive().await?;
         let v1::ListRequest { prefix, after, limit, .. } = request.into_inner();
-        let streams = self.0.streams.lock().expect("no panic");
+        let streams = self.0.streams.lock();
         let found = streams.iter().filter(|(name, _)| name.starts_with(&prefix) && **name > after);
         let item =
             |(name, stored): (&String, &Arc<Stored>)| v1::ListItem { name: name.clone(), info: Some(stored.info()) };
@@ -444,7 +445,7 @@ impl v1::node_server::Node for Service {
         self.0.bucket_lookups.fetch_add(1, Ordering::Relaxed);
         self.alive().await?;
         let v1::DescribeBucketRequest { bucket, will_configure, will_set_max_snapshots } = request.into_inner();
-        let known = self.0.buckets.lock().expect("no panic").get(&bucket).copied();
+        let known = self.0.buckets.lock().get(&bucket).copied();
         let settings = match known {
             None if !will_configure && !will_set_max_snapshots => return Err(to_status(Error::BucketNotFound)),
             known => known.unwrap_or_default(),

@@ -1,10 +1,11 @@
 //! Several fake groups with logs and streams that agree with each other, for randomised tests of readers of many streams. Answers
 //! arrive after random delays, so they can be outdated by then.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
+use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::sync::watch;
@@ -193,7 +194,7 @@ impl FakeGroups {
     }
 
     fn below(&self, end: u64) -> u64 {
-        self.random.lock().expect("no panic").random_range(0..end)
+        self.random.lock().random_range(0..end)
     }
 
     /// Mostly short, and sometimes long.

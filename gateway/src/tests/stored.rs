@@ -1,10 +1,11 @@
 //! The streams of a fake node.
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tonic::Status;
 use ursula_common::{Error, Offset};
@@ -180,7 +181,7 @@ impl Stored {
 
     /// The response of a node in this role. Without an error, the refusal depends on the role.
     pub(super) fn read(&self, request: &v1::ReadRequest, role: Role) -> Result<Vec<v1::ReadChunk>, Option<Error>> {
-        if let Some(chunks) = self.scripted.lock().expect("no panic").clone() {
+        if let Some(chunks) = self.scripted.lock().clone() {
             return Ok(chunks);
         }
         if role == Role::Leads {
@@ -232,7 +233,7 @@ impl Stored {
         if from < self.base() || from == info.tail || is_search {
             return Ok(v1::ReadChunk { head: Some(head(info, from, from)), ..Default::default() });
         }
-        let mut reads = self.reads.lock().expect("no panic");
+        let mut reads = self.reads.lock();
         assert!(reads.len() < READS_MAX, "endless reads");
         reads.push(from);
         let mut first = (from - self.base()) as usize;
@@ -282,7 +283,7 @@ impl Tail {
         if unreachable {
             return Err(broken());
         }
-        stored.tails.lock().expect("no panic").push(from);
+        stored.tails.lock().push(from);
         let proven = role == Role::Leads;
         Ok(Tail {
             stored,

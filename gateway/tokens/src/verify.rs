@@ -1,9 +1,10 @@
 //! Verifies tokens and remembers the result.
 
 use std::hash::{BuildHasher, DefaultHasher, Hasher, RandomState};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::RwLock;
 use quick_cache::Weighter;
 use quick_cache::sync::{Cache, DefaultLifecycle};
 use ursula_common::{BucketName, Millis};
@@ -232,7 +233,7 @@ impl Verifier {
 
     /// Replaces the keys. Tokens of removed keys are refused from now on.
     pub fn set_keys(&self, keys: Keys) {
-        *self.current.write().unwrap_or_else(PoisonError::into_inner) = Current::new(keys);
+        *self.current.write() = Current::new(keys);
     }
 
     /// Whether a key is still in use.
@@ -246,7 +247,7 @@ impl Verifier {
     }
 
     fn current(&self) -> Arc<Current> {
-        self.current.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.current.read().clone()
     }
 
     /// Verifies a token.

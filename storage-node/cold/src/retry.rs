@@ -10,12 +10,13 @@ mod breaker;
 mod tests;
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _};
+use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use tokio::sync::watch;
@@ -23,7 +24,6 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::store::{Answer, Body, Listed, Name, Next, Page, Put, Store, StoreError};
 use breaker::Breaker;
-
 pub use breaker::Health;
 
 /// Deadlines and retries.
@@ -178,7 +178,7 @@ impl RetryingStore {
     }
 
     async fn gives_other_than(&self, name: &Name) -> bool {
-        let last_stored = self.last_stored.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let last_stored = self.last_stored.lock().clone();
         for other in [Some(Name::owner()), last_stored].into_iter().flatten() {
             if other != *name {
                 self.counters.gets.tries.fetch_add(1, Ordering::Relaxed);
@@ -197,7 +197,7 @@ impl RetryingStore {
 
     /// A random pause up to `most`, so that calls that failed together are not retried together.
     fn draw(&self, most: Duration) -> Duration {
-        most.mul_f64(self.random.lock().unwrap_or_else(PoisonError::into_inner).random())
+        most.mul_f64(self.random.lock().random())
     }
 }
 
@@ -211,7 +211,7 @@ impl Store for RetryingStore {
         Box::pin(async move {
             let put = self.call(&self.counters.puts, bytes, || self.inner.put(name, body.clone())).await?;
             if put == Put::Stored {
-                *self.last_stored.lock().unwrap_or_else(PoisonError::into_inner) = Some(name.clone());
+                *self.last_stored.lock() = Some(name.clone());
             }
             Ok(put)
         })

@@ -1,9 +1,10 @@
 //! The latest report of each gateway about its folds. Only operators read them, so they are neither stored nor replicated.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 use ursula_common::Error;
 use ursula_common::limits::FOLD_REPORT_INTERVAL;
@@ -44,7 +45,7 @@ impl FoldReports {
     }
 
     fn current(&self) -> MutexGuard<'_, ByGateway> {
-        let mut reports = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reports = self.0.lock();
         reports.retain(|_, (_, since)| since.elapsed() < AGE_MAX);
         reports
     }

@@ -4,9 +4,10 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::rc::Rc;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::task::spawn_local;
 use tokio::time::Instant;
@@ -80,7 +81,7 @@ impl NodeSignals {
 
     /// Records whether a group has a leader now.
     pub(super) fn is_led(&self, group: GroupId, is_led: bool) {
-        let mut lost = self.lost.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lost = self.lost.lock();
         if is_led {
             lost.remove(&group);
         } else {
@@ -90,7 +91,7 @@ impl NodeSignals {
 
     /// Groups that had no leader for longer than an election takes.
     pub(crate) fn lost(&self) -> Vec<GroupId> {
-        let lost = self.lost.lock().unwrap_or_else(PoisonError::into_inner);
+        let lost = self.lost.lock();
         lost.iter().filter(|(_, since)| since.elapsed() >= LEADERLESS_AFTER).map(|(group, _)| *group).collect()
     }
 
@@ -101,7 +102,7 @@ impl NodeSignals {
     }
 
     fn set(&self) -> MutexGuard<'_, BTreeSet<GroupId>> {
-        self.hosted.lock().unwrap_or_else(PoisonError::into_inner)
+        self.hosted.lock()
     }
 
     fn add(&self, group: GroupId) {

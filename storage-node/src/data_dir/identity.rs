@@ -2,7 +2,6 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::PoisonError;
 
 use serde::{Deserialize, Serialize};
 use ursula_common::{GroupId, NodeId};
@@ -69,7 +68,7 @@ pub(crate) enum Standing {
 impl DataDir {
     /// A copy of the identity.
     pub(crate) fn identity(&self) -> Identity {
-        self.0.identity.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.identity.lock().clone()
     }
 
     /// Makes the node a permanent member of a cluster.
@@ -133,7 +132,7 @@ impl DataDir {
     }
 
     fn change_identity(&self, change: impl FnOnce(&mut Identity) -> io::Result<()>) -> io::Result<()> {
-        let mut identity = self.0.identity.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut identity = self.0.identity.lock();
         let mut changed = identity.clone();
         change(&mut changed)?;
         if changed != *identity {

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::atomic::Ordering;
-use std::sync::{MutexGuard, PoisonError};
 
+use parking_lot::MutexGuard;
 use tracing::{info, warn};
 use ursula_common::GroupId;
 use ursula_wal::{DiskSpace, SegmentId};
@@ -44,7 +44,7 @@ impl DataDir {
 
     /// Disk space at the last check.
     pub(crate) fn space(&self) -> Option<DiskSpace> {
-        *self.0.space.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.0.space.lock()
     }
 
     /// Sets the needs of a core. No segment is removed until each core that may need it has reported.
@@ -64,7 +64,7 @@ impl DataDir {
                 dir.advance_start();
             }
             let space = inner.log.space()?;
-            *inner.space.lock().unwrap_or_else(PoisonError::into_inner) = Some(space);
+            *inner.space.lock() = Some(space);
             if inner.full.swap(space.high_water, Ordering::Relaxed) != space.high_water {
                 match space.high_water {
                     true => warn!(
@@ -93,7 +93,7 @@ impl DataDir {
     }
 
     fn needs(&self) -> MutexGuard<'_, Vec<Option<LogNeeds>>> {
-        self.0.needs.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.needs.lock()
     }
 }
 

@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
-use std::sync::{MutexGuard, PoisonError};
 
+use parking_lot::MutexGuard;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 use ursula_common::GroupId;
@@ -174,13 +174,13 @@ impl DataDir {
     }
 
     fn start_numbers(&self) -> MutexGuard<'_, StartNumbers> {
-        self.0.starts.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.starts.lock()
     }
 
     /// Changes are serialized. Cores read the state and must not wait for the disk, so a change becomes visible after
     /// it is written. If the write fails, the change still holds for this process.
     fn change_numbers<T>(&self, change: impl FnOnce(&mut StartNumbers) -> T) -> T {
-        let _one = self.0.writes_starts.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one = self.0.writes_starts.lock();
         let before = self.start_numbers().clone();
         let mut numbers = before.clone();
         let result = change(&mut numbers);

@@ -2,9 +2,9 @@
 //! concurrently, so some requests can fail while others succeed: that is one failure.
 
 use std::mem::{Discriminant, discriminant};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 use tracing::{info, warn};
 use ursula_cold::store::StoreError;
@@ -67,7 +67,7 @@ impl OutageLog {
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

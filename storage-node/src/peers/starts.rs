@@ -7,11 +7,12 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::Status;
@@ -280,7 +281,7 @@ impl CopyDetector {
     }
 
     fn recoveries(&self) -> MutexGuard<'_, BTreeMap<GroupId, Recovery>> {
-        self.recoveries.lock().unwrap_or_else(PoisonError::into_inner)
+        self.recoveries.lock()
     }
 
     /// Waits for a limited time until another node accepts this one. If none answers, none can count a vote of this

@@ -1,13 +1,13 @@
 //! A log directory as its users see it: writers, reads, and disk space.
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::{fmt, io};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use ursula_common::GroupId;
 
 use crate::appender::Appender;
@@ -77,7 +77,7 @@ impl Claim {
 impl LogDir {
     /// Releases the lock of the directory. The caller makes sure that nothing uses the log any more.
     pub fn unlock(&self) {
-        drop(self.shared.lock.lock().unwrap_or_else(PoisonError::into_inner).take());
+        drop(self.shared.lock.lock().take());
     }
 
     /// Opens the log in `dir`, and creates it if it does not exist. Reads and checks all segments before it
@@ -214,19 +214,19 @@ impl Shared {
     }
 
     pub(crate) fn table(&self) -> MutexGuard<'_, Table> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock()
     }
 
     pub(crate) fn maintenance(&self) -> MutexGuard<'_, ()> {
-        self.maintenance.lock().unwrap_or_else(PoisonError::into_inner)
+        self.maintenance.lock()
     }
 
     pub(crate) fn pool(&self) -> MutexGuard<'_, Pool> {
-        self.pool.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pool.lock()
     }
 
     pub(crate) fn files(&self) -> MutexGuard<'_, OpenFiles<Arc<dyn File>>> {
-        self.files.lock().unwrap_or_else(PoisonError::into_inner)
+        self.files.lock()
     }
 
     pub(crate) fn next_segment_id(&self) -> SegmentId {
@@ -240,7 +240,7 @@ impl Shared {
     /// Assigns a group to a writer. Also returns whether another writer had the group before. A damaged group
     /// can be claimed only to `forget` it.
     pub(crate) fn claim(&self, group: GroupId, writer: u32, forget: bool) -> (GroupLog, bool) {
-        let mut claims = self.claims.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut claims = self.claims.lock();
         let claim = claims.entry(group).or_default();
         assert!(!claim.held, "group {group} has a writer already");
         assert!(forget || !claim.damaged, "group {group} is damaged: forget it before it is written again");
@@ -251,7 +251,7 @@ impl Shared {
     }
 
     pub(crate) fn release(&self, group: GroupId) {
-        let mut claims = self.claims.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut claims = self.claims.lock();
         let claim = claims.entry(group).or_default();
         (claim.held, claim.damaged) = (false, false);
     }

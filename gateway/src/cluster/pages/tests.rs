@@ -169,10 +169,10 @@ async fn malformed_responses_are_errors() {
     for (chunks, expected) in
         [(vec![], Error::Unavailable), (vec![headless], Error::Malformed), (vec![nameless], Error::Malformed)]
     {
-        *stored.scripted.lock().expect("no panic") = Some(chunks);
+        *stored.scripted.lock() = Some(chunks);
         assert_eq!(world.read("stream", at(0)).await.expect_err("no page"), expected);
     }
-    *stored.scripted.lock().expect("no panic") = None;
+    *stored.scripted.lock() = None;
     assert_eq!(bytes(&world.read("stream", at(0)).await.expect("a page")), b"bytes");
     assert_eq!(world.read("unknown", at(0)).await.expect_err("no stream"), Error::StreamNotFound);
 }

@@ -2,9 +2,10 @@
 
 use std::collections::HashMap;
 use std::future::pending;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use ursula_common::{BucketName, Millis};
@@ -109,7 +110,7 @@ pub(super) struct PublicBuckets(Arc<Mutex<HashMap<BucketName, watch::Sender<()>>
 
 impl PublicBuckets {
     fn watch(&self, cluster: &Cluster, bucket: &BucketName) -> watch::Receiver<()> {
-        let mut watched = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut watched = self.0.lock();
         let begin = || {
             tokio::spawn(self.clone().run(cluster.clone(), bucket.clone()));
             watch::Sender::default()
@@ -121,7 +122,7 @@ impl PublicBuckets {
         loop {
             sleep(PUBLIC_INTERVAL).await;
             let is_public = cluster.is_public(&bucket).await;
-            let mut watched = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut watched = self.0.lock();
             if !is_public || watched.get(&bucket).is_none_or(watch::Sender::is_closed) {
                 return drop(watched.remove(&bucket));
             }

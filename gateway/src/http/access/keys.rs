@@ -2,10 +2,11 @@
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
@@ -79,7 +80,7 @@ impl KeyRing {
 
     /// Changes the keys of a source. Verified tokens are forgotten, because their key may be gone.
     fn update(&self, change: impl FnOnce(&mut Vec<Option<Keys>>)) {
-        let mut sources = self.sources.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sources = self.sources.lock();
         change(&mut sources);
         let all = sources.iter().flatten().fold(Keys::default(), |all, keys| all.and(keys));
         self.count.store(all.len(), Ordering::Relaxed);
@@ -102,7 +103,7 @@ impl KeyRing {
 
     /// Whether an identity provider has never given a usable answer.
     pub(super) fn lacks_source(&self) -> bool {
-        self.sources.lock().unwrap_or_else(PoisonError::into_inner).iter().any(Option::is_none)
+        self.sources.lock().iter().any(Option::is_none)
     }
 
     /// Whether there are keys, or all sources are known to have none.

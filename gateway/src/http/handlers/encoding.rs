@@ -6,7 +6,7 @@ mod meter;
 
 use std::error::Error;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use async_compression::tokio::bufread::{BrotliDecoder, DeflateDecoder, GzipDecoder, ZlibDecoder, ZstdDecoder};
 use async_compression::zstd::DParameter;
@@ -15,6 +15,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::{TryStreamExt, stream};
 use http::HeaderMap;
 use http::header::CONTENT_ENCODING;
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 use tokio::task::yield_now;
@@ -22,8 +23,8 @@ use tokio_util::io::StreamReader;
 use ursula_protocol::{Coding, codings};
 
 use crate::budget::{Budget, Reservation};
-use meter::{Meter, Metered, PART_BYTES, Reader};
 pub(super) use error::DecodeError;
+use meter::{Meter, Metered, PART_BYTES, Reader};
 
 /// An 8 MiB window, the maximum of RFC 9659. The format allows 2 GiB.
 const ZSTD_WINDOW_LOG_MAX: u32 = 23;
@@ -36,12 +37,12 @@ pub(super) struct SentDigest(Arc<Mutex<Sha256>>);
 
 impl SentDigest {
     fn update(&self, bytes: &[u8]) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).update(bytes);
+        self.0.lock().update(bytes);
     }
 
     /// The digest of the bytes received so far.
     pub(super) fn digest(&self) -> [u8; 32] {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone().finalize().into()
+        self.0.lock().clone().finalize().into()
     }
 }
 

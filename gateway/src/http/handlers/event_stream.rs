@@ -9,7 +9,7 @@ use std::convert::Infallible;
 use std::future::poll_fn;
 use std::ops::Range;
 use std::pin::{Pin, pin};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ use axum::body::Body;
 use bytes::Bytes;
 use http::Response;
 use http_body::Frame;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 use ursula_common::Error;
 use ursula_common::backoff::Temporary as _;
@@ -123,7 +124,7 @@ struct Slot(Arc<Mutex<Option<Bytes>>>);
 
 impl Slot {
     fn lock(&self) -> MutexGuard<'_, Option<Bytes>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -30,7 +30,7 @@ async fn a_request_without_quotas_needs_no_memory() {
     assert!(
         quotas.find(Some((Owner::Subject(None, "a"), unlimited)), Some((Owner::Bucket(&name), unlimited))).is_none()
     );
-    assert!(quotas.allowances.read().expect("no panic").by_hash.is_empty());
+    assert!(quotas.allowances.read().by_hash.is_empty());
 }
 
 #[tokio::test(start_paused = true)]
@@ -118,7 +118,7 @@ async fn a_reader_has_its_place_until_the_response_ends() {
 #[tokio::test(start_paused = true)]
 async fn forgets_what_is_not_in_use() {
     let quotas = Quotas::new(metrics());
-    let count = || quotas.allowances.read().expect("no panic").by_hash.len();
+    let count = || quotas.allowances.read().by_hash.len();
     let tokens = |range: std::ops::Range<u64>| {
         range.for_each(|id| assert_eq!(request(&quotas, Some((Owner::Token(id), REQUESTS)), None), None))
     };

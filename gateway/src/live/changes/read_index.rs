@@ -2,13 +2,14 @@
 //! only this position tells a reader when it is up to date. Readers that ask at the same time share one call.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tracing::debug;
-use ursula_common::{CommitPosition, Error};
 use ursula_common::backoff::Backoff;
+use ursula_common::{CommitPosition, Error};
 
 use super::ChangeHub;
 use super::feeds::group_id;
@@ -64,7 +65,7 @@ impl ChangeHub {
     /// The answer to a call that began after the call with this number.
     async fn read_index_after(&self, group: usize, after_call: u64) -> CommitPosition {
         let ReadIndexes { calls, answers } = &self.0.read_indexes;
-        let answer = answers.lock().unwrap_or_else(PoisonError::into_inner).entry(group).or_default().clone();
+        let answer = answers.lock().entry(group).or_default().clone();
         let (mut answer, mut backoff) = (answer.lock().await, Backoff::NODES);
         while answer.call <= after_call {
             let call = calls.fetch_add(1, Ordering::SeqCst) + 1;

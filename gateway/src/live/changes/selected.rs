@@ -1,9 +1,10 @@
 //! The new changes of one selection, for all its readers in this gateway that want the same events.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use ursula_common::{CommitPosition, Selection};
 use ursula_protocol::follow::events::EventChoice;
@@ -120,7 +121,7 @@ impl SelectedChanges {
     }
 
     fn lock(&self) -> MutexGuard<'_, Buffer> {
-        self.buffer.lock().unwrap_or_else(PoisonError::into_inner)
+        self.buffer.lock()
     }
 }
 

@@ -354,12 +354,8 @@ async fn nodes_are_asked_to_remember_changes_while_there_are_readers() {
     let index = world.changes.append(BUCKET, "a", 0, "one");
     client.take().await;
     tokio::time::sleep(Duration::from_secs(3)).await;
-    let kept = || world.changes.kept.lock().expect("no panic").len();
-    assert_eq!(
-        world.changes.kept.lock().expect("no panic").last(),
-        Some(&(10 * index)),
-        "groups are moved up to the last change"
-    );
+    let kept = || world.changes.kept.lock().len();
+    assert_eq!(world.changes.kept.lock().last(), Some(&(10 * index)), "groups are moved up to the last change");
     assert!(kept() >= 9, "three nodes, each second");
     drop(client);
     tokio::time::sleep(Duration::from_secs(3)).await;

@@ -1,28 +1,29 @@
 //! The live tail of one stream, for all its readers in this gateway that want the same events.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 use tracing::debug;
-use ursula_common::metrics::OpenGauge;
 use ursula_common::{Clock, ContentType, Error, NodeId, Offset};
+use ursula_common::metrics::OpenGauge;
 use ursula_proto::v1;
 use ursula_protocol::{Filter, Format, cursor};
 
-use super::FeedKey;
-use super::frame::{Content, Form, Frame};
-use super::relay::{Relay, Relays};
 use crate::budget::{Budget, Reservation};
-use crate::cluster::link::{check_records, record_ends};
 use crate::cluster::{AfterFeed, Cluster, FeedConsumer, FeedEvents, Tail};
+use crate::cluster::link::{check_records, record_ends};
 use crate::live::outlet::Outlet;
 use crate::metrics::Metrics;
 use crate::platform::Turns;
+use super::FeedKey;
+use super::frame::{Content, Form, Frame};
+use super::relay::{Relay, Relays};
 
 /// Frames that a feed buffers for readers that are slightly behind.
 const BUFFER_BYTES_MAX: usize = 1 << 20;
@@ -274,8 +275,8 @@ impl Feed {
         self.news.send_modify(|count| *count = count.wrapping_add(1));
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, FrameBuffer> {
-        self.buffer.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> parking_lot::MutexGuard<'_, FrameBuffer> {
+        self.buffer.lock()
     }
 }
 

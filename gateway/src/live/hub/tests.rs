@@ -57,11 +57,11 @@ impl World {
 
     /// The number of open feeds.
     fn feeds(&self) -> usize {
-        self.hub.0.feeds.lock().expect("no panic").len()
+        self.hub.0.feeds.lock().len()
     }
 
     fn tails(&self) -> Vec<u64> {
-        self.stored.tails.lock().expect("no panic").clone()
+        self.stored.tails.lock().clone()
     }
 
     fn metric(&self, name: &str) -> f64 {
@@ -201,7 +201,7 @@ async fn a_reader_slightly_behind_needs_no_pages() {
     }
     let (bytes, pages) = world.read_to(&mut slow, 100_000).await;
     assert!(bytes == world.stored.content());
-    assert_eq!((pages, world.stored.reads.lock().expect("no panic").len()), (0, 0));
+    assert_eq!((pages, world.stored.reads.lock().len()), (0, 0));
 }
 
 #[tokio::test(start_paused = true)]

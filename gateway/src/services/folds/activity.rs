@@ -2,9 +2,10 @@
 //! influence on any state. A problem names and quotes a stream, so [`Activity::report`] leaves it to its caller to add one.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 use ursula_common::{BucketName, StreamId, StreamKey, StreamName};
 use ursula_proto::admin::v1::FoldStatus;
@@ -150,7 +151,7 @@ impl Activity {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<FoldKey, FoldActivity>> {
-        self.folds.lock().unwrap_or_else(PoisonError::into_inner)
+        self.folds.lock()
     }
 }
 

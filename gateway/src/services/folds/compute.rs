@@ -4,32 +4,33 @@
 //! Computations share the threads in turns, and the memory for instances in slices: a slice ends with a saved state, and the
 //! next one queues behind the other computations.
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
-use ursula_common::{ContentType, Error, Offset, json, pieces};
 use ursula_common::backoff::Backoff;
 use ursula_common::verb::{ReadFrom, StreamInfo};
+use ursula_common::{ContentType, Error, Offset, json, pieces};
 use ursula_folds::{Cause, Fold, FoldError, Input, Instance, Limits, patch};
-use ursula_protocol::{Format, ProtocolError};
 use ursula_protocol::fold::FoldEntry;
 use ursula_protocol::respond::{self, Part};
+use ursula_protocol::{Format, ProtocolError};
 
-use crate::budget::shares::{Place, Places, Shares};
-use crate::cluster::pages::{Extent, PageReader};
-use crate::config::GatewayConfig;
-use crate::metrics::Metrics;
-use crate::platform::Executor;
-use super::{FoldRequestError, turns};
 use super::activity::Activity;
 use super::bases::{Bases, Wanted};
 use super::mark::Mark;
 use super::programs::Programs;
 use super::snapshots::is_trimmed;
 use super::states::{Memory, State, StateCache, StateKey, state_cache};
+use super::{FoldRequestError, turns};
+use crate::budget::shares::{Place, Places, Shares};
+use crate::cluster::pages::{Extent, PageReader};
+use crate::config::GatewayConfig;
+use crate::metrics::Metrics;
+use crate::platform::Executor;
 
 /// A built-in fold gets about this much in one turn.
 const PAGE_BYTES: usize = 1 << 20;
@@ -271,7 +272,7 @@ impl Computer {
         if kept.program.as_ref().is_some_and(|own| own.as_ptr() != Arc::as_ptr(program)) {
             return None;
         }
-        kept.run.lock().unwrap_or_else(PoisonError::into_inner).take()
+        kept.run.lock().take()
     }
 
     /// Folds the stream up to `until`, or to the end of a slice that may end at `slice_end`. Also returns the problem that stopped

@@ -1,10 +1,11 @@
 //! The JSON patches that lead to a state from the states before it. They belong to the state, so all live readers of a gateway
 //! share them, and no reader holds an old state.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// Patches of one state, and their bytes. A reader that is further behind gets the whole state.
@@ -23,12 +24,12 @@ pub(crate) struct Patches {
 impl Patches {
     /// Asks for patches to the states that follow within `time`.
     pub(crate) fn want(&self, time: Duration) {
-        let mut until = self.wanted_until.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut until = self.wanted_until.lock();
         *until = (*until).max(Some(Instant::now() + time));
     }
 
     pub(super) fn are_wanted(&self) -> bool {
-        self.wanted_until.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|until| Instant::now() < until)
+        self.wanted_until.lock().is_some_and(|until| Instant::now() < until)
     }
 
     /// The patches of the next state, which has `state_bytes`. `patch` leads to it from this state, whose tag is `tag`.

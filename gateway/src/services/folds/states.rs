@@ -2,9 +2,10 @@
 
 use std::collections::HashMap;
 use std::hash::RandomState;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use quick_cache::sync::{Cache, DefaultLifecycle};
 use quick_cache::{OptionsBuilder, Weighter};
 use tokio::time::Instant;
@@ -226,5 +227,5 @@ impl Drop for Computation {
 }
 
 fn lock(computations: &Mutex<Computations>) -> MutexGuard<'_, Computations> {
-    computations.lock().unwrap_or_else(PoisonError::into_inner)
+    computations.lock()
 }

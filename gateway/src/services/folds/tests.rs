@@ -61,7 +61,7 @@ impl World {
     }
 
     fn reads(&self) -> Vec<u64> {
-        std::mem::take(&mut *self.stream.reads.lock().expect("a lock"))
+        std::mem::take(&mut *self.stream.reads.lock())
     }
 }
 

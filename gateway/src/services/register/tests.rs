@@ -1,9 +1,10 @@
 //! Registers in a log in memory, whose calls take random times and can fail.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::time::sleep;
@@ -32,18 +33,18 @@ impl MemoryLog {
     }
 
     pub(crate) fn fail(&self, probability: f64) {
-        self.0.lock().unwrap().failures = probability;
+        self.0.lock().failures = probability;
     }
 
     /// The number of bytes that were ever written.
     pub(crate) fn written(&self) -> usize {
-        self.0.lock().unwrap().stored.as_ref().map_or(0, Vec::len)
+        self.0.lock().stored.as_ref().map_or(0, Vec::len)
     }
 
     async fn call<T>(&self, effect: impl FnOnce(&mut Memory) -> Result<T, Error>) -> Result<T, Error> {
         let travel = || async {
             let (millis, fails) = {
-                let Memory { random, failures, .. } = &mut *self.0.lock().unwrap();
+                let Memory { random, failures, .. } = &mut *self.0.lock();
                 (random.random_range(0..10), random.random_bool(*failures))
             };
             sleep(Duration::from_millis(millis)).await;
@@ -52,7 +53,7 @@ impl MemoryLog {
         if travel().await {
             return Err(Error::Unavailable);
         }
-        let result = effect(&mut self.0.lock().unwrap());
+        let result = effect(&mut self.0.lock());
         if travel().await { Err(Error::OutcomeUnknown) } else { result }
     }
 }

@@ -1,9 +1,10 @@
 //! Elects the gateway that wakes workers: the holder of a lease, which exists once the cluster has had a subscription. Two gateways
 //! in this role at once do no harm: each change of a subscription is accepted only once.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -42,13 +43,13 @@ impl Election {
     /// Runs the waker whenever no other gateway does. Needs a tokio runtime.
     pub(super) fn join(self: &Arc<Election>, waker: Arc<Waker>) {
         let task = tokio::spawn(self.clone().run(waker));
-        *self.task.lock().unwrap_or_else(PoisonError::into_inner) = Some(task);
+        *self.task.lock() = Some(task);
     }
 
     /// Releases the lease. If that takes too long, another gateway notices the silence.
     pub(super) async fn leave(&self) {
         self.stopping.send_replace(true);
-        let task = self.task.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let task = self.task.lock().take();
         if let Some(task) = task {
             let _ = timeout(LEAVE_MAX, task).await;
         }

@@ -4,11 +4,12 @@
 use std::collections::BTreeMap;
 use std::iter::successors;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use futures_util::stream::{self, TryStreamExt as _};
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use ursula_common::packs::PackRef;
@@ -146,7 +147,7 @@ impl Ahead {
 
     /// Records a read that ended at `end`. Returns the next read-ahead, if it is due.
     pub(super) fn note(&self, wanted: &Wanted, end: Offset) -> Option<Task> {
-        let mut readers = self.readers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut readers = self.readers.lock();
         let before = readers.take(&(wanted.group, wanted.stream, wanted.from));
         let advance = |reader_state: SequentialReader| SequentialReader {
             hits: reader_state.hits.saturating_add(1),

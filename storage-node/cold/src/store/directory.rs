@@ -9,11 +9,12 @@ use std::io::{self, ErrorKind, Write as _};
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _};
+use parking_lot::Mutex;
 
 use super::memory::ends_early;
 use super::{Answer, Body, LISTED_MAX, Listed, Name, Put, Store, StoreError};
@@ -109,14 +110,14 @@ impl DirectoryStore {
 
     /// Creates a folder and its parents, durably.
     fn make_folder(&self, folder: &Path) -> io::Result<()> {
-        let is_known = |folder| self.0.folders.lock().unwrap_or_else(PoisonError::into_inner).contains(folder);
+        let is_known = |folder| self.0.folders.lock().contains(folder);
         if folder == self.0.root || is_known(folder) {
             return Ok(());
         }
         self.make_folder(folder.parent().unwrap_or(&self.0.root))?;
         // An existing folder may not be synced.
         make_synced(folder)?;
-        self.0.folders.lock().unwrap_or_else(PoisonError::into_inner).insert(folder.to_owned());
+        self.0.folders.lock().insert(folder.to_owned());
         Ok(())
     }
 

@@ -2,10 +2,11 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::{self, StreamExt as _};
+use parking_lot::Mutex;
 
 use super::{Answer, Body, Listed, Name, Put, Store, StoreError};
 
@@ -45,21 +46,21 @@ impl FaultStore {
 
     /// The next calls meet these faults, in order; `None` is a call that works.
     pub fn plan(&self, faults: impl IntoIterator<Item = Option<Fault>>) {
-        self.planned.lock().unwrap_or_else(PoisonError::into_inner).extend(faults);
+        self.planned.lock().extend(faults);
     }
 
     /// No fault is left that was planned.
     pub fn is_calm(&self) -> bool {
-        self.planned.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
+        self.planned.lock().is_empty()
     }
 
     fn next(&self) -> Option<Fault> {
-        self.planned.lock().unwrap_or_else(PoisonError::into_inner).pop_front().flatten()
+        self.planned.lock().pop_front().flatten()
     }
 
     /// Takes a fault if it is the next one.
     fn is_next(&self, fault: Fault) -> bool {
-        let mut planned = self.planned.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut planned = self.planned.lock();
         let is_next = planned.front() == Some(&Some(fault));
         if is_next {
             // The call behind it works.

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::{Bound, Range};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{Answer, LISTED_MAX, Listed, Name, Put, Store, StoreError};
 
@@ -15,7 +15,7 @@ pub struct MemoryStore(Mutex<BTreeMap<Name, Bytes>>);
 
 impl MemoryStore {
     fn objects(&self) -> MutexGuard<'_, BTreeMap<Name, Bytes>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn object(&self, name: &Name) -> Result<Bytes, StoreError> {

@@ -4,13 +4,15 @@
 use std::fmt;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{File, Io, Lock};
+use disk::{Disk, FileId};
 
 mod disk;
 
-use disk::{Disk, FileId};
 pub use disk::{Keep, Part, SECTOR_BYTES};
 
 /// The disk. All clones are the same disk; [`FaultIo::copy`] makes an independent one.
@@ -197,7 +199,7 @@ impl FaultIo {
     }
 
     fn disk(&self) -> MutexGuard<'_, Disk> {
-        self.disk.lock().unwrap_or_else(PoisonError::into_inner)
+        self.disk.lock()
     }
 
     /// Counts a call and asks the watcher about it. The disk is not locked while the watcher decides.
@@ -211,7 +213,7 @@ impl FaultIo {
             (disk.watch.clone(), disk.calls - 1)
         };
         let Some(watch) = watch else { return Ok(()) };
-        let fault = watch.lock().unwrap_or_else(PoisonError::into_inner).call(number, call, path);
+        let fault = watch.lock().call(number, call, path);
         match fault {
             None => Ok(()),
             Some(fault) => {

@@ -1,8 +1,9 @@
 //! Summaries: what they contain, and when they are ignored.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use ursula_common::{Offset, StreamId};
 
 use super::*;
@@ -65,13 +66,13 @@ fn scanned(io: &FaultIo, salt: u64, applied: Option<u64>) -> (Vec<PathBuf>, Reco
     let all = reads.clone();
     io.watch(move |_: u64, call: Call, path: &Path| {
         if call == Call::Read && path.extension().is_some_and(|end| end == "log") {
-            *all.lock().unwrap().entry(path.to_owned()).or_default() += 1;
+            *all.lock().entry(path.to_owned()).or_default() += 1;
         }
         None::<Fault>
     });
     let (_, found) = open(io, salt, applied);
     io.unwatch();
-    let read = reads.lock().unwrap().iter().filter(|(_, count)| **count > 1).map(|(path, _)| path.clone()).collect();
+    let read = reads.lock().iter().filter(|(_, count)| **count > 1).map(|(path, _)| path.clone()).collect();
     (read, found)
 }
 

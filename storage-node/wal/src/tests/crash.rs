@@ -1,7 +1,7 @@
 //! The crash matrix: the power fails at every call to the disk, and none, all or some of the pending changes
 //! survive. Then the log is opened, compared and written again, and the power fails once more.
 
-use std::sync::Mutex;
+use parking_lot::Mutex;
 
 use super::life::{Ended, Rng, Shared, live, lock};
 use super::world::World;
@@ -38,15 +38,15 @@ fn moments(seed: u64, lives: u64, steps: usize) -> Vec<Moment> {
         let (disk, model, all) = (io.clone(), world.clone(), moments.clone());
         io.watch(move |_: u64, _: Call, _: &Path| {
             // While the model compares, the calls are its own and do not count.
-            let world = model.try_lock().ok()?.clone();
-            all.lock().unwrap().push(Moment { io: disk.copy(), world });
+            let world = model.try_lock()?.clone();
+            all.lock().push(Moment { io: disk.copy(), world });
             None
         });
         live(&io, &world, rng.next(), steps).unwrap();
         io.kill();
     }
     io.unwatch();
-    std::mem::take(&mut moments.lock().unwrap())
+    std::mem::take(&mut moments.lock())
 }
 
 /// What follows a crash: a process that ends at some call, and one that does not.

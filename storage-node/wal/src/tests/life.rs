@@ -2,8 +2,8 @@
 //! it, and ends when the disk fails.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 
+use parking_lot::{Mutex, MutexGuard};
 use ursula_common::{Offset, StreamId};
 
 use super::world::{GroupWorld, Op, World, rows};
@@ -41,7 +41,7 @@ impl Rng {
 pub(super) type Shared = Arc<Mutex<World>>;
 
 pub(super) fn lock(world: &Shared) -> MutexGuard<'_, World> {
-    world.lock().unwrap()
+    world.lock()
 }
 
 /// Why a process ended early.

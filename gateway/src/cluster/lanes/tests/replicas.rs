@@ -1,7 +1,6 @@
 //! Several nodes, whose leader changes, dies, freezes or gives wrong hints: every op is applied once, and soon.
 
-use std::sync::Mutex;
-
+use parking_lot::Mutex;
 use ursula_common::ClusterId;
 use ursula_common::verb::{Create, ForkFrom, Lifetime, Retention};
 use ursula_proto::to_status;
@@ -339,7 +338,7 @@ fn forked() -> Create {
 async fn reconnects_when_the_address_belongs_to_another_node() {
     let [mut meant, mut other, third] = [1, 2, 3].map(FakeNode::numbered);
     let ways = Mutex::new(vec![meant.channel(), other.channel()]);
-    let views = SharedView::new(Arc::new(move |_| Ok(ways.lock().expect("no panic").pop().expect("two are enough"))));
+    let views = SharedView::new(Arc::new(move |_| Ok(ways.lock().pop().expect("two are enough"))));
     let cluster = ursula_proto::cluster_id_bytes(ClusterId(1));
     let topology = v1::Topology { cluster, ..topology_of(1, &[1], Some(1), 1) };
     views.merge(&topology, &third.link()).expect("a topology");

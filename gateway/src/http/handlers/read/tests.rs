@@ -8,11 +8,11 @@ use serde_json::{Value, json};
 use ursula_common::Offset;
 use ursula_common::clock::ManualClock;
 
+use super::*;
 use crate::app::Gateway;
 use crate::config::GatewayConfig;
 use crate::http::handlers;
 use crate::tests::{FakeNode, Stored, quiet, within};
-use super::*;
 
 const JSON: &str = "application/json";
 const TEXT: &str = "text/plain";
@@ -177,7 +177,7 @@ async fn a_limit_is_reached_over_many_ranges() {
             assert_eq!(page.is_up_to_date(), limit == MESSAGES);
         }
     }
-    let reads = world.stored.reads.lock().expect("no panic").len();
+    let reads = world.stored.reads.lock().len();
     assert!(reads < 60, "{reads} reads");
 }
 

@@ -11,13 +11,13 @@ use tokio::time::{Instant, sleep};
 use ursula_common::Error;
 use ursula_common::clock::ManualClock;
 
+use super::event_stream::RECONNECT;
+use super::event_stream::timers::LEAVE_SPACING;
+use super::*;
 use crate::app::Gateway;
 use crate::config::GatewayConfig;
 use crate::http::handlers;
 use crate::tests::{FakeNode, Stored, quiet, within};
-use super::*;
-use super::event_stream::RECONNECT;
-use super::event_stream::timers::LEAVE_SPACING;
 
 const TEXT: &str = "text/plain";
 
@@ -52,7 +52,7 @@ impl World {
     }
 
     fn reads(&self) -> usize {
-        self.stored.reads.lock().expect("no panic").len()
+        self.stored.reads.lock().len()
     }
 }
 
@@ -121,7 +121,7 @@ async fn sends_stored_events_then_new_ones() {
         world.stored.append(record.as_bytes());
         assert_eq!((early.data().await, late.data().await), (record.to_owned(), record.to_owned()));
     }
-    assert_eq!(world.stored.tails.lock().expect("no panic").len(), 1);
+    assert_eq!(world.stored.tails.lock().len(), 1);
     world.stored.close();
     for client in [&mut early, &mut late] {
         let last = client.take(10).await;

@@ -128,7 +128,7 @@ async fn a_limit_returns_one_page() {
 async fn reads_one_page_if_the_client_has_the_rest() {
     let world = World::new("text/plain", 10);
     let tag = header(&world.get("", &[]).await, "etag").expect("a tag").to_owned();
-    let reads = || world.stored.reads.lock().expect("no panic").len();
+    let reads = || world.stored.reads.lock().len();
     let before = reads();
     let known = world.get("", &[("if-none-match", &tag)]).await;
     assert_eq!(known.status(), 304);

@@ -1,8 +1,9 @@
 //! Responses with the status 200 and a broken body are neither a success nor damage.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use ursula_test_s3::S3;
 
 use super::{S3Store, answering, responding, response, store};
@@ -22,8 +23,8 @@ fn listing(content: &str) -> String {
 async fn with_body() -> (S3Store, impl Fn(&str)) {
     let body = Arc::<Mutex<String>>::default();
     let served = body.clone();
-    let endpoint = responding(move |_| response("200 OK", "", &served.lock().expect("a lock"))).await;
-    let set = move |text: &str| text.clone_into(&mut body.lock().expect("a lock"));
+    let endpoint = responding(move |_| response("200 OK", "", &served.lock())).await;
+    let set = move |text: &str| text.clone_into(&mut body.lock());
     (store(&endpoint, S3::BUCKET, "secret", None).await, set)
 }
 
