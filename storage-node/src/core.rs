@@ -4,9 +4,9 @@
 mod cut;
 mod disk_hangs;
 mod hosts;
+mod log_retention;
 mod maintenance;
 mod outbox;
-mod purge;
 mod scrub;
 
 use std::cell::{Cell, RefCell};

@@ -20,7 +20,7 @@ mod journal;
 mod metrics;
 mod node;
 mod object_store;
-mod ops;
+mod operations;
 #[allow(dead_code, reason = "what only the cluster uses")]
 mod peers;
 mod platform;
@@ -45,7 +45,7 @@ mod versioned;
 
 pub use config::{Formation, NodeConfig, NodeFlags, ZoneName};
 pub use node::Node;
-pub use ops::serve as serve_operations;
+pub use operations::serve as serve_operations;
 pub use platform::{Connect, Platform, Sizes};
 pub use runtime::{Blocking, CallDuration, Runtime, Work};
 pub use server::{serve, serve_on};

@@ -18,7 +18,6 @@ use tonic::transport::server::{Connected, Router};
 use ursula_common::workers::accept;
 
 use crate::node::Node;
-use crate::ops;
 use admission::Admission;
 
 /// HTTP/2 windows, as those of the client in `ursula-proto`.
@@ -43,7 +42,7 @@ pub async fn serve(
     operations: TcpListener,
     shutdown: impl Future<Output = ()>,
 ) -> io::Result<()> {
-    let operations = tokio::spawn(ops::serve(node.clone(), operations));
+    let operations = tokio::spawn(crate::operations::serve(node.clone(), operations));
     let (drain, drained) = oneshot::channel();
     let ended = until_stopped(&node, serve_on_workers(&node, &listener, drained), drain, shutdown).await;
     operations.abort();

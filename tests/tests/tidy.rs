@@ -164,7 +164,7 @@ const PLACES: [Place; 7] = [
         allowed: &[
             ("gateway/protocol/src/status.rs", "owns HTTP statuses"),
             ("gateway/webhooks/src/send.rs", "owns responses of receivers"),
-            ("storage-node/src/ops.rs", "the operations listener does not use the dialect of streams"),
+            ("storage-node/src/operations.rs", "the operations listener does not use the dialect of streams"),
             ("storage-node/cold/src/store/s3.rs", "owns responses of S3"),
         ],
     },

@@ -14,9 +14,9 @@ use ursula_storage_node::restore::{
     self, Backup, Damage, LocationOptions, MissingBytes, Progress, Scan, Tracker, mebibytes,
 };
 
-use crate::cluster::failure::Failure;
-use crate::cluster::output::Output;
+use crate::failure::Failure;
 use crate::format::Format;
+use crate::output::Output;
 
 /// An object store that is only read.
 pub(crate) type Store = Arc<dyn restore::Store>;

@@ -12,9 +12,9 @@ use rustls::pki_types::DnsName;
 use serde_json::json;
 use time::Duration;
 
-use crate::cluster::failure::Failure;
-use crate::cluster::output::Output;
+use crate::failure::Failure;
 use crate::format::Format;
+use crate::output::Output;
 pub(crate) use authority::{Authority, Names, Purpose, is_valid_for};
 pub(crate) use files::{NewFile, create, read};
 

@@ -4,13 +4,11 @@
 mod address;
 pub(crate) mod change;
 mod checks;
-pub(crate) mod failure;
 mod find;
 mod init;
 mod local;
 mod nodes;
 pub(crate) mod nodes_tls;
-pub(crate) mod output;
 pub(crate) mod paint;
 mod repair;
 pub(crate) mod status;
@@ -25,11 +23,10 @@ use clap::{Args, Subcommand};
 use ursula_common::logs::{self, LogFormat};
 use ursula_common::{NodeId, cli};
 
-use failure::Failure;
-use nodes_tls::NodesTls;
-use output::Output;
-
+use crate::failure::Failure;
 use crate::format::Format;
+use crate::output::Output;
+use nodes_tls::NodesTls;
 
 /// Arguments of `ursula cluster`.
 #[derive(Debug, Args)]

@@ -22,13 +22,13 @@ use ursula_common::process::CLOCK;
 use ursula_proto::admin::v1::NodeStatus;
 
 use crate::backup::on_runtime;
-use crate::cluster::failure::Failure;
 use crate::cluster::nodes_tls::NodesTls;
-use crate::cluster::output::Output;
 use crate::cluster::paint::{Color, Paint, size};
 use crate::cluster::status;
 use crate::cluster::view::View;
+use crate::failure::Failure;
 use crate::format::Format;
+use crate::output::Output;
 
 /// Timeout of a page.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(3);

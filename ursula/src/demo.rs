@@ -14,8 +14,8 @@ use ursula_client::request::{Repeat, Request, encoded};
 use ursula_client::{Client, CreateOptions, Error, Settings, Stream};
 
 use self::samples::{Fold, Sample, Samples};
-use crate::cluster::failure::Failure;
-use crate::cluster::output::Output;
+use crate::failure::Failure;
+use crate::output::Output;
 use crate::stream::{ServerFlags, until_stopped};
 
 const WORD_PAUSE: Duration = Duration::from_millis(40);

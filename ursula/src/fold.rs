@@ -21,9 +21,9 @@ use ursula_folds::javascript::{is_current, pack};
 use ursula_folds::{Checked, Fold, FoldError, Input, Instance, Limits, check, log};
 
 use self::engine::EngineFlags;
-use crate::cluster::failure::Failure;
-use crate::cluster::output::Output;
+use crate::failure::Failure;
 use crate::format::Format;
+use crate::output::Output;
 
 /// Arguments of `ursula fold`.
 #[derive(Debug, Args)]

@@ -6,9 +6,11 @@ mod cluster;
 mod debug;
 mod demo;
 mod dev;
+mod failure;
 mod fold;
 mod format;
 mod log;
+mod output;
 mod restore;
 mod stream;
 mod subscription;
@@ -22,8 +24,8 @@ use clap::{CommandFactory, Parser, Subcommand};
 use rustix::process::{Signal, getppid, set_parent_process_death_signal};
 use ursula_common::cli;
 
-use cluster::failure::Failure;
-use cluster::output::Output;
+use failure::Failure;
+use output::Output;
 
 /// Each append passes several threads, which would wait for each other in the system's allocator.
 #[global_allocator]

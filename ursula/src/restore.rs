@@ -21,11 +21,11 @@ use crate::backup::{
     Found, Source, Store, damage_json, damages_text, groups_json, groups_text, lost_places, on_runtime,
 };
 use crate::cluster::change::Worker;
-use crate::cluster::failure::Failure;
 use crate::cluster::nodes_tls::NodesTls;
-use crate::cluster::output::Output;
 use crate::cluster::view::{View, client};
+use crate::failure::Failure;
 use crate::format::Format;
+use crate::output::Output;
 
 /// Timeout until the nodes of the new cluster use their store, or have a feature level.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(30);

@@ -38,9 +38,9 @@ use self::command::StreamCommand;
 pub(crate) use self::http::{ServerFlags, delete};
 use self::read::Reader;
 use self::sink::Sink;
-use crate::cluster::failure::{End, Failure};
-use crate::cluster::output::Output;
+use crate::failure::{End, Failure};
 use crate::format::Format;
+use crate::output::Output;
 
 /// Arguments of `ursula stream`.
 #[derive(Debug, Args)]

@@ -11,9 +11,9 @@ use serde_json::{Map, Value, json};
 use ursula_client::Client;
 use ursula_client::request::{Repeat, Request, Response, encoded};
 
-use crate::cluster::failure::{End, Failure};
-use crate::cluster::output::Output;
+use crate::failure::{End, Failure};
 use crate::format::Format;
+use crate::output::Output;
 use crate::stream::ServerFlags;
 
 /// Arguments of `ursula subscription`.

@@ -17,9 +17,9 @@ use ursula_tokens::{
     unverified,
 };
 
-use crate::cluster::failure::Failure;
-use crate::cluster::output::Output;
+use crate::failure::Failure;
 use crate::format::Format;
+use crate::output::Output;
 
 /// Arguments of `ursula token`.
 #[derive(Debug, Args)]

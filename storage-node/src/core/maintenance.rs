@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use tracing::error;
 use ursula_stream_core::OffloadLag;
 
-use super::purge::LogPurger;
+use super::log_retention::LogPurger;
 use super::{Core, Hosted, Log, MAINTENANCE_INTERVAL};
 use crate::changes::RecentChanges;
 use crate::data_dir::LogNeeds;

@@ -19,7 +19,7 @@ const LAYERS: [(&str, &[&str]); 2] = [
             "cluster remote_groups proposal",
             "group reads directory core engine",
             "formation purge admin service stopped_server store_owner",
-            "node ops server process",
+            "node operations server process",
         ],
     ),
     (

@@ -5,10 +5,10 @@ use ursula_common::cluster::ClusterChange;
 use ursula_proto::admin::v1::NodeStatus;
 
 use super::change::Worker;
-use super::failure::Failure;
 use super::nodes::{check_reachable, done, holder};
 use super::view::{View, describe};
 use super::{NodeAt, checks};
+use crate::failure::Failure;
 
 pub(super) async fn set(worker: &Worker<'_>, seed: &str, moved: &NodeAt) -> Result<(), Failure> {
     let NodeAt { id, address } = moved;

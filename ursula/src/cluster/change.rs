@@ -11,10 +11,10 @@ use ursula_proto::admin::v1::{JoinRequest, NodeStatus, Peer};
 use ursula_proto::{Dialer, cluster_id_bytes, from_status};
 
 use super::checks;
-use super::failure::{End, Failure};
-use super::output::Output;
 use super::view::{View, client};
 use super::zones::{self, Findings};
+use crate::failure::{End, Failure};
+use crate::output::Output;
 
 /// Interval in which the nodes are polled.
 const PAUSE: Duration = Duration::from_millis(300);

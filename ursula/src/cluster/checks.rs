@@ -8,8 +8,8 @@ use ursula_proto::admin::v1::NodeStatus;
 use ursula_proto::{PROTOCOL, PROTOCOL_MIN};
 
 use super::NodeAt;
-use super::failure::Failure;
 use super::view::{View, voters};
+use crate::failure::Failure;
 
 /// Copies of the data in a cluster with enough nodes.
 const REPLICAS: usize = 3;

@@ -6,9 +6,9 @@ use ursula_common::StreamKey;
 use ursula_common::name::DEFAULT_BUCKET;
 use ursula_proto::Dialer;
 
-use super::failure::Failure;
-use super::output::Output;
 use super::view::View;
+use crate::failure::Failure;
+use crate::output::Output;
 
 /// Flags that name a stream.
 #[derive(Debug, Args)]

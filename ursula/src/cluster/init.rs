@@ -7,15 +7,16 @@ use std::time::Duration;
 use serde_json::json;
 use tokio::time::timeout;
 use ursula_common::cluster::{Cluster, ClusterChange, ClusterOp, Form, NewNode, Placement};
-use ursula_common::placement::{SlotTable, plan::plan};
+use ursula_common::placement::SlotTable;
+use ursula_common::placement::plan::plan;
 use ursula_common::{ClusterId, Error, GroupId, NodeId};
 use ursula_proto::Dialer;
 use ursula_proto::admin::v1::{NodeStatus, Peer, StoreOwnerRequest};
 
 use super::change::{Worker, all_in_place};
-use super::failure::Failure;
 use super::view::{View, client, describe_new};
 use super::{NodeAt, checks, zones};
+use crate::failure::Failure;
 
 /// The longest wait for the object store of the nodes.
 const STORE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -11,9 +11,9 @@ use ursula_common::{GroupId, NodeId, Zones};
 use ursula_proto::admin::v1::{NodeStatus, Peer, ReachRequest};
 
 use super::change::{ELECTION_TIMEOUT, Worker, all_in_place, moves};
-use super::failure::Failure;
 use super::view::{View, client, describe_new};
 use super::{NodeAt, checks, zones};
+use crate::failure::Failure;
 
 pub(super) async fn add(worker: &Worker<'_>, address: &str, new: &NodeAt) -> Result<(), Failure> {
     let view = worker.look(address).await?;

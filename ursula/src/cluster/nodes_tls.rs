@@ -7,7 +7,7 @@ use ursula_common::config::{ClusterTlsSettings, TlsMode};
 use ursula_proto::Dialer;
 use ursula_tls::ClusterTls;
 
-use super::failure::Failure;
+use crate::failure::Failure;
 
 /// The certificate files for connections to storage nodes.
 #[derive(Debug, Clone, Default, Args)]

@@ -7,9 +7,9 @@ use ursula_proto::from_status;
 
 use super::change::{Worker, all_in_place};
 use super::checks;
-use super::failure::Failure;
 use super::nodes::done;
 use super::view::{View, client, voters};
+use crate::failure::Failure;
 
 pub(super) async fn repair(worker: &Worker<'_>, address: &str, node: NodeId) -> Result<(), Failure> {
     let view = worker.look(address).await?;

@@ -14,11 +14,11 @@ use ursula_common::{FeatureLevel, GroupId, NodeId, Zone};
 use ursula_proto::Dialer;
 use ursula_proto::admin::v1::{NodeStatus, Progress};
 
-use super::failure::Failure;
-use super::output::Output;
 use super::paint::{Color, Paint, size};
 use super::view::View;
 use super::zones::{self, Findings};
+use crate::failure::Failure;
+use crate::output::Output;
 
 /// Flags of `ursula cluster status`.
 #[derive(Debug, Args)]

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 
 use clap::Parser;
 use ursula_common::cluster::{Cluster, GroupRecord, NodeRecord, NodeState, unused_address};
-use ursula_common::placement::{SlotTable, plan::plan};
+use ursula_common::placement::SlotTable;
+use ursula_common::placement::plan::plan;
 use ursula_common::{ClusterId, GroupId, Zones};
 use ursula_proto::admin::v1::{Disk, FoldReport, FoldStatus, GroupStatus, NodeStatus, Progress, Role, Voters};
 use ursula_proto::survey::Survey;
@@ -84,7 +85,7 @@ fn down(view: &mut View, node: u64) {
 
 #[track_caller]
 fn refused(outcome: Result<(), Failure>, words: &str) {
-    let Err(Failure { text, end: failure::End::Refused, .. }) = outcome else {
+    let Err(Failure { text, end: crate::failure::End::Refused, .. }) = outcome else {
         panic!("{outcome:?} instead of: {words}")
     };
     assert!(text.contains(words), "{text}");
@@ -284,7 +285,7 @@ fn a_damaged_object_is_a_problem() {
 
 #[test]
 fn exit_codes() {
-    use failure::End;
+    use crate::failure::End;
     let ends = [End::Unread, End::Refused, End::Late, End::Unknown, End::Interrupted];
     assert_eq!(ends.map(|end| Failure::of(end, "").exit_code()), [0, 1, 3, 4, 130]);
 }

@@ -11,12 +11,12 @@ use ursula_common::cluster::Cluster;
 use ursula_common::{GroupId, NodeId};
 use ursula_proto::admin::v1::{DescribeRequest, NodeStatus};
 use ursula_proto::survey::Survey;
-pub(crate) use ursula_proto::survey::voters;
 use ursula_proto::{AdminClient, Dialer, admin_client, explain, needs_tls};
 use ursula_tls::WITHOUT_TLS;
 
 use super::NodeAt;
-use super::failure::Failure;
+use crate::failure::Failure;
+pub(crate) use ursula_proto::survey::voters;
 
 /// A node that does not answer in this time counts as down.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);

@@ -11,8 +11,8 @@ use ursula_common::{Error, FeatureLevel};
 
 use super::change::Worker;
 use super::checks;
-use super::failure::Failure;
 use super::view::{View, client};
+use crate::failure::Failure;
 
 /// A step without a reply is sent again after this time, so that the command can report progress and give up.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);

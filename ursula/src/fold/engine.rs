@@ -1,16 +1,14 @@
 //! Finds the engine for folds in JavaScript, and builds it when the first script needs it.
 
-use std::env;
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::{env, fs, io};
 
 use clap::Args;
 use ursula_folds::javascript::{ENGINE_SOURCES, engine_version};
 
 use super::note;
-use crate::cluster::failure::Failure;
+use crate::failure::Failure;
 
 /// The name of the engine beside the program, where release archives and images have it.
 const FILE_NAME: &str = "ursula-javascript.wasm";

@@ -1,14 +1,13 @@
 //! `ursula fold new`: creates a folder with a fold to start from.
 
-use std::fs;
-use std::io;
 use std::path::PathBuf;
+use std::{fs, io};
 
 use clap::{Args, ValueEnum};
 use serde_json::Value;
 use ursula_folds::examples::{ASSEMBLYSCRIPT, EVENTS, File, JAVASCRIPT, RUST};
 
-use crate::cluster::failure::Failure;
+use crate::failure::Failure;
 
 /// What the first script needs.
 const ENGINE_HINT: &str = "\n\nUnless this machine has the engine for JavaScript, the first test builds it. That needs Cargo with access to \

@@ -11,9 +11,9 @@ use serde_json::{Value, json};
 use ursula_client::request::{Repeat, Request, encoded};
 
 use super::{EngineFlags, module};
-use crate::cluster::failure::Failure;
-use crate::cluster::output::Output;
+use crate::failure::Failure;
 use crate::format::Format;
+use crate::output::Output;
 use crate::stream::ServerFlags;
 
 /// Flags of all these commands.

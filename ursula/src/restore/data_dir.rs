@@ -17,9 +17,9 @@ use ursula_storage_node::{Formation, Node, NodeConfig, StoppedServer};
 use super::{RestoreFlags, new_cluster, restore};
 use crate::backup::{Found, Source, failed};
 use crate::cluster::change::Worker;
-use crate::cluster::failure::Failure;
-use crate::cluster::output::Output;
 use crate::dev::LOG_FILTER;
+use crate::failure::Failure;
+use crate::output::Output;
 
 /// A wait for the offload begins again after this time, so that the command can give up.
 const STEP_TIMEOUT: Duration = Duration::from_secs(1);

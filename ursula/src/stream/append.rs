@@ -15,7 +15,7 @@ use super::input::Input;
 use super::lines::{self, Progress, Stored};
 use super::messages::{Found, Messages};
 use super::say;
-use crate::cluster::failure::Failure;
+use crate::failure::Failure;
 
 #[derive(Debug, Args)]
 pub(super) struct AppendFlags {

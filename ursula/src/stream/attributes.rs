@@ -6,15 +6,14 @@ use clap::Args;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use ursula_client::Stream;
-use ursula_common::AttributePatch;
-use ursula_common::encoding;
 use ursula_common::limits::APPEND_BYTES_MAX;
+use ursula_common::{AttributePatch, encoding};
 
 use super::input::Input;
 use super::say;
 use super::sink::Sink;
 use super::terminal::printable;
-use crate::cluster::failure::Failure;
+use crate::failure::Failure;
 use crate::format::Format;
 
 /// Flags of `ursula stream attributes`.

@@ -12,7 +12,7 @@ use ursula_common::{ContentType, Offset};
 use super::http::reworded;
 use super::mark;
 use super::messages::MESSAGE_BYTES_MAX;
-use crate::cluster::failure::Failure;
+use crate::failure::Failure;
 
 /// The length of a placeholder is the trimmed length modulo this number.
 const PLACEHOLDER_BYTES: u64 = 4096;

@@ -8,7 +8,7 @@ use ursula_client::{Client, DeletedStream, Error, UndeleteOptions};
 
 use super::http::reworded;
 use super::sink::Sink;
-use crate::cluster::failure::Failure;
+use crate::failure::Failure;
 use crate::format::Format;
 
 /// Flags of `ursula stream undelete`.

@@ -9,8 +9,8 @@ use ursula_client::{Client, Erase, Erasure, Error};
 use super::deleted::{date, failure};
 use super::http::reworded;
 use super::until_stopped;
-use crate::cluster::failure::{End, Failure};
-use crate::cluster::output::Output;
+use crate::failure::{End, Failure};
+use crate::output::Output;
 
 /// Flags of `ursula stream erase`.
 #[derive(Debug, Args)]

@@ -25,8 +25,8 @@ use super::filter::unconfirmed;
 use super::http::reworded;
 use super::sink::{Sink, json_line};
 use super::terminal::{Meter, printable};
-use crate::cluster::failure::{End, Failure};
 use crate::cluster::paint::size;
+use crate::failure::{End, Failure};
 use crate::time_flag::{date_of, rfc3339};
 
 /// The records of one request. The server also ends a page after 4 MiB of content.

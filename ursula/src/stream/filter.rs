@@ -3,7 +3,7 @@
 use clap::Args;
 use ursula_client::Filter;
 
-use crate::cluster::failure::Failure;
+use crate::failure::Failure;
 
 /// The filter of `read` and `tail`.
 #[derive(Debug, Args)]

@@ -13,7 +13,7 @@ use super::filter::filter_of;
 use super::say;
 use super::sink::{Sink, json_line};
 use super::terminal::printable;
-use crate::cluster::failure::Failure;
+use crate::failure::Failure;
 use crate::format::Format;
 use crate::time_flag::{self, date_of, rfc3339};
 

@@ -10,7 +10,7 @@ use ursula_client::request::{Repeat, Request};
 use ursula_client::{Client, Error, ErrorKind, TlsProblem, base_url};
 use ursula_common::BucketName;
 
-use crate::cluster::failure::{End, Failure};
+use crate::failure::{End, Failure};
 use tls::TlsFlags;
 
 /// The flags of commands that use a gateway.

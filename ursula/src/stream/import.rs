@@ -18,7 +18,7 @@ use self::source::{Place, Source};
 use self::target::{Pass, Target};
 use super::archive::Totals;
 use super::terminal::{Meter, counted, printable};
-use crate::cluster::failure::{End, Failure};
+use crate::failure::{End, Failure};
 
 /// After this many records, Ctrl-C gets a chance.
 const YIELD_RECORDS: u64 = 1024;

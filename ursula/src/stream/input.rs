@@ -7,8 +7,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use ursula_common::encoding::Decoder;
 
-use crate::cluster::failure::Failure;
 use crate::cluster::paint::size;
+use crate::failure::Failure;
 
 /// Size of one read.
 const READ_BYTES: usize = 256 << 10;

@@ -12,7 +12,7 @@ use super::append::{check_text, is_text};
 use super::input::Input;
 use super::messages::{Found, Messages};
 use super::say;
-use crate::cluster::failure::Failure;
+use crate::failure::Failure;
 
 /// The result of a run: the number of stored records, and the next offset.
 pub(super) struct Stored {

@@ -10,8 +10,8 @@ use super::deleted;
 use super::filter::filter_of;
 use super::sink::{Sink, json_line};
 use super::terminal::printable;
-use crate::cluster::failure::Failure;
 use crate::cluster::paint::size;
+use crate::failure::Failure;
 use crate::format::Format;
 use crate::time_flag::rfc3339;
 

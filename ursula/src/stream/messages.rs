@@ -8,8 +8,8 @@ use serde_json::{Deserializer, Error};
 use ursula_common::encoding::{self, Malformed};
 use ursula_common::limits::APPEND_BYTES_MAX;
 
-use crate::cluster::failure::Failure;
 use crate::cluster::paint::size;
+use crate::failure::Failure;
 
 /// The largest message. An append puts it into brackets.
 pub(super) const MESSAGE_BYTES_MAX: usize = APPEND_BYTES_MAX - 2;

@@ -15,7 +15,7 @@ use ursula_client::{Client, ContentKind as Kind, Filter, LastOptions, Offset, Po
 use super::filter::{FilterFlags, unconfirmed};
 use super::say;
 use super::sink::{Sink, lines_of};
-use crate::cluster::failure::{End, Failure};
+use crate::failure::{End, Failure};
 use crate::time_flag;
 
 /// Requests pages of 4 MiB instead of the whole stream, which bounds memory and what a lost connection costs.

@@ -15,8 +15,8 @@ use self::target::Target;
 use super::ServerFlags;
 use super::spool::Spool;
 use crate::backup::{Found, Source, damages_text};
-use crate::cluster::failure::Failure;
-use crate::cluster::output::Output;
+use crate::failure::Failure;
+use crate::output::Output;
 
 /// Flags of `ursula stream restore`.
 #[derive(Debug, Args)]

@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 use tokio::io::{AsyncWriteExt, Stdout, stdout};
 
-use crate::cluster::failure::{End, Failure};
+use crate::failure::{End, Failure};
 
 /// Standard output, for content.
 pub(crate) struct Sink(RefCell<Option<Stdout>>);

@@ -14,7 +14,7 @@ use ursula_common::encoding::Decoder;
 use super::append::is_text;
 use super::input::Input;
 use super::sink::Sink;
-use crate::cluster::failure::Failure;
+use crate::failure::Failure;
 use crate::format::Format;
 use crate::time_flag;
 

@@ -6,7 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use tempfile::SpooledTempFile;
 
-use crate::cluster::failure::Failure;
+use crate::failure::Failure;
 
 /// The most bytes that stay in memory.
 const MEMORY_BYTES_MAX: usize = 16 << 20;

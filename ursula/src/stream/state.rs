@@ -7,7 +7,7 @@ use ursula_client::{Client, Stream};
 
 use super::say;
 use super::sink::Sink;
-use crate::cluster::failure::Failure;
+use crate::failure::Failure;
 use crate::time_flag;
 
 /// Which state to read.

@@ -152,8 +152,10 @@ class UrsulaSaver(BaseCheckpointSaver[Any]):
     def put(
         self, config: RunnableConfig, checkpoint: Checkpoint, metadata: CheckpointMetadata, new_versions: ChannelVersions
     ) -> RunnableConfig:
-        (thread_id, ns), parent, codec = address_of(config), get_checkpoint_id(config), self._codec
-        metadata, values = get_serializable_checkpoint_metadata(config, metadata), checkpoint["channel_values"]
+        thread_id, ns = address_of(config)
+        parent = get_checkpoint_id(config)
+        metadata = get_serializable_checkpoint_metadata(config, metadata)
+        codec, values = self._codec, checkpoint["channel_values"]
         changed = {channel: codec.serialise(value) for channel, value in values.items() if channel in new_versions}
         is_shown = ns == "" and messages.is_plain(self.serde)
 

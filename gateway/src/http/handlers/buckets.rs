@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use tokio::time::sleep;
-use ursula_common::{BucketName, Error};
 use ursula_common::verb::{BucketChange, BucketSettings, ConfigureBucket, Op, Reply};
+use ursula_common::{BucketName, Error};
 use ursula_protocol::{BucketsParts, CreateBucketParts, ListParts, respond};
 
+use super::answer::{Answer, HandlerError, location};
 use crate::app::App;
 use crate::cluster::bucket_settings::PUBLIC_AGE_MAX;
 use crate::http::access::Caller;
-use super::answer::{Answer, HandlerError, location};
 
 /// After this time, all gateways know that a bucket is no longer public, and have ended its live reads.
 const WITHDRAWAL_TIME: Duration = PUBLIC_AGE_MAX.saturating_add(Duration::from_millis(500));
@@ -38,7 +38,8 @@ pub(super) async fn create(gateway: &App, parts: CreateBucketParts, head: &http:
 pub(super) async fn change(gateway: &App, bucket: BucketName, change: BucketChange) -> Answer {
     let configure = ConfigureBucket { bucket: bucket.clone(), create: None, change };
     let mut reply = gateway.cluster.configure_bucket(configure).await?;
-    // The reply to both waits only until the quotas have reached every group.
+    // If both change, the reply waits only for the quotas. The second op changes nothing, and its reply waits until every group
+    // knows how long it keeps deleted streams.
     if change.keep_deleted.is_some() && (change.streams.is_some() || change.bytes.is_some()) {
         let change = BucketChange { keep_deleted: change.keep_deleted, ..BucketChange::default() };
         let again = gateway.cluster.configure_bucket(ConfigureBucket { bucket: bucket.clone(), create: None, change });

@@ -10,20 +10,20 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 use tracing::debug;
-use ursula_common::{Clock, ContentType, Error, NodeId, Offset};
 use ursula_common::metrics::OpenGauge;
+use ursula_common::{Clock, ContentType, Error, NodeId, Offset};
 use ursula_proto::v1;
 use ursula_protocol::{Filter, Format, cursor};
 
-use crate::budget::{Budget, Reservation};
-use crate::cluster::{AfterFeed, Cluster, FeedConsumer, FeedEvents, Tail};
-use crate::cluster::link::{check_records, record_ends};
-use crate::live::outlet::Outlet;
-use crate::metrics::Metrics;
-use crate::platform::Turns;
 use super::FeedKey;
 use super::frame::{Content, Form, Frame};
 use super::relay::{Relay, Relays};
+use crate::budget::{Budget, Reservation};
+use crate::cluster::link::{check_records, record_ends};
+use crate::cluster::{AfterFeed, Cluster, FeedConsumer, FeedEvents, Tail};
+use crate::live::outlet::Outlet;
+use crate::metrics::Metrics;
+use crate::platform::Turns;
 
 /// Frames that a feed buffers for readers that are slightly behind.
 const BUFFER_BYTES_MAX: usize = 1 << 20;
@@ -217,8 +217,8 @@ impl Feed {
                 return Ok(false);
             }
         }
-        let is_news = event.closed || (event.up_to_date && !was_up_to_date);
-        if content.data.is_empty() && !is_news {
+        let changes_status = event.closed || (event.up_to_date && !was_up_to_date);
+        if content.data.is_empty() && !changes_status {
             return Ok(false);
         }
         let frame = match matches {
@@ -306,8 +306,8 @@ impl FeedConsumer for Upstream<'_> {
 
     async fn open(&mut self, cluster: &Cluster, avoid: Option<NodeId>) -> Result<Tail, Error> {
         let ((key, stream, ..), with_records) = (self.key, self.feed.form.format == Format::Records);
-        let tell = !self.feed.lock().sent_up_to_date;
-        let tail = cluster.tail(key, *stream, self.feed.next(), tell, with_records, avoid).await?;
+        let needs_status = !self.feed.lock().sent_up_to_date;
+        let tail = cluster.tail(key, *stream, self.feed.next(), needs_status, with_records, avoid).await?;
         self.feed.metrics.tail_upstreams_opened.increment(1);
         Ok(tail)
     }
@@ -404,9 +404,9 @@ impl Reader {
         let buffer = self.feed.lock();
         let frame = buffer.frames.get(buffer.index_at(self.next)).cloned();
         let (next, ended) = (buffer.next, buffer.ended.clone());
-        let told = buffer.up_to_date.clone().filter(|told| !self.sent_up_to_date && told.next == self.next);
+        let status = buffer.up_to_date.clone().filter(|status| !self.sent_up_to_date && status.next == self.next);
         drop(buffer);
-        match frame.or(told) {
+        match frame.or(status) {
             Some(frame) if frame.start <= self.next => {
                 self.feed.metrics.tail_deliveries.increment(1);
                 self.feed.metrics.delivered_bytes.increment(frame.next.0.saturating_sub(self.next.0));

@@ -11,7 +11,7 @@ use ursula_client::request::{Repeat, Request, Response};
 use ursula_client::{Client, ContentKind, Error, Info, Offset, Stream};
 
 use super::{invalid, lost};
-use crate::cluster::failure::Failure;
+use crate::failure::Failure;
 use crate::stream::archive::{beginning, position};
 use crate::stream::spool::Spool;
 use crate::stream::{copy, mark};

@@ -6,7 +6,7 @@ use clap::Args;
 use rustls::{ClientConfig, RootCertStore};
 use ursula_tls::CertificateFiles;
 
-use crate::cluster::failure::Failure;
+use crate::failure::Failure;
 
 /// The flags for `https://`.
 #[derive(Debug, Clone, Default, Args)]

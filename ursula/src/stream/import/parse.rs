@@ -10,19 +10,23 @@ use serde_json::value::RawValue;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use ursula_client::{ContentKind, Settings};
-use ursula_common::{AttributePatch, Attributes, Clock, ContentType, StreamName, encoding};
 use ursula_common::clock::SystemClock;
 use ursula_common::json::compact;
-use ursula_common::limits::{APPEND_BYTES_MAX, CONTENT_TYPE_BYTES_MAX, JSON_DEPTH_MAX, RETENTION_BYTES_MAX, SNAPSHOTS_MAX, TTL_SECONDS_MAX};
+use ursula_common::limits::{
+    APPEND_BYTES_MAX, CONTENT_TYPE_BYTES_MAX, JSON_DEPTH_MAX, RETENTION_BYTES_MAX, SNAPSHOTS_MAX, TTL_SECONDS_MAX,
+};
+use ursula_common::{AttributePatch, Attributes, Clock, ContentType, StreamName, encoding};
 
-use crate::cluster::failure::Failure;
+use super::source::{Place, Source};
 use crate::cluster::paint::size;
-use crate::stream::archive::{Beginning, Description, Kind, Record, SnapshotPart, Totals, VERSION, beginning, position};
+use crate::failure::Failure;
+use crate::stream::archive::{
+    Beginning, Description, Kind, Record, SnapshotPart, Totals, VERSION, beginning, position,
+};
 use crate::stream::copy::Snapshot;
 use crate::stream::messages::MESSAGE_BYTES_MAX;
 use crate::stream::snapshot::SNAPSHOT_BYTES_MAX;
 use crate::time_flag::date_of;
-use super::source::{Place, Source};
 
 const NO_EXPORT: &str = "the input is no export: `ursula stream export` begins with a line of the kind \"export\"";
 const CUT_OFF: &str = "the export is cut off";
@@ -365,7 +369,8 @@ fn check_settings(settings: &Settings) -> Result<(), String> {
 
 /// Valid JSON as the server stores it.
 fn stored_message(json: &str) -> Result<Vec<u8>, String> {
-    let mut stored = compact(json.as_bytes()).ok_or_else(|| format!("the message has more than {JSON_DEPTH_MAX} levels"))?;
+    let mut stored =
+        compact(json.as_bytes()).ok_or_else(|| format!("the message has more than {JSON_DEPTH_MAX} levels"))?;
     // An array needs brackets around it to stay one message. Any other message can be sent alone.
     if stored.len() > MESSAGE_BYTES_MAX + usize::from(!json.starts_with('[')) {
         return Err(too_long());

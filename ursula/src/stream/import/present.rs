@@ -6,7 +6,7 @@ use ursula_client::request::{Repeat, Request, encoded};
 use ursula_client::{Client, ContentKind, Info, Offset, Stream};
 use ursula_common::limits::PAGE_BYTES_MAX;
 
-use crate::cluster::failure::Failure;
+use crate::failure::Failure;
 use crate::stream::archive::{beginning, position};
 use crate::stream::copy::{changed, conflict};
 

@@ -11,8 +11,8 @@ use ursula_common::encoding::{self, Decoder, Malformed};
 use ursula_common::json;
 use ursula_common::limits::APPEND_BYTES_MAX;
 
-use crate::cluster::failure::Failure;
 use crate::cluster::paint::size;
+use crate::failure::Failure;
 use crate::stream::terminal::Meter;
 
 /// Size of one read.

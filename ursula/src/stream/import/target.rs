@@ -8,7 +8,7 @@ use ursula_common::{Attributes, ContentType};
 
 use super::parse::{Stored, Wanted};
 use super::present::{Present, TRIMMED};
-use crate::cluster::failure::Failure;
+use crate::failure::Failure;
 use crate::stream::archive::{beginning, other_charset};
 use crate::stream::copy::{self, Copier, Snapshot, changed, conflict};
 use crate::stream::http::reworded;

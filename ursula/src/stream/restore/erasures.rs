@@ -4,7 +4,7 @@
 use ursula_client::{Client, Error};
 use ursula_common::{ClusterId, Millis};
 
-use crate::cluster::failure::Failure;
+use crate::failure::Failure;
 use crate::time_flag::date_of;
 
 /// Later than the number of any erasure.

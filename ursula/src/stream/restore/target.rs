@@ -13,7 +13,7 @@ use ursula_common::{Attributes, ContentType, Stamp};
 use ursula_storage_node::restore::Extraction;
 
 use super::taken;
-use crate::cluster::failure::Failure;
+use crate::failure::Failure;
 use crate::stream::copy::{self, Copier, Snapshot};
 use crate::stream::say;
 use crate::stream::spool::Spool;

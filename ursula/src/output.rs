@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use serde_json::{Value, json};
 
-use super::failure::{End, Failure};
+use crate::failure::{End, Failure};
 
 /// Prints progress, results and failures in the requested format.
 pub(crate) struct Output {
