@@ -3,10 +3,10 @@
 
 use bytes::Bytes;
 use serde_json::value::RawValue;
+use ursula_common::work;
 
 use crate::error::FoldError;
 use crate::limits::Limits;
-use crate::pauses::at_once;
 use crate::{Fold, Input, Instance, Kind};
 
 /// How often the events are folded in random parts.
@@ -108,12 +108,12 @@ pub fn check(
 /// What a module logs while it folds events, up to the first one at which it fails. A script logs with `console.log`.
 pub fn log(fold: &Fold, events: &[&RawValue], limits: &Limits) -> Option<String> {
     let Kind::Module(module) = &fold.0.kind else { return None };
-    let mut machine = at_once(module.start(limits)).ok()?;
+    let mut machine = work::finish(module.start(limits)).ok()?;
     // The first call turns the log on.
-    at_once(machine.log())?;
+    work::finish(machine.log())?;
     // `check` reports the failure.
-    let _ = events.iter().try_for_each(|event| at_once(machine.fold(format!("[{event}]").as_bytes(), 1)));
-    at_once(machine.log()).filter(|log| !log.is_empty())
+    let _ = events.iter().try_for_each(|event| work::finish(machine.fold(format!("[{event}]").as_bytes(), 1)));
+    work::finish(machine.log()).filter(|log| !log.is_empty())
 }
 
 /// Folds events, of which there were `before` before.

@@ -28,15 +28,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
+use ursula_common::work;
 
 pub use check::{Checked, Flaw, check, log};
-pub use error::{Cause, FoldError};
-pub use limits::Limits;
-
 use error::Skips;
+pub use error::{Cause, FoldError};
 use frames::{Content, Event, Framing, Splitter};
+pub use limits::Limits;
 use module::Running;
-use pauses::at_once;
 use spec::Spec;
 use wasm::Module;
 
@@ -73,7 +72,7 @@ impl Fold {
     /// # Errors
     /// If it is not a module with the interface of folds, or fails when it starts.
     pub fn compile(module: &[u8], limits: &Limits) -> Result<Fold, FoldError> {
-        at_once(Fold::compile_with_pauses(module, limits))
+        work::finish(Fold::compile_with_pauses(module, limits))
     }
 
     /// [`Self::compile`] with pauses.
@@ -116,7 +115,7 @@ impl Fold {
     /// # Errors
     /// If the fold does not support such streams.
     pub fn start(&self, input: Input, limits: &Limits) -> Result<Instance, FoldError> {
-        at_once(self.start_with_pauses(input, limits))
+        work::finish(self.start_with_pauses(input, limits))
     }
 
     /// [`Self::start`] with pauses.
@@ -198,7 +197,7 @@ impl Instance {
     /// # Errors
     /// If an event or a limit stops the fold. The state then contains everything before that event, and the instance can still be used.
     pub fn fold(&mut self, page: &[u8]) -> Result<(), FoldError> {
-        at_once(self.fold_with_pauses(page, &|| false))
+        work::finish(self.fold_with_pauses(page, &|| false))
     }
 
     /// [`Self::fold`] with pauses. A module that has got further asks `must_end` between its calls, and then ends with an error
@@ -254,7 +253,7 @@ impl Instance {
     /// # Errors
     /// If the state is too large, or a module fails.
     pub fn save(&mut self) -> Result<Bytes, FoldError> {
-        at_once(self.save_with_pauses())
+        work::finish(self.save_with_pauses())
     }
 
     /// [`Self::save`] with pauses.
@@ -270,7 +269,7 @@ impl Instance {
     /// # Errors
     /// If the fold cannot read it. The instance is then unchanged.
     pub fn load(&mut self, state: &[u8]) -> Result<(), FoldError> {
-        at_once(self.load_with_pauses(state))
+        work::finish(self.load_with_pauses(state))
     }
 
     /// [`Self::load`] with pauses.

@@ -3,7 +3,7 @@
 
 use std::future::poll_fn;
 use std::pin::pin;
-use std::task::{Context, Poll, Waker};
+use std::task::Poll;
 use std::time::Duration;
 
 use ursula_common::clock::{Clock, SystemClock};
@@ -19,16 +19,6 @@ pub(crate) async fn pause() {
         Poll::Pending
     })
     .await;
-}
-
-/// Does the work without pauses.
-pub(crate) fn at_once<T>(work: impl Future<Output = T>) -> T {
-    let mut work = pin!(work);
-    loop {
-        if let Poll::Ready(result) = work.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
-            return result;
-        }
-    }
 }
 
 /// Adds the time of the work to `busy`. Its pauses do not count.

@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use ursula_common::work;
+
 use super::*;
 use crate::{Fold, Input, Instance};
 
@@ -283,7 +285,7 @@ fn count_pauses<T>(work: impl Future<Output = T>) -> (T, usize) {
         pauses += usize::from(result.is_pending());
         result
     });
-    (crate::pauses::at_once(counting), pauses)
+    (work::finish(counting), pauses)
 }
 
 #[test]

@@ -1,8 +1,9 @@
 //! Prepared modules compute the same as their originals, pay for what they execute, and count their memory.
 
+use ursula_common::work;
+
 use super::prepare::PROGRAM_BYTES_MAX;
 use super::*;
-use crate::pauses::at_once;
 use crate::tests::Random;
 use crate::{Fold, Input};
 
@@ -141,8 +142,8 @@ fn a_late_call_fails_for_its_fuel_if_that_ends_in_the_overtime() {
         let next =
             format!("(i32.lt_u (local.tee $step (i32.add (local.get $step) (i32.const 1))) (i32.const {steps}))");
         let module = Module::compile(&fold_with("", &format!("(loop $next (br_if $next {next}))"))).expect("a module");
-        let mut machine = at_once(module.start(&limits)).expect("an instance");
-        at_once(machine.fold(b"[1]", overtime_factor)).map_err(|error| error.cause)
+        let mut machine = work::finish(module.start(&limits)).expect("an instance");
+        work::finish(machine.fold(b"[1]", overtime_factor)).map_err(|error| error.cause)
     };
     assert_eq!(fold(u32::MAX, 0), Err(Cause::Time));
     assert_eq!(fold(u32::MAX, u32::MAX), Err(Cause::Fuel));
