@@ -7,7 +7,7 @@ use super::{assert_none, files, read};
 
 /// Modules from the lowest to the highest, a layer on each line. An entry below a module, such as `http/origin`, gives a file
 /// a place of its own.
-const LAYERS: [(&str, &[&str]); 2] = [
+const LAYERS: [(&str, &[&str]); 3] = [
     (
         "storage-node/src",
         &[
@@ -33,18 +33,28 @@ const LAYERS: [(&str, &[&str]); 2] = [
             "http/audit app http/handlers http/server http process",
         ],
     ),
+    (
+        "gateway/protocol/src",
+        &[
+            // Headers, queries, paths and errors.
+            "rejection headers query at status content fold_name path etag encoding body json_check response refuse",
+            // Features, each with its parser and its responses.
+            "access cors quota cursor sse records filter multipart attributes exists create append read describe snapshot",
+            "bootstrap bucket list search follow fold deletion control console health",
+            // The router.
+            "respond request parameters router",
+        ],
+    ),
 ];
+
+/// Folders of crates, and the modules in each whose files must not import each other in a circle, even within a layer.
+const WITHOUT_CYCLES: [(&str, &str); 2] = [("gateway/protocol/src", ""), ("gateway/src", "http/handlers")];
 
 #[test]
 fn files_import_only_from_lower_layers() {
     let mut wrong = BTreeSet::new();
     for (folder, layers) in LAYERS {
-        let sources = files(&[".rs"]).into_iter().filter_map(|file| {
-            let module = file.strip_prefix(folder).ok()?.with_extension("").to_string_lossy().into_owned();
-            let is_test = module.split('/').any(|part| part == "tests");
-            (!is_test && module != "main").then(|| (module, read(&file)))
-        });
-        wrong.extend(violations(sources, layers).into_iter().map(|what| format!("{folder}/{what}")));
+        wrong.extend(violations(sources(folder), layers).into_iter().map(|what| format!("{folder}/{what}")));
     }
     assert_none("files that do not keep to the layers", &Vec::from_iter(wrong));
 }
@@ -71,9 +81,58 @@ fn finds_imports_from_higher_layers() {
     assert_eq!(Vec::from_iter(found), expected);
 }
 
-/// `sources` are modules (`group/state`, or `lib` for the root) with their text.
+#[test]
+fn files_import_each_other_without_cycles() {
+    let found = WITHOUT_CYCLES.into_iter().flat_map(|(folder, prefix)| {
+        let cyclic = in_cycles(sources(folder)).into_iter().filter(move |module| module.starts_with(prefix));
+        cyclic.map(move |module| format!("{folder}/{module}.rs"))
+    });
+    assert_none("files in a cycle of imports", &Vec::from_iter(found));
+}
+
+#[test]
+fn finds_cycles_of_imports() {
+    let sources = [
+        ("lib", "mod a; mod b; mod c; mod d; pub use a::A;"),
+        ("a", "mod inner; use inner::Inner;"),
+        ("a/inner", "use crate::b::B;"),
+        ("b", "use crate::{A, c::C};"),
+        ("c", "pub(in crate::a) struct C; use crate::c::C as Own;"),
+        ("d", "use crate::A;"),
+    ];
+    assert_eq!(in_cycles(sources.map(|(module, text)| (module.to_owned(), text.to_owned()))), ["a", "a/inner", "b"]);
+}
+
+/// The modules in a folder (`group/state`, or `lib` for the root) with their text, without tests.
+fn sources(folder: &str) -> impl Iterator<Item = (String, String)> {
+    files(&[".rs"]).into_iter().filter_map(move |file| {
+        let module = file.strip_prefix(folder).ok()?.with_extension("").to_string_lossy().into_owned();
+        let is_test = module.split('/').any(|part| part == "tests");
+        (!is_test && module != "main").then(|| (module, read(&file)))
+    })
+}
+
+/// The modules that import themselves through others.
+fn in_cycles(sources: impl IntoIterator<Item = (String, String)>) -> Vec<String> {
+    let modules = Modules::new(sources);
+    let imports = |module: &str| -> Vec<String> {
+        let targets = modules.0[module].iter().filter_map(|path| modules.resolve(module, &path.parts));
+        targets.filter(|target| target != module && target != ROOT).collect()
+    };
+    let reaches_itself = |module: &&String| {
+        let (mut reached, mut open) = (BTreeSet::new(), imports(module));
+        while let Some(next) = open.pop() {
+            if reached.insert(next.clone()) {
+                open.extend(imports(&next));
+            }
+        }
+        reached.contains(*module)
+    };
+    modules.0.keys().filter(reaches_itself).cloned().collect()
+}
+
 fn violations(sources: impl IntoIterator<Item = (String, String)>, layers: &[&str]) -> BTreeSet<String> {
-    let modules = Modules(sources.into_iter().map(|(module, text)| (module, Path::all(&text))).collect());
+    let modules = Modules::new(sources);
     let order: Vec<&str> = layers.iter().flat_map(|layer| layer.split(' ')).collect();
     let layer_of = |module: &str| {
         let is_below =
@@ -105,6 +164,10 @@ const ROOT: &str = "lib";
 struct Modules(BTreeMap<String, Vec<Path>>);
 
 impl Modules {
+    fn new(sources: impl IntoIterator<Item = (String, String)>) -> Modules {
+        Modules(sources.into_iter().map(|(module, text)| (module, Path::all(&text))).collect())
+    }
+
     /// The module that defines what `path` names in `module`; `None` if another crate does.
     fn resolve(&self, module: &str, path: &[String]) -> Option<String> {
         let parent = |module: &str| module.rsplit_once('/').map_or(ROOT, |(parent, _)| parent).to_owned();
@@ -152,7 +215,8 @@ impl Path {
         for (start, is_import) in [("use ", true), ("crate::", false), ("super::", false)] {
             for (at, _) in text.match_indices(start) {
                 let is_inside = text[..at].ends_with(|before: char| before.is_alphanumeric() || "_:".contains(before));
-                if !is_inside {
+                // A visibility imports nothing.
+                if !is_inside && !text[..at].ends_with("pub(in ") {
                     let tree = if is_import { &text[at + start.len()..] } else { &text[at..] };
                     Path::read(tree, &[], is_import, &mut found);
                 }
