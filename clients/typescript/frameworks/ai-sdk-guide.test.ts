@@ -8,11 +8,10 @@ import { test } from "node:test"
 import { ursula } from "ursula-client"
 import { attributes } from "ursula-client/find"
 
-import { Browser, chromium, serve } from "../tests/lib/browser.js"
+import { Browser, CHROMIUM, serve } from "../tests/lib/browser.js"
 import type { Page } from "../tests/lib/browser.js"
 import { Guide, Server, eventually, freePort } from "./harness.js"
 
-const program = chromium()
 const TEXT = `Array.from(document.querySelectorAll("p"), (p) => p.innerText + "\\n").join("")`
 
 /** With this, answer number `n` waits before its last word until the stream `gate/n` is closed. */
@@ -26,10 +25,10 @@ async function ask(page: Page, question: string): Promise<void> {
   await page.until(`document.querySelector("input")`)
   await page.evaluate(`document.querySelector("input").focus()`)
   await page.type(question)
-  await page.press("Enter", 13)
+  await page.press("Enter")
 }
 
-test("ai-sdk: the guide in a browser", { skip: program ? false : "there is no Chromium on PATH" }, async (t) => {
+test("ai-sdk: the guide in a browser", { skip: CHROMIUM ? false : "there is no Chromium on PATH" }, async (t) => {
   const server = await Server.start(t)
   const port = await freePort()
   const guide = new Guide("ai-sdk", {
@@ -47,7 +46,7 @@ test("ai-sdk: the guide in a browser", { skip: program ? false : "there is no Ch
   // The `tsconfig.json` of the tests would lead esbuild to the sources instead of the installed package.
   writeFileSync(join(guide.folder, "tsconfig.json"), "{}")
   execFileSync("bash", ["-c", /^npx .*$/m.exec(guide.text)![0]], { cwd: guide.folder, stdio: "pipe" })
-  const browser = await Browser.start(t, program!)
+  const browser = await Browser.start(t)
   const url = `${await serve(t, guide.folder)}/page.html#first`
   const [a, b] = [await browser.open(url), await browser.open(url)]
   await backend.reached("listening")

@@ -6,7 +6,7 @@ import { fileURLToPath } from "node:url"
 
 import * as Y from "yjs"
 
-import { Browser, chromium } from "./lib/browser.js"
+import { Browser } from "./lib/browser.js"
 import { bundle } from "./lib/guides.js"
 import { Server, clientOf, eventually, pushFold } from "./lib/processes.js"
 
@@ -29,7 +29,7 @@ function type(): { updates: Uint8Array[]; text: string } {
 
 await test("opens a long document", async (t) => {
   const server = await Server.durable(t)
-  const browser = await Browser.start(t, chromium() ?? assert.fail("there is no Chromium on PATH"))
+  const browser = await Browser.start(t)
   const url = `${server.url}/v1/stream/page`
   const body = `<script type="module">${bundle(SCRIPT)}</script>`
   await fetch(url, { method: "PUT", headers: { "content-type": "text/html" }, body })

@@ -5,12 +5,10 @@ import type { TestContext } from "node:test"
 
 import { readHistory } from "ursula-client/yjs"
 
-import { Browser, chromium } from "./lib/browser.js"
+import { Browser, CHROMIUM } from "./lib/browser.js"
 import type { Page } from "./lib/browser.js"
 import * as guides from "./lib/guides.js"
 import { Server, clientOf, eventually, freshName, suiteOwner } from "./lib/processes.js"
-
-const program = chromium()
 
 const shows = (page: Page, status: string) => page.until(`document.querySelector("output").textContent === "${status}"`)
 
@@ -28,7 +26,7 @@ function text(page: Page): Promise<string> {
   })()`)
 }
 
-suite("editor", { skip: program ? false : "there is no Chromium on PATH" }, () => {
+suite("editor", { skip: CHROMIUM ? false : "there is no Chromium on PATH" }, () => {
   const owner = suiteOwner()
   let server: Server
 
@@ -41,7 +39,7 @@ suite("editor", { skip: program ? false : "there is no Chromium on PATH" }, () =
   async function start(t: TestContext, changes: Record<string, string> = {}) {
     const place = guides.extract("editor", { "http://127.0.0.1:4437": server.url, ...changes })
     guides.build("editor", place)
-    return { browser: await Browser.start(t, program ?? ""), pages: await guides.pages(t, place) }
+    return { browser: await Browser.start(t), pages: await guides.pages(t, place) }
   }
 
   /** The newest version that the server has. */
@@ -83,7 +81,7 @@ suite("editor", { skip: program ? false : "there is no Chromium on PATH" }, () =
     await write(page, "ab")
     await shows(page, "saved")
     await server.stop()
-    await page.press("ArrowLeft", 37)
+    await page.press("ArrowLeft")
     await write(page, "<i>")
     await shows(page, "unsaved")
     await server.restart()
@@ -93,7 +91,7 @@ suite("editor", { skip: program ? false : "there is no Chromium on PATH" }, () =
     await page.evaluate(`document.querySelector("input").focus()`)
     for (const version of ["a<i>b", "a<ib", "a<b", "ab", "a"]) {
       assert.equal(await page.evaluate(`document.querySelector("pre").textContent`), version)
-      await page.press("ArrowLeft", 37)
+      await page.press("ArrowLeft")
     }
     assert.match(await page.evaluate(`document.querySelector("time").textContent`), /\d:\d\d/)
   })

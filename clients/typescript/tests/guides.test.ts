@@ -3,13 +3,12 @@ import assert from "node:assert/strict"
 import { before, suite, test } from "node:test"
 import type { TestContext } from "node:test"
 
-import { Browser, chromium } from "./lib/browser.js"
+import { Browser, CHROMIUM } from "./lib/browser.js"
 import type { Page } from "./lib/browser.js"
 import * as guides from "./lib/guides.js"
 import { Server, clientOf, eventually, freePort, freshName, suiteOwner } from "./lib/processes.js"
 
-const program = chromium()
-const options = { skip: program ? false : "there is no Chromium on PATH" }
+const options = { skip: CHROMIUM ? false : "there is no Chromium on PATH" }
 
 suite("guides", () => {
   const owner = suiteOwner()
@@ -51,7 +50,7 @@ suite("guides", () => {
 
   test("agent-log: the page shows the log and stops the agent", options, async (t) => {
     const place = guides.extract("agent-log", addresses())
-    const browser = await Browser.start(t, program ?? "")
+    const browser = await Browser.start(t)
     const run = freshName()
     const page = await browser.open(`${await guides.pages(t, place)}/page.html#${run}`)
     const agent = guides.start(t, place, "agent.mjs", run)
@@ -83,7 +82,7 @@ suite("guides", () => {
         ),
       "the backend",
     )
-    const browser = await Browser.start(t, program ?? "")
+    const browser = await Browser.start(t)
     const id = freshName("chat").replace("/", "-")
     const url = `${await guides.pages(t, place)}/page.html#${id}`
     return { backend, chat: clientOf(server).stream(`chat/${id}`), open: () => browser.open(url) }
@@ -93,7 +92,7 @@ suite("guides", () => {
     await page.until(`document.querySelector("input")`)
     await page.evaluate(`document.querySelector("input").focus()`)
     await page.type(question)
-    await page.press("Enter", 13)
+    await page.press("Enter")
   }
 
   /** Changes of the guide after which the model ends its answer number `n` only at `finish(n)`. */

@@ -9,7 +9,7 @@ import type { TestContext } from "node:test"
 import { fileURLToPath } from "node:url"
 import { gzipSync } from "node:zlib"
 
-import { Browser, chromium, serve } from "./lib/browser.js"
+import { Browser, CHROMIUM, serve } from "./lib/browser.js"
 import { bundle, install } from "./lib/guides.js"
 import { Server, clientOf, freshName } from "./lib/processes.js"
 
@@ -102,7 +102,7 @@ suite("package", () => {
     }
   })
 
-  test("the bundle works in a browser", { skip: chromium() ? false : "there is no Chromium on PATH" }, async (t) => {
+  test("the bundle works in a browser", { skip: CHROMIUM ? false : "there is no Chromium on PATH" }, async (t) => {
     const server = await Server.start(t)
     const pages = temporary(t)
     writeFileSync(join(pages, "ursula.js"), bundle("ursula-client"))
@@ -113,7 +113,7 @@ suite("package", () => {
       window.client = ursula("${server.url}")
     </script>`,
     )
-    const browser = await Browser.start(t, chromium() ?? "")
+    const browser = await Browser.start(t)
     const page = await browser.open(`${await serve(t, pages)}/page.html`)
     await page.until("window.client")
     const name = freshName()
@@ -135,11 +135,11 @@ suite("package", () => {
     assert.equal((await clientOf(server).stream(name).read()).length, 20002)
   })
 
-  test("a page of another origin finds things", { skip: chromium() ? false : "there is no Chromium on PATH" }, async (t) => {
+  test("a page of another origin finds things", { skip: CHROMIUM ? false : "there is no Chromium on PATH" }, async (t) => {
     const [server, pages] = [await Server.start(t), temporary(t)]
     writeFileSync(join(pages, "ursula.js"), bundleWithFind(t))
     writeFileSync(join(pages, "page.html"), `<script type="module">import * as all from "./ursula.js"; window.all = all</script>`)
-    const browser = await Browser.start(t, chromium() ?? "")
+    const browser = await Browser.start(t)
     const page = await browser.open(`${await serve(t, pages)}/page.html`)
     await page.until("window.all")
     const result = await page.evaluate(`(async () => {

@@ -1,9 +1,8 @@
 // Runs `lib/soak.ts` here, or in a headless Chromium: `soak.js [--browser] URL PREFIX`.
-import assert from "node:assert/strict"
 import { createInterface } from "node:readline"
 import { fileURLToPath } from "node:url"
 
-import { Browser, chromium, serve } from "./lib/browser.js"
+import { Browser, serve } from "./lib/browser.js"
 import { soak } from "./lib/soak.js"
 
 const [prefix = "", url = "", flag] = process.argv.slice(2).toReversed()
@@ -14,12 +13,10 @@ async function* allowed(): AsyncGenerator<number> {
 }
 
 async function soakInBrowser(): Promise<string> {
-  const program = chromium()
-  assert.ok(program, "there is no Chromium on PATH")
   const ends: (() => unknown)[] = []
   const owner = { after: (end: () => unknown) => ends.push(end) }
   try {
-    const browser = await Browser.start(owner, program)
+    const browser = await Browser.start(owner)
     const files = await serve(owner, fileURLToPath(new URL("..", import.meta.url)))
     const page = await browser.open(`${files}/tests/soak.html`)
     await page.until("window.allowed")

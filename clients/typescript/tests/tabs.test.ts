@@ -7,7 +7,7 @@ import { suite, test } from "node:test"
 import type { TestContext } from "node:test"
 import { fileURLToPath } from "node:url"
 
-import { Browser, chromium, serve } from "./lib/browser.js"
+import { Browser, CHROMIUM, serve } from "./lib/browser.js"
 import type { Page } from "./lib/browser.js"
 import { bundle } from "./lib/guides.js"
 import { Proxy, Server, clientOf, freshName } from "./lib/processes.js"
@@ -28,14 +28,14 @@ async function open(t: TestContext, url: string, name: string, count: number): P
       for await (const { data } of events) seen.push(data)
     </script>`,
   )
-  const [browser, site] = [await Browser.start(t, chromium() ?? ""), await serve(t, folder)]
+  const [browser, site] = [await Browser.start(t), await serve(t, folder)]
   const pages: Page[] = []
   for (let n = 0; n < count; n += 1) pages.push(await browser.open(`${site}/page.html#${n % 2}`))
   for (const page of pages) await page.until("seen.length === 1")
   return pages
 }
 
-suite("tabs", { skip: chromium() ? false : "there is no Chromium on PATH" }, () => {
+suite("tabs", { skip: CHROMIUM ? false : "there is no Chromium on PATH" }, () => {
   for (const count of [6, 8]) {
     test(`${count} tabs write, and each gets every message once`, async (t) => {
       const server = await Server.start(t)

@@ -1,6 +1,8 @@
 // What the model tests draw from: seeds, random numbers and faults of the proxy.
 import type { Fault } from "./processes.js"
 
+export { generator, seedsOf } from "../../../testing/kit.mjs"
+
 export const refusal = (code: string, retry: string) => ({ error: { code, message: code, retry } })
 export const FAULTS: Fault[] = [
   { fault: "delay", delay_ms: 40 },
@@ -14,15 +16,3 @@ export const FAULTS: Fault[] = [
 ]
 /** The faults that a call survives in any order. Two refused tokens in a row end it. */
 export const TRANSIENT = FAULTS.filter(({ status }) => status !== 401)
-
-/** The seeds from 1 to URSULA_SEEDS, or only URSULA_SEED. */
-export function seedsOf(byDefault: number): number[] {
-  const { URSULA_SEED: only, URSULA_SEEDS: count = byDefault } = process.env
-  return only ? [Number(only)] : Array.from({ length: Number(count) }, (_, n) => n + 1)
-}
-
-/** Whole numbers below a limit, from a linear congruential generator. */
-export function generator(seed: number): (limit: number) => number {
-  let state = Math.imul(seed, 0x9e3779b1)
-  return (limit) => Math.floor((((state = Math.imul(state, 1664525) + 1013904223) >>> 0) / 2 ** 32) * limit)
-}

@@ -1,14 +1,12 @@
 // Servers and proxies that tests start. They end with the test.
 import assert from "node:assert/strict"
-import { execFile, spawn } from "node:child_process"
-import type { ChildProcess } from "node:child_process"
+import { execFile } from "node:child_process"
 import { once } from "node:events"
 import { mkdtempSync, readFileSync, rmSync } from "node:fs"
 import { createServer } from "node:net"
 import type { AddressInfo } from "node:net"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
-import { createInterface } from "node:readline"
 import { after } from "node:test"
 import { setTimeout as startTimer } from "node:timers"
 import { setTimeout as sleep } from "node:timers/promises"
@@ -18,17 +16,18 @@ import { inspect } from "node:util"
 import { ursula } from "ursula-client"
 import type { ClientOptions, Ursula } from "ursula-client"
 
+import { DEV, PATIENCE_MS, logsOfAll, program, start } from "../../../testing/kit.mjs"
+import type { Owner, Started } from "../../../testing/kit.mjs"
+
+export { PATIENCE_MS, keepLog } from "../../../testing/kit.mjs"
+export type { Owner }
+
 /** Files that all clients share. */
 export const shared = fileURLToPath(new URL("../../../testing", import.meta.url))
 
 /** The content of a file of shared cases. */
 export function vectors(name: string): any {
   return JSON.parse(readFileSync(join(shared, "vectors", `${name}.json`), "utf8"))
-}
-
-/** A test or a suite, which ends what it has started. */
-export interface Owner {
-  after(end: () => unknown): void
 }
 
 /** The suite in which this is called. */
@@ -40,60 +39,9 @@ export function suiteOwner(): Owner {
   return { after: (end) => ends.push(end) }
 }
 
-/** How long a test waits for a condition. Only a failing test waits that long. */
-export const PATIENCE_MS = Number(process.env["URSULA_PATIENCE_MS"] ?? 180_000)
-const LOG_LINES_MAX = 50
-
-/** The last lines of each process of a test or a suite that has not ended. */
-const logs = new Map<ChildProcess, string[]>()
-
-/** Keeps what a process prints, for the report of a failed wait. */
-export function keepLog(owner: Owner, child: ChildProcess): string[] {
-  const lines: string[] = []
-  logs.set(child, lines)
-  owner.after(() => logs.delete(child))
-  for (const stream of [child.stdout!, child.stderr!]) {
-    createInterface(stream).on("line", (line) => lines.push(line) > LOG_LINES_MAX && lines.shift())
-  }
-  return lines
-}
-
-function logsOfAll(): string {
-  const parts = Array.from(logs, ([{ spawnargs, exitCode, signalCode }, lines]) => {
-    const end = exitCode ?? signalCode
-    return [`--- ${spawnargs.join(" ")} (${end === null ? "running" : `ended with ${end}`})`, ...lines]
-  })
-  return parts.flat().join("\n")
-}
-
-const children = new Set<ChildProcess>()
-process.once("exit", () => children.forEach((child) => child.kill("SIGKILL")))
-
-/** A child process, from when it has printed a line with a URL. */
-async function start(
-  owner: Owner,
-  program: string,
-  args: string[],
-  env = {},
-): Promise<{ url: string; child: ChildProcess }> {
-  const child = spawn(program, args, { env: { ...process.env, ...env }, stdio: ["ignore", "pipe", "pipe"] })
-  children.add(child)
-  owner.after(() => child.kill("SIGKILL"))
-  const output = keepLog(owner, child)
-  return new Promise((resolve, reject) => {
-    const look = () => {
-      const [url] = /https?:\/\/[^\s"]+/.exec(output.find((line) => line.includes("http")) ?? "") ?? []
-      if (url) resolve({ url, child })
-    }
-    createInterface(child.stdout).on("line", () => queueMicrotask(look))
-    child.on("error", reject)
-    child.on("exit", (code) => reject(new Error(`${program} ended with ${code}:\n${output.join("\n")}`)))
-  })
-}
-
 /** A server of its own. */
 export class Server {
-  #child: ChildProcess | undefined
+  #process: Started | undefined
   url = ""
 
   private constructor(
@@ -138,26 +86,16 @@ export class Server {
 
   async restart(): Promise<void> {
     await this.stop()
-    const program = process.env["URSULA_PROGRAM"]
-    assert.ok(program, "URSULA_PROGRAM is the path of the program `ursula`")
-    const listen = this.url ? new URL(this.url).host : "127.0.0.1:0"
-    const free = "127.0.0.1:0"
-    const operations = ["--operations-listen", free, "--node-operations-listen", free]
-    const command = this.isCluster ? ["cluster", "local"] : ["dev", ...operations]
-    const flags = [...command, "--listen", listen, ...this.flags]
-    const { url, child } = await start(this.owner, program, flags, { RUST_LOG: "warn", NO_COLOR: "1", ...this.settings })
-    this.url = url
-    this.#child = child
+    const listen = ["--listen", this.url ? new URL(this.url).host : "127.0.0.1:0"]
+    const flags = [...(this.isCluster ? ["cluster", "local"] : DEV), ...listen, ...this.flags]
+    this.#process = await start(this.owner, program(), flags, this.settings)
+    this.url = this.#process.url
   }
 
   /** Ends the process at once, as a crash does, or those of a cluster. */
   async stop(): Promise<void> {
-    const child = this.#child
-    if (!child || child.exitCode !== null || child.signalCode !== null) return
-    const ended = new Promise((resolve) => child.once("exit", resolve))
     // A cluster kills its processes, and ends after them.
-    child.kill(this.isCluster ? "SIGTERM" : "SIGKILL")
-    await ended
+    await this.#process?.stop(this.isCluster ? "SIGTERM" : "SIGKILL")
   }
 }
 

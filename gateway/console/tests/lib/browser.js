@@ -2,32 +2,19 @@
 // With CONSOLE_FROM_SOURCE=1, pages get the files of `src` instead of those in the program.
 
 import assert from "node:assert/strict"
-import { existsSync } from "node:fs"
-import { delimiter, join } from "node:path"
+import { join } from "node:path"
 import { fileURLToPath } from "node:url"
 
 import axe from "axe-core"
 import { chromium } from "playwright-core"
 
-import { PATIENCE_MS } from "./server.js"
+import { PATIENCE_MS, launchBrowser } from "../../../../clients/testing/kit.mjs"
 
 const SOURCES = fileURLToPath(new URL("../../src", import.meta.url))
 const CONNECTIONS_MAX = 2
 
-/** The path of a browser, if there is one. */
-export const CHROMIUM = (process.env.PATH ?? "")
-  .split(delimiter)
-  .flatMap((folder) => ["chromium", "google-chrome"].map((name) => join(folder, name)))
-  .find((path) => existsSync(path))
-
-/** Starts a browser that can resolve no name, so that it reaches only the servers of the test. */
-export async function launch(owner) {
-  const isolation = ["--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--no-proxy-server", "--disable-quic"]
-  const args = [...isolation, "--disable-gpu", "--disable-smooth-scrolling"]
-  const browser = await chromium.launch({ executablePath: CHROMIUM, args, timeout: PATIENCE_MS })
-  owner.after(() => browser.close())
-  return browser
-}
+export { CHROMIUM } from "../../../../clients/testing/kit.mjs"
+export const launch = (owner) => launchBrowser(owner, chromium)
 
 /** Runs in each page before its scripts. A request counts until its signal is aborted, which the console does at its end. */
 function watch(connectionsMax) {

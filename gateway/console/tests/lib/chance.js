@@ -1,10 +1,8 @@
 // Seeded random numbers and JSON texts. URSULA_SEEDS sets how many seeds run, and URSULA_SEED repeats one.
 
-/** The seeds from 1 to URSULA_SEEDS, or only URSULA_SEED. */
-export function seedsOf(byDefault) {
-  const { URSULA_SEED: only, URSULA_SEEDS: count = byDefault } = process.env
-  return only ? [Number(only)] : Array.from({ length: Number(count) }, (_, index) => index + 1)
-}
+import { generator, seedsOf } from "../../../../clients/testing/kit.mjs"
+
+export { seedsOf }
 
 /** Runs a check with each seed, and names the seed that fails. */
 export async function forSeeds(byDefault, check) {
@@ -22,16 +20,9 @@ const LETTERS = ["a", "b", " ", ",", ":", "{", "}", "[", "]", "é", "😀", "\u2
 const KEYS = ['"a"', '"b"', '"\\u0061"', '"2"', '"1"', '""', '"__proto__"', '"a/b"']
 
 export class Chance {
-  #state
-
   constructor(seed) {
-    this.#state = Math.imul(seed, 0x9e3779b1)
-  }
-
-  /** A whole number below a limit. */
-  below(limit) {
-    this.#state = (Math.imul(this.#state, 1664525) + 1013904223) >>> 0
-    return Math.floor((this.#state / 2 ** 32) * limit)
+    /** A whole number below a limit. */
+    this.below = generator(seed)
   }
 
   pick(choices) {

@@ -1,36 +1,27 @@
 // Real servers for tests, and requests to them. Ports come from the kernel, and everything ends with its owner.
 
 import assert from "node:assert/strict"
-import { spawn } from "node:child_process"
+import { execFile } from "node:child_process"
 import { createPrivateKey, sign } from "node:crypto"
-import { once } from "node:events"
 import { mkdtempSync, readFileSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
-import { createInterface } from "node:readline"
 import { setTimeout as sleep } from "node:timers/promises"
+import { promisify } from "node:util"
 
-/** How long a test waits for a condition. Only a failing test waits that long. */
-export const PATIENCE_MS = Number(process.env.CONSOLE_PATIENCE_MS ?? 180_000)
+import { DEV, PATIENCE_MS, logsOfAll, program, start } from "../../../../clients/testing/kit.mjs"
+
+export { PATIENCE_MS }
 export const BUCKET = "default"
-
-const LOG_BYTES_MAX = 8000
-
-/** The processes that have not been stopped, with what they have printed. */
-const children = new Map()
-process.once("exit", () => children.forEach((_, child) => child.kill("SIGKILL")))
 
 /** Adds the logs of the servers to an error, once. */
 function withLogs(error) {
   if (!(error instanceof Error) || reported.has(error)) return error
   reported.add(error)
-  const logs = Array.from(children, ([{ spawnargs, exitCode, signalCode }, output]) => {
-    const end = exitCode ?? signalCode
-    return `\n--- ${spawnargs.join(" ")} (${end === null ? "running" : `ended with ${end}`})\n${Buffer.concat(output).subarray(-LOG_BYTES_MAX)}`
-  })
+  const logs = `\n${logsOfAll()}`
   // Some reporters print the stack, and others the message.
   const { stack, message } = error
-  return Object.defineProperties(error, { stack: { value: stack + logs.join("") }, message: { value: message + logs.join("") } })
+  return Object.defineProperties(error, { stack: { value: stack + logs }, message: { value: message + logs } })
 }
 const reported = new WeakSet()
 
@@ -81,24 +72,10 @@ export class Owner {
   }
 }
 
-function launch(args) {
-  const program = process.env.URSULA_PROGRAM
-  assert.ok(program, "URSULA_PROGRAM is the path of the program `ursula`")
-  const child = spawn(program, args, { env: { ...process.env, RUST_LOG: "warn", NO_COLOR: "1" }, stdio: ["ignore", "pipe", "pipe"] })
-  const output = []
-  children.set(child, output)
-  for (const stream of [child.stdout, child.stderr]) stream.on("data", (chunk) => output.push(chunk))
-  const ended = once(child, "close").then(([code]) => ({ code, output: Buffer.concat(output).toString() }))
-  return { child, ended }
-}
-
 /** Runs `ursula` to its end, and returns what it has printed. */
 export async function run(...args) {
-  const { child, ended } = launch(args)
-  const { code, output } = await ended
-  children.delete(child)
-  assert.equal(code, 0, output)
-  return output
+  const { stdout, stderr } = await promisify(execFile)(program(), args)
+  return stdout + stderr
 }
 
 /** A key that signs tokens, and the flags of a server that accepts them. */
@@ -125,11 +102,11 @@ export class Dev {
   /** What the requests of the test itself send. */
   token
   #process
-  #flags
+  #start
 
   static async start(owner, flags = []) {
     const dev = new Dev()
-    dev.#flags = flags
+    dev.#start = () => start(owner, program(), [...DEV, "--listen", "127.0.0.1:0", ...flags])
     owner.after(() => dev.stop())
     await dev.restart()
     return dev
@@ -137,23 +114,14 @@ export class Dev {
 
   async restart() {
     await this.stop()
-    const listeners = ["--listen", "--operations-listen", "--node-operations-listen"].flatMap((flag) => [flag, "127.0.0.1:0"])
-    const { child, ended } = (this.#process = launch(["dev", ...listeners, ...this.#flags]))
-    this.url = await new Promise((resolve, reject) => {
-      createInterface(child.stdout).on("line", (line) => {
-        const [url] = /https?:\/\/127\.0\.0\.1:\d+/.exec(line) ?? []
-        if (url) resolve(url)
-      })
-      ended.then(({ code, output }) => reject(new Error(`the server ended with ${code}:\n${output}`)), reject)
-    })
+    this.#process = await this.#start()
+    this.url = this.#process.url
   }
 
   /** Ends the process at once, as a crash does. */
   async stop() {
     this.url = undefined
-    this.#process?.child.kill("SIGKILL")
-    await this.#process?.ended
-    children.delete(this.#process?.child)
+    await this.#process?.stop()
   }
 
   /** Sends a request below the bucket, again while the server asks for that, and expects success. */
