@@ -79,10 +79,10 @@ bench-peers *flags:
 bench-against revision *flags:
     python3 bench/peers --against {{ revision }} {{ flags }}
 
-# CPU time and pack size of appends, compared with a program that `bench-against` has built: `just bench-costs target/against/ursula-COMMIT`
-bench-costs program *flags:
+# Run a script in bench/ with a release build: access, costs, finding, fold_costs, scrapes, subscriptions, tenants or times
+measure script *flags:
     cargo build --release -p ursula
-    python3 -B bench/costs.py {{ program }} {{ flags }}
+    python3 -B bench/{{ script }}.py {{ flags }}
 
 # Load on a cluster of processes that are killed, frozen and cut off; checks every response: `just soak --minutes 60`
 soak *flags:
@@ -135,41 +135,16 @@ cold *flags: _install-garage
     cargo build --release -p ursula -p ursula-bench
     bench/cold.sh {{ flags }}
 
-# Cost of Prometheus scrapes every 5 s. Goal: at most 3 % of the appends for each CPU second
-scrapes *rounds:
-    cargo build --release -p ursula
-    bench/scrapes.sh {{ rounds }}
-
-# Latency of one bucket beside another one whose clients exceed its quota at full speed. Goal: p99 at most 1.3 times the normal value
-tenants *flags:
-    cargo build --release -p ursula
-    bench/tenants.sh {{ flags }}
-
-# Cost of tokens, and of TLS in the gateway and in nginx in front of it: `just access`, or `just access 5 20` for 5 rounds of 20 s
-access *rounds:
-    cargo build --release -p ursula
-    bench/access.sh {{ rounds }}
-
 # Individual appends of each client library, acknowledged on disk. Goal: 50,000 a second in Rust and TypeScript, 20,000 in Python
 bench-clients *rounds:
     cargo build --release -p ursula -p ursula-client --bins --example appends
     cd clients/typescript && npm ci --silent && npm run --silent build:tests
-    bench/clients.sh {{ rounds }}
+    python3 -B bench/clients.py {{ rounds }}
 
 # A conversation of 500 turns with LangGraph's savers and ours. Needs Debian's postgresql, and `just test-frameworks` before
 bench-checkpointers *flags:
     cargo build --release -p ursula
     "${CARGO_TARGET_DIR:-target}/frameworks/bin/python" -B bench/checkpointers.py {{ flags }}
-
-# Reads by time in 100,000 events of one hour: `just bench-times --store s3://BUCKET/PREFIX`. Goal: 20 ms from memory, 200 ms from the store
-bench-times *flags:
-    cargo build --release -p ursula
-    python3 -B bench/times.py {{ flags }}
-
-# The last events, the latest streams, filters, and appends beside a search. Goal: 2 ms, 20 ms among a million, 300 MB/s on one core
-bench-finding *flags:
-    cargo build --release -p ursula
-    python3 -B bench/finding.py {{ flags }}
 
 # Events per second of built-in folds and these modules, reads of states, appends beside harmful modules, a Yjs document in a browser
 bench-folds *modules:
@@ -179,20 +154,10 @@ bench-folds *modules:
     cd clients/typescript && npm ci --silent && npm ci --silent --prefix guides && npm run --silent build:tests
     URSULA_PROGRAM=target/release/ursula node clients/typescript/target/bench-yjs.js
 
-# Idle buckets with folds, and small appends to a large state, compared with a program that `bench-against` has built
-bench-fold-costs program *flags:
-    cargo build --release -p ursula
-    python3 -B bench/fold_costs.py {{ program }} {{ flags }}
-
 # Time from an append to one of 1,000 workers while leaders and gateways are killed. Goal: at most 5 s after service resumes
 bench-workers:
     cargo build --release -p ursula -p ursula-gateway -p ursula-storage-node
     cargo test --release -p ursula-tests --test it -- --nocapture nightly_a_thousand_workers
-
-# CPU time for each message of a subscription with 200,000 short-lived streams. Goal: at the end at most 1.5 times that at the beginning
-bench-subscriptions *flags:
-    cargo build --release -p ursula
-    python3 -B bench/subscriptions.py {{ flags }}
 
 # Check licences, versions and origins of dependencies; needs cargo-deny
 deny:

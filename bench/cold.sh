@@ -17,11 +17,7 @@ stop() {
 trap stop EXIT
 trap 'exit 130' INT TERM
 
-free_port() {
-    local port
-    while port=$((20000 + RANDOM % 10000)); (exec 3<>"/dev/tcp/127.0.0.1/$port") 2>/dev/null; do :; done
-    echo "$port"
-}
+free_port() { PYTHONPATH=$root/bench python3 -Bc 'import server; print(server.free_port())'; }
 
 AWS_ACCESS_KEY_ID=GK0123456789abcdef01234567
 AWS_SECRET_ACCESS_KEY=$(printf '0123456789abcdef%.0s' 1 2 3 4)

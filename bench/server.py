@@ -3,14 +3,18 @@
 import contextlib
 import dataclasses
 import http.client
+import json
 import os
 import re
+import socket
 import statistics
 import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import Any
 
 ROOT = Path(__file__).resolve().parents[1]
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
@@ -57,6 +61,9 @@ class Server:
     gateway: str
     node: str
     node_operations: str
+    gateway_operations: str = ""
+    # Only a single process has this.
+    pid: int = 0
 
     def node_metric(self, name: str) -> float:
         return metric(self.node_operations, name)
@@ -82,6 +89,18 @@ def ursula(*arguments: str, program: Path = URSULA) -> str:
     if done.returncode:
         raise SystemExit(done.stdout + done.stderr)
     return done.stdout
+
+
+def appends(url: str, *flags: str) -> dict[str, Any]:
+    """Runs the load generator, and returns its figures."""
+    command = [str(URSULA), "bench", "append", "--url", url, "--output", "json", *flags]
+    return json.loads(subprocess.run(command, stdout=subprocess.PIPE).stdout or "{}") or sys.exit("the load generator has failed")
+
+
+def free_port() -> int:
+    """A port from the kernel, for a program that cannot say which one it has got."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]
 
 
 @contextlib.contextmanager
@@ -122,12 +141,13 @@ def serve_alone(program: Path, *flags: str) -> Iterator[Server]:
     with tempfile.NamedTemporaryFile() as log, subprocess.Popen(command, stdout=log, stderr=log, env=env) as child:
         try:
             output = Path(log.name).read_text
-            banner = lambda: re.search(r"streams on http://(\S+).*http://(\S+)/metrics \(storage", output(), re.S)
+            addresses = r"streams on https?://(\S+).*http://(\S+)/metrics \(gateway.*http://(\S+)/metrics \(storage"
+            banner = lambda: re.search(addresses, output(), re.S)
             wait_for(str(program), lambda: banner() or child.poll() is not None)
             if not (found := banner()):
                 raise SystemExit(output())
-            wait_for("the server", lambda: Client(found[1]).attempt("GET", "/ready").status == 200)
-            yield Server(found[1], "", found[2])
+            wait_for("the server", lambda: Client(found[2]).attempt("GET", "/ready").status == 200)
+            yield Server(found[1], "", found[3], found[2], child.pid)
         finally:
             child.terminate()
 
