@@ -202,7 +202,7 @@ impl Feed {
             buffer.rest.extend_from_slice(&event.data);
             buffer.rest.split().freeze()
         };
-        let whole = self.form.frameable(&data, event.closed);
+        let whole = if self.form.is_shared() { self.form.frameable(&data, event.closed) } else { data.len() };
         buffer.rest.extend_from_slice(&data[whole..]);
         let records = record_ends(event.records);
         let mut content = Content { start: buffer.next, data: data.slice(..whole), records };

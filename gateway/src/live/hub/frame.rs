@@ -54,6 +54,12 @@ impl Form {
         self.format == Format::Content && self.kind.is_text()
     }
 
+    /// Whether readers can share events. A feed may begin within a character, and in charsets such as UTF-16 the bytes do not show
+    /// where the next one begins. Frames then only tell readers that they can read a page.
+    pub(crate) fn is_shared(self) -> bool {
+        self.format == Format::Records || !matches!(self.kind, DataKind::Converted(it) if !it.is_single_byte())
+    }
+
     /// How many of `bytes` can be framed now: an incomplete character waits for its remaining bytes, but a record does not.
     pub(crate) fn frameable(self, bytes: &[u8], closed: bool) -> usize {
         match self.format {

@@ -224,9 +224,8 @@ impl StreamSource {
     /// Waits for a step that no relay can take for this reader. `None` if a heartbeat or the end may be due. The relay has
     /// released the connection by then, so the two never write at the same time.
     async fn next_step(&mut self, reader: &mut Reader) -> Option<Step> {
-        if let Some(outlet) =
-            self.outlet.as_ref().filter(|_| reader.next() == self.session.position && !self.has_own_cursor())
-        {
+        let is_in_step = reader.next() == self.session.position && self.session.form.is_shared();
+        if let Some(outlet) = self.outlet.as_ref().filter(|_| is_in_step && !self.has_own_cursor()) {
             let relayed = reader.relay(outlet, self.sink.interrupted()).await;
             self.session.position = reader.next();
             if let Some(time) = relayed.sent_at {

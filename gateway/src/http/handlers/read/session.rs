@@ -162,7 +162,7 @@ impl ReadSession {
         };
         // A batch can end at the limit. A scan can also begin within a frame.
         let fits = match self.parts.filter.is_empty() {
-            true => !was_ahead && (self.left.is_none() || frame.data.is_empty()),
+            true => !was_ahead && ((self.left.is_none() && self.form.is_shared()) || frame.data.is_empty()),
             false => frame.events.is_empty() || (frame.start == self.position && self.left.is_none()),
         };
         Ok(fits.then_some(frame))

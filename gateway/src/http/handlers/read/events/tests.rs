@@ -175,6 +175,27 @@ async fn waits_silently_for_the_rest_of_a_character() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_reader_that_begins_within_a_character_does_not_garble_the_text_of_others() {
+    let utf_16: Vec<u8> = "ab가나다😀라c".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let euc_kr = b"ab\xB0\xA1\xB3\xAA\xB4\xD9\xB6\xF3c".to_vec();
+    for (charset, bytes, text) in [("utf-16le", utf_16, "ab가나다😀라c"), ("euc-kr", euc_kr, "ab가나다라c")] {
+        for size in 1..=3 {
+            let world = World::new(&format!("text/plain; charset={charset}"));
+            world.stored.append(&bytes[..3]);
+            let mut first = world.events("now").await;
+            first.take(10).await;
+            let mut client = world.events("-1").await;
+            let mut read = client.data().await;
+            for piece in bytes[3..].chunks(size) {
+                world.stored.append(piece);
+                read += &client.data().await;
+            }
+            assert_eq!(read, text, "{charset} in pieces of {size}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn sends_an_incomplete_character_at_the_end_of_the_stream() {
     let world = World::new(TEXT);
     world.stored.append(b"a\xE2");
