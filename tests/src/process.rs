@@ -1,9 +1,10 @@
 //! A program of this workspace as a child process: its output, signals and exit.
 
 use std::ffi::OsStr;
-use std::io::{BufRead, BufReader, Read};
+use std::io::{self, BufRead, BufReader, PipeWriter, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, ExitStatus, Output, Stdio};
+use std::sync::mpsc::{self, Receiver};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 
@@ -16,6 +17,8 @@ use crate::{PATIENCE, eventually};
 
 /// Lines of output that are kept; the oldest are dropped first.
 const LINES_MAX: usize = 20_000;
+/// Follows the output of a process that has exited. The pipe itself need not end, since a child of the process may have it.
+const END_MARK: &str = "\0end of output\0";
 
 /// A running program. Killed when dropped; its output is printed if the test fails.
 #[derive(Debug)]
@@ -24,6 +27,8 @@ pub struct Process {
     pid: Pid,
     child: Mutex<Child>,
     output: Arc<Mutex<Vec<String>>>,
+    /// Empty once the process has exited and `output` is complete.
+    pipes: Mutex<Vec<Pipe>>,
 }
 
 /// The path of a program of this workspace. The test command builds it before.
@@ -121,13 +126,16 @@ impl Process {
     }
 
     fn open(name: &str, mut command: Command) -> (Process, Option<ChildStdin>) {
-        command.stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = command.spawn().unwrap_or_else(|error| panic!("{name} does not start: {error}"));
         let output = Arc::new(Mutex::new(Vec::new()));
-        collect(child.stdout.take().expect("piped"), output.clone());
-        collect(child.stderr.take().expect("piped"), output.clone());
+        let pipes = [(); 2].map(|()| Pipe::collect(output.clone()));
+        let [stdout, stderr] = pipes.each_ref().map(|pipe| pipe.writer.try_clone().expect("a file descriptor"));
+        command.stdout(stdout).stderr(stderr);
+        let mut child = command.spawn().unwrap_or_else(|error| panic!("{name} does not start: {error}"));
         let (pid, input) = (Pid::from_child(&child), child.stdin.take());
-        (Process { name: name.to_owned(), pid, child: Mutex::new(child), output }, input)
+        (
+            Process { name: name.to_owned(), pid, child: Mutex::new(child), output, pipes: Mutex::new(pipes.into()) },
+            input,
+        )
     }
 
     /// Its process id.
@@ -190,9 +198,11 @@ impl Process {
         self.signal(Signal::CONT);
     }
 
-    /// Its exit status, if it has exited.
+    /// Its exit status, if it has exited. Its output is complete then.
     pub fn try_wait(&self) -> Option<ExitStatus> {
-        self.child().try_wait().expect("a child can be waited for")
+        let status = self.child().try_wait().expect("a child can be waited for")?;
+        self.pipes.lock().unwrap_or_else(PoisonError::into_inner).drain(..).for_each(Pipe::finish);
+        Some(status)
     }
 
     /// Waits for its exit.
@@ -227,23 +237,49 @@ impl Drop for Process {
         // Not `wait`, which may panic. A killed process exits.
         let _ = self.child().wait();
         if thread::panicking() {
+            self.try_wait();
             eprintln!("--- output of {} ---\n{}\n---", self.name, self.output());
         }
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "reads the output while the test runs")]
-fn collect(pipe: impl Read + Send + 'static, output: Arc<Mutex<Vec<String>>>) {
-    let read = move || {
-        for line in BufReader::new(pipe).split(b'\n') {
-            let Ok(line) = line else { return };
-            let line = String::from_utf8_lossy(&line).into_owned();
-            let mut output = output.lock().unwrap_or_else(PoisonError::into_inner);
-            if output.len() == LINES_MAX {
-                output.drain(..LINES_MAX / 2);
+/// A pipe whose lines a thread collects.
+#[derive(Debug)]
+struct Pipe {
+    writer: PipeWriter,
+    /// Reports that the thread has reached [`END_MARK`].
+    finished: Receiver<()>,
+}
+
+impl Pipe {
+    #[expect(clippy::disallowed_methods, reason = "reads the output while the test runs")]
+    fn collect(output: Arc<Mutex<Vec<String>>>) -> Pipe {
+        let (reader, writer) = io::pipe().expect("a pipe");
+        let (finish, finished) = mpsc::sync_channel(1);
+        let read = move || {
+            for line in BufReader::new(reader).split(b'\n').map_while(Result::ok) {
+                let line = String::from_utf8_lossy(&line);
+                let last = line.strip_suffix(END_MARK);
+                let mut output = output.lock().unwrap_or_else(PoisonError::into_inner);
+                if output.len() == LINES_MAX {
+                    output.drain(..LINES_MAX / 2);
+                }
+                if last != Some("") {
+                    output.push(last.unwrap_or(&line).to_owned());
+                }
+                if last.is_some() {
+                    let _ = finish.send(());
+                }
             }
-            output.push(line);
-        }
-    };
-    thread::Builder::new().name("output".to_owned()).spawn(read).expect("a thread for output");
+        };
+        thread::Builder::new().name("output".to_owned()).spawn(read).expect("a thread for output");
+        Pipe { writer, finished }
+    }
+
+    /// Waits until all that was written is collected.
+    fn finish(mut self) {
+        // Neither fails while the thread runs.
+        let _ = self.writer.write_all(format!("{END_MARK}\n").as_bytes());
+        let _ = self.finished.recv();
+    }
 }
