@@ -68,7 +68,10 @@ suite("editor", { skip: CHROMIUM ? false : "there is no Chromium on PATH" }, () 
     const name = freshName()
     const page = await browser.open(`${pages}/editor.html#${name}`)
     await shows(page, "saved")
-    await write(page, "last words")
+    // The first edit creates the stream. That takes several requests, and a page that closes can send only one.
+    await write(page, "l")
+    await shows(page, "saved")
+    await write(page, "ast words")
     await page.leave()
     const isStored = async () => (await stored(`notes/${name}`)).getText("body").toString() === "last words"
     await eventually(isStored, "the last edits")
