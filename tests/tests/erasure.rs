@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use ursula_test_s3::{Fault, S3};
 use ursula_tests::{Cluster, Http, Member, Options, Response, eventually, run};
 
-use super::restore::{NEW, OLD, command, connect, options, read, sum, target, wait_for_packs};
+use super::restore::{NEW, OLD, command, connect, options, read, sum, target};
 
 const JSON: (&str, &str) = ("Content-Type", "application/json");
 /// Part of every name, and of all content, that must be erased.
@@ -157,7 +157,7 @@ fn nothing_stays_on_a_node_that_was_down_in_the_store_or_after_a_restore() {
     let mut old = start(&s3, OLD, 3, "3");
     let mut http = connect(&old, 0);
     write(&mut http);
-    wait_for_packs(&old);
+    old.wait_until_offloaded();
     let (before, places) = (others(&mut http), folders(&old, Some(s3.folder(OLD))));
     assert_everywhere(&places);
 
@@ -197,7 +197,7 @@ fn an_erasure_outlasts_a_store_that_is_away_or_refuses_deletions_and_a_crash() {
     let mut cluster = start(&s3, OLD, 1, "2");
     let mut http = connect(&cluster, 0);
     write(&mut http);
-    wait_for_packs(&cluster);
+    cluster.wait_until_offloaded();
     let (before, places) = (others(&mut http), folders(&cluster, Some(s3.folder(OLD))));
     assert_everywhere(&places);
 

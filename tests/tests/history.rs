@@ -102,7 +102,7 @@ fn nightly_offloaded_streams_stay_readable() {
     for number in 0..before {
         (0..STREAMS).for_each(|stream| append(&mut http, stream, number));
     }
-    wait_until_offloaded(&cluster);
+    cluster.wait_until_offloaded();
     for node in 1..=NODES {
         eventually("a short log", || (log_files(&cluster, node) <= LOG_FILES_MAX).then_some(()));
     }
@@ -127,7 +127,7 @@ fn nightly_offloaded_streams_stay_readable() {
         eventually("a store that is missed", || (sum(&cluster, "ursula_node_store_failing") > 0.0).then_some(()));
         assert!(sum(&cluster, "ursula_node_unpacked_bytes") > 0.0);
         s3.faults().plan(&[], 1);
-        wait_until_offloaded(&cluster);
+        cluster.wait_until_offloaded();
     }
     check(&mut connect(&cluster, 1), records);
 }
@@ -156,7 +156,7 @@ fn clients_do_not_notice_faults_of_the_store() {
     for number in 0..records {
         (0..STREAMS).for_each(|stream| append(&mut http, stream, number));
     }
-    wait_until_offloaded(&cluster);
+    cluster.wait_until_offloaded();
     for node in 1..=NODES {
         eventually("a short log", || (log_files(&cluster, node) <= LOG_FILES_MAX).then_some(()));
     }
@@ -186,7 +186,7 @@ fn garbage_collection_deletes_orphans() {
         Cluster::start(Options { nodes: 2, gateways: 1, node_flags, node_env: S3::env(), ..Options::default() });
     let mut http = connect(&cluster, 0);
     assert_eq!(http.request("PUT", &path(0), &[BINARY], "").status, 201);
-    wait_until_offloaded(&cluster);
+    cluster.wait_until_offloaded();
     let folder = s3.folder("of/a/test/packs/00000001");
     // The metric is also zero before the first offload begins.
     let pack = eventually("a pack", || Some(fs::read_dir(&folder).ok()?.flatten().next()?.path()));
@@ -199,10 +199,6 @@ fn garbage_collection_deletes_orphans() {
     s3.faults().plan(&[Fault::OddList], 1);
     eventually("a folder without it", || (!orphan.exists()).then_some(()));
     eventually("a note of it", || (sum(&cluster, "ursula_node_store_orphans_total") == 1.0).then_some(()));
-}
-
-fn wait_until_offloaded(cluster: &Cluster) {
-    eventually("packs with everything", || (sum(cluster, "ursula_node_unpacked_streams") == 0.0).then_some(()));
 }
 
 /// The same with an independent S3 server.
@@ -230,7 +226,7 @@ fn offloads_and_restarts(bucket: [&str; 3], credentials: [&str; 2]) {
     for number in 0..records {
         (0..STREAMS).for_each(|stream| append(&mut http, stream, number));
     }
-    wait_until_offloaded(&cluster);
+    cluster.wait_until_offloaded();
     for node in 1..=NODES {
         eventually("a short log", || (log_files(&cluster, node) <= LOG_FILES_MAX).then_some(()));
     }

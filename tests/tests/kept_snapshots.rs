@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 use ursula_test_s3::S3;
-use ursula_tests::{Cluster, Http, Member, Metrics, Options, Response, Server, eventually, run};
+use ursula_tests::{Cluster, Http, Member, Options, Response, Server, eventually, run};
 
 const STREAM: &str = "/v1/stream/history";
 const JSON: (&str, &str) = ("Content-Type", "application/json");
@@ -139,10 +139,7 @@ fn a_restore_keeps_all_snapshots_and_their_times() {
     let settings = [("Stream-Retention-Max-Snapshots", "2"), ("Stream-Retention-Snapshot", "true")];
     let at = fill(&mut http, &settings, 4);
     begins_at(&mut http, &at[2]);
-    eventually("packs with everything", || {
-        let metrics = [1, 2].map(|node| Metrics::fetch(old.metrics_url(Member::Node(node)).expect("it runs")));
-        metrics.iter().all(|metrics| metrics.value("ursula_node_offload_lag_streams") == 0.0).then_some(())
-    });
+    old.wait_until_offloaded();
     let times = listed(&mut http);
     drop(old);
 

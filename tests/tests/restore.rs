@@ -310,10 +310,6 @@ fn create_all(cluster: &Cluster, numbers: std::ops::Range<usize>) {
     }
 }
 
-pub(super) fn wait_for_packs(cluster: &Cluster) {
-    eventually("packs with everything", || (sum(cluster, "ursula_node_unpacked_streams") == 0.0).then_some(()));
-}
-
 #[test]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn a_new_cluster_restores_everything_from_the_object_store() {
@@ -332,7 +328,7 @@ fn restores_everything(streams: usize) {
     let mut old = start(&s3, OLD, 3, "5");
     create_all(&old, 0..streams);
     shared(&old, 0..BUSY, |http, number| assert_eq!(http.request("PUT", &busy(number), &[TEXT], "").status, 201));
-    wait_for_packs(&old);
+    old.wait_until_offloaded();
     let before_load = now_ms();
     let acknowledged = load(&mut old, BUSY, busy, 40.0);
     drop(old);
@@ -454,7 +450,7 @@ fn a_killed_restore_can_be_repeated() {
     let s3 = S3::start();
     let old = start(&s3, OLD, 2, "2");
     create_all(&old, 0..FEW);
-    wait_for_packs(&old);
+    old.wait_until_offloaded();
     drop(old);
     let new = start(&s3, NEW, 2, "3");
     let target = ["--store".to_owned(), s3.flags(NEW)[1].clone(), "--address".to_owned(), new.node_address(1)];

@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 
 use ursula_test_s3::S3;
-use ursula_tests::{Cluster, Events, Http, Member, Metrics, Options, Response, Server, eventually, run};
+use ursula_tests::{Cluster, Events, Http, Member, Options, Response, Server, eventually, run};
 
 const STREAM: &str = "/v1/stream/snapshots/counter";
 const JSON: (&str, &str) = ("Content-Type", "application/json");
@@ -356,10 +356,7 @@ fn a_restore_needs_only_the_snapshot() {
         });
         at = append(&mut http, message);
     }
-    eventually("packs with everything", || {
-        let metrics = [1, 2].map(|node| Metrics::fetch(old.metrics_url(Member::Node(node)).expect("it runs")));
-        metrics.iter().all(|metrics| metrics.value("ursula_node_unpacked_streams") == 0.0).then_some(())
-    });
+    old.wait_until_offloaded();
     drop(old);
 
     let new = start("new");

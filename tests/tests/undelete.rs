@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use ursula_test_s3::S3;
 use ursula_tests::{Cluster, Events, Http, Response, Server, eventually};
 
-use super::restore::{NEW, OLD, command, connect, options, target, wait_for_packs};
+use super::restore::{NEW, OLD, command, connect, options, target};
 
 const JSON: (&str, &str) = ("Content-Type", "application/json");
 
@@ -196,12 +196,12 @@ fn a_restore_has_the_kept_streams_and_their_forks() {
     let at = tail(&shop.must("PUT", "/a", &[], "1"));
     shop.must("PUT", &format!("/a/snapshot/{at}"), &[], "\"one\"");
     shop.must("PUT", "/fork", &[("Stream-Forked-From", "/shop/a")], "4");
-    wait_for_packs(&old);
+    old.wait_until_offloaded();
     shop.must("DELETE", "/a", &[], "");
     shop.must("DELETE", "/fork", &[], "");
     shop.must("PUT", "/a", &[], "2");
     shop.lose("/back", "3");
-    wait_for_packs(&old);
+    old.wait_until_offloaded();
     assert_eq!(shop.undelete("back").status, 201);
     eventually("an offload", || old.command(&["stop-writes"], 1).ok());
     drop(old);

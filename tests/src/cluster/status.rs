@@ -1,11 +1,16 @@
 //! Runs `ursula cluster` commands and reads their status.
 
 use std::collections::BTreeMap;
+use std::thread;
+use std::time::Duration;
 
 use serde_json::Value;
 
 use crate::cluster::{Cluster, Member};
-use crate::run;
+use crate::{Metrics, eventually, run};
+
+/// A little more than the interval in which a core sets its gauges.
+const GAUGE_AGE_MAX: Duration = Duration::from_millis(110);
 
 /// The leader of each group that has one.
 pub type Leaders = BTreeMap<u64, u32>;
@@ -28,6 +33,21 @@ impl Cluster {
             *led.entry(node).or_default() += 1;
         }
         led.into_iter().max_by_key(|(_, groups)| *groups).map(|(node, _)| node)
+    }
+
+    /// Waits until the object store has everything that was acknowledged.
+    ///
+    /// # Panics
+    /// If a node does not run, or the offload does not end in time.
+    pub fn wait_until_offloaded(&self) {
+        // A gauge can be older than the last write. A core sets those that are due before it answers, whatever the status is.
+        thread::sleep(GAUGE_AGE_MAX);
+        let _ = self.command(&["status"], 1);
+        let nodes = self.members().into_iter().filter(|member| matches!(member, Member::Node(_)));
+        let urls: Vec<&str> = nodes.map(|node| self.metrics_url(node).expect("it runs")).collect();
+        eventually("packs with everything", || {
+            urls.iter().all(|url| Metrics::fetch(url).value("ursula_node_offload_lag_streams") == 0.0).then_some(())
+        });
     }
 
     /// Runs `ursula cluster ...` through a node, and returns the output.

@@ -5,7 +5,7 @@ use ursula_test_s3::S3;
 use ursula_tests::Cluster;
 
 use super::*;
-use crate::restore::{NEW, OLD, command, connect, options, target, wait_for_packs};
+use crate::restore::{NEW, OLD, command, connect, options, target};
 
 const TYPES: [&str; 3] = ["application/json", "text/plain", "application/octet-stream"];
 const SIZES: [usize; 12] = [1, 9, 4095, 30, 4097, 2, 300_000, 700, 70_000, 3, 270_000, 11];
@@ -121,7 +121,7 @@ fn scans_attributes_and_times_agree_with_a_full_read_before_and_after_a_restore(
     write(&mut http);
     let listed = compare_all(&mut http);
     assert_eq!((listed.len(), &listed[0]["name"], &listed[0]["attributes"]), (6, &json!("2/fork"), &json!({ "n": 2 })));
-    wait_for_packs(&old);
+    old.wait_until_offloaded();
     drop(old);
 
     let new = Cluster::start(options(&s3, NEW, 2, "2", "200"));
