@@ -122,7 +122,7 @@ fn passes_when_a_state_is_read_between_a_replaced_snapshot_and_the_next() {
 
 #[test]
 fn passes_when_records_leave_the_log_during_a_slow_read_by_time() {
-    pinned("--load times --faults slow-calls", 6, &["offloads_during_searches"]);
+    pinned("--load times --faults slow-calls", 19, &["offloads_during_searches"]);
 }
 
 #[test]
