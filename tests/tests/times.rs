@@ -79,11 +79,13 @@ fn a_time_in_the_future_is_the_tail() {
     assert_eq!(events.next_event().expect("an event").kind, "control");
     let mut poll = server.connect();
     poll.send_request("GET", &format!("{path}?at={FUTURE}&live=long-poll"), &[], "");
+    // A poll that arrives after the append would wait behind it.
+    let readers = || server.gateway_metrics().value("ursula_gateway_tail_readers");
+    eventually("both live reads to wait", || (readers() == 2.0).then_some(()));
     post(&server, path, TEXT, "after");
     assert_eq!(events.next_event().expect("an event").data, "after");
-    // The poll may have arrived after the append.
     let polled = poll.try_response(false).expect("a response");
-    assert!(polled.text() == "after" || polled.status == 204, "{}", polled.text());
+    assert_eq!((polled.status, polled.text().as_str()), (200, "after"));
     // A closed stream ends there.
     assert_eq!(server.request("POST", path, &[("Stream-Closed", "true")], "").status, 204);
     assert_eq!(get(&server, path, FUTURE).header("stream-closed"), Some("true"));
