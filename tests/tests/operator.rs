@@ -28,9 +28,10 @@ fn prints_shell_completions() {
 #[test]
 fn benchmarks_a_server() {
     let server = Server::dev();
+    // Ends by a count: a busy machine may complete no append within a short duration.
     let args =
-        ["bench", "append", "--url", &server.base_url, "--streams", "2", "--connections", "2", "--duration", "200ms"];
-    let output = run("ursula", &[&args[..], &["--warmup", "10ms", "--output", "json"]].concat(), &[]);
+        ["bench", "append", "--url", &server.base_url, "--streams", "2", "--connections", "2", "--stop-after", "20"];
+    let output = run("ursula", &[&args[..], &["--warmup", "0s", "--output", "json"]].concat(), &[]);
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{text}");
     let report: Value = serde_json::from_str(&text).expect("an object");
