@@ -206,8 +206,11 @@ fn a_lagging_node_catches_up_by_snapshot_while_a_leader_is_killed() {
     for node in ["1", "2"] {
         eventually("node 3 to take over", || world.cluster.command(&["drain", node], 3).ok());
     }
-    let leaders = world.cluster.leaders();
-    assert!(leaders.len() == 3 && leaders.values().all(|leader| *leader == 3), "{leaders:?}");
+    // A failed transfer ends with an election, which the node that was drained first can win for a moment.
+    eventually("node 3 to lead every group", || {
+        let leaders = world.cluster.leaders();
+        (leaders.len() == 3 && leaders.values().all(|leader| *leader == 3)).then_some(())
+    });
     world.assert_all_there();
     let output = world.cluster.process(Member::Node(3)).expect("it runs").output();
     assert!(output.contains("the snapshot is installed"), "{output}");
