@@ -362,10 +362,18 @@ fn interrupted_input_reports_stored_lines() {
     let server = Server::dev();
     done(&server.base_url, &["create", "halfway", "--content-type", "text/plain"]);
     let start = tail_of(&server, "halfway");
-    let mut lines = Shell::start(&server.base_url, &["append", "halfway", "--lines", "--output", "json"]);
+    let (url, _proxy) = export::faulty(&server, &serde_json::json!([]));
+    let mut lines = Shell::start(&url, &["append", "halfway", "--lines", "--output", "json"]);
     lines.type_in(b"one\ntwo\nthr");
     eventually("two lines to be stored", || {
         (done(&server.base_url, &["read", "halfway"]) == "one\ntwo\n").then_some(())
+    });
+    // The command may not have the response yet. Over HTTP/1.1 it sends the third line only after that.
+    export::script(&url, &serde_json::json!([{ "method": "POST", "fault": "drop-before", "times": 1000 }]));
+    lines.type_in(b"ee\nfo");
+    eventually("the request with the third line", || {
+        let faults = json(&ursula_tests::Http::connect(&url).request("GET", "/_faults", &[], "").text());
+        faults["counts"]["drop-before"].as_u64()
     });
     lines.interrupt();
     let (code, out, err) = lines.end();
