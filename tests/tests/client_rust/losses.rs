@@ -211,11 +211,17 @@ fn two_processes_never_pop_the_same_item() {
     let stream = client(&server.base_url).stream("queue");
     let lost = json!({ "method": "POST", "fault": "drop-after", "skip": 2 });
     let proxies = [0; 2].map(|_| FaultyProxy::start(&server));
-    proxies.iter().for_each(|proxy| proxy.set(&json!(vec![&lost; 10])));
+    let busy = json!({ "error": { "code": "unavailable", "message": "busy", "retry": "later" } });
+    let refused = json!([{ "method": "POST", "fault": "status", "status": 503, "body": busy, "times": 1000 }]);
+    proxies.iter().for_each(|proxy| proxy.set(&refused));
     let children = proxies.each_ref().map(|proxy| child(&proxy.url));
     // Both wait for the stream, so they begin together.
     eventually("both readers", || proxies.iter().all(|proxy| proxy.event_streams() > 0).then_some(()));
     block(stream.append_many(0..ITEMS)).expect("they are stored");
+    // Otherwise one process could take all items before the other has read them.
+    let has_tried = |proxy: &FaultyProxy| proxy.state()["counts"]["status"].is_number();
+    eventually("both to try the first item", || proxies.iter().all(has_tried).then_some(()));
+    proxies.iter().for_each(|proxy| proxy.set(&json!(vec![&lost; 10])));
     let output = children.each_ref().map(output_of).join("\n");
     let mut popped: Vec<u32> = output.lines().filter_map(|line| line.split_once("popped ")?.1.parse().ok()).collect();
     popped.sort_unstable();
