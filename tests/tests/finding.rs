@@ -121,7 +121,8 @@ fn live_readers_with_one_filter_share_their_frames() {
 
 #[test]
 fn a_long_poll_waits_for_a_match() {
-    let server = Server::dev();
+    // Only the match may end the poll.
+    let server = Server::dev_with(&["--long-poll-timeout-ms", "600000"]);
     let (mut http, mut poll, path) = (server.connect(), server.connect(), "/default/log");
     must(&mut http, "PUT", path, &[TEXT], "fine\n");
     poll.send_request("GET", &format!("{path}?offset=-1&live=long-poll&contains=error"), &[], "");
