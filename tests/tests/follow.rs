@@ -90,8 +90,13 @@ fn send(server: &Server, method: &str, path: &str, headers: &[(&str, &str)], bod
 #[test]
 fn events_name_their_streams() {
     let server = Server::dev();
+    let query = "/default?live=sse&prefix=agent/";
+    // A reader can also get earlier changes, unless all feeds are open and have passed them.
+    let mut earlier = Follower::new(&server.base_url, query);
+    while !earlier.next_of_any_kind().data.contains("upToDate") {}
     send(&server, "PUT", "/default/agent/old", &[TEXT], "before");
-    let mut follower = Follower::new(&server.base_url, "/default?live=sse&prefix=agent/");
+    assert_eq!(earlier.lines(2), ["created agent/old", "data agent/old \"before\""]);
+    let mut follower = Follower::new(&server.base_url, query);
     assert_eq!(follower.connect(), Ok(()));
     send(&server, "PUT", "/default/other", &[TEXT], "hidden");
     send(&server, "POST", "/default/agent/old", &[TEXT], "after");
