@@ -28,8 +28,10 @@ fn metrics_and_the_status_of_the_cluster_name_a_failing_fold() {
     }
     let lag = r#""two",3,"#.len();
     eventually("the metrics", || (gauges() == [1.0, lag as f64]).then_some(()));
+    // A report lacks the problem if the gateway has not found its stream in time.
     let [strict, good] = eventually("a report", || {
-        <[Value; 2]>::try_from(folds()).ok().filter(|[first, _]| first["failing_streams"] == 1)
+        let report = <[Value; 2]>::try_from(folds()).ok();
+        report.filter(|[first, _]| first["failing_streams"] == 1 && first["problem"].is_string())
     });
     assert_eq!(json!([strict["bucket"], strict["name"], strict["lag_bytes"]]), json!(["default", "strict", lag]));
     assert!(strict["problem"].as_str().is_some_and(|text| text.starts_with("strict/1: invalid_event: ")), "{strict}");
