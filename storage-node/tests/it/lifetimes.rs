@@ -82,6 +82,7 @@ async fn expiry_frees_the_memory_of_streams() {
 async fn appends_and_reads_renew_a_sliding_time_to_live() {
     let (mut world, clock) = world().await;
     let key = sliding(&mut world, 1, "used").await;
+    let neighbour = world.key_in(1, "neighbour");
     // Three times the unused lifetime.
     for _ in 0..3 {
         clock.advance(MOST);
@@ -91,6 +92,8 @@ async fn appends_and_reads_renew_a_sliding_time_to_live() {
         let read = Range { touch: true, ..Range::at(ReadFrom::Start) };
         world.read(&key, read).await.expect("a page");
         eventually("the access is noted", async || ops(&world) > before).await;
+        // That may have been an expiry op. A later op of the group proves that the renewal has its time.
+        world.create(&neighbour, BINARY).await;
     }
     clock.advance(TTL);
     assert_eq!(world.describe(&key).await, Err(Error::StreamNotFound));
