@@ -15,7 +15,7 @@ use ursula_storage_node::{Formation, Node, NodeConfig, Platform};
 use ursula_wal::FaultIo;
 
 use crate::gate::{Gate, Mood};
-use crate::world::{BINARY, GROUPS, Range, World, append, eventually, key, within};
+use crate::world::{BINARY, GROUPS, Range, World, append, appended, eventually, key, within};
 
 const SEGMENT_BYTES: u64 = 24 << 20;
 /// Log bytes that the node retains.
@@ -116,9 +116,13 @@ async fn reads_offloaded_bytes_after_they_leave_the_log() {
     let block: Vec<u8> = (0..100usize << 10).map(|at| (at * at % 251) as u8).collect();
     let damaged = key("damaged");
     world.create(&damaged, BINARY).await;
+    // One frame makes one entry, so that one pack has both: the damage below hits the first block of each object.
+    let (group, mut lane) = (world.group_of(&damaged), world.lane(1).await);
+    lane.send(&[0, 1].map(|seq| (seq, group, append(&damaged, BINARY, block.clone())))).await;
     for _ in 0..2 {
-        world.append(&damaged, BINARY, block.clone()).await;
+        appended(lane.answer().await.expect("an answer").1);
     }
+    drop(lane);
     // This stream is written only at the beginning, so nothing of it stays in the log.
     fill(&mut world, &keys, &mut contents, 3, 100 << 10).await;
     let rest = keys.len() - 1;
