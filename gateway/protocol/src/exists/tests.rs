@@ -27,18 +27,8 @@ fn found() -> StreamInfo {
     StreamInfo {
         id: StreamId(1),
         content_type: ContentType::parse("Text/Plain; charset=utf-8"),
-        earliest: Offset(0),
         tail: Offset(9),
-        closed: false,
-        lifetime: Lifetime::Forever,
-        retention: Retention::default(),
-        snapshot: None,
-        fork: None,
-        offloaded: None,
-        former: Vec::new(),
-        created: Default::default(),
-        appended: Default::default(),
-        attributes: None,
+        ..crate::respond::tests::info(Lifetime::Forever, false)
     }
 }
 

@@ -110,7 +110,7 @@ fn renders_appends() {
     assert_eq!(*appended(&reply, Context::default(), &HeaderMap::new()).headers(), expected);
 }
 
-fn info(lifetime: Lifetime, closed: bool) -> StreamInfo {
+pub(crate) fn info(lifetime: Lifetime, closed: bool) -> StreamInfo {
     StreamInfo {
         id: StreamId(1),
         content_type: ContentType::parse("text/plain"),

@@ -2,7 +2,7 @@
 
 use http::HeaderMap;
 use ursula_common::StreamId;
-use ursula_common::verb::{Lifetime, Retention};
+use ursula_common::verb::Lifetime;
 
 use super::*;
 use crate::headers::{IF_NONE_MATCH, STREAM_CLOSED, STREAM_EARLIEST_OFFSET, STREAM_NEXT_OFFSET};
@@ -11,18 +11,8 @@ fn info(closed: bool) -> StreamInfo {
     StreamInfo {
         id: StreamId(5),
         content_type: ContentType::parse("application/json"),
-        earliest: Offset(0),
         tail: Offset(9),
-        closed,
-        lifetime: Lifetime::Forever,
-        retention: Retention::default(),
-        snapshot: None,
-        fork: None,
-        offloaded: None,
-        former: Vec::new(),
-        created: Default::default(),
-        appended: Default::default(),
-        attributes: None,
+        ..crate::respond::tests::info(Lifetime::Forever, closed)
     }
 }
 
