@@ -116,7 +116,7 @@ async fn reads_offloaded_bytes_after_they_leave_the_log() {
     let block: Vec<u8> = (0..100usize << 10).map(|at| (at * at % 251) as u8).collect();
     let damaged = key("damaged");
     world.create(&damaged, BINARY).await;
-    // One frame makes one entry, so that one pack has both: the damage below hits the first block of each object.
+    // The test damages the first block of each pack, so both appends must be in one pack. Ops of one frame share a log entry.
     let (group, mut lane) = (world.group_of(&damaged), world.lane(1).await);
     lane.send(&[0, 1].map(|seq| (seq, group, append(&damaged, BINARY, block.clone())))).await;
     for _ in 0..2 {
