@@ -153,3 +153,17 @@ async fn a_missing_bucket_ends_the_attempts_of_a_browser() {
     assert_eq!(world.get("", None).await.status(), 200);
     assert_eq!(within(handlers::serve(world.gateway.app(), None, request("end"))).await.status(), 204);
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_a_time_after_that_of_the_groups_is_in_the_future() {
+    let world = World::new();
+    // The clock of the gateway stays at 0, and these have the times 10 and 20.
+    world.node.changes().append("default", "a", 0, "first");
+    world.node.changes().append("default", "b", 0, "second");
+    let text = world.follow("&at=20", None).await.take().await;
+    assert!(text.contains("second") && !text.contains("first"), "{text}");
+    let mut client = world.follow("&at=9000", None).await;
+    world.node.changes().append("default", "c", 0, "third");
+    let text = client.take().await;
+    assert!(text.contains("third") && !text.contains("second"), "{text}");
+}
