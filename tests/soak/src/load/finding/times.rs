@@ -135,7 +135,8 @@ impl Written {
         self.entries.extend(new);
         self.tail = Some(header(&response, "stream-next-offset")?);
         let filler = Request { headers: &[BYTES], body: &[1; FILLER_BYTES], ..Request::new("POST", FILLER) };
-        caller.send(&filler, &[200, 204]).await.map(drop)
+        // Nothing reads it, so its outcome may stay unknown.
+        caller.send(&filler, &[204, 424]).await.map(drop)
     }
 
     /// The messages with the commit time of this one, or a later one.
