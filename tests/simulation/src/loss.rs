@@ -32,6 +32,8 @@ const PACKED_FOR: Duration = Duration::from_millis(4 * LOOK_EVERY.as_millis() as
 const FAULTS: Duration = Duration::from_secs(5);
 /// Timeout of a restore after the last fault.
 const RESTORED_MAX: Duration = Duration::from_secs(120);
+/// After this time the command is run again at another node, because its node may have left the cluster.
+const ATTEMPT_MAX: Duration = Duration::from_secs(40);
 /// When a restore is killed, in milliseconds.
 const KILL_MS: Range<u64> = 0..400;
 /// Latency of late PUTs, in milliseconds.
@@ -226,14 +228,9 @@ impl Job {
         }
         for number in 0.. {
             let once = self.once(&self.hosts[number % self.hosts.len()]);
-            let ended = if number < kills as usize {
-                timeout(Duration::from_millis(rand::random_range(KILL_MS)), once)
-                    .await
-                    .unwrap_or(Err("killed".to_owned()))
-            } else {
-                once.await
-            };
-            match ended {
+            let is_killed = number < kills as usize;
+            let time = if is_killed { Duration::from_millis(rand::random_range(KILL_MS)) } else { ATTEMPT_MAX };
+            match timeout(time, once).await.unwrap_or(Err("killed".to_owned())) {
                 Ok(()) => break,
                 Err(why) => LogGuide.progress(&why),
             }
