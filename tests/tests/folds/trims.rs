@@ -115,3 +115,32 @@ fn a_state_is_published_before_a_retention_removes_its_events() {
     eventually("a trim", || server.request("HEAD", "/default/a", &[], "").header("stream-earliest-offset").map(drop));
     assert_eq!(read(&server.another_gateway_with(&[]), "a", ""), complete("60"));
 }
+
+#[test]
+fn a_state_before_the_newest_snapshot_begins_with_the_replaced_one() {
+    let (folder, path) = (tempfile::tempdir().expect("a folder"), "/default/a");
+    let start = |offload_ms: u64| {
+        let file = folder.path().join("dev.toml");
+        let settings =
+            format!("[gateway]\nfold_snapshot_after_bytes = 10\n[node]\noffload_interval_ms = {offload_ms}\n");
+        std::fs::write(&file, settings).expect("a file");
+        let [file, data] = [file, folder.path().join("data")].map(|path| path.display().to_string());
+        Server::dev_with(&["--config", &file, "--data-dir", &data])
+    };
+    let server = start(50);
+    push(&server, "sum", "", "sum");
+    let retention = [JSON, ("Stream-Retention-Snapshot", "true")];
+    assert_eq!(server.request("PUT", path, &retention, "[1,1,1,1,1,1]").status, 201);
+    eventually("a trim", || server.request("HEAD", path, &[], "").header("stream-earliest-offset").map(drop));
+    server.gateway().kill();
+
+    // Without an offload, the stream is not trimmed at the second snapshot.
+    let server = start(3_600_000);
+    let between = add(&mut server.connect(), "POST", path, &json!([2]));
+    add(&mut server.connect(), "POST", path, &json!([4, 4, 4, 4, 4, 4]));
+    await_snapshot(&server, path, Some(&between));
+    server.gateway().kill();
+
+    // This process has nothing in its cache.
+    assert_eq!(read(&start(3_600_000), "a", &format!("offset={between}")), complete("8"));
+}
