@@ -154,6 +154,24 @@ fn a_webhook_that_is_too_large_is_repeated_with_the_short_list() {
 }
 
 #[test]
+fn with_leases_for_streams_a_webhook_that_hangs_delays_no_other() {
+    with_only_loopback("with_leases_for_streams_a_webhook_that_hangs_delays_no_other", || {
+        let folder = TempDir::new().expect("a folder");
+        let (receiver, server) = (Receiver::start(&[ACCEPTED, DONE]), server(&folder));
+        let mut body = json!({ "type": "webhook", "pattern": "mail/*", "webhook": { "url": receiver.url } });
+        (body["leases"], body["lease_ttl_ms"]) = ("stream".into(), 600_000.into());
+        assert_eq!(parsed(&server.request("PUT", MAIL, &[], body.to_string()))["leases"], "stream");
+        for name in ["mail/held", "mail/1", "mail/2"] {
+            append(&server, name);
+            let hook = receiver.next().json();
+            assert_eq!((&hook["streams"][0]["path"], &hook["streams"][1]), (&json!(name), &Value::Null));
+        }
+        let leased = || parsed(&server.request("GET", MAIL, &[], ""))["leased_streams"].clone();
+        eventually("one lease", || (leased() == 1).then_some(()));
+    });
+}
+
+#[test]
 fn deliveries_continue_after_a_restart() {
     with_only_loopback("deliveries_continue_after_a_restart", || {
         let folder = TempDir::new().expect("a folder");

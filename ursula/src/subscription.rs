@@ -83,6 +83,9 @@ struct Settings {
     /// How long a worker keeps its lease without a sign of life, 1000 to 600000. The default of the server is 30000.
     #[arg(long, value_name = "MS")]
     lease: Option<u64>,
+    /// What a lease is for. With stream, several workers or webhooks work at a time. The default of the server is subscription.
+    #[arg(long, value_name = "KIND", value_parser = ["subscription", "stream"], conflicts_with = "all_streams")]
+    leases: Option<String>,
     /// A text for people.
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
@@ -125,6 +128,10 @@ async fn dispatch(arguments: &SubscriptionArguments, output: &Output) -> Result<
             request.body = settings.to_json().to_string().into();
             let response = client.send(&request).await?;
             let created = object(&response)?;
+            if settings.leases.as_deref() == Some("stream") && created["leases"] != "stream" {
+                let advice = "the subscription has one lease for all streams; delete it, and upgrade all gateways";
+                return Err(Failure::refused(format!("this gateway ignores --leases: {advice}")));
+            }
             // A repeated request finds what the first one has created.
             let text = if response.status == 201 { "created" } else { "exists already with these settings" };
             output.result(text, &created);
@@ -173,6 +180,7 @@ impl Settings {
             dead_letter,
             max_attempts,
             lease,
+            leases,
             description,
         } = self;
         let dead_letter = dead_letter.as_ref().map(|stream| match max_attempts {
@@ -188,6 +196,7 @@ impl Settings {
             ("pending_only", (webhook.is_some() && !all_streams).then_some(json!(true))),
             ("dead_letter", dead_letter),
             ("lease_ttl_ms", lease.map(|ms| json!(ms))),
+            ("leases", leases.as_ref().map(|kind| json!(kind))),
             ("description", description.as_ref().map(|text| json!(text))),
         ];
         let given = fields.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?)));

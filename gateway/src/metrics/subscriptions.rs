@@ -48,8 +48,10 @@ impl SubscriptionMetrics {
                 Event::Acked { note: Some(Note::Stalled { .. }), .. } => self.stalls.increment(1),
                 Event::Acked { note: Some(Note::DeadLettered(_)), .. } => self.dead_letters.increment(1),
                 Event::Retired { streams, .. } => self.finished.increment(streams.len() as u64),
+                Event::Lease { event, .. } => self.count(std::slice::from_ref(event)),
                 Event::State(_)
                 | Event::StateV2(_)
+                | Event::StateV3(_)
                 | Event::Linked { .. }
                 | Event::Unlinked { .. }
                 | Event::Retried

@@ -294,13 +294,16 @@ impl Subscriptions {
         // The workers that lose the race need no streams.
         let check = |state: &State| {
             check_readable(may_read, &state.linked())?;
-            state.check_unclaimed(self.store.lease_age(key, state))
+            state.check_unclaimed(&self.store.lease_ages(key, state))
         };
         let decided = self.store.decide(key, Needs::Tails, check, |transition| transition.claim(claim.clone())).await?;
-        let Decided { answer: claimed, known, .. } = decided;
+        let Decided { answer: mut claimed, known, .. } = decided;
         let Some(access) = access else { return Ok(claimed) };
         let needs_public = may_read(&known.state.linked()) == ReadAccess::WhilePublic;
-        Ok(Claimed { token: known.state.token_for(ClaimAccess { needs_public, ..access }), ..claimed })
+        let token =
+            |claimed: &Claimed| known.state.token_for(claimed.generation, ClaimAccess { needs_public, ..access });
+        claimed.further.iter_mut().for_each(|further| further.token = token(further));
+        Ok(Claimed { token: token(&claimed), ..claimed })
     }
 
     /// Checks the token of a worker or a receiver, and returns the access that it depends on. The refusal does not reveal whether

@@ -1,5 +1,6 @@
 //! Bodies of requests and responses.
 
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use base64::Engine;
@@ -7,7 +8,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::config::{self, DeadLetterConfig, Kind};
+use crate::config::{self, DeadLetterConfig, Kind, Leases};
 use crate::error::invalid;
 use crate::state::{State, Status};
 use crate::{SubscriptionError, SubscriptionId, list};
@@ -51,6 +52,8 @@ pub struct ClaimBody {
     /// Whether the answer has the short list: only streams with work.
     #[serde(default)]
     pub pending_only: bool,
+    /// How many streams it takes, if each has a lease of its own; one by default.
+    pub max_streams: Option<NonZeroUsize>,
 }
 
 impl ClaimBody {
@@ -109,6 +112,9 @@ pub struct ReleaseBody {
     pub wake_id: String,
     /// Its generation.
     pub generation: u64,
+    /// The worker was stopped, and the message has not failed. Only the lease of a single stream takes notice.
+    #[serde(default)]
+    pub stopped: bool,
 }
 
 impl ReleaseBody {
@@ -151,6 +157,12 @@ pub struct Claimed {
     pub lease_ttl_ms: u64,
     /// When the wake began, as in its event. Generations begin again in a subscription that is created again.
     pub ts: u64,
+    /// What the lease is for.
+    #[serde(skip_serializing_if = "Leases::is_default")]
+    pub leases: Leases,
+    /// The leases of further streams. Workers that ask for one stream get the form of the protocol.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub further: Vec<Claimed>,
 }
 
 /// The event in a wake stream.
@@ -230,6 +242,11 @@ pub struct View {
     #[serde(skip_serializing_if = "Option::is_none")]
     wake_stream: Option<Arc<str>>,
     lease_ttl_ms: u64,
+    #[serde(skip_serializing_if = "Leases::is_default")]
+    leases: Leases,
+    /// The number of streams with a wake of their own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    leased_streams: Option<usize>,
     created_at: String,
     status: Status,
     /// Why the status is `failed`.
@@ -254,6 +271,9 @@ struct LinkView {
     path: Arc<str>,
     link_type: &'static str,
     acked_offset: String,
+    /// The worker that has the lease of this stream.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    holder: Option<Arc<str>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -277,7 +297,11 @@ impl View {
         signing: Option<Signing>,
         created_at: String,
     ) -> View {
-        let link = |Link { path, link_type, acked_offset, .. }: Link| LinkView { path, link_type, acked_offset };
+        let leased = state.leased_streams();
+        let link = |Link { path, link_type, acked_offset, .. }: Link| {
+            let holder = leased.get(&path).and_then(|wake| wake.holder.clone());
+            LinkView { path, link_type, acked_offset, holder }
+        };
         let (kind, webhook, wake_stream) = match &state.config.kind {
             Kind::Webhook(url) => ("webhook", Some(WebhookView { url: url.clone(), signing }), None),
             Kind::PullWake(stream) => ("pull-wake", None, Some(stream.clone())),
@@ -291,6 +315,8 @@ impl View {
             webhook,
             wake_stream,
             lease_ttl_ms: state.config.lease_ttl_ms,
+            leases: state.config.leases,
+            leased_streams: state.has_stream_leases().then_some(leased.len()),
             created_at,
             status: state.status(),
             failure: state.failure_reason(),

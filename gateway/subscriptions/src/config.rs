@@ -71,9 +71,29 @@ pub struct Config {
     /// Where messages go that workers fail on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dead_letter: Option<DeadLetterConfig>,
+    /// What a lease is for.
+    #[serde(default, skip_serializing_if = "Leases::is_default")]
+    pub leases: Leases,
     /// Whether webhooks begin with the short list. The state takes this over, because the server can switch to it.
     #[serde(skip)]
     pub pending_only: bool,
+}
+
+/// What a lease is for.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Leases {
+    /// All streams together, as in the protocol.
+    #[default]
+    Subscription,
+    /// One stream, so that several workers can work at a time.
+    Stream,
+}
+
+impl Leases {
+    pub(crate) fn is_default(&self) -> bool {
+        *self == Leases::default()
+    }
 }
 
 /// Where messages go that workers fail on, and when.
@@ -126,6 +146,7 @@ struct CreateBody {
     description: Option<String>,
     dead_letter: Option<DeadLetterConfig>,
     pending_only: Option<bool>,
+    leases: Option<Leases>,
 }
 
 #[derive(Deserialize)]
@@ -167,8 +188,8 @@ impl Config {
             return Err(invalid(format!("description must have at most {DESCRIPTION_BYTES_MAX} bytes")));
         }
         let pattern = pattern.map(|pattern| pattern.as_str().to_owned());
-        let config =
-            Config { kind, pattern, streams, lease_ttl_ms, description: body.description, dead_letter, pending_only };
+        let (description, leases) = (body.description, body.leases.unwrap_or_default());
+        let config = Config { kind, pattern, streams, lease_ttl_ms, description, dead_letter, leases, pending_only };
         if config.own_streams().any(|own| config.streams.contains(own)) {
             return Err(links_own_stream());
         }

@@ -90,16 +90,13 @@ pub struct DeadLetter {
 }
 
 impl State {
-    /// What is due next for the wake that is under way.
-    pub fn due(&self) -> Option<Due> {
-        let wake = self.wake.as_ref()?;
-        match wake.until {
-            _ if !wake.is_delivered => {
-                Some(Due::Delivery(Millis(self.failure.as_ref().map_or(0, |failure| failure.retry_at))))
-            }
-            Some(_) => Some(Due::Expiry),
-            None => None,
-        }
+    /// What is due next for the wakes that are under way, with their generations.
+    pub fn dues(&self) -> impl Iterator<Item = (u64, Due)> {
+        self.wakes().filter_map(|(generation, wake)| {
+            let retry_at = Millis(self.failure_of(generation).map_or(0, |failure| failure.retry_at));
+            let due = if wake.is_delivered { wake.until.map(|_| Due::Expiry) } else { Some(Due::Delivery(retry_at)) };
+            Some((generation, due?))
+        })
     }
 
     /// Whether a pause would last longer than any pause does: a gateway with another time has stored it.
@@ -108,31 +105,30 @@ impl State {
         let asked = |is_asked| if is_asked { RETRY_AFTER_MAX } else { Duration::ZERO };
         let mut stalls = self.stalls.streams.values().map(|stalled| stalled.retry_at).chain([self.stalls.retry_at]);
         stalls.any(|at| is_foreign(at, Duration::ZERO))
-            || self.failure.as_ref().is_some_and(|failure| is_foreign(failure.retry_at, asked(failure.is_asked)))
+            || self.failures().any(|failure| is_foreign(failure.retry_at, asked(failure.is_asked)))
     }
 
-    /// When to check again for other reasons than the wake that is under way: a pause ends, a message is given up, or a limit may
+    /// When to check again for other reasons than the wakes that are under way: a pause ends, a message is given up, or a limit may
     /// no longer be exceeded.
     pub fn next_check(&self, tails: &Tails, now: Millis) -> Option<Millis> {
         let given_up = self.stalls.streams.values().filter(|stalled| self.is_given_up(stalled));
-        let next = match (&self.exceeded, &self.wake) {
-            (Some(_), _) => Some(now.after(LIMIT_CHECK)),
-            (None, None) => self.next_wake_at(tails),
-            (None, Some(_)) => None,
+        let next = match self.exceeded {
+            Some(_) => Some(now.after(LIMIT_CHECK)),
+            None => self.has_room().then(|| self.next_wake_at(tails)).flatten(),
         };
         given_up.map(|stalled| Millis(stalled.retry_at)).chain(next).min()
     }
 
-    /// The delivery of the wake that is under way. `id` is that of the subscription.
-    pub fn delivery(&self, id: &str, tails: &Tails) -> Option<Delivery> {
-        let wake = self.wake.as_ref().filter(|wake| !wake.is_delivered)?;
+    /// The delivery of a wake that is under way. `id` is that of the subscription.
+    pub fn delivery(&self, generation: u64, id: &str, tails: &Tails) -> Option<Delivery> {
+        let wake = self.wake_of(generation).filter(|wake| !wake.is_delivered)?;
         Some(match &self.config.kind {
             Kind::Webhook(url) => Delivery::Webhook {
                 url: url.clone(),
                 wake_id: wake.id.clone(),
-                generation: self.generation,
-                streams: self.links_of_wake(tails, self.short_list.is_some()),
-                callback_token: self.secret.sign(self.generation, None),
+                generation,
+                streams: self.links_of_wake(wake, tails, self.short_list.is_some()),
+                callback_token: self.secret.sign(generation, None),
             },
             Kind::PullWake(stream) => Delivery::Event {
                 stream: stream.clone(),
@@ -141,7 +137,7 @@ impl State {
                     kind: "wake",
                     subscription_id: id.into(),
                     stream: wake.stream.clone(),
-                    generation: self.generation,
+                    generation,
                     ts: wake.since,
                 },
             },

@@ -19,6 +19,15 @@ pub enum Event {
     State(Box<State>),
     /// The same for a state that earlier versions would misread: see [`Event::whole`].
     StateV2(Box<State>),
+    /// The same with leases for single streams.
+    StateV3(Box<State>),
+    /// A record about the wake of one stream, not about that of the subscription.
+    Lease {
+        /// The generation of that wake.
+        generation: u64,
+        /// What happened to it.
+        event: Box<Event>,
+    },
     /// Streams were linked by name.
     Linked {
         /// The streams.
@@ -133,12 +142,19 @@ pub enum Note {
 
 impl Event {
     /// The record with a whole state. Earlier versions would drop a horizon or a dead-letter stream and deliver finished streams
-    /// again, so such a state gets a record that they refuse.
+    /// again, or give a stream with a lease a second holder. So such a state gets a record that they refuse.
     pub fn whole(state: &State) -> Event {
-        match state.retired > 0 || state.horizon > 0 || state.config.dead_letter.is_some() {
-            true => Event::StateV2(Box::new(state.clone())),
-            false => Event::State(Box::new(state.clone())),
-        }
+        let record = match state.retired > 0 || state.horizon > 0 || state.config.dead_letter.is_some() {
+            _ if state.has_stream_leases() => Event::StateV3,
+            true => Event::StateV2,
+            false => Event::State,
+        };
+        record(Box::new(state.clone()))
+    }
+
+    /// Whether it has a whole state.
+    pub fn is_whole(&self) -> bool {
+        matches!(self, Event::State(_) | Event::StateV2(_) | Event::StateV3(_))
     }
 }
 

@@ -16,6 +16,7 @@ mod cursors;
 mod delivery;
 mod error;
 mod event;
+mod leases;
 mod linked;
 mod list;
 mod pattern;
@@ -29,11 +30,12 @@ mod work;
 pub use body::{
     Ack, AckBody, AddBody, ClaimBody, Claimed, DeadLetterEvent, Link, ReleaseBody, Signing, View, WakeEvent,
 };
-pub use config::{Config, DeadLetterConfig, Kind, MOST_LEASE_MS, SubscriptionId};
+pub use config::{Config, DeadLetterConfig, Kind, Leases, MOST_LEASE_MS, SubscriptionId};
 pub use cursors::{Cursor, CursorMap};
 pub use delivery::{DeadLetter, Delivery, Due, Report};
 pub use error::SubscriptionError;
 pub use event::{Event, Note, decode, encode};
+pub use leases::LeaseAges;
 pub use linked::Linked;
 pub use pattern::Pattern;
 pub use stalls::Stalled;

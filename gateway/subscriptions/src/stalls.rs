@@ -8,11 +8,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::cursors::Cursor;
 use crate::delivery::backoff;
+use crate::leases::STREAM_LEASES_MAX;
 
 /// From this many attempts on, the next wake waits and the subscription shows `failed`. A lost worker causes fewer.
 const ATTEMPTS_TOLERATED: u32 = 3;
-/// Stalled streams that a subscription remembers.
-const STALLED_MAX: usize = 256;
+/// Stalled streams that a subscription remembers. All leases of single streams can end at once.
+const STALLED_MAX: usize = 2 * STREAM_LEASES_MAX;
 
 /// The wakes without progress of one subscription.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +34,9 @@ pub struct Stalled {
     pub attempts: u32,
     /// When it is tried again, in milliseconds since 1970.
     pub retry_at: u64,
+    /// Its next attempt is the last, and the one before ended by a crash that another stream may have caused.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_suspect: bool,
     /// Why it could not be moved to the dead-letter stream.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
@@ -56,6 +60,11 @@ impl Stalls {
 
     pub(crate) fn add(&mut self, name: Arc<str>, stalled: Stalled, retry_at: u64) {
         (self.wakes, self.retry_at) = (self.wakes.saturating_add(1), retry_at);
+        self.remember(name, stalled);
+    }
+
+    /// Notes an attempt that concerns no other stream.
+    pub(crate) fn remember(&mut self, name: Arc<str>, stalled: Stalled) {
         if self.streams.len() < STALLED_MAX || self.streams.contains_key(&name) {
             self.streams.insert(name, stalled);
         }

@@ -1,6 +1,6 @@
 //! The state of a subscription: what the records in its log add up to.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -10,6 +10,7 @@ use crate::config::{Config, Kind};
 use crate::cursors::{Cursor, CursorMap, Cursors};
 use crate::error::SubscriptionError;
 use crate::event::{Event, Note};
+use crate::leases::StreamLease;
 use crate::linked::Linked;
 use crate::pattern::Pattern;
 use crate::stalls::Stalls;
@@ -43,9 +44,12 @@ pub struct State {
     pub(crate) retired: u64,
     /// Counts wakes.
     pub generation: u64,
-    /// The wake that is under way.
+    /// The wake of the whole subscription that is under way. It has the latest generation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wake: Option<Wake>,
+    /// The wakes of single streams, by generation.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) leases: BTreeMap<u64, Arc<StreamLease>>,
     /// The last deliveries, if they failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<FailedDeliveries>,
@@ -151,6 +155,7 @@ impl State {
             retired: 0,
             generation: 0,
             wake: None,
+            leases: BTreeMap::new(),
             failure: None,
             stalls: Stalls::default(),
             exceeded: None,
@@ -162,7 +167,7 @@ impl State {
     /// The state after the records of a log that begins with a whole state.
     pub fn fold(state: Option<State>, events: Vec<Event>) -> Option<State> {
         events.into_iter().fold(state, |state, event| match (state, event) {
-            (_, Event::State(state) | Event::StateV2(state)) => Some(*state),
+            (_, Event::State(state) | Event::StateV2(state) | Event::StateV3(state)) => Some(*state),
             (Some(mut state), event) => {
                 state.apply(event);
                 Some(state)
@@ -178,7 +183,7 @@ impl State {
 
     /// Why the status is [`Status::Failed`].
     pub fn failure_reason(&self) -> Option<String> {
-        let undelivered = || self.failure.as_ref().map(|failure| failure.reason.clone());
+        let undelivered = || self.failures().next().map(|failure| failure.reason.clone());
         self.exceeded.clone().or_else(undelivered).or_else(|| self.stalls.reason())
     }
 
@@ -269,7 +274,8 @@ impl State {
 
     pub(crate) fn apply(&mut self, event: Event) {
         match event {
-            Event::State(state) | Event::StateV2(state) => *self = *state,
+            Event::State(state) | Event::StateV2(state) | Event::StateV3(state) => *self = *state,
+            Event::Lease { generation, event } => self.apply_to_lease(generation, *event),
             Event::Linked { streams, cursors } => {
                 Arc::make_mut(&mut self.explicit).extend(streams);
                 self.cursors.extend(cursors);
@@ -307,9 +313,8 @@ impl State {
                 self.failure = Some(FailedDeliveries { attempts, reason, retry_at, is_asked });
             }
             Event::Retried => {
-                if let Some(failure) = &mut self.failure {
-                    failure.retry_at = 0;
-                }
+                let of_streams = self.leases.values_mut().flat_map(|lease| &mut Arc::make_mut(lease).failure);
+                of_streams.chain(&mut self.failure).for_each(|failure| failure.retry_at = 0);
                 self.stalls.retry_at = 0;
                 self.stalls.streams.values_mut().for_each(|stalled| stalled.retry_at = 0);
             }
@@ -346,6 +351,7 @@ impl State {
 
     fn apply_note(&mut self, note: Note) {
         match note {
+            Note::Stalled { stream, stalled, .. } if self.has_stream_leases() => self.stalls.remember(stream, stalled),
             Note::Stalled { stream, stalled, retry_at } => self.stalls.add(stream, stalled, retry_at),
             Note::Vanished(streams) => streams.iter().for_each(|stream| self.stalls.remove(stream)),
             Note::DeadLettered(stream) => self.stalls.progress(&stream),

@@ -9,6 +9,7 @@ mod progress;
 mod random;
 mod restored;
 mod stored;
+mod streams;
 mod webhooks;
 
 use std::sync::Arc;
@@ -25,8 +26,7 @@ struct World {
     tails: Tails,
     state: State,
     now: u64,
-    /// When the lease was last renewed.
-    renewed: u64,
+    ages: LeaseAges,
     /// How much the clock of the deciding gateway is wrong.
     clock_error_ms: i64,
     /// How many decisions were made.
@@ -76,7 +76,7 @@ impl World {
     fn new(config: Config, streams: &[(&str, u64)]) -> World {
         let tails = streams.iter().map(|(name, at)| (Arc::from(*name), tail(*at))).collect();
         let state = State::create(config, &tails, Millis(0), Millis(5), &[7; 32]).expect("a subscription");
-        World { tails, state, now: 5, renewed: 5, clock_error_ms: 0, turn: 0 }
+        World { tails, state, now: 5, ages: LeaseAges::default(), clock_error_ms: 0, turn: 0 }
     }
 
     /// Moves the end of a stream, which may be new.
@@ -90,23 +90,34 @@ impl World {
         self.turn += 1;
         self.tails.settle(&self.state);
         let now = Millis(self.now.saturating_add_signed(self.clock_error_ms));
-        let context = Context { now, lease_age: self.lease_age(), random: self.turn };
-        let mut transition = Transition::new(self.state.clone(), &self.tails, context);
+        let (context, ages) = (Context { now, random: self.turn }, self.ages());
+        let mut transition = Transition::new(self.state.clone(), &self.tails, &ages, context);
         let answer = decide(&mut transition);
         let (state, events) = transition.finish();
         let stored = decode(&encode(&events)).expect("records of this version");
         assert_eq!(State::fold(Some(self.state.clone()), stored), Some(state.clone()), "{events:?}");
         let whole = encode(&[Event::whole(&state)]);
         assert_eq!(State::fold(None, decode(&whole).expect("a state")), Some(state.clone()));
-        if state.lease() != self.state.lease() {
-            self.renewed = self.now;
-        }
         self.state = state;
+        self.ages = self.ages();
         answer
     }
 
-    fn lease_age(&self) -> Duration {
-        Duration::from_millis(self.now - self.renewed)
+    fn ages(&self) -> LeaseAges {
+        self.ages.after(&self.state, Duration::from_millis(self.now))
+    }
+
+    /// Of the latest wake, like the next two.
+    fn lease_left(&self) -> Option<Duration> {
+        self.state.lease_left(self.state.generation, &self.ages())
+    }
+
+    fn due(&self) -> Option<Due> {
+        self.state.dues().last().map(|(_, due)| due)
+    }
+
+    fn delivery(&self) -> Option<Delivery> {
+        self.state.delivery(self.state.generation, "s1", &self.tails)
     }
 
     fn check(&mut self) {
@@ -114,11 +125,15 @@ impl World {
     }
 
     fn claim(&mut self, worker: &str) -> Result<Claimed, SubscriptionError> {
-        self.decide(|transition| transition.claim(ClaimBody { worker: worker.into(), pending_only: false }))
+        self.decide(|transition| {
+            transition.claim(ClaimBody { worker: worker.into(), pending_only: false, max_streams: None })
+        })
     }
 
     fn claim_short(&mut self) -> Result<Claimed, SubscriptionError> {
-        self.decide(|transition| transition.claim(ClaimBody { worker: "w".into(), pending_only: true }))
+        self.decide(|transition| {
+            transition.claim(ClaimBody { worker: "w".into(), pending_only: true, max_streams: None })
+        })
     }
 
     /// Acknowledges all work of a claim.
@@ -134,7 +149,7 @@ impl World {
     }
 
     fn release(&mut self, claimed: &Claimed) -> Result<(), SubscriptionError> {
-        let body = ReleaseBody { wake_id: claimed.wake_id.clone(), generation: claimed.generation };
+        let body = ReleaseBody { wake_id: claimed.wake_id.clone(), generation: claimed.generation, stopped: false };
         self.decide(|transition| transition.release(Some(&claimed.token), &body))
     }
 

@@ -1,6 +1,7 @@
 //! Decisions about a subscription. The rules are those of the protocol; the table in `docs/subscriptions.md` lists them.
 
 mod cleanup;
+mod streams;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,16 +9,17 @@ use std::time::Duration;
 use ursula_common::{Millis, Offset};
 
 use crate::body::Ack;
-use crate::config::{Config, Kind, links_own_stream};
+use crate::config::{Config, DeadLetterConfig, Kind, Leases, links_own_stream};
 use crate::cursors::{Cursor, CursorMap};
 use crate::delivery::{DeadLetter, RETRY_AFTER_MAX, Report, backoff};
 use crate::error::invalid;
 use crate::event::{Event, Note};
+use crate::leases::LeaseAges;
 use crate::stalls::{self, Stalled};
 use crate::state::{State, Wake};
 use crate::tails::Tails;
 use crate::work::SHORT_LIST_MAX;
-use crate::{AckBody, AddBody, ClaimAccess, ClaimBody, Claimed, ReleaseBody, SubscriptionError};
+use crate::{AckBody, AddBody, ClaimBody, Claimed, ReleaseBody, SubscriptionError};
 pub use cleanup::FINISHED_MIN;
 
 /// The pause after a message could not be moved to the dead-letter stream.
@@ -29,8 +31,6 @@ const REASON_CHARS_MAX: usize = 300;
 pub struct Context {
     /// The time.
     pub now: Millis,
-    /// For how long this gateway has seen the lease without a renewal. A lease ends by this, so no clocks are compared.
-    pub lease_age: Duration,
     /// Drawn for each decision.
     pub random: u128,
 }
@@ -41,6 +41,7 @@ pub struct Transition<'a> {
     state: State,
     events: Vec<Event>,
     tails: &'a Tails,
+    ages: &'a LeaseAges,
     context: Context,
 }
 
@@ -51,6 +52,8 @@ enum Ending {
     Done,
     /// It is released, or expires.
     Abandoned,
+    /// Its holder was stopped, which says nothing about the message.
+    Stopped,
 }
 
 impl State {
@@ -65,48 +68,12 @@ impl State {
             (Kind::PullWake(_), true) => Err(invalid("workers of a pull-wake subscription send ack or release")),
         }
     }
-
-    /// How much longer the lease lasts at this [age](Context::lease_age); `None` if there is no lease.
-    pub fn lease_left(&self, lease_age: Duration) -> Option<Duration> {
-        self.lease().map(|_| Duration::from_millis(self.config.lease_ttl_ms).saturating_sub(lease_age))
-    }
-
-    /// A value that changes with each claim and renewal; `None` if there is no lease.
-    pub fn lease(&self) -> Option<(u64, u64)> {
-        Some((self.generation, self.wake.as_ref()?.until?))
-    }
-
-    /// Checks that no worker has the lease.
-    ///
-    /// # Errors
-    /// [`SubscriptionError::AlreadyClaimed`].
-    pub fn check_unclaimed(&self, lease_age: Duration) -> Result<(), SubscriptionError> {
-        let wake = self.wake.as_ref().filter(|_| self.lease_left(lease_age).is_some_and(|left| !left.is_zero()));
-        let holder = wake.and_then(|wake| wake.holder.clone());
-        holder.map_or(Ok(()), |holder| Err(SubscriptionError::AlreadyClaimed { holder, generation: self.generation }))
-    }
-
-    /// The token of the present wake for a worker with an access token.
-    pub fn token_for(&self, access: ClaimAccess) -> String {
-        self.secret.sign(self.generation, Some(access))
-    }
-
-    /// Checks that a token belongs to this subscription. Returns the access that it depends on.
-    ///
-    /// # Errors
-    /// [`SubscriptionError::TokenInvalid`].
-    pub fn check_token(&self, token: Option<&str>) -> Result<Option<ClaimAccess>, SubscriptionError> {
-        token
-            .and_then(|token| self.secret.verify(token))
-            .map(|(_, access)| access)
-            .ok_or(SubscriptionError::TokenInvalid)
-    }
 }
 
 impl<'a> Transition<'a> {
     /// Begins a decision. `tails` were read after the state.
-    pub fn new(state: State, tails: &'a Tails, context: Context) -> Transition<'a> {
-        let mut transition = Transition { state, events: Vec::new(), tails, context };
+    pub fn new(state: State, tails: &'a Tails, ages: &'a LeaseAges, context: Context) -> Transition<'a> {
+        let mut transition = Transition { state, events: Vec::new(), tails, ages, context };
         transition.rewind();
         transition
     }
@@ -124,9 +91,8 @@ impl<'a> Transition<'a> {
         if *self.state.config != (Config { pending_only: false, ..config.clone() }) {
             return Err(SubscriptionError::Exists);
         }
-        let State { failure, stalls, .. } = &self.state;
-        let stalled = stalls.streams.values().map(|stalled| stalled.retry_at);
-        if stalled.chain(failure.iter().map(|failure| failure.retry_at)).any(|at| at > self.context.now.0) {
+        let stalled = self.state.stalls.streams.values().map(|stalled| stalled.retry_at);
+        if stalled.chain(self.state.failures().map(|failure| failure.retry_at)).any(|at| at > self.context.now.0) {
             self.emit(Event::Retried);
         }
         if self.state.short_list.is_some_and(|streams| streams < SHORT_LIST_MAX) {
@@ -176,9 +142,12 @@ impl<'a> Transition<'a> {
         if let Kind::Webhook(_) = self.state.config.kind {
             return Err(invalid("webhooks wake their receiver: only subscriptions of type pull-wake are claimed"));
         }
-        self.state.check_unclaimed(self.context.lease_age)?;
+        self.state.check_unclaimed(self.ages)?;
         self.expire();
         self.update_status()?;
+        if self.state.has_stream_leases() {
+            return self.claim_streams(&claim);
+        }
         // A worker that asks is not kept waiting by a pause.
         let snapshot = self.state.hand_out(self.tails, claim.pending_only.then_some(SHORT_LIST_MAX), self.context);
         let Some(first) = self.state.first_of(&snapshot).cloned() else {
@@ -191,15 +160,22 @@ impl<'a> Transition<'a> {
         if self.state.wake.is_none() {
             self.begin(first, CursorMap::new());
         }
-        self.emit(Event::Claimed { worker: claim.worker, until: self.lease_end(), snapshot });
-        let wake = self.state.wake.as_ref().ok_or(SubscriptionError::NoPendingWork)?;
+        let generation = self.state.generation;
+        self.emit(Event::Claimed { worker: claim.worker, until: self.lease_end(generation), snapshot });
+        self.claimed(generation, claim.pending_only)
+    }
+
+    fn claimed(&self, generation: u64, pending_only: bool) -> Result<Claimed, SubscriptionError> {
+        let wake = self.state.wake_of(generation).ok_or(SubscriptionError::NoPendingWork)?;
         Ok(Claimed {
             wake_id: wake.id.clone(),
-            generation: self.state.generation,
-            token: self.state.secret.sign(self.state.generation, None),
-            streams: self.state.links_of_wake(self.tails, claim.pending_only),
+            generation,
+            token: self.state.secret.sign(generation, None),
+            streams: self.state.links_of_wake(wake, self.tails, pending_only),
             lease_ttl_ms: self.state.config.lease_ttl_ms,
             ts: wake.since,
+            leases: Leases::default(),
+            further: Vec::new(),
         })
     }
 
@@ -208,18 +184,19 @@ impl<'a> Transition<'a> {
     /// # Errors
     /// [`SubscriptionError::TokenInvalid`], [`SubscriptionError::Fenced`] or [`SubscriptionError::InvalidOffset`]; then nothing has changed.
     pub fn ack(&mut self, token: Option<&str>, body: &AckBody) -> Result<bool, SubscriptionError> {
-        self.check_fence(token, &body.wake_id, body.generation)?;
+        let generation = body.generation;
+        let wake = self.check_fence(token, &body.wake_id, generation)?;
         let mut cursors = CursorMap::new();
         for ack in &body.acks {
-            if let Some((name, cursor)) = self.check_ack(ack)?
+            if let Some((name, cursor)) = self.check_ack(wake, ack)?
                 && cursors.get(&name).is_none_or(|known| known.offset() < cursor.offset())
             {
                 cursors.insert(name, cursor);
             }
         }
         self.forget();
-        self.emit(Event::Acked { cursors, until: Some(self.lease_end()), note: None });
-        Ok(body.done && self.end(Ending::Done))
+        self.emit_for(generation, Event::Acked { cursors, until: Some(self.lease_end(generation)), note: None });
+        Ok(body.done && self.end(generation, Ending::Done))
     }
 
     /// Ends the lease without progress.
@@ -228,15 +205,16 @@ impl<'a> Transition<'a> {
     /// [`SubscriptionError::TokenInvalid`] or [`SubscriptionError::Fenced`].
     pub fn release(&mut self, token: Option<&str>, body: &ReleaseBody) -> Result<(), SubscriptionError> {
         self.check_fence(token, &body.wake_id, body.generation)?;
-        self.end(Ending::Abandoned);
+        let is_stopped = body.stopped && self.state.has_stream_leases();
+        self.end(body.generation, if is_stopped { Ending::Stopped } else { Ending::Abandoned });
         Ok(())
     }
 
     /// Ends the lease of a worker whose access has ended. That is no attempt on a message.
     pub fn withdraw(&mut self, token: Option<&str>) {
         let generation = token.and_then(|token| self.state.secret.verify(token)).map(|(generation, _)| generation);
-        if self.state.wake.is_some() && generation == Some(self.state.generation) {
-            self.emit(Event::Ended);
+        if let Some(generation) = generation.filter(|generation| self.state.wake_of(*generation).is_some()) {
+            self.emit_for(generation, Event::Ended);
             self.wake();
         }
     }
@@ -275,7 +253,7 @@ impl<'a> Transition<'a> {
 
     /// Notes how the delivery of a wake went. A late report about an earlier wake changes nothing.
     pub fn report(&mut self, wake_id: &str, report: Report) {
-        let Some(wake) = self.state.wake.as_ref().filter(|wake| wake.id == wake_id) else { return };
+        let Some((generation, wake)) = self.state.wakes().find(|(_, wake)| wake.id == wake_id) else { return };
         match report {
             Report::Done => {
                 let is_ahead = |(name, cursor): &(&Arc<str>, &Cursor)| match self.tails.get(name) {
@@ -284,31 +262,35 @@ impl<'a> Transition<'a> {
                 };
                 let ahead = wake.snapshot.iter().filter(is_ahead);
                 let cursors = ahead.map(|(name, cursor)| (name.clone(), *cursor)).collect();
-                self.emit(Event::Acked { cursors, until: Some(self.lease_end()), note: None });
-                self.end(Ending::Done);
+                self.emit_for(
+                    generation,
+                    Event::Acked { cursors, until: Some(self.lease_end(generation)), note: None },
+                );
+                self.end(generation, Ending::Done);
             }
             // The receiver or a worker was faster than its answer.
             _ if wake.is_delivered => {}
             Report::Accepted => {
                 let has_lease = matches!(self.state.config.kind, Kind::Webhook(_));
-                self.emit(Event::Delivered { until: has_lease.then(|| self.lease_end()) });
+                self.emit_for(generation, Event::Delivered { until: has_lease.then(|| self.lease_end(generation)) });
             }
+            Report::TooLarge(reason) if self.state.has_stream_leases() => self.fail(generation, &reason, None),
             // The whole list becomes a short one, and a short one half as long.
             Report::TooLarge(_) if self.state.short_list.is_none() || wake.snapshot.len() > 1 => {
                 let streams = self.state.short_list.map_or(SHORT_LIST_MAX, |_| wake.snapshot.len() / 2);
                 self.note(Note::ShortList(streams));
-                self.end(Ending::Done);
+                self.end(generation, Ending::Done);
             }
-            Report::TooLarge(reason) => self.fail(&reason, None),
-            Report::Failed { reason, retry_after } => self.fail(&reason, retry_after),
+            Report::TooLarge(reason) => self.fail(generation, &reason, None),
+            Report::Failed { reason, retry_after } => self.fail(generation, &reason, retry_after),
         }
     }
 
-    fn fail(&mut self, reason: &str, retry_after: Option<Duration>) {
-        let attempts = self.state.failure.as_ref().map_or(0, |failure| failure.attempts);
+    fn fail(&mut self, generation: u64, reason: &str, retry_after: Option<Duration>) {
+        let attempts = self.state.failure_of(generation).map_or(0, |failure| failure.attempts);
         let (backoff, asked) = (backoff(attempts, self.context.random), retry_after.unwrap_or_default());
         let retry_at = self.context.now.after(backoff.max(asked).min(RETRY_AFTER_MAX)).0;
-        self.emit(Event::Failed { reason: shortened(reason), retry_at, is_asked: asked > backoff });
+        self.emit_for(generation, Event::Failed { reason: shortened(reason), retry_at, is_asked: asked > backoff });
     }
 
     fn note(&mut self, note: Note) {
@@ -316,43 +298,49 @@ impl<'a> Transition<'a> {
     }
 
     fn emit(&mut self, event: Event) {
-        let lease = self.state.lease();
         self.state.apply(event.clone());
-        if self.state.lease() != lease {
-            self.context.lease_age = Duration::ZERO;
-        }
         self.events.push(event);
     }
 
-    /// Later than the stored end, so that each gateway notices the renewal.
-    fn lease_end(&self) -> u64 {
-        let end = self.context.now.after(Duration::from_millis(self.state.config.lease_ttl_ms)).0;
-        self.state.lease().map_or(end, |(_, before)| end.max(before.saturating_add(1)))
+    /// Adds a record about the wake of a generation.
+    fn emit_for(&mut self, generation: u64, event: Event) {
+        let is_of_stream = self.state.leases.contains_key(&generation);
+        self.emit(if is_of_stream { Event::Lease { generation, event: Box::new(event) } } else { event });
     }
 
-    fn is_expired(&self) -> bool {
-        self.state.lease_left(self.context.lease_age).is_some_and(|left| left.is_zero())
+    /// Later than the stored end, so that each gateway notices the renewal.
+    fn lease_end(&self, generation: u64) -> u64 {
+        let end = self.context.now.after(Duration::from_millis(self.state.config.lease_ttl_ms)).0;
+        let before = self.state.wake_of(generation).and_then(|wake| wake.until);
+        before.map_or(end, |before| end.max(before.saturating_add(1)))
+    }
+
+    fn is_expired(&self, generation: u64) -> bool {
+        self.state.lease_left(generation, self.ages).is_some_and(|left| left.is_zero())
     }
 
     fn expire(&mut self) {
-        if self.is_expired() {
-            self.count_stall(Ending::Abandoned);
-            self.emit(Event::Ended);
+        let generations = self.state.wakes().map(|(generation, _)| generation);
+        for generation in generations.filter(|generation| self.is_expired(*generation)).collect::<Vec<_>>() {
+            self.count_stall(generation, Ending::Abandoned);
+            self.emit_for(generation, Event::Ended);
         }
     }
 
-    /// Ends the wake. Returns whether another one began.
-    fn end(&mut self, ending: Ending) -> bool {
-        self.count_stall(ending);
-        self.emit(Event::Ended);
+    /// Ends a wake. Returns whether another one began.
+    fn end(&mut self, generation: u64, ending: Ending) -> bool {
+        if ending != Ending::Stopped {
+            self.count_stall(generation, ending);
+        }
+        self.emit_for(generation, Event::Ended);
         self.wake()
     }
 
     /// Counts a lease against the first stream that it left unfinished, unless its holder is done after some progress.
-    fn count_stall(&mut self, ending: Ending) {
-        let (state, Context { now, random, .. }) = (&self.state, self.context);
+    fn count_stall(&mut self, generation: u64, ending: Ending) {
+        let (state, now, random) = (&self.state, self.context.now, self.random_for(generation));
         let is_failure = |wake: &&Wake| wake.until.is_some() && (!wake.has_progress || ending == Ending::Abandoned);
-        let Some(wake) = state.wake.as_ref().filter(is_failure) else { return };
+        let Some(wake) = state.wake_of(generation).filter(is_failure) else { return };
         let handed_out = || wake.snapshot.iter().filter_map(|(name, end)| Some((name, self.tails.get(name)?, end)));
         let unfinished = handed_out().filter(|(name, tail, end)| {
             end.is_of(tail) && state.has_work(name, tail) && state.next_message(name, tail) < end.offset()
@@ -371,17 +359,27 @@ impl<'a> Transition<'a> {
         };
         // Without a pause no time is stored: the clock of the next gateway may be behind.
         let after = |pause: Duration| if pause.is_zero() { 0 } else { now.after(pause).0 };
-        let mut stalled = Stalled { cursor, attempts, retry_at: after(stalls::pause(attempts, random)), error: None };
+        let is_crash = state.has_stream_leases() && wake.holder.is_some() && self.is_expired(generation);
+        let is_last = |dead: &DeadLetterConfig| attempts > 0 && attempts == dead.max_attempts - 1;
+        let is_suspect = is_crash && state.config.dead_letter.as_ref().is_some_and(is_last);
+        let retry_at = after(stalls::pause(attempts, random));
+        let mut stalled = Stalled { cursor, attempts, retry_at, is_suspect, error: None };
         if state.is_given_up(&stalled) {
             stalled.retry_at = 0;
         }
-        let retry_at = after(state.stalls.pause_of_all(name, random));
+        let retry_at = if state.has_stream_leases() { 0 } else { after(state.stalls.pause_of_all(name, random)) };
         self.note(Note::Stalled { stream: name.clone(), stalled, retry_at });
     }
 
     /// Begins a wake if there is work, and neither a pause nor a limit is in the way.
     fn wake(&mut self) -> bool {
-        if self.update_status().is_err() || self.state.next_wake_at(self.tails).is_none_or(|at| at > self.context.now) {
+        if self.update_status().is_err() {
+            return false;
+        }
+        if self.state.has_stream_leases() {
+            return self.wake_streams();
+        }
+        if self.state.next_wake_at(self.tails).is_none_or(|at| at > self.context.now) {
             return false;
         }
         let is_webhook = matches!(self.state.config.kind, Kind::Webhook(_));
@@ -409,29 +407,30 @@ impl<'a> Transition<'a> {
         checked
     }
 
-    fn check_fence(&self, token: Option<&str>, wake_id: &str, generation: u64) -> Result<(), SubscriptionError> {
+    /// The wake of a holder whose lease lasts.
+    fn check_fence(&self, token: Option<&str>, wake_id: &str, generation: u64) -> Result<&Wake, SubscriptionError> {
         let (genuine, _) =
             token.and_then(|token| self.state.secret.verify(token)).ok_or(SubscriptionError::TokenInvalid)?;
-        let wake = self.state.wake.as_ref().filter(|wake| wake.id == wake_id && !self.is_expired());
-        let is_current = wake.is_some() && genuine == self.state.generation && generation == genuine;
-        if is_current { Ok(()) } else { Err(SubscriptionError::Fenced) }
+        let wake = self.state.wake_of(generation).filter(|wake| wake.id == wake_id && generation == genuine);
+        wake.filter(|_| !self.is_expired(generation)).ok_or(SubscriptionError::Fenced)
     }
 
     /// The new cursor; `None` if it does not move, or if the stream was deleted meanwhile or may have been.
-    fn check_ack(&self, ack: &Ack) -> Result<Option<(Arc<str>, Cursor)>, SubscriptionError> {
+    fn check_ack(&self, wake: &Wake, ack: &Ack) -> Result<Option<(Arc<str>, Cursor)>, SubscriptionError> {
         let name = ack.stream.trim_matches('/');
         let refuse = |problem| Err(SubscriptionError::InvalidOffset { stream: name.to_owned(), problem });
+        if self.state.has_stream_leases() && *wake.stream != *name {
+            return refuse("the lease is for another stream");
+        }
         let Some((name, tail)) = self.tails.get_key_value(name) else {
             let is_linked = self.state.linked().contains(name);
             return if is_linked { Ok(None) } else { refuse("the subscription does not have this stream") };
         };
         let position = self.state.position(name, tail);
-        let wake = self.state.wake.as_ref();
-        let is_replaced = wake.is_some_and(|wake| wake.has_earlier(name, tail));
+        let is_replaced = wake.has_earlier(name, tail);
         // The worker may have read an earlier fork or an erased stream of this name. The next wake hands this one out.
-        let is_handed_out = wake.is_some_and(|wake| wake.snapshot.is_empty() || wake.snapshot.contains_key(name));
-        let is_uncertain =
-            (tail.is_fork || wake.is_some_and(|wake| wake.has_erased)) && !is_handed_out && position == tail.start;
+        let is_handed_out = wake.snapshot.is_empty() || wake.snapshot.contains_key(name);
+        let is_uncertain = (tail.is_fork || wake.has_erased) && !is_handed_out && position == tail.start;
         let resolve = |at: Offset| if at == Offset::ZERO { at } else { at.resolve(tail.tail, &tail.former) };
         match ack.offset.parse().map(resolve) {
             Err(_) => refuse("use the Stream-Next-Offset after the last message that was processed"),

@@ -6,9 +6,9 @@ use ursula_common::{Millis, Offset};
 
 use crate::body::Link;
 use crate::config::Kind;
-use crate::cursors::CursorMap;
+use crate::cursors::{Cursor, CursorMap};
 use crate::stalls::Stalled;
-use crate::state::State;
+use crate::state::{State, Wake};
 use crate::tails::{Tail, Tails};
 use crate::transition::Context;
 
@@ -34,10 +34,38 @@ impl State {
         self.config.dead_letter.as_ref().is_some_and(|dead| stalled.attempts >= dead.max_attempts)
     }
 
+    fn is_suspect(&self, name: &str) -> bool {
+        self.stalls.streams.get(name).is_some_and(|stalled| stalled.is_suspect)
+    }
+
+    /// The streams with work and without a wake of their own. Suspects take turns, so that one message that crashes its workers
+    /// does not make dead letters of the others that they hold.
+    fn unleased<'a>(&'a self, tails: &'a Tails) -> impl Iterator<Item = Stream<'a>> {
+        let leased = self.leased_streams();
+        let has_suspect = leased.keys().any(|name| self.is_suspect(name));
+        let unleased = self.pending(tails).filter(move |(name, _)| !leased.contains_key(name));
+        unleased.filter(move |(name, _)| !(has_suspect && self.is_suspect(name)))
+    }
+
+    /// Those of them that can get one now. Workers claim all the time, so a pause holds for their claims, too.
+    pub(crate) fn free<'a>(&'a self, tails: &'a Tails, now: Millis) -> impl Iterator<Item = Stream<'a>> {
+        let is_due = move |stalled: &Stalled| !self.is_given_up(stalled) && stalled.retry_at <= now.0;
+        self.unleased(tails).filter(move |(name, _)| self.stalls.streams.get(*name).is_none_or(is_due))
+    }
+
+    /// The ends of up to `count` free streams. Stalled ones come first: they have waited already, and a backlog must not starve them.
+    pub(crate) fn take_free(&self, tails: &Tails, count: usize, context: Context) -> Vec<(Arc<str>, Cursor)> {
+        let (stalled, fresh): (Vec<Stream<'_>>, Vec<Stream<'_>>) =
+            self.free(tails, context.now).partition(|(name, _)| self.stalls.streams.contains_key(*name));
+        let (suspects, stalled): (Vec<_>, Vec<_>) = stalled.into_iter().partition(|(name, _)| self.is_suspect(name));
+        let streams = suspects.into_iter().take(1).chain(stalled).chain(in_turn(fresh, context.random)).take(count);
+        streams.map(|(name, tail)| (name.clone(), tail.cursor(tail.tail))).collect()
+    }
+
     /// The earliest time for the next wake; `None` without work.
     pub(crate) fn next_wake_at(&self, tails: &Tails) -> Option<Millis> {
         let mut earliest = None;
-        for (name, _) in self.pending(tails) {
+        for (name, _) in self.unleased(tails) {
             match self.stalls.streams.get(name) {
                 None => return Some(Millis(self.stalls.retry_at)),
                 Some(stalled) if self.is_given_up(stalled) => {}
@@ -88,8 +116,7 @@ impl State {
     }
 
     /// The list in a claim or a webhook. Only what the wake hands out has work, so a repeated webhook reports the same.
-    pub(crate) fn links_of_wake(&self, tails: &Tails, pending_only: bool) -> Vec<Link> {
-        let Some(wake) = &self.wake else { return Vec::new() };
+    pub(crate) fn links_of_wake(&self, wake: &Wake, tails: &Tails, pending_only: bool) -> Vec<Link> {
         let is_claim = matches!(self.config.kind, Kind::PullWake(_));
         let link = |(name, tail): Stream<'_>| {
             let end = match wake.snapshot.get(name).and_then(|cursor| cursor.in_stream(tail)) {
@@ -102,7 +129,7 @@ impl State {
             };
             self.link(name, Some(tail), end)
         };
-        let mut links = match pending_only {
+        let mut links = match pending_only || self.has_stream_leases() {
             true => {
                 let streams = wake.snapshot.keys().filter_map(|name| tails.get_key_value(name));
                 streams.map(link).filter(|link| link.has_pending).collect()

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 /// The fields that `ursula subscription show` prints: their names there, and where they are in a response.
-const SHOWN: [(&str, &str); 15] = [
+const SHOWN: [(&str, &str); 17] = [
     ("id", "/id"),
     ("type", "/type"),
     ("status", "/status"),
@@ -13,6 +13,8 @@ const SHOWN: [(&str, &str); 15] = [
     ("wake_stream", "/wake_stream"),
     ("webhook", "/webhook/url"),
     ("lease_ttl_ms", "/lease_ttl_ms"),
+    ("leases", "/leases"),
+    ("leased", "/leased_streams"),
     ("created_at", "/created_at"),
     ("generation", "/generation"),
     ("holder", "/holder"),
@@ -27,13 +29,13 @@ pub(super) fn line(found: &Value) -> String {
     fields.join("  ").trim_end().to_owned()
 }
 
-/// All fields, and one line for each stream with the offset up to which it was processed.
+/// All fields, and one line for each stream with the offset up to which it was processed, and its holder.
 pub(super) fn about(found: &Value) -> String {
     let shown = SHOWN.iter().filter_map(|(name, at)| Some((*name, text(found.pointer(at)?)?)));
     let mut lines: Vec<String> = shown.map(|(name, value)| format!("{name:<14}{value}")).collect();
     for stream in found["streams"].as_array().into_iter().flatten() {
-        let [path, offset] = ["path", "acked_offset"].map(|name| text(&stream[name]).unwrap_or_default());
-        lines.push(format!("{:<14}{path}  {offset}", "stream"));
+        let fields = ["path", "acked_offset", "holder"].iter().filter_map(|name| text(&stream[name]));
+        lines.push(format!("{:<14}{}", "stream", fields.collect::<Vec<_>>().join("  ")));
     }
     lines.join("\n")
 }

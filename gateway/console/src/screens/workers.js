@@ -20,10 +20,11 @@ import { badge, codeBlock, emptyState, failure, loading, note, table, userText }
  * @property {number} wakes_without_progress
  * @property {string} [pattern]
  * @property {string} [holder]
+ * @property {number} [leased_streams] if each stream has a lease of its own
  * @property {string} [failure]
  * @property {string} [description]
  * @property {{ stream: string }} [dead_letter]
- * @property {{ path: string, acked_offset: string }[]} [streams]
+ * @property {{ path: string, acked_offset: string, holder?: string }[]} [streams]
  */
 
 const REFRESH_MS = 3000
@@ -45,14 +46,14 @@ export function workersScreen(context) {
     const chosen = subscriptions.find(({ id }) => id === query.get("id")) ?? subscriptions[0]
     if (!chosen) return render(content, noWorkers(context))
     const request = (requests[1] = { path: `${path}/${encodeURIComponent(chosen.id)}`, query: { pending_only: "true" } })
-    const rows = subscriptions.map(({ id, type, pattern, status, holder, generation, description }) => [
+    const rows = subscriptions.map(({ id, type, pattern, status, holder, leased_streams: leased, generation, description }) => [
       [
         h("a", { class: "name", href: link(bucket, "workers", { after, id }) }, userText(id)),
         h("bdi", { class: "subtitle" }, oneLine(description ?? type, 100)),
       ],
       pattern ? h("code", {}, oneLine(pattern, 60)) : span("muted", "by name"),
       status === "failed" ? badge("bad", "failed") : badge("good", status),
-      holder ? badge("live", oneLine(holder, 40)) : span("muted", "free"),
+      leased ? badge("live", count(leased, "stream")) : holderOf(holder),
       span("figure", number(generation)),
     ])
     const more = next && div("line end", h("a", { class: "button", href: link(bucket, "workers", { after: next }) }, "More"))
@@ -70,8 +71,9 @@ export function workersScreen(context) {
 /** @param {Context} context @param {Subscription} subscription */
 async function details({ server, route: { bucket }, signal }, subscription) {
   const { id, type, streams = [], lease_ttl_ms: leaseMs, wakes_without_progress: stalls, dead_letter: deadLetter } = subscription
+  const hasHolders = subscription.leased_streams !== undefined && type === "pull-wake"
   const rows = []
-  for (const { path, acked_offset: acked } of streams.slice(0, MEASURED_MAX)) {
+  for (const { path, acked_offset: acked, holder } of streams.slice(0, MEASURED_MAX)) {
     const stream = new Stream(server, bucket, path)
     try {
       const { start, tail } = await stream.describe(signal)
@@ -82,15 +84,16 @@ async function details({ server, route: { bucket }, signal }, subscription) {
         h("a", { class: "name", href: streamLink(stream, { at: oldest?.next }) }, userText(path)),
         span("figure", size(bytesAt(tail) - bytesAt(from))),
         span("figure", waited),
+        ...(hasHolders ? [holderOf(holder)] : []),
       ])
     } catch (error) {
       if (!hasStatus(error, 403, 404, 410)) throw error
-      rows.push([userText(path), span("muted", "cannot be read"), ""])
+      rows.push([userText(path), span("muted", "cannot be read"), "", ...(hasHolders ? [holderOf(holder)] : [])])
     }
   }
   const facts = [
     span("", type),
-    span("", `a lease lasts ${duration(leaseMs)}`),
+    span("", `${subscription.leased_streams === undefined ? "a lease" : "the lease of each stream"} lasts ${duration(leaseMs)}`),
     span("", `${count(streams.length, "stream")} with work`),
     stalls > 0 && badge("warn", `${count(stalls, "wake")} without progress`),
     deadLetter && h("a", { href: streamLink({ bucket, name: deadLetter.stream }) }, "Dead letters"),
@@ -100,9 +103,14 @@ async function details({ server, route: { bucket }, signal }, subscription) {
     subscription.failure && failure(subscription.failure),
     rows.length === 0
       ? note("Workers have processed every event.")
-      : table("Streams with work", ["Stream with work", "Lag", "Oldest event has waited"], rows),
+      : table("Streams with work", ["Stream with work", "Lag", "Oldest event has waited", ...(hasHolders ? ["Lease"] : [])], rows),
     streams.length > MEASURED_MAX && note(`The first ${MEASURED_MAX} are shown.`),
   ]
+}
+
+/** @param {string | undefined} holder */
+function holderOf(holder) {
+  return holder ? badge("live", oneLine(holder, 40)) : span("muted", "free")
 }
 
 /** @param {Context} context */

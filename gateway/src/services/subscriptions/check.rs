@@ -1,5 +1,7 @@
 //! The check of one subscription: ends a lease that was not renewed, begins a wake, and tidies up. It reads everything that it needs.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tracing::debug;
@@ -15,14 +17,16 @@ pub(super) struct Checked {
     pub(super) linked: Linked,
     /// Whether a new message can begin a wake.
     pub(super) is_idle: bool,
+    /// The streams with a wake of their own, whose new messages cannot.
+    pub(super) leased: BTreeSet<Arc<str>>,
     /// Why the status is `failed`.
     pub(super) failure: Option<String>,
-    /// When the wake began that waits for a worker.
+    /// When the oldest wake began that waits for a worker.
     pub(super) waiting_since: Option<Millis>,
     /// The time until the next check, if nothing happens before.
     pub(super) due_in: Option<Duration>,
-    /// The delivery that is due now.
-    pub(super) delivery: Option<DueDelivery>,
+    /// The deliveries that are due now.
+    pub(super) deliveries: Vec<DueDelivery>,
 }
 
 /// The delivery of a wake.
@@ -39,7 +43,7 @@ pub(super) async fn check(store: &Store, key: &SubscriptionKey) -> Result<Option
         debug!(bucket = %key.bucket, subscription = %key.id, %error, "the log of a subscription stays long");
     }
     let (state, now) = (&known.state, store.now());
-    let is_due = wake_due_in(store, key, state, now).map_or(state.wake.is_none(), |time| time.is_zero());
+    let is_due = state.has_room() || due_in(store, key, state, now).any(|(_, time)| time.is_zero());
     let may_tidy = state.cursor_count() >= store.finished_batch
         || state.exceeded.is_some()
         || state.dead_letter(now).is_some()
@@ -57,32 +61,38 @@ pub(super) async fn check(store: &Store, key: &SubscriptionKey) -> Result<Option
     }
 }
 
-/// The time until the delivery of the wake, or the end of its lease.
-fn wake_due_in(store: &Store, key: &SubscriptionKey, state: &State, now: Millis) -> Option<Duration> {
-    match state.due()? {
-        Due::Delivery(at) => Some(at.since(now)),
-        Due::Expiry => state.lease_left(store.lease_age(key, state)),
-    }
+/// For the generation of each wake, the time until its delivery or the end of its lease.
+fn due_in(store: &Store, key: &SubscriptionKey, state: &State, now: Millis) -> impl Iterator<Item = (u64, Duration)> {
+    let ages = store.lease_ages(key, state);
+    state.dues().filter_map(move |(generation, due)| match due {
+        Due::Delivery(at) => Some((generation, at.since(now))),
+        Due::Expiry => Some((generation, state.lease_left(generation, &ages)?)),
+    })
 }
 
 impl Checked {
     fn new(store: &Store, key: &SubscriptionKey, state: &State, tails: Option<&Tails>) -> Checked {
-        let now = store.now();
-        let is_due = matches!(state.due(), Some(Due::Delivery(at)) if at <= now);
-        let delivery = tails.filter(|_| is_due).and_then(|tails| state.delivery(key.id.as_str(), tails));
-        let delivery = delivery
-            .zip(state.wake.as_ref())
-            .map(|(delivery, wake)| DueDelivery { wake_id: wake.id.clone(), delivery });
-        // While a delivery is under way, its end is what comes next.
-        let of_wake = wake_due_in(store, key, state, now).filter(|_| delivery.is_none());
-        let other = state.next_check(tails.unwrap_or(&Tails::default()), now).map(|at| at.since(now));
+        let (now, mut deliveries) = (store.now(), Vec::new());
+        let mut times =
+            Vec::from_iter(state.next_check(tails.unwrap_or(&Tails::default()), now).map(|at| at.since(now)));
+        for (generation, time) in due_in(store, key, state, now) {
+            let delivery =
+                tails.filter(|_| time.is_zero()).and_then(|tails| state.delivery(generation, key.id.as_str(), tails));
+            match delivery.zip(state.wake_of(generation)) {
+                // While a delivery is under way, its end is what comes next.
+                Some((delivery, wake)) => deliveries.push(DueDelivery { wake_id: wake.id.clone(), delivery }),
+                None => times.push(time),
+            }
+        }
+        let waiting = state.wakes().filter(|(_, wake)| wake.until.is_none());
         Checked {
             linked: state.linked(),
-            is_idle: state.wake.is_none() && state.exceeded.is_none(),
+            is_idle: state.has_room() && state.exceeded.is_none(),
+            leased: state.leased_streams().into_keys().cloned().collect(),
             failure: state.failure_reason(),
-            waiting_since: state.wake.as_ref().filter(|wake| wake.until.is_none()).map(|wake| Millis(wake.since)),
-            due_in: of_wake.into_iter().chain(other).min(),
-            delivery,
+            waiting_since: waiting.map(|(_, wake)| Millis(wake.since)).min(),
+            due_in: times.into_iter().min(),
+            deliveries,
         }
     }
 }

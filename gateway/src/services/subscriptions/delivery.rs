@@ -22,7 +22,7 @@ use crate::cluster::Cluster;
 
 /// How long the result of a delivery is offered to the log. Otherwise the delivery is repeated.
 const REPORT_TIME: Duration = Duration::from_secs(1);
-/// Webhooks in flight; a part is a host. Each subscription has at most one that waits.
+/// Webhooks in flight; a part is a host. Each wake has at most one that waits.
 const WEBHOOKS: Places = Places { part: 256, bucket: 512, all: 2048 };
 
 /// Delivers for all subscriptions of the cluster, while this gateway wakes workers.

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! A check reads everything that it needs, so events are only hints: one too many does no harm, and none may be missing. While a
-//! wake is under way, changes of streams cause no check.
+//! wake is under way, changes of its streams cause no check.
 
 mod queue;
 mod watched;
@@ -160,7 +160,8 @@ impl Scheduler {
             for (key, checked) in self.watched.selecting(&bucket, name) {
                 let task = Task::Check(key.clone());
                 // A running check may find the subscription idle or with other links, and may not have seen this change.
-                if checked.is_idle && checked.linked.contains(name) || self.queue.is_running(&task) {
+                let can_wake = checked.is_idle && checked.linked.contains(name) && !checked.leased.contains(name);
+                if can_wake || self.queue.is_running(&task) {
                     self.queue.enqueue(task);
                 }
             }
@@ -202,13 +203,12 @@ impl Scheduler {
         if checked.failure.is_some() != self.watched.get(&key).is_some_and(|before| before.failure.is_some()) {
             actions.push(Action::Announce(key.clone(), checked.failure.clone()));
         }
-        let delivery = checked.delivery.take();
+        let mut deliveries = std::mem::take(&mut checked.deliveries);
         if self.watched.update(&key, *checked) {
             self.cover(task, now);
         }
-        if self.watched.begin_delivery(&key, delivery.as_ref().map(|due| &*due.wake_id)) {
-            actions.extend(delivery.map(|due| Action::Deliver(key, Box::new(due))));
-        }
+        self.watched.begin_deliveries(&key, &mut deliveries);
+        actions.extend(deliveries.into_iter().map(|due| Action::Deliver(key.clone(), Box::new(due))));
     }
 
     /// Lets the feeds include the streams of a new bucket or subscription, and repeats its task then.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -12,7 +13,7 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::{Instant, timeout};
 use ursula_common::{BucketName, Clock, ClusterId, Error, InternalKind, Millis, Offset, Selection, StreamKey};
 use ursula_subscriptions::{
-    Config, Context, Event, State, SubscriptionError, SubscriptionId, Tails, Transition, decode, encode,
+    Config, Context, Event, LeaseAges, State, SubscriptionError, SubscriptionId, Tails, Transition, decode, encode,
 };
 
 use super::RequestError;
@@ -58,8 +59,11 @@ pub(super) struct Store {
     pub(super) finished_batch: usize,
     states: Weighed<Arc<Known>>,
     tails: Weighed<Arc<Mutex<Tracked>>>,
-    /// The last [`State::lease`] of each subscription with a holder, and when this gateway first saw it.
-    leases: Weighed<((u64, u64), Instant)>,
+    /// Of each subscription with a holder, counted from `started`.
+    leases: Weighed<Arc<LeaseAges>>,
+    started: Instant,
+    /// Puts the beginnings of attempts and of reads in order.
+    tickets: AtomicU64,
 }
 
 /// A state, and the position in the log after the records that it consists of.
@@ -80,6 +84,16 @@ struct Tracked {
     tracker: Tracker,
     known: Option<Arc<Known>>,
     retire_after: Option<Instant>,
+    /// The ticket from before both were read, while only this gateway has changed the state since. Otherwise 0.
+    read_at: u64,
+}
+
+impl Tracked {
+    /// The state, if it and the tails were read after an attempt began: then they have all that was acknowledged before. So the
+    /// decisions that wait together share one read.
+    fn read_since(&self, ticket: u64, own: &Known) -> Option<Arc<Known>> {
+        self.known.clone().filter(|last| self.read_at > ticket && last.at >= own.at && last.state.is_same(&own.state))
+    }
 }
 
 /// What a decision needs besides the state.
@@ -111,21 +125,32 @@ impl<T> Decided<T> {
 impl Store {
     pub(super) fn new(cluster: Cluster, clock: Arc<dyn Clock>, metrics: Arc<Metrics>, finished_batch: usize) -> Store {
         let (states, tails, leases) = (cache(STATES_BYTES), cache(TAILS_BYTES), cache(LEASES_BYTES));
-        Store { cluster, clock, metrics, finished_batch, states, tails, leases }
+        Store {
+            cluster,
+            clock,
+            metrics,
+            finished_batch,
+            states,
+            tails,
+            leases,
+            started: Instant::now(),
+            tickets: AtomicU64::new(1),
+        }
     }
 
     pub(super) fn now(&self) -> Millis {
         self.clock.now()
     }
 
-    /// For how long this gateway has seen the lease of a state without a renewal.
-    pub(super) fn lease_age(&self, key: &SubscriptionKey, state: &State) -> Duration {
-        match (state.lease(), self.leases.get(key)) {
-            (Some(lease), Some(((seen, since), _))) if lease == seen => return since.elapsed(),
-            (Some(lease), _) => self.leases.insert(key.clone(), ((lease, Instant::now()), LEASE_BYTES)),
-            (None, _) => drop(self.leases.remove(key)),
+    /// For how long this gateway has seen the leases of a state without a renewal.
+    pub(super) fn lease_ages(&self, key: &SubscriptionKey, state: &State) -> Arc<LeaseAges> {
+        let before = self.leases.get(key).map(|(ages, _)| ages).unwrap_or_default();
+        let ages = Arc::new(before.after(state, self.started.elapsed()));
+        match ages.count() as u64 {
+            0 => drop(self.leases.remove(key)),
+            count => self.leases.insert(key.clone(), (ages.clone(), count * LEASE_BYTES)),
         }
-        Duration::ZERO
+        ages
     }
 
     /// The memory in use for states, and for tails.
@@ -164,7 +189,7 @@ impl Store {
             let events = decode(&part.stored).map_err(|_| Error::Malformed)?;
             let bytes = part.stored.len() as u64;
             // Everything before the last whole state is about to be trimmed.
-            let is_whole = events.iter().any(|event| matches!(event, Event::State(_) | Event::StateV2(_)));
+            let is_whole = events.iter().any(Event::is_whole);
             let (whole_bytes, more_bytes) = match &before {
                 Some(known) if !is_whole => (known.whole_bytes, known.more_bytes + bytes),
                 _ => (bytes, 0),
@@ -182,34 +207,51 @@ impl Store {
         check: impl Fn(&State) -> Result<(), SubscriptionError>,
         decide: impl Fn(&mut Transition<'_>) -> Result<T, SubscriptionError>,
     ) -> Result<Decided<T>, RequestError> {
-        let (check, decide) = (&check, &decide);
-        compare_and_swap(|| async move {
-            let mut known = self.load(key).await?.ok_or(SubscriptionError::NotFound)?;
+        let (check, decide, has_lost) = (&check, &decide, &AtomicBool::new(false));
+        let read = || async move {
+            let ticket = self.tickets.fetch_add(1, Ordering::SeqCst);
+            let known = self.load(key).await?.ok_or(SubscriptionError::NotFound)?;
             check(&known.state)?;
-            let (mut tracked, mut will_retire) = (None, false);
+            Ok::<_, RequestError>((ticket, known))
+        };
+        compare_and_swap(|| async move {
+            let (mut ticket, mut known) = read().await?;
+            let (mut tracked, mut will_retire, mut _turn) = (None, false, None);
             if !matches!(needs, Needs::Nothing) {
-                let mut locked = self.lock(key).await?;
-                // The tails must not meet a state that is older than the last one.
-                if locked.known.as_ref().is_some_and(|last| last.at > known.at) {
-                    known = self.load(key).await?.ok_or(SubscriptionError::NotFound)?;
+                let locked = tracked.insert(self.lock(key).await?);
+                if let Some(shared) = locked.read_since(ticket, &known).filter(|_| matches!(needs, Needs::Tails)) {
+                    known = shared;
                     check(&known.state)?;
+                } else {
+                    locked.read_at = 0;
+                    // The tails must not meet a state that is older than the last one.
+                    if locked.known.as_ref().is_some_and(|last| last.at > known.at) {
+                        (ticket, known) = read().await?;
+                    }
+                    will_retire = Box::pin(self.refresh(key, locked, &known, needs)).await?;
+                    locked.read_at = if matches!(needs, Needs::TailsWith(_)) { 0 } else { ticket };
                 }
-                will_retire = Box::pin(self.refresh(key, &mut locked, &known, needs)).await?;
-                tracked = Some(locked);
+            } else if has_lost.load(Ordering::Relaxed) {
+                // A renewal first avoids the queue, which waits for all groups. But it would never overtake a busy one.
+                _turn.insert(self.lock(key).await?).read_at = 0;
+                (_, known) = read().await?;
             }
-            let no_tails = Tails::default();
+            let (no_tails, ages) = (Tails::default(), self.lease_ages(key, &known.state));
             let tails = tracked.as_ref().map_or(&no_tails, |tracked| &tracked.tracker.tails);
-            let context =
-                Context { now: self.now(), lease_age: self.lease_age(key, &known.state), random: rand::random() };
-            let mut transition = Transition::new(known.state.clone(), tails, context);
+            let context = Context { now: self.now(), random: rand::random() };
+            let mut transition = Transition::new(known.state.clone(), tails, &ages, context);
             if will_retire {
                 transition.retire();
             }
             let answer = decide(&mut transition);
             let (state, events) = transition.finish();
-            let Some(known) = unless_conflict(self.commit(key, known, state, &events).await)? else { return Ok(None) };
-            if let Some(tracked) = &mut tracked {
-                tracked.known = Some(known.clone());
+            let read_at = tracked.as_mut().map(|tracked| std::mem::take(&mut tracked.read_at));
+            let Some(known) = unless_conflict(self.commit(key, known, state, &events).await)? else {
+                has_lost.store(true, Ordering::Relaxed);
+                return Ok(None);
+            };
+            if let Some((tracked, read_at)) = tracked.as_mut().zip(read_at) {
+                (tracked.known, tracked.read_at) = (Some(known.clone()), read_at);
                 if will_retire && !events.iter().any(|event| matches!(event, Event::Retired { .. })) {
                     tracked.retire_after = Some(Instant::now() + RETIREMENT_PAUSE);
                 }
@@ -380,7 +422,7 @@ impl Store {
         // Text in a log takes about as much as what it describes.
         let (bytes, known) = (ENTRY_BYTES + 2 * (known.whole_bytes + known.more_bytes), Arc::new(known));
         self.states.insert(key.clone(), (known.clone(), bytes));
-        self.lease_age(key, &known.state);
+        self.lease_ages(key, &known.state);
         known
     }
 

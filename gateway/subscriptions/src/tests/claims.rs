@@ -174,17 +174,17 @@ fn the_event_of_a_wake_is_delivered_and_then_waits_for_a_claim() {
     let mut world = world();
     world.check();
     let wake_id = world.state.wake.as_ref().expect("a wake").id.clone();
-    assert_eq!(world.state.due(), Some(Due::Delivery(Millis(0))));
-    let delivery = world.state.delivery("s1", &world.tails).expect("a delivery");
+    assert_eq!(world.due(), Some(Due::Delivery(Millis(0))));
+    let delivery = world.delivery().expect("a delivery");
     let Delivery::Event { stream, event, .. } = delivery else { panic!("{delivery:?}") };
     assert_eq!((&*stream, &*event.stream, event.generation, event.ts), ("wake/all", "events/a", 1, 5));
     let failed = Report::Failed { reason: "it does not exist".to_owned(), retry_after: None };
     world.decide(|transition| transition.report(&wake_id, failed));
     assert_eq!(world.state.status(), Status::Failed);
-    let Some(Due::Delivery(at)) = world.state.due() else { panic!("it is tried again") };
+    let Some(Due::Delivery(at)) = world.due() else { panic!("it is tried again") };
     assert!((805..=1205).contains(&at.0), "{at:?}");
     world.decide(|transition| transition.report(&wake_id, Report::Accepted));
-    assert_eq!((world.state.status(), world.state.due()), (Status::Active, None));
+    assert_eq!((world.state.status(), world.due()), (Status::Active, None));
     world.now += 1_000_000;
     world.check();
     assert_eq!(world.state.generation, 1, "a wake without a lease does not end by itself");
@@ -196,7 +196,7 @@ fn the_lease_of_a_worker_without_access_passes_on_at_once() {
     let mut world = world();
     let mut claimed = world.claim("a").expect("a lease");
     let access = ClaimAccess { ends_at: Millis(9), key: 4, needs_public: true };
-    claimed.token = world.state.token_for(access);
+    claimed.token = world.state.token_for(claimed.generation, access);
     assert_eq!(world.state.check_token(Some(&claimed.token)), Ok(Some(access)));
     assert_eq!(world.ack(&claimed, &[], false), Ok(false));
     for generation in [2, 2] {

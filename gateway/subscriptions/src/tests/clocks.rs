@@ -6,7 +6,7 @@ const HOUR_MS: i64 = 3_600_000;
 
 fn world(config: Config) -> World {
     let mut world = World::new(config, &[("events/a", 10)]);
-    (world.now, world.renewed) = (100 * HOUR_MS as u64, 100 * HOUR_MS as u64);
+    world.now = 100 * HOUR_MS as u64;
     world.put("events/a", 20);
     world
 }
@@ -42,6 +42,6 @@ fn a_pause_of_a_clock_that_is_far_ahead_ends() {
         world.decide(|transition| transition.report(&id, report));
         world.clock_error_ms = 0;
         world.check();
-        assert_eq!(world.state.due() != Some(Due::Delivery(Millis(0))), is_kept, "{clock_error_ms} ms, {asked_s} s");
+        assert_eq!(world.due() != Some(Due::Delivery(Millis(0))), is_kept, "{clock_error_ms} ms, {asked_s} s");
     }
 }

@@ -1,5 +1,5 @@
 //! Random workers, streams and delays against a model that knows how far each incarnation was processed. The subscription must
-//! hand out exactly the rest, whether its tails are kept between decisions or found again.
+//! hand out exactly the rest, whether its tails are kept between decisions or found again, and no stream to two workers at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +28,7 @@ enum Step {
     /// Another gateway, which knows no streams, goes on.
     Takeover,
     DeadLetter,
-    /// A worker, and whether it wants the short list.
+    /// A worker, and whether it wants the short list, or else two leases of single streams.
     Claim(u8, bool),
     /// The worker reports so many streams of its list, and perhaps that it is finished.
     Ack(u8, usize, bool),
@@ -49,8 +49,8 @@ fn step() -> impl Strategy<Value = Step> {
         1 => Just(Step::Takeover),
         1 => Just(Step::DeadLetter),
         4 => (0..2u8, any::<bool>()).prop_map(|(worker, is_short)| Step::Claim(worker, is_short)),
-        4 => (0..2u8, 0..5usize, any::<bool>()).prop_map(|(worker, streams, done)| Step::Ack(worker, streams, done)),
-        1 => (0..2u8).prop_map(Step::Release),
+        4 => (0..3u8, 0..5usize, any::<bool>()).prop_map(|(worker, streams, done)| Step::Ack(worker, streams, done)),
+        1 => (0..3u8).prop_map(Step::Release),
     ]
 }
 
@@ -68,6 +68,8 @@ struct Model {
     kept: BTreeMap<String, Stream>,
     /// Each claim, with the incarnations that its worker read.
     claims: BTreeMap<u8, (Claimed, BTreeMap<String, StreamId>)>,
+    /// The leases that no worker has ended, by generation: the time of the last renewal, and the streams with work.
+    leases: BTreeMap<u64, (u64, Vec<String>)>,
     ids: u64,
     /// Names that were erased, and not used again.
     erased: BTreeSet<String>,
@@ -101,49 +103,68 @@ impl Model {
         }
     }
 
-    fn has_lease(&self, claimed: Option<&Claimed>) -> bool {
-        let wake = self
-            .world
-            .state
-            .wake
-            .as_ref()
-            .filter(|wake| wake.until.is_some() && self.world.now < self.world.renewed + LEASE_MS);
-        wake.is_some_and(|wake| claimed.is_none_or(|claimed| claimed.wake_id == wake.id))
+    fn has_lease(&self, generation: u64) -> bool {
+        self.leases.get(&generation).is_some_and(|(renewed, _)| self.world.now < renewed + LEASE_MS)
+    }
+
+    /// Whether a lease that lasts is for this stream; with `None`, whether there is one for the whole subscription.
+    fn is_held(&self, name: Option<&str>) -> bool {
+        let is_whole = !self.world.state.has_stream_leases();
+        let covers = |names: &[String]| name.map_or(is_whole, |name| names.iter().any(|held| held == name));
+        self.leases.iter().any(|(generation, (_, names))| covers(names) && self.has_lease(*generation))
     }
 
     fn claim(&mut self, worker: u8, pending_only: bool) {
-        let had_holder = self.has_lease(None);
-        let body = ClaimBody { worker: worker.to_string().into(), pending_only };
+        let (had_holder, max_streams) = (self.is_held(None), (!pending_only).then(|| 2.try_into().expect("not 0")));
+        let body = ClaimBody { worker: worker.to_string().into(), pending_only, max_streams };
         match self.world.decide(|transition| transition.claim(body)) {
-            Ok(claimed) => {
+            Ok(mut claimed) => {
                 assert!(!had_holder, "two workers have the lease");
-                let pending: Vec<_> = claimed.streams.iter().filter(|link| link.has_pending).collect();
-                assert!(!pending.is_empty() && (!pending_only || pending.len() == claimed.streams.len()));
-                assert!(pending.is_sorted_by_key(|link| self.world.state.stalls.attempts(&link.path)));
-                for link in pending {
-                    assert_eq!(offset(&link.acked_offset), self.streams[&*link.path].processed, "{link:?}");
-                    assert!(self.world.state.stalls.attempts(&link.path) < Some(ATTEMPTS));
-                }
-                let read = self.streams.iter().map(|(name, stream)| (name.clone(), stream.tail.id)).collect();
-                self.claims.insert(worker, (claimed, read));
+                // The third worker handles further streams.
+                claimed.further.pop().into_iter().for_each(|further| self.take_lease(2, further, true));
+                self.take_lease(worker, claimed, pending_only);
             }
             Err(SubscriptionError::NoPendingWork) => {
-                let is_given_up = |(name, _): &(String, u64)| self.world.state.stalls.attempts(name) >= Some(ATTEMPTS);
-                assert!(self.unprocessed().iter().all(is_given_up));
+                let is_given_up = |name: &str| self.world.state.stalls.attempts(name) >= Some(ATTEMPTS);
+                // The last attempts after a crash take turns.
+                let is_last = |name: &str| self.world.state.stalls.attempts(name) == Some(ATTEMPTS - 1);
+                let has_turn = |name: &String| is_last(name) && self.is_held(Some(name));
+                let is_turn_taken = self.leases.values().flat_map(|(_, names)| names).any(has_turn);
+                let waits =
+                    |name: &str| is_given_up(name) || self.is_held(Some(name)) || is_last(name) && is_turn_taken;
+                assert!(self.unprocessed().iter().all(|(name, _)| waits(name)));
             }
             Err(error) => assert!(had_holder, "{error}"),
         }
     }
 
+    fn take_lease(&mut self, worker: u8, claimed: Claimed, pending_only: bool) {
+        let pending: Vec<_> = claimed.streams.iter().filter(|link| link.has_pending).collect();
+        assert!(!pending.is_empty() && (!pending_only || pending.len() == claimed.streams.len()));
+        assert!(pending.is_sorted_by_key(|link| self.world.state.stalls.attempts(&link.path)));
+        for link in &pending {
+            assert_eq!(offset(&link.acked_offset), self.streams[&*link.path].processed, "{link:?}");
+            assert!(self.world.state.stalls.attempts(&link.path) < Some(ATTEMPTS));
+            assert!(!self.is_held(Some(&link.path)), "two workers have {link:?}");
+        }
+        assert!(!self.world.state.has_stream_leases() || claimed.streams.len() == 1);
+        let names = pending.iter().map(|link| link.path.to_string()).collect();
+        self.leases.insert(claimed.generation, (self.world.now, names));
+        let read = self.streams.iter().map(|(name, stream)| (name.clone(), stream.tail.id)).collect();
+        self.claims.insert(worker, (claimed, read));
+    }
+
     fn ack(&mut self, worker: u8, count: usize, done: bool) {
         let Some((claimed, read)) = self.claims.get(&worker).cloned() else { return };
-        let (before, is_holder) = (self.world.state.clone(), self.has_lease(Some(&claimed)));
+        let (before, is_holder) = (self.world.state.clone(), self.has_lease(claimed.generation));
         let handled = claimed.streams.iter().filter(|link| link.has_pending).take(count);
         let acks: Vec<(&str, u64)> = handled.map(|link| (&*link.path, offset(&link.tail_offset))).collect();
         if self.world.ack(&claimed, &acks, done).is_err() {
             return assert_eq!(self.world.state, before, "a refused report changes nothing");
         }
         assert!(is_holder);
+        let (_, names) = self.leases.remove(&claimed.generation).expect("it has the lease");
+        self.leases.extend((!done).then_some((claimed.generation, (self.world.now, names))));
         for (name, at) in acks {
             if let Some(stream) = self.streams.get_mut(name).filter(|stream| stream.tail.id == read[name]) {
                 stream.processed = at;
@@ -189,6 +210,12 @@ impl Model {
                 self.world.decide(|transition| transition.erase(&names, &unkept));
                 assert!(unkept.iter().all(|name| !self.world.state.has_cursor(name)));
                 self.erased.insert(stream.to_string());
+                // A lease ends with its last stream.
+                let is_gone = |name: &String| *name == stream.to_string() || unkept.contains(&**name);
+                for (_, names) in self.leases.values_mut() {
+                    names.retain(|name| !is_gone(name));
+                }
+                self.leases.retain(|_, (_, names)| !names.is_empty());
             }
             Step::Recreate(stream, is_fork) => self.create(&stream.to_string(), is_fork),
             Step::Wait(time) => self.world.now += time,
@@ -211,13 +238,16 @@ impl Model {
             Step::Ack(worker, count, done) => self.ack(worker, count, done),
             Step::Release(worker) => {
                 if let Some((claimed, _)) = self.claims.get(&worker).cloned() {
-                    assert_eq!(self.has_lease(Some(&claimed)), self.world.release(&claimed).is_ok());
+                    assert_eq!(self.has_lease(claimed.generation), self.world.release(&claimed).is_ok());
+                    self.leases.remove(&claimed.generation);
                 }
             }
         }
         self.date(false);
         self.world.tails.settle(&self.world.state);
         let stored = String::from_utf8_lossy(&encode(&[Event::whole(&self.world.state)])).into_owned();
+        // The generations of leases look like names.
+        let stored = stored.replace(r#"":{"wake":"#, "");
         assert!(self.erased.iter().all(|name| !stored.contains(&format!("\"{name}\""))), "{stored}");
     }
 
@@ -230,19 +260,29 @@ impl Model {
 proptest! {
     #[test]
     fn exactly_the_unprocessed_messages_are_handed_out_to_one_worker(steps in prop::collection::vec(step(), 1..120)) {
-        let config = pull(&format!(r#""pattern":"*","dead_letter":{{"stream":"d","max_attempts":{ATTEMPTS}}}"#));
-        let (streams, kept, claims, erased) = Default::default();
-        let mut model = Model { world: World::new(config, &[]), streams, kept, claims, ids: 0, erased };
-        for step in steps {
-            model.take(step);
-            prop_assert_eq!(model.world.pending(), model.unprocessed());
-        }
-        // After all leases and pauses have ended, whatever is left wakes a worker or is given up.
-        for _ in 0..2 {
-            model.take(Step::Wait(100_000));
-            model.take(Step::Check);
-        }
-        let has_dead_letter = model.world.state.dead_letter(Millis(model.world.now)).is_some();
-        prop_assert!(model.world.is_woken() || has_dead_letter || model.unprocessed().is_empty());
+        run("subscription", steps);
     }
+
+    #[test]
+    fn each_stream_with_a_lease_of_its_own_has_one_worker(steps in prop::collection::vec(step(), 1..120)) {
+        run("stream", steps);
+    }
+}
+
+fn run(kind: &str, steps: Vec<Step>) {
+    let dead_letter = format!(r#""dead_letter":{{"stream":"d","max_attempts":{ATTEMPTS}}}"#);
+    let config = pull(&format!(r#""pattern":"*","leases":"{kind}",{dead_letter}"#));
+    let (streams, kept, claims, leases, erased) = Default::default();
+    let mut model = Model { world: World::new(config, &[]), streams, kept, claims, leases, ids: 0, erased };
+    for step in steps {
+        model.take(step);
+        assert_eq!(model.world.pending(), model.unprocessed());
+    }
+    // After all leases and pauses have ended, whatever is left wakes a worker or is given up.
+    for _ in 0..2 {
+        model.take(Step::Wait(100_000));
+        model.take(Step::Check);
+    }
+    let has_dead_letter = model.world.state.dead_letter(Millis(model.world.now)).is_some();
+    assert!(model.world.is_woken() || has_dead_letter || model.unprocessed().is_empty());
 }

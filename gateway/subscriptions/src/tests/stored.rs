@@ -18,7 +18,7 @@ fn a_log_of_the_first_version_opens_and_its_lease_goes_on() {
     let state = State::fold(None, decode(FIRST_VERSION.as_bytes()).expect("records")).expect("a state");
     let streams = [("a", tail(20)), ("f", fork(9, 10, 14)), ("x/2", tail(4)), ("g", fork(11, 10, 14))];
     let tails = streams.into_iter().map(|(name, tail)| (name.into(), tail)).collect();
-    let mut world = World { tails, state, renewed: 0, clock_error_ms: 0, now: 8, turn: 0 };
+    let mut world = World { tails, state, ages: LeaseAges::default(), clock_error_ms: 0, now: 8, turn: 0 };
     let pending = [("a", 15), ("f", 12), ("g", 10), ("x/2", 3)].map(|(name, at)| (name.to_owned(), at));
     assert_eq!((world.pending(), world.state.cursor_count()), (pending.to_vec(), 3));
     let token = world.state.secret.sign(7, None);
@@ -44,6 +44,24 @@ fn new_records_keep_their_form() {
     assert_eq!(String::from_utf8_lossy(&encode(&events)), stored);
     let state = State::fold(Some(World::new(pull(r#""pattern":"*""#), &[]).state), events).expect("a state");
     assert!(encode(&[Event::whole(&state)]).starts_with(br#"{"state_v2":"#));
+}
+
+#[test]
+fn leases_of_single_streams_keep_their_form() {
+    let stored = concat!(
+        r#"{"lease":{"generation":1,"event":{"woken":{"id":"wake_1","at":7,"stream":"a","snapshot":{}}}}},"#,
+        r#"{"lease":{"generation":1,"event":{"claimed":{"worker":"w","until":9,"snapshot":{"a":{"o":5,"i":1}}}}}},"#,
+        r#"{"lease":{"generation":2,"event":{"woken":{"id":"wake_2","at":7,"stream":"b","snapshot":{}}}}},"#,
+        r#"{"lease":{"generation":2,"event":"ended"}},"#,
+    );
+    let events = decode(stored.as_bytes()).expect("records");
+    assert_eq!(String::from_utf8_lossy(&encode(&events)), stored);
+    let first = World::new(pull(r#""pattern":"*","leases":"stream""#), &[]).state;
+    assert!(encode(&[Event::whole(&first)]).starts_with(br#"{"state_v3":"#), "earlier versions refuse it");
+    let state = State::fold(Some(first), events).expect("a state");
+    let leases = r#""leases":{"1":{"wake":{"id":"wake_1","#;
+    assert!(String::from_utf8_lossy(&encode(&[Event::whole(&state)])).contains(leases));
+    assert_eq!((state.generation, state.leased_streams().len()), (2, 1));
 }
 
 #[test]

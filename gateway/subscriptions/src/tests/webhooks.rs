@@ -12,7 +12,7 @@ fn world() -> World {
 impl World {
     /// The request of the wake that is under way: its id, generation, token and links.
     fn request(&self) -> (String, u64, String, Vec<Link>) {
-        match self.state.delivery("s1", &self.tails) {
+        match self.delivery() {
             Some(Delivery::Webhook { wake_id, generation, callback_token, streams, .. }) => {
                 (wake_id, generation, callback_token, streams)
             }
@@ -26,7 +26,7 @@ impl World {
 
     fn fail(&mut self, wake_id: &str, retry_after: Option<Duration>) -> u64 {
         self.report(wake_id, Report::Failed { reason: "500".to_owned(), retry_after });
-        match self.state.due() {
+        match self.due() {
             Some(Due::Delivery(at)) => at.0 - self.now,
             other => panic!("{other:?}"),
         }
@@ -56,11 +56,11 @@ fn the_lease_begins_with_the_answer_and_callbacks_renew_it() {
     world.check();
     assert_eq!(world.state.generation, 1, "a slow request does not lose its lease");
     world.report(&wake_id, Report::Accepted);
-    assert_eq!(world.state.lease_left(world.lease_age()), Some(Duration::from_millis(LEASE_MS)));
+    assert_eq!(world.lease_left(), Some(Duration::from_millis(LEASE_MS)));
     world.now += LEASE_MS - 1;
     let body = ack_body(&wake_id, generation, &[("events/a", 20)], false);
     assert_eq!(world.decide(|transition| transition.ack(Some(&token), &body)), Ok(false));
-    assert_eq!(world.state.lease_left(world.lease_age()), Some(Duration::from_millis(LEASE_MS)));
+    assert_eq!(world.lease_left(), Some(Duration::from_millis(LEASE_MS)));
     let body = ack_body(&wake_id, generation, &[], true);
     assert_eq!(world.decide(|transition| transition.ack(Some(&token), &body)), Ok(false));
     assert_eq!(world.decide(|transition| transition.ack(Some(&token), &body)), Err(SubscriptionError::Fenced));
@@ -91,7 +91,7 @@ fn attempts_wait_longer_each_time_also_across_wakes() {
     }
     assert_eq!(world.fail(&wake_id, Some(Duration::from_secs(500))), 500_000, "the receiver may ask for more time");
     world.decide(|transition| transition.confirm(&webhook(r#""pattern":"events/*""#))).expect("the same");
-    assert_eq!(world.state.due(), Some(Due::Delivery(Millis(0))), "a confirmed subscription is tried at once");
+    assert_eq!(world.due(), Some(Due::Delivery(Millis(0))), "a confirmed subscription is tried at once");
     world.report(&wake_id, Report::Accepted);
     assert_eq!(world.state.failure, None);
 }
@@ -137,7 +137,7 @@ fn a_request_that_is_too_large_is_repeated_with_ever_shorter_lists() {
     let too_large = || Report::TooLarge("413".to_owned());
     let mut lengths = Vec::new();
     for _ in 0..3 {
-        assert_eq!((world.state.status(), world.state.due()), (Status::Active, Some(Due::Delivery(Millis(0)))));
+        assert_eq!((world.state.status(), world.due()), (Status::Active, Some(Due::Delivery(Millis(0)))));
         let (wake_id, _, _, links) = world.request();
         lengths.push(links.len());
         world.report(&wake_id, too_large());

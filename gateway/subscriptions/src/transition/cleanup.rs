@@ -76,6 +76,7 @@ impl Transition<'_> {
         cursors.iter().for_each(|name| state.cursors.remove(name));
         let stalled: Vec<Arc<str>> = state.stalls.streams.keys().filter(|name| is_gone(name)).cloned().collect();
         stalled.iter().for_each(|name| state.stalls.remove(name));
+        state.leases.retain(|_, lease| !is_gone(&lease.wake.stream));
         // A lease goes on with its other streams. Any other wake begins again if work remains.
         state.wake = state.wake.take().and_then(|mut wake| {
             if is_gone(&wake.stream) || wake.snapshot.keys().any(is_gone) {

@@ -150,7 +150,8 @@ impl World {
             failure: None,
             waiting_since: None,
             due_in: None,
-            delivery,
+            leased: BTreeSet::new(),
+            deliveries: Vec::from_iter(delivery),
         }))
     }
 

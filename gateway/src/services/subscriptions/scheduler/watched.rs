@@ -7,16 +7,16 @@ use ursula_common::{BucketName, Millis, Selection};
 
 use super::Counts;
 use crate::live::changes::index::SelectionIndex;
-use crate::services::subscriptions::check::Checked;
+use crate::services::subscriptions::check::{Checked, DueDelivery};
 use crate::services::subscriptions::store::SubscriptionKey;
 
 struct Watched {
     checked: Checked,
     selection: Arc<Selection>,
-    /// The wake whose delivery is under way.
-    delivering: Option<String>,
-    /// Whether the running check began before a delivery ended, so that it may take that delivery for due.
-    is_check_stale: bool,
+    /// The wakes whose deliveries are under way.
+    delivering: BTreeSet<String>,
+    /// Those whose deliveries ended after the running check began, so that it may take them for due.
+    just_ended: BTreeSet<String>,
 }
 
 /// All subscriptions of the cluster.
@@ -55,9 +55,8 @@ impl WatchedSet {
         }
         self.wakes.extend(checked.waiting_since.map(|at| (at, key.clone())));
         self.failing += usize::from(checked.failure.is_some());
-        let (delivering, is_check_stale) =
-            before.map_or((None, false), |before| (before.delivering, before.is_check_stale));
-        self.all.insert(key.clone(), Watched { checked, selection, delivering, is_check_stale });
+        let (delivering, just_ended) = before.map(|before| (before.delivering, before.just_ended)).unwrap_or_default();
+        self.all.insert(key.clone(), Watched { checked, selection, delivering, just_ended });
         is_new
     }
 
@@ -83,28 +82,24 @@ impl WatchedSet {
         self.by_selection.keys().map(|selection| &**selection)
     }
 
-    /// Called after each check, with the wake that it found due. Returns whether its delivery should begin.
-    pub(super) fn begin_delivery(&mut self, key: &SubscriptionKey, wake_id: Option<&str>) -> bool {
-        let Some(known) = self.all.get_mut(key) else { return false };
-        let is_stale = std::mem::take(&mut known.is_check_stale);
-        let Some(wake_id) = wake_id.filter(|_| !is_stale && known.delivering.as_deref() != wake_id) else {
-            return false;
-        };
-        known.delivering = Some(wake_id.to_owned());
-        true
+    /// Called after each check, with the deliveries that it found due. Keeps those that should begin.
+    pub(super) fn begin_deliveries(&mut self, key: &SubscriptionKey, due: &mut Vec<DueDelivery>) {
+        let Some(known) = self.all.get_mut(key) else { return due.clear() };
+        let ended = std::mem::take(&mut known.just_ended);
+        due.retain(|due| !ended.contains(&due.wake_id) && known.delivering.insert(due.wake_id.clone()));
     }
 
     pub(super) fn end_delivery(&mut self, key: &SubscriptionKey, wake_id: &str, is_being_checked: bool) {
         if let Some(known) = self.all.get_mut(key) {
-            known.delivering.take_if(|delivering| delivering == wake_id);
-            known.is_check_stale |= is_being_checked;
+            known.delivering.remove(wake_id);
+            known.just_ended.extend(is_being_checked.then(|| wake_id.to_owned()));
         }
     }
 
     /// Called when a check has failed.
     pub(super) fn abandon_check(&mut self, key: &SubscriptionKey) {
         if let Some(known) = self.all.get_mut(key) {
-            known.is_check_stale = false;
+            known.just_ended.clear();
         }
     }
 

@@ -1,0 +1,142 @@
+//! The wakes that are under way and their leases: one for the whole subscription, or one for each stream.
+//!
+//! A generation names a wake. With leases for single streams, the wake of the subscription has no lease: it only tells workers that
+//! some stream is free, and ends with the next claim.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::config::{Kind, Leases};
+use crate::event::Event;
+use crate::state::{FailedDeliveries, State, Wake};
+use crate::{ClaimAccess, SubscriptionError};
+
+/// Streams of one subscription that workers hold at a time.
+pub(crate) const STREAM_LEASES_MAX: usize = 1024;
+/// Streams of one subscription that its webhook is called for at a time.
+pub(crate) const STREAM_WEBHOOKS_MAX: usize = 64;
+
+/// The wake of one stream.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StreamLease {
+    pub(crate) wake: Wake,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) failure: Option<FailedDeliveries>,
+}
+
+/// For how long a gateway has seen each lease without a renewal. Leases end by this, so no clocks are compared.
+#[derive(Debug, Clone, Default)]
+pub struct LeaseAges {
+    /// By generation: [`Wake::until`], and when it was first seen.
+    seen: BTreeMap<u64, (u64, Duration)>,
+    now: Duration,
+}
+
+impl LeaseAges {
+    /// The ages after a look at a state. `now` is from a monotonic clock.
+    #[must_use]
+    pub fn after(&self, state: &State, now: Duration) -> LeaseAges {
+        let leases = state.wakes().filter_map(|(generation, wake)| Some((generation, wake.until?)));
+        let seen =
+            leases.map(|(generation, until)| (generation, (until, self.since(generation, until).unwrap_or(now))));
+        LeaseAges { seen: seen.collect(), now }
+    }
+
+    /// The number of leases.
+    pub fn count(&self) -> usize {
+        self.seen.len()
+    }
+
+    fn since(&self, generation: u64, until: u64) -> Option<Duration> {
+        self.seen.get(&generation).filter(|(seen, _)| *seen == until).map(|(_, since)| *since)
+    }
+}
+
+impl State {
+    /// The wakes that are under way, with their generations.
+    pub fn wakes(&self) -> impl Iterator<Item = (u64, &Wake)> {
+        let of_streams = self.leases.iter().map(|(generation, lease)| (*generation, &lease.wake));
+        of_streams.chain(self.wake.iter().map(|wake| (self.generation, wake)))
+    }
+
+    /// The wake of a generation, if it is under way.
+    pub fn wake_of(&self, generation: u64) -> Option<&Wake> {
+        let of_stream = self.leases.get(&generation).map(|lease| &lease.wake);
+        of_stream.or(self.wake.as_ref().filter(|_| generation == self.generation))
+    }
+
+    /// Whether work can begin a wake.
+    pub fn has_room(&self) -> bool {
+        self.wake.is_none() && self.room() > 0
+    }
+
+    /// The streams that have a wake of their own.
+    pub fn leased_streams(&self) -> BTreeMap<&Arc<str>, &Wake> {
+        self.leases.values().map(|lease| (&lease.wake.stream, &lease.wake)).collect()
+    }
+
+    /// How much longer the lease of a generation lasts; `None` if it has none.
+    pub fn lease_left(&self, generation: u64, ages: &LeaseAges) -> Option<Duration> {
+        let since = ages.since(generation, self.wake_of(generation)?.until?).unwrap_or(ages.now);
+        Some(Duration::from_millis(self.config.lease_ttl_ms).saturating_sub(ages.now.saturating_sub(since)))
+    }
+
+    /// Checks that no worker has the lease of the whole subscription.
+    ///
+    /// # Errors
+    /// [`SubscriptionError::AlreadyClaimed`].
+    pub fn check_unclaimed(&self, ages: &LeaseAges) -> Result<(), SubscriptionError> {
+        let wake = self.wake.as_ref().filter(|_| self.lease_left(self.generation, ages) > Some(Duration::ZERO));
+        let holder = wake.and_then(|wake| wake.holder.clone());
+        holder.map_or(Ok(()), |holder| Err(SubscriptionError::AlreadyClaimed { holder, generation: self.generation }))
+    }
+
+    /// The token of a wake for a worker with an access token.
+    pub fn token_for(&self, generation: u64, access: ClaimAccess) -> String {
+        self.secret.sign(generation, Some(access))
+    }
+
+    /// Checks that a token belongs to this subscription. Returns the access that it depends on.
+    ///
+    /// # Errors
+    /// [`SubscriptionError::TokenInvalid`].
+    pub fn check_token(&self, token: Option<&str>) -> Result<Option<ClaimAccess>, SubscriptionError> {
+        let verified = token.and_then(|token| self.secret.verify(token));
+        verified.map(|(_, access)| access).ok_or(SubscriptionError::TokenInvalid)
+    }
+
+    pub(crate) fn has_stream_leases(&self) -> bool {
+        self.config.leases == Leases::Stream
+    }
+
+    /// How many more streams can get a wake of their own.
+    pub(crate) fn room(&self) -> usize {
+        let most = if matches!(self.config.kind, Kind::Webhook(_)) { STREAM_WEBHOOKS_MAX } else { STREAM_LEASES_MAX };
+        most.saturating_sub(self.leases.len())
+    }
+
+    /// The failed deliveries that delay the wake of a generation.
+    pub(crate) fn failure_of(&self, generation: u64) -> Option<&FailedDeliveries> {
+        self.leases.get(&generation).map_or(&self.failure, |lease| &lease.failure).as_ref()
+    }
+
+    pub(crate) fn failures(&self) -> impl Iterator<Item = &FailedDeliveries> {
+        self.failure.iter().chain(self.leases.values().flat_map(|lease| &lease.failure))
+    }
+
+    /// Applies a record to the wake of one stream as if that were the wake of the subscription.
+    pub(crate) fn apply_to_lease(&mut self, generation: u64, event: Event) {
+        let own = (self.wake.take(), self.failure.take());
+        if let Some(lease) = self.leases.remove(&generation).map(Arc::unwrap_or_clone) {
+            (self.wake, self.failure) = (Some(lease.wake), lease.failure);
+        }
+        self.apply(event);
+        if let Some(wake) = self.wake.take() {
+            self.leases.insert(generation, Arc::new(StreamLease { wake, failure: self.failure.take() }));
+        }
+        (self.wake, self.failure) = own;
+    }
+}

@@ -1,0 +1,118 @@
+//! Leases for single streams.
+
+use super::*;
+use crate::leases::{STREAM_LEASES_MAX, STREAM_WEBHOOKS_MAX};
+
+const SETTINGS: &str = r#""pattern":"*","leases":"stream""#;
+
+/// A subscription with so many streams that have work.
+fn world(config: Config, streams: usize) -> World {
+    let mut world = World::new(config, &[]);
+    (0..streams).for_each(|stream| world.put(&stream.to_string(), 10));
+    world.check();
+    world
+}
+
+fn stream(claimed: &Claimed) -> &str {
+    let [link] = &claimed.streams[..] else { panic!("{claimed:?}") };
+    &link.path
+}
+
+impl World {
+    pub(super) fn claim_many(&mut self, worker: &str, streams: usize) -> Result<Vec<Claimed>, SubscriptionError> {
+        let body = ClaimBody { worker: worker.into(), pending_only: false, max_streams: streams.try_into().ok() };
+        let mut first = self.decide(|transition| transition.claim(body))?;
+        let further = std::mem::take(&mut first.further);
+        Ok([first].into_iter().chain(further).collect())
+    }
+}
+
+#[test]
+fn each_lease_is_renewed_and_lost_by_itself() {
+    let mut world = world(pull(SETTINGS), 2);
+    let [kept, lost] = &world.claim_many("a", 5).expect("leases")[..] else { panic!("two streams") };
+    assert_eq!(world.claim("b"), Err(SubscriptionError::NoPendingWork));
+    world.now += LEASE_MS - 1;
+    assert_eq!(world.ack(kept, &[(stream(kept), 4)], false), Ok(false));
+    world.now += 1;
+    assert_eq!(world.finish(lost), Err(SubscriptionError::Fenced));
+    let taken = world.claim_many("b", 5).expect("a lease");
+    assert_eq!(taken.iter().map(stream).collect::<Vec<_>>(), [stream(lost)]);
+    assert_eq!((world.finish(kept), world.finish(&taken[0]), world.pending()), (Ok(false), Ok(false), Vec::new()));
+}
+
+#[test]
+fn a_holder_cannot_acknowledge_another_stream() {
+    let mut world = world(pull(SETTINGS), 2);
+    let [one, other] = &world.claim_many("a", 2).expect("leases")[..] else { panic!("two streams") };
+    let refused = world.ack(one, &[(stream(other), 10)], false);
+    assert!(matches!(refused, Err(SubscriptionError::InvalidOffset { .. })), "{refused:?}");
+    let borrowed = Claimed { token: one.token.clone(), ..other.clone() };
+    assert_eq!(world.finish(&borrowed), Err(SubscriptionError::Fenced));
+}
+
+#[test]
+fn workers_are_woken_while_a_stream_is_free() {
+    let mut world = world(pull(SETTINGS), 2);
+    let first = world.claim("a").expect("a lease");
+    assert!(world.is_woken() && world.state.generation > first.generation);
+    world.claim("b").expect("a lease");
+    world.put(stream(&first), 20);
+    world.check();
+    assert!(!world.is_woken(), "the new message belongs to a stream with a holder");
+    assert_eq!(world.finish(&first), Ok(true));
+}
+
+#[test]
+fn a_stream_that_fails_pauses_no_other() {
+    let mut world = world(pull(SETTINGS), 5);
+    for _ in 0..3 {
+        for claimed in world.claim_many("a", 5).expect("leases") {
+            world.release(&claimed).expect("it has the lease");
+        }
+    }
+    assert_eq!(world.claim("a"), Err(SubscriptionError::NoPendingWork), "all five pause");
+    world.put("new", 1);
+    world.check();
+    assert!(world.is_woken());
+    assert_eq!(world.claim_many("a", 9).expect("a lease").iter().map(stream).collect::<Vec<_>>(), ["new"]);
+}
+
+#[test]
+fn a_message_that_crashes_its_workers_is_the_only_dead_letter() {
+    let mut world = world(pull(&format!(r#"{SETTINGS},"dead_letter":{{"stream":"d/d","max_attempts":3}}"#)), 9);
+    for _ in 0..12 {
+        let claims = world.claim_many("a", 9).unwrap_or_default();
+        if claims.iter().all(|claimed| stream(claimed) != "4") {
+            claims.iter().for_each(|claimed| _ = world.finish(claimed).expect("it has the lease"));
+        }
+        world.now += LEASE_MS;
+    }
+    assert_eq!(world.pending(), [("4".to_owned(), 0)]);
+    assert!(world.state.dead_letter(Millis(world.now)).is_some());
+}
+
+#[test]
+fn a_worker_that_is_stopped_makes_no_attempt() {
+    let mut world = world(pull(SETTINGS), 1);
+    let Claimed { wake_id, generation, token, .. } = world.claim("a").expect("a lease");
+    let body = ReleaseBody { wake_id, generation, stopped: true };
+    assert_eq!(world.decide(|transition| transition.release(Some(&token), &body)), Ok(()));
+    assert!(world.is_woken() && world.state.stalls.is_empty());
+}
+
+#[test]
+fn leases_and_webhooks_have_a_limit() {
+    let mut workers = world(pull(SETTINGS), STREAM_LEASES_MAX + 1);
+    let claims: Vec<_> = (0..4).flat_map(|_| workers.claim_many("a", 9999).expect("leases")).collect();
+    assert_eq!(claims.len(), STREAM_LEASES_MAX);
+    assert!(matches!(workers.claim("b"), Err(SubscriptionError::AlreadyClaimed { .. })));
+    assert_eq!(workers.finish(&claims[0]), Ok(true));
+
+    let mut hooks = world(webhook(SETTINGS), STREAM_WEBHOOKS_MAX + 1);
+    let ids = |world: &World| world.state.wakes().map(|(_, wake)| wake.id.clone()).collect::<Vec<_>>();
+    let before = ids(&hooks);
+    hooks.decide(|transition| transition.report(&before[0], Report::Done));
+    assert_eq!((before.len(), &ids(&hooks)[..STREAM_WEBHOOKS_MAX - 1]), (STREAM_WEBHOOKS_MAX, &before[1..]));
+    assert_eq!((ids(&hooks).len(), hooks.pending().len()), (STREAM_WEBHOOKS_MAX, STREAM_WEBHOOKS_MAX));
+}
