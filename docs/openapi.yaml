@@ -789,6 +789,44 @@ paths:
       summary: The same without a body
       responses: *deleted
 
+  /{bucket}/__ds/append:
+    parameters:
+      - $ref: "#/components/parameters/bucket"
+    post:
+      operationId: appendToMany
+      tags: [Streams]
+      summary: Append to many JSON streams
+      description: Each line is an append to another stream, and gets a line in the response. Nothing is atomic across lines.
+      parameters:
+        - name: wait
+          in: query
+          description: After so many milliseconds, the response has the results that there are. A line without one has an unknown outcome.
+          schema: { type: integer, minimum: 1, maximum: 60000 }
+      requestBody:
+        required: true
+        content:
+          application/x-ndjson:
+            schema:
+              type: string
+              description: >-
+                Up to 1,000 lines of up to 1 MiB. Each is an object with `stream`, and any of `data`, `producer` (`id`, `epoch`, `seq`),
+                `close`, `if_match`, `stream_seq` and `create` (`ttl`, `expires_at`, `retention_max_age`, `retention_max_bytes`,
+                `retention_max_snapshots`, `retention_snapshot`, `fold`, `attributes`).
+      responses:
+        "200":
+          description: The results, in the order of the lines.
+          headers:
+            Cache-Control: { $ref: "#/components/headers/Cache-Control" }
+          content:
+            application/x-ndjson:
+              schema:
+                type: string
+                description: >-
+                  On each line an object with `line`, `status`, and any of `created`, `next_offset`, `closed`, `producer_epoch`,
+                  `producer_seq`, `producer_expected_seq`, `producer_received_seq`, `retry_after` and `error`.
+        4XX: { $ref: "#/components/responses/InvalidRequest" }
+        5XX: { $ref: "#/components/responses/Failure" }
+
   /{bucket}/__ds/undelete/{stream}:
     parameters:
       - $ref: "#/components/parameters/bucket"
@@ -1245,6 +1283,7 @@ paths:
               properties:
                 worker: { type: string, minLength: 1, maxLength: 256 }
                 pending_only: { type: boolean, default: false, description: "Lists only streams with work, at most 256." }
+                max_streams: { type: integer, minimum: 1, default: 1, description: "With leases for single streams: how many to take. At most 256 are given." }
       responses:
         "200":
           description: The worker has the lease.
@@ -1314,6 +1353,7 @@ paths:
               properties:
                 wake_id: { type: string }
                 generation: { type: integer }
+                stopped: { type: boolean, default: false, description: "For the lease of a single stream: this is no attempt on its message." }
       responses:
         "204":
           description: The lease has ended.
@@ -1817,6 +1857,7 @@ components:
         wake_stream: { type: string, description: The JSON stream that receives an event for each wake. }
         webhook: { type: object, required: [url], properties: { url: { type: string, format: uri } } }
         lease_ttl_ms: { type: integer, minimum: 1000, maximum: 600000, default: 30000 }
+        leases: { enum: [subscription, stream], default: subscription, description: What a lease is for. }
         description: { type: string, maxLength: 4096 }
         pending_only: { type: boolean, default: false, description: Webhooks list only streams with work. }
         dead_letter: &dead-letter
@@ -1844,6 +1885,7 @@ components:
               path: { type: string }
               link_type: { enum: [explicit, glob] }
               acked_offset: { $ref: "#/components/schemas/Offset" }
+              holder: { type: string, description: The worker that has the lease of this stream. }
         webhook:
           type: object
           required: [url]
@@ -1860,6 +1902,8 @@ components:
         dead_letter: *dead-letter
         generation: { type: integer, description: The number of wakes. }
         holder: { type: string, description: The worker that has the lease. }
+        leases: { enum: [stream], description: Each stream has a lease of its own. }
+        leased_streams: { type: integer, description: How many have one now. }
         description: { type: string }
     SubscriptionList:
       type: object
@@ -1876,6 +1920,8 @@ components:
         token: { type: string, description: For acknowledgements and the release. }
         ts: { type: integer, description: "When the wake began, in milliseconds since 1970." }
         lease_ttl_ms: { type: integer }
+        leases: { enum: [stream], description: The lease is for the one stream in `streams`. }
+        further: { type: array, items: { type: object }, description: "The leases of further streams, each in this form." }
         streams:
           type: array
           items:

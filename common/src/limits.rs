@@ -29,6 +29,10 @@ pub const BUCKET_LIMIT_MAX: u64 = (1 << 53) - 1;
 pub const EXPIRES_AT_BYTES_MAX: usize = 64;
 /// The largest body of one create or append, as stored.
 pub const APPEND_BYTES_MAX: usize = 16 << 20;
+/// Lines in one request that appends to many streams. They fit into one frame of a lane.
+pub const LINES_MAX: usize = 1000;
+/// The longest of these lines.
+pub const LINE_BYTES_MAX: usize = 1 << 20;
 /// A page of a read ends at the first record boundary at or after this many bytes.
 pub const PAGE_BYTES_MAX: usize = 4 << 20;
 /// Names in one page of a listing of streams.

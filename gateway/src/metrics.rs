@@ -5,10 +5,10 @@ mod subscriptions;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use http::StatusCode;
 use metrics::{Counter, Gauge, Histogram};
-use tokio::time::Instant;
 use ursula_common::metrics::{OldName, Registry};
 use ursula_protocol::Quota;
 use ursula_tls::HandshakeFailure;
@@ -51,6 +51,8 @@ ursula_common::metrics! {
         pub(crate) bucket_settings: Gauge = "ursula_gateway_bucket_settings",
             "Buckets whose settings are cached; limit 4096";
         pub(crate) appends: Counter = "ursula_gateway_appends_total", "Accepted appends";
+        pub(crate) late_lines: Counter = "ursula_gateway_late_lines_total",
+            "Lines of appends to many streams that had no result within the wait of their request";
         pub(crate) appended_bytes: Counter = "ursula_gateway_appended_bytes_total", "Bytes appended to streams";
         pub(crate) delivered_bytes: Counter = "ursula_gateway_delivered_bytes_total",
             "Bytes of streams delivered in pages, and in events to each live reader";
@@ -216,9 +218,9 @@ impl Metrics {
         }
     }
 
-    /// Counts a request that came at `since` and was answered now.
-    pub(crate) fn answered(&self, operation: Operation, status: StatusCode, since: Instant) {
-        self.requests.answered(&self.registry, operation, status, since.elapsed());
+    /// Counts a request, or a line of one, that was answered after this time.
+    pub(crate) fn answered(&self, operation: Operation, status: StatusCode, took: Duration) {
+        self.requests.answered(&self.registry, operation, status, took);
     }
 }
 

@@ -22,11 +22,11 @@ pub struct AppendParts {
     pub key: StreamKey,
     /// The type of the body.
     pub content_type: Option<ContentType>,
-    close: bool,
-    producer: Option<Producer>,
-    stream_seq: Option<Arc<str>>,
-    expected_offset: Option<Offset>,
-    if_match: bool,
+    pub(crate) close: bool,
+    pub(crate) producer: Option<Producer>,
+    pub(crate) stream_seq: Option<Arc<str>>,
+    pub(crate) expected_offset: Option<Offset>,
+    pub(crate) if_match: bool,
 }
 
 /// An append, and the context for its response.
@@ -67,7 +67,7 @@ impl AppendParts {
             content_type: body::content_type(headers)?,
             close: headers::closed(headers)?,
             producer,
-            stream_seq: stream_seq(headers)?.map(Into::into),
+            stream_seq: headers::single(headers, STREAM_SEQ)?.map(checked_stream_seq).transpose()?,
             expected_offset,
             if_match,
         })
@@ -118,27 +118,29 @@ fn producer(headers: &HeaderMap) -> Result<Option<Producer>, ProtocolError> {
             return Err(headers::invalid(PRODUCER_ID, "needs Producer-Epoch and Producer-Seq: send all three or none"));
         }
     };
-    if id.is_empty() {
-        return Err(headers::invalid(PRODUCER_ID, "must not be empty"));
-    }
-    if id.len() > PRODUCER_ID_BYTES_MAX {
-        return Err(headers::invalid(PRODUCER_ID, "is longer than 256 bytes"));
-    }
-    let number = |name: HeaderName, text| {
-        let number = headers::digits(text).filter(|number| *number <= PRODUCER_NUMBER_MAX);
-        number.ok_or_else(|| headers::invalid(name, "must be a whole number from 0 to 2^53 - 1"))
-    };
-    let (epoch, seq) = (number(PRODUCER_EPOCH, epoch)?, number(PRODUCER_SEQ, seq)?);
-    Ok(Some(Producer { id: id.into(), epoch, seq }))
+    checked_producer(id, headers::digits(epoch), headers::digits(seq)).map(Some)
 }
 
-fn stream_seq(headers: &HeaderMap) -> Result<Option<&str>, ProtocolError> {
-    match headers::single(headers, STREAM_SEQ)? {
-        Some("") => Err(headers::invalid(STREAM_SEQ, "must not be empty")),
-        Some(text) if text.len() > STREAM_SEQ_BYTES_MAX => {
-            Err(headers::invalid(STREAM_SEQ, "is longer than 256 bytes"))
-        }
-        text => Ok(text),
+/// A number is `None` if it could not be parsed.
+pub(crate) fn checked_producer(id: &str, epoch: Option<u64>, seq: Option<u64>) -> Result<Producer, ProtocolError> {
+    check_text(PRODUCER_ID, id, PRODUCER_ID_BYTES_MAX)?;
+    let number = |name: HeaderName, number: Option<u64>| {
+        let number = number.filter(|number| *number <= PRODUCER_NUMBER_MAX);
+        number.ok_or_else(|| headers::invalid(name, "must be a whole number from 0 to 2^53 - 1"))
+    };
+    Ok(Producer { id: id.into(), epoch: number(PRODUCER_EPOCH, epoch)?, seq: number(PRODUCER_SEQ, seq)? })
+}
+
+pub(crate) fn checked_stream_seq(text: &str) -> Result<Arc<str>, ProtocolError> {
+    check_text(STREAM_SEQ, text, STREAM_SEQ_BYTES_MAX).map(|()| text.into())
+}
+
+fn check_text(name: HeaderName, text: &str, bytes_max: usize) -> Result<(), ProtocolError> {
+    match text {
+        "" => Err(headers::invalid(name, "must not be empty")),
+        _ if text.len() > bytes_max => Err(headers::invalid(name, "is longer than 256 bytes")),
+        _ if text.bytes().all(|byte| matches!(byte, b'\t' | b' '..=b'~')) => Ok(()),
+        _ => Err(headers::invalid(name, "must be plain ASCII text")),
     }
 }
 

@@ -47,7 +47,12 @@ pub(crate) fn in_header(headers: &HeaderMap) -> Result<Option<Attributes>, Proto
     if values.next().is_some() {
         return Err(ProtocolError::RepeatedHeader(STREAM_ATTRIBUTES));
     }
-    let attributes = Attributes::default().patched(&AttributePatch::parse(value.as_bytes())?);
+    first(value.as_bytes())
+}
+
+/// The attributes of a new stream.
+pub(crate) fn first(json: &[u8]) -> Result<Option<Attributes>, ProtocolError> {
+    let attributes = Attributes::default().patched(&AttributePatch::parse(json)?);
     let attributes = attributes.map_err(|_| ProtocolError::AttributesTooLarge)?;
     Ok(Some(attributes).filter(|attributes| attributes.as_str() != Attributes::NONE))
 }

@@ -24,6 +24,11 @@ impl StoredBody {
         if stored.len() > APPEND_BYTES_MAX { Err(ProtocolError::BodyTooLarge) } else { Ok(StoredBody(stored)) }
     }
 
+    /// The messages in valid JSON that is far below the limit of an append.
+    pub(crate) fn of_json(text: &str) -> Result<Self, ProtocolError> {
+        messages(text).map(StoredBody)
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -47,7 +52,10 @@ pub(crate) fn content_type(headers: &HeaderMap) -> Result<Option<ContentType>, P
 fn flatten(body: &[u8]) -> Result<Bytes, ProtocolError> {
     let value: &RawValue =
         serde_json::from_slice(body).map_err(|error| ProtocolError::InvalidJson(error.to_string()))?;
-    let text = value.get();
+    messages(value.get())
+}
+
+fn messages(text: &str) -> Result<Bytes, ProtocolError> {
     let inner = text.strip_prefix('[').and_then(|text| text.strip_suffix(']'));
     let too_deep = || ProtocolError::InvalidJson(format!("nested deeper than {JSON_DEPTH_MAX} levels"));
     let mut stored = json::compact(inner.unwrap_or(text).as_bytes()).ok_or_else(too_deep)?;

@@ -48,6 +48,10 @@ impl CreateParts {
         Ok(CreateParts { key, fold, content_type, lifetime, retention, closed, fork, attributes })
     }
 
+    pub(crate) fn with_attributes(self, attributes: Option<Attributes>) -> Self {
+        CreateParts { attributes, ..self }
+    }
+
     /// Whether the request names a number of snapshots, which earlier storage nodes do not know.
     pub fn has_max_snapshots(&self) -> bool {
         self.retention.max_snapshots.is_some()

@@ -37,6 +37,7 @@ pub mod headers;
 pub mod health;
 mod json_check;
 pub mod list;
+pub mod multi_append;
 pub mod multipart;
 mod parameters;
 mod path;

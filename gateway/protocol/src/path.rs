@@ -28,6 +28,8 @@ pub enum Route {
     Bucket(BucketName),
     /// A stream.
     Stream(StreamKey),
+    /// Where a request appends to many streams of a bucket.
+    MultiAppend(BucketName),
     /// The newest snapshot of a stream.
     NewestSnapshot(StreamKey),
     /// The snapshot of a stream at an offset.
@@ -51,7 +53,7 @@ pub enum Route {
 }
 
 /// The paths of the server, and the methods that each supports, as in `Allow`.
-pub const ROUTES: [(&str, &str); 29] = [
+pub const ROUTES: [(&str, &str); 30] = [
     ("/health", "GET, HEAD, OPTIONS"),
     ("/ready", "GET, HEAD, OPTIONS"),
     ("/{bucket}", "GET, HEAD, PUT, PATCH, DELETE, OPTIONS"),
@@ -81,6 +83,7 @@ pub const ROUTES: [(&str, &str); 29] = [
     ("/v1/buckets", "GET, HEAD, OPTIONS"),
     ("/{bucket}/__ds/preview/{stream}", "GET, HEAD, OPTIONS"),
     ("/v1/cluster", "GET, HEAD, OPTIONS"),
+    ("/{bucket}/__ds/append", "POST, OPTIONS"),
 ];
 
 impl Route {
@@ -105,6 +108,7 @@ impl Route {
             Route::Buckets => ROUTES[26],
             Route::Preview(_) => ROUTES[27],
             Route::Cluster => ROUTES[28],
+            Route::MultiAppend(_) => ROUTES[29],
             Route::Control(_, route) => return route.allow(),
         };
         methods
@@ -116,7 +120,8 @@ const MOUNTS: [&str; 2] = ["v1/stream", "v1/streams"];
 /// Suffixes of a stream's path. No stream can have a name that ends with them.
 const SNAPSHOT: &str = "/snapshot";
 const BOOTSTRAP: &str = "/bootstrap";
-/// Paths of folds, states and attributes, within a bucket. No stream can have a name that begins with `__ds`.
+/// Paths of appends to many streams, folds, states and attributes, within a bucket. No stream can have a name that begins with `__ds`.
+const APPEND: &str = "__ds/append";
 const FOLDS: &str = "__ds/folds";
 const STATE: &str = "__ds/state/";
 const PREVIEW: &str = "__ds/preview/";
@@ -181,6 +186,9 @@ fn below_mount(path: &str) -> Option<&str> {
 
 /// The route for a name within a bucket: a stream or what belongs to it, or the folds or deletions of the bucket.
 fn within(bucket: &str, name: &str) -> Result<Route, ProtocolError> {
+    if name == APPEND {
+        return Ok(Route::MultiAppend(BucketName::parse(bucket)?));
+    }
     if let Some(route) = name.strip_prefix("__ds/").map(DeletionRoute::parse).transpose()?.flatten() {
         return Ok(Route::Deletion(BucketName::parse(bucket)?, route));
     }

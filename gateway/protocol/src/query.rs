@@ -8,7 +8,7 @@ use ursula_common::limits::LIST_ITEMS_MAX;
 use crate::{ProtocolError, headers, query};
 
 /// The query parameters that the server reads. It ignores all others.
-pub const PARAMETERS: [&str; 31] = [
+pub const PARAMETERS: [&str; 32] = [
     ACCESS_TOKEN,
     "after",
     "all",
@@ -39,6 +39,7 @@ pub const PARAMETERS: [&str; 31] = [
     "skip-refused",
     "stream",
     "until",
+    "wait",
     "where",
 ];
 

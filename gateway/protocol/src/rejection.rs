@@ -5,7 +5,7 @@ pub(crate) mod quota;
 use http::HeaderName;
 use ursula_common::Error;
 use ursula_common::attributes::InvalidAttributes;
-use ursula_common::limits::{APPEND_BYTES_MAX, FOLDS_MAX};
+use ursula_common::limits::{APPEND_BYTES_MAX, FOLDS_MAX, LINE_BYTES_MAX, LINES_MAX};
 use ursula_common::name::InvalidName;
 
 use crate::Quota;
@@ -183,6 +183,18 @@ pub enum ProtocolError {
     /// The body is an empty JSON array. The same errors as for [`ProtocolError::InvalidJson`] take precedence.
     #[error("the JSON array is empty: an append needs at least one message")]
     EmptyArray,
+    /// A line of an append to many streams has not the right members.
+    #[error("the line is no valid append: {0}")]
+    InvalidLine(String),
+    /// Such a line exceeds [`LINE_BYTES_MAX`].
+    #[error("the line is larger than {LINE_BYTES_MAX} bytes: send its messages as a plain append")]
+    LineTooLarge,
+    /// The body of an append to many streams is blank.
+    #[error("the body is empty: send one JSON object for each stream, each on its own line")]
+    NoLines,
+    /// It has more than [`LINES_MAX`].
+    #[error("the body has more than {LINES_MAX} lines: nothing was applied, split it into several requests")]
+    TooManyLines,
     /// The request line and the headers exceed what the HTTP library reads.
     #[error("the URL and the headers exceed 64 KiB or 100 headers: shorten them, and follow many streams by a prefix")]
     HeadTooLarge,
@@ -258,7 +270,9 @@ impl ProtocolError {
             ProtocolError::InvalidAttributes(_) => "invalid_attributes",
             ProtocolError::AttributesTooLarge => Error::AttributesTooLarge.code(),
             ProtocolError::NoSetting => "missing_setting",
-            ProtocolError::EmptyBody => "empty_body",
+            ProtocolError::EmptyBody | ProtocolError::NoLines => "empty_body",
+            ProtocolError::InvalidLine(_) => "invalid_line",
+            ProtocolError::LineTooLarge | ProtocolError::TooManyLines => "body_too_large",
             ProtocolError::MissingContentType => "missing_content_type",
             ProtocolError::InvalidJson(_) => "invalid_json",
             ProtocolError::EmptyArray => "empty_array",

@@ -10,6 +10,7 @@ use crate::fold::{PreviewParts, PushFoldParts, StateParts};
 use crate::fold_name::FoldName;
 use crate::follow::events::EventChoice;
 use crate::list::DetailsParts;
+use crate::multi_append::MultiAppendParts;
 use crate::path::ErasureId;
 use crate::search::SearchParts;
 use crate::{
@@ -52,6 +53,8 @@ pub enum Request {
     Create(CreateParts),
     /// Append the body to a stream, close the stream, or both.
     Append(AppendParts),
+    /// Append each line of the body to a stream.
+    MultiAppend(MultiAppendParts),
     /// Read the attributes of a stream.
     Attributes(StreamKey),
     /// Merge the body into the attributes of a stream.
@@ -118,6 +121,7 @@ impl Request {
             Request::Follow(parts) => Some(parts.selection.bucket()),
             Request::Create(parts) => Some(&parts.key.bucket),
             Request::Append(parts) => Some(&parts.key.bucket),
+            Request::MultiAppend(parts) => Some(&parts.bucket),
             Request::Delete(key) | Request::Head(key) | Request::Attributes(key) => Some(&key.bucket),
             Request::ListSnapshots(key) | Request::Bootstrap(key, _) => Some(&key.bucket),
             Request::ListDeleted(parts) => Some(&parts.bucket),

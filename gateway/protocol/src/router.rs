@@ -10,6 +10,7 @@ use crate::deletion::{self, DeletedParts, EraseParts};
 use crate::fold::{PreviewParts, PushFoldParts, StateParts};
 use crate::headers::{self, CONTENT_RANGE, HOST, IF_MATCH, IF_NONE_MATCH, TRANSFER_ENCODING};
 use crate::list::DetailsParts;
+use crate::multi_append::MultiAppendParts;
 use crate::path::{self, DeletionRoute};
 use crate::query::{self, list_limit};
 use crate::search::SearchParts;
@@ -113,6 +114,9 @@ fn parse_leniently(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Re
             (DeletionRoute::Erasure(id), _) if is_read => Ok(Request::DescribeErasure(bucket, id)),
             _ => unsupported,
         },
+        Route::MultiAppend(bucket) if method == Method::POST => {
+            MultiAppendParts::parse(bucket, uri.query(), headers).map(Request::MultiAppend)
+        }
         Route::Folds(bucket) if is_read => Ok(Request::ListFolds(bucket)),
         Route::Fold(bucket, fold) => match *method {
             _ if is_read => Ok(Request::DescribeFold(bucket, fold)),
@@ -126,7 +130,9 @@ fn parse_leniently(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Re
         Route::Attributes(key) if method == Method::PATCH => {
             PatchParts::parse(key, headers).map(Request::PatchAttributes)
         }
-        Route::Folds(_) | Route::State(_) | Route::Preview(_) | Route::Attributes(_) => unsupported,
+        Route::MultiAppend(_) | Route::Folds(_) | Route::State(_) | Route::Preview(_) | Route::Attributes(_) => {
+            unsupported
+        }
     }
 }
 

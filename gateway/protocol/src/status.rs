@@ -124,6 +124,8 @@ pub(crate) fn rejection(rejection: &ProtocolError) -> StatusCode {
         | ProtocolError::AttributesTooLarge
         | ProtocolError::NoSetting
         | ProtocolError::EmptyBody
+        | ProtocolError::NoLines
+        | ProtocolError::InvalidLine(_)
         | ProtocolError::MissingContentType
         | ProtocolError::InvalidJson(_)
         | ProtocolError::EmptyArray
@@ -152,7 +154,10 @@ pub(crate) fn rejection(rejection: &ProtocolError) -> StatusCode {
         ProtocolError::BodyTimeout => StatusCode::REQUEST_TIMEOUT,
         ProtocolError::QuotaExceeded(_) => StatusCode::TOO_MANY_REQUESTS,
         ProtocolError::HeadTooLarge => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
-        ProtocolError::BodyTooLarge | ProtocolError::SnapshotTooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
+        ProtocolError::BodyTooLarge
+        | ProtocolError::SnapshotTooLarge { .. }
+        | ProtocolError::LineTooLarge
+        | ProtocolError::TooManyLines => StatusCode::PAYLOAD_TOO_LARGE,
     }
 }
 

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use axum::body::Body;
+use bytes::Bytes;
 use http::{HeaderMap, Response};
 use tokio::sync::Semaphore;
 use tracing::info;
@@ -32,9 +32,10 @@ impl AuditLog {
 
     /// Handles a request, and writes its line if it has one. The change runs in a task of its own, because the connection drops
     /// this future when the client leaves.
-    pub(crate) async fn record<F>(&self, line: Option<Box<AuditLine>>, answer: F) -> Response<Body>
+    pub(crate) async fn record<B, F>(&self, line: Option<Box<AuditLine>>, answer: F) -> Response<B>
     where
-        F: Future<Output = Response<Body>> + Send + 'static,
+        B: From<Bytes> + Send + 'static,
+        F: Future<Output = Response<B>> + Send + 'static,
     {
         let Some(mut line) = line else { return answer.await };
         let place = self.0.clone().try_acquire_owned();
@@ -50,7 +51,7 @@ impl AuditLog {
         if !has_task {
             return change.await;
         }
-        let failed = |_| protocol::error(&Error::OutcomeUnknown, Default::default()).map(Body::from);
+        let failed = |_| protocol::error(&Error::OutcomeUnknown, Default::default()).map(B::from);
         tokio::spawn(change).await.unwrap_or_else(failed)
     }
 
@@ -120,7 +121,7 @@ impl AuditLine {
     }
 
     /// A resource that existed already was not created: its status is 200.
-    fn outcome_of(&self, response: &Response<Body>) -> Outcome {
+    fn outcome_of<B>(&self, response: &Response<B>) -> Outcome {
         let (status, extensions) = (response.status(), response.extensions());
         let is_unknown =
             |code: &ErrorCode| [Error::OutcomeUnknown.code(), Error::ResultForgotten.code()].contains(&code.0);
@@ -235,6 +236,8 @@ impl Change {
             | Request::DescribeErasure(..)
             | Request::Follow(_)
             | Request::Append(_)
+            // Its handler has a line for each creation and each close.
+            | Request::MultiAppend(_)
             | Request::Head(_)
             | Request::Read(_)
             | Request::HeadSnapshot(_)

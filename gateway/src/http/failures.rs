@@ -3,7 +3,6 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use axum::body::Body;
 use http::{HeaderName, HeaderValue, Method, Response, Uri};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -79,7 +78,7 @@ impl FailureLog {
 
     /// Adds the request id to a response if the client sent one or the request failed, and logs a failure. `since` is
     /// when the request arrived.
-    pub(crate) fn note(&self, request: RequestInfo, since: Instant, mut response: Response<Body>) -> Response<Body> {
+    pub(crate) fn note<B>(&self, request: RequestInfo, since: Instant, mut response: Response<B>) -> Response<B> {
         let failed = is_own_failure(response.status());
         let Some(id) = request.id.or_else(|| failed.then(new_id)) else { return response };
         if failed && let Some(left_out) = self.line() {

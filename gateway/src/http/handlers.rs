@@ -13,6 +13,7 @@ mod find;
 mod folds;
 mod follow;
 mod limited;
+mod multi_append;
 mod producers;
 mod read;
 mod snapshots;
@@ -135,7 +136,7 @@ fn finish(gateway: &App, exchange: Exchange, mut response: Response<Body>) -> Re
     if let Some(origin) = origin {
         gateway.cors.apply(origin, response.headers_mut());
     }
-    gateway.metrics.answered(operation, response.status(), since);
+    gateway.metrics.answered(operation, response.status(), since.elapsed());
     // A failed readiness probe is not an error, and probes repeat.
     if operation == Operation::Probe { response } else { gateway.failures.note(info, since, response) }
 }

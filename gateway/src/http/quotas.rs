@@ -187,6 +187,11 @@ impl RequestQuotas {
         Ok(Arc::new(permits))
     }
 
+    /// Takes back bytes of the body that [`count_bytes`] has counted.
+    pub(crate) fn refund_bytes(&self, bytes: u64) {
+        self.allowances.iter().flatten().for_each(|allowance| allowance.refund_bytes(self.since.elapsed(), bytes));
+    }
+
     /// Lets [`count_bytes`] and [`count_scan`] find the quotas in the extensions of the request.
     pub(crate) fn attach_to(&self, request: &mut Extensions) {
         request.insert(self.clone());

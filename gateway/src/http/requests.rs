@@ -20,6 +20,7 @@ pub(crate) enum Operation {
     Follow,
     Create,
     Append,
+    MultiAppend,
     Attributes,
     Trim,
     Delete,
@@ -43,7 +44,7 @@ pub(crate) enum Operation {
     Unknown,
 }
 
-const OPERATIONS: [(Operation, &str); 28] = [
+const OPERATIONS: [(Operation, &str); 29] = [
     (Operation::Probe, "probe"),
     (Operation::Preflight, "preflight"),
     (Operation::Bucket, "bucket"),
@@ -52,6 +53,7 @@ const OPERATIONS: [(Operation, &str); 28] = [
     (Operation::Follow, "follow"),
     (Operation::Create, "create"),
     (Operation::Append, "append"),
+    (Operation::MultiAppend, "multi_append"),
     (Operation::Attributes, "attributes"),
     (Operation::Trim, "trim"),
     (Operation::Delete, "delete"),
@@ -108,6 +110,7 @@ impl Operation {
             Ok(Request::Follow(_)) => Operation::Follow,
             Ok(Request::Create(_)) => Operation::Create,
             Ok(Request::Append(_)) => Operation::Append,
+            Ok(Request::MultiAppend(_)) => Operation::MultiAppend,
             Ok(Request::Trim(_)) => Operation::Trim,
             Ok(Request::Delete(_)) => Operation::Delete,
             Ok(Request::Undelete(_)) => Operation::Undelete,

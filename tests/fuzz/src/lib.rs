@@ -22,10 +22,11 @@ pub struct Target {
 }
 
 /// All targets.
-pub static TARGETS: [Target; 7] = [
+pub static TARGETS: [Target; 8] = [
     requests::HEADS,
     requests::POSITIONS,
     requests::JSON,
+    requests::LINES,
     subscriptions::BODIES,
     folds::BUILT_IN,
     folds::YJS,

@@ -1,5 +1,7 @@
 //! Heads of requests, resume tokens, and bodies in JSON.
 
+use std::collections::HashSet;
+
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
@@ -37,6 +39,7 @@ pub(crate) const HEADS: Target = Target {
         b"GET /shop?contains=a&until=2030-01-02T03:04:05Z&last=1",
         b"PUT /shop/a\nstream-attributes:{\"a\":[1,{\"b\":\"\\u00fc\"}],\"c\":null}",
         b"PATCH /shop/__ds/attributes/a\nif-match:\"0123456789abcdef\"",
+        b"POST /shop/__ds/append?wait=100",
         b"GET /shop/a/bootstrap?format=json",
         b"GET /shop/a/snapshot?at=1900000000000",
         b"DELETE /shop/a?before=0000000000000000_0000000000000004",
@@ -149,6 +152,34 @@ fn append(input: &[u8]) -> bool {
         assert_eq!(messages, sent.as_array().cloned().unwrap_or_else(|| vec![sent]));
     }
     true
+}
+
+/// The body of an append to many streams.
+pub(crate) const LINES: Target = Target {
+    name: "lines",
+    parse: lines,
+    examples: &[
+        b"{\"stream\":\"a\",\"data\":[1,\"\\n\"],\"producer\":{\"id\":\"p\",\"epoch\":1,\"seq\":0}}\r\n\n{\"stream\":\"b\",\"close\":true}",
+        br#"{"stream":"a/\u00fc","data":null,"if_match":"0000000000000000_0000000000000000","stream_seq":"a","create":{}}"#,
+        br#"{"stream":"~ds/folds/table/bootstra","data":{},"create":{"ttl":60,"fold":"f","attributes":{"a":[1]}}}"#,
+        b"\xef\xbb\xbf{\"stream\":\"a\",\"data\":1,\"create\":{\"expires_at\":\"2040-01-01T00:00:00Z\",\"retention_snapshot\":true}}",
+    ],
+};
+
+/// Valid lines name different streams of clients, and store whole messages.
+fn lines(input: &[u8]) -> bool {
+    let parsed = protocol::parse(&Method::POST, &Uri::from_static("/shop/__ds/append"), &HeaderMap::new());
+    let Ok(Request::MultiAppend(parts)) = parsed else { panic!("an append to many streams") };
+    let mut names = HashSet::new();
+    for line in parts.lines(input).unwrap_or_default().into_iter().filter_map(|(_, line)| line.ok()) {
+        let key = line.append.key.clone();
+        assert!(key.name.kind().is_visible() && names.insert(key.name.clone()), "{key}");
+        assert!(line.create.is_none_or(|create| create.key == key && create.source().is_none()), "{key}");
+        if let Op::Append(append) = line.append.into_op(line.data).op {
+            assert!(json::messages(&append.body).all(|message| serde_json::from_slice::<&RawValue>(message).is_ok()));
+        }
+    }
+    !names.is_empty()
 }
 
 fn filter(filter: &Filter, message: &[u8]) {

@@ -143,7 +143,11 @@ impl World {
         }
         let text = lines.concat();
         let headers = ["content-type", "stream-next-offset", "stream-fold"].map(|name| response.header(name));
-        (response.status, without_numbers(&format!("{headers:?} {text}")))
+        // The result of the only line counts.
+        let result = serde_json::from_slice::<Value>(&response.body).ok().filter(|_| path.ends_with("/__ds/append"));
+        let status =
+            result.and_then(|result| result["status"].as_u64()).map_or(response.status, |status| status as u16);
+        (status, without_numbers(&format!("{headers:?} {text}")))
     }
 
     /// Leaves out the content and the details of the tenant's wake stream, which depend on when wakes are delivered. Lists are sorted

@@ -140,7 +140,17 @@ impl Tenant {
         let at = |suffix: &str| format!("{stream}{suffix}");
         match dice.below(50) {
             0..3 => Step { method: "PUT", body: message, needs: on(&["create"]), effect: writes, ..get },
-            3..7 => Step { method: "POST", body: message, needs: on(&["append"]), effect: writes, ..get },
+            5 | 6 => {
+                let mut line = json!({ "stream": name, "data": { "m": text } });
+                let creates = text.contains(['2', '7']);
+                if creates {
+                    line["create"] = json!({});
+                }
+                let needs = [on(&["append"]), if creates { on(&["create"]) } else { Vec::new() }].concat();
+                let path = format!("/{bucket}/__ds/append");
+                Step { method: "POST", path, body: line.to_string(), needs, effect: writes, ..get }
+            }
+            3 | 4 => Step { method: "POST", body: message, needs: on(&["append"]), effect: writes, ..get },
             7 | 8 => {
                 let from = source.name(other, dice);
                 let needs = [on(&["create"]), vec![Need(&["read"], source.bucket, Scope::Name(from.clone()))]].concat();

@@ -115,7 +115,9 @@ fn the_audit_log_says_what_changed_also_if_the_client_leaves() {
     server.must("PUT", "/shop/__ds/folds/totals?prefix=a/", &[], "count");
     server.must("PUT", "/shop/origin", &[], "");
     server.must("PUT", "/shop/copy", &[("Stream-Forked-From", "/shop/origin")], "");
+    server.must("POST", "/shop/__ds/append", &[], r#"{"stream":"by-a-line","data":1,"create":{}}"#);
     let log = server.server.gateway();
+    assert!(log.line_with("by-a-line").contains("create"));
     for part in [r#"settings="bucket-public: true""#, r#"fold="totals" prefix="a/""#, r#"source="shop/origin""#] {
         log.line_with(part);
     }

@@ -31,7 +31,7 @@ fn values(name: &str) -> &'static [&'static str] {
             &["true"]
         }
         "as" | "contains" | "missing" | "prefix" | "stream" => &["wait"],
-        "at" | "cursor" | "id" | "last" | "limit" | "until" => &["7"],
+        "at" | "cursor" | "id" | "last" | "limit" | "until" | "wait" => &["7"],
         "before" | "offset" => &[OFFSET],
         "delimiter" => &["/"],
         "fold" => &["count"],

@@ -64,7 +64,9 @@ impl ControlRoute {
                 }
             }
             // The names of folds and streams that follow are parsed like those of other paths.
-            ("folds" | "deleted" | "undelete" | "erasures", _) | ("state" | "preview" | "attributes", Some(_)) => {
+            ("folds" | "deleted" | "undelete" | "erasures", _)
+            | ("state" | "preview" | "attributes", Some(_))
+            | ("append", None) => {
                 return Ok(None);
             }
             _ => return Err(ProtocolError::NotFound),

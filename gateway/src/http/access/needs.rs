@@ -60,6 +60,8 @@ pub(super) fn needs(request: &Request) -> [Option<Need<'_>>; 2] {
             [Some(on_stream(Permission::Create, &create.key)), source]
         }
         Request::Append(append) => [Some(on_stream(Permission::Append, &append.key)), None],
+        // The handler checks each line.
+        Request::MultiAppend(parts) => [any_in(&parts.bucket), None],
         Request::PatchAttributes(parts) => [Some(on_stream(Permission::Append, &parts.key)), None],
         Request::Delete(key) => [Some(on_stream(Permission::Delete, key)), None],
         Request::ListDeleted(parts) => [any_in(&parts.bucket), None],
@@ -92,7 +94,7 @@ pub(super) fn needs(request: &Request) -> [Option<Need<'_>>; 2] {
     }
 }
 
-fn on_stream(permission: Permission, key: &StreamKey) -> Need<'_> {
+pub(super) fn on_stream(permission: Permission, key: &StreamKey) -> Need<'_> {
     Need { permission: Some(permission), bucket: &key.bucket, stream: Some(&key.name), is_source: false }
 }
 

@@ -7,7 +7,8 @@ use ursula_protocol::fold::FoldEntry;
 use ursula_subscriptions::Linked;
 use ursula_tokens::{Grant, Permission, Scope};
 
-use super::{Access, Caller, Readable};
+use super::needs::on_stream;
+use super::{Access, Caller, Readable, permit};
 use crate::services::subscriptions::ReadAccess;
 
 impl Caller {
@@ -27,6 +28,14 @@ impl Caller {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Checks a permission on a stream, with the refusal of a request that has it in its path.
+    ///
+    /// # Errors
+    /// [`ProtocolError::Forbidden`], or [`ProtocolError::OutOfScope`] if the token permits nothing on it.
+    pub(crate) fn permit_on_stream(&self, permission: Permission, key: &StreamKey) -> Result<(), ProtocolError> {
+        self.token().map_or(Ok(()), |token| permit(token, &on_stream(permission, key)))
     }
 
     /// Checks a permission on a name, or on all names with a prefix.

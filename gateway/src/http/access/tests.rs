@@ -72,6 +72,8 @@ const RULES: &[(&str, &str, &str)] = &[
     ("GET", "/{bucket}/__ds/deleted", "any"),
     ("HEAD", "/{bucket}/__ds/deleted", "any"),
     ("POST", "/{bucket}/__ds/undelete/{stream}", "delete+create"),
+    // The model of permissions in `tests/tests/access` checks its lines.
+    ("POST", "/{bucket}/__ds/append", "any"),
     ("POST", "/{bucket}/__ds/erasures", "erase"),
     ("GET", "/{bucket}/__ds/erasures/{erasure}", "any"),
     ("HEAD", "/{bucket}/__ds/erasures/{erasure}", "any"),

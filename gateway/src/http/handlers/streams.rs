@@ -1,12 +1,14 @@
 //! Handlers of streams: create, append, close, trim, delete and describe.
 
 use axum::body::Body;
+use bytes::Bytes;
+use http::Response;
 use http::request::Parts;
 use ursula_common::error::Retry;
-use ursula_common::verb::{Created, Op, OpResult, Reply, Trim};
+use ursula_common::verb::{Appended, Created, Op, OpResult, Reply, Trim};
 use ursula_common::{ContentType, Error, StreamKey};
 use ursula_protocol::fold::chosen;
-use ursula_protocol::{self as protocol, AppendParts, CreateParts, ProtocolError, respond};
+use ursula_protocol::{self as protocol, AppendOp, AppendParts, CreateParts, ProtocolError, respond};
 
 use super::answer::{Answer, HandlerError, location};
 use super::producers;
@@ -21,19 +23,28 @@ pub(super) async fn append(gateway: &App, parts: AppendParts, head: &Parts, body
         Err(rejection) => return Err(Box::pin(refuse(gateway, &parts, rejection)).await),
     };
     let append = parts.into_op(stored);
-    let bytes = append.op.body_bytes() as u64;
     let mut answer = gateway.cluster.submit(&append.op).await;
     if producers::may_succeed_later(&append.op, &answer) {
         answer = Box::pin(producers::retry(gateway, &append.op, answer)).await;
     }
+    let reply = count_append(gateway, &append, answer).map_err(|refusal| HandlerError(*refusal))?;
+    Ok(respond::appended(&reply, append.context, &head.headers))
+}
+
+/// The reply to an append, which is counted if it is a success.
+pub(super) fn count_append(
+    gateway: &App,
+    append: &AppendOp,
+    answer: OpResult,
+) -> Result<Appended, Box<Response<Bytes>>> {
     match answer {
         Ok(Reply::Appended(appended)) => {
             gateway.metrics.appends.increment(1);
-            gateway.metrics.appended_bytes.increment(bytes);
-            Ok(respond::appended(&appended, append.context, &head.headers))
+            gateway.metrics.appended_bytes.increment(append.op.body_bytes() as u64);
+            Ok(appended)
         }
-        Ok(_) => Err(HandlerError::unexpected_reply()),
-        Err(error) => Err(HandlerError(protocol::error(&error, append.context))),
+        Ok(_) => Err(HandlerError::unexpected_reply().0.into()),
+        Err(error) => Err(protocol::error(&error, append.context).into()),
     }
 }
 
@@ -70,13 +81,7 @@ pub(super) async fn create(gateway: &App, mut parts: CreateParts, caller: &Calle
     }
     let stored = parts.store(bytes)?;
     let fold = parts.fold.clone();
-    if let Some(fold) = &fold {
-        gateway.folds.check_choice(&parts.key, fold).await?;
-        parts.choose_fold()?;
-    }
-    if parts.has_max_snapshots() {
-        gateway.cluster.await_max_snapshots().await?;
-    }
+    prepare_creation(gateway, &mut parts).await?;
     let op = parts.into_op(stored);
     // Storage nodes compare all settings of an existing stream except its fold.
     let has_other_fold =
@@ -111,6 +116,18 @@ pub(super) async fn create(gateway: &App, mut parts: CreateParts, caller: &Calle
         }
         Err(error) => Err(error.into()),
     }
+}
+
+/// Checks the settings that depend on the cluster.
+pub(super) async fn prepare_creation(gateway: &App, parts: &mut CreateParts) -> Result<(), HandlerError> {
+    if let Some(fold) = &parts.fold {
+        gateway.folds.check_choice(&parts.key, fold).await?;
+        parts.choose_fold()?;
+    }
+    if parts.has_max_snapshots() {
+        gateway.cluster.await_max_snapshots().await?;
+    }
+    Ok(())
 }
 
 /// Creates a stream. A fork gets the state of its source, too.

@@ -77,6 +77,13 @@ impl Allowance {
         }
     }
 
+    /// Takes back bytes that were counted.
+    pub(super) fn refund_bytes(&self, now: Duration, bytes: u64) {
+        if let Some(rate) = &self.bytes {
+            rate.refund(now, bytes);
+        }
+    }
+
     /// Counts work that was done as requests.
     pub(super) fn add_requests(&self, now: Duration, requests: u64) {
         if let Some(rate) = &self.requests {

@@ -36,6 +36,11 @@ impl Rate {
         self.update(now, |used| Some(used.saturating_add(self.time(units))));
     }
 
+    /// Makes `units` available again.
+    pub(super) fn refund(&self, now: Duration, units: u64) {
+        self.update(now, |used| Some(used.saturating_sub(self.time(units))));
+    }
+
     /// The quota, what is left of it, and how long nothing will be left.
     pub(super) fn state(&self, now: Duration) -> (u64, u64, Duration) {
         let used = self.used(now);
