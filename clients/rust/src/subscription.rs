@@ -3,12 +3,15 @@
 mod lease;
 
 use std::future::pending;
-use std::sync::Arc;
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::FutureExt;
-use futures_util::future::Shared;
+use futures_util::future::{OptionFuture, Shared};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use http::Method;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -19,7 +22,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::error::code;
 use crate::request::{Repeat, Request, encoded};
 use crate::{Client, Error, Event, EventData, Events, Position, Stream};
-use lease::Lease;
+use lease::{Claim, Lease};
 
 /// How long a worker waits for a wake-up before it asks for work without one.
 const WAIT: Duration = Duration::from_secs(60);
@@ -33,6 +36,7 @@ pub struct Subscription {
     id: Arc<str>,
     worker: Option<Arc<str>>,
     until_idle: bool,
+    concurrency: usize,
 }
 
 /// What the server says about a subscription.
@@ -61,7 +65,7 @@ impl Wake {
 
 impl Subscription {
     pub(crate) fn new(client: Client, id: &str) -> Subscription {
-        Subscription { client, id: id.into(), worker: None, until_idle: false }
+        Subscription { client, id: id.into(), worker: None, until_idle: false, concurrency: 1 }
     }
 
     /// Names the worker. Others see the name while it holds the lease. Random by default.
@@ -76,9 +80,19 @@ impl Subscription {
         Subscription { until_idle: true, ..self }
     }
 
-    /// Calls `handler` for each new message of the linked streams, one after the other, until it returns an error.
+    /// Handles so many streams at once, each in its order; one by default. The futures of the handler share the task of the worker.
     ///
-    /// Any number of workers can share a subscription: one of them works at a time, and another one continues if it is lost. A
+    /// # Panics
+    /// If `streams` is 0.
+    #[must_use]
+    pub fn concurrency(self, streams: usize) -> Subscription {
+        assert!(streams > 0, "a worker handles at least one stream at a time");
+        Subscription { concurrency: streams, ..self }
+    }
+
+    /// Calls `handler` for each new message of the linked streams, in the order of its stream, until it returns an error.
+    ///
+    /// Any number of workers can share a subscription. One of them has a stream at a time, and another one continues if it is lost. A
     /// message is done when the handler returns `Ok`. A message can come twice, also after an error. The future of the handler is
     /// dropped if the lease is lost.
     ///
@@ -92,7 +106,7 @@ impl Subscription {
         self.work_until(pending(), handler).await
     }
 
-    /// Like [`Subscription::work`]. When `stop` is complete, the worker ends after the current message, and another one can continue
+    /// Like [`Subscription::work`]. When `stop` is complete, the worker ends after the current messages, and another one can continue
     /// at once. Otherwise that takes as long as the lease.
     ///
     /// # Errors
@@ -100,42 +114,69 @@ impl Subscription {
     pub async fn work_until<R, E>(
         &self,
         stop: impl Future<Output = ()>,
-        mut handler: impl FnMut(Event) -> R,
+        handler: impl FnMut(Event) -> R,
     ) -> Result<(), E>
     where
         R: Future<Output = Result<(), E>>,
         E: From<Error>,
     {
-        let stop = Stop(stop.shared());
+        let (stop, handler) =
+            (&Stop { wanted: stop.shared(), has_failed: AtomicBool::new(false) }, std::sync::Mutex::new(handler));
+        let handler = &|event| (handler.lock().unwrap_or_else(PoisonError::into_inner))(event);
         let path = format!("{}/__ds/subscriptions/{}", self.client.bucket_path().await?, encoded(&self.id));
         // Found before the first claim, so that no later wake-up is missed.
         let mut wakes = if self.until_idle { None } else { Some(self.wakes(&path).await?) };
         let worker = self.worker.clone().unwrap_or_else(|| format!("{:016x}", rand::random::<u64>()).into());
-        while !stop.is_complete() {
-            let since = Instant::now();
-            let claim = post(&path, "claim", &json!({ "worker": &*worker, "pending_only": true }));
-            let may_have_more = match self.client.send(&claim).await {
-                Ok(response) => {
-                    let lease = Lease::new(&self.client, &path, parsed(&response.body)?, since);
+        let (mut leases, mut slots) =
+            (FuturesUnordered::new(), Slots { free: self.concurrency, is_due: true, failure: None });
+        loop {
+            stop.has_failed.fetch_or(slots.failure.is_some(), Ordering::Relaxed);
+            let has_room = slots.free > 0 && !stop.is_complete();
+            if has_room && std::mem::take(&mut slots.is_due) {
+                let (since, mut claiming) = (Instant::now(), pin!(self.claim(&path, &worker, slots.free)));
+                let claimed = loop {
+                    tokio::select! {
+                        claimed = &mut claiming => break claimed,
+                        Some((taken, more)) = leases.next() => slots.end(taken, more),
+                    }
+                };
+                for claim in claimed.map_err(|error| slots.end(0, Err(error.into()))).unwrap_or_default() {
+                    let taken = if claim.is_of_one_stream() { 1 } else { self.concurrency };
+                    let lease = Lease::new(&self.client, &path, claim, since);
                     wakes.iter_mut().for_each(|wakes| wakes.claimed = lease.wake());
-                    lease.work(&mut handler, &stop).await?
+                    slots.free = slots.free.saturating_sub(taken);
+                    leases.push(async move { (taken, lease.work(handler, taken, stop).await) });
                 }
-                Err(error) if IDLE.iter().any(|code| error.has_code(code)) => false,
-                Err(error) => return Err(error.into()),
-            };
-            if may_have_more {
                 continue;
             }
-            let Some(wakes) = &mut wakes else { break };
+            let wakes = wakes.as_mut().filter(|_| has_room);
+            if leases.is_empty() && wakes.is_none() {
+                return slots.failure.map_or(Ok(()), Err);
+            }
+            let woken = OptionFuture::from(wakes.map(|wakes| timeout(WAIT, wakes.next())));
             tokio::select! {
-                () = stop.0.clone() => {}
-                woken = timeout(WAIT, wakes.next()) => woken.unwrap_or(Ok(()))?,
+                Some((taken, more)) = leases.next() => slots.end(taken, more),
+                Some(woken) = woken => slots.end(0, woken.unwrap_or(Ok(())).map(|()| true).map_err(E::from)),
+                () = stop.wanted.clone(), if has_room => {}
             }
         }
-        Ok(())
     }
 
-    /// [`Subscription::work`] for an `async` closure, which can change variables of its caller.
+    /// The leases for up to so many streams; none if there is no work for this worker.
+    async fn claim(&self, path: &str, worker: &str, streams: usize) -> Result<Vec<Claim>, Error> {
+        let mut content = json!({ "worker": worker, "pending_only": true });
+        if streams > 1 {
+            content["max_streams"] = streams.into();
+        }
+        match self.client.send(&post(path, "claim", &content)).await {
+            Ok(response) => Ok(parsed::<Claim>(&response.body)?.with_further()),
+            Err(error) if IDLE.iter().any(|code| error.has_code(code)) => Ok(Vec::new()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// [`Subscription::work`] for an `async` closure, which can change variables of its caller. So its calls never overlap,
+    /// whatever the [concurrency](Subscription::concurrency).
     ///
     /// # Errors
     /// Those of [`Subscription::work`].
@@ -152,7 +193,7 @@ impl Subscription {
         stop: impl Future,
         handler: impl AsyncFnMut(Event) -> Result<(), E>,
     ) -> Result<(), E> {
-        // The future of a call borrows the closure. Calls never overlap, so the lock is always free.
+        // The future of a call borrows the closure.
         let handler = &Mutex::new(handler);
         self.work_until(stop.map(drop), |event| async move { (handler.lock().await)(event).await }).await
     }
@@ -213,12 +254,34 @@ impl Wakes {
     }
 }
 
-/// A future that ends a worker.
-struct Stop<F: Future<Output = ()>>(Shared<F>);
+/// How many more streams a worker can take, and whether it should try.
+struct Slots<E> {
+    free: usize,
+    is_due: bool,
+    /// The first one.
+    failure: Option<E>,
+}
+
+impl<E> Slots<E> {
+    /// Something has ended that had so many slots. Its result says whether there may be more to claim.
+    fn end(&mut self, taken: usize, may_have_more: Result<bool, E>) {
+        self.free += taken;
+        match may_have_more {
+            Ok(more) => self.is_due |= more,
+            Err(error) => _ = self.failure.get_or_insert(error),
+        }
+    }
+}
+
+/// What ends a worker: the future of its caller, or an error.
+struct Stop<F: Future<Output = ()>> {
+    wanted: Shared<F>,
+    has_failed: AtomicBool,
+}
 
 impl<F: Future<Output = ()>> Stop<F> {
     fn is_complete(&self) -> bool {
-        self.0.clone().now_or_never().is_some()
+        self.has_failed.load(Ordering::Relaxed) || self.wanted.clone().now_or_never().is_some()
     }
 }
 

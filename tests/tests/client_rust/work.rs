@@ -7,14 +7,14 @@ use super::*;
 
 /// Creates a subscription of all streams below its id, with the shortest lease.
 async fn subscribe(server: &Server, id: &str) {
-    subscribe_with_lease(server, id, 1000).await;
+    subscribe_with_lease(server, id, 1000, "subscription").await;
 }
 
-async fn subscribe_with_lease(server: &Server, id: &str, lease_ms: u32) {
+async fn subscribe_with_lease(server: &Server, id: &str, lease_ms: u32, leases: &str) {
     let settings = Settings { content_type: Some("application/json".to_owned()), ..Settings::default() };
     client(&server.base_url).stream("wakes").create(&settings).await.expect("a stream");
-    let subscription =
-        json!({ "type": "pull-wake", "pattern": format!("{id}/*"), "wake_stream": "wakes", "lease_ttl_ms": lease_ms });
+    let mut subscription = json!({ "type": "pull-wake", "pattern": format!("{id}/*"), "wake_stream": "wakes" });
+    (subscription["lease_ttl_ms"], subscription["leases"]) = (lease_ms.into(), leases.into());
     let path = format!("/v1/stream/__ds/subscriptions/{id}");
     let created = Http::connect(&server.base_url).request("PUT", &path, &[], subscription.to_string());
     assert_eq!(created.status, 201, "{}", created.text());
@@ -76,12 +76,62 @@ fn workers_get_every_message_despite_faults() {
 }
 
 #[test]
+fn a_worker_handles_as_many_streams_at_a_time_as_it_may() {
+    let server = Server::dev();
+    block(async {
+        for leases in ["stream", "subscription"] {
+            subscribe_with_lease(&server, leases, 600_000, leases).await;
+            let client = client(&server.base_url);
+            for number in 0..6 {
+                append(&client, &format!("{leases}/{number}"), number).await;
+            }
+            let (three, busy, seen) = (&tokio::sync::Barrier::new(3), &AtomicU32::new(0), &AtomicU32::new(0));
+            let handle = |_| async move {
+                assert!(busy.fetch_add(1, Ordering::SeqCst) < 3);
+                three.wait().await;
+                busy.fetch_sub(1, Ordering::SeqCst);
+                seen.fetch_add(1, Ordering::SeqCst);
+                Ok::<_, Error>(())
+            };
+            client.subscription(leases).concurrency(3).until_idle().work(handle).await.expect("it is done");
+            assert_eq!(seen.load(Ordering::SeqCst), 6);
+        }
+    });
+}
+
+#[test]
+fn a_handler_that_hangs_on_one_stream_delays_no_other() {
+    let server = Server::dev();
+    block(async {
+        subscribe_with_lease(&server, "work", 600_000, "stream").await;
+        let (client, (sender, mut seen)) = (client(&server.base_url), tokio::sync::mpsc::channel(8));
+        let sender = &sender;
+        let handle = |event: Event| async move {
+            let number = event.json::<u32>()?;
+            sender.send(number).await.expect("the test waits");
+            if number == 0 { std::future::pending().await } else { Ok::<_, Error>(()) }
+        };
+        let write = async {
+            for number in 0..6 {
+                append(&client, &format!("work/{}", number.min(2)), number).await;
+                assert_eq!(seen.recv().await, Some(number));
+            }
+        };
+        let worker = client.subscription("work").concurrency(2);
+        tokio::select! {
+            ended = worker.work(handle) => panic!("{ended:?}"),
+            () = write => {}
+        }
+    });
+}
+
+#[test]
 fn a_slow_worker_keeps_its_lease() {
     let server = Server::dev();
     let proxy = FaultyProxy::start(&server);
     block(async {
         // A busy machine can delay a renewal by more than the shortest lease allows.
-        subscribe_with_lease(&server, "slow", 4000).await;
+        subscribe_with_lease(&server, "slow", 4000, "subscription").await;
         let worker = client(&proxy.url).subscription("slow").until_idle();
         append(&client(&server.base_url), "slow/a", 1).await;
         let renewals = &|| {

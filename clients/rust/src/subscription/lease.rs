@@ -1,9 +1,12 @@
 //! The lease of a worker: renewed while it works, and ended with what it has done.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::Ordering;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -30,6 +33,21 @@ pub(super) struct Claim {
     lease_ttl_ms: u64,
     /// When the wake-up began. Earlier servers do not tell.
     ts: Option<u64>,
+    leases: Option<String>,
+    #[serde(default)]
+    further: Vec<Claim>,
+}
+
+impl Claim {
+    /// This claim, and those of further streams in the same response.
+    pub(super) fn with_further(mut self) -> Vec<Claim> {
+        let further = std::mem::take(&mut self.further);
+        [self].into_iter().chain(further).collect()
+    }
+
+    pub(super) fn is_of_one_stream(&self) -> bool {
+        self.leases.as_deref() == Some("stream")
+    }
 }
 
 /// A linked stream. Its messages between the offsets are pending.
@@ -60,15 +78,15 @@ struct Progress {
     done: BTreeMap<String, Offset>,
     /// When the server may end the lease.
     end: Instant,
-    /// The stream and the offset of the message that the handler has.
-    handling: Option<(Arc<str>, Offset)>,
+    /// The offsets of the messages that the handler has, by stream.
+    handling: BTreeMap<String, Offset>,
 }
 
 impl<'a> Lease<'a> {
     /// `since` is a time before the claim.
     pub(super) fn new(client: &'a Client, path: &'a str, claim: Claim, since: Instant) -> Lease<'a> {
         let end = since + Duration::from_millis(claim.lease_ttl_ms);
-        let progress = Progress { done: BTreeMap::new(), end, handling: None };
+        let progress = Progress { done: BTreeMap::new(), end, handling: BTreeMap::new() };
         Lease { client, path, claim, progress: Mutex::new(progress) }
     }
 
@@ -80,7 +98,8 @@ impl<'a> Lease<'a> {
     /// Handles the pending messages, and ends the lease. Returns whether there may be more to claim at once.
     pub(super) async fn work<R, E>(
         &self,
-        handler: &mut impl FnMut(Event) -> R,
+        handler: &impl Fn(Event) -> R,
+        concurrency: usize,
         stop: &Stop<impl Future<Output = ()>>,
     ) -> Result<bool, E>
     where
@@ -88,9 +107,10 @@ impl<'a> Lease<'a> {
         E: From<Error>,
     {
         let handled = tokio::select! {
-            handled = self.handle(handler, stop) => handled,
+            handled = self.handle(handler, concurrency, stop) => handled,
             () = self.renew() => {
-                self.warn_if_late();
+                let handling = std::mem::take(&mut self.progress().handling);
+                handling.iter().for_each(|(stream, offset)| self.warn_if_late(stream, offset));
                 // The server may still count the lease, for example if a stream was deleted.
                 self.progress().done.clear();
                 self.release().await;
@@ -107,63 +127,93 @@ impl<'a> Lease<'a> {
     /// Handles the pending messages. Returns false if the worker was stopped before the last one.
     async fn handle<R, E>(
         &self,
-        handler: &mut impl FnMut(Event) -> R,
+        handler: &impl Fn(Event) -> R,
+        concurrency: usize,
         stop: &Stop<impl Future<Output = ()>>,
     ) -> Result<bool, E>
     where
         R: Future<Output = Result<(), E>>,
         E: From<Error>,
     {
-        for link in self.claim.streams.iter().filter(|link| link.has_pending) {
-            let (mut from, mut after_trim) = (link.acked_offset.clone(), false);
-            'reading: while from < link.tail_offset {
-                let mut events = self.client.stream(&link.path).read(&from).to(&link.tail_offset);
-                while let Some(event) = events.next().await {
-                    if stop.is_complete() {
-                        return Ok(false);
-                    }
-                    match event {
-                        Ok(event) => {
-                            // Another worker may have this message by now. The renewal ends this work, or the lease is extended.
-                            while self.is_over() {
-                                sleep(RECHECK).await;
-                            }
-                            from = event.next.clone();
-                            self.progress().handling = Some((event.stream.clone(), event.offset.clone()));
-                            handler(Event { after_trim: std::mem::take(&mut after_trim), ..event }).await?;
-                            self.warn_if_late();
-                            self.progress().done.insert(link.path.clone(), from.clone());
-                        }
-                        // Without a snapshot, the rest of the stream is what there is.
-                        Err(error) if error.has_code(code::OFFSET_GONE) => match error.earliest_offset() {
-                            Some(earliest) if earliest > from => {
-                                (from, after_trim) = (earliest, true);
-                                continue 'reading;
-                            }
-                            _ => return Err(error.into()),
-                        },
-                        // The stream was deleted. The server removes it from the pending ones.
-                        Err(error) if error.has_code(code::STREAM_NOT_FOUND) || error.has_code(code::STREAM_GONE) => {
-                            break 'reading;
-                        }
-                        Err(error) => return Err(error.into()),
-                    }
+        let mut links = self.claim.streams.iter();
+        let (mut running, mut failure) = (FuturesUnordered::new(), None);
+        loop {
+            while running.len() < concurrency
+                && !stop.is_complete()
+                && let Some(link) = links.find(|link| link.has_pending)
+            {
+                running.push(self.handle_stream(link, handler, stop));
+            }
+            match running.next().await {
+                None => return failure.map_or(Ok(!stop.is_complete()), Err),
+                Some(Ok(())) => {}
+                Some(Err(error)) => {
+                    stop.has_failed.store(true, Ordering::Relaxed);
+                    failure.get_or_insert(error);
                 }
-                self.progress().done.insert(link.path.clone(), link.tail_offset.clone());
-                break;
             }
         }
-        Ok(!stop.is_complete())
+    }
+
+    async fn handle_stream<R, E>(
+        &self,
+        link: &Link,
+        handler: &impl Fn(Event) -> R,
+        stop: &Stop<impl Future<Output = ()>>,
+    ) -> Result<(), E>
+    where
+        R: Future<Output = Result<(), E>>,
+        E: From<Error>,
+    {
+        let (mut from, mut after_trim) = (link.acked_offset.clone(), false);
+        'reading: while from < link.tail_offset {
+            let mut events = self.client.stream(&link.path).read(&from).to(&link.tail_offset);
+            while let Some(event) = events.next().await {
+                if stop.is_complete() {
+                    return Ok(());
+                }
+                match event {
+                    Ok(event) => {
+                        // Another worker may have this message by now. The renewal ends this work, or the lease is extended.
+                        while self.is_over() {
+                            sleep(RECHECK).await;
+                        }
+                        from = event.next.clone();
+                        let offset = event.offset.clone();
+                        self.progress().handling.insert(link.path.clone(), offset.clone());
+                        handler(Event { after_trim: std::mem::take(&mut after_trim), ..event }).await?;
+                        self.progress().handling.remove(&link.path);
+                        self.warn_if_late(&link.path, &offset);
+                        self.progress().done.insert(link.path.clone(), from.clone());
+                    }
+                    // Without a snapshot, the rest of the stream is what there is.
+                    Err(error) if error.has_code(code::OFFSET_GONE) => match error.earliest_offset() {
+                        Some(earliest) if earliest > from => {
+                            (from, after_trim) = (earliest, true);
+                            continue 'reading;
+                        }
+                        _ => return Err(error.into()),
+                    },
+                    // The stream was deleted. The server removes it from the pending ones.
+                    Err(error) if error.has_code(code::STREAM_NOT_FOUND) || error.has_code(code::STREAM_GONE) => {
+                        break 'reading;
+                    }
+                    Err(error) => return Err(error.into()),
+                }
+            }
+            self.progress().done.insert(link.path.clone(), link.tail_offset.clone());
+            break;
+        }
+        Ok(())
     }
 
     fn is_over(&self) -> bool {
         Instant::now() >= self.progress().end
     }
 
-    /// Ends the call of the handler, with a warning if it has outlasted the lease.
-    fn warn_if_late(&self) {
-        let handling = self.progress().handling.take();
-        if let Some((stream, offset)) = handling.filter(|_| self.is_over()) {
+    /// Warns if the call of the handler for a message has outlasted the lease.
+    fn warn_if_late(&self, stream: &str, offset: &Offset) {
+        if self.is_over() {
             warn(&format!(
                 "the handler of the message at {offset} of {stream} has outlasted the lease of {} ms, so the message may come \
                  again: move blocking work to another thread, or lengthen the lease",
