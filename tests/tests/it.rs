@@ -32,6 +32,7 @@ mod kept_snapshots;
 mod limits;
 mod local;
 mod log_dump;
+mod many_appends;
 mod membership;
 mod metrics;
 mod operations_token;

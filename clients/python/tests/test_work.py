@@ -27,10 +27,10 @@ class Bad(Exception):
 
 
 class Workers(ServerTest):
-    def prepare(self, proxy: Proxy | None = None, lease_ms: int = 600_000) -> Subscription:
+    def prepare(self, proxy: Proxy | None = None, lease_ms: int = 600_000, **settings: Any) -> Subscription:
         """A subscription of the streams below its name, by default with a lease that outlasts the test."""
         name = self.name("work").replace("/", "-")
-        subscribe(self.server, name, pattern=f"{name}/*", lease_ttl_ms=lease_ms)
+        subscribe(self.server, name, pattern=f"{name}/*", lease_ttl_ms=lease_ms, **settings)
         client = self.connect(proxy.url) if proxy else self.client
         return client.subscription(name)
 
@@ -47,6 +47,70 @@ class Workers(ServerTest):
             seen: list[Event] = []
             subscription.work(seen.append, until_idle=True)
             self.assertEqual([event.data for event in seen], [number])
+
+    def test_a_worker_handles_as_many_streams_at_a_time_as_it_may(self) -> None:
+        for leases in ("stream", "subscription"):
+            self.check_three_at_a_time(self.prepare(leases=leases))
+
+    def check_three_at_a_time(self, subscription: Subscription) -> None:
+        for number in range(7):
+            self.client.stream(f"{subscription.name}/{number}").append_many([1, 2])
+        busy: list[str] = []
+        counts: list[int] = []
+        seen: dict[str, list[int]] = {}
+
+        def handle(event: Event) -> None:
+            self.assertNotIn(event.stream, busy)
+            busy.append(event.stream)
+            counts.append(len(busy))
+            eventually(lambda: 3 in counts)
+            seen.setdefault(event.stream, []).append(event.data)
+            busy.remove(event.stream)
+
+        subscription.work(handle, until_idle=True, concurrency=3)
+        self.assertEqual((max(counts), list(seen.values())), (3, [[1, 2]] * 7))
+
+    def test_an_exception_ends_the_worker_after_the_other_handlers(self) -> None:
+        both = threading.Barrier(2, timeout=PATIENCE_SECONDS)
+
+        def handle(event: Event) -> None:
+            both.wait()
+            if event.data == 1:
+                raise Bad
+
+        for leases in ("stream", "subscription"):
+            subscription = self.prepare(leases=leases)
+            for number in (1, 2):
+                self.client.stream(f"{subscription.name}/{number}").append(number)
+            self.assertRaises(Bad, subscription.work, handle, concurrency=2)
+            seen: list[Event] = []
+            subscription.work(seen.append, until_idle=True)
+            self.assertEqual([event.data for event in seen], [1])
+        self.assertRaisesRegex(ValueError, "concurrency", subscription.work, handle, concurrency=0)
+
+    def test_a_handler_that_hangs_on_one_stream_delays_no_other(self) -> None:
+        name = self.prepare(leases="stream", dead_letter={"stream": "dead", "max_attempts": 1}).name
+
+        async def run() -> None:
+            seen: asyncio.Queue[int] = asyncio.Queue()
+
+            async def handle(event: Event) -> None:
+                seen.put_nowait(event.data)
+                if event.data == 0:
+                    await asyncio.Event().wait()
+
+            async with AsyncUrsula(self.server.url) as client:
+                working = asyncio.ensure_future(client.subscription(name).work(handle, concurrency=2))
+                for number in range(6):
+                    await client.stream(f"{name}/{min(number, 2)}").append(number)
+                    self.assertEqual(await asyncio.wait_for(seen.get(), PATIENCE_SECONDS), number)
+                working.cancel()
+                await asyncio.wait({working})
+
+        asyncio.run(run())
+        again: list[Event] = []
+        self.client.subscription(name).work(again.append, until_idle=True)
+        self.assertIn(0, [event.data for event in again], "the cancelled worker has released its lease, and made no attempt")
 
     def test_a_stream_that_is_replaced_repeats_no_message_of_another(self) -> None:
         subscription = self.prepare()
@@ -176,7 +240,7 @@ class Workers(ServerTest):
         eventually(is_done)
 
     def test_a_wake_up_of_a_recreated_subscription_is_new(self) -> None:
-        worker = Worker(None, "/default", "mail", None, False)  # type: ignore[arg-type]
+        worker = Worker(None, "/default", "mail", None, False, 1)  # type: ignore[arg-type]
         worker._generation, worker._claimed_at = 7, 1000
         wakes = [("mail", 7, 1000), ("mail", 6, 900), ("other", 8, 1100), ("mail", 8, 1000), ("mail", 1, 1100)]
         found = [worker._is_new({"subscription_id": name, "generation": number, "ts": at}) for name, number, at in wakes]

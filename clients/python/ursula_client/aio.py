@@ -27,7 +27,7 @@ from .producer import Target
 from .session import Session
 from .settings import Ack, BucketOptions, StreamOptions, bucket_headers, header_text, stream_headers
 from .tokens import Token
-from .work import Worker, call_handler, check_handler
+from .work import Worker, call_handler, check_handler, handling
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -270,22 +270,37 @@ class AsyncSubscription:
         self.name = name
         self._client = client
 
-    async def work(self, handler: Callable[[Event], Any], *, worker: str | None = None, until_idle: bool = False) -> None:
-        """Calls `handler` for each new message of the linked streams, one after the other, until an exception ends it.
+    async def work(
+        self, handler: Callable[[Event], Any], *, worker: str | None = None, until_idle: bool = False, concurrency: int = 1
+    ) -> None:
+        """Calls `handler` for each new message of the linked streams, in the order of each stream, until an exception ends it.
 
-        Any number of workers can share a subscription: one of them works at a time, and another one continues if it is lost. A message
-        is done when the handler has returned, and an awaitable result has completed. A message can come twice, also after an exception.
+        Any number of workers can share a subscription. With `"leases":"stream"` they work on different streams; otherwise one of them
+        works at a time. Another one continues if a worker is lost. A message is done when the handler has returned, and an awaitable
+        result has completed. A message can come twice, also after an exception.
 
         Args:
             handler: takes an event, whose `stream` is the name of its stream. It may be `async`, but not a generator.
             worker: the name of this worker, which others see while it holds the lease. Random by default.
             until_idle: returns when nothing is left to do, instead of waiting for more.
+            concurrency: how many streams it handles at a time: in tasks with asyncio, and otherwise in threads.
         """
         check_handler(handler)
-        async with aclosing(self._events(worker, until_idle)) as arriving:
-            async for event in arriving:
-                if (result := call_handler(handler, event)) is not None:
-                    await result
+        shared = self._worker(worker, until_idle, concurrency)
 
-    def _events(self, worker: str | None, until_idle: bool) -> AsyncGenerator[Event, None]:
-        return Worker(self._client._session, self._client._bucket_path(), self.name, worker, until_idle).events()
+        async def consume() -> None:
+            async with aclosing(shared.events()) as arriving:
+                async for event in arriving:
+                    with handling(shared, event):
+                        if (result := call_handler(handler, event)) is not None:
+                            await result
+
+        if concurrency == 1:
+            await consume()
+            return
+        for error in await asyncio.gather(*(consume() for _ in range(concurrency)), return_exceptions=True):
+            if error is not None:
+                raise error
+
+    def _worker(self, name: str | None, until_idle: bool, concurrency: int) -> Worker:
+        return Worker(self._client._session, self._client._bucket_path(), self.name, name, until_idle, concurrency)

@@ -5,11 +5,15 @@ from __future__ import annotations
 import random
 import re
 import secrets
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Awaitable, Mapping
+from dataclasses import dataclass, field
+from json.encoder import encode_basestring_ascii as quoted
 from urllib.parse import quote
 
 from .errors import FencedError, NotFoundError, UnsupportedError, UrsulaError
+from .events import is_json
+from .retries import Failure
+from .sender import LINE_BYTES, Next
 from .session import Answer, Attempts, Session
 
 NAME_MAX = 256
@@ -38,6 +42,12 @@ class Target:
     """The path of the bucket."""
     name: str
     content_type: str
+    line_start: bytes = field(init=False, compare=False)
+    """What comes before the data in a line. Empty unless the stream has JSON."""
+
+    def __post_init__(self) -> None:
+        start = f'{{"stream":{quoted(self.name)},"data":' if is_json(self.content_type) else ""
+        object.__setattr__(self, "line_start", start.encode())
 
     @property
     def path(self) -> str:
@@ -123,16 +133,10 @@ class Producer:
 
 async def send(target: Target, append: Append, producer: tuple[str, int, int], creates: bool, expected: tuple[str, ...] = ()) -> Answer:
     """Sends an append with the id, the epoch and the sequence of a producer."""
-    name, epoch, number = producer
-    headers = {"content-type": target.content_type, "producer-id": name, "producer-epoch": str(epoch), "producer-seq": str(number)}
-    if append.closes:
-        headers["stream-closed"] = "true"
-    if append.condition is not None:
-        headers["if-match"] = f'"{append.condition}"'
     session, creations = target.session, 0
     while True:
         try:
-            return await session.ask("POST", target.path, headers, append.body, expected=expected, attempts=append.attempts)
+            return await post(target, append, producer, expected)
         except NotFoundError as error:
             if error.code != "stream_not_found" or not creates:
                 raise
@@ -144,6 +148,54 @@ async def send(target: Target, append: Append, producer: tuple[str, int, int], c
         # Another program may be faster. An error says whether the append may be applied, not whether the creation may.
         answer = await session.ask("PUT", target.path, settings, expected=["stream_exists"], attempts=append.attempts.aside())
         check_creation(settings, answer, append.attempts.may_be_applied)
+
+
+async def post(target: Target, append: Append, producer: tuple[str, int, int], expected: tuple[str, ...]) -> Answer:
+    """Sends an append until there is an answer: as a line, if it is short JSON and the first one for its stream."""
+    session, attempts, sender = target.session, append.attempts, target.session.sender(target.bucket)
+    if not (0 < len(append.body) <= LINE_BYTES and target.line_start) or target.name in sender.streams:
+        headers = headers_of(target, append, producer)
+        return await session.ask("POST", target.path, headers, append.body, expected=expected, attempts=attempts)
+
+    def send_plain() -> Awaitable[Answer | Failure]:
+        return session.exchange("POST", target.path, headers_of(target, append, producer), append.body)
+
+    line, level = line_of(target, append, producer), 0
+    sender.streams.add(target.name)
+    try:
+        while True:
+            attempts.begin()
+            outcome = await sender.queues[level].send(line, session.exchange, send_plain)
+            if isinstance(outcome, Answer):
+                return outcome
+            if outcome is Next.PLAIN:
+                outcome = await send_plain()
+            if isinstance(outcome, Next):
+                level += outcome is Next.LATE
+            elif answer := await attempts.conclude(session.explained(outcome, target.path), expected):
+                return answer
+    finally:
+        sender.streams.discard(target.name)
+
+
+def headers_of(target: Target, append: Append, producer: tuple[str, int, int]) -> dict[str, str]:
+    name, epoch, number = producer
+    headers = {"content-type": target.content_type, "producer-id": name, "producer-epoch": str(epoch), "producer-seq": str(number)}
+    if append.closes:
+        headers["stream-closed"] = "true"
+    if append.condition is not None:
+        headers["if-match"] = f'"{append.condition}"'
+    return headers
+
+
+def line_of(target: Target, append: Append, producer: tuple[str, int, int]) -> bytes:
+    """The encoder writes no line breaks."""
+    name, epoch, number = producer
+    more = ',"close":true' if append.closes else ""
+    if append.condition is not None:
+        more += f',"if_match":{quoted(append.condition)}'
+    end = f',"producer":{{"id":{quoted(name)},"epoch":{epoch},"seq":{number}}}{more}}}\n'
+    return target.line_start + append.body + end.encode()
 
 
 def check_creation(settings: Mapping[str, str], answer: Answer, may_be_applied: bool) -> None:

@@ -1,16 +1,37 @@
-"""What follows a failed attempt. Pure: clients/testing/vectors/retries.json tests it."""
+"""The outcome of an attempt, and what follows a failed one. Pure: clients/testing/vectors/retries.json tests it."""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Literal
+from typing import Any, Literal
 
-from .errors import KINDS, UnavailableError, UrsulaError
+from .errors import KINDS, UnavailableError, UrsulaError, foreign, parsing
 
 PAUSE_MIN_MS = 100
 PAUSE_MAX_MS = 5000
+
+
+@dataclass(slots=True)
+class Answer:
+    """A complete response."""
+
+    status: int
+    headers: Mapping[str, str]
+    body: bytes
+    code: str | None = None
+    """That of an expected error."""
+
+    def header(self, name: str) -> str:
+        """A header that Ursula always sends in this response."""
+        if name not in self.headers:
+            raise foreign(self.status)
+        return self.headers[name]
+
+    def json(self) -> Any:
+        with parsing("response"):
+            return json.loads(self.body)
 
 
 @dataclass(slots=True)

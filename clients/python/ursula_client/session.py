@@ -4,20 +4,20 @@ from __future__ import annotations
 
 import asyncio
 import copy
-import json
 import random
 import ssl
 from collections.abc import Callable, Collection, Coroutine, Mapping
-from dataclasses import dataclass
 from typing import Any
 from urllib.parse import unquote
 
 from . import retries
 from .address import Address
-from .errors import NotFoundError, foreign, log, parsing
+from .errors import NotFoundError, foreign, log
 from .events import media_type
 from .http import Http, Lost, ProxyRefused, Response, Unreachable, Untrusted
+from .retries import Answer as Answer
 from .retries import Failure
+from .sender import Sender
 from .single_flight import SingleFlight
 from .tokens import Token as Token
 from .tokens import Tokens
@@ -26,29 +26,10 @@ from .tokens import Tokens
 FIRST_CONTACT_SECONDS = 5.0
 # Shorter disturbances are not worth a line in the log.
 SILENT_RETRIES = 4
+# The time for which the same line is not repeated.
+WARN_SECONDS = 10.0
 # Failed writers that a client keeps for `close`. The log has all of them.
 UNNOTICED_MAX = 100
-
-
-@dataclass(slots=True)
-class Answer:
-    """A complete response."""
-
-    status: int
-    headers: Mapping[str, str]
-    body: bytes
-    code: str | None = None
-    """That of an expected error."""
-
-    def header(self, name: str) -> str:
-        """A header that Ursula always sends in this response."""
-        if name not in self.headers:
-            raise foreign(self.status)
-        return self.headers[name]
-
-    def json(self) -> Any:
-        with parsing("response"):
-            return json.loads(self.body)
 
 
 class Attempts:
@@ -82,6 +63,15 @@ class Attempts:
     def succeeded(self) -> None:
         self._retries, self._since, self._is_new_token = 0, None, False
 
+    async def conclude(self, outcome: Answer | Failure, expected: Collection[str]) -> Answer | None:
+        """The answer of an attempt, which can be an error with an `expected` code. Otherwise the same as `failed`."""
+        if isinstance(outcome, Answer):
+            return outcome
+        if outcome.code in expected and outcome.status is not None:
+            return Answer(outcome.status, outcome.headers or {}, b"", outcome.code)
+        await self.failed(outcome)
+        return None
+
     async def failed(self, failure: Failure) -> None:
         """Returns when the request should be sent again.
 
@@ -104,7 +94,9 @@ class Attempts:
         if verdict.then == "fail" or now + wait > self._since + patience:
             raise failure.error(self._may_be_applied)
         self._retries += 1
-        if self._retries == SILENT_RETRIES:
+        # Hundreds of writers can have the same trouble.
+        if self._retries == SILENT_RETRIES and (failure.message != session.warned[0] or now > session.warned[1] + WARN_SECONDS):
+            session.warned = failure.message, now
             log.warning("%s; trying again for up to %g s", failure.message, patience)
         await asyncio.sleep(wait)
 
@@ -130,6 +122,8 @@ class Session:
         self.retry_seconds = retry_seconds
         self.timeout = timeout
         self.has_answered = False
+        self.warned = "", 0.0
+        """The last warning about retries, and its time."""
         self._before_start = before_start
         self.start_in_own_loop: Callable[[Coroutine[Any, Any, None]], None] | None = None
         """Set by the client for threads, whose callers have no event loop."""
@@ -137,6 +131,7 @@ class Session:
         """The outboxes of writers whose error no call has raised yet, oldest first."""
         self._tasks: set[asyncio.Task[None]] = set()
         self._resolving: SingleFlight[Failure | None] = SingleFlight()
+        self._senders: dict[str, Sender] = {}
 
     @property
     def has_own_loop(self) -> bool:
@@ -147,7 +142,7 @@ class Session:
         other = copy.copy(self)
         other.http, other.address = self.http.without_connections(), copy.copy(self.address)
         other.start_in_own_loop = start
-        other.unnoticed, other._tasks, other._resolving = {}, set(), SingleFlight()
+        other.unnoticed, other._tasks, other._resolving, other._senders = {}, set(), SingleFlight(), {}
         return other
 
     def start(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None] | None:
@@ -160,6 +155,13 @@ class Session:
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return task
+
+    def sender(self, bucket: str) -> Sender:
+        """That of the running event loop."""
+        sender = self._senders.get(bucket)
+        if sender is None or not sender.is_current:
+            sender = self._senders[bucket] = Sender(bucket)
+        return sender
 
     def remember_unnoticed(self, outbox: object) -> None:
         if len(self.unnoticed) < UNNOTICED_MAX:
@@ -259,15 +261,24 @@ class Session:
         attempts = attempts or Attempts(self, method)
         while True:
             attempts.begin()
-            response = await self.attempt(method, target, headers or {}, body)
-            if isinstance(response, Response):
-                try:
-                    return Answer(response.status, response.headers, await response.read())
-                except Lost as error:
-                    response = retries.lost(f"no complete response from {self.base_url} ({error})")
-            if response.code in expected and response.status is not None:
-                return Answer(response.status, response.headers or {}, b"", response.code)
-            await attempts.failed(response)
+            if answer := await attempts.conclude(await self.exchange(method, target, headers or {}, body), expected):
+                return answer
+
+    async def exchange(self, method: str, target: str, headers: Mapping[str, str], body: bytes) -> Answer | Failure:
+        """Sends a request once, and reads all of the response."""
+        response = await self.attempt(method, target, headers, body)
+        if isinstance(response, Failure):
+            return response
+        try:
+            return Answer(response.status, response.headers, await response.read())
+        except Lost as error:
+            return retries.lost(f"no complete response from {self.base_url} ({error})")
+
+    def explained(self, outcome: Answer | Failure, target: str) -> Answer | Failure:
+        """The outcome of a line, with the message that a plain append would have."""
+        if isinstance(outcome, Failure) and outcome.code == "stream_not_found" and "token" not in outcome.message:
+            outcome.message = missing_stream("POST", "", self.address.in_server(target), False)
+        return outcome
 
     async def delete(self, target: str, headers: Mapping[str, str] | None = None) -> None:
         """Deletes something. It counts as deleted if it is missing after an attempt whose response was lost."""
@@ -296,4 +307,4 @@ def is_foreign(response: Response) -> bool:
         ("stream-next-offset", "stream-snapshot-offset", "stream-has-more")
     ):
         return False
-    return media_type(response.headers.get("content-type", "")) not in ("application/json", "text/event-stream")
+    return media_type(response.headers.get("content-type", "")) not in ("application/json", "application/x-ndjson", "text/event-stream")

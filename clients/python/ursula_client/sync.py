@@ -7,7 +7,9 @@ import inspect
 import ssl
 from collections.abc import Awaitable, Callable, Generator, Iterable
 from contextlib import closing
+from contextvars import copy_context
 from datetime import datetime
+from threading import Thread
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, overload
 
@@ -26,7 +28,7 @@ from .settings import Ack, BucketOptions, StreamOptions
 from .sync_state import State
 from .sync_stream import Stream, Writer
 from .tokens import Token
-from .work import call_handler, check_handler
+from .work import call_handler, check_handler, handling
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -227,28 +229,52 @@ class Subscription:
         self.name = subscription.name
         self._subscription = subscription
 
-    def work(self, handler: Callable[[Event], Any], *, worker: str | None = None, until_idle: bool = False) -> None:
-        """Calls `handler` for each new message of the linked streams, one after the other, until an exception ends it.
+    def work(self, handler: Callable[[Event], Any], *, worker: str | None = None, until_idle: bool = False, concurrency: int = 1) -> None:
+        """Calls `handler` for each new message of the linked streams, in the order of each stream, until an exception ends it.
 
-        Any number of workers can share a subscription: one of them works at a time, and another one continues if it is lost. A message
-        is done when the handler has returned, and an awaitable result has completed. A message can come twice, also after an exception.
+        Any number of workers can share a subscription. With `"leases":"stream"` they work on different streams; otherwise one of them
+        works at a time. Another one continues if a worker is lost. A message is done when the handler has returned, and an awaitable
+        result has completed. A message can come twice, also after an exception.
 
         Args:
             handler: takes an event, whose `stream` is the name of its stream. It may be `async`, but not a generator.
             worker: the name of this worker, which others see while it holds the lease. Random by default.
             until_idle: returns when nothing is left to do, instead of waiting for more.
+            concurrency: how many streams it handles at a time: in tasks with asyncio, and otherwise in threads.
         """
         check_handler(handler)
-        arriving = portal.batches(self._subscription._events(worker, until_idle), wait_for_end=True)
-        # After an exception, the lease must not last as long as the traceback.
-        with closing(HandlerLoop()) as loop, closing(arriving):
-            for event in arriving:
-                if (result := call_handler(handler, event)) is not None:
-                    loop.complete(result)
+        shared = self._subscription._worker(worker, until_idle, concurrency)
+        errors: list[BaseException] = []
+
+        def consume() -> None:
+            # After an exception, the lease must not last as long as the traceback.
+            with closing(HandlerLoop()) as loop, closing(portal.batches(shared.events(), wait_for_end=True)) as arriving:
+                for event in arriving:
+                    with handling(shared, event):
+                        if (result := call_handler(handler, event)) is not None:
+                            loop.complete(result)
+
+        def consume_aside() -> None:
+            try:
+                consume()
+            except BaseException as error:
+                errors.append(error)
+
+        # After a second Ctrl-C, a handler that hangs does not keep the program alive.
+        others = [Thread(target=copy_context().run, args=(consume_aside,), daemon=True) for _ in range(concurrency - 1)]
+        for thread in others:
+            thread.start()
+        try:
+            consume()
+        finally:
+            for thread in others:
+                thread.join()
+        if errors:
+            raise errors[0]
 
 
 class HandlerLoop:
-    """Runs `async` handlers in the thread of the worker. All share one event loop, so they can share connections and locks."""
+    """Runs `async` handlers in a thread of the worker. All of that thread share one event loop, so they can share connections and locks."""
 
     def __init__(self) -> None:
         self._loop: asyncio.AbstractEventLoop | None = None

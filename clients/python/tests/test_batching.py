@@ -1,0 +1,173 @@
+"""The writers of one client share requests. The model has hundreds of them behind the faulty proxy.
+
+`URSULA_SEEDS` is the number of seeds, and `URSULA_SEED` picks one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import logging
+import os
+import random
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
+from typing import Any
+from unittest import mock
+
+from ursula_client import AsyncStream, AsyncUrsula, NotFoundError, UrsulaError, retries
+from ursula_client.session import Session
+
+from .support import Proxy, ServerTest, data_of, eventually, refusal
+
+LINES = "/__ds/append"
+# What earlier gateways and proxies answer.
+REFUSALS = [refusal(404, "not_found"), refusal(501, "not_implemented"), {"fault": "status", "status": 413, "body": "<h1>Too Large</h1>"}]
+FAULTS: list[dict[str, Any]] = [
+    {"fault": "drop-before"},
+    {"fault": "drop-after"},
+    {"fault": "duplicate"},
+    {"fault": "delay", "delay_ms": 15},
+    {"fault": "cut", "bytes": 150},
+    refusal(503, "unavailable", "later"),
+    refusal(401, "token_expired"),
+    {**refusal(504, "outcome_unknown", "if_idempotent"), "fault": "status-after"},
+]
+
+
+def posts(proxy: Proxy) -> list[str]:
+    return [request["path"] for request in proxy.report()["requests"] if request["method"] == "POST"]
+
+
+class Batching(ServerTest):
+    def with_streams(self, proxy: Proxy, count: int, use: Callable[[list[AsyncStream]], Awaitable[object]]) -> list[list[Any]]:
+        """What so many streams have after their use through the proxy."""
+        names = [self.name('ü %"') for _ in range(count)]
+        for name in names:
+            self.client.stream(name).create()
+
+        async def run() -> None:
+            async with AsyncUrsula(proxy.url) as client:
+                await use([client.stream(name) for name in names])
+
+        asyncio.run(run())
+        return [data_of(self.client.stream(name).read()) for name in names]
+
+    def test_appends_that_are_due_together_share_a_request_and_a_lone_one_is_plain(self) -> None:
+        async def use(streams: list[AsyncStream]) -> None:
+            ends = await asyncio.gather(*(stream.append("a\nb") for stream in streams))
+            await asyncio.gather(*(stream.append(1, if_match=end) for stream, end in zip(streams, ends)))
+            await streams[0].append(2)
+
+        stored = self.with_streams(proxy := self.proxy(), 30, use)
+        self.assertEqual(([LINES in path for path in posts(proxy)], stored[29]), ([True, True, False], ["a\nb", 1]))
+
+    def test_a_line_has_the_error_of_a_plain_append_and_the_others_are_stored(self) -> None:
+        def summary(error: Any) -> object:
+            return type(error), str(error), error.status, error.may_be_applied, error.headers["stream-next-offset"]
+
+        async def use(streams: list[AsyncStream]) -> None:
+            good, closed, moved = streams
+            await closed.finish()
+            await moved.append(1)
+            attempts: list[Callable[[], Awaitable[str]]] = [lambda: closed.append(2), lambda: moved.append(2, if_match="start")]
+            _, *together = await asyncio.gather(good.append(2), *(attempt() for attempt in attempts), return_exceptions=True)
+            alone = [(await asyncio.gather(attempt(), return_exceptions=True))[0] for attempt in attempts]
+            self.assertEqual(list(map(summary, together)), list(map(summary, alone)))
+
+        self.assertEqual(self.with_streams(self.proxy(), 3, use), [[2], [], [1]])
+
+    def test_a_request_stays_below_one_megabyte(self) -> None:
+        stored = self.with_streams(proxy := self.proxy(), 40, lambda streams: asyncio.gather(*(s.append("x" * 60_000) for s in streams)))
+        self.assertEqual((len(posts(proxy)), list(map(len, stored))), (5, [1] * 40))
+
+    def test_after_a_refusal_appends_are_plain_and_a_lost_response_stores_nothing_twice(self) -> None:
+        async def use(streams: list[AsyncStream]) -> None:
+            for number in (1, 2):
+                await asyncio.gather(*(stream.append(number) for stream in streams))
+
+        proxy = self.proxy()
+        for fault in REFUSALS:
+            proxy.script({"fault": "drop-after", "path": LINES}, {**fault, "path": LINES, "times": 1000})
+            self.assertEqual(self.with_streams(proxy, 5, use), [[1, 2]] * 5)
+
+    def test_the_others_go_on_when_the_sender_of_their_lines_is_cancelled(self) -> None:
+        proxy = self.proxy()
+        proxy.script({"fault": "hang", "path": LINES})
+
+        async def use(streams: list[AsyncStream]) -> None:
+            first, *others = (asyncio.ensure_future(stream.append(1, if_match="start")) for stream in streams)
+            await asyncio.to_thread(eventually, lambda: not proxy.report()["left"])
+            first.cancel()
+            await asyncio.gather(*others)
+
+        self.assertEqual(self.with_streams(proxy, 4, use)[1:], [[1]] * 3)
+
+    def test_hundreds_of_writers_lose_nothing_without_saying_so(self) -> None:
+        proxy, exchange, requests = self.proxy(), Session.exchange, itertools.count()
+
+        def hurry(session: Session, method: str, target: str, headers: Mapping[str, str], body: bytes) -> Any:
+            """With the shortest time limit, the server leaves out results."""
+            is_hurried = target.endswith("wait=100") and next(requests) % 3 == 0
+            return exchange(session, method, target[:-2] if is_hurried else target, headers, body)
+
+        only = os.environ.get("URSULA_SEED")
+        logging.disable(logging.ERROR)
+        self.addCleanup(logging.disable, logging.NOTSET)
+        with mock.patch.object(Session, "exchange", hurry), mock.patch.object(retries, "PAUSE_MIN_MS", 10):
+            for seed in [int(only)] if only else range(1, int(os.environ.get("URSULA_SEEDS", 3)) + 1):
+                with self.subTest(URSULA_SEED=seed):
+                    asyncio.run(self.crowd(proxy, random.Random(seed)))
+
+    async def crowd(self, proxy: Proxy, chance: random.Random) -> None:
+        faults = [{**chance.choice(FAULTS), "path": chance.choice([LINES, LINES, ""]), "skip": chance.randrange(3)} for _ in range(6)]
+        proxy.script(*faults, *[{**chance.choice(REFUSALS), "path": LINES, "skip": chance.randrange(5)}] * (chance.random() < 0.25))
+        async with AsyncUrsula(proxy.url, token=lambda: "token") as client, AsyncUrsula(self.server.url) as direct:
+            names = [self.name() for _ in range(chance.randrange(200, 300))]
+            has_copies = any(fault["fault"] == "duplicate" for fault in faults)
+            writers = (write(client.stream(name), direct.stream(name), has_copies, random.Random(chance.random())) for name in names)
+            told = await asyncio.gather(*writers)
+            for name, outcomes in zip(names, told):
+                stored = []
+                with suppress(NotFoundError):
+                    stored = [event.data async for event in direct.stream(name).read() if event.data != "other"]
+                allowed = [text for text, outcome in outcomes.items() if outcome == "stored" or (outcome == "unknown" and text in stored)]
+                self.assertEqual(stored, allowed, list(outcomes.values()))
+
+
+async def write(stream: AsyncStream, direct: AsyncStream, has_copies: bool, chance: random.Random) -> dict[str, str]:
+    """One writer of a random kind. Returns what it was told about each message."""
+    # Fate 0 is a close, 1 a takeover, 2 and 3 a cancellation. No client can know if another writer comes between two copies of a proxy.
+    kind, fate, tail = chance.choice(["named", None, "handle", "conditional"]), chance.randrange(2 * has_copies, 30), "start"
+    expected = ["token_expired", *{0: ["stream_closed"], 1: ["producer_epoch_stale", "offset_mismatch"]}.get(fate, [])]
+    writer = stream.writer(kind)
+    outcomes: dict[str, str] = {}
+
+    async def send(message: str) -> None:
+        nonlocal tail
+        if kind in ("named", None):
+            await writer.append(message)
+            await writer.flush()
+        else:
+            tail = await stream.append(message, if_match=tail if kind == "conditional" else None)
+
+    for number in range(chance.randint(1, 6)):
+        message = f"{number}{'x' * 70_000 * (chance.random() < 0.002)}"
+        if number == 2 and fate < 2:
+            other = direct.writer("named")
+            await (other.finish("other") if fate == 0 else other.append("other"))
+            await other.flush()
+        sending = asyncio.ensure_future(send(message))
+        if number == 2 and fate in (2, 3):
+            await asyncio.sleep(chance.random() / 100)
+            sending.cancel()
+        await asyncio.wait({sending})
+        if sending.cancelled():
+            # It may be stored later, so the order of further messages is unknown.
+            return outcomes | {message: "unknown"}
+        if isinstance(error := sending.exception(), UrsulaError) and error.code in expected:
+            return outcomes | {message: "unknown" if error.may_be_applied else "refused"}
+        sending.result()
+        outcomes[message] = "stored"
+        await asyncio.sleep(chance.randrange(3) * chance.random() / 50)
+    return outcomes
