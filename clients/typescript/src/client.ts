@@ -1,6 +1,5 @@
 // The client for one bucket of a server.
 
-import { Address } from "./address.js"
 import { erase, erasure, listDeleted, undelete, waitForErasure } from "./deletion.js"
 import type { DeletedStream, EraseOptions, Erasure, UndeleteOptions } from "./deletion.js"
 import { isOneOf, malformed } from "./errors.js"
@@ -22,15 +21,15 @@ import { Subscription } from "./subscription.js"
  * proxy, or both: the client asks the server. Without a bucket, streams are in the bucket `default`.
  */
 export function ursula(url: string | URL, options: ClientOptions = {}): Ursula {
-  return new Ursula(new URL(url, globalThis.location?.href), options)
+  return new Ursula(new Http(url, options))
 }
 
 export class Ursula {
   readonly #http: Http
 
-  constructor(url: URL, options: ClientOptions) {
-    this.#http = new Http(new Address(url), options)
-    sources.set(this, { http: this.#http, path: "" })
+  constructor(http: Http) {
+    this.#http = http
+    sources.set(this, { http, path: "" })
   }
 
   /** A stream. It is created by the first message, with these options. */

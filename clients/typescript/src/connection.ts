@@ -69,6 +69,7 @@ export class Connection {
 
   end(): void {
     this.caller?.removeEventListener("abort", this.#abort)
-    this.#controller.abort()
+    // Without a reason, each connection would create an exception with a stack.
+    this.abort(null)
   }
 }

@@ -103,23 +103,27 @@ function details(body: string): { code?: string; message?: string; retry?: strin
   }
 }
 
+/** The error of a request without a complete response. `cause` is what `fetch` has thrown. */
+export function lost(origin: string, cause: unknown): UrsulaError {
+  if (cause instanceof UrsulaError) return cause
+  return new UrsulaError("connection_lost", `no response from ${origin}: ${reasonOf(cause)}`, { cause, retry: "if_idempotent" })
+}
+
+function reasonOf(cause: unknown): string {
+  const reason: any = (cause as Error)?.cause ?? cause
+  return reason?.message || reason?.code || String(reason)
+}
+
 // Problems with certificates do not pass, and problems before a connection mean that nothing was sent.
 const TLS = /CERT|SSL|TLS|SELF_SIGNED/
 const UNREACHABLE = /ECONNREFUSED|ENOTFOUND|EAI_AGAIN|EHOSTUNREACH|ENETUNREACH|UND_ERR_CONNECT_TIMEOUT/
 
-/** The error of a request without a complete response. `cause` is what `fetch` has thrown. */
-export function lost(origin: string, cause: unknown): UrsulaError {
-  if (cause instanceof UrsulaError) return cause
-  const reason = (cause as Error)?.cause ?? cause
-  const code = String((reason as { code?: unknown })?.code ?? "")
-  const text = (reason as Error)?.message || code || String(reason)
-  if (TLS.test(code)) {
-    return new UrsulaError("tls", `no encrypted connection to ${origin}: ${text}`, { cause })
-  }
-  if (UNREACHABLE.test(code)) {
-    return new UrsulaError("unreachable", `cannot reach ${origin}: ${text}`, { cause, retry: "later" })
-  }
-  return new UrsulaError("connection_lost", `no response from ${origin}: ${text}`, { cause, retry: "if_idempotent" })
+/** The error of a `fetch` that has not sent its request, if `cause` says so. In a browser it never does. */
+export function unsent(origin: string, cause: unknown): UrsulaError | undefined {
+  const code = String((((cause as Error)?.cause ?? cause) as { code?: unknown })?.code)
+  if (TLS.test(code)) return new UrsulaError("tls", `no encrypted connection to ${origin}: ${reasonOf(cause)}`, { cause })
+  if (!UNREACHABLE.test(code)) return undefined
+  return new UrsulaError("unreachable", `cannot reach ${origin}: ${reasonOf(cause)}`, { cause, retry: "later" })
 }
 
 /**

@@ -2,7 +2,8 @@
 //
 // Nearly every request of this library can be repeated: reads, creates, deletes, snapshots, and appends with producer headers.
 
-import type { Address, Paths } from "./address.js"
+import { Address } from "./address.js"
+import type { Paths } from "./address.js"
 import { Connection } from "./connection.js"
 import { UrsulaError, amended, decide, foreign, lost, pauseMs, refusal } from "./errors.js"
 import { PREEMPTED, PREEMPTED_MS, watch } from "./sharing.js"
@@ -72,13 +73,15 @@ const KEEP_ALIVE_LENGTH = 8 << 10
 
 /** A client for one bucket. Paths of requests are relative to it. */
 export class Http {
+  readonly address: Address
   readonly #tokens: Tokens
   #hasResponded = false
 
   constructor(
-    readonly address: Address,
+    url: string | URL,
     readonly options: ClientOptions,
   ) {
+    this.address = new Address(new URL(url, globalThis.location?.href))
     this.#tokens = new Tokens(options.token, options.patienceMs ?? PATIENCE_MS)
   }
 
@@ -97,6 +100,9 @@ export class Http {
       }
     }
   }
+
+  /** Whether this stream shares requests with others now. Then its writer gains more by waiting than by a request of its own. */
+  isBatching?(path: string): boolean
 
   /** Sends a `DELETE`. */
   async remove(path: string, request: Request = {}): Promise<void> {

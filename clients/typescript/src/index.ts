@@ -1,4 +1,4 @@
-// What programs import from `ursula-client`.
+// What pages import from `ursula-client`. Other programs get `batching.ts`.
 
 export type { AppendOptions } from "./appender.js"
 export { ursula } from "./client.js"

@@ -3,7 +3,7 @@
 import { malformed } from "./errors.js"
 
 /** Stands before the digits of a bigint while it is a string. No message can guess it. */
-const MARK = `bigint-${Math.random().toString(36).slice(2)}${Math.random().toString(36).slice(2)}:`
+const MARK = `bigint-${Math.random()}${Math.random()}:`
 const MARKED = new RegExp(`"${MARK}(-?\\d+)"`, "g")
 
 /**

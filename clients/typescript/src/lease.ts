@@ -25,6 +25,10 @@ export interface Claim {
   lease_ttl_ms: number
   /** When the wake-up began. Earlier servers do not tell. */
   ts?: number
+  /** Present if the lease is for one stream, not for the whole subscription. */
+  leases?: "stream"
+  /** The leases of further streams. */
+  further?: Claim[]
 }
 
 /** A linked stream. Its messages between the offsets are pending. */
@@ -46,37 +50,42 @@ const LOST = "the lease ended before the work was acknowledged, so messages come
 const GONE = ["offset_gone", "stream_not_found", "stream_gone"]
 
 export class Lease {
+  readonly #http: Http
+  readonly #path: string
+  readonly #claim: Claim
   readonly #lost = new AbortController()
   /** The positions after the last messages that are done and not acknowledged yet, by stream. */
   readonly #done = new Map<string, string>()
   readonly #renewals: ReturnType<typeof setInterval>
+  readonly #renewMs: number
   #renewing: Promise<void> | undefined
   /** When the next renewal is due. */
   #renewAt: number
   #end: ReturnType<typeof setTimeout> | undefined
 
   /** `since` is a time before the claim. */
-  constructor(
-    private readonly http: Http,
-    private readonly path: string,
-    private readonly claim: Claim,
-    since: number,
-  ) {
+  constructor(http: Http, path: string, claim: Claim, since: number) {
+    this.#http = http
+    this.#path = path
+    this.#claim = claim
+    this.#renewMs = claim.lease_ttl_ms / RENEWALS
     this.#extend(since)
-    this.#renewAt = since + claim.lease_ttl_ms / RENEWALS
-    this.#renewals = setInterval(() => (this.#renewing ??= this.#renew()), claim.lease_ttl_ms / RENEWALS)
+    this.#renewAt = since + this.#renewMs
+    this.#renewals = setInterval(() => (this.#renewing ??= this.#renew()), this.#renewMs)
   }
 
   /**
-   * Handles the pending messages until `stop` is aborted, and ends the lease.
+   * Handles the pending messages of so many streams at a time until `stop` is aborted, and ends the lease.
    * @returns whether there may be more to claim at once
    */
-  async work<T, S>(handler: Handler<T, S>, stop?: AbortSignal): Promise<boolean> {
-    try {
-      for (const link of this.claim.streams) {
-        if (!link.has_pending || stop?.aborted) continue
+  async work<T, S>(handler: Handler<T, S>, concurrency: number, stop: AbortSignal): Promise<boolean> {
+    const links = this.#claim.streams.filter((link) => link.has_pending)
+    const failures: unknown[] = []
+    const isOver = () => stop.aborted || failures.length > 0
+    const handle = async () => {
+      for (let link: Link | undefined; !isOver() && (link = links.shift()); ) {
         for await (const task of this.#pending<T, S>(link)) {
-          if (stop?.aborted) break
+          if (isOver()) break
           await handler(task, this.#lost.signal)
           this.#lost.signal.throwIfAborted()
           this.#done.set(link.path, task.next)
@@ -85,9 +94,13 @@ export class Lease {
           this.#lost.signal.throwIfAborted()
         }
       }
+    }
+    try {
+      await Promise.all(links.slice(0, concurrency).map(() => handle().catch((error) => failures.push(error))))
+      if (failures.length > 0) throw failures[0]
       clearInterval(this.#renewals)
       await this.#renewing
-      if (!stop?.aborted) return await this.#acknowledge(true)
+      if (!stop.aborted) return await this.#acknowledge(true)
       await this.#release()
     } catch (error) {
       clearInterval(this.#renewals)
@@ -96,7 +109,7 @@ export class Lease {
       if (isOneOf(this.#lost.signal.reason ?? error, ["INVALID_OFFSET"])) await this.#acknowledgeEach()
       // The server may still count the lease, for example if a stream was deleted.
       if (isLost) this.#done.clear()
-      if (isOneOf(this.#lost.signal.reason ?? error, EXPIRED)) console.warn(`${this.http.address.url}${this.path}: ${LOST}`)
+      if (isOneOf(this.#lost.signal.reason ?? error, EXPIRED)) console.warn(`${this.#http.address.url}${this.#path}: ${LOST}`)
       // The error of the handler is more important than another one.
       await this.#release().catch(() => {})
       if (!isLost) throw error
@@ -108,7 +121,7 @@ export class Lease {
 
   /** The pending messages of a stream. When all are done, the stream is done up to the tail. */
   async *#pending<T, S>({ path, acked_offset, tail_offset }: Link): AsyncGenerator<Task<T, S>, void> {
-    const source = sourceOf(this.http, path)
+    const source = sourceOf(this.#http, path)
     for (let from = acked_offset; from < tail_offset;) {
       try {
         const options = { from, to: tail_offset, signal: this.#lost.signal }
@@ -125,9 +138,9 @@ export class Lease {
   }
 
   async #renew(): Promise<void> {
-    this.#renewAt = Date.now() + this.claim.lease_ttl_ms / RENEWALS
+    this.#renewAt = Date.now() + this.#renewMs
     try {
-      await this.#acknowledge(false, this.claim.lease_ttl_ms / RENEWALS)
+      await this.#acknowledge(false, this.#renewMs)
     } catch (error) {
       // After another error, the next renewal may succeed before the lease ends.
       if (isOneOf(error, ENDED)) this.#lost.abort(error)
@@ -149,29 +162,28 @@ export class Lease {
 
   /** The offset of a replaced stream refuses a whole request, and the other streams must not come again. */
   async #acknowledgeEach(): Promise<void> {
-    const patienceMs = this.claim.lease_ttl_ms / RENEWALS
     for (const [stream, offset] of this.#done) {
-      await this.#post("ack", { acks: [{ stream, offset }], done: false }, patienceMs).catch(() => {})
+      await this.#post("ack", { acks: [{ stream, offset }], done: false }, this.#renewMs).catch(() => {})
     }
   }
 
   /** Gives the rest of the work to another worker. */
   async #release(): Promise<void> {
-    const patienceMs = this.claim.lease_ttl_ms
+    const patienceMs = this.#claim.lease_ttl_ms
     if (this.#done.size > 0) await this.#acknowledge(false, patienceMs)
     await this.#post("release", {}, patienceMs)
   }
 
   #post(action: string, content: object, patienceMs?: number): Promise<Answer> {
-    const { wake_id, generation, token } = this.claim
-    return post(this.http, `${this.path}/${action}`, { wake_id, generation, ...content }, { token, patienceMs })
+    const { wake_id, generation, token } = this.#claim
+    return post(this.#http, `${this.#path}/${action}`, { wake_id, generation, ...content }, { token, patienceMs })
   }
 
   /** The server may count from `since` on. A worker without a connection must not outlive its lease. */
   #extend(since: number): void {
     clearTimeout(this.#end)
     const end = () => this.#lost.abort(new UrsulaError("lease_lost", "the lease could not be renewed in time"))
-    this.#end = setTimeout(end, since + this.claim.lease_ttl_ms - Date.now())
+    this.#end = setTimeout(end, since + this.#claim.lease_ttl_ms - Date.now())
   }
 }
 

@@ -63,9 +63,8 @@ export class EventParser {
   }
 
   #field(line: string): void {
-    const colon = line.indexOf(":")
-    const name = colon < 0 ? line : line.slice(0, colon)
-    const value = colon < 0 ? "" : line.slice(line[colon + 1] === " " ? colon + 2 : colon + 1)
+    const [head, name] = /^([^:]*):? ?/.exec(line)!
+    const value = line.slice(head.length)
     if (name === "data") {
       this.#data = this.#data === undefined ? value : `${this.#data}\n${value}`
       if (this.#data.length > LENGTH_MAX) throw malformed("an event that is too long")

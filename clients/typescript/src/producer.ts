@@ -106,7 +106,6 @@ export class Producer {
   #isOutOfOrder = false
   #waiting = 0
   #room: Deferred<void> | undefined
-  #isPumping = false
 
   constructor(
     target: Target,
@@ -217,7 +216,8 @@ export class Producer {
   #push(): Batch {
     const last = this.#last
     const batch = new Batch(last ? last.index + 1 : 0, last?.promise)
-    if (last) last.next = batch
+    // A link from a stored batch would keep all later ones from the garbage collector of young objects.
+    if (this.#unsettled) last!.next = batch
     this.#last = batch
     this.#unsettled ??= batch
     this.#unsent ??= batch
@@ -228,12 +228,7 @@ export class Producer {
 
   /** Messages that are appended together are sent together. */
   #pumpSoon(): void {
-    if (this.#isPumping) return
-    this.#isPumping = true
-    queueMicrotask(() => {
-      this.#isPumping = false
-      this.#pump()
-    })
+    queueMicrotask(() => this.#pump())
   }
 
   #pump(): void {
@@ -244,6 +239,7 @@ export class Producer {
       const isAlone = !this.#isConfirmed || this.#isOutOfOrder || batch.closes || this.recreates
       if (this.#inFlight >= (isAlone ? 1 : IN_FLIGHT_MAX)) return
       if (this.#inFlight > 0 && !batch.isDue) {
+        if (this.#target.http.isBatching?.(this.#target.path)) return
         batch.timer ??= setTimeout(() => {
           batch.isDue = true
           this.#pump()

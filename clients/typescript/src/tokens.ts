@@ -1,5 +1,6 @@
 // The access token of a client: fixed, or from a function. Keeps only what can be sent, and never retries by itself.
 
+import { Connection } from "./connection.js"
 import { UrsulaError } from "./errors.js"
 
 export type TokenSource = string | (() => string | Promise<string>)
@@ -40,19 +41,13 @@ export class Tokens {
     const { source } = this
     if (typeof source !== "function") return source?.trim()
     const limitMs = Math.min(Math.max(this.patienceMs, CALL_MIN_MS), CALL_MAX_MS)
-    let timer: ReturnType<typeof setTimeout> | undefined
-    const late = new Promise<never>((_, reject) => {
-      timer = setTimeout(() => reject(new Error(`the function did not return within ${limitMs / 1000} s`)), limitMs)
-    })
     try {
-      const result: unknown = await Promise.race([source(), late])
+      const result: unknown = await new Connection().within(limitMs, Promise.resolve(source()))
       if (typeof result === "string" && TOKEN.test(result.trim())) return result.trim()
       // The result stays out of the message, because it may contain a secret.
       throw new Error("the function returned something else, such as an error page")
     } catch (cause) {
       throw new UrsulaError("token_unavailable", `there is no access token: ${cause}`, { cause, retry: "later" })
-    } finally {
-      clearTimeout(timer)
     }
   }
 }

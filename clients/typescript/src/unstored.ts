@@ -37,14 +37,19 @@ export interface Holder {
 /** Only holders that have messages now, so the set keeps nothing else alive. */
 const holders = new Set<Holder>()
 let isListening = false
+const ENDED = "the program ended first; await `append` or `flush`"
 
-/** Notes that a holder has messages. If Node ends before `release`, also by an uncaught exception, it says so. */
+/** Notes that a holder has messages, until `release`. */
 export function hold(holder: Holder): void {
   holders.add(holder)
+}
+
+/** Makes Node report the holders when it ends, also by an uncaught exception. */
+export function reportAtExit(): void {
   if (isListening) return
   isListening = true
   const { process } = globalThis as { process?: { on?(event: string, listener: () => void): void } }
-  process?.on?.("exit", () => holders.forEach(report))
+  process?.on?.("exit", () => holders.forEach((holder) => report(holder, ENDED)))
 }
 
 export function release(holder: Holder): void {
@@ -52,10 +57,10 @@ export function release(holder: Holder): void {
 }
 
 /** Warns of the messages that no caller knows to be lost, once. */
-export function report(holder: Holder): void {
+export function report(holder: Holder, otherwise?: string): void {
   if (!holders.delete(holder)) return
   const { count, failure } = holder.unreported()
   if (count === 0) return
-  const why = failure ? String(failure.error) : "the program ended first; await `append` or `flush`"
+  const why = failure ? String(failure.error) : otherwise
   console.warn(`ursula: not stored, or not confirmed: ${count} message${count === 1 ? "" : "s"} for ${holder.url}: ${why}`)
 }

@@ -15,6 +15,8 @@ import { Server, clientOf, freshName } from "./lib/processes.js"
 
 const folder = fileURLToPath(new URL("..", import.meta.url))
 const MAIN_BYTES_MAX = 18_000
+/** What `ursula-client/batching` adds to that. */
+const BATCHING_ADDED_BYTES_MAX = 1500
 const BUNDLE_BYTES_MAX = 12_000
 /** Alone, with the readers that it shares with the main entry; and what it adds to a program that has these. */
 const FIND_BYTES_MAX = 10_000
@@ -33,6 +35,8 @@ suite("package", () => {
     const size = (...args: Parameters<typeof bundle>) => gzipSync(bundle(...args)).length
     const [main, yjs] = [size("ursula-client"), size("ursula-client/yjs", "--external:yjs", "--external:y-protocols")]
     assert.ok(main < MAIN_BYTES_MAX, `ursula-client has ${main} bytes`)
+    const added = size("ursula-client/batching") - main
+    assert.ok(added < BATCHING_ADDED_BYTES_MAX, `ursula-client/batching adds ${added} bytes`)
     assert.ok(yjs < BUNDLE_BYTES_MAX, `ursula-client/yjs has ${yjs} bytes`)
     assert.equal(JSON.parse(readFileSync(join(folder, "package.json"), "utf8")).dependencies, undefined)
   })
@@ -133,6 +137,23 @@ suite("package", () => {
     })()`)
     assert.deepEqual(result, [20002, true, [{ text: "gr\u00fc\u00df \u{1f600}" }, { end: true }], 20002, [0, 255]])
     assert.equal((await clientOf(server).stream(name).read()).length, 20002)
+  })
+
+  test("the writers of a page share requests", { skip: CHROMIUM ? false : "there is no Chromium on PATH" }, async (t) => {
+    const [server, pages] = [await Server.start(t), temporary(t)]
+    writeFileSync(join(pages, "ursula.js"), bundle("ursula-client/batching"))
+    writeFileSync(join(pages, "page.html"), `<script type="module">import * as all from "./ursula.js"; window.all = all</script>`)
+    const page = await (await Browser.start(t)).open(`${await serve(t, pages)}/page.html`)
+    await page.until("window.all")
+    const result = await page.evaluate(`(async () => {
+      const urls = []
+      const u = all.ursula("${server.url}", { fetch: (url, init) => (urls.push(url), fetch(url, init)) })
+      const runs = Array.from({ length: 50 }, (_, n) => u.stream("run/" + n))
+      for (const run of runs) await run.create()
+      await Promise.all(runs.map((run, n) => run.append(n)))
+      return [urls[50].includes("/__ds/append"), (await runs[49].read())[0].data]
+    })()`)
+    assert.deepEqual(result, [true, 49])
   })
 
   test("a page of another origin finds things", { skip: CHROMIUM ? false : "there is no Chromium on PATH" }, async (t) => {

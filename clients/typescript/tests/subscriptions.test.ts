@@ -1,11 +1,12 @@
 // Workers that share subscriptions.
 import assert from "node:assert/strict"
 import { spawn } from "node:child_process"
+import { once } from "node:events"
 import { readFileSync, writeFileSync } from "node:fs"
 import { before, suite, test } from "node:test"
 import { fileURLToPath } from "node:url"
 
-import type { Ursula, WorkOptions } from "ursula-client"
+import type { Task, Ursula, WorkOptions } from "ursula-client"
 
 import { Clock } from "./lib/clock.js"
 import { Proxy, Server, clientOf, eventually, freshName, keepLog, subscribe, suiteOwner } from "./lib/processes.js"
@@ -35,6 +36,52 @@ suite("subscriptions", () => {
     await subscribe(server, id, { ...wakes, pattern: `${folder}/*`, lease_ttl_ms: LEASE_MS, ...settings })
     return { folder, subscription: u.subscription<number>(id) }
   }
+
+  for (const leases of ["stream", "subscription"]) {
+    test(`with leases of the kind ${leases}, a worker handles as many streams at a time as it may`, async () => {
+      const { folder, subscription } = await prepare({ leases })
+      for (let n = 0; n < 7; n += 1) await u.stream<number>(`${folder}/${n}`).appendMany([1, 2])
+      const [busy, seen] = [new Set<string>(), new Map<string, unknown[]>()]
+      let most = 0
+      const handle = async ({ stream, data }: Task<number>) => {
+        assert.ok(!busy.has(stream))
+        most = Math.max(most, busy.add(stream).size)
+        await eventually(() => most >= 3, "three streams at a time")
+        seen.set(stream, [...(seen.get(stream) ?? []), data])
+        busy.delete(stream)
+      }
+      await subscription.work(handle, { concurrency: 3, untilIdle: true })
+      assert.deepEqual([most, [...seen.values()]], [3, Array.from({ length: 7 }, () => [1, 2])])
+    })
+
+    test(`with leases of the kind ${leases}, an error ends the worker after the other handlers`, async () => {
+      const { folder, subscription } = await prepare({ leases })
+      for (const n of [1, 2]) await u.stream<number>(`${folder}/${n}`).append(n)
+      const seen: unknown[] = []
+      const handle = async ({ data }: Task<number>) => {
+        seen.push(data)
+        await eventually(() => seen.length === 2, "both handlers")
+        if (data === 1) throw new Error("bad")
+      }
+      await assert.rejects(subscription.work(handle, { concurrency: 2 }), /bad/)
+      await subscription.work(({ data }) => seen.push(data), { untilIdle: true })
+      assert.deepEqual(seen.slice(2), [1])
+      await assert.rejects(subscription.work(handle, { concurrency: 0 }), RangeError)
+    })
+  }
+
+  test("a handler that hangs on one stream delays no other", async () => {
+    const { folder, subscription } = await prepare({ leases: "stream" })
+    const [stop, seen] = [new AbortController(), [] as unknown[]]
+    const handle = async ({ data }: Task<number>) => seen.push(data) === 1 && (await once(stop.signal, "abort"))
+    const working = subscription.work(handle, { concurrency: 2, signal: stop.signal })
+    for (let n = 0; n < 6; n += 1) {
+      await u.stream<number>(`${folder}/${Math.min(n, 2)}`).append(n)
+      await eventually(() => seen.includes(n), `message ${n}`)
+    }
+    stop.abort()
+    await working
+  })
 
   test("a stream that is replaced repeats no message of another", async () => {
     const { folder, subscription } = await prepare()

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict"
 import { suite, test } from "node:test"
 
-import { decide, lost, pauseMs, refusal, retryAfterMs } from "../dist/errors.js"
+import { decide, lost, pauseMs, refusal, retryAfterMs, unsent } from "../dist/errors.js"
 import { EventParser } from "../dist/lines.js"
 import { place } from "../dist/position.js"
 import { vectors } from "./lib/processes.js"
@@ -55,7 +55,8 @@ function errorOf(failure: Failure) {
     return refusal(status, new Headers(headers), typeof body === "string" ? body : JSON.stringify(body))
   }
   const code = failure === "lost" ? "UND_ERR_SOCKET" : "ECONNREFUSED"
-  return lost("http://127.0.0.1:1", new TypeError("fetch failed", { cause: Object.assign(new Error("m"), { code }) }))
+  const cause = new TypeError("fetch failed", { cause: Object.assign(new Error("m"), { code }) })
+  return unsent("http://127.0.0.1:1", cause) ?? lost("http://127.0.0.1:1", cause)
 }
 
 suite("offsets", () => {

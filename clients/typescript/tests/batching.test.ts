@@ -1,0 +1,174 @@
+// The writers of one client share requests. The model has hundreds of them behind a proxy with faults: URSULA_SEEDS sets the number
+// of seeds, URSULA_SEED picks one.
+import assert from "node:assert/strict"
+import { before, suite, test } from "node:test"
+import { setTimeout as sleep } from "node:timers/promises"
+
+import { UrsulaError } from "ursula-client"
+import type { Stream, Ursula } from "ursula-client"
+
+import { FAULTS, generator, seedsOf } from "./lib/chance.js"
+import { Proxy, Server, clientOf, freshName, suiteOwner } from "./lib/processes.js"
+import type { Fault } from "./lib/processes.js"
+
+const LINES = "/__ds/append"
+/** What earlier gateways and proxies answer. */
+const REFUSALS: Fault[] = [
+  { fault: "status", status: 404, body: { error: { code: "not_found", message: "m", retry: "no" } } },
+  { fault: "status", status: 501, body: { error: { code: "not_implemented", message: "m", retry: "no" } } },
+  { fault: "status", status: 413, body: "<h1>Request Entity Too Large</h1>" },
+].map((fault) => ({ ...fault, path: LINES }))
+const CANCELLED = new Error("cancelled")
+
+const range = (length: number) => Array.from({ length }, (_, n) => n)
+const dataOf = async <T>(stream: Stream<T>) => (await stream.read()).map(({ data }) => data)
+
+suite("batching", () => {
+  const owner = suiteOwner()
+  let server: Server
+  let proxy: Proxy
+  before(async () => {
+    server = await Server.start(owner)
+    proxy = await Proxy.start(owner, server.url)
+  })
+
+  const created = async <T>(u: Ursula, count: number) => {
+    const streams = range(count).map(() => u.stream<T>(freshName("ü %")))
+    for (const { name } of streams) await clientOf(server).stream(name).create()
+    return streams
+  }
+  /** A client, and its appends. */
+  const watched = (answer = (url: string, init: RequestInit) => fetch(url, init)) => {
+    const posts: { url: string; body: string }[] = []
+    const watch: typeof fetch = (url, init = {}) => {
+      if (init.method === "POST") posts.push({ url: String(url), body: String(init.body) })
+      return answer(String(url), init)
+    }
+    return { u: clientOf(proxy, { fetch: watch, patienceMs: 0 }), posts }
+  }
+
+  test("appends that are due together share a request, and a lone one is plain", async () => {
+    const { u, posts } = watched()
+    const streams = await created<number>(u, 30)
+    const ends = await Promise.all(streams.map((stream, n) => stream.append(n)))
+    await Promise.all(streams.map((stream, n) => stream.append(-1, { ifMatch: ends[n]! })))
+    await streams[0]!.append(-2)
+    assert.deepEqual(posts.map(({ url }) => url.includes(LINES)), [true, true, false])
+    assert.deepEqual(await dataOf(streams[29]!), [29, -1])
+  })
+
+  test("a line has the error of a plain append, and the others are stored", async () => {
+    const { u } = watched()
+    const [good, closed, moved] = await created<number>(u, 3)
+    await closed!.close()
+    const tail = await moved!.append(1)
+    const attempts = [
+      () => closed!.append(2),
+      () => moved!.append(2, { ifMatch: "start" }),
+      () => u.stream("missing").writer(undefined, { creates: false }).append(2),
+    ]
+    const summary = (error: any) => [error.constructor, error.code, error.status, error.mayBeApplied, error.tail]
+    const [, ...together] = await Promise.all([good!.append(2), ...attempts.map((attempt) => attempt().catch(summary))])
+    for (const [n, attempt] of attempts.entries()) assert.deepEqual(together[n], await attempt().catch(summary))
+    assert.deepEqual([await dataOf(good!), (together[1] as unknown[])[4]], [[2], tail])
+  })
+
+  test("a request stays below 1 MB", async () => {
+    const { u, posts } = watched()
+    const streams = await created<string>(u, 20)
+    await Promise.all(streams.map((stream) => stream.append("€".repeat(60_000))))
+    assert.ok(posts.length < 20 && posts.every(({ body }) => Buffer.byteLength(body) < 1_000_000))
+    assert.equal((await dataOf(streams[19]!)).length, 1)
+  })
+
+  for (const refusal of REFUSALS) {
+    test(`after ${refusal.status}, appends are plain, and a lost response stores nothing twice`, async () => {
+      const streams = await created<number>(clientOf(proxy), 5)
+      await proxy.fail({ fault: "drop-after", path: LINES }, { ...refusal, times: 1000 })
+      for (const n of [1, 2]) await Promise.all(streams.map((stream) => stream.append(n)))
+      await proxy.fail()
+      for (const stream of streams) assert.deepEqual(await dataOf(stream), [1, 2])
+    })
+  }
+
+  test("streams without an answer hold up no others, and use few connections", async () => {
+    let [release, open, most] = [() => {}, 0, 0]
+    const released = new Promise<void>((resolve) => (release = resolve))
+    let isStuck = true
+    // As the server does, a request with a time limit leaves out the results of the slow streams.
+    const { u } = watched(async (url, init) => {
+      const slow = String(init.body).split("\n").map((line) => isStuck && line.includes("slow"))
+      most = Math.max(most, (open += 1))
+      if (slow.includes(true) && !url.includes("?wait")) await released
+      const response = await fetch(url, init).finally(() => (open -= 1))
+      if (!url.includes("?wait")) return response
+      const results = (await response.text()).split("\n").filter((line) => line && !slow[JSON.parse(line).line - 1])
+      return new Response(results.join("\n"), response)
+    })
+    const streams = await created<string>(u, 40)
+    const stuck = streams.slice(20).map((stream) => stream.append("slow"))
+    await Promise.all(streams.slice(0, 20).map(async (stream) => {
+      for (const _ of range(10)) await stream.append("fast")
+    }))
+    isStuck = false
+    release()
+    await Promise.all(stuck)
+    assert.ok(most <= 4, `${most} connections`)
+    assert.deepEqual([await dataOf(streams[39]!), (await dataOf(streams[0]!)).length], [["slow"], 10])
+  })
+
+  /** One writer of a random kind. What it was told must agree with its stream. */
+  async function write(u: Ursula, direct: Ursula, hasCopies: boolean, random: (limit: number) => number): Promise<() => Promise<void>> {
+    // Fate 0 is a close, 1 a takeover, 2 a cancellation. No client can know if another writer comes between two copies of a proxy.
+    const [name, kind, count, fate] = [freshName("crowd"), random(4), 1 + random(6), random(30) + (hasCopies ? 2 : 0)]
+    const [pauses, stop] = [range(count).map(() => random(3) * random(20)), new AbortController()]
+    const messages = range(count).map((n) => `${n}${random(400) === 0 ? "x".repeat(70_000) : ""}`)
+    const stream = u.stream<string>(name)
+    const writer = stream.writer(kind === 0 ? "named" : undefined, { signal: stop.signal })
+    const outcomes: Promise<string>[] = []
+    let tail = "start"
+    const send = async (message: string) => {
+      if (kind === 3) return void (tail = await stream.append(message, { ifMatch: tail }))
+      await (kind === 2 ? stream.append(message) : writer.append(message))
+    }
+    const expected = ["token_expired", ...(fate === 0 ? ["stream_closed"] : fate === 1 ? ["producer_epoch_stale", "offset_mismatch"] : [])]
+    const failed = (error: unknown) => {
+      assert.ok(error === CANCELLED || (error instanceof UrsulaError && expected.includes(error.code)), error as Error)
+      return error === CANCELLED || (error as UrsulaError).mayBeApplied ? "unknown" : "refused"
+    }
+    for (const [n, message] of messages.entries()) {
+      if (n === 2 && fate < 2) await direct.stream(name).writer("named")[fate === 0 ? "finish" : "append"]("other").catch(failed)
+      if (n === 2 && fate === 2) stop.abort(CANCELLED)
+      outcomes.push(send(message).then(() => "stored", failed))
+      // After a failure, the next condition is unknown.
+      if (kind !== 3) await sleep(pauses[n])
+      else if ((await outcomes.at(-1)) !== "stored") break
+    }
+    const told = await Promise.all(outcomes)
+    return async () => {
+      const all = await dataOf(direct.stream<string>(name)).catch((error) => (assert.equal(error.code, "stream_not_found"), []))
+      const stored = all.filter((message) => message !== "other")
+      const allowed = messages.filter((message, n) => told[n] === "stored" || (told[n] === "unknown" && stored.includes(message)))
+      assert.deepEqual(stored, allowed, `${name} of kind ${kind} and fate ${fate} was told ${told}`)
+    }
+  }
+
+  test("hundreds of writers lose nothing without saying so", async () => {
+    for (const seed of seedsOf(3)) {
+      const random = generator(seed)
+      let requests = 0
+      // With the shortest time limit, the server leaves out results.
+      const hurry: typeof fetch = (url, init) => fetch(String(url).replace(/wait=100$/, (requests += 1) % 3 ? "$&" : "wait=1"), init)
+      const u = clientOf(proxy, { token: () => "token", fetch: hurry })
+      const faults = range(6).map(() => ({ ...FAULTS[random(FAULTS.length)]!, path: random(3) ? LINES : "", skip: random(3) }))
+      await proxy.fail(...faults, ...(random(4) === 0 ? [{ ...REFUSALS[random(3)]!, skip: random(5) }] : []))
+      try {
+        const [direct, hasCopies] = [clientOf(server), faults.some(({ fault }) => fault === "duplicate")]
+        const checks = await Promise.all(range(200 + random(100)).map((n) => write(u, direct, hasCopies, generator(seed * 1000 + n))))
+        for (const check of checks) await check()
+      } catch (cause) {
+        throw new Error(`URSULA_SEED=${seed}: ${cause}`, { cause })
+      }
+    }
+  })
+})
