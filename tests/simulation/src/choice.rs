@@ -12,6 +12,8 @@ const FEATURE_DIGITS: [u64; 3] = [4, 7, 9];
 const ZONE_DIGIT: u64 = 5;
 /// Seeds with these last two digits have [`Load::Finding`].
 const FINDING_DIGITS: Range<u64> = 35..50;
+/// Seeds with these last two digits have [`Load::Parallel`].
+const PARALLEL_DIGITS: Range<u64> = 50..65;
 /// Seeds with these last two digits have [`Load::Times`].
 const TIMES_DIGITS: Range<u64> = 56..59;
 /// Seeds with these last two digits have [`Load::Erasures`].
@@ -61,6 +63,8 @@ pub(crate) enum Load {
     Erasures,
     /// Reads by time and offset of records that leave the log for the object store, with slow disk calls.
     Times,
+    /// Appends as lines of one request; with features, also leases for single streams.
+    Parallel,
 }
 
 /// A common accident in a healthy cluster.
@@ -95,6 +99,7 @@ impl Choice {
             (Load::Features, FEATURE_DIGITS.contains(&(seed % 10))),
             (Load::Finding, FINDING_DIGITS.contains(&(seed % 100))),
             (Load::Erasures, ERASURE_DIGITS.contains(&(seed % 100))),
+            (Load::Parallel, PARALLEL_DIGITS.contains(&(seed % 100))),
             (Load::Times, TIMES_DIGITS.contains(&(seed % 100))),
         ];
         let accident = ACCIDENTS[(seed / ACCIDENT_EVERY) as usize % ACCIDENTS.len()];

@@ -180,6 +180,7 @@ impl Plan {
             lifetimes: 0,
             seekers: 0,
             times: false,
+            parallel: loads.contains(&Load::Parallel),
             time_of_day: clock::time_of_day,
             offloaded: false,
             records_max: choose(&[40, 100, 1000]) as usize,

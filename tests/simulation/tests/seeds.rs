@@ -141,6 +141,11 @@ fn reports_what_the_models_have_checked() {
 }
 
 #[test]
+fn checks_lines_and_the_leases_of_single_streams() {
+    pinned("--load features,parallel", 1, &["lines", "late_lines", "stream_leases"]);
+}
+
+#[test]
 fn compares_each_way_to_find_things_with_a_full_scan() {
     let ways = ["attributes", "pages_backwards", "ranges", "live_filters", "searches", "lists", "folders"];
     pinned("--load finding", 36, &ways);

@@ -14,6 +14,7 @@ mod found;
 mod keep;
 mod life;
 mod lifetimes;
+mod lines;
 mod loss;
 mod options;
 mod probe;
@@ -333,7 +334,9 @@ pub struct Tasks {
 impl Tasks {
     /// Creates the streams and starts all tasks.
     pub async fn start(options: LoadOptions, gateways: Arc<Gateways>, listener: Listener) -> Tasks {
-        let formats = [Format::Text, Format::Json, Format::Text, Format::Binary];
+        // Only streams of JSON have lines.
+        let first = if options.parallel { Format::Json } else { Format::Text };
+        let formats = [first, Format::Json, Format::Text, Format::Binary];
         let slot = |index: usize| {
             let (format, index) = (formats[index % formats.len()], index as u32);
             let tag = Tag { stream: index, incarnation: 0 }.with_larger_records(options.doublings);

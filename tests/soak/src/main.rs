@@ -151,6 +151,7 @@ fn main() -> ExitCode {
             keepers: cli.keepers,
             lifetimes: cli.lifetimes,
             seekers: if cli.no_features { 0 } else { 2 },
+            parallel: true,
             records_max: cli.records,
             rate: cli.rate,
             features: (!cli.no_features).then_some(FeatureOptions { calm, steady_clocks: true }),

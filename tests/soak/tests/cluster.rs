@@ -27,6 +27,7 @@ fn options(kinds: &[Kind], faults: usize, appends: u64) -> RunOptions {
             followers: 20,
             records_max: 2000,
             seekers: 1,
+            parallel: true,
             features,
             ..LoadOptions::default()
         },
@@ -76,7 +77,12 @@ fn nightly_upgrades_from_the_last_release_and_back_without_a_failed_append() {
     let flags = ["--feature-level-max", "1", "--offload-interval-ms", "1000", "--checkpoint-bytes", "262144"];
     let node_flags = [s3.flags("upgrade"), flags.map(str::to_owned).into()].concat();
     let cluster = Options { earlier, node_flags, node_env: S3::env(), ..options.cluster.clone() };
-    good(RunOptions { cluster, load: LoadOptions { rate: Some(200.0), ..options.load.clone() }, ..options });
+    // The gateways of that release have neither lines nor leases for single streams.
+    good(RunOptions {
+        cluster,
+        load: LoadOptions { rate: Some(200.0), parallel: false, ..options.load.clone() },
+        ..options
+    });
 }
 
 #[test]

@@ -122,13 +122,16 @@ impl Round {
         self.models().pushed = self.now();
         self.put(client, WAKES, "").await?;
         let (pattern, ttl) = ("s/**", LEASE.as_millis() as u64);
-        let workers = json!({"type": "pull-wake", "pattern": pattern, "lease_ttl_ms": ttl, "wake_stream": WAKES});
-        self.put(client, &Kind::Workers.path(), &workers.to_string()).await?;
+        let mut workers = json!({"type": "pull-wake", "pattern": pattern, "lease_ttl_ms": ttl, "wake_stream": WAKES});
         let url = format!("{receiver}{}", self.bucket);
         let mut webhook = json!({"type": "webhook", "pattern": pattern, "lease_ttl_ms": ttl, "webhook": {"url": url}});
         if hook_list == List::Short {
             webhook["pending_only"] = true.into();
         }
+        if self.has_stream_leases() {
+            (workers["leases"], webhook["leases"]) = ("stream".into(), "stream".into());
+        }
+        self.put(client, &Kind::Workers.path(), &workers.to_string()).await?;
         self.put(client, &Kind::Webhook.path(), &webhook.to_string()).await
     }
 

@@ -33,6 +33,8 @@ pub struct LoadOptions {
     pub seekers: usize,
     /// Whether recent records are read by time and by offset while a large stream pushes them out of memory and out of the log.
     pub times: bool,
+    /// Whether writers also send lines of one request, and every second round of features has leases for single streams.
+    pub parallel: bool,
     /// The clock of the clients.
     pub time_of_day: fn() -> OffsetDateTime,
     /// Whether some streams are in a bucket with `Bucket-Ack: offloaded`.
@@ -83,6 +85,7 @@ impl Default for LoadOptions {
             lifetimes: 0,
             seekers: 0,
             times: false,
+            parallel: false,
             time_of_day: OffsetDateTime::now_utc,
             offloaded: false,
             records_max: 10_000,

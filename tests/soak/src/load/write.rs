@@ -3,13 +3,14 @@
 use std::ops::RangeInclusive;
 use std::sync::{Arc, PoisonError};
 
+use serde_json::{Value, json};
 use tokio::time::{Duration, Instant, sleep, sleep_until};
 
 use crate::answer::{Answer, Done, NOT_SENT};
 use crate::client::{Client, Request};
 use crate::ledger::{Ledger, Since};
-use crate::load::{PATIENCE, PAUSE, Shared, Slot, Stream, count};
-use crate::record::{Record, Tag};
+use crate::load::{PATIENCE, PAUSE, Shared, Slot, Stream, count, lines};
+use crate::record::{Format, Record, Tag};
 use crate::violation::{Violation, ViolationKind};
 
 /// The most writers of a stream.
@@ -20,6 +21,8 @@ const TURN_EVERY: usize = 100;
 const KEEP_EVERY: u32 = 8;
 /// ...up to this number.
 const KEPT_MAX: usize = 64;
+/// The time limits that requests with lines take in turn. The shortest one often ends before a commit.
+const WAITS_MS: [Option<u64>; 5] = [None, Some(100), Some(1000), Some(100), Some(3)];
 
 /// The reaction to an unknown outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,8 +98,8 @@ impl Pen {
         }
     }
 
-    async fn send(&self, client: &mut Client, record: Record) -> Answer {
-        let (body, epoch, id) = (record.body(self.stream.format), "0", self.writer.to_string());
+    async fn send(&self, client: &mut Client) -> Answer {
+        let (body, epoch, id) = (self.record().body(self.stream.format), "0", self.writer.to_string());
         let (seq, expected) = (self.seq.to_string(), self.stream.offset(self.expected));
         let quoted = format!("\"{expected}\"");
         let mut headers = vec![("Content-Type", self.stream.format.content_type())];
@@ -112,25 +115,42 @@ impl Pen {
         Answer::of(client.request(&request, PATIENCE).await)
     }
 
-    /// Sends the current record once. Returns whether it was acknowledged.
-    async fn step(&mut self, shared: &Shared, client: &mut Client) -> bool {
-        let record = Record { tag: self.stream.tag, writer: self.writer, seq: self.seq };
+    /// The line for the current record.
+    fn line(&self, root: &str) -> Value {
+        let data: Value = serde_json::from_slice(&self.record().body(Format::Json)).expect("a record is a string");
+        let mut line = json!({ "stream": self.stream.path[root.len() + 1..], "data": data });
+        match self.mode {
+            Mode::Plain => {}
+            Mode::Producer => line["producer"] = json!({ "id": self.writer.to_string(), "epoch": 0, "seq": self.seq }),
+            Mode::Guarded { .. } => line["if_match"] = self.stream.offset(self.expected).into(),
+        }
+        line
+    }
+
+    fn record(&self) -> Record {
+        Record { tag: self.stream.tag, writer: self.writer, seq: self.seq }
+    }
+
+    /// Notes that the current record is about to be sent.
+    fn begin(&mut self) -> Since {
         let since = self.stream.ledger().sent(self.writer, self.seq);
         if matches!(self.mode, Mode::Guarded { .. }) && !self.pending {
             self.expected = since.tail;
         }
-        let answer = self.send(client, record).await;
+        since
+    }
+
+    /// Checks the answer. Returns whether the record was acknowledged.
+    fn end(&mut self, shared: &Shared, since: Since, answer: &Answer) -> bool {
+        let record = self.record();
         let stream = self.stream.clone();
-        let (result, acked) = self.take(&mut stream.ledger(), stream.is_gone(), since, record, &answer);
-        match &answer {
+        let (result, acked) = self.take(&mut stream.ledger(), stream.is_gone(), since, record, answer);
+        match answer {
             Answer::Unknown => count(&shared.counters.unknown, 1),
             Answer::Refused(reason) if reason != NOT_SENT => count(&shared.counters.refused, 1),
             _ => {}
         }
         shared.findings.check(format!("append to {}", stream.path), result);
-        if !acked {
-            client.pause_after(&answer).await;
-        }
         acked
     }
 
@@ -227,28 +247,67 @@ impl Shared {
         // Staggered.
         let mut turn = index * TURN_EVERY / self.options.writers;
         while !self.stops() && !pens.is_empty() {
-            let count_pens = pens.len();
-            let pen = &mut pens[turn % count_pens];
+            let first = turn % pens.len();
             turn += 1;
             if turn.is_multiple_of(TURN_EVERY) {
                 client.turn();
             }
-            pen.move_on(&self.slots[pen.slot]);
-            if pen.step(&self, &mut client).await {
-                self.acks.ack(index, pen.slot);
-                count(&self.counters.acked, 1);
-            }
-            if pen.writer == 0 && pen.stream.ledger().records() >= self.options.records_max {
-                self.renew(&mut client, pen).await;
-            }
+            let count_pens = pens.len();
+            // All streams are written both ways, in turn.
+            let chosen = self.choose(&mut pens, first, (turn / count_pens).is_multiple_of(2));
+            let count_sent = chosen.len() as u32;
+            self.step(&mut client, index, chosen, WAITS_MS[turn % WAITS_MS.len()]).await;
             if let Some(pause) = pause {
-                due = (due + pause).max(Instant::now() - pause * 10);
+                due = (due + pause * count_sent).max(Instant::now() - pause * 10);
                 sleep_until(due).await;
             }
         }
         self.acks.rest(index);
         for pen in &mut pens {
             pen.give_up();
+        }
+    }
+
+    /// One pen; or also all others that can share a request with it, if it `may_share`.
+    fn choose<'a>(&self, pens: &'a mut [Pen], first: usize, may_share: bool) -> Vec<&'a mut Pen> {
+        let kind = |pen: &Pen| (pen.stream.format, pen.stream.is_offloaded());
+        let wanted = Some(kind(&pens[first])).filter(|(format, _)| *format == Format::Json);
+        let wanted = wanted.filter(|_| may_share && self.options.parallel);
+        let mut chosen: Vec<_> = pens.iter_mut().enumerate().collect();
+        chosen.retain(|(at, pen)| *at == first || Some(kind(pen)) == wanted);
+        chosen.dedup_by_key(|(_, pen)| pen.slot);
+        chosen.iter_mut().for_each(|(_, pen)| pen.move_on(&self.slots[pen.slot]));
+        chosen.into_iter().map(|(_, pen)| pen).collect()
+    }
+
+    /// Sends the current record of each pen once: as a plain append, or as lines if there are several.
+    async fn step(self: &Arc<Self>, client: &mut Client, index: usize, mut pens: Vec<&mut Pen>, wait_ms: Option<u64>) {
+        let sent: Vec<Since> = pens.iter_mut().map(|pen| pen.begin()).collect();
+        let answers = if let [pen] = &pens[..] {
+            vec![pen.send(client).await]
+        } else {
+            let root = pens[0].stream.path.rsplitn(3, '/').last().expect("a path");
+            let lines: Vec<Value> = pens.iter().map(|pen| pen.line(root)).collect();
+            let answers = lines::send(client, root, &lines, wait_ms).await;
+            answers.iter().for_each(|answer| self.checked.count(if answer.is_some() { "lines" } else { "late_lines" }));
+            answers.into_iter().map(|answer| answer.unwrap_or(Answer::Unknown)).collect()
+        };
+        let mut failed = None;
+        for ((pen, since), answer) in pens.iter_mut().zip(sent).zip(&answers) {
+            if pen.end(self, since, answer) {
+                self.acks.ack(index, pen.slot);
+                count(&self.counters.acked, 1);
+            } else {
+                failed = Some(answer);
+            }
+        }
+        if let Some(answer) = failed {
+            client.pause_after(answer).await;
+        }
+        for pen in pens {
+            if pen.writer == 0 && pen.stream.ledger().records() >= self.options.records_max {
+                self.renew(client, pen).await;
+            }
         }
     }
 

@@ -1,4 +1,4 @@
-//! The model of the lease of a subscription: it never has two holders. Times are those of the clients.
+//! The model of the lease of a subscription, or of those of its streams: none ever has two holders. Times are those of the clients.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,11 +22,22 @@ pub(crate) struct Leases {
     /// How long a lease lasts at least, from the moment when its claim or renewal was sent.
     ttl: Duration,
     leases: BTreeMap<u64, Lease>,
+    /// The stream of each generation, if each has a lease of its own.
+    streams: BTreeMap<u64, String>,
 }
 
 impl Leases {
     pub(crate) fn new(ttl: Duration) -> Leases {
-        Leases { ttl, leases: BTreeMap::new() }
+        Leases { ttl, leases: BTreeMap::new(), streams: BTreeMap::new() }
+    }
+
+    /// The lease that is about to be granted is only for this stream.
+    pub(crate) fn limit_to(&mut self, generation: u64, stream: &str) {
+        self.streams.entry(generation).or_insert_with(|| stream.to_owned());
+    }
+
+    fn are_rivals(&self, one: u64, other: u64) -> bool {
+        self.streams.get(&one) == self.streams.get(&other)
     }
 
     /// A claim that was sent at `sent` has succeeded.
@@ -41,7 +52,8 @@ impl Leases {
     /// A webhook has arrived. It may be a repeated or a late one.
     pub(crate) fn woken(&mut self, generation: u64, now: Duration) -> Result<(), Violation> {
         self.leases.entry(generation).or_insert(Lease { granted: now, renewed: None, is_ending: false });
-        self.leases.range(..generation).next_back().map_or(Ok(()), |(earlier, _)| self.check_successors(*earlier))
+        let earlier = self.leases.range(..generation).rfind(|(earlier, _)| self.are_rivals(**earlier, generation));
+        earlier.map_or(Ok(()), |(earlier, _)| self.check_successors(*earlier))
     }
 
     /// The holder is about to send `done` or a release.
@@ -70,7 +82,8 @@ impl Leases {
     fn check_successors(&self, generation: u64) -> Result<(), Violation> {
         let Some(Lease { renewed: Some(renewed), is_ending, .. }) = self.leases.get(&generation) else { return Ok(()) };
         let valid_until = if *is_ending { *renewed } else { *renewed + self.ttl };
-        match self.leases.range(generation + 1..).find(|(_, later)| later.granted < valid_until) {
+        let mut later = self.leases.range(generation + 1..).filter(|(later, _)| self.are_rivals(**later, generation));
+        match later.find(|(_, later)| later.granted < valid_until) {
             Some((later, _)) => {
                 fail(ViolationKind::Twice, format!("generations {generation} and {later} hold the lease at once"))
             }

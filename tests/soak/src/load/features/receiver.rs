@@ -64,6 +64,7 @@ impl Round {
         let kind = Kind::Webhook as usize;
         {
             let models = &mut *self.models();
+            self.note_stream(&mut models.leases[kind], &wake)?;
             models.leases[kind].woken(wake.generation, self.now())?;
             models.work[kind].check_cursors(&mut models.history, &wake.links, list, 0)?;
         }

@@ -100,6 +100,11 @@ impl Round {
         self.began.elapsed()
     }
 
+    /// Whether its subscriptions have a lease for each stream.
+    pub(super) fn has_stream_leases(&self) -> bool {
+        self.shared.options.parallel && self.number.is_multiple_of(2)
+    }
+
     /// Whether no fault has begun so far.
     pub(super) fn is_calm(&self) -> bool {
         self.shared.options.features.is_some_and(|options| self.shared.began.elapsed() < options.calm)

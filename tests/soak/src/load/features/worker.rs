@@ -14,7 +14,7 @@ use super::round::{Asked, JSON, RETRY_PAUSE, Round, expect, parse, pause, record
 use crate::client::{Client, Request};
 use crate::load::PATIENCE;
 use crate::load::read::EARLIEST;
-use crate::model::{Link, List, Position, StreamId, Subscription, Tick, fail};
+use crate::model::{Leases, Link, List, Position, StreamId, Subscription, Tick, fail};
 use crate::violation::{Violation, ViolationKind};
 
 /// The shortest lease that a subscription can have.
@@ -94,38 +94,61 @@ impl Round {
                     continue;
                 }
             }
-            let Some(wake) = self.claim(&mut client, &mut random, index).await? else { continue };
-            if let Some(earlier) = earlier.replace(wake.clone()).filter(|_| random.random_ratio(1, 6)) {
-                // A request under an earlier lease must be fenced.
-                self.report(&mut client, &earlier, &[], false).await?;
+            for wake in self.claim(&mut client, &mut random, index).await? {
+                if let Some(earlier) = earlier.replace(wake.clone()).filter(|_| random.random_ratio(1, 6)) {
+                    // A request under an earlier lease must be fenced.
+                    self.report(&mut client, &earlier, &[], false).await?;
+                }
+                self.handle(&mut client, &mut random, &wake).await?;
             }
-            self.handle(&mut client, &mut random, &wake).await?;
         }
     }
 
-    async fn claim(&self, client: &mut Client, random: &mut StdRng, index: usize) -> Result<Option<Wake>, Violation> {
+    async fn claim(&self, client: &mut Client, random: &mut StdRng, index: usize) -> Result<Vec<Wake>, Violation> {
         let (mut body, list) =
             (json!({"worker": format!("w{index}")}), if random.random() { List::Short } else { List::Whole });
         if list == List::Short {
             body["pending_only"] = true.into();
+        }
+        if self.has_stream_leases() {
+            body["max_streams"] = random.random_range(1..=3).into();
         }
         let (path, body) = (self.path(&Kind::Workers.path()) + "/claim", body.to_string());
         let request = Request { headers: &[JSON], body: body.as_bytes(), ..Request::new("POST", &path) };
         let Asked { response, since, sent, .. } = self.ask(client, &request).await?;
         let models = &mut *self.models();
         let (work, leases) = (&models.work[Kind::Workers as usize], &mut models.leases[Kind::Workers as usize]);
-        if response.has_code("ALREADY_CLAIMED") {
-            return Ok(None);
+        // Other workers may hold the streams with work.
+        if response.has_code("ALREADY_CLAIMED") || response.has_code("NO_PENDING_WORK") && self.has_stream_leases() {
+            return Ok(Vec::new());
         }
         if response.has_code("NO_PENDING_WORK") {
-            return work.check_claim(&mut models.history, &[], List::Whole, since).map(|()| None);
+            return work.check_claim(&mut models.history, &[], List::Whole, since).map(|()| Vec::new());
         }
         expect(&response, &[200])?;
-        let wake = Wake::parse(Kind::Workers, &parse(&response.text())?, since)?;
-        leases.claimed(wake.generation, sent, self.now())?;
-        work.check_claim(&mut models.history, &wake.links, list, since)?;
-        self.count("claims");
-        Ok(Some(wake))
+        let (first, list) = (parse(&response.text())?, if self.has_stream_leases() { List::Short } else { list });
+        let check = |claim: &Value| {
+            let wake = Wake::parse(Kind::Workers, claim, since)?;
+            self.note_stream(leases, &wake)?;
+            leases.claimed(wake.generation, sent, self.now())?;
+            work.check_claim(&mut models.history, &wake.links, list, since)?;
+            self.count("claims");
+            Ok(wake)
+        };
+        [&first].into_iter().chain(first["further"].as_array().into_iter().flatten()).map(check).collect()
+    }
+
+    /// Tells the model which stream a lease is for, if each has its own.
+    pub(super) fn note_stream(&self, leases: &mut Leases, wake: &Wake) -> Result<(), Violation> {
+        match &wake.links[..] {
+            _ if !self.has_stream_leases() => return Ok(()),
+            [link] => leases.limit_to(wake.generation, &link.name),
+            // The stream of a repeated webhook was deleted.
+            [] => leases.limit_to(wake.generation, &wake.id),
+            _ => return fail(ViolationKind::Unexpected, format!("the lease of one stream has several: {wake:?}")),
+        }
+        self.count("stream_leases");
+        Ok(())
     }
 
     /// Reads the streams of a wake and reports the progress, or fails to.
