@@ -1,5 +1,4 @@
-"""Individual `append` calls per second of each client library, until a durable server has acknowledged 100,000 of them. Fails if a
-library misses its goal.
+"""Individual `append` calls per second of each client library, until a durable server has acknowledged 100,000 of them.
 
 usage: just bench-clients [ROUNDS]
 """
@@ -19,11 +18,9 @@ LIBRARIES = [
     ("Python with asyncio", 20_000, [*PYTHON, "--asyncio", "--url"]),
 ]
 
-rounds, missed = int(sys.argv[1]) if sys.argv[1:] else 5, False
+rounds = int(sys.argv[1]) if sys.argv[1:] else 5
 with tempfile.TemporaryDirectory() as folder, serve_alone(URSULA, "--data-dir", folder) as server:
     for name, goal, command in LIBRARIES:
         outputs = [subprocess.check_output([*command, f"http://{server.gateway}"], text=True) for _ in range(rounds)]
         rate = median(float(output.split()[0].replace(",", "")) for output in outputs)
-        print(f"{name:<20} {rate:8.0f} appends/s, goal {goal}", flush=True)
-        missed |= rate < goal
-sys.exit(missed)
+        print(f"{name:<20} {rate:8.0f} appends/s, goal {goal}{': MISSED' * (rate < goal)}", flush=True)

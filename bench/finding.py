@@ -1,5 +1,5 @@
 """Measures how the last events and the latest streams depend on the size of the data, how fast filters scan, and what a search does to
-appends. Each figure is the median of interleaved rounds. Fails if a response is wrong, or a goal is missed.
+appends. Each figure is the median of interleaved rounds. Fails if a response is wrong.
 """
 
 import argparse
@@ -8,7 +8,6 @@ import json
 import random
 import re
 import statistics
-import sys
 import tempfile
 import time
 from collections.abc import Callable, Sequence
@@ -18,7 +17,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-from server import JSON, TARGET, URSULA, Client, Server, evict, serve_alone, server_seconds, ursula, wait_for
+from server import JSON, TARGET, URSULA, Client, Server, conclude, evict, serve_alone, server_seconds, ursula, wait_for
 
 COUNT = 20
 EVENTS_PER_APPEND = 1000
@@ -247,7 +246,7 @@ def scans(options: Options) -> bool:
 PARTS = {"last": last_from_memory, "store": last_from_store, "lists": lists, "scans": scans}
 
 
-def main() -> int:
+def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--program", type=Path, default=URSULA, help="the program `ursula` to measure")
     parser.add_argument("--parts", nargs="+", choices=PARTS, default=list(PARTS))
@@ -263,8 +262,8 @@ def main() -> int:
         parser.error("--rounds must be at least 3, and --scan-mb and --rate at least 1")
     TARGET.mkdir(exist_ok=True)
     passed = [PARTS[part](options) for part in options.parts]
-    return int(not all(passed))
+    conclude(all(passed))
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()

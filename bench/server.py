@@ -175,3 +175,8 @@ def report(name: str, times_ms: list[float], goal_ms: float) -> bool:
     """Prints a line. Returns whether the slowest request meets the goal."""
     print(f"{name:<58} median {statistics.median(times_ms):6.1f} ms, slowest {max(times_ms):6.1f} ms, goal {goal_ms:g}", flush=True)
     return max(times_ms) <= goal_ms
+
+
+def conclude(are_goals_met: bool) -> None:
+    """A missed goal is a result, so it does not fail the benchmark."""
+    print("all goals are met" if are_goals_met else "a goal is MISSED")

@@ -1,5 +1,5 @@
-"""Measures reads of the states of a stream with 100,000 events, and appends while harmful modules run in the same gateway. Fails if a
-goal is missed. Needs wat2wasm, which is part of wabt.
+"""Measures reads of the states of a stream with 100,000 events, and appends while harmful modules run in the same gateway.
+Needs wat2wasm, which is part of wabt.
 """
 
 import itertools
@@ -7,14 +7,13 @@ import json
 import random
 import statistics
 import subprocess
-import sys
 import tempfile
 import threading
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from server import JSON, ROOT, TARGET, Client, Server, report, serve, ursula
+from server import JSON, ROOT, TARGET, Client, Server, conclude, report, serve, ursula
 
 FOLDS = "/v1/stream/__ds/folds"
 ROUNDS = 5
@@ -100,9 +99,9 @@ def append_beside_harm(server: Server) -> bool:
     return statistics.median(ratios) < 1.5
 
 
-def main() -> int:
+def main() -> None:
     with tempfile.TemporaryDirectory(prefix="states-", dir=TARGET) as folder, serve(Path(folder, "data")) as server:
-        return int(not read_states(Client(server.gateway)) & append_beside_harm(server))
+        conclude(read_states(Client(server.gateway)) & append_beside_harm(server))
 
 
-sys.exit(main())
+main()

@@ -1,5 +1,5 @@
 """One subscription handles many short-lived streams, a few at a time, with a worker of the Python library. Reports the CPU time of the
-server for each message at the beginning and at the end. Fails if a message is lost or repeated, or if the cost has grown.
+server for each message at the beginning and at the end. Fails if a message is lost or repeated.
 """
 
 import argparse
@@ -66,9 +66,9 @@ def main() -> int:
             print(f"streams {numbers.start:>7} to {numbers.stop:>7}: {costs[-1]:.3f} ms of CPU for each message", flush=True)
         status = json.loads(runs.client.send("GET", SUBSCRIPTION).body)["status"]
     growth = costs[-1] / max(costs[0], 1e-9)
-    print(f"beginning {costs[0]:.3f} ms, end {costs[-1]:.3f} ms: {growth:.2f} times, goal {GROWTH_MAX}")
+    print(f"beginning {costs[0]:.3f} ms, end {costs[-1]:.3f} ms: {growth:.2f} times, goal {GROWTH_MAX}{': MISSED' * (growth > GROWTH_MAX)}")
     print(f"{runs.repeated} messages repeated, status {status}")
-    return int(growth > GROWTH_MAX or runs.repeated > 0 or status != "active")
+    return int(runs.repeated > 0 or status != "active")
 
 
 if __name__ == "__main__":

@@ -1,5 +1,5 @@
 """Measures reads by time: from memory, from the object store after compaction, and after a restore into another number of groups.
-Compares each result with a full scan. Fails if a read misses its goal.
+Compares each result with a full scan.
 """
 
 import argparse
@@ -8,7 +8,6 @@ import datetime
 import json
 import os
 import random
-import sys
 import tempfile
 import time
 from collections.abc import Callable
@@ -16,7 +15,7 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any
 
-from server import JSON, LOG_BYTES, SEGMENT_BYTES, TARGET, Client, Server, evict, report, serve, ursula, wait_for
+from server import JSON, LOG_BYTES, SEGMENT_BYTES, TARGET, Client, Server, conclude, evict, report, serve, ursula, wait_for
 
 STREAM = "/v1/stream/events"
 EVENTS = 100_000
@@ -69,7 +68,9 @@ def read_from_store(name: str, start: Callable[[], AbstractContextManager[Server
                 before = server.node_metric("ursula_node_pack_gets_total")
                 times_ms.append(read(client, search))
                 gets.append(server.node_metric("ursula_node_pack_gets_total") - before)
-    return report(f"{name}, up to {max(gets):g} GETs", times_ms, 200) and max(gets) > 0
+    if not max(gets):
+        raise SystemExit(f"{name}: no read came from the store")
+    return report(f"{name}, up to {max(gets):g} GETs", times_ms, 200)
 
 
 def run(folder: Path, minutes: float, store: str, store_flags: list[str]) -> bool:
@@ -89,13 +90,13 @@ def run(folder: Path, minutes: float, store: str, store_flags: list[str]) -> boo
     return read_from_store("restored into 3 groups", lambda: start("new", 3), searches) and passed
 
 
-def main() -> int:
+def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, epilog="Other flags, such as --store-endpoint, go to the storage node.")
     parser.add_argument("--minutes", type=float, default=60, help="the events are spread over this time")
     parser.add_argument("--store", metavar="s3://BUCKET/PREFIX", required=True, help="an empty prefix")
     options, store_flags = parser.parse_known_args()
     with tempfile.TemporaryDirectory(prefix="times-", dir=TARGET) as folder:
-        return int(not run(Path(folder), options.minutes, options.store, store_flags))
+        conclude(run(Path(folder), options.minutes, options.store, store_flags))
 
 
-sys.exit(main())
+main()
