@@ -17,8 +17,8 @@ import chart
 import report
 import summary
 from contests import CONTESTS, DEFAULT_CONTESTS, LOADS, Aim, Contest
-from install import install
-from servers import OURS, ROOT, SERVERS, TARGET, Running, scratch
+from install import backend, install
+from servers import LIBRARIES, OURS, ROOT, SERVERS, TARGET, Running, scratch
 
 
 def run(*command, **options):
@@ -74,7 +74,8 @@ def measure(server, loads, seconds, peaks, generator, folder):
             half = round(peaks[peer[0]] / 2) if peer else None
             arguments = LOADS[kind].format(seconds=seconds, half=half).split()
             pids = ",".join(map(str, running.pids()))
-            command = [*generator, *arguments, "--url", running.url, "--server-pid", pids, "--output", "json"]
+            program = [*backend(arguments[0]), *arguments[1:]] if arguments[0] in LIBRARIES else [*generator, *arguments]
+            command = [*program, "--url", running.url, "--server-pid", pids, "--output", "json"]
             output = subprocess.run([*command, *SERVERS[server].arguments], stdout=subprocess.PIPE, text=True)
             if output.returncode or any(map(json.loads(output.stdout).get, ("errors", "append_errors"))):
                 print(f"  {server}: {load}: failed, so it has no figures: {output.stdout.strip()}", file=sys.stderr)
@@ -82,7 +83,8 @@ def measure(server, loads, seconds, peaks, generator, folder):
             figures[load] = json.loads(output.stdout)
             if load == "append":
                 peaks[server] = figures[load]["appends_per_s"]
-            shown = {name: figures[load].get(name) for name in ("appends_per_s", "mb_per_s", "read_mib_per_s", "p50_ms", "p99_ms")}
+            names = ("appends_per_s", "tokens_per_s", "mb_per_s", "read_mib_per_s", "p50_ms", "p99_ms")
+            shown = {name: figures[load].get(name) for name in names}
             print(f"  {server}: {load}: {json.dumps({name: value for name, value in shown.items() if value})}", file=sys.stderr)
     return figures
 
@@ -103,7 +105,7 @@ def parse_options():
     parser = argparse.ArgumentParser(prog="bench-peers", description="Measures this server and its peers alternately.")
     parser.add_argument("--rows", type=lambda text: text.split(","), help=f"of {', '.join(CONTESTS)}; by default up to groups-32")
     parser.add_argument("--rounds", type=int, default=3, help="measurements of each server")
-    parser.add_argument("--seconds", type=int, default=5, help="duration of each load; with 2, the default rows take 6 minutes")
+    parser.add_argument("--seconds", type=int, default=5, help="duration of each load; with 2, the default rows take 12 minutes")
     parser.add_argument("--against", metavar="REV", help="compare with the server of another commit instead of the peers")
     parser.add_argument("--plain", action="store_true", help="build our server without profile-guided optimisation, like the peers")
     parser.add_argument("--results", default=ROOT / "bench" / "results", help="directory for the results")
@@ -144,6 +146,8 @@ def main():
         chosen = {name: against(contest, *revision) for name, contest in chosen.items()}
     for package in {SERVERS[server].package for contest in chosen.values() for server in contest.servers()} - {None}:
         install(package)
+    for language in {LOADS[aim.load.split()[0]].split()[0] for contest in chosen.values() for aim in contest.aims} & LIBRARIES.keys():
+        backend(language)
     program = SERVERS["ours-memory"].program
     generator = [options.generator.resolve()] if options.generator else [program, "bench"]
     build = f"{program.parent.name}/{program.name}" if options.program else program.parent.name

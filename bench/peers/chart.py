@@ -3,6 +3,8 @@
 import math
 from xml.sax.saxutils import escape
 
+from report import shown
+
 WIDTH, TOP, ROW_HEIGHT = 800, 44, 36
 # The position of the ratio 1, and the length of a bar for each factor of two. Longer bars than `REACH` are cut.
 CENTRE, DOUBLING, REACH = 570, 80, 176
@@ -48,7 +50,7 @@ def bar(row, top):
         *parts,
         f'<rect x="{min(end, CENTRE)}" y="{top + 8}" width="{max(1, abs(end - CENTRE))}" height="14" fill="{colour}"/>',
         f'<path d="M{x(row.ratio.lowest)} {top + 26}H{x(row.ratio.highest)}" stroke="{INK}" stroke-width="2"/>',
-        text(WIDTH - 4, top + 20, f"{row.ratio.median:.2f}", "end", f' font-weight="600" fill="{colour}"'),
+        text(WIDTH - 4, top + 20, shown(row.ratio.median), "end", f' font-weight="600" fill="{colour}"'),
     ]
 
 

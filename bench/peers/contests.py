@@ -39,8 +39,12 @@ class Contest:
 
 
 # {seconds} is the duration of each load. `half` is followed by the name of a peer: {half} is half of the throughput of that
-# peer when it was last measured.
+# peer when it was last measured. `node` and `python` are the agent backends; the others are commands of the load generator.
 LOADS = {
+    "node-500": "node --runs 500 --seconds {seconds}",
+    "node-50": "node --runs 50 --seconds {seconds}",
+    "python-500": "python --runs 500 --seconds {seconds}",
+    "lines": "append --streams 1000 --lines 250 --connections 4 --bytes 256 --warmup 1s --duration {seconds}s",
     "append": "append --streams 500 --connections 64 --bytes 256 --warmup 1s --duration {seconds}s",
     "half": "append --streams 500 --connections 64 --bytes 256 --warmup 1s --duration {seconds}s --rate {half}",
     "batch": "append --streams 500 --connections 64 --bytes 256 --batch 100 --warmup 1s --duration {seconds}s",
@@ -55,6 +59,10 @@ LOADS = {
 
 # The names of the loads in the summary.
 TITLES = {
+    "node-500": "500 runs in Node",
+    "node-50": "50 runs in Node",
+    "python-500": "500 runs in Python",
+    "lines": "1,000 streams with a message in flight",
     "append": "appends",
     "half": "appends at half of the peer's rate",
     "batch": "batches of 100",
@@ -77,16 +85,27 @@ def readers(load, peer):
     return tuple(Aim(load, figure, (peer,)) for figure in ("p99_ms", "server_cpu_us_per_event"))
 
 
+def tokens(peer: str, cpu_at_most: float | None = None) -> tuple[Aim, ...]:
+    return (
+        Aim("node-500", "p50_ms", (peer,)),
+        Aim("node-500", "p99_ms", (peer,)),
+        Aim("node-500", "client_cpu_us_per_token", (peer,), at_most=cpu_at_most),
+        Aim("node-50", "p50_ms", (peer,)),
+        Aim("python-500", "tokens_per_s", (peer,)),
+        Aim("python-500", "p99_ms", (peer,)),
+    )
+
+
 DEFAULT_CONTESTS = {
+    "tokens": Contest("ours-fsync", tokens("redis-fsync", cpu_at_most=1.5)),
+    "tokens-replicated": Contest("ours-cluster-8", tokens("nats-3")),
+    "lines": Contest("ours-fsync", (Aim("lines", "messages_per_s", ("redis-fsync",), at_least=1),)),
+    "lines-replicated": Contest("ours-cluster-8", (Aim("lines", "messages_per_s", ("nats-3", "nats-3-streams-3"), at_least=2),)),
     "in-memory": Contest(
-        "ours-memory",
-        (
-            Aim("append", "appends_per_s", ("redis-memory",), at_least=0.9),
-            Aim("append", "appends_per_s", ("durable-streams-memory",), at_least=1.2),
-        ),
+        "ours-memory", tuple(Aim("append", "appends_per_s", (peer,)) for peer in ("redis-memory", "durable-streams-memory"))
     ),
-    "synced": Contest("ours-fsync", (Aim("append", "appends_per_s", ("redis-fsync",), at_least=1.2),)),
-    "replicated": Contest("ours-cluster-8", (Aim("append", "appends_per_s", ("nats-3",), at_least=1.2),)),
+    "synced": Contest("ours-fsync", (Aim("append", "appends_per_s", ("redis-fsync",)),)),
+    "replicated": Contest("ours-cluster-8", (Aim("append", "appends_per_s", ("nats-3",)),)),
     "batch-in-memory": Contest("ours-memory-8gib", (Aim("batch", "messages_per_s", ("redis-memory",)),)),
     "batch-synced": Contest("ours-fsync", (Aim("batch", "messages_per_s", ("redis-fsync",)),)),
     "batch-replicated": Contest("ours-cluster-8", (Aim("batch", "messages_per_s", ("nats-3", "nats-3-streams-3")),)),

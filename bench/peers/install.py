@@ -1,15 +1,34 @@
 """Installs pinned versions of the peers below the target directory, without changing the system."""
 
+import functools
 import subprocess
+import sys
 import tempfile
 from pathlib import Path
 
-from servers import NATS, PEERS, REDIS, TARGET, VERSIONS
+from servers import LIBRARIES, NATS, PEERS, REDIS, ROOT, TARGET, VERSIONS
 
 
 def install(package):
     PEERS.mkdir(parents=True, exist_ok=True)
     {"redis-server": from_conda_forge, "nats-server": from_debian}.get(package, from_crates)(package, VERSIONS[package])
+
+
+@functools.cache
+def backend(language: str) -> list[str | Path]:
+    """The command of the agent backend in `node` or `python`, after installing the libraries of the peers and building ours."""
+    folder, ours = PEERS / language, ROOT / "clients"
+    if language == "node":
+        if not (folder / "node_modules").exists():
+            run("npm", "install", "--silent", "--prefix", folder, *LIBRARIES[language])
+        if not (ours / "typescript/node_modules").exists():
+            run("npm", "ci", "--silent", cwd=ours / "typescript")
+        run("npm", "run", "--silent", "build:tests", cwd=ours / "typescript")
+        return ["node", ours / "typescript/target/bench-tokens.js", "--packages", folder]
+    if not folder.exists():
+        run(sys.executable, "-m", "venv", folder)
+        run(folder / "bin/pip", "install", "--quiet", *LIBRARIES[language])
+    return ["env", f"PYTHONPATH={ours / 'python'}", folder / "bin/python", "-B", Path(__file__).with_name("backend.py")]
 
 
 def from_crates(crate, version):

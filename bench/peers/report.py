@@ -10,7 +10,7 @@ import subprocess
 from pathlib import Path
 
 from contests import LOADS, Aim, Contest
-from servers import ROOT, SERVERS, VERSIONS
+from servers import LIBRARIES, ROOT, SERVERS, VERSIONS
 
 # The figures of one round, by server, load and name. Failed loads are missing.
 Round = dict[str, dict[str, dict[str, float]]]
@@ -50,6 +50,10 @@ def compare(aim: Aim, ours: str, rounds: list[Round]) -> Ratio | None:
     return Ratio(statistics.median(ratios), min(ratios), max(ratios), peer, medians)
 
 
+def shown(ratio: float) -> str:
+    return f"{ratio:.{2 if ratio >= 0.01 else 3}f}"
+
+
 def row(aim: Aim, ours: str, rounds: list[Round]) -> str:
     failed = [server for server in (ours, *aim.peers) if server not in passed(aim, ours, rounds)]
     note = f" ({', '.join(failed)} failed)" if failed else ""
@@ -58,7 +62,7 @@ def row(aim: Aim, ours: str, rounds: list[Round]) -> str:
         return f"| {aim.load} | {aim.figure} | | | | | | {aim} | unavailable{note} |"
     return (
         f"| {aim.load} | {aim.figure} | {ratio.of(ours):,.7g} | {ratio.of(ratio.peer):,.7g} | {ratio.peer} "
-        f"| **{ratio.median:.2f}** | {ratio.lowest:.2f} to {ratio.highest:.2f} | {aim} | {aim.verdict(ratio.median)}{note} |"
+        f"| **{shown(ratio.median)}** | {shown(ratio.lowest)} to {shown(ratio.highest)} | {aim} | {aim.verdict(ratio.median)}{note} |"
     )
 
 
@@ -81,6 +85,7 @@ def provenance():
         "memory_gib": round(os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 2**30),
         "kernel": platform.release(),
         "peers": VERSIONS,
+        "libraries": LIBRARIES,
     }
 
 

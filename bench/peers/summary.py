@@ -6,7 +6,7 @@ import statistics
 from pathlib import Path
 
 from contests import CONTESTS, TITLES
-from report import Ratio, compare
+from report import Ratio, compare, shown
 from servers import SERVERS
 
 
@@ -20,6 +20,8 @@ class Figure:
 FIGURES = {
     "appends_per_s": Figure("", "/s", True),
     "messages_per_s": Figure("", " messages/s", True),
+    "tokens_per_s": Figure("", " tokens/s", True),
+    "client_cpu_us_per_token": Figure("CPU of the client for each token", " µs"),
     "read_mib_per_s": Figure("", " MiB/s", True),
     "p50_ms": Figure("p50", " ms"),
     "p99_ms": Figure("p99", " ms"),
@@ -83,8 +85,8 @@ def table(rows):
     for row in rows:
         ratio = spread = ""
         if row.ratio:
-            ratio = f"**{row.ratio.median:.2f}**" if row.lost() else f"{row.ratio.median:.2f}"
-            spread = f"{row.ratio.lowest:.2f} to {row.ratio.highest:.2f}"
+            ratio = f"**{shown(row.ratio.median)}**" if row.lost() else shown(row.ratio.median)
+            spread = f"{shown(row.ratio.lowest)} to {shown(row.ratio.highest)}"
         load = row.load if row.guarantee.startswith(row.setup) else f"{row.load} ({row.setup})"
         cells = (load, row.guarantee, row.ours_figure, row.peer, row.peer_figure, ratio, spread)
         lines.append(f"| {' | '.join(cells)} |")

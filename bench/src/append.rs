@@ -24,7 +24,7 @@ const BATCHES_BYTES_MAX: usize = 1 << 30;
 
 /// The state that all connections share.
 struct AppendLoad {
-    /// One prepared append for each stream.
+    /// One prepared append for each stream, or for each `--lines` of them.
     requests: Vec<Append>,
     producers: bool,
     connections: usize,
@@ -56,11 +56,19 @@ pub(crate) async fn run(args: AppendArgs) -> Result<Report, Error> {
     {
         return Err(Error::Setup("--batch times --bytes times --streams must be at most 1 GiB".to_owned()));
     }
-    let json = args.json || args.batch.is_some();
+    if args.lines.is_some_and(|lines| !args.streams.is_multiple_of(lines)) {
+        return Err(Error::Setup("--streams must be a multiple of --lines".to_owned()));
+    }
+    let json = args.json || args.batch.is_some() || args.lines.is_some();
     let (content_type, body) =
         if json { ("application/json", message(args.bytes)) } else { (BYTES, vec![b'x'; args.bytes]) };
     endpoint.create_streams(args.streams, content_type).await?;
-    let requests = (0..args.streams).map(|index| endpoint.append(index, content_type, &body, args.batch)).collect();
+    let requests = match args.lines {
+        Some(lines) => {
+            (0..args.streams).step_by(lines).map(|first| endpoint.append_to_many(first..first + lines, &body)).collect()
+        }
+        None => (0..args.streams).map(|index| endpoint.append(index, content_type, &body, args.batch)).collect(),
+    };
     let begin = Instant::now();
     let from = begin + args.warmup;
     let until = from + args.duration;
@@ -105,7 +113,7 @@ pub(crate) async fn run(args: AppendArgs) -> Result<Report, Error> {
     report.number("appends_per_s", tally.done as f64 / duration.as_secs_f64());
     report.count("appends", tally.done);
     report.count("appends_with_warmup", tally.acknowledged);
-    if let Some(batch) = args.batch {
+    if let Some(batch) = args.batch.or(args.lines) {
         let messages_per_s = tally.done as f64 * batch as f64 / duration.as_secs_f64();
         report.number("messages_per_s", messages_per_s);
         report.number("mb_per_s", messages_per_s * body.len() as f64 / 1e6);

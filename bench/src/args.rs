@@ -116,6 +116,10 @@ pub(crate) struct AppendArgs {
     /// flight to NATS.
     #[arg(long, value_name = "N", value_parser = positive)]
     pub(crate) batch: Option<usize>,
+    /// Send one JSON message of --bytes to each of this many streams at once: as the lines of one request, as a pipeline to
+    /// Redis, or as publishes in flight to NATS.
+    #[arg(long, value_name = "N", value_parser = positive, conflicts_with_all = ["batch", "producers"])]
+    pub(crate) lines: Option<usize>,
     /// Number the appends like an idempotent producer, one producer per connection.
     #[arg(long)]
     pub(crate) producers: bool,

@@ -1,14 +1,15 @@
 //! The protocol that a URL names, and appends in each protocol. Pacing and figures do not depend on the protocol.
 
 use std::collections::HashMap;
+use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::Error;
 use crate::args::{NatsArgs, ServerArgs};
 use crate::client::Connection;
 use crate::nats::{self, Nats};
 use crate::redis::{self, Redis};
 use crate::target::Target;
+use crate::{Error, Malformed};
 
 /// The server under load.
 #[derive(Debug, Clone)]
@@ -24,6 +25,8 @@ pub(crate) struct Append {
     bytes: Vec<u8>,
     messages: usize,
     stream: usize,
+    /// Whether the body of an HTTP response has a result for each message.
+    has_results: bool,
 }
 
 /// The connections of one client, with one append in flight.
@@ -73,9 +76,20 @@ impl Endpoint {
             }
             Endpoint::Http(target) => target.post(index, content_type, message),
             Endpoint::Redis(redis) => redis.xadd(index, message).repeat(messages),
-            Endpoint::Nats(nats) => nats.publish(index, message),
+            Endpoint::Nats(nats) => nats.publish(index, message).repeat(messages),
         };
-        Append { bytes, messages, stream: index }
+        Append { bytes, messages, stream: index, has_results: false }
+    }
+
+    /// Prepares one request, pipeline or set of publishes with a JSON message for each of these streams.
+    pub(crate) fn append_to_many(&self, streams: Range<usize>, message: &[u8]) -> Append {
+        let (messages, stream) = (streams.len(), streams.start);
+        let bytes = match self {
+            Endpoint::Http(target) => target.post_lines(streams, message),
+            Endpoint::Redis(redis) => streams.flat_map(|index| redis.xadd(index, message)).collect(),
+            Endpoint::Nats(nats) => streams.flat_map(|index| nats.publish(index, message)).collect(),
+        };
+        Append { bytes, messages, stream, has_results: true }
     }
 
     /// New clients of the streams `0..streams`, which connect with their first append.
@@ -107,7 +121,10 @@ impl Writer {
         let known = || leaders.lock().unwrap_or_else(PoisonError::into_inner);
         let leader = known()[append.stream].as_ref().unwrap_or(target.authority()).clone();
         let mut connection = connections.remove(&leader).unwrap_or_else(|| target.connection_to(leader.clone()));
-        let outcome = if headers.is_empty() {
+        let mut results = Vec::new();
+        let outcome = if append.has_results {
+            connection.fetch(&append.bytes, |piece| results.extend_from_slice(piece)).await
+        } else if headers.is_empty() {
             connection.exchange(&append.bytes).await
         } else {
             let line_end = append.bytes.iter().position(|byte| *byte == b'\n').expect("a request has a first line");
@@ -119,10 +136,24 @@ impl Writer {
         }
         connections.insert(connection.authority().clone(), connection);
         match outcome?.status {
+            ..300 if append.has_results => check_results(&results, append.messages),
             ..300 => Ok(()),
             status => Err(Error::Status(status)),
         }
     }
+}
+
+/// Fails with the status of the first line that is not stored.
+fn check_results(results: &[u8], lines: usize) -> Result<(), Error> {
+    let mut count = 0;
+    for line in str::from_utf8(results).unwrap_or_default().lines() {
+        match line.splitn(3, ':').nth(2).and_then(|rest| rest.get(..3)?.parse().ok()) {
+            Some(..300) => count += 1,
+            Some(status) => return Err(Error::Status(status)),
+            None => break,
+        }
+    }
+    if count == lines { Ok(()) } else { Err(Malformed("results").into()) }
 }
 
 /// `host:port` of an address whose port may be missing.

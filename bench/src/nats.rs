@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use self::frame::{Frame, Message};
 use crate::args::NatsArgs;
-use crate::link::Link;
+use crate::link::{self, Link};
 use crate::target::unique_name;
 use crate::{Error, Malformed};
 
@@ -123,16 +123,18 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    /// Sends a [`Nats::publish`] `count` times and waits for all acknowledgements. It fails if any is an error.
-    pub(crate) async fn append(&mut self, publish: &[u8], count: usize) -> Result<(), Error> {
+    /// Sends `count` results of [`Nats::publish`] and waits for all acknowledgements. It fails if any is an error.
+    pub(crate) async fn append(&mut self, mut publishes: &[u8], count: usize) -> Result<(), Error> {
         let mut session = match self.session.take() {
             Some(session) => session,
             None => self.nats.connect().await?,
         };
-        let mut spaces = publish.iter().enumerate().filter(|(_, byte)| **byte == b' ');
-        let (subject_end, _) = spaces.nth(1).expect("a publish has a subject and a length");
         self.output.clear();
-        for _ in 0..count {
+        while let Some((line, line_bytes)) = link::line(publishes) {
+            let subject_end =
+                line.iter().rposition(|byte| *byte == b' ').expect("a publish has a subject and a length");
+            let publish;
+            (publish, publishes) = publishes.split_at(line_bytes + link::length(&line[subject_end + 1..])? + 2);
             self.output.extend_from_slice(&publish[..=subject_end]);
             self.output.extend_from_slice(session.inbox.as_bytes());
             self.output.extend_from_slice(&publish[subject_end..]);

@@ -1,6 +1,7 @@
 //! An HTTP server under load: its address, the requests for it, and the preparation of streams.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -9,10 +10,9 @@ use rustls::ClientConfig;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::Error;
 use crate::args::ServerArgs;
 use crate::client::Connection;
-use crate::socket;
+use crate::{Error, socket};
 
 /// The type of streams with arbitrary bytes.
 pub(crate) const BYTES: &str = "application/octet-stream";
@@ -101,6 +101,18 @@ impl Target {
         let mut request = self.request("POST", index, "", &headers);
         request.extend_from_slice(body);
         request
+    }
+
+    /// A request that appends a JSON message to each of these streams.
+    pub(crate) fn post_lines(&self, streams: Range<usize>, message: &[u8]) -> Vec<u8> {
+        let (Target { authority, token, root, run, .. }, message) = (self, String::from_utf8_lossy(message));
+        let body: String =
+            streams.map(|index| format!("{{\"stream\":\"{run}-{index}\",\"data\":{message}}}\n")).collect();
+        let length = body.len();
+        format!(
+            "POST {root}/__ds/append HTTP/1.1\r\nHost: {authority}\r\n{token}Content-Length: {length}\r\n\r\n{body}"
+        )
+        .into()
     }
 
     /// A request that deletes stream `index`.

@@ -35,7 +35,7 @@ async fn one_error_fails_a_batch_and_pings_are_answered() {
     ];
     let nats = nats(vec![scripted(&[&script]).await]);
     let (mut writer, publish) = (nats.writer(), nats.publish(7, b"a b"));
-    assert!(matches!(writer.append(&publish, 2).await, Err(Error::Refused { code, .. }) if code == "503"));
+    assert!(matches!(writer.append(&publish.repeat(2), 2).await, Err(Error::Refused { code, .. }) if code == "503"));
     writer.append(&publish, 1).await.expect("stored");
     assert!(matches!(writer.append(&publish, 1).await, Err(Error::Refused { code, .. }) if code == "ERR"));
 }
@@ -46,7 +46,7 @@ async fn after_a_missing_acknowledgement_the_writer_uses_the_next_server_and_a_n
     let first = scripted(&[&[("_INBOX.run.0 2\r\nhi\r\n", &stored)]]).await;
     let nats = nats(vec![first, scripted(&[&[("_INBOX.run.1 2\r\nhi\r\n", &stored)]]).await]);
     let (mut writer, publish) = (nats.writer(), nats.publish(0, b"hi"));
-    assert!(matches!(writer.append(&publish, 2).await, Err(Error::Io(_))));
+    assert!(matches!(writer.append(&publish.repeat(2), 2).await, Err(Error::Io(_))));
     writer.append(&publish, 1).await.expect("stored");
 }
 
