@@ -103,7 +103,12 @@ impl Subscription {
         stream: StreamId,
         since: Tick,
     ) -> Result<(), Violation> {
-        match history.only(name, since) {
+        // The server ignores the acknowledgements for a stream that is closed without messages of its own.
+        let can_lose = |current: &StreamId| {
+            let current = &history.streams[*current];
+            current.closed.is_none() || current.len() > current.inherited
+        };
+        match history.only(name, since).filter(can_lose) {
             Some(current) if current != stream && history.streams[stream].name == name => {
                 let text =
                     format!("an acknowledgement of incarnation {stream} is accepted for {}", history.describe(current));
