@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import itertools
 import logging
-import os
 import random
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
@@ -19,6 +18,7 @@ from ursula_client import AsyncStream, AsyncUrsula, NotFoundError, UrsulaError, 
 from ursula_client.session import Session
 
 from .support import Proxy, ServerTest, data_of, eventually, refusal
+from .test_model import seeds
 
 LINES = "/__ds/append"
 # What earlier gateways and proxies answer.
@@ -111,11 +111,10 @@ class Batching(ServerTest):
             is_hurried = target.endswith("wait=100") and next(requests) % 3 == 0
             return exchange(session, method, target[:-2] if is_hurried else target, headers, body)
 
-        only = os.environ.get("URSULA_SEED")
         logging.disable(logging.ERROR)
         self.addCleanup(logging.disable, logging.NOTSET)
         with mock.patch.object(Session, "exchange", hurry), mock.patch.object(retries, "PAUSE_MIN_MS", 10):
-            for seed in [int(only)] if only else range(1, int(os.environ.get("URSULA_SEEDS", 3)) + 1):
+            for seed in seeds(3):
                 with self.subTest(URSULA_SEED=seed):
                     asyncio.run(self.crowd(proxy, random.Random(seed)))
 

@@ -239,9 +239,9 @@ async def in_time(work: Awaitable[None]) -> None:
         raise gave_up("the run does not end") from error
 
 
-def seeds() -> Sequence[int]:
+def seeds(count: int = 10) -> Sequence[int]:
     picked = os.environ.get("URSULA_SEED")
-    return [int(picked)] if picked else range(int(os.environ.get("URSULA_SEEDS", "10")))
+    return [int(picked)] if picked else range(int(os.environ.get("URSULA_SEEDS", count)))
 
 
 class Models(ServerTest):
