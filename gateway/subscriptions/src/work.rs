@@ -38,8 +38,8 @@ impl State {
         self.stalls.streams.get(name).is_some_and(|stalled| stalled.is_suspect)
     }
 
-    /// The streams with work and without a wake of their own. Suspects take turns, so that one message that crashes its workers
-    /// does not make dead letters of the others that they hold.
+    /// The pending streams that have no lease. At most one suspect stream is leased at a time, so that a poison message does not
+    /// turn the messages of the other streams of its worker into dead letters.
     fn unleased<'a>(&'a self, tails: &'a Tails) -> impl Iterator<Item = Stream<'a>> {
         let leased = self.leased_streams();
         let has_suspect = leased.keys().any(|name| self.is_suspect(name));
@@ -47,7 +47,7 @@ impl State {
         unleased.filter(move |(name, _)| !(has_suspect && self.is_suspect(name)))
     }
 
-    /// Those of them that can get one now. Workers claim all the time, so a pause holds for their claims, too.
+    /// The unleased streams whose backoff has ended. Workers claim all the time, so a pause holds for their claims, too.
     pub(crate) fn free<'a>(&'a self, tails: &'a Tails, now: Millis) -> impl Iterator<Item = Stream<'a>> {
         let is_due = move |stalled: &Stalled| !self.is_given_up(stalled) && stalled.retry_at <= now.0;
         self.unleased(tails).filter(move |(name, _)| self.stalls.streams.get(*name).is_none_or(is_due))

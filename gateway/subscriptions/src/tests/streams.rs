@@ -19,7 +19,7 @@ fn stream(claimed: &Claimed) -> &str {
 }
 
 impl World {
-    pub(super) fn claim_many(&mut self, worker: &str, streams: usize) -> Result<Vec<Claimed>, SubscriptionError> {
+    fn claim_many(&mut self, worker: &str, streams: usize) -> Result<Vec<Claimed>, SubscriptionError> {
         let body = ClaimBody { worker: worker.into(), pending_only: false, max_streams: streams.try_into().ok() };
         let mut first = self.decide(|transition| transition.claim(body))?;
         let further = std::mem::take(&mut first.further);
