@@ -2,6 +2,7 @@
 //! on the stored text, and build no tree.
 
 mod decimal;
+mod term;
 mod walk;
 
 use std::cmp::Ordering;

@@ -58,6 +58,12 @@ impl<'a> Decimal<'a> {
         }
     }
 
+    /// Bytes that equal numbers share. Stored in terms: they never change.
+    pub(super) fn canonical(&self) -> Vec<u8> {
+        let magnitude = if self.sign == 0 { 0 } else { self.magnitude };
+        self.sign.to_le_bytes().into_iter().chain(magnitude.to_le_bytes()).chain(self.significant().copied()).collect()
+    }
+
     fn significant(&self) -> impl Iterator<Item = &u8> {
         self.digits[0].iter().chain(self.digits[1].iter())
     }
