@@ -58,10 +58,19 @@ impl Selection {
 
     /// Whether a name of the bucket is selected.
     pub fn contains(&self, name: &str) -> bool {
+        self.part_with(name).is_some()
+    }
+
+    /// Whether all names of a part are selected.
+    pub fn covers(&self, part: &Part) -> bool {
+        self.part_with(&part.text).is_some_and(|own| part.is_name || !own.is_name)
+    }
+
+    fn part_with(&self, name: &str) -> Option<&Part> {
         // Everything between a prefix and a name that begins with it belongs to the prefix. So only the last part that
         // is not after the name can contain it.
         let after = self.parts.partition_point(|part| *part.text <= *name);
-        after.checked_sub(1).is_some_and(|last| self.parts[last].contains(name))
+        after.checked_sub(1).map(|last| &self.parts[last]).filter(|part| part.contains(name))
     }
 }
 

@@ -1,6 +1,7 @@
 //! The feeds of all groups, while there are readers.
 
 use std::collections::HashMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 use ursula_common::metrics::OpenGauge;
-use ursula_common::{ClusterId, CommitPosition, Error, GroupId, NodeId, work};
+use ursula_common::{ClusterId, CommitPosition, Error, GroupId, NodeId, Selection, work};
 use ursula_proto::v1;
 
 use super::framing::{Change, PageEvents};
@@ -17,7 +18,7 @@ use super::table::FeedId;
 use super::{ChangeHub, KEEP_INTERVAL};
 use crate::cluster::{AfterFeed, Cluster, FeedConsumer, FeedEvents, Tail, WantedChanges};
 
-/// Feeds are opened again this time after a new selection, with all selections that came meanwhile.
+/// A feed takes a new selection after this time, with all that came meanwhile. It is opened again if it lacks their streams.
 const SELECT_PAUSE: Duration = Duration::from_millis(20);
 /// The most bytes of a page that a feed frames itself. Only a large append makes a page larger.
 const FRAMED_BYTES_MAX: usize = 512 << 10;
@@ -27,7 +28,7 @@ pub(super) async fn run(hub: ChangeHub, groups: usize, run: u64) {
     let mut feeds = JoinSet::new();
     for group in 0..groups {
         let (cluster, id) = (hub.0.cluster.clone(), FeedId { run, group });
-        let mut feed = GroupFeed { hub: hub.clone(), id, version: 0 };
+        let mut feed = GroupFeed { hub: hub.clone(), id, version: 0, selections: Arc::default() };
         feeds.spawn(async move { cluster.keep_open(&mut feed).await });
     }
     loop {
@@ -53,7 +54,8 @@ pub(super) fn group_id(index: usize) -> GroupId {
 struct GroupFeed {
     hub: ChangeHub,
     id: FeedId,
-    /// The version of the selections with which the feed was last opened.
+    /// The selections with which the feed was last opened, and their version.
+    selections: Arc<[Selection]>,
     version: u64,
 }
 
@@ -61,8 +63,8 @@ impl FeedConsumer for GroupFeed {
     type Event = v1::FollowEvent;
 
     async fn open(&mut self, cluster: &Cluster, avoid: Option<NodeId>) -> Result<Tail<v1::FollowEvent>, Error> {
-        let (version, selections, after) = self.hub.table().wanted(self.id.group);
-        self.version = version;
+        let (version, selections, after) = self.hub.table().wanted(self.id.group, &cluster.known());
+        (self.version, self.selections) = (version, selections.clone());
         let wanted = WantedChanges { selections, after, until: 0, without_data: false };
         cluster.follow(group_id(self.id.group), &wanted, avoid).await
     }
@@ -70,22 +72,28 @@ impl FeedConsumer for GroupFeed {
     async fn consume(&mut self, mut events: FeedEvents<v1::FollowEvent>) -> Result<AfterFeed, Error> {
         let (hub, feed, version) = (&self.hub, self.id, self.version);
         let _open = OpenGauge::new(hub.0.metrics.change_feeds.clone());
-        let mut news = hub.0.news.subscribe();
-        let selected = async {
-            drop(news.wait_for(|_| hub.table().version() > version).await);
+        let selected_after = |version| async move {
+            drop(hub.0.news.subscribe().wait_for(|_| hub.table().version() > version).await);
             sleep(SELECT_PAUSE).await;
         };
-        tokio::pin!(selected);
-        let (cluster, mut changes) = (hub.0.cluster.id(), Vec::new());
+        let mut selected = pin!(selected_after(version));
+        let (cluster, mut changes, mut has_begun) = (hub.0.cluster.id(), Vec::new(), false);
         loop {
             let v1::FollowEvent { start, changes: more, next } = tokio::select! {
                 biased;
-                () = &mut selected => return Ok(AfterFeed::Reopen),
+                () = &mut selected => {
+                    let extend = || hub.table().extend(feed, &self.selections, &hub.0.cluster.known(), &hub.0.budget);
+                    let Some(version) = has_begun.then(extend).flatten() else { return Ok(AfterFeed::Reopen) };
+                    hub.notify();
+                    selected.set(selected_after(version));
+                    continue;
+                }
                 event = events.next() => event?,
             };
             if let Some(start) = start {
                 hub.table().begin(feed, version, start.into(), &hub.0.budget);
                 hub.notify();
+                has_begun = true;
             }
             changes.extend(more);
             if let Some(next) = next {

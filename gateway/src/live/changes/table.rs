@@ -1,23 +1,22 @@
 //! What the feeds of all groups and all readers share: which streams are selected, and how far each group has come.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use ursula_common::limits::SELECTED_MAX;
 use ursula_common::name::is_internal;
 use ursula_common::selection::Part;
-use ursula_common::{BucketName, ClusterId, CommitPosition, Millis, Selection};
+use ursula_common::{BucketName, ClusterId, CommitPosition, Millis, Selection, StreamKey, StreamName};
 use ursula_protocol::follow::events::EventChoice;
 use ursula_protocol::follow::{FollowPosition, Origin};
 
 use super::ChangeHub;
+use super::feeds::group_id;
 use super::framing::PageEvents;
 use super::index::SelectionIndex;
 use super::selected::{Entry, Frame, Positions, SelectedChanges};
 use crate::budget::Budget;
-
-/// The feeds of groups name at most this number of parts of a bucket; with more they have all its changes.
-const BUCKET_PARTS_MAX: usize = 256;
+use crate::cluster::view::View;
 
 /// All selections that have readers, and the position and state of the feed of each group.
 #[derive(Debug, Default)]
@@ -117,13 +116,12 @@ impl SelectionTable {
         self.selected.len()
     }
 
-    /// The version of the selections, one for each bucket with all selected streams, and where the feed of a group continues.
-    pub(super) fn wanted(&self, group: usize) -> (u64, Arc<[Selection]>, Option<CommitPosition>) {
-        let mut parts: HashMap<&BucketName, Vec<Part>> = HashMap::new();
-        for (selection, _) in self.selected.keys() {
-            parts.entry(selection.bucket()).or_default().extend_from_slice(selection.parts());
-        }
-        let most = BUCKET_PARTS_MAX.min(SELECTED_MAX / parts.len().max(1));
+    /// The version of the selections, one for each bucket with the selected streams that a group can have, and where its feed
+    /// continues. With too many of them, the feed has all changes of their bucket.
+    pub(super) fn wanted(&self, group: usize, view: &View) -> (u64, Arc<[Selection]>, Option<CommitPosition>) {
+        let mut parts: BTreeMap<&BucketName, Vec<Part>> = BTreeMap::new();
+        self.parts_after(0, group, view).for_each(|(bucket, part)| parts.entry(bucket).or_default().push(part.clone()));
+        let most = SELECTED_MAX / parts.len().max(1);
         let selections = parts.into_iter().map(|(bucket, parts)| {
             let all = Selection::new(bucket.clone(), parts);
             match all.parts().len() <= most {
@@ -132,6 +130,30 @@ impl SelectionTable {
             }
         });
         (self.version, selections.collect(), self.positions.get(group).copied().flatten())
+    }
+
+    /// Lets an open feed with the selections `open` serve the new ones, if it has all their changes already. Returns their version.
+    pub(super) fn extend(&mut self, feed: FeedId, open: &[Selection], view: &View, budget: &Budget) -> Option<u64> {
+        let (state, at) =
+            (self.groups.get(feed.group).filter(|_| feed.run == self.run)?, (*self.positions.get(feed.group)?)?);
+        let is_open = |(bucket, part)| open.iter().any(|open| open.bucket() == bucket && open.covers(part));
+        if !self.parts_after(state.version, feed.group, view).all(is_open) {
+            return None;
+        }
+        self.begin(feed, self.version, at, budget);
+        Some(self.version)
+    }
+
+    /// The parts of the selections after a version that can have streams in a group.
+    fn parts_after(&self, version: u64, group: usize, view: &View) -> impl Iterator<Item = (&BucketName, &Part)> {
+        let selections =
+            self.selected.values().filter(move |changes| changes.version > version).map(|changes| &changes.selection);
+        let parts = selections.flat_map(|selection| selection.parts().iter().map(|part| (selection.bucket(), part)));
+        parts.filter(move |(bucket, part)| {
+            let name = part.is_name.then(|| StreamName::parse(&part.text).ok()).flatten();
+            let owner = name.and_then(|name| view.group_of(&StreamKey { bucket: (*bucket).clone(), name }));
+            owner.is_none_or(|owner| owner == group_id(group))
+        })
     }
 
     /// Notes where a new feed of a group begins, and the version of its selections.

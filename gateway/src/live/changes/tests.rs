@@ -374,7 +374,7 @@ async fn many_selections_share_a_feed_with_the_whole_bucket() {
     let world = World::new();
     let mut clients = Vec::new();
     for number in 0..300 {
-        let selection = selection(&[Part::prefix(format!("{number:03}/"))]);
+        let selection = selection(&Vec::from_iter((0..14).map(|part| Part::prefix(format!("{number:03}/{part:02}/")))));
         clients.push(within(world.hub.follow(selection, Default::default(), Start::Now)).await.expect("a reader"));
     }
     for client in &mut clients {
@@ -383,6 +383,25 @@ async fn many_selections_share_a_feed_with_the_whole_bucket() {
     let feeds = world.changes.feeds();
     assert!(feeds.len() <= 3, "{} feeds", feeds.len());
     assert_eq!(feeds.last().expect("a feed").selections[0].parts, [v1::SelectionPart::default()]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_feed_has_many_names_and_stays_open_for_those_that_it_covers() {
+    let world = World::new();
+    let parts = Vec::from_iter((0..1000).map(|number| Part::name(format!("{number:03}"))).chain([Part::prefix("a")]));
+    let _first = world.follow(&parts, Start::Now).await;
+    world.changes.append(BUCKET, "a", 0, "one");
+    let mut second = world.follow(&[Part::name("007"), Part::name("a")], Start::Now).await;
+    world.changes.append(BUCKET, "a", 3, "two");
+    assert_eq!(second.take().await, ["a:two"]);
+    let opened = || {
+        Vec::from_iter(
+            world.changes.feeds().iter().filter(|feed| feed.until == 0).map(|feed| feed.selections[0].parts.len()),
+        )
+    };
+    assert_eq!(opened(), [1001]);
+    let _third = world.follow(&[Part::prefix("007")], Start::Now).await;
+    assert_eq!(opened(), [1001, 1001]);
 }
 
 #[tokio::test(start_paused = true)]

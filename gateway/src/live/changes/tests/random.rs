@@ -8,6 +8,7 @@ use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
+use ursula_common::placement::SlotTable;
 use ursula_common::{Millis, Offset};
 
 use super::*;
@@ -37,6 +38,7 @@ fn run(seed: u64) {
         let mut topology = topology_of(1, &[1], Some(1), 1);
         let more = (2..=GROUPS as u32).map(|id| v1::Group { id, ..topology.groups[1].clone() }).collect::<Vec<_>>();
         topology.groups.extend(more);
+        topology.slots = SlotTable::spread(GROUPS as u32).groups().iter().map(|group| group.0).collect();
         nodes[0].announce(topology);
         nodes[0].host(&groups);
         // One gateway buffers so little that its readers often fall behind.
