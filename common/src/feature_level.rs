@@ -12,8 +12,10 @@ impl FeatureLevel {
     pub const NONE: FeatureLevel = FeatureLevel(0);
     /// The first level: `docs/upgrades.md` lists what it has.
     pub const FIRST: FeatureLevel = FeatureLevel(1);
+    /// Checkpoints and Raft snapshots refer to tables of streams.
+    pub const TABLES: FeatureLevel = FeatureLevel(2);
     /// The level of this build.
-    pub const LATEST: FeatureLevel = FeatureLevel::FIRST;
+    pub const LATEST: FeatureLevel = FeatureLevel::TABLES;
 }
 
 impl fmt::Display for FeatureLevel {

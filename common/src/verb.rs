@@ -22,7 +22,7 @@ use crate::{AttributePatch, Attributes, BucketName, ContentType, Error, Millis, 
 
 pub use bucket::{BucketChange, BucketLimits, BucketSettings, ConfigureBucket};
 pub use erase::{Incarnation, PurgeStep};
-pub use find::{ListEntry, ListOrder, ListPart, ListPosition};
+pub use find::{ListEntry, ListOrder, ListPart, ListPosition, Sieve};
 pub use fork::{AcquireFork, ForkCut, ForkFrom, ForkLink, ForkPoint, ForkRef};
 pub use info::{ReadFrom, StreamInfo};
 pub use quota::{Allotment, AskAllotment, ClusterQuota, CollectAllotment, SetAllotment};

@@ -1,6 +1,7 @@
 //! The checkpoint of a group: its state at one index of the Raft log, in a file. A restart applies only later entries.
 //! `docs/formats/checkpoint.md` describes the bytes.
 
+use std::collections::BTreeMap;
 use std::io;
 
 use bytes::Bytes;
@@ -9,11 +10,13 @@ use ursula_common::times::{ascend, put_gaps, take_times};
 use ursula_common::{Millis, StreamId};
 use ursula_wal::{Extent, File, RowRef, SegmentId};
 
-use crate::record_index::{GroupIndex, IndexedStream};
+use crate::record_index::{ChainTables, IndexedStream, Spans, StoredIndex};
 use crate::sections;
+use crate::tables::TableRef;
 
-/// Persisted: the first bytes of every checkpoint; the last is the version of the format.
+/// Persisted: the first bytes of a checkpoint that has all streams, and of one that names tables. The last is the version of the format.
 const MAGIC: [u8; 8] = *b"URSCKPT\x01";
+const MAGIC_WITH_TABLES: [u8; 8] = *b"URSCKPT\x02";
 /// Longest valid description; see [`Checkpoint::meta`].
 const META_BYTES_MAX: u32 = 1 << 20;
 /// Streams in one section of positions.
@@ -25,6 +28,7 @@ mod kind {
     pub(super) const STATE: u8 = 2;
     pub(super) const CHAINS: u8 = 3;
     pub(super) const UNINDEXED: u8 = 4;
+    pub(super) const TABLES: u8 = 5;
     pub(super) const END: u8 = 15;
 }
 
@@ -35,8 +39,10 @@ pub(crate) struct Checkpoint {
     pub(crate) meta: Bytes,
     /// The state, in the encoding of `stream-core`.
     pub(crate) state: Bytes,
+    /// The tables with its streams. Empty unless `places` has tables, too.
+    pub(crate) tables: Vec<TableRef>,
     /// The positions of the stream bytes in the log of this node.
-    pub(crate) places: GroupIndex,
+    pub(crate) places: StoredIndex,
 }
 
 /// A checkpoint to write. Its state comes in parts, so that it is never complete in memory.
@@ -46,7 +52,9 @@ pub(crate) struct Draft {
     /// Writes the parts of the state in order.
     pub(crate) state: StateParts,
     /// See [`Checkpoint`].
-    pub(crate) places: GroupIndex,
+    pub(crate) tables: Vec<TableRef>,
+    /// See [`Checkpoint`].
+    pub(crate) places: StoredIndex,
 }
 
 /// Passes the parts of a state to a writer, on any thread.
@@ -54,6 +62,23 @@ pub(crate) type StateParts = Box<dyn FnOnce(Put<'_>) -> io::Result<()> + Send>;
 
 /// Writes the next bytes.
 pub(crate) type Put<'a> = &'a mut dyn FnMut(&[u8]) -> io::Result<()>;
+
+#[derive(Clone, PartialEq, Message)]
+struct TablesSection {
+    #[prost(message, repeated, tag = "1")]
+    streams: Vec<TableRef>,
+    #[prost(message, repeated, tag = "2")]
+    chains: Vec<TableRef>,
+    /// This and the next two are those of [`Spans`].
+    #[prost(uint64, tag = "3")]
+    first: u64,
+    #[prost(btree_map = "uint64, uint64", tag = "4")]
+    begins: BTreeMap<u64, u64>,
+    #[prost(btree_map = "uint64, uint64", tag = "5")]
+    ends: BTreeMap<u64, u64>,
+    #[prost(uint64, repeated, tag = "6")]
+    removed: Vec<u64>,
+}
 
 #[derive(Clone, PartialEq, Message)]
 struct ChainsSection {
@@ -110,43 +135,48 @@ impl Draft {
     /// # Errors
     /// Those of `put`.
     pub(crate) fn write(self, put: Put<'_>) -> io::Result<()> {
-        let Draft { meta, state, places } = self;
-        put(&MAGIC)?;
+        let Draft { meta, state, tables, places } = self;
+        put(if places.tables.is_some() { &MAGIC_WITH_TABLES } else { &MAGIC })?;
         let mut section = |kind, body: &[u8]| {
             let mut section = Vec::new();
             sections::put(&mut section, kind, body);
             put(&section)
         };
-        put_all(&mut section, meta, state, places)
+        section(kind::META, &meta)?;
+        state(&mut |part| section(kind::STATE, part))?;
+        if let Some(ChainTables { files: chains, spans: Spans { first, begins, ends }, removed }) = places.tables {
+            let removed = removed.into_iter().map(|stream| stream.0).collect();
+            section(
+                kind::TABLES,
+                &TablesSection { streams: tables, chains, first, begins, ends, removed }.encode_to_vec(),
+            )?;
+        }
+        for streams in places.streams.chunks(SECTION_STREAMS) {
+            let chains = streams.iter().map(stored_stream).collect();
+            section(kind::CHAINS, &ChainsSection { chains }.encode_to_vec())?;
+        }
+        for (segment, streams) in places.unindexed {
+            for streams in streams.chunks(SECTION_STREAMS) {
+                let streams = streams.iter().map(stored_extents).collect();
+                section(kind::UNINDEXED, &UnindexedSection { segment: segment.0, streams }.encode_to_vec())?;
+            }
+        }
+        section(kind::END, &[])
     }
 }
 
-fn put_all(
-    section: &mut dyn FnMut(u8, &[u8]) -> io::Result<()>,
-    meta: Bytes,
-    state: StateParts,
-    places: GroupIndex,
-) -> io::Result<()> {
-    section(kind::META, &meta)?;
-    state(&mut |part| section(kind::STATE, part))?;
-    let mut streams: Vec<(StreamId, IndexedStream)> = places.streams.into_iter().collect();
-    streams.sort_unstable_by_key(|(stream, _)| *stream);
-    for streams in streams.chunks(SECTION_STREAMS) {
-        let chains = streams.iter().map(stored_stream).collect();
-        section(kind::CHAINS, &ChainsSection { chains }.encode_to_vec())?;
-    }
-    for (segment, streams) in places.unindexed {
-        for streams in streams.chunks(SECTION_STREAMS) {
-            let streams = streams.iter().map(stored_extents).collect();
-            section(kind::UNINDEXED, &UnindexedSection { segment: segment.0, streams }.encode_to_vec())?;
-        }
-    }
-    section(kind::END, &[])
+/// All files of tables that a checkpoint names.
+pub(crate) fn files(tables: &[TableRef], places: &StoredIndex) -> Vec<TableRef> {
+    tables.iter().chain(places.tables.iter().flat_map(|chains| &chains.files)).copied().collect()
+}
+
+fn is_known(magic: &[u8]) -> bool {
+    magic == MAGIC || magic == MAGIC_WITH_TABLES
 }
 
 /// The version of a checkpoint with these first bytes, if this program cannot read it.
 pub(crate) fn other_version(begin: [u8; 8]) -> Option<u8> {
-    (begin[..7] == MAGIC[..7] && begin[7] != MAGIC[7]).then_some(begin[7])
+    (begin[..7] == MAGIC[..7] && !is_known(&begin)).then_some(begin[7])
 }
 
 /// Checks that a file is complete. Does not decode its sections.
@@ -154,7 +184,7 @@ pub(crate) fn other_version(begin: [u8; 8]) -> Option<u8> {
 /// # Errors
 /// If the file has another version, is damaged or incomplete.
 pub(crate) fn check(mut file: Bytes) -> io::Result<()> {
-    if file.len() < MAGIC.len() || file.split_to(MAGIC.len()) != MAGIC[..] {
+    if file.len() < MAGIC.len() || !is_known(&file.split_to(MAGIC.len())) {
         return Err(damaged("it does not begin like a checkpoint of this version"));
     }
     loop {
@@ -176,7 +206,7 @@ impl Checkpoint {
         file.read_at(&mut head, 0)?;
         let (magic, section) = head.split_at(MAGIC.len());
         let len = sections::body_bytes(section);
-        if *magic != MAGIC || section[0] != kind::META || len > META_BYTES_MAX {
+        if !is_known(magic) || section[0] != kind::META || len > META_BYTES_MAX {
             return Err(damaged("it does not begin like a checkpoint of this version"));
         }
         let mut bytes = vec![0; sections::HEAD_BYTES + len as usize + sections::CRC_BYTES];
@@ -190,7 +220,8 @@ impl Checkpoint {
     /// # Errors
     /// If the file has another version, is damaged or incomplete.
     pub(crate) fn decode(mut file: Bytes) -> io::Result<Checkpoint> {
-        if file.len() < MAGIC.len() || file.split_to(MAGIC.len()) != MAGIC[..] {
+        let has_tables = file.starts_with(&MAGIC_WITH_TABLES);
+        if file.len() < MAGIC.len() || !is_known(&file.split_to(MAGIC.len())) {
             return Err(damaged("it does not begin like a checkpoint of this version"));
         }
         let mut checkpoint = Checkpoint::default();
@@ -206,7 +237,14 @@ impl Checkpoint {
                     checkpoint.places.streams.extend(section.chains.into_iter().map(indexed_stream));
                 }
                 kind::UNINDEXED => add_unindexed(&mut checkpoint.places, body)?,
-                kind::END if file.is_empty() => break,
+                kind::TABLES if has_tables => {
+                    let TablesSection { streams, chains, first, begins, ends, removed } =
+                        Message::decode(body).map_err(io::Error::other)?;
+                    let (spans, removed) = (Spans { first, begins, ends }, removed.into_iter().map(StreamId).collect());
+                    (checkpoint.tables, checkpoint.places.tables) =
+                        (streams, Some(ChainTables { files: chains, spans, removed }));
+                }
+                kind::END if file.is_empty() && has_tables == checkpoint.places.tables.is_some() => break,
                 _ => return Err(damaged("a section has an unknown kind")),
             }
         }
@@ -251,7 +289,7 @@ fn stored_extents((stream, extents): &(StreamId, Vec<Extent>)) -> StoredExtents 
     }
 }
 
-fn add_unindexed(places: &mut GroupIndex, body: Bytes) -> io::Result<()> {
+fn add_unindexed(places: &mut StoredIndex, body: Bytes) -> io::Result<()> {
     let section = UnindexedSection::decode(body).map_err(io::Error::other)?;
     let segment = SegmentId(section.segment);
     let streams = section.streams.into_iter().map(extents).collect::<io::Result<Vec<_>>>()?;

@@ -6,28 +6,33 @@ mod plan;
 mod purge;
 pub(crate) mod rebuild;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use ursula_cold::pack::{Builder, Head, Link, Pack, PackId, Packed, Row, Version, hash};
 use ursula_cold::store::{Store, StoreError};
 use ursula_common::packs::PackRef;
 use ursula_common::{ClusterId, GroupId, Millis, Offset, Record, StreamId};
-use ursula_stream_core::merge_metadata;
+use ursula_stream_core::{PackInventory, State, merge_metadata};
 
 use crate::restore::{BufferedObject, Piece, Scan};
-
-pub(crate) use plan::small_run;
+use crate::runtime::{Runtime, Work};
+pub(crate) use plan::{small_run, weight};
 pub(crate) use purge::{PurgePlan, Usage};
 use rebuild::Tables;
 
-/// Existing streams, and the offset from which packs must keep their bytes. Streams that were offloaded later are
-/// missing. An outdated list only keeps more bytes.
-#[derive(Debug, Default)]
-pub(crate) struct Kept(Vec<(StreamId, Offset)>);
+/// Finds which of some streams exist, and the offset from which packs must keep their bytes. Streams that were offloaded later are
+/// missing. An outdated answer only keeps more bytes.
+pub(crate) struct Kept(Box<dyn Fn(BTreeSet<StreamId>) -> BoxFuture<'static, io::Result<Floors>> + Send + Sync>);
+
+/// The first offset to keep of each stream that exists.
+pub(crate) type Floors = BTreeMap<StreamId, Offset>;
 
 /// Consecutive objects and the one that replaces them.
-#[derive(Debug)]
 pub(crate) struct Merge<'a> {
     pub(crate) cluster: ClusterId,
     /// The format of the new object. In version 1 all records get the time of the last object.
@@ -62,16 +67,35 @@ struct Part {
 }
 
 impl Kept {
-    /// Accepts streams in any order. For a duplicate stream the lower offset counts.
-    pub(crate) fn new(mut streams: Vec<(StreamId, Offset)>) -> Kept {
-        streams.sort_unstable();
-        Kept(streams)
+    /// The streams of a copy of the state. Blocks.
+    pub(crate) fn of(state: &State, runtime: Runtime) -> Kept {
+        // Packs may still have these as if they existed.
+        let removed: BTreeSet<StreamId> = state.removed_streams().collect();
+        let known = Arc::new((Mutex::new(state.by_id()), removed));
+        Kept(Box::new(move |wanted| {
+            let (known, runtime) = (known.clone(), runtime.clone());
+            let find = move || {
+                let (mut streams, removed) = (known.0.lock(), &known.1);
+                let floor = |stream| match removed.contains(&stream) {
+                    true => Some(Ok((stream, Offset::ZERO))),
+                    false => streams.get(stream).map(|bounds| Some((stream, bounds?.packed_floor))).transpose(),
+                };
+                wanted.into_iter().filter_map(floor).collect()
+            };
+            Box::pin(async move { runtime.blocking_as(Work::Read, find).await })
+        }))
     }
 
-    /// The first offset to keep; `None` if the stream does not exist.
-    fn from(&self, stream: StreamId) -> Option<Offset> {
-        let place = self.0.partition_point(|(id, _)| *id < stream);
-        self.0.get(place).filter(|(id, _)| *id == stream).map(|(_, from)| *from)
+    /// These streams.
+    #[cfg(test)]
+    pub(crate) fn new(floors: Floors) -> Kept {
+        Kept(Box::new(move |_| Box::pin(std::future::ready(Ok(floors.clone())))))
+    }
+
+    async fn floors(&self, wanted: BTreeSet<StreamId>) -> Result<Floors, StoreError> {
+        self.0(wanted)
+            .await
+            .map_err(|error| StoreError::Unavailable(format!("a table of streams cannot be read: {error}")))
     }
 
     /// What an object contains that need not be kept.
@@ -80,8 +104,10 @@ impl Kept {
     /// If the store cannot give its tables, or they are damaged.
     pub(crate) async fn usage(&self, store: &dyn Store, group: GroupId, object: &PackRef) -> Result<Usage, StoreError> {
         let Tables { pack, rows, inventory } = Tables::read(store, group, object).await?;
-        let kept_from = |row: &Row| self.from(row.stream).map_or(row.end, |from| from.clamp(row.start, row.end));
-        let has_removed = inventory.streams.iter().any(|stream| self.from(*stream).is_none());
+        let floors =
+            self.floors(rows.iter().map(|row| row.stream).chain(inventory.streams.iter().copied()).collect()).await?;
+        let kept_from = |row: &Row| floors.get(&row.stream).map_or(row.end, |from| (*from).clamp(row.start, row.end));
+        let has_removed = inventory.streams.iter().any(|stream| !floors.contains_key(stream));
         Ok(Usage {
             bytes: rows.iter().map(|row| row.end.0 - row.start.0).sum(),
             garbage_bytes: rows.iter().map(|row| kept_from(row).0 - row.start.0).sum(),
@@ -98,13 +124,18 @@ impl Merge<'_> {
     /// See [`MergeError`].
     pub(crate) async fn make(&self, store: &dyn Store) -> Result<Packed, MergeError> {
         let mut parts: BTreeMap<StreamId, Part> = BTreeMap::new();
-        let (mut heads, mut records) = (Vec::new(), Vec::new());
+        let (mut heads, mut records, mut floors) = (Vec::new(), Vec::new(), Floors::new());
         for object in self.run {
             let (head, said, pieces) = self.read(store, object).await?;
+            // A damaged inventory is reported when the metadata is merged.
+            let named = PackInventory::decode(said.clone()).unwrap_or_default().streams;
+            floors.extend(self.kept.floors(pieces.iter().map(|piece| piece.stream).chain(named).collect()).await?);
             heads.push(head);
             records.push(said);
             for piece in pieces {
-                self.add(&mut parts, piece, object)?;
+                if let Some(from) = floors.get(&piece.stream) {
+                    self.add(&mut parts, piece, *from, object)?;
+                }
             }
         }
         let (Some(first), Some(last), Some(newest)) = (heads.first(), heads.last(), self.run.last()) else {
@@ -120,7 +151,7 @@ impl Merge<'_> {
             prev: first.prev,
             merged: Some(last.merged.unwrap_or(own)),
         };
-        let is_wanted = |stream| self.kept.from(stream).is_some();
+        let is_wanted = |stream| floors.contains_key(&stream);
         let records = merge_metadata(records, is_wanted, self.id.first > 1)
             .map_err(|error| damaged(newest, format!("records of streams in packs of {}: {error}", self.id)))?;
         let mut builder = Builder::new(self.version, head).rewritten_at(self.now);
@@ -154,8 +185,13 @@ impl Merge<'_> {
         }
     }
 
-    fn add(&self, parts: &mut BTreeMap<StreamId, Part>, piece: Piece, object: &PackRef) -> Result<(), MergeError> {
-        let Some(from) = self.kept.from(piece.stream) else { return Ok(()) };
+    fn add(
+        &self,
+        parts: &mut BTreeMap<StreamId, Part>,
+        piece: Piece,
+        from: Offset,
+        object: &PackRef,
+    ) -> Result<(), MergeError> {
         let Piece { stream, mut start, end, prev, records } = piece;
         let mut prev = prev.filter(|prev| *prev < self.id.first);
         let records: Vec<Record> = records

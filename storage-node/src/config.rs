@@ -77,9 +77,9 @@ cluster_settings! {
         ///
         /// A replica that lags further behind gets a snapshot. Each entry costs 16 bytes of memory.
         log_retain_entries | entries_kept: u64 = Sizes::default().entries_kept, flag "LOG_RETAIN_ENTRIES";
-        /// Average rate at which complete log files are read in the background to find damage; 0 turns that off.
+        /// Average rate at which complete log files, and the tables of each group, are read in the background to find damage; 0 turns that off.
         ///
-        /// A whole file is read at a time. At the default, a pass over 4 GiB takes about 70 minutes.
+        /// A whole log file is read at a time. At the default, a pass over 4 GiB takes about 70 minutes.
         log_scrub_bytes_per_second: u64 = 1 << 20, flag "BYTES";
     }
 
@@ -95,8 +95,13 @@ cluster_settings! {
         /// Memory for the newest bytes of streams (the hot buffer), on all cores together.
         ///
         /// With `data_dir`, older bytes are read from the log. Without it, appends are refused with `memory_full` when the
-        /// buffer is full, and the minimum is 32 MiB per core, so that the largest append fits. Metadata of streams comes on top.
+        /// buffer is full, and the minimum is 32 MiB per core, so that the largest append fits.
         hot_bytes | ring_bytes: usize, default "with `data_dir` 16777216 per core, else 2147483648", flag "BYTES";
+
+        /// Memory for the metadata of streams in use, and for the filters and indexes of the [tables](servers.md#many-streams) with all others.
+        ///
+        /// Without `data_dir`, and below feature level 2, the tables are in memory, too, and come on top.
+        table_cache_bytes: usize = 256 << 20, flag "BYTES";
     }
 
     "Object store" {

@@ -33,6 +33,7 @@ use crate::object_store::ObjectStore;
 use crate::peers::{InboundRequest, InboundSnapshot, Peers};
 use crate::proposal::Proposal;
 use crate::record_index::RecordIndex;
+use crate::tables::SharedTables;
 use cut::find_places;
 pub(crate) use hosts::NodeSignals;
 use outbox::OutboxDispatcher;
@@ -46,6 +47,7 @@ pub(crate) struct CoreConfig {
     /// Number of groups with streams in the whole cluster.
     pub(crate) data_groups: u32,
     pub(crate) hot_bytes: usize,
+    pub(crate) tables: Arc<SharedTables>,
     pub(crate) disk: Option<CoreDisk>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) metrics: Arc<Metrics>,
@@ -76,6 +78,9 @@ pub(crate) struct Core {
     changed: Notify,
     found: RefCell<BTreeMap<GroupId, RecoveredGroup>>,
     hot: Rc<RefCell<HotBuffer>>,
+    tables: Arc<SharedTables>,
+    /// The rate at which each replica checks its tables; 0 for never.
+    scrub_bytes_per_second: u64,
     log: Option<Log>,
     /// When a sync of the log last took too long.
     hung_at: Cell<Option<Instant>>,
@@ -112,7 +117,8 @@ impl Core {
     /// # Errors
     /// If the log writer thread cannot be started.
     pub(crate) fn start(config: CoreConfig, directory: Directory) -> std::io::Result<Rc<Core>> {
-        let CoreConfig { index, data_groups, hot_bytes, disk, clock, metrics, peers, signals, object_store } = config;
+        let CoreConfig { index, data_groups, hot_bytes, tables, disk, clock, metrics, peers, signals, object_store } =
+            config;
         let scrub = disk.as_ref().map(|disk| (disk.dir.clone(), disk.scrub_bytes_per_second));
         let (hot, log, found) = match disk {
             None => (HotBuffer::new(hot_bytes), None, BTreeMap::new()),
@@ -133,6 +139,8 @@ impl Core {
             changed: Notify::new(),
             found: RefCell::new(found),
             hot: Rc::new(RefCell::new(hot)),
+            tables,
+            scrub_bytes_per_second: scrub.as_ref().map_or(0, |(_, rate)| rate.div_ceil(data_groups.into())),
             log,
             hung_at: Cell::default(),
             directory,

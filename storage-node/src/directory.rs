@@ -181,7 +181,7 @@ impl Directory {
         let find = async move |group: Rc<Group>| {
             // Only the leader certainly knows the stream.
             group.replica.confirm_leadership().await?;
-            let info = group.state.borrow().info(&key, Some(id), group.now())?;
+            let info = group.info(&key, Some(id), group.now()).await?;
             directory.record_of(&group, &key, &info, at, Some(until)).await
         };
         self.on(group, find).await?.unwrap_or(Err(Error::NOT_HERE))

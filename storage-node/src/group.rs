@@ -3,10 +3,12 @@
 //! While a proposal is in flight, further ops wait and then form one entry. A busier group has larger batches,
 //! without a timer.
 
+mod background;
 pub(crate) mod compactor;
 mod find_time;
 pub(crate) mod follow;
 mod held_replies;
+mod lookups;
 mod new_rules;
 pub(crate) mod offloader;
 mod pack_health;
@@ -15,6 +17,7 @@ mod quota;
 pub(crate) mod state;
 pub(crate) mod store_check;
 mod stored;
+mod tables;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -22,10 +25,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use tokio::sync::{Notify, oneshot, watch};
+use tokio::time::Instant;
 use ursula_common::cluster::Cluster;
-use ursula_common::verb::Op;
+use ursula_common::verb::{Lifetime, Op, StreamInfo};
 use ursula_common::{Clock, Error, GroupId, Millis, SagaId, StreamKey};
-use ursula_stream_core::{Answer, Command, Proposed};
+use ursula_stream_core::{Answer, Command, Proposed, State};
 
 use crate::data_dir::DataDir;
 use crate::metrics::Metrics;
@@ -33,10 +37,12 @@ use crate::object_store::ObjectStore;
 use crate::proposal::{Proposal, ReplyTo};
 use crate::raft::Replica;
 use held_replies::{HeldReply, Subject};
+use lookups::Turns;
 use pack_health::PackHealth;
 use purge::PurgeProgress;
 use quota::AllotmentQueue;
 use state::GroupState;
+use tables::TableWork;
 
 /// Limit of queued ops of a group.
 const QUEUE_OPS_MAX: usize = 16 << 10;
@@ -57,6 +63,10 @@ pub(crate) struct Group {
     pub(crate) replica: Replica<GroupState>,
     pub(crate) pack_health: PackHealth,
     purge: PurgeProgress,
+    tables: TableWork,
+    turns: Turns,
+    /// While the offload is far behind: how many streams may still be created, and until when that holds.
+    creations_left: Cell<Option<(usize, Instant)>>,
     queue: RefCell<Queue>,
     queued: Notify,
     closed: Cell<bool>,
@@ -111,6 +121,9 @@ impl Group {
             replica,
             pack_health: PackHealth::default(),
             purge: PurgeProgress::default(),
+            tables: TableWork::default(),
+            turns: Turns::default(),
+            creations_left: Cell::new(None),
             queue: RefCell::default(),
             queued: Notify::new(),
             closed: Cell::new(false),
@@ -179,7 +192,10 @@ impl Group {
         }
         let bytes = proposal.op.body_bytes();
         let mut queue = self.queue.borrow_mut();
-        if queue.proposals.len() >= QUEUE_OPS_MAX || queue.bytes + bytes > QUEUE_BYTES_MAX {
+        if queue.proposals.len() >= QUEUE_OPS_MAX
+            || queue.bytes + bytes > QUEUE_BYTES_MAX
+            || self.outruns_offload(&proposal.op)
+        {
             self.metrics.refused_overloaded.increment(1);
             return Err((proposal.reply, Error::Overloaded));
         }
@@ -223,16 +239,24 @@ impl Group {
     }
 
     /// Renews the sliding time to live of a stream, unless it was renewed recently.
-    pub(crate) fn touch(&self, key: &StreamKey) {
-        if self.state.borrow().streams().needs_touch(key, self.clock.now()) {
-            self.enqueue_own(Op::Touch(key.clone()));
+    pub(crate) fn touch(&self, key: &StreamKey, info: &StreamInfo) {
+        if matches!(info.lifetime, Lifetime::Ttl(_)) {
+            self.touch_if(key, State::needs_touch);
         }
     }
 
-    /// Renews the time to live of tailed streams: a live reader keeps a stream alive.
-    pub(crate) fn touch_tailed(&self) {
+    /// Renews the time to live of tailed streams, and of those whose last reader has `left`: a live reader keeps a stream alive.
+    pub(crate) fn touch_tailed(&self, left: &[StreamKey]) {
         let keys = self.state.borrow().tailed_sliding();
-        keys.iter().for_each(|key| self.touch(key));
+        keys.iter().for_each(|key| self.touch_if(key, State::needs_touch_while_tailed));
+        left.iter().for_each(|key| self.touch_if(key, State::needs_touch));
+    }
+
+    /// If the stream is not in memory, the op loads it.
+    fn touch_if(&self, key: &StreamKey, is_due: fn(&State, &StreamKey, Millis) -> bool) {
+        if self.state.borrow().streams().attempt(|streams| is_due(streams, key, self.clock.now())).unwrap_or(true) {
+            self.enqueue_own(Op::Touch(key.clone()));
+        }
     }
 
     /// Drops the work of a leader on a follower. The leader continues sagas, and callers that waited here retry

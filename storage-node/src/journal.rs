@@ -201,13 +201,19 @@ impl Journal {
         group: GroupId,
         read: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
-        let read = self.0.runtime.blocking_as(Work::Read, read).await;
-        if let Err(error) = &read
-            && is_damage(error)
-        {
+        self.0.runtime.blocking_as(Work::Read, read).await.inspect_err(|error| self.report_damage(group, error))
+    }
+
+    /// Tells the node if an error means that files of a group are damaged.
+    pub(crate) fn report_damage(&self, group: GroupId, error: &io::Error) {
+        if is_damage(error) {
             (self.0.on_damage)(group, error);
         }
-        read
+    }
+
+    /// Runs blocking calls.
+    pub(crate) fn runtime(&self) -> &Runtime {
+        &self.0.runtime
     }
 
     /// Runs `work` on a thread that may block.

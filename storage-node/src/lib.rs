@@ -39,6 +39,7 @@ mod server;
 mod service;
 mod stopped_server;
 mod store_owner;
+mod tables;
 mod tails;
 mod transfer;
 mod versioned;

@@ -90,6 +90,13 @@ ursula_common::metrics! {
 ursula_common::metrics! {
     /// The gauges of one core; the label `core` has its number.
     pub(crate) struct CoreGauges(registry: &Registry, core: &str) [("core", core)] {
+        pub(crate) table_bytes: Gauge = "ursula_node_table_bytes", "Size of the tables of streams";
+        pub(crate) tables_max: Gauge = "ursula_node_group_tables",
+            "Tables of the group that has the most; merges keep them below 50";
+        pub(crate) changed_streams_bytes: Gauge = "ursula_node_changed_streams_bytes",
+            "Estimated memory of streams that changed since their last flush; flushed beyond a quarter of table_cache_bytes";
+        pub(crate) cached_streams_bytes: Gauge = "ursula_node_cached_streams_bytes",
+            "Estimated memory of other streams; about half of table_cache_bytes at most";
         pub(crate) ring_used_bytes: Gauge = "ursula_node_hot_used_bytes",
             "Memory used by the hot buffer; limit ursula_node_hot_budget_bytes";
         pub(crate) ring_budget_bytes: Gauge = "ursula_node_hot_budget_bytes",

@@ -38,6 +38,7 @@ use crate::remote_groups::RemoteGroups;
 use crate::replicas::Leads;
 use crate::runtime::{self, CoreRuntime, Ended, core_of};
 use crate::service::{NodeService, PeerService, for_this_node};
+use crate::tables::SharedTables;
 
 /// A running storage node. Cheap to clone; clones share one node.
 #[derive(Clone)]
@@ -132,6 +133,9 @@ impl Node {
         if let Some(dir) = &dir {
             peers.track_starts(dir.clone(), log_failed.clone());
         }
+        let (runtime, registry) = (platform.runtime.clone(), Some(&metrics.registry));
+        let tables =
+            Arc::new(SharedTables::new(runtime, platform.sizes, config.table_cache_bytes, data_groups, registry));
         let mut cores = Vec::with_capacity(config.cores);
         let mut started = Vec::with_capacity(config.cores);
         for (index, (mailbox, place)) in receivers.into_iter().zip(places).enumerate() {
@@ -140,6 +144,7 @@ impl Node {
                 index,
                 data_groups,
                 hot_bytes: config.hot_bytes() / config.cores,
+                tables: tables.clone(),
                 disk: dir.clone().map(|dir| CoreDisk {
                     dir,
                     found: take_owned(found.get_or_insert_default(), owned),

@@ -13,7 +13,7 @@ use crate::runtime::Runtime;
 /// Opens a channel to the node at an address (`host:port`).
 pub type Connect = dyn Fn(&str) -> Result<NodeChannel, ChannelError> + Send + Sync;
 
-/// Sizes that decide how much log a group retains, and how snapshots are sent.
+/// Sizes that decide how much log a group retains, and how its tables and snapshots are divided.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Sizes {
     /// Log bytes after which a checkpoint is due.
@@ -22,13 +22,27 @@ pub struct Sizes {
     pub entries_kept: u64,
     /// Bytes of recent entries that stay in memory after they were written.
     pub recent_bytes: usize,
-    /// Approximate size of a snapshot section; must be less than the largest log record.
+    /// Approximate size of a section of a snapshot, and of a write to a table; must be less than the largest log record.
     pub section_bytes: usize,
+    /// Approximate size of a block of a table.
+    pub block_bytes: usize,
+    /// Memory that the changed streams of a group get, however small `table_cache_bytes` is.
+    pub changed_bytes_min: usize,
+    /// Whether each replica also keeps all its streams in memory, and asserts that both agree. For tests.
+    pub has_twin: bool,
 }
 
 impl Default for Sizes {
     fn default() -> Sizes {
-        Sizes { checkpoint_log_bytes: 32 << 20, entries_kept: 32 << 10, recent_bytes: 1 << 20, section_bytes: 1 << 20 }
+        Sizes {
+            checkpoint_log_bytes: 32 << 20,
+            entries_kept: 32 << 10,
+            recent_bytes: 1 << 20,
+            section_bytes: 1 << 20,
+            block_bytes: 4 << 10,
+            changed_bytes_min: 256 << 10,
+            has_twin: false,
+        }
     }
 }
 

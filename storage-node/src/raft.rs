@@ -6,6 +6,7 @@
 mod answer;
 mod catch_up;
 mod channels;
+mod checkpoints;
 #[allow(dead_code, reason = "what only the log on disk reads and writes")]
 pub(crate) mod codec;
 mod config;
@@ -27,6 +28,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::LocalBoxFuture;
 use openraft::alias::LeaderIdOf;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, Fatal, RaftError};
@@ -35,7 +37,7 @@ use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::error;
 use ursula_common::{Error, GroupId, NodeId};
-use ursula_stream_core::{Answer, Command, Proposed, StreamRange};
+use ursula_stream_core::{Answer, Command, Proposed};
 use ursula_wal::{RecoveredGroup, SegmentId};
 
 pub(crate) use machine::damaged;
@@ -45,11 +47,14 @@ use crate::data_dir::{DataDir, Tombstone};
 use crate::journal::Journal;
 use crate::peers::Peers;
 use crate::record_index::{GroupIndex, LoggedEntry, RecordIndex};
+use crate::tables::Tables;
+use crate::transfer::Ranges;
 use catch_up::CatchUp;
+use checkpoints::Disk;
 use config::{CONFIRM_TIMEOUT, READ_LEASE, config};
 use disk::DiskLog;
 use log::MemoryLog;
-use machine::{Disk, Machine};
+use machine::Machine;
 use network::Network;
 use storage::LogStorage;
 use types::{Batch, TypeConfig};
@@ -58,24 +63,37 @@ type Raft<M> = openraft::Raft<TypeConfig, Machine<M>>;
 
 /// Applies committed commands. Called on the core of the group, never concurrently.
 pub(crate) trait StateMachine: 'static {
+    /// What [`StateMachine::prepare`] has worked out.
+    type Prepared;
+    /// A state from a checkpoint or a snapshot.
+    type Decoded: Send + 'static;
+
+    /// Does everything for an entry that may block, without a visible change. [`StateMachine::apply`] follows at once.
+    ///
+    /// # Errors
+    /// If the replica cannot go on.
+    async fn prepare(this: &RefCell<Self>, commands: &[Command]) -> io::Result<Self::Prepared>;
+
     /// Applies the commands of one entry in order, and returns one answer for each.
     ///
     /// With a log on disk `entry` is the position of their bytes; bodies are slices of it.
-    fn apply(&mut self, commands: Vec<Command>, entry: Option<&LoggedEntry>) -> Vec<Answer>;
-    /// A snapshot of the current state, in the encoding of `stream-core`. Cheap: parts are encoded when they are read.
-    fn freeze(&self) -> StateParts;
-    /// The positions of the stream bytes in the log.
-    fn places(&self) -> GroupIndex;
-    /// The stream bytes that an encoded state refers to.
+    fn apply(&mut self, commands: Vec<Command>, prepared: Self::Prepared, entry: Option<&LoggedEntry>) -> Vec<Answer>;
+
+    /// Takes a snapshot of the current state, which is cheap. The future returns its encoding, and its tables unless that has all
+    /// streams.
+    fn freeze(this: &Rc<RefCell<Self>>) -> LocalBoxFuture<'static, io::Result<(StateParts, Option<Tables>)>>;
+
+    /// Decodes a snapshot. `tables` are its own, or empty. Blocks.
     ///
     /// # Errors
-    /// If the bytes are not a state of a known version.
-    fn unoffloaded_ranges(state: &Bytes) -> io::Result<Vec<StreamRange>>;
+    /// If the bytes are not a state of a known version, or a table fails.
+    fn decode(state: Bytes, tables: Tables) -> io::Result<Self::Decoded>;
+
+    /// The stream bytes that a state refers to.
+    fn unoffloaded_ranges(state: &Self::Decoded) -> Ranges;
+
     /// Replaces the state with that of a snapshot.
-    ///
-    /// # Errors
-    /// If the bytes are not a state of a known version.
-    fn restore(&mut self, state: Bytes, places: GroupIndex) -> io::Result<()>;
+    fn restore(&mut self, state: Self::Decoded, places: GroupIndex);
 }
 
 /// The replica of one group on this node.
@@ -103,9 +121,10 @@ pub(crate) struct Replica<M: StateMachine> {
 }
 
 /// Where a replica keeps its log.
+#[expect(clippy::large_enum_variant, reason = "it is made once for each replica")]
 pub(crate) enum Storage {
     Memory,
-    Disk { dir: DataDir, journal: Journal, record_index: RecordIndex, found: RecoveredGroup },
+    Disk { dir: DataDir, journal: Journal, record_index: RecordIndex, tables: Tables, found: RecoveredGroup },
 }
 
 /// Interval of checks whether the log is long enough. Every change of metrics would wake a watcher far more often.
@@ -139,9 +158,9 @@ impl<M: StateMachine> Replica<M> {
     ) -> io::Result<Self> {
         let (mut log, machine, disk) = match storage {
             Storage::Memory => (LogStorage::Memory(MemoryLog::default()), Machine::in_memory(state.clone()), None),
-            Storage::Disk { dir, journal, record_index, found } => {
+            Storage::Disk { dir, journal, record_index, tables, found } => {
                 let log = DiskLog::open(group, journal, dir.sizes(), found).await?;
-                let disk = Disk { group, dir, record_index, log };
+                let disk = Disk { group, dir, record_index, log, tables, written: Rc::default() };
                 let machine = Machine::open(state.clone(), disk.clone()).await?;
                 (LogStorage::Disk(disk.log.clone()), machine, Some(disk))
             }
@@ -195,8 +214,9 @@ impl<M: StateMachine> Replica<M> {
     pub(crate) async fn commit(&self, proposed: Vec<Proposed>) -> Result<Vec<Answer>, Error> {
         if self.disk.is_none() {
             self.confirm_leadership().await?;
-            let commands = proposed.into_iter().map(|proposed| proposed.command).collect();
-            return Ok(self.state.borrow_mut().apply(commands, None));
+            let commands: Vec<Command> = proposed.into_iter().map(|proposed| proposed.command).collect();
+            let prepared = M::prepare(&self.state, &commands).await.map_err(|_| Error::NOT_HERE)?;
+            return Ok(self.state.borrow_mut().apply(commands, prepared, None));
         }
         let write = self.raft.client_write(Batch::new(proposed));
         let written = if self.is_alone() {
@@ -313,8 +333,9 @@ impl<M: StateMachine> Replica<M> {
     /// Starts a checkpoint if one is due, and purges the log as far as the last checkpoint allows. Does nothing in
     /// memory.
     pub(crate) async fn run_maintenance(&self) {
-        let Some(Disk { log, .. }) = &self.disk else { return };
-        let checkpointed = self.checkpointed();
+        let Some(Disk { group, log, record_index, .. }) = &self.disk else { return };
+        // The receiver of a snapshot needs the entries after it, however long the transfer takes.
+        let checkpointed = self.checkpointed().filter(|_| !record_index.is_held(*group));
         if log.checkpoint_due() {
             self.checkpoint().await;
         }

@@ -1,13 +1,14 @@
 //! Reads from applied state, after the replica has confirmed that it leads.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ursula_common::limits::LIST_ITEMS_MAX;
 use ursula_common::verb::{BucketSettings, ListPart, ReadFrom, SnapshotInfo, StreamInfo};
 use ursula_common::{BucketName, CommitPosition, Error, Millis, Offset, Selection, StreamId, StreamKey, StreamName};
-use ursula_stream_core::{ChangedStreams, FindQuery, Purges, StoredPage, StoredQuery};
+use ursula_stream_core::{ChangedQuery, ChangedStreams, FindQuery, Purges, State, StoredPage, StoredQuery};
 
 use crate::group::Group;
+use crate::group::state::GroupState;
 use crate::hot::{Ends, Range};
 
 /// A read of a range of a stream.
@@ -45,9 +46,9 @@ pub(crate) async fn describe(
 ) -> Result<StreamInfo, Error> {
     let now = group.now();
     group.replica.confirm_leadership().await?;
-    let info = group.state.borrow().info(key, inherited, now)?;
+    let info = group.info(key, inherited, now).await?;
     if touch {
-        group.touch(key);
+        group.touch(key, &info);
     }
     Ok(info)
 }
@@ -61,12 +62,11 @@ pub(crate) async fn snapshots(
 ) -> Result<(StreamInfo, Vec<(SnapshotInfo, Millis)>, Option<SnapshotInfo>), Error> {
     let now = group.now();
     group.replica.confirm_leadership().await?;
-    let listed = {
-        let state = group.state.borrow();
-        (state.info(key, None, now)?, state.streams().snapshots(key, now)?, state.streams().retired_base(key, now))
-    };
+    let list =
+        |streams: &State| Ok((streams.info(key, now)?, streams.snapshots(key, now)?, streams.retired_base(key, now)));
+    let listed = group.ask(list).await.flatten()?;
     if touch {
-        group.touch(key);
+        group.touch(key, &listed.0);
     }
     Ok(listed)
 }
@@ -74,7 +74,12 @@ pub(crate) async fn snapshots(
 /// The first forks of a stream.
 pub(crate) async fn forks(group: &Group, key: &StreamKey) -> Result<Vec<String>, Error> {
     group.replica.confirm_leadership().await?;
-    Ok(group.state.borrow().streams().forks(key).take(LIST_ITEMS_MAX as usize).map(ToString::to_string).collect())
+    Ok(group
+        .ask(|streams| streams.forks(key, LIST_ITEMS_MAX as usize))
+        .await?
+        .iter()
+        .map(ToString::to_string)
+        .collect())
 }
 
 /// Reads a range of stored bytes.
@@ -86,7 +91,7 @@ pub(crate) async fn read(group: &Group, read: &Read) -> Result<ReadDone, Error> 
         Err(error) => return Err(error),
     };
     if read.touch && done.proven {
-        group.touch(&read.key);
+        group.touch(&read.key, &done.info);
     }
     Ok(done)
 }
@@ -101,26 +106,23 @@ pub(crate) async fn list(
 ) -> Result<Vec<(StreamName, StreamInfo)>, Error> {
     let now = group.now();
     group.replica.confirm_leadership().await?;
-    group.state.borrow().streams().list(bucket, prefix, after, limit, now)
+    let (own, prefix, after) = (bucket.clone(), prefix.to_owned(), after.to_owned());
+    group.list(bucket, move |streams| streams.list(&own, &prefix, &after, limit, now)).await
 }
 
 /// Lists streams with details.
 pub(crate) async fn find(group: &Group, query: &FindQuery) -> Result<ListPart, Error> {
     let now = group.now();
     group.replica.confirm_leadership().await?;
-    group.state.borrow().streams().find(query, now)
+    let own = query.clone();
+    group.list(query.selection.bucket(), move |streams| streams.find(&own, now)).await
 }
 
-/// Lists selected streams that changed since a time, from the name `from` on.
-pub(crate) async fn changed(
-    group: &Group,
-    selection: &Selection,
-    since: Millis,
-    from: &str,
-) -> Result<ChangedStreams, Error> {
-    let now = group.now();
+/// Lists selected streams that changed.
+pub(crate) async fn changed(group: &Group, query: &ChangedQuery) -> Result<ChangedStreams, Error> {
+    let (now, own) = (group.now(), query.clone());
     group.replica.confirm_leadership().await?;
-    group.state.borrow().streams().changed(selection, since, from, now)
+    group.list(query.selection.bucket(), move |streams| streams.changed(&own, now)).await
 }
 
 /// Streams that changed, as they are now; `None` for those that no longer exist.
@@ -136,34 +138,43 @@ pub(crate) async fn recent(
     let now = group.now();
     group.replica.confirm_leadership().await?;
     group.follow_until(Millis::default());
-    let state = group.state.borrow();
-    let Some((changes, (_, end))) = state.changes().and_then(|changes| Some((changes, changes.range()?))) else {
-        return Ok((CommitPosition::at(state.streams().now()), None));
+    let (end, keys) = match changed_keys(&group.state.borrow(), selection, after) {
+        (end, Some(keys)) if keys.len() <= LIST_ITEMS_MAX as usize => (end, keys),
+        (end, _) => return Ok((end, None)),
     };
-    let after = after.filter(|after| after.index <= end.index);
-    let Some(selected) = after.and_then(|after| changes.after(&after, &[selection], u64::MAX, u64::MAX)) else {
-        return Ok((end, None));
-    };
+    let infos = group.ask(|streams| keys.iter().map(|key| streams.info(key, now)).collect::<Vec<_>>()).await?;
     let mut streams = RecentStreams::new();
-    for changed in selected.streams {
-        let info = match state.info(&changed.key, None, now) {
+    for (key, info) in keys.into_iter().zip(infos) {
+        let info = match info {
             Ok(info) => Some(info),
             Err(Error::StreamNotFound | Error::StreamGone | Error::BucketNotFound) => None,
             Err(error) => return Err(error),
         };
-        streams.insert(changed.key.name, info);
-        if streams.len() > LIST_ITEMS_MAX as usize {
-            return Ok((end, None));
-        }
+        streams.insert(key.name, info);
     }
     Ok((end, Some(streams)))
+}
+
+/// The position of a group, and the selected streams that changed after an earlier one unless they are forgotten.
+fn changed_keys(
+    state: &GroupState,
+    selection: Selection,
+    after: Option<CommitPosition>,
+) -> (CommitPosition, Option<BTreeSet<StreamKey>>) {
+    let Some((changes, (_, end))) = state.changes().and_then(|changes| Some((changes, changes.range()?))) else {
+        return (CommitPosition::at(state.streams().now()), None);
+    };
+    let after = after.filter(|after| after.index <= end.index);
+    let selected = after.and_then(|after| changes.after(&after, &[selection], u64::MAX, u64::MAX));
+    (end, selected.map(|selected| selected.streams.into_iter().map(|changed| changed.key).collect()))
 }
 
 /// Lists the streams that have or had some names.
 pub(crate) async fn stored(group: &Group, query: &StoredQuery) -> Result<StoredPage, Error> {
     let now = group.now();
     group.replica.confirm_leadership().await?;
-    group.state.borrow().streams().list_stored(query, now)
+    let own = query.clone();
+    group.list(&query.bucket, move |streams| streams.list_stored(&own, now)).await
 }
 
 /// Returns the purges of the cluster.
@@ -179,7 +190,7 @@ pub(crate) async fn describe_bucket(group: &Group, bucket: &BucketName) -> Resul
 }
 
 async fn range(group: &Group, read: &Read, now: Millis) -> Result<ReadDone, Error> {
-    let info = group.state.borrow().info(&read.key, read.inherited, now)?;
+    let info = group.info(&read.key, read.inherited, now).await?;
     let Read { ref key, from, until, bytes_max, ends, .. } = *read;
     let start = match from {
         ReadFrom::Time(time) => group.find_time(key, &info, time).await?,
@@ -198,7 +209,7 @@ async fn range(group: &Group, read: &Read, now: Millis) -> Result<ReadDone, Erro
     };
     if range.next == start {
         // The stream has ended or was trimmed in the meantime.
-        return Err(group.state.borrow().info(&read.key, read.inherited, now).err().unwrap_or(Error::Unavailable));
+        return Err(group.info(&read.key, read.inherited, now).await.err().unwrap_or(Error::Unavailable));
     }
     Ok(ReadDone { info, start, range, proven: true })
 }

@@ -120,6 +120,13 @@ impl Runtime {
         self.blocking_as(Work::Other, work).await
     }
 
+    /// Drops a value outside of the calling core, because that takes long.
+    pub(crate) fn discard(&self, value: impl Send + 'static) {
+        if let Runtime::Threads(_) = self {
+            drop(tokio::task::spawn_blocking(move || drop(value)));
+        }
+    }
+
     /// Like [`Runtime::blocking`], for a kind of call that a simulation can tell from the others.
     ///
     /// # Errors

@@ -25,7 +25,7 @@ use ursula_common::{
 };
 use ursula_proto::in_process::{self, Messages};
 use ursula_proto::{TargetRef, read_from, to_status, v1};
-use ursula_stream_core::FindQuery;
+use ursula_stream_core::{ChangedQuery, FindQuery};
 
 use crate::cluster::{self, ClusterController};
 use crate::directory::{Directory, Request as CoreRequest};
@@ -170,9 +170,11 @@ impl v1::node_server::Node for NodeService {
         &self,
         request: Request<v1::ListChangedRequest>,
     ) -> Result<Response<v1::ListChangedReply>, Status> {
-        let v1::ListChangedRequest { group, selection, since_ms, from } = request.into_inner();
+        let sieve = request.get_ref().sieve();
+        let v1::ListChangedRequest { group, selection, since_ms, from, .. } = request.into_inner();
         let selection = selection.ok_or(Error::Malformed).and_then(Selection::try_from).map_err(to_status)?;
-        let search = async move |group: Rc<Group>| reads::changed(&group, &selection, Millis(since_ms), &from).await;
+        let query = ChangedQuery { selection, since: Millis(since_ms), from, sieve };
+        let search = async move |group: Rc<Group>| reads::changed(&group, &query).await;
         let found = self.ask(GroupId(group), search).await?;
         let (items, next) = (found.streams.into_iter().map(item).collect(), found.next.map(|name| name.to_string()));
         Ok(Response::new(v1::ListChangedReply { items, next }))
@@ -288,13 +290,20 @@ impl v1::node_server::Node for NodeService {
 
 fn find_query(request: v1::FindRequest) -> Result<(GroupId, FindQuery), Error> {
     let order = request.list_order();
-    let v1::FindRequest { group, selection, conditions, after, limit, .. } = request;
+    let v1::FindRequest { group, selection, conditions, after, limit, since_ms, .. } = request;
     let selection = selection.ok_or(Error::Malformed).and_then(Selection::try_from)?;
     let conditions = conditions.iter().map(|text| Condition::parse(text).map_err(|_| Error::Malformed));
     let (after, limit) = (after.map(Into::into), limit.clamp(1, LIST_ITEMS_MAX) as usize);
     Ok((
         GroupId(group),
-        FindQuery { selection, conditions: conditions.collect::<Result<_, _>>()?, order, after, limit },
+        FindQuery {
+            selection,
+            conditions: conditions.collect::<Result<_, _>>()?,
+            order,
+            after,
+            since: Millis(since_ms),
+            limit,
+        },
     ))
 }
 

@@ -102,16 +102,19 @@ impl Tails {
         streams.into_iter().for_each(|stream| self.end(stream, error));
     }
 
-    /// Drops waiters whose reader is gone.
-    pub(crate) fn forget_abandoned(&mut self) {
+    /// Drops waiters whose reader is gone. Returns the streams with a sliding time to live that have lost their last one.
+    pub(crate) fn forget_abandoned(&mut self) -> Vec<StreamKey> {
+        let mut left = Vec::new();
         self.streams.retain(|stream, tailed| {
             tailed.waiters.retain(|waiter| !waiter.reply.is_closed());
             let wanted = !tailed.waiters.is_empty();
-            if !wanted {
-                self.sliding.remove(stream);
+            if !wanted && self.sliding.remove(stream) {
+                left.push(tailed.key.clone());
             }
             wanted
         });
+        left.sort_unstable();
+        left
     }
 
     /// Streams whose time to live is renewed by readers.

@@ -1,4 +1,4 @@
-//! The snapshot of a group as it travels between nodes: the state and the bytes of all streams.
+//! The snapshot of a group as it travels between nodes: the state, its tables, and the bytes of streams that are not offloaded.
 //!
 //! Neither side holds more than one part in memory. `docs/formats/transfer.md` describes the bytes.
 
@@ -7,8 +7,8 @@ mod receive;
 mod send;
 
 pub(crate) use content::SnapshotData;
-pub(crate) use receive::{IncomingFile, install};
-pub(crate) use send::Outgoing;
+pub(crate) use receive::{IncomingFile, Installed, install};
+pub(crate) use send::{Outgoing, Ranges, Source};
 
 /// Sent: the kind of a section.
 mod kind {
@@ -16,6 +16,10 @@ mod kind {
     /// Records without commit times. Earlier versions know only these.
     pub(super) const RECORDS: u8 = 5;
     pub(super) const TIMED_RECORDS: u8 = 6;
+    /// A state whose streams are in tables, the next bytes of a table, and the position of its root.
+    pub(super) const HEAD: u8 = 7;
+    pub(super) const TABLE: u8 = 8;
+    pub(super) const TABLE_END: u8 = 9;
     pub(super) const END: u8 = 15;
 }
 

@@ -256,9 +256,10 @@ fn rejects_a_damaged_or_missing_checkpoint() {
         assert_refused(&dir, &[text(&checkpoint), "is damaged", "restore the file"]);
         tree::flip(&checkpoint, byte, 5);
     }
-    tree::change(&checkpoint, 7, |version: &mut [u8; 1]| version[0] = 9);
+    let version = fs::read(&checkpoint).expect("a file")[7];
+    tree::change(&checkpoint, 7, |byte: &mut [u8; 1]| byte[0] = 9);
     assert_refused(&dir, &[text(&checkpoint), "has format 9", "use the version that wrote it"]);
-    tree::change(&checkpoint, 7, |version: &mut [u8; 1]| version[0] = 1);
+    tree::change(&checkpoint, 7, |byte: &mut [u8; 1]| byte[0] = version);
     let whole = serve(&dir, "").request("GET", "/v1/stream/bad/large?offset=-1", &[], "");
     assert_eq!(whole.status, 200, "{}", whole.head.status);
 }

@@ -1,12 +1,13 @@
 //! Erasures: when one is done, no file of a node, no object, no response and no report has the content or the name, and all other
 //! streams are unchanged.
 
+use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
 use serde_json::{Value, json};
 use ursula_test_s3::{Fault, S3};
-use ursula_tests::{Cluster, Http, Member, Options, Response, eventually, run};
+use ursula_tests::{Cluster, Http, Member, Options, Response, eventually, run, with_whole_keys};
 
 use super::restore::{NEW, OLD, command, connect, options, read, sum, target};
 
@@ -108,7 +109,15 @@ fn others(http: &mut Http) -> Vec<Vec<(Value, Value)>> {
 /// The files with a text. Packs, segments and checkpoints store names and records as they are, which each test shows first.
 fn files_with(text: &str, folders: &[PathBuf]) -> Vec<String> {
     let output = Command::new("grep").args(["-rlsF", text]).args(folders).output().expect("grep runs");
-    String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned).collect()
+    String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned).chain(tables_with(text, folders)).collect()
+}
+
+fn tables_with(text: &str, folders: &[PathBuf]) -> Vec<String> {
+    let tables = folders.iter().flat_map(|folder| fs::read_dir(folder.join("tables"))).flatten().flatten();
+    let has_text = |table: &PathBuf| {
+        fs::read(table).is_ok_and(|bytes| String::from_utf8_lossy(&with_whole_keys(&bytes)).contains(text))
+    };
+    tables.map(|table| table.path()).filter(has_text).map(|table| table.display().to_string()).collect()
 }
 
 fn folders(cluster: &Cluster, store: Option<PathBuf>) -> Vec<PathBuf> {
@@ -287,6 +296,14 @@ fn nothing_stays_on_nodes_without_a_store() {
     write(&mut http);
     let (before, places) = (others(&mut http), folders(&cluster, None));
     assert_everywhere(&places);
+    // Each purge writes checkpoints, which move her streams into tables.
+    must(&mut http, "PUT", "/shop/first", &[], "");
+    let first = body(&must(&mut http, "POST", "/shop/__ds/erasures?stream=first", &[], ""));
+    let first = format!("/shop/__ds/erasures/{}", first["id"].as_str().expect("an id"));
+    eventually("the end of the erasure", || is_done(&mut http, &first).then_some(()));
+    for folder in places.chunks(1) {
+        assert!([NAME, CONTENT].iter().all(|text| !tables_with(text, folder).is_empty()), "{folder:?} has it");
+    }
 
     let refused = http.request("POST", &ERASE.replace("&forks=true", ""), &[], "");
     assert!(refused.has_code("stream_has_forks"), "{}", refused.text());

@@ -33,6 +33,7 @@ mod limits;
 mod local;
 mod log_dump;
 mod many_appends;
+mod many_runs;
 mod membership;
 mod metrics;
 mod operations_token;

@@ -165,7 +165,7 @@ fn with_a_feature_level_settings_wait_for_no_node() {
     assert_eq!(http.request("PUT", "/plain", &[], "").status, 201);
     eventually("the feature level", || {
         let status = cluster.command(&["status", "--output", "json"], 1).ok()?;
-        (serde_json::from_str::<serde_json::Value>(&status).ok()?["feature_level"] == 1).then_some(())
+        (serde_json::from_str::<serde_json::Value>(&status).ok()?["feature_level"].as_u64()? > 0).then_some(())
     });
     cluster.kill(Member::Node(3));
     eventually("the change", || {

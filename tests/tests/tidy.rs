@@ -122,6 +122,7 @@ const RULES: [Rule; 23] = [
             "ursula-proto",
             "ursula-soak",
             "ursula-storage-node",
+            "ursula-tests",
             "ursula-wal",
         ],
         never: &[],

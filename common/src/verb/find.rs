@@ -18,6 +18,18 @@ pub enum ListOrder {
     MovedSince(Stamp),
 }
 
+/// Which streams a search for changed ones needs. A node may return others, too.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Sieve {
+    /// All.
+    #[default]
+    All,
+    /// Streams of clients that have at least this many bytes or may lose some: forks, and those with a retention.
+    Large(u64),
+    /// Streams of clients that are not closed.
+    Open,
+}
+
 /// A place in a list. Lists are in the order of this type; those by name have the stamp 0.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ListPosition {

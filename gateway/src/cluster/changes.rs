@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use ursula_common::verb::Sieve;
 use ursula_common::{BucketName, ClusterId, CommitPosition, Error, GroupId, Millis, NodeId, Selection};
 use ursula_proto::v1;
 
@@ -89,16 +90,18 @@ impl Cluster {
         &self,
         group: GroupId,
         selection: &Selection,
-        since: Millis,
+        (since, sieve): (Millis, Sieve),
         from: &str,
     ) -> Result<ChangedPage, Error> {
         let list = |candidate: ReadCandidate| {
-            let request = v1::ListChangedRequest {
+            let mut request = v1::ListChangedRequest {
                 group: group.0,
                 selection: Some(selection.into()),
                 since_ms: since.0,
                 from: from.to_owned(),
+                sieve: None,
             };
+            request.set_sieve(sieve);
             async move { candidate.link.list_changed(request).await }
         };
         self.ask(group, list).await

@@ -7,7 +7,7 @@ use std::collections::HashSet;
 
 use futures_util::future::try_join_all;
 use ursula_common::verb::{ListEntry, ListOrder, ListPart, ListPosition};
-use ursula_common::{Condition, Error, GroupId, Selection};
+use ursula_common::{Condition, Error, GroupId, Millis, Selection};
 use ursula_proto::{from_status, v1};
 use ursula_protocol::list::{Cursor, Listed};
 
@@ -19,6 +19,8 @@ pub(crate) struct Listing<'a> {
     selection: Selection,
     conditions: &'a [Condition],
     order: ListOrder,
+    /// See [`Listing::since`].
+    since: Millis,
     /// `None` at the end.
     cursor: Option<Cursor>,
     /// The names that this request has listed by their appends. The limit of the request bounds them.
@@ -40,7 +42,13 @@ impl<'a> Listing<'a> {
         order: ListOrder,
         cursor: Cursor,
     ) -> Listing<'a> {
-        Listing { cluster, selection, conditions, order, cursor: Some(cursor), seen: HashSet::new() }
+        Listing { cluster, selection, conditions, order, since: Millis(0), cursor: Some(cursor), seen: HashSet::new() }
+    }
+
+    /// Lets a list by recent appends leave out the streams that have no record from this time on.
+    #[must_use]
+    pub(crate) fn since(self, since: Millis) -> Listing<'a> {
+        Listing { since, ..self }
     }
 
     /// Where the list continues; `None` at its end.
@@ -88,6 +96,7 @@ impl<'a> Listing<'a> {
             order: None,
             after: cursor.after.clone().map(Into::into),
             limit: u32::try_from(limit).unwrap_or(u32::MAX),
+            since_ms: self.since.0,
         };
         let since = cursor.since.get(index).filter(|_| cursor.is_in_moved);
         request.set_list_order(since.map_or(self.order, |since| ListOrder::MovedSince(*since)));

@@ -10,7 +10,8 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::sync::watch;
 use tokio::time::sleep;
-use ursula_common::{CommitPosition, Error, Millis, Offset, Selection};
+use ursula_common::placement::SlotTable;
+use ursula_common::{CommitPosition, Error, Millis, Offset, Selection, StreamKey};
 use ursula_proto::in_process::Messages;
 use ursula_proto::v1;
 
@@ -86,7 +87,8 @@ impl FakeGroups {
             // Many entries share their time.
             state.now += u64::from(self.below(3) == 0);
             let number = state.find(name).unwrap_or_else(|| {
-                let group = name.bytes().map(usize::from).sum::<usize>() % state.logs.len();
+                let key = StreamKey::parse("default", name).expect("a name");
+                let group = SlotTable::spread(state.logs.len() as u32).group_of(&key).0 as usize - 1;
                 let (name, times) = (name.to_owned(), Vec::new());
                 state.streams.push(Incarnation { name, times, earliest: 0, is_deleted: false, group, changed_at: 0 });
                 state.commit(state.streams.len() - 1, Change::Created);

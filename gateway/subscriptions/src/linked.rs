@@ -43,6 +43,11 @@ impl Linked {
         !is_internal(name) && (self.is_explicit(name) || is_matched() && self.own.iter().all(|own| **own != *name))
     }
 
+    /// The streams that are linked by name.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.names.iter().map(|name| &**name)
+    }
+
     /// Whether a stream is linked by name.
     pub fn is_explicit(&self, name: &str) -> bool {
         self.names.contains(name)

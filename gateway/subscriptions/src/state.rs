@@ -207,6 +207,11 @@ impl State {
         self.cursors.len()
     }
 
+    /// The names with a cursor, in no order.
+    pub fn cursor_names(&self) -> impl Iterator<Item = &str> {
+        self.cursors.iter().map(|(name, _)| &**name)
+    }
+
     /// Whether a name has a cursor, perhaps of an earlier stream.
     pub fn has_cursor(&self, name: &str) -> bool {
         self.cursors.get(name).is_some()

@@ -2,11 +2,32 @@
 
 use std::cmp::Reverse;
 
-use ursula_common::verb::{ListEntry, ListOrder, ListPart, ListPosition};
+use ursula_common::verb::{ListEntry, ListOrder, ListPart, ListPosition, Sieve};
 use ursula_common::{Error, Stamp};
 
 use crate::v1;
 use crate::v1::find_request::{Order, Recent};
+use crate::v1::list_changed_request::Sieve as WireSieve;
+
+impl v1::ListChangedRequest {
+    /// The streams that are needed.
+    pub fn sieve(&self) -> Sieve {
+        match self.sieve {
+            None | Some(WireSieve::OnlyOpen(false)) => Sieve::All,
+            Some(WireSieve::BytesMin(bytes)) => Sieve::Large(bytes),
+            Some(WireSieve::OnlyOpen(true)) => Sieve::Open,
+        }
+    }
+
+    /// Sets [`Self::sieve`].
+    pub fn set_sieve(&mut self, sieve: Sieve) {
+        self.sieve = match sieve {
+            Sieve::All => None,
+            Sieve::Large(bytes) => Some(WireSieve::BytesMin(bytes)),
+            Sieve::Open => Some(WireSieve::OnlyOpen(true)),
+        };
+    }
+}
 
 impl v1::FindRequest {
     /// The order that the request names.

@@ -14,15 +14,17 @@ pub(crate) fn append(state: &mut State, append: Append, effects: &mut Vec<Effect
     try_append(state, append, true, effects)
 }
 
-/// Usually nothing has expired, and one lookup is enough. Otherwise the first attempt removes that, and makes a second one.
+/// Usually the stream is among the changed ones, nothing has expired, and one lookup is enough. Otherwise the first attempt sees to
+/// that, and makes a second one.
 fn try_append(state: &mut State, append: Append, is_first: bool, effects: &mut Vec<Effect>) -> Result<Reply, Error> {
     let (now, evicts, counting) = (state.now, state.eviction.is_enabled, state.counting);
-    let Bucket { streams, shares, .. } = state.buckets.get_mut(&append.key.bucket).ok_or(Error::BucketNotFound)?;
-    let stream = streams.live(&append.key.name)?;
-    if is_first && (stream.due(now) || stream.has_expired_records(now)) {
+    let Bucket { shares, .. } = state.buckets.get_mut(&append.key.bucket).ok_or(Error::BucketNotFound)?;
+    let stream = state.streams.live(&append.key);
+    if is_first && stream.as_ref().map_or(true, |stream| stream.due(now) || stream.has_expired_records(now)) {
         state.expire_if_due(&append.key, effects);
         return try_append(state, append, false, effects);
     }
+    let stream = stream?;
     let (tail, slot) = match check(stream, &append, now, evicts) {
         Ok(Checked::Known(known)) => return Ok(Reply::Appended(known)),
         Ok(Checked::New(tail, slot)) => (tail, slot),
@@ -46,8 +48,9 @@ fn try_append(state: &mut State, append: Append, is_first: bool, effects: &mut V
     if let Some(packs) = &mut state.packs {
         packs.mark_changed(&append.key, stream, bytes);
     }
-    let stamps = (bytes > 0).then(|| (stream.appended, state.last_stamp.advance(now)));
-    stream.appended = stamps.map_or(stream.appended, |(_, new)| new);
+    if bytes > 0 {
+        stream.appended = state.last_stamp.advance(now);
+    }
     let producer = append.producer.as_ref().map(|producer| (producer.epoch, producer.seq));
     if let (Some(slot), Some(producer)) = (slot, &append.producer) {
         commit_producer(stream.rare_mut(), slot, producer, now);
@@ -66,9 +69,6 @@ fn try_append(state: &mut State, append: Append, is_first: bool, effects: &mut V
         let id = stream.id;
         effects.extend(Effect::event(&append.key, id, StreamEvent::Closed(tail)));
         effects.push(Effect::Closed { stream: id });
-    }
-    if let Some((old, new)) = stamps {
-        streams.renew(&append.key.name, old, new);
     }
     if is_retained {
         trim::apply_retention(state, &append.key, at, effects);
@@ -107,11 +107,8 @@ fn check(stream: &Stream, append: &Append, now: Millis, evicts: bool) -> Result<
 
 /// Whether an append would change its stream.
 pub(crate) fn is_new(state: &State, append: &Append) -> bool {
-    let is_live = |stream: &&Stream| stream.presence == Presence::Live && !stream.due(state.now);
-    let checked = state
-        .stream(&append.key)
-        .filter(is_live)
-        .map(|stream| check(stream, append, state.now, state.eviction.is_enabled));
+    let stream = state.stream(&append.key).filter(|stream| stream.presence == Presence::Live && !stream.due(state.now));
+    let checked = stream.map(|stream| check(&stream, append, state.now, state.eviction.is_enabled));
     matches!(checked, Some(Ok(Checked::New(..))))
 }
 

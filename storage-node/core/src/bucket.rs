@@ -3,6 +3,7 @@
 //! Steps carry an order, because a delayed step may arrive after later ones.
 
 use std::collections::BTreeSet;
+use std::ops::Bound;
 
 use ursula_common::verb::{Ack, BucketChange, BucketSettings, BucketStep, ClusterQuota, ConfigureBucket, Reply};
 use ursula_common::{BucketName, Error, GroupId, SagaId, StreamKey};
@@ -225,15 +226,14 @@ pub(crate) fn drop(state: &mut State, step: BucketStep, effects: &mut Vec<Effect
 /// Ends the expired streams of a bucket. `Ok` if the bucket is empty then.
 fn expire_due_streams(state: &mut State, name: &BucketName, effects: &mut Vec<Effect>) -> Result<(), Error> {
     let now = state.now;
-    let Some(bucket) = state.buckets.get(name) else { return Ok(()) };
     // Companions end with their stream.
-    let streams = bucket.streams.all().filter(|(name, _)| !name.is_companion());
+    let streams = state.streams.all(name, Bound::Unbounded).filter(|(name, _)| !name.is_companion());
     let due = streams.take_while(|(_, stream)| stream.due(now)).take(EXPIRE_STREAMS_MAX);
-    let due: Vec<_> = due.map(|(stream, _)| stream.clone()).collect();
+    let due: Vec<_> = due.map(|(stream, _)| stream).collect();
     for stream in due {
         state.end_stream(&StreamKey { bucket: name.clone(), name: stream }, Presence::Expired, effects);
     }
-    match state.buckets.get(name).and_then(|bucket| bucket.streams.all().next()) {
+    match state.streams.all(name, Bound::Unbounded).next() {
         None => Ok(()),
         // One command may not be enough: the meta group asks again.
         Some((_, stream)) if stream.due(now) => Err(Error::Overloaded),

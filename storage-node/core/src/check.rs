@@ -2,12 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
-use std::sync::Arc;
 
 use ursula_common::limits::{FORKS_MAX, PRODUCERS_ACTIVE_MAX, PRODUCERS_EVICTED, SESSION_RESULTS_MAX, SESSIONS_MAX};
 use ursula_common::selection::Part;
 use ursula_common::verb::{Ack, ClusterQuota};
-use ursula_common::{GroupId, Offset, StreamKey, StreamName};
+use ursula_common::{GroupId, Offset, StreamKey};
 
 use crate::bucket::DROPPED_MAX;
 use crate::cluster::is_sound;
@@ -19,7 +18,7 @@ use crate::saga::{Phase, Saga};
 use crate::state::Bucket;
 use crate::stream::{ForkStart, Life, Presence, RareState, Stream};
 use crate::stream_snapshots::RETIRED_MAX;
-use crate::{Answer, State};
+use crate::{Answer, SharedMap, State};
 
 impl State {
     /// Asserts every invariant.
@@ -39,19 +38,15 @@ impl State {
         assert!(self.released_forks.len() <= RELEASED_MAX, "too many released forks are remembered");
     }
 
-    /// All streams with their names.
-    pub(crate) fn all_streams(&self) -> impl Iterator<Item = (StreamKey, &Arc<Stream>)> {
-        self.buckets.iter().flat_map(|(bucket, known)| {
-            let key = |name: &StreamName| StreamKey { bucket: bucket.clone(), name: name.clone() };
-            known.streams.all().map(move |(name, stream)| (key(name), stream))
-        })
-    }
-
     fn check_streams(&self) {
-        let (mut ids, mut indexed) = (BTreeSet::new(), BTreeMap::new());
+        let (mut ids, mut indexed) = (BTreeSet::new(), SharedMap::default());
         let mut kept = KeptIndex::default();
         for (key, stream) in self.all_streams() {
-            kept.add(&key, stream);
+            let (stream, is_changed) = (&*stream, self.streams.changed.get(&key).is_some());
+            kept.count += usize::from(key.name.is_kept());
+            if is_changed {
+                kept.add_sources(&key, stream);
+            }
             assert_eq!(key == key.kept(stream.id), stream.deletion().is_some(), "a kept stream is named by its id");
             assert!(self.group != GroupId::META, "the meta group holds no streams");
             assert!(ids.insert(stream.id) && stream.id.0 < self.next_stream, "the id of {key} is unique");
@@ -61,11 +56,14 @@ impl State {
             if !self.is_importing() {
                 self.check_snapshots(&key, stream);
             }
-            if stream.presence == Presence::Live && stream.due_at().is_some() {
-                indexed.insert((stream.indexed, stream.id), key);
+            match stream.deadline_entry() {
+                Some(entry) if is_changed => drop(indexed.insert(entry, key)),
+                Some((at, _)) => {
+                    assert!(self.stored.first_deadline.is_some_and(|first| first <= at), "no deadline is missed")
+                }
+                None => {}
             }
         }
-        self.buckets.values().for_each(|bucket| bucket.streams.check());
         assert_eq!(ids.len(), self.stream_count, "the number of streams is right");
         assert_eq!(kept, self.kept, "the index of kept streams is right");
         assert_eq!(indexed, self.deadlines, "the index holds exactly the live streams with a deadline");
@@ -74,9 +72,9 @@ impl State {
     fn check_snapshots(&self, key: &StreamKey, stream: &Stream) {
         if key.name.is_companion() {
             let owner = key.owner();
-            let kept = self.buckets[&key.bucket].streams.walk_kept(&Part::name(owner.name.as_str()), Bound::Unbounded);
+            let kept = self.streams.walk_kept(&key.bucket, &Part::name(owner.name.as_str()), Bound::Unbounded);
             let live = self.stream(&owner).filter(|owner| owner.presence == Presence::Live);
-            let is_named = kept.map(|(_, kept)| &**kept).chain(live).any(|owner| owner.names_upload(&key.name));
+            let is_named = kept.map(|(_, kept)| kept).chain(live.clone()).any(|owner| owner.names_upload(&key.name));
             assert!(is_named || live.is_some(), "an upload belongs to a live or a kept stream");
             assert_eq!(stream.life == Life::Forever, is_named, "an upload lives for ever exactly if it is published");
             assert!(
@@ -148,24 +146,25 @@ impl State {
             bytes += stream.not_offloaded_bytes();
             ids.insert(stream.id);
         }
-        for (turn, gone) in &packs.queue {
+        for (turn, gone) in packs.queue.iter() {
             let Queued::Removed(id) = gone else { continue };
             assert!(*turn <= packs.changes && !ids.contains(id), "a removed stream does not exist");
             waiting.insert(*turn, gone.clone());
         }
-        assert_eq!(waiting, packs.queue, "the queue matches the streams");
+        assert_eq!(waiting, self.queue().collect(), "the queue matches the streams");
+        assert_eq!(waiting.len(), self.queue_len(), "the length of the queue is right");
         assert_eq!(bytes, packs.bytes, "the size of bytes to offload is right");
         assert!(packs.group_changed <= packs.changes, "the number of the change was assigned");
     }
 
     fn check_quotas(&self) {
-        for bucket in self.buckets.values() {
+        for (name, bucket) in &self.buckets {
             for quota in ClusterQuota::ALL {
                 let pool = bucket.pools.get(quota);
                 let limit = bucket.settings.limits.cluster_quota(quota);
                 assert_eq!(pool.is_some(), limit.is_some(), "the meta group has a pool for each quota");
                 if let Some(share) = bucket.shares.get(quota) {
-                    assert_eq!(share.used, self.counting.used(quota, &bucket.streams), "everything is counted");
+                    assert_eq!(share.used, self.counting.used(quota, &self.streams, name), "everything is counted");
                     assert!(share.used <= share.allotted, "used <= allotted");
                 }
             }

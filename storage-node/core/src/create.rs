@@ -64,7 +64,7 @@ pub(crate) fn existing_reply(
     state.expire_if_due(&create.key, effects);
     let stream = state.stream(&create.key)?;
     let (tail, closed) = (stream.tail, stream.closed);
-    if stream.presence == Presence::Live && same_configuration(stream, create) {
+    if stream.presence == Presence::Live && same_configuration(&stream, create) {
         Some(Ok(Reply::Created(Created { new: false, tail, closed, content_type: stream.content_type.clone() })))
     } else {
         Some(Err(Error::StreamExists { tail, closed }))

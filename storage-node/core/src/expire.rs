@@ -4,6 +4,7 @@
 use ursula_common::verb::Reply;
 use ursula_common::{Error, Millis, StreamKey};
 
+use crate::indexes::stored_deadlines;
 use crate::stream::{Life, Presence};
 use crate::{Effect, State, keep, trim};
 
@@ -33,9 +34,12 @@ pub(crate) fn touch(state: &mut State, key: &StreamKey, effects: &mut Vec<Effect
 
 /// Removes expired streams, expired records of other streams, and idle sessions.
 pub(crate) fn expire(state: &mut State, effects: &mut Vec<Effect>) -> Result<Reply, Error> {
+    let reader = state.streams.reader.clone();
+    let mut stored = stored_deadlines(&reader, state.stored.first_deadline);
     for _ in 0..EXPIRE_STREAMS_MAX {
-        let Some(entry) = state.deadlines.first_entry().filter(|entry| entry.key().0 <= state.now) else { break };
-        let ((_, id), key) = entry.remove_entry();
+        state.pull_due(&mut stored);
+        let Some((&(at, id), _)) = state.deadlines.first().filter(|((at, _), _)| *at <= state.now) else { break };
+        let Some(key) = state.deadlines.remove(&(at, id)) else { break };
         let now = state.now;
         let Some(stream) = state.stream_mut(&key) else { continue };
         if stream.due(now) {
@@ -51,6 +55,8 @@ pub(crate) fn expire(state: &mut State, effects: &mut Vec<Effect>) -> Result<Rep
             state.deadlines.insert((at, id), key);
         }
     }
+    state.pull_due(&mut stored);
+    state.streams.reader.checked(reader.failure.take().map_or(Ok(()), Err));
     state.sessions.expire(state.now);
     Ok(Reply::Done)
 }
@@ -58,7 +64,7 @@ pub(crate) fn expire(state: &mut State, effects: &mut Vec<Effect>) -> Result<Rep
 impl State {
     /// When the leader should propose `Op::Expire` next. It may be too early, never too late.
     pub fn next_expiry(&self) -> Option<Millis> {
-        let streams = self.deadlines.first_key_value().map(|((at, _), _)| *at);
-        streams.into_iter().chain(self.sessions.next_expiry()).min()
+        let streams = self.deadlines.first().map(|((at, _), _)| *at);
+        streams.into_iter().chain(self.stored.first_deadline).chain(self.sessions.next_expiry()).min()
     }
 }

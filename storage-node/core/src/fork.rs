@@ -5,6 +5,8 @@
 //! repeated grant or release has no further effect. Released references are remembered for a while: a delayed
 //! request must not take one again, because it would never be released.
 
+use std::sync::Arc;
+
 use ursula_common::limits::{FORK_DEPTH_MAX, FORKS_MAX};
 use ursula_common::placement::slot_of;
 use ursula_common::verb::{AcquireFork, Created, ForkLink, ForkPoint, ForkRef, Reply};
@@ -90,16 +92,16 @@ pub(crate) fn release(state: &mut State, fork_ref: ForkRef, effects: &mut Vec<Ef
     let ForkRef { source, fork, fork_id } = fork_ref;
     let id = (fork, fork_id);
     let source = state.source_of(&id, &source);
-    state.kept.sources.remove(&id);
     if state.stream(&source).is_some_and(|stream| stream.has_fork(&id)) {
         trim::change(state, &source, effects, |stream| stream.remove_fork(&id));
     }
+    state.kept.sources.remove(&id);
     if !was_released(state, &id) {
-        state.released_forks.push_back(id);
+        Arc::make_mut(&mut state.released_forks).push_back(id);
         state.mark_group_changed();
     }
     if state.released_forks.len() > RELEASED_MAX {
-        state.released_forks.pop_front();
+        Arc::make_mut(&mut state.released_forks).pop_front();
     }
     if state.stream(&source).is_some_and(|stream| stream.presence != Presence::Live && !stream.has_forks()) {
         state.remove_stream(&source, effects);

@@ -10,10 +10,8 @@ use ursula_common::packs::PackRef;
 use ursula_common::verb::{EndImport, Import as More, ImportRun, Op, Reply};
 use ursula_common::{Error, GroupId, StreamId};
 
-use crate::keep::KeptIndex;
 use crate::offload::Packs;
 use crate::stream::{Presence, Stream};
-use crate::streams::Streams;
 use crate::{State, StreamMetadata, pack_metadata};
 
 /// The state of an import, running or ended.
@@ -87,13 +85,9 @@ pub(crate) fn begin(state: &mut State, run: ImportRun) -> Result<Reply, Error> {
             return Err(refused(state.group, "it has, or had, streams of its own: restore into a new cluster"));
         }
     }
-    for bucket in state.buckets.values_mut() {
-        bucket.streams = Streams::default();
-        bucket.shares.clear();
-    }
+    state.buckets.values_mut().for_each(|bucket| bucket.shares.clear());
     (state.stream_count, state.next_stream) = (0, 1);
-    state.deadlines.clear();
-    state.kept = KeptIndex::default();
+    state.forget_streams();
     let packs = state.packs.get_or_insert_with(Box::<Packs>::default);
     let (newest, pack_times) = (packs.catalogue.newest().copied(), packs.have_times);
     state.import = Some(Box::new(Import { run, ended: false, packs: Vec::new() }));

@@ -3,7 +3,7 @@
 //!
 //! Links between forks and sources, and the companions of snapshots, always have the names that clients know.
 
-use std::collections::BTreeMap;
+use std::borrow::Cow;
 use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,9 +13,8 @@ use ursula_common::selection::Part;
 use ursula_common::verb::{Created, Incarnation, Reply, StreamInfo};
 use ursula_common::{BucketName, Error, Millis, StreamId, StreamKey, StreamKind, StreamName};
 
-use crate::offload::Queued;
 use crate::stream::{ForkId, Presence, Stream};
-use crate::{Effect, State, StreamEvent, publish};
+use crate::{Effect, SharedMap, State, StreamEvent, publish};
 
 /// The deletion of a kept stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,24 +32,22 @@ impl Deletion {
 }
 
 /// An index of the kept streams of a group. Derived from the streams.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct KeptIndex {
     pub(crate) count: usize,
-    /// The source of each fork whose source is kept.
-    pub(crate) sources: BTreeMap<ForkId, StreamKey>,
+    /// The source of each fork whose source is kept. Only changed sources: see `indexes.rs`.
+    pub(crate) sources: SharedMap<ForkId, StreamKey>,
 }
 
 impl KeptIndex {
-    pub(crate) fn add(&mut self, key: &StreamKey, stream: &Stream) {
+    pub(crate) fn add_sources(&mut self, key: &StreamKey, stream: &Stream) {
         if key.name.is_kept() {
-            self.count += 1;
             self.sources.extend(stream.forks().map(|fork| (fork.clone(), key.clone())));
         }
     }
 
-    pub(crate) fn remove(&mut self, key: &StreamKey, stream: &Stream) {
+    pub(crate) fn remove_sources(&mut self, key: &StreamKey, stream: &Stream) {
         if key.name.is_kept() {
-            self.count -= 1;
             stream.forks().for_each(|fork| drop(self.sources.remove(fork)));
         }
     }
@@ -75,7 +72,7 @@ pub(crate) fn undelete(state: &mut State, wanted: &Incarnation, effects: &mut Ve
         Created { new, tail: stream.tail, closed: stream.closed, content_type }
     };
     if let Some(stream) = state.stream(key).filter(|stream| stream.id == *id && stream.presence == Presence::Live) {
-        return Ok(Reply::Created(reply(stream, false)));
+        return Ok(Reply::Created(reply(&stream, false)));
     }
     let kept = key.kept(*id);
     let created = match state.live_stream(&kept, effects) {
@@ -110,33 +107,34 @@ pub(crate) fn erase(state: &mut State, wanted: &Incarnation, effects: &mut Vec<E
 
 /// Applies a new setting of a bucket to the streams that it keeps.
 pub(crate) fn reschedule(state: &mut State, bucket: &BucketName, seconds: Option<u32>) {
-    let Some(known) = state.buckets.get(bucket) else { return };
-    let kept = known.streams.walk_kept(&Part::prefix(""), Bound::Unbounded).filter_map(|(name, stream)| {
-        let deletion = stream.deletion().filter(|_| stream.presence == Presence::Live && !stream.due(state.now))?;
-        Some((StreamKey { bucket: bucket.clone(), name: name.clone() }, Deletion::new(deletion.at, seconds)))
-    });
-    for (key, deletion) in kept.collect::<Vec<_>>() {
-        rename(state, &key, &key, |stream| stream.set_deletion(Some(deletion)));
-    }
+    let all = Part::prefix("");
+    state.change_each(
+        bucket,
+        |streams, from| streams.walk_kept(bucket, &all, from),
+        |state, key| {
+            let stream = state.stream(key).filter(|stream| stream.presence == Presence::Live && !stream.due(state.now));
+            if let Some(Deletion { at, .. }) = stream.and_then(|stream| stream.deletion()) {
+                rename(state, key, key, |stream| stream.set_deletion(Some(Deletion::new(at, seconds))));
+            }
+        },
+    );
 }
 
 /// Moves a live stream to a name that is free, and changes its deadline.
 fn rename(state: &mut State, from: &StreamKey, to: &StreamKey, change: impl FnOnce(&mut Stream)) {
-    let Some(bucket) = state.buckets.get_mut(&from.bucket) else { return };
-    let Some(mut shared) = bucket.streams.remove(&from.name) else { return };
+    state.pull(from);
+    let Some(mut shared) = state.streams.take(from) else { return };
     let stream = Arc::make_mut(&mut shared);
-    state.kept.remove(from, stream);
+    state.kept.remove_sources(from, stream);
+    state.kept.count = state.kept.count + usize::from(to.name.is_kept()) - usize::from(from.name.is_kept());
     state.deadlines.remove(&(stream.indexed, stream.id));
     change(stream);
     stream.indexed = stream.due_at().unwrap_or_default();
-    state.deadlines.extend(stream.due_at().map(|due| ((due, stream.id), to.clone())));
-    state.kept.add(to, stream);
     if let Some(packs) = &mut state.packs {
-        packs.mark_changed(to, stream, 0);
         // The turn stays, because a pack that is being made may have it.
-        packs.queue.extend(stream.offload.as_ref().map(|offload| (offload.turn, Queued::Stream(to.clone()))));
+        packs.mark_changed(to, stream, 0);
     }
-    bucket.streams.insert(&to.name, shared);
+    state.add_changed(to, shared);
 }
 
 /// A question for the streams that have or had some names.
@@ -180,7 +178,7 @@ pub struct StoredPage {
 
 impl State {
     /// The stream with this id that has or had the name, and the key under which it is stored.
-    pub(crate) fn incarnation(&self, key: &StreamKey, id: StreamId) -> Option<(StreamKey, &Stream)> {
+    pub(crate) fn incarnation(&self, key: &StreamKey, id: StreamId) -> Option<(StreamKey, Cow<'_, Stream>)> {
         let at = |key: StreamKey| self.stream(&key).filter(|stream| stream.id == id).map(|stream| (key, stream));
         at(key.clone()).or_else(|| at(if key.name.is_kept() { key.owner() } else { key.kept(id) }))
     }
@@ -188,7 +186,7 @@ impl State {
     /// Where the source of a fork is stored now, if it holds the reference; otherwise `named`.
     pub(crate) fn source_of(&self, fork: &ForkId, named: &StreamKey) -> StreamKey {
         let undeleted = || Some(named.owner()).filter(|key| self.stream(key).is_some_and(|it| it.has_fork(fork)));
-        self.kept.sources.get(fork).cloned().or_else(undeleted).unwrap_or_else(|| named.clone())
+        self.kept_source(fork).or_else(undeleted).unwrap_or_else(|| named.clone())
     }
 
     /// Lists streams of clients, including those that only forks need. Looks at a limited number of them.
@@ -198,21 +196,21 @@ impl State {
     pub fn list_stored(&self, query: &StoredQuery, now: Millis) -> Result<StoredPage, Error> {
         self.check_open()?;
         let StoredQuery { bucket, part, kept, after, id, limit } = query;
-        let streams = &self.buckets.get(bucket).ok_or(Error::BucketNotFound)?.streams;
+        let streams = self.streams_of(bucket)?;
         let (now, mut page, mut room) = (self.now.max(now), StoredPage::default(), LIST_ITEMS_MAX as usize);
         if let Some(id) = id {
             let key = StreamKey::parse(bucket.as_str(), &part.text).map_err(|_| Error::Malformed)?;
             let found = self.incarnation(&key, *id);
-            page.streams.extend(found.map(|(key, stream)| stored(&key.name, stream, now, &mut room)));
+            page.streams.extend(found.map(|(key, stream)| stored(&key.name, &stream, now, &mut room)));
             return Ok(page);
         }
-        let (kind, walk): (_, &mut dyn Iterator<Item = _>) = match kept {
-            true => (StreamKind::Kept, &mut streams.walk_kept(part, Bound::Excluded(after))),
-            false => (StreamKind::Client, &mut streams.walk(part, Bound::Excluded(after))),
+        let (kind, walk) = match kept {
+            true => (StreamKind::Kept, streams.walk_kept(bucket, part, Bound::Excluded(after))),
+            false => (StreamKind::Client, streams.walk(bucket, part, Bound::Excluded(after))),
         };
         for (searched, (name, stream)) in (1..).zip(walk) {
             if name.kind() == kind {
-                page.streams.push(stored(name, stream, now, &mut room));
+                page.streams.push(stored(&name, &stream, now, &mut room));
             }
             if page.streams.len() >= *limit || searched == SEARCHED_STREAMS_MAX {
                 page.next = Some(name.clone());

@@ -2,22 +2,27 @@
 //!
 //! Pure: the same commands give the same state, answers and effects on every replica. Time comes with each
 //! command. The state holds the metadata of streams; their bytes leave as effects. There is no clock,
-//! randomness, file, network or unordered map.
+//! randomness, file, network or unordered map. The host may keep streams that are not in use in [`Tables`].
 
 mod append;
 mod attributes;
 mod batch;
 mod bucket;
+mod by_id;
 mod check;
 mod cluster;
 mod codec;
 mod command;
 mod create;
+mod entries;
 mod expire;
 mod find;
+mod flush;
 mod fork;
 mod import;
+mod indexes;
 mod keep;
+mod loading;
 mod offload;
 mod pack_metadata;
 mod producers;
@@ -30,28 +35,37 @@ mod renumber;
 mod retained;
 mod saga;
 mod session;
+mod shared_map;
 mod snapshot;
 mod state;
 mod stream;
 mod stream_snapshots;
 mod streams;
+mod tables;
 mod trim;
 mod writes;
 
 pub use batch::{Proposed, decode_batch, encode_batch, encode_proposed};
+pub use by_id::{StreamBounds, StreamsById};
 pub use cluster::change_cluster;
 pub use codec::CodecError;
 pub use command::{Answer, Command, Destination, Effect, Message, Origin, StreamEvent};
+pub use entries::filter_key;
 pub use find::FindQuery;
+pub use flush::StreamMemory;
 pub use keep::{Deletion, StoredPage, StoredQuery, StoredStream};
+pub use loading::{Loaded, Loader, Needs};
 pub use offload::{OffloadLag, OffloadProgress, OffloadTarget, PackPlan, PlannedStream, Replaced, merge_metadata};
 pub use offload::{OffloadedStream, PackInventory};
 pub use pack_metadata::{PackMetadata, StreamMetadata, encode_stream_metadata};
 pub use purge::{GroupPurge, Purge, Purges, Requests, StorePurge};
-pub use query::{ChangedStreams, Stats, StreamRange};
+pub use query::{ChangedQuery, ChangedStreams, Stats, StreamRange};
 pub use quota::share::MissingAllotment;
+pub use shared_map::SharedMap;
 pub use snapshot::snapshot_time;
 pub use state::State;
+pub use streams::Evicted;
+pub use tables::{Change, Changes, Cursor, Tables};
 
 #[cfg(test)]
 mod tests;

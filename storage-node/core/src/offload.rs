@@ -7,7 +7,7 @@ mod plan;
 mod progress;
 mod rebuild;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use ursula_common::packs::{Catalogue, OffloadWatermark};
@@ -15,8 +15,7 @@ use ursula_common::verb::{Ack, CommitPack, PackedStream, Reply};
 use ursula_common::{Error, Offset, StreamId, StreamKey};
 
 use crate::stream::Stream;
-use crate::{Effect, State, publish};
-
+use crate::{Effect, SharedMap, State, publish};
 pub(crate) use compaction::{REPLACED_MAX, REPLACED_MORE_MAX, confirm_deleted, merge};
 pub use compaction::{Replaced, merge_metadata};
 pub use plan::{PackPlan, PlannedStream};
@@ -30,15 +29,15 @@ pub(crate) struct Packs {
     pub(crate) catalogue: Arc<Catalogue>,
     /// The last number that was assigned, to a change or to a turn in the queue.
     pub(crate) changes: u64,
-    /// What the next packs must take, by turn.
-    pub(crate) queue: BTreeMap<u64, Queued>,
+    /// What the next packs must take, by turn. Of the streams only changed ones: see [`State::queue`].
+    pub(crate) queue: SharedMap<u64, Queued>,
     /// Size of the needed bytes that are not in packs.
     pub(crate) bytes: u64,
     /// The last change outside of streams: to buckets, sagas, released references or the cluster. 0 if a pack
     /// has it.
     pub(crate) group_changed: u64,
     /// Replaced objects that may still be in the store, oldest first.
-    pub(crate) replaced: VecDeque<Replaced>,
+    pub(crate) replaced: Arc<VecDeque<Replaced>>,
     /// Whether new packs contain commit times. Versions that do not know
     /// [`Op::EnablePackTimes`](ursula_common::verb::Op::EnablePackTimes) cannot read such packs.
     pub(crate) have_times: bool,
@@ -164,13 +163,6 @@ impl Packs {
         }
         self.bytes -= left - stream.not_offloaded_bytes();
     }
-
-    /// A copy without the streams in the queue, for each stream knows its turn.
-    pub(crate) fn without_streams(&self) -> Packs {
-        let removed = self.queue.iter().filter(|(_, waiting)| matches!(waiting, Queued::Removed(_)));
-        let queue = removed.map(|(turn, waiting)| (*turn, waiting.clone())).collect();
-        Packs { catalogue: self.catalogue.clone(), queue, replaced: self.replaced.clone(), ..*self }
-    }
 }
 
 impl State {
@@ -178,10 +170,10 @@ impl State {
     pub fn offload_lag(&self) -> Option<OffloadLag> {
         let packs = self.packs.as_ref()?;
         Some(OffloadLag {
-            streams: packs.queue.len(),
+            streams: self.queue_len(),
             bytes: packs.bytes,
             next: packs.catalogue.next(),
-            due: !packs.queue.is_empty() || packs.group_changed > 0,
+            due: self.queue_len() > 0 || packs.group_changed > 0,
         })
     }
 
@@ -195,22 +187,12 @@ impl State {
         self.packs.as_ref().is_some_and(|packs| packs.have_times)
     }
 
-    /// Streams with needed bytes that are not offloaded, and where those begin.
-    pub fn unoffloaded(&self) -> impl Iterator<Item = (StreamId, Offset)> {
-        let streams = self.packs.iter().flat_map(|packs| packs.queue.values()).filter_map(|waiting| match waiting {
-            Queued::Stream(key) => self.stream(key),
-            Queued::Removed(_) => None,
-        });
-        streams.filter(|stream| stream.not_offloaded_bytes() > 0).map(|stream| (stream.id, stream.offload_start()))
-    }
-
     /// Notes a change of a stream that is not an append.
     pub(crate) fn mark_changed(&mut self, key: &StreamKey) {
-        let Some(mut packs) = self.packs.take() else { return };
-        if let Some(stream) = self.stream_mut(key) {
+        self.pull(key);
+        if let (Some(packs), Some(stream)) = (&mut self.packs, self.streams.changed_mut(key)) {
             packs.mark_changed(key, stream, 0);
         }
-        self.packs = Some(packs);
     }
 
     /// Notes a change outside of streams.
@@ -226,13 +208,19 @@ pub(crate) fn enable(state: &mut State) -> Result<Reply, Error> {
     if state.packs.is_some() {
         return Ok(Reply::Done);
     }
-    let mut packs = Box::<Packs>::default();
-    for (bucket, known) in &mut state.buckets {
-        for (name, stream) in known.streams.all_mut() {
-            packs.add(&StreamKey { bucket: bucket.clone(), name: name.clone() }, Arc::make_mut(stream));
-        }
+    state.packs = Some(Box::default());
+    for bucket in state.buckets.keys().cloned().collect::<Vec<_>>() {
+        state.change_each(
+            &bucket,
+            |streams, from| streams.all(&bucket, from),
+            |state, key| {
+                state.pull(key);
+                if let (Some(packs), Some(stream)) = (&mut state.packs, state.streams.changed_mut(key)) {
+                    packs.add(key, stream);
+                }
+            },
+        );
     }
-    state.packs = Some(packs);
     state.mark_group_changed();
     Ok(Reply::Done)
 }
@@ -250,6 +238,7 @@ pub(crate) fn enable_times(state: &mut State) -> Result<Reply, Error> {
 /// or its number is taken.
 pub(crate) fn commit(state: &mut State, commit: CommitPack, effects: &mut Vec<Effect>) -> Result<Reply, Error> {
     let CommitPack { pack, as_of, streams } = commit;
+    state.pull_turns(streams.iter().map(|packed| packed.turn));
     let Some(mut packs) = state.packs.take() else { return Err(Error::Malformed) };
     let is_next = pack.first == packs.catalogue.next() && pack.last == pack.first && as_of <= packs.changes;
     let fits = is_next
@@ -264,7 +253,7 @@ pub(crate) fn commit(state: &mut State, commit: CommitPack, effects: &mut Vec<Ef
     for packed in streams {
         match packs.queue.remove(&packed.turn) {
             Some(Queued::Stream(key)) => {
-                if let Some(stream) = state.stream_mut(&key) {
+                if let Some(stream) = state.streams.changed_mut(&key) {
                     if stream.snapshots().is_some() || key.name.is_companion() {
                         published.push(key.owner());
                     }

@@ -58,13 +58,7 @@ pub(crate) fn decode(records: Bytes) -> Result<PackMetadata, CodecError> {
     let state = State::decode(records)?;
     let buckets = state.buckets.iter().map(|(name, bucket)| (name.clone(), bucket.settings)).collect();
     let removed = state.removed_streams().collect();
-    let streams = state.buckets.iter().flat_map(|(bucket, known)| {
-        known.streams.all().map(|(name, stream)| StreamMetadata {
-            key: StreamKey { bucket: bucket.clone(), name: name.clone() },
-            stream: stream.clone(),
-        })
-    });
-    let streams = streams.collect();
+    let streams = state.changed_streams().map(|(key, stream)| StreamMetadata { key, stream: stream.clone() }).collect();
     let State { group, now, next_stream, cluster, writes_stopped, .. } = state;
     Ok(PackMetadata {
         group,

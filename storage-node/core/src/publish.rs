@@ -139,7 +139,8 @@ fn settle(state: &mut State, key: &StreamKey, effects: &mut Vec<Effect>) {
 }
 
 fn unneeded(state: &State, key: &StreamKey) -> Vec<u64> {
-    let snapshots = state.stream(key).and_then(Stream::snapshots);
+    let stream = state.stream(key);
+    let snapshots = stream.as_deref().and_then(Stream::snapshots);
     snapshots.map(|all| all.unneeded(|known| state.is_restorable(key, known))).unwrap_or_default()
 }
 
@@ -164,7 +165,7 @@ impl State {
     /// Whether a restore finds this snapshot, if the stream is restored as its newest metadata in packs describes it.
     pub(crate) fn is_restorable(&self, key: &StreamKey, published: &PublishedSnapshot) -> bool {
         let companion = || self.stream(&key.companion(published.info.upload));
-        self.packs.is_none() || published.since == 0 && companion().is_some_and(Stream::is_offloaded)
+        self.packs.is_none() || published.since == 0 && companion().is_some_and(|companion| companion.is_offloaded())
     }
 
     /// Removes the companions of a stream that has ended. Other published ones of its name belong to kept streams.
@@ -187,9 +188,8 @@ impl State {
     }
 
     fn companions(&self, key: &StreamKey, is_wanted: impl Fn(&StreamName, &Stream) -> bool) -> Vec<StreamKey> {
-        let all = self.buckets.get(&key.bucket).into_iter().flat_map(|bucket| bucket.streams.companions(&key.name));
-        let wanted = all.filter(|(name, companion)| is_wanted(name, companion));
-        wanted.map(|(name, _)| StreamKey { bucket: key.bucket.clone(), name: name.clone() }).collect()
+        let wanted = self.streams.companions(key).filter(|(name, companion)| is_wanted(name, companion));
+        wanted.map(|(name, _)| StreamKey { bucket: key.bucket.clone(), name }).collect()
     }
 }
 

@@ -102,11 +102,11 @@ impl State {
     /// Drops everything from the metadata of a pack that names forks: it would keep their names for as long as the object
     /// exists. A restore finds the forks of a source through their own links, and continues no saga.
     pub(crate) fn drop_fork_names(&mut self) {
-        self.released_forks.clear();
+        self.released_forks = Arc::default();
         self.sagas.running.retain(|_, saga| matches!(saga, Saga::Bucket(_) | Saga::Collect(_)));
-        let streams = self.buckets.values_mut().flat_map(|bucket| bucket.streams.all_mut());
-        for (_, stream) in streams.filter(|(_, stream)| stream.has_forks()) {
-            let forks = &mut Arc::make_mut(stream).rare_mut().forks;
+        let sources = self.all_streams().filter(|(_, stream)| stream.has_forks()).map(|(key, _)| key);
+        for key in sources.collect::<Vec<_>>() {
+            let Some(forks) = self.stream_mut(&key).map(|stream| &mut stream.rare_mut().forks) else { continue };
             *forks = forks.iter().map(|(id, start)| (fork::anonymous(id), *start)).collect();
         }
     }
@@ -117,7 +117,7 @@ impl State {
         let has_names = |stream: &Stream| stream.forks().any(is_named);
         !self.released_forks.is_empty()
             || self.has_fork_sagas(self.last_saga())
-            || self.buckets.values().flat_map(|bucket| bucket.streams.all()).any(|(_, stream)| has_names(stream))
+            || self.all_streams().any(|(_, stream)| has_names(&stream))
     }
 }
 
@@ -153,7 +153,7 @@ pub(crate) fn step(state: &mut State, step: PurgeStep) -> Result<Reply, Error> {
         PurgeStep::Mark(number) | PurgeStep::MarkWithStore(number) if number > own.number => {
             let has_objects = step == PurgeStep::MarkWithStore(number) && state.packs.is_some();
             *own = GroupPurge { number, store: if has_objects { StorePurge::Rewrite } else { StorePurge::Done } };
-            state.released_forks.iter_mut().for_each(|id| *id = fork::anonymous(id));
+            Arc::make_mut(&mut state.released_forks).iter_mut().for_each(|id| *id = fork::anonymous(id));
         }
         PurgeStep::Rewritten(number) if *own == (GroupPurge { number, store: StorePurge::Rewrite }) => {
             own.store = StorePurge::Delete(now);

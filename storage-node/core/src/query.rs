@@ -4,17 +4,21 @@ use std::ops::Bound;
 
 use ursula_common::limits::{LIST_ITEMS_MAX, SEARCHED_STREAMS_MAX};
 use ursula_common::selection::Part;
-use ursula_common::verb::{Ack, BucketSettings, Lifetime, SnapshotInfo, StreamInfo};
+use ursula_common::verb::{Ack, BucketSettings, Lifetime, Sieve, SnapshotInfo, StreamInfo};
 use ursula_common::{BucketName, Error, Millis, Offset, Selection, StreamId, StreamKey, StreamName};
 
 use crate::State;
+use crate::entries::{LARGE_BYTES, Term};
 use crate::retained::Retained;
 use crate::state::Bucket;
 use crate::stream::{Presence, Stream};
+use crate::streams::Streams;
 
 /// A read renews a sliding time to live only after 1/16 of it, or after [`TOUCH_MS_MAX`] if that is shorter.
 const TOUCH_PART: u64 = 16;
 const TOUCH_MS_MAX: u64 = 1000;
+/// The same for a reader that waits at the tail. It renews the time once more when it leaves.
+const TAILED_TOUCH_MS_MAX: u64 = 60_000;
 
 /// A range of bytes of one stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,6 +29,19 @@ pub struct StreamRange {
     pub start: Offset,
     /// The offset after the last byte; greater than `start`.
     pub end: Offset,
+}
+
+/// A question for the streams that changed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ChangedQuery {
+    /// The names.
+    pub selection: Selection,
+    /// The streams were created, appended to or closed at or after this time. Some were only read since then.
+    pub since: Millis,
+    /// The first name of the answer.
+    pub from: String,
+    /// The streams that are needed.
+    pub sieve: Sieve,
 }
 
 /// A part of the streams that changed, in the order of their names.
@@ -60,8 +77,7 @@ impl State {
     pub fn info(&self, key: &StreamKey, now: Millis) -> Result<StreamInfo, Error> {
         self.check_open()?;
         let now = self.now.max(now);
-        let bucket = self.buckets.get(&key.bucket).ok_or(Error::BucketNotFound)?;
-        let stream = bucket.streams.get(&key.name).ok_or(Error::StreamNotFound)?;
+        let stream = self.streams_of(&key.bucket)?.get(key).ok_or(Error::StreamNotFound)?;
         match stream.presence {
             Presence::Deleted | Presence::Expired => Err(Error::StreamGone),
             Presence::Live if !stream.due(now) => Ok(stream.info(stream.earliest(now))),
@@ -88,7 +104,8 @@ impl State {
     /// Those of [`State::info`].
     pub fn snapshots(&self, key: &StreamKey, now: Millis) -> Result<Vec<(SnapshotInfo, Millis)>, Error> {
         let earliest = self.info(key, now)?.earliest;
-        let visible = self.stream(key).and_then(Stream::snapshots).into_iter().flat_map(|all| all.visible());
+        let stream = self.stream(key);
+        let visible = stream.as_deref().and_then(Stream::snapshots).into_iter().flat_map(|all| all.visible());
         let time =
             |upload| self.stream(&key.companion(upload)).map_or(Millis::default(), |companion| companion.touched);
         let usable = visible.filter(|known| known.info.at >= earliest);
@@ -103,9 +120,9 @@ impl State {
         base.is_retired.then(|| base.info.clone())
     }
 
-    /// The forks of a stream, also of a deleted one, in order.
-    pub fn forks(&self, key: &StreamKey) -> impl Iterator<Item = &StreamKey> {
-        self.stream(key).into_iter().flat_map(Stream::forks).map(|(key, _)| key)
+    /// The first forks of a stream, also of a deleted one, in order.
+    pub fn forks(&self, key: &StreamKey, count: usize) -> Vec<StreamKey> {
+        self.stream(key).iter().flat_map(|stream| stream.forks()).take(count).map(|(key, _)| key.clone()).collect()
     }
 
     /// The first of an incarnation's own offsets that readers or forks need; `None` if the incarnation does not
@@ -114,16 +131,20 @@ impl State {
         self.incarnation(key, id).map(|(_, stream)| stream.floor())
     }
 
-    /// The floors of at most `count` streams with names after `after`, and the last of these names unless the list is complete.
-    pub fn floors(&self, after: Option<&StreamKey>, count: usize) -> (Vec<(StreamId, Offset)>, Option<StreamKey>) {
-        self.offsets_after(after, count, Stream::floor)
-    }
-
     /// Whether a read should renew the sliding time to live with `Op::Touch`.
     pub fn needs_touch(&self, key: &StreamKey, now: Millis) -> bool {
+        self.is_touch_due(key, now, TOUCH_MS_MAX)
+    }
+
+    /// The same for a reader that still waits at the tail.
+    pub fn needs_touch_while_tailed(&self, key: &StreamKey, now: Millis) -> bool {
+        self.is_touch_due(key, now, TAILED_TOUCH_MS_MAX)
+    }
+
+    fn is_touch_due(&self, key: &StreamKey, now: Millis, step_ms_max: u64) -> bool {
         let Some(stream) = self.stream(key) else { return false };
         let Lifetime::Ttl(seconds) = stream.lifetime() else { return false };
-        let step = (seconds * 1000 / TOUCH_PART).min(TOUCH_MS_MAX);
+        let step = (seconds * 1000 / TOUCH_PART).min(step_ms_max);
         let age = now.0.saturating_sub(stream.touched.0);
         stream.presence == Presence::Live && !stream.due(self.now.max(now)) && age >= step
     }
@@ -177,59 +198,53 @@ impl State {
         now: Millis,
     ) -> Result<Vec<(StreamName, StreamInfo)>, Error> {
         self.check_open()?;
-        let streams = &self.buckets.get(bucket).ok_or(Error::BucketNotFound)?.streams;
+        let streams = self.streams_of(bucket)?;
         let now = self.now.max(now);
         let part = Part::prefix(prefix);
-        let live = streams.walk(&part, Bound::Excluded(after)).filter(|(name, stream)| is_listed(name, stream, now));
-        Ok(live.take(limit).map(|(name, stream)| (name.clone(), stream.info(stream.earliest(now)))).collect())
+        let live =
+            streams.walk(bucket, &part, Bound::Excluded(after)).filter(|(name, stream)| is_listed(name, stream, now));
+        Ok(live.take(limit).map(|(name, stream)| (name, stream.info(stream.earliest(now)))).collect())
     }
 
-    /// The selected streams that were created, appended to or closed at or after `since`, and some that were only read
-    /// since then. Begins at the name `from`, and looks at a limited number of streams.
+    /// The selected streams that changed. Looks at a limited number of streams.
     ///
     /// # Errors
     /// [`Error::BucketNotFound`]; [`Error::Restoring`].
-    pub fn changed(
-        &self,
-        selection: &Selection,
-        since: Millis,
-        from: &str,
-        now: Millis,
-    ) -> Result<ChangedStreams, Error> {
+    pub fn changed(&self, query: &ChangedQuery, now: Millis) -> Result<ChangedStreams, Error> {
         self.check_open()?;
-        let streams = &self.buckets.get(selection.bucket()).ok_or(Error::BucketNotFound)?.streams;
-        let now = self.now.max(now);
-        let mut found = ChangedStreams::default();
-        let mut searched = 0;
-        for part in selection.parts() {
-            for (name, stream) in streams.walk(part, Bound::Included(from)) {
-                if searched == SEARCHED_STREAMS_MAX || found.streams.len() == LIST_ITEMS_MAX as usize {
-                    found.next = Some(name.clone());
-                    return Ok(found);
-                }
-                searched += 1;
-                if is_listed(name, stream, now) && stream.touched >= since {
-                    found.streams.push((name.clone(), stream.info(stream.earliest(now))));
-                }
+        let ChangedQuery { ref selection, since, ref from, sieve } = *query;
+        let (bucket, now) = (selection.bucket(), self.now.max(now));
+        let (streams, mut found) = (self.streams_of(bucket)?, ChangedStreams::default());
+        let walk = |part| match (since, sieve) {
+            (Millis(0), Sieve::Large(LARGE_BYTES..)) => streams.walk_term(bucket, Term::Large, part, from),
+            (Millis(0), Sieve::Open) => streams.walk_term(bucket, Term::Open, part, from),
+            _ => streams.walk_since(bucket, part, Bound::Included(from), since),
+        };
+        for (searched, (name, stream)) in selection.parts().iter().flat_map(walk).enumerate() {
+            if searched == SEARCHED_STREAMS_MAX || found.streams.len() == LIST_ITEMS_MAX as usize {
+                found.next = Some(name);
+                break;
+            }
+            let is_wanted = match sieve {
+                Sieve::All => true,
+                Sieve::Large(bytes_min) => name.kind().is_visible() && stream.is_large(bytes_min),
+                Sieve::Open => name.kind().is_visible() && !stream.closed,
+            };
+            if is_wanted && is_listed(&name, &stream, now) && stream.touched >= since {
+                found.streams.push((name, stream.info(stream.earliest(now))));
             }
         }
         Ok(found)
     }
 
+    /// The streams, if a bucket exists.
+    pub(crate) fn streams_of(&self, bucket: &BucketName) -> Result<&Streams, Error> {
+        self.buckets.get(bucket).map(|_| &self.streams).ok_or(Error::BucketNotFound)
+    }
+
     /// The time of the last command. It never goes back.
     pub fn now(&self) -> Millis {
         self.now
-    }
-
-    /// The streams' own bytes that readers or forks need and that are not offloaded.
-    pub fn unoffloaded_ranges(&self) -> impl Iterator<Item = StreamRange> {
-        let streams = self.buckets.values().flat_map(|bucket| bucket.streams.all());
-        let ranges = streams.map(|(_, stream)| StreamRange {
-            stream: stream.id,
-            start: stream.offload_start(),
-            end: stream.tail,
-        });
-        ranges.filter(|range| range.start < range.end)
     }
 
     /// What the group holds, in numbers.

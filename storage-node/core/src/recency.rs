@@ -1,269 +1,180 @@
-//! Finds the streams with the latest appends, among all of a bucket or among those with a prefix.
-//!
-//! The index has the stamp of each stream, in the order of the names, in blocks and sections of blocks that know their greatest stamp.
-//! That takes about ten bytes for each stream, and an append overwrites three numbers. A tree sorted by time would take four times as
-//! much, and could not skip the streams of other prefixes. See `docs/adr/0047-recent-streams.md`.
+//! Finds streams of clients through their [terms](Term): the latest ones of a folder, and those with an attribute. The results are
+//! candidates, whose records the caller checks. See `docs/adr/0047-recent-streams.md`.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
-use std::ops::Bound::{Excluded, Included, Unbounded};
-use std::sync::Arc;
+use std::collections::{BTreeSet, BinaryHeap};
+use std::ops::Bound::{self, Unbounded};
 
-use ursula_common::name::FIRST_NAME;
-use ursula_common::{Selection, Stamp, StreamName};
+use ursula_common::selection::Part;
+use ursula_common::{BucketName, Millis, Selection, Stamp, StreamName};
 
-use crate::stream::Stream;
+use crate::entries::{self, Term};
+use crate::stream::{Presence, Stream};
+use crate::streams::{Streams, Walk, merged};
 
-/// A block with more stamps is split.
-const BLOCK_MAX: usize = if cfg!(test) { 4 } else { 128 };
-/// A section with more blocks is split.
-const SECTION_MAX: usize = if cfg!(test) { 2 } else { 64 };
-/// A block grows by this many stamps. Doubling would waste more memory than the stamps need.
-const GROWTH: usize = 8;
+/// Of several terms, the one whose entry with this number is oldest counts as the rarest.
+const PROBED: usize = if cfg!(test) { 2 } else { 256 };
+/// A term with more streams is frequent: a walk by names meets them often enough.
+const RARE_MAX: usize = if cfg!(test) { 4 } else { 16 << 10 };
+/// Reading a record takes about as long as passing this many entries of a term.
+const POSTINGS_PER_RECORD: usize = if cfg!(test) { 2 } else { 8 };
+/// The places that a walk by names keeps.
+const SORTED_MAX: usize = if cfg!(test) { 3 } else { 8 << 10 };
 
-/// The streams that an index describes.
-pub(crate) type ByName = BTreeMap<StreamName, Arc<Stream>>;
+/// A place in the order of recent appends.
+pub(crate) type Place = (Reverse<Stamp>, StreamName);
 
-/// Sections in the order of their names. Together they have one stamp for each stream of the bucket.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct RecencyIndex(Vec<Section>);
+/// Places in order.
+type Places<'a> = Box<dyn Iterator<Item = Place> + 'a>;
 
-/// Adjacent blocks, so that a list can pass over all of them at once.
-#[derive(Debug, Clone)]
-struct Section {
-    /// The name of its first stream.
-    first: StreamName,
-    blocks: Blocks,
-    greatest: Stamp,
+/// A question for the latest streams.
+#[derive(Clone, Copy)]
+pub(crate) struct Latest<'a> {
+    pub(crate) streams: &'a Streams,
+    pub(crate) selection: &'a Selection,
+    /// The place after which the answer begins.
+    pub(crate) after: Option<(Stamp, &'a str)>,
 }
 
-/// Blocks by the name of their first stream.
-#[derive(Debug, Clone, Default)]
-struct Blocks(BTreeMap<StreamName, Block>);
-
-#[derive(Debug, Clone, Default)]
-struct Block {
-    stamps: Vec<Stamp>,
-    greatest: Stamp,
-}
-
-impl Block {
-    fn new(mut stamps: Vec<Stamp>) -> Block {
-        stamps.shrink_to_fit();
-        Block { greatest: stamps.iter().copied().max().unwrap_or_default(), stamps }
-    }
-}
-
-impl Section {
-    /// `None` without blocks.
-    fn new(blocks: Blocks) -> Option<Section> {
-        let greatest = blocks.0.values().map(|block| block.greatest).max()?;
-        Some(Section { first: blocks.0.first_key_value()?.0.clone(), blocks, greatest })
-    }
-}
-
-impl RecencyIndex {
-    /// Adds a stream that `streams` has already.
-    pub(crate) fn add(&mut self, streams: &ByName, name: &StreamName, stamp: Stamp) {
-        if self.0.is_empty() {
-            self.0 = vec![Section { first: name.clone(), blocks: Blocks::default(), greatest: stamp }];
-        }
-        let number = self.section_of(name.as_str());
-        let section = &mut self.0[number];
-        section.blocks.add(streams, name, stamp);
-        section.greatest = section.greatest.max(stamp);
-        if *name < section.first {
-            section.first = name.clone();
-        }
-        if section.blocks.0.len() > SECTION_MAX {
-            let mut first = std::mem::take(&mut section.blocks).0.into_iter();
-            let halves = [first.by_ref().take(SECTION_MAX / 2).collect(), first.collect()];
-            self.0.splice(number..=number, halves.into_iter().map(Blocks).filter_map(Section::new));
-        }
+impl<'a> Latest<'a> {
+    /// The selected live streams of clients. Leaves out some that lack one of these terms of attributes.
+    pub(crate) fn places(self, attributes: &[u64]) -> Places<'a> {
+        let mut sources = vec![self.selected()];
+        sources.extend(attributes.iter().map(|term| self.with_attribute(*term)));
+        let stored = if sources.len() == 1 { sources.remove(0) } else { rarest(sources) };
+        union(self.changed(|_| true), self.unchanged(stored))
     }
 
-    /// Removes a stream that `streams` no longer has. Its name does not stay as that of a section or block: it may be erased.
-    pub(crate) fn remove(&mut self, streams: &ByName, name: &StreamName) {
-        let number = self.section_of(name.as_str());
-        let mut blocks = std::mem::take(&mut self.0[number].blocks);
-        blocks.remove(streams, name);
-        let mut last = number;
-        if let Some(next) =
-            self.0.get_mut(number + 1).filter(|next| blocks.0.len() + next.blocks.0.len() <= SECTION_MAX / 2)
-        {
-            blocks.0.append(&mut next.blocks.0);
-            last += 1;
-        }
-        self.0.splice(number..=last, Section::new(blocks));
+    /// The forks among the selected live streams.
+    pub(crate) fn forks(self) -> Places<'a> {
+        union(self.changed(|stream| stream.fork().is_some()), self.unchanged(self.postings(Term::Fork)))
     }
 
-    /// Replaces the stamp of a stream by a greater one.
-    pub(crate) fn renew(&mut self, streams: &ByName, name: &StreamName, old: Stamp, new: Stamp) {
-        let number = self.section_of(name.as_str());
-        let section = &mut self.0[number];
-        section.blocks.renew(streams, name, old, new);
-        section.greatest = section.greatest.max(new);
+    /// The names of all streams that may have one of these terms of attributes, in order. `None` if each is frequent.
+    pub(crate) fn names_with(self, attributes: &[u64]) -> Option<BTreeSet<StreamName>> {
+        self.streams.reader.tables()?;
+        let stored: Vec<Place> =
+            rarest(attributes.iter().map(|term| self.with_attribute(*term)).collect()).take(RARE_MAX + 1).collect();
+        let is_rare = !attributes.is_empty() && stored.len() <= RARE_MAX;
+        is_rare.then(|| stored.into_iter().chain(self.changed(|_| true)).map(|(_, name)| name).collect())
     }
 
-    /// See [`Streams::latest`](crate::streams::Streams::latest).
-    pub(crate) fn latest<'a>(
-        &'a self,
-        streams: &'a ByName,
-        selection: &'a Selection,
-        after: Option<(Stamp, &'a str)>,
-    ) -> impl Iterator<Item = (&'a StreamName, &'a Stream)> {
-        let after @ (limit, last) = after.unwrap_or((Stamp(u64::MAX), ""));
-        let sections = self.selected(selection);
-        // The next stream of each block, with the numbers of its section and block, and its place. Without a place, and for a section
-        // without a block, there is only a bound for the stamp.
-        let bounded = bounds(&sections, |section| (&section.first, section.greatest), after);
-        let mut heads: BinaryHeap<_> =
-            bounded.map(|(stamp, section)| (stamp, Reverse((section, None, None)))).collect();
-        let mut blocks = vec![Vec::new(); sections.len()];
-        let all = std::iter::from_fn(move || {
-            loop {
-                let (stamp, Reverse((section, number, at))) = heads.pop()?;
-                let Some(number) = number else {
-                    blocks[section] = sections[section].blocks.selected(selection);
-                    let bounded = bounds(&blocks[section], |(first, block)| (first, block.greatest), after);
-                    heads.extend(bounded.map(|(own, number)| (own.min(stamp), Reverse((section, Some(number), None)))));
+    fn with_attribute(self, term: u64) -> Places<'a> {
+        union(self.postings(Term::Attribute(term)), self.postings(Term::ManyAttributes))
+    }
+
+    fn changed(self, is_wanted: fn(&Stream) -> bool) -> Places<'a> {
+        let changed = self.selection.parts().iter().flat_map(|part| {
+            let names = self.streams.changed_in(self.selection.bucket(), &part.text, Unbounded);
+            names.take_while(|(name, _)| part.contains(name.as_str()))
+        });
+        let wanted = changed
+            .filter_map(|(name, stream)| Some((stream.filter(|it| is_wanted(it) && self.is_listed(name, it))?, name)));
+        let mut heap: BinaryHeap<_> = wanted.map(|(stream, name)| (stream.appended, Reverse(name))).collect();
+        Box::new(std::iter::from_fn(move || heap.pop().map(|(stamp, Reverse(name))| (Reverse(stamp), name.clone()))))
+    }
+
+    fn is_listed(self, name: &StreamName, stream: &Stream) -> bool {
+        let is_later = |(stamp, last)| (Reverse(stream.appended), name.as_str()) > (Reverse(stamp), last);
+        stream.presence == Presence::Live && self.after.is_none_or(is_later) && name.kind().is_visible()
+    }
+
+    fn unchanged(self, stored: Places<'a>) -> Places<'a> {
+        Box::new(stored.filter(move |(_, name)| !self.streams.changed.has(self.selection.bucket(), name)))
+    }
+
+    /// The selected streams with a term, as tables have them.
+    fn postings(self, term: Term<'_>) -> Places<'a> {
+        Box::new(self.all_postings(term).flatten())
+    }
+
+    /// The same, with `None` for each stream that is not selected.
+    fn all_postings(self, term: Term<'_>) -> Box<dyn Iterator<Item = Option<Place>> + 'a> {
+        let prefix = entries::term_prefix(self.selection.bucket(), term);
+        let from = self.after.map(|(stamp, name)| [entries::posting(&prefix, stamp, name), vec![0]].concat());
+        let decode = move |rest: &[u8], _: &[u8]| match entries::decode_posting(rest)? {
+            (stamp, name) if self.selection.contains(name) => {
+                Some(Some((Reverse(stamp), entries::decode_name(name.as_bytes())?)))
+            }
+            _ => Some(None),
+        };
+        Box::new(self.streams.reader.scan(&prefix, &from.unwrap_or_default(), Millis(0), decode))
+    }
+
+    /// The selected streams, from the term of the folder around them. While that has only others, a walk over the selected names runs
+    /// beside it, and takes over if it ends first. So a quiet prefix in a busy folder costs no more than its own streams.
+    fn selected(self) -> Places<'a> {
+        let parts = self.selection.parts();
+        let (first, last) = (parts.first().map_or("", |part| &part.text), parts.last().map_or("", |part| &part.text));
+        let common = first
+            .char_indices()
+            .zip(last.chars())
+            .find(|((_, a), b)| a != b)
+            .map_or(first, |((at, _), _)| &first[..at]);
+        let mut postings = self.all_postings(Term::Folder(entries::folder_of(common)));
+        let mut names =
+            parts.iter().flat_map(move |part| self.streams.walk(self.selection.bucket(), part, Unbounded)).fuse();
+        let (mut sorted, mut is_cut, mut is_walked) = (BTreeSet::<Place>::new(), false, false);
+        let mut done: Option<Place> = None;
+        Box::new(std::iter::from_fn(move || {
+            for passed in 1.. {
+                let next = match is_walked && !(is_cut && sorted.is_empty()) {
+                    true => Some(sorted.pop_first()?),
+                    false => postings.next()?,
+                };
+                if next > done {
+                    done = next;
+                    break;
+                }
+                if is_walked || passed % POSTINGS_PER_RECORD != 0 {
+                    continue;
+                }
+                let Some((name, stream)) = names.next() else {
+                    is_walked = true;
                     continue;
                 };
-                let (first, block) = blocks[section][number];
-                let keys = block.stamps.iter().enumerate().map(|(at, stamp)| (*stamp, Reverse(Some(at))));
-                let next = keys.filter(|key| *key < (stamp, Reverse(at))).max();
-                heads.extend(next.map(|(stamp, Reverse(at))| (stamp, Reverse((section, Some(number), at)))));
-                if let Some(at) = at {
-                    return Some(nth(streams, first, at));
-                }
+                sorted.extend(self.is_listed(&name, &stream).then_some((Reverse(stream.appended), name)));
+                is_cut |= sorted.len() > SORTED_MAX && sorted.pop_last().is_some();
             }
-        });
-        all.filter(move |(name, stream)| {
-            (stream.appended < limit || name.as_str() > last) && selection.contains(name.as_str())
-        })
-    }
-
-    /// The sections that can have selected streams, in order. Kept streams come before all names of clients.
-    fn selected(&self, selection: &Selection) -> Vec<&Section> {
-        let mut sections = Vec::new();
-        for part in selection.parts() {
-            let from = self.section_of(part.text.as_str().max(FIRST_NAME));
-            let Some((first, later)) = self.0[from..].split_first() else { break };
-            sections.push(first);
-            sections.extend(&later[..later.partition_point(|section| part.contains(section.first.as_str()))]);
-        }
-        sections.dedup_by(|a, b| std::ptr::eq(*a, *b));
-        sections
-    }
-
-    /// The number of the section that has or would get a name.
-    fn section_of(&self, name: &str) -> usize {
-        self.0.get(1..).map_or(0, |later| later.partition_point(|section| section.first.as_str() <= name))
-    }
-
-    /// Asserts that the index agrees with the streams.
-    pub(crate) fn check(&self, streams: &ByName) {
-        for section in &self.0 {
-            let expected = Section::new(section.blocks.clone()).map(|section| (section.first, section.greatest));
-            assert_eq!(expected, Some((section.first.clone(), section.greatest)), "a section describes its blocks");
-            assert!(section.blocks.0.len() <= SECTION_MAX, "the size of a section is limited");
-        }
-        let mut streams = streams.iter().peekable();
-        for (first, block) in self.0.iter().flat_map(|section| &section.blocks.0) {
-            assert_eq!(streams.peek().map(|(name, _)| *name), Some(first), "a block is named by its first stream");
-            assert!((1..=BLOCK_MAX).contains(&block.stamps.len()), "the size of a block is limited");
-            let stamps = streams.by_ref().take(block.stamps.len()).map(|(_, stream)| stream.appended);
-            assert!(stamps.eq(block.stamps.iter().copied()), "a block has the stamps of its streams");
-            assert_eq!(block.stamps.iter().max(), Some(&block.greatest), "a block knows its greatest stamp");
-        }
-        assert!(streams.next().is_none(), "each stream is in a block");
+            done.clone()
+        }))
     }
 }
 
-impl Blocks {
-    fn add(&mut self, streams: &ByName, name: &StreamName, stamp: Stamp) {
-        if self.0.first_key_value().is_none_or(|(first, _)| name < first) {
-            let block = self.0.pop_first().map(|(_, block)| block).unwrap_or_default();
-            self.0.insert(name.clone(), block);
-        }
-        let (first, block) = self.block_of(name);
-        if block.stamps.len() == block.stamps.capacity() {
-            block.stamps.reserve_exact(GROWTH);
-        }
-        block.stamps.insert(place(streams, first, name), stamp);
-        block.greatest = block.greatest.max(stamp);
-        if block.stamps.len() > BLOCK_MAX {
-            let second = Block::new(block.stamps.split_off(BLOCK_MAX / 2));
-            *block = Block::new(std::mem::take(&mut block.stamps));
-            let name = nth(streams, first, BLOCK_MAX / 2).0.clone();
-            self.0.insert(name, second);
-        }
-    }
-
-    fn remove(&mut self, streams: &ByName, name: &StreamName) {
-        let first = self.block_of(name).0.clone();
-        let mut stamps = self.0.remove(&first).unwrap_or_default().stamps;
-        stamps.remove(place(streams, &first, name));
-        if stamps.is_empty() {
-            return;
-        }
-        let next = self.0.range::<StreamName, _>(name..).next();
-        if let Some(next) = next.filter(|(_, next)| stamps.len() + next.stamps.len() <= BLOCK_MAX / 2) {
-            stamps.extend(self.0.remove(&next.0.clone()).unwrap_or_default().stamps);
-        }
-        self.0.insert(nth(streams, &first, 0).0.clone(), Block::new(stamps));
-    }
-
-    fn renew(&mut self, streams: &ByName, name: &StreamName, old: Stamp, new: Stamp) {
-        let (first, block) = self.block_of(name);
-        // A search for the old stamp is faster than a walk over the names. Only stamps of earlier versions and of restores repeat.
-        let mut places = block.stamps.iter().enumerate().filter(|(_, stamp)| **stamp == old).map(|(at, _)| at);
-        let at = places.next().filter(|_| places.next().is_none()).unwrap_or_else(|| place(streams, first, name));
-        block.stamps[at] = new;
-        block.greatest = block.greatest.max(new);
-    }
-
-    /// The blocks that can have selected streams, in order.
-    fn selected(&self, selection: &Selection) -> Vec<(&StreamName, &Block)> {
-        let mut blocks = Vec::new();
-        for part in selection.parts() {
-            let from = part.text.as_str().max(FIRST_NAME);
-            blocks.extend(self.0.range::<str, _>((Unbounded, Included(from))).next_back());
-            let later = self.0.range::<str, _>((Excluded(from), Unbounded));
-            // Each look at a name is a cache miss.
-            let has_all = self.0.last_key_value().is_some_and(|(last, _)| part.contains(last.as_str()));
-            blocks.extend(later.take_while(|(first, _)| has_all || part.contains(first.as_str())));
-        }
-        blocks.dedup_by(|a, b| std::ptr::eq(a.1, b.1));
-        blocks
-    }
-
-    fn block_of(&mut self, name: &StreamName) -> (&StreamName, &mut Block) {
-        self.0.range_mut::<StreamName, _>(..=name).next_back().expect("invariant: each stream is in a block")
+impl Streams {
+    /// Like [`Streams::walk`], but it may leave out streams that lack a term whose order is that of names.
+    pub(crate) fn walk_term<'a>(
+        &'a self,
+        bucket: &'a BucketName,
+        term: Term<'_>,
+        part: &'a Part,
+        from: &str,
+    ) -> Walk<'a> {
+        let prefix = entries::term_prefix(bucket, term);
+        let decode =
+            |rest: &[u8], _: &[u8]| Some((entries::decode_name(entries::decode_posting(rest)?.1.as_bytes())?, ()));
+        let start = entries::posting(&prefix, Stamp(0), from.max(&part.text));
+        let changed = self.changed_in(bucket, &part.text, Bound::Included(from)).map(|(name, _)| (name.clone(), ()));
+        let names = merged(changed, self.reader.scan(&prefix, &start, Millis(0), decode)).map(|(name, ())| name);
+        Box::new(names.take_while(|name| part.contains(name.as_str())).filter_map(|name| self.named(bucket, name)))
     }
 }
 
-/// For sections or blocks in order, their numbers and the greatest stamps that can follow a stamp and name. `describe` returns the
-/// first name and the greatest stamp.
-fn bounds<T>(
-    parts: &[T],
-    describe: fn(&T) -> (&StreamName, Stamp),
-    (limit, last): (Stamp, &str),
-) -> impl Iterator<Item = (Stamp, usize)> {
-    // Streams with that stamp come next only if their names do, which they cannot in earlier parts.
-    let earlier = parts.partition_point(|part| describe(part).0.as_str() <= last).saturating_sub(1);
-    parts.iter().enumerate().filter_map(move |(number, part)| {
-        let limit = if number < earlier { Stamp(limit.0.checked_sub(1)?) } else { limit };
-        Some((describe(part).1.min(limit), number))
-    })
+fn union<'a>(one: Places<'a>, other: Places<'a>) -> Places<'a> {
+    Box::new(merged(one.map(|place| (place, ())), other.map(|place| (place, ()))).map(|(place, ())| place))
 }
 
-/// The place of a name in the block that begins with `first`.
-fn place(streams: &ByName, first: &StreamName, name: &StreamName) -> usize {
-    streams.range::<StreamName, _>(first..name).count()
-}
-
-fn nth<'a>(streams: &'a ByName, first: &StreamName, place: usize) -> (&'a StreamName, &'a Stream) {
-    let found = streams.range::<StreamName, _>(first..).nth(place);
-    found.map(|(name, stream)| (name, &**stream)).expect("invariant: each stamp has its stream")
+/// The source that has the fewest streams among the next ones. Later sources are probed first, and one that ends is taken at once.
+fn rarest(sources: Vec<Places<'_>>) -> Places<'_> {
+    let mut best: (Vec<Place>, Places<'_>) = (Vec::new(), Box::new(std::iter::empty()));
+    for mut source in sources.into_iter().rev() {
+        let probed: Vec<Place> = source.by_ref().take(PROBED).collect();
+        if probed.len() < PROBED {
+            return Box::new(probed.into_iter());
+        }
+        if probed.last() > best.0.last() {
+            best = (probed, source);
+        }
+    }
+    Box::new(best.0.into_iter().chain(best.1))
 }

@@ -2,78 +2,37 @@
 //! never change.
 //!
 //! A version byte, then records, each with its length before it: the head, packs, every bucket followed by its
-//! streams, sessions, sagas, recent removals, the cluster (meta group), an import, and the end.
+//! streams, sessions, sagas, recent removals, the cluster (meta group), an import, and the end. If tables have the streams, a summary
+//! of them follows the buckets instead.
 
 mod decode;
 mod encode;
 mod purge;
 mod quota;
 mod record;
+mod summary;
 
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use prost::Message;
 use ursula_common::{GroupId, Millis, StreamId, StreamKey};
 
 use self::record::{Kind, Record};
-use crate::keep::KeptIndex;
-use crate::stream::{ContentTypes, Stream};
-use crate::{CodecError, PackPlan, State};
+use crate::stream::Stream;
+use crate::{CodecError, PackPlan, State, Tables};
 
 /// Persisted: the first byte of every snapshot.
 const VERSION: u8 = 1;
 /// A chunk ends with the record that reaches this size.
 const CHUNK_BYTES: usize = 256 << 10;
 
-/// The state at one moment, to be encoded on another thread while the original goes on.
-#[derive(Debug)]
-pub struct Frozen(State);
-
-impl Frozen {
-    /// The chunks that [`State::encode_chunks`] would have returned at that moment.
-    pub fn encode_chunks(&self) -> impl Iterator<Item = Vec<u8>> {
-        self.0.encode_chunks()
-    }
-}
-
 impl State {
-    /// A copy of the current state. It takes a small part of the time that encoding takes, because streams are
-    /// shared until they change.
-    pub fn freeze(&self) -> Frozen {
-        Frozen(State {
-            group: self.group,
-            data_groups: self.data_groups,
-            now: self.now,
-            last_stamp: self.last_stamp,
-            next_stream: self.next_stream,
-            first_stream: self.first_stream,
-            stream_count: self.stream_count,
-            buckets: self.buckets.clone(),
-            dropped_buckets: self.dropped_buckets.clone(),
-            released_forks: self.released_forks.clone(),
-            sessions: self.sessions.clone(),
-            sagas: self.sagas.clone(),
-            cluster: self.cluster.clone(),
-            packs: self.packs.as_ref().map(|packs| Box::new(packs.without_streams())),
-            import: self.import.clone(),
-            eviction: self.eviction,
-            counting: self.counting,
-            bucket_settings_enabled: self.bucket_settings_enabled,
-            max_snapshots_enabled: self.max_snapshots_enabled,
-            writes_stopped: self.writes_stopped,
-            purges: self.purges,
-            purge: self.purge,
-            // Decoders derive these from the streams.
-            deadlines: BTreeMap::new(),
-            kept: KeptIndex::default(),
-            content_types: ContentTypes::default(),
-        })
-    }
-
     /// The whole state as bytes.
     pub fn encode(&self) -> Vec<u8> {
         self.encode_chunks().collect::<Vec<_>>().concat()
@@ -81,37 +40,81 @@ impl State {
 
     /// The same bytes in chunks of about 256 KiB, encoded on demand.
     pub fn encode_chunks(&self) -> impl Iterator<Item = Vec<u8>> {
-        let mut records = encode::records(self).peekable();
-        let mut chunk = vec![VERSION];
-        std::iter::from_fn(move || {
-            while chunk.len() < CHUNK_BYTES
-                && let Some(kind) = records.next()
-            {
-                put(&mut chunk, kind);
-            }
-            (!chunk.is_empty()).then(|| std::mem::take(&mut chunk))
-        })
+        chunks(encode::records(self))
+    }
+
+    /// The state without its streams, for [`State::decode_onto`] with the same tables.
+    ///
+    /// # Panics
+    /// If tables lack changes.
+    pub fn encode_head(&self) -> impl Iterator<Item = Vec<u8>> {
+        assert_eq!(self.streams.changed.bytes, 0, "invariant: tables have all streams");
+        chunks(encode::head_records(self))
     }
 
     /// Decodes what [`State::encode`] wrote.
     ///
     /// # Errors
     /// A [`CodecError`] for anything else, also if the end is missing.
-    pub fn decode(mut bytes: Bytes) -> Result<State, CodecError> {
-        match bytes.try_get_u8() {
-            Ok(VERSION) => {}
-            Ok(other) => return Err(CodecError::UnknownVersion(other)),
-            Err(_) => return Err(CodecError::Damaged),
-        }
-        let Kind::Head(head) = next_record(&mut bytes)? else { return Err(CodecError::Damaged) };
-        let mut decoder = decode::Decoder::new(head)?;
-        loop {
-            match next_record(&mut bytes)? {
-                Kind::End(end) if bytes.is_empty() => return decoder.finish(end),
-                kind => decoder.add(kind)?,
-            }
-        }
+    pub fn decode(bytes: Bytes) -> Result<State, CodecError> {
+        decode(bytes, |state| state, &mut None)
     }
+
+    /// Decodes what [`State::encode_head`] wrote for these tables, or what [`State::encode`] wrote into empty ones. See
+    /// [`State::with_tables`]. Blocks.
+    ///
+    /// # Errors
+    /// A [`CodecError`], or an error of the tables.
+    pub fn decode_onto(bytes: Bytes, tables: Arc<dyn Tables>, budget_bytes: usize) -> io::Result<State> {
+        let mut failure = None;
+        let state = decode(bytes, |state| state.with_tables(tables, budget_bytes), &mut failure);
+        failure.map_or(state.map_err(io::Error::other), Err)
+    }
+}
+
+/// `prepare` gets the empty state. After an error of its tables, that is in `failure`.
+fn decode(
+    mut bytes: Bytes,
+    prepare: impl FnOnce(State) -> State,
+    failure: &mut Option<io::Error>,
+) -> Result<State, CodecError> {
+    match bytes.try_get_u8() {
+        Ok(VERSION) => {}
+        Ok(other) => return Err(CodecError::UnknownVersion(other)),
+        Err(_) => return Err(CodecError::Damaged),
+    }
+    let Kind::Head(head) = next_record(&mut bytes)? else { return Err(CodecError::Damaged) };
+    let mut decoder = decode::Decoder::new(head, prepare)?;
+    while failure.is_none() {
+        match next_record(&mut bytes)? {
+            Kind::End(end) if bytes.is_empty() => return decoder.finish(end),
+            kind => decoder.add(kind)?,
+        }
+        *failure = decoder.spill().err();
+    }
+    Err(CodecError::Damaged)
+}
+
+/// The record of a stream in a table, without its name.
+pub(crate) fn encode_stream(stream: &Stream) -> Vec<u8> {
+    encode::stream("", stream).encode_to_vec()
+}
+
+/// Decodes what [`encode_stream`] wrote.
+pub(crate) fn decode_stream(record: &[u8]) -> Option<Stream> {
+    decode::stream_in(record::Stream::decode(record).ok()?).ok()
+}
+
+fn chunks(mut records: impl Iterator<Item = Kind>) -> impl Iterator<Item = Vec<u8>> {
+    let mut chunk = vec![VERSION];
+    std::iter::from_fn(move || {
+        while chunk.len() < CHUNK_BYTES
+            && let Some(kind) = records.next()
+        {
+            put(&mut chunk, kind);
+        }
+        (!chunk.is_empty()).then(|| std::mem::take(&mut chunk))
+    })
 }
 
 /// The time of the last command in a snapshot, from its first part. No record of the group was committed later.

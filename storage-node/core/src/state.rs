@@ -1,14 +1,19 @@
 //! The state of a group. Dispatches each command to the file of its verb, and owns what all verbs share:
 //! finding, adding, ending and removing streams.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound;
 use std::sync::Arc;
 
 use ursula_common::cluster::Cluster;
 use ursula_common::verb::{BucketChange, BucketSettings, ForkRef, Op, Reply};
-use ursula_common::{BucketName, Error, GroupId, Millis, Offset, SagaId, SessionId, Stamp, StreamId, StreamKey};
+use ursula_common::{
+    BucketName, Error, GroupId, Millis, Offset, SagaId, SessionId, Stamp, StreamId, StreamKey, StreamName,
+};
 
 use crate::import::{self, Import};
+use crate::indexes::StoredOrders;
 use crate::keep::{self, KeptIndex};
 use crate::offload::{self, Packs};
 use crate::producers::{self, Eviction};
@@ -20,14 +25,15 @@ use crate::session::Sessions;
 use crate::stream::{ContentTypes, ForkId, Presence, Stream};
 use crate::streams::Streams;
 use crate::{
-    Answer, Command, Effect, StreamEvent, append, attributes, bucket, cluster, create, expire, fork, publish, trim,
-    writes,
+    Answer, Command, Effect, SharedMap, StreamEvent, append, attributes, bucket, cluster, create, expire, fork,
+    publish, trim, writes,
 };
 
 /// Largest number of data groups in a cluster.
 pub(crate) const DATA_GROUPS_MAX: u32 = 1 << 16;
 
-/// The replicated state of one group: its streams, or in the meta group the list of buckets and the cluster.
+/// The replicated state of one group: its streams, or in the meta group the list of buckets and the cluster. A clone
+/// shares the streams until they change.
 #[derive(Debug, Clone)]
 pub struct State {
     pub(crate) group: GroupId,
@@ -41,14 +47,16 @@ pub struct State {
     /// Number of streams, including hidden ones that only forks need.
     pub(crate) stream_count: usize,
     pub(crate) buckets: BTreeMap<BucketName, Bucket>,
+    pub(crate) streams: Streams,
+    pub(crate) stored: StoredOrders,
     /// Recently removed buckets, by the order of the step that removed each: a delayed older step must not
     /// bring one back.
     pub(crate) dropped_buckets: BTreeMap<u64, BucketName>,
     /// Live streams that expire, or that hold records that expire, by a time that is never later than the true
-    /// deadline.
-    pub(crate) deadlines: BTreeMap<(Millis, StreamId), StreamKey>,
+    /// deadline. Only changed ones: see `indexes.rs`.
+    pub(crate) deadlines: SharedMap<(Millis, StreamId), StreamKey>,
     /// References that forks released, oldest first: a delayed request must not take one again.
-    pub(crate) released_forks: VecDeque<ForkId>,
+    pub(crate) released_forks: Arc<VecDeque<ForkId>>,
     pub(crate) sessions: Sessions,
     pub(crate) sagas: Sagas,
     pub(crate) content_types: ContentTypes,
@@ -77,7 +85,7 @@ pub struct State {
     pub(crate) purge: GroupPurge,
 }
 
-/// A bucket. In the meta group it has no streams.
+/// A bucket, without its streams.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Bucket {
     /// A saga creates or removes the bucket; only in the meta group.
@@ -90,7 +98,6 @@ pub(crate) struct Bucket {
     pub(crate) shares: Shares,
     /// What each group may use of the quotas; only in the meta group.
     pub(crate) pools: Pools,
-    pub(crate) streams: Streams,
 }
 
 /// The session and sequence number of the op that waits for a saga.
@@ -114,8 +121,10 @@ impl State {
             stream_count: 0,
             buckets: BTreeMap::from([(BucketName::default_bucket(), Bucket::default())]),
             dropped_buckets: BTreeMap::new(),
-            deadlines: BTreeMap::new(),
-            released_forks: VecDeque::new(),
+            deadlines: SharedMap::default(),
+            streams: Streams::default(),
+            stored: StoredOrders::default(),
+            released_forks: Arc::default(),
             sessions: Sessions::default(),
             sagas: Sagas::default(),
             content_types: ContentTypes::default(),
@@ -219,24 +228,42 @@ impl State {
     }
 
     /// The stream of this name, live or hidden.
-    pub(crate) fn stream(&self, key: &StreamKey) -> Option<&Stream> {
-        self.buckets.get(&key.bucket)?.streams.get(&key.name)
+    pub(crate) fn stream(&self, key: &StreamKey) -> Option<Cow<'_, Stream>> {
+        self.streams.get(key)
+    }
+
+    /// All streams with their names.
+    pub(crate) fn all_streams(&self) -> impl Iterator<Item = (StreamKey, Cow<'_, Stream>)> {
+        self.buckets.keys().flat_map(|bucket| {
+            self.streams
+                .all(bucket, Bound::Unbounded)
+                .map(|(name, stream)| (StreamKey { bucket: bucket.clone(), name }, stream))
+        })
+    }
+
+    /// The streams in memory that tables may lack. Without tables these are all.
+    pub(crate) fn changed_streams(&self) -> impl Iterator<Item = (StreamKey, &Arc<Stream>)> {
+        let key = |bucket: &BucketName, name: &StreamName| StreamKey { bucket: bucket.clone(), name: name.clone() };
+        self.streams.changed.iter().filter_map(move |(bucket, name, slot)| Some((key(bucket, name), slot.as_ref()?)))
     }
 
     /// Like [`State::stream`], but mutable.
     pub(crate) fn stream_mut(&mut self, key: &StreamKey) -> Option<&mut Stream> {
-        self.buckets.get_mut(&key.bucket)?.streams.get_mut(&key.name)
+        self.pull(key);
+        self.streams.changed_mut(key)
     }
 
     /// The live stream of this name. If its time is over, the stream ends first.
     pub(crate) fn live_stream(&mut self, key: &StreamKey, effects: &mut Vec<Effect>) -> Result<&mut Stream, Error> {
         self.expire_if_due(key, effects);
-        self.buckets.get_mut(&key.bucket).ok_or(Error::BucketNotFound)?.streams.live(&key.name)
+        self.buckets.get(&key.bucket).ok_or(Error::BucketNotFound)?;
+        self.streams.live(key)
     }
 
     /// Ends an expired stream, or trims the expired records of a live one. So the meaning of a command does not
-    /// depend on when the sweep runs.
+    /// depend on when the sweep runs. The stream is [pulled](State::pull).
     pub(crate) fn expire_if_due(&mut self, key: &StreamKey, effects: &mut Vec<Effect>) {
+        self.pull(key);
         let Some(stream) = self.stream(key) else { return };
         if stream.due(self.now) {
             self.end_stream(key, Presence::Expired, effects);
@@ -257,15 +284,12 @@ impl State {
     /// Adds a stream that is complete, for example a decoded one.
     pub(crate) fn insert_unchanged(&mut self, key: &StreamKey, mut stream: Stream) {
         stream.content_type = self.content_types.share(stream.content_type);
-        if stream.due_at().is_some() && stream.presence == Presence::Live {
-            self.deadlines.insert((stream.indexed, stream.id), key.clone());
-        }
         if let Some(bucket) = self.buckets.get_mut(&key.bucket) {
             bucket.shares.add(self.counting, &key.name, &stream);
-            self.kept.add(key, &stream);
+            self.kept.count += usize::from(key.name.is_kept());
             self.last_stamp = self.last_stamp.max(stream.appended);
-            bucket.streams.insert(&key.name, Arc::new(stream));
             self.stream_count += 1;
+            self.add_changed(key, Arc::new(stream));
         }
     }
 
@@ -286,11 +310,14 @@ impl State {
 
     /// Removes a stream that no fork needs. A removed fork releases its source.
     pub(crate) fn remove_stream(&mut self, key: &StreamKey, effects: &mut Vec<Effect>) {
+        self.pull(key);
         let Some(bucket) = self.buckets.get_mut(&key.bucket) else { return };
-        let Some(stream) = bucket.streams.remove(&key.name) else { return };
+        let Some(stream) = self.streams.take(key) else { return };
+        self.streams.removed.extend(self.streams.reader.is_attached().then_some((stream.id, ())));
         bucket.shares.remove(self.counting, &key.name, &stream);
         self.stream_count -= 1;
-        self.kept.remove(key, &stream);
+        self.kept.count -= usize::from(key.name.is_kept());
+        self.kept.remove_sources(key, &stream);
         self.deadlines.remove(&(stream.indexed, stream.id));
         if let Some(packs) = &mut self.packs {
             packs.remove(&stream, bucket.settings.ack);

@@ -22,7 +22,7 @@ pub(crate) struct Stream {
     /// Its creation; 0 if an earlier version stored it. Replicas that were upgraded at different times can disagree about both
     /// stamps, so no command may depend on them.
     pub(crate) created: Stamp,
-    /// Its last append with content, or else its creation. The [`RecencyIndex`](crate::recency::RecencyIndex) has a copy.
+    /// Its last append with content, or else its creation.
     pub(crate) appended: Stamp,
     /// The deadline under which the stream is indexed. It is never later than the true deadline, so that an
     /// access need not update the index.
@@ -329,6 +329,13 @@ impl Stream {
     /// The retention settings.
     pub(crate) fn retention(&self) -> Retention {
         self.retained().map_or(Retention::default(), |retained| retained.retention)
+    }
+
+    /// Whether readers get at least this many bytes, or may lose some: it is a fork, or has a retention.
+    pub(crate) fn is_large(&self, bytes_min: u64) -> bool {
+        self.tail.0 - self.begins().0 >= bytes_min
+            || self.fork().is_some()
+            || self.retained().is_some_and(Retained::has_limits)
     }
 
     /// Whether forks hold references.

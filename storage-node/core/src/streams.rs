@@ -1,120 +1,161 @@
-//! The streams of one bucket, by their stored names. Only this file and the index of recent appends know how they are held.
+//! Where the streams of a group are: in memory if they changed since the last flush, otherwise in tables, with a cache. That is a local
+//! matter: no result depends on it. See `docs/adr/0058-streams-live-in-tables.md`.
 
-use std::ops::Bound::{self, Excluded, Included, Unbounded};
+mod reader;
+mod walk;
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ursula_common::name::{FIRST_NAME, kept_prefix};
-use ursula_common::selection::Part;
-use ursula_common::{Error, Selection, Stamp, StreamName};
+use ursula_common::{BucketName, Error, StreamId, StreamKey, StreamName};
 
-use crate::recency::{ByName, RecencyIndex};
+use crate::SharedMap;
+use crate::entries::ATTRIBUTE_TERMS_MAX;
 use crate::stream::{Presence, Stream};
+pub(crate) use reader::{Reader, Reading, damaged};
+pub(crate) use walk::{Walk, later, merged};
 
-/// A stream, and its stored name.
-pub(crate) type Named<'a> = (&'a StreamName, &'a Arc<Stream>);
+/// What a name stands for. `None` is known to be no stream.
+pub(crate) type Slot = Option<Arc<Stream>>;
 
-/// Each stream is shared with frozen copies of the state; see [`State::freeze`](crate::State::freeze).
+/// The streams of a group. A clone is cheap, and independent of the original.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Streams {
-    by_name: ByName,
-    recency: RecencyIndex,
+    /// What tables may have in another state.
+    pub(crate) changed: Layer,
+    /// The streams that were removed since the last flush.
+    pub(crate) removed: SharedMap<StreamId, ()>,
+    /// What tables have, in two generations. The first is newer, and hides the second.
+    cached: [Arc<Layer>; 2],
+    pub(crate) reader: Reader,
+    /// The memory for `changed`, and for each generation of the cache.
+    pub(crate) budget_bytes: usize,
+}
+
+/// Some names with their streams.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Layer {
+    buckets: BTreeMap<BucketName, SharedMap<StreamName, Slot>>,
+    /// An estimate of their memory when they were added.
+    pub(crate) bytes: usize,
+}
+
+/// Memory that is no longer needed. Freeing it takes long, so the host drops it on another thread.
+#[derive(Debug, Default)]
+pub struct Evicted(pub(crate) Vec<Arc<Layer>>);
+
+impl Evicted {
+    /// Whether there is nothing to free.
+    pub fn is_empty(&self) -> bool {
+        self.0.iter().all(|layer| layer.bytes == 0)
+    }
+}
+
+impl Layer {
+    pub(crate) fn get(&self, key: &StreamKey) -> Option<&Slot> {
+        self.buckets.get(&key.bucket)?.get(&key.name)
+    }
+
+    pub(crate) fn has(&self, bucket: &BucketName, name: &StreamName) -> bool {
+        self.buckets.get(bucket).is_some_and(|names| names.get(name).is_some())
+    }
+
+    pub(crate) fn set(&mut self, key: &StreamKey, slot: Slot) -> Option<Slot> {
+        let bytes = weight(&key.name, slot.as_deref());
+        let before = self.buckets.entry(key.bucket.clone()).or_default().insert(key.name.clone(), slot);
+        self.bytes += if matches!(before, Some(Some(_))) { 0 } else { bytes };
+        before
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&BucketName, &StreamName, &Slot)> {
+        self.buckets.iter().flat_map(|(bucket, names)| names.iter().map(move |(name, slot)| (bucket, name, slot)))
+    }
 }
 
 impl Streams {
-    pub(crate) fn get(&self, name: &StreamName) -> Option<&Stream> {
-        self.by_name.get(name).map(Arc::as_ref)
+    /// The stream of a name, live or hidden.
+    pub(crate) fn get(&self, key: &StreamKey) -> Option<Cow<'_, Stream>> {
+        match self.in_memory(key) {
+            Some(slot) => slot.as_deref().map(Cow::Borrowed),
+            None => self.reader.stream(key).map(Cow::Owned),
+        }
     }
 
-    /// A change of [`Stream::appended`] must be followed by [`Streams::renew`].
-    pub(crate) fn get_mut(&mut self, name: &StreamName) -> Option<&mut Stream> {
-        self.by_name.get_mut(name).map(Arc::make_mut)
+    /// What memory knows about a name.
+    pub(crate) fn in_memory(&self, key: &StreamKey) -> Option<&Slot> {
+        self.changed.get(key).or_else(|| self.in_cache(key))
+    }
+
+    /// What tables have for a name, whatever has changed since.
+    pub(crate) fn stored(&self, key: &StreamKey) -> Slot {
+        self.in_cache(key).cloned().unwrap_or_else(|| self.reader.stream(key).map(Arc::new))
+    }
+
+    fn in_cache(&self, key: &StreamKey) -> Option<&Slot> {
+        self.cached.iter().find_map(|layer| layer.get(key))
+    }
+
+    /// A stream among the changed ones; see [`State::pull`](crate::State::pull).
+    pub(crate) fn changed_mut(&mut self, key: &StreamKey) -> Option<&mut Stream> {
+        self.changed.buckets.get_mut(&key.bucket)?.get_mut(&key.name)?.as_mut().map(Arc::make_mut)
     }
 
     /// The same for a live stream. Its time may be over.
-    pub(crate) fn live(&mut self, name: &StreamName) -> Result<&mut Stream, Error> {
-        let stream = self.by_name.get_mut(name).ok_or(Error::StreamNotFound)?;
+    pub(crate) fn live(&mut self, key: &StreamKey) -> Result<&mut Stream, Error> {
+        let stream = self.changed_mut(key).ok_or(Error::StreamNotFound)?;
         match stream.presence {
-            Presence::Live => Ok(Arc::make_mut(stream)),
+            Presence::Live => Ok(stream),
             Presence::Deleted | Presence::Expired => Err(Error::StreamGone),
         }
     }
 
-    /// Notes that the stamp of the last append of a stream has grown.
-    pub(crate) fn renew(&mut self, name: &StreamName, old: Stamp, new: Stamp) {
-        self.recency.renew(&self.by_name, name, old, new);
+    /// Takes a changed stream away from its name.
+    pub(crate) fn take(&mut self, key: &StreamKey) -> Slot {
+        let names = self.changed.buckets.get_mut(&key.bucket)?;
+        if self.reader.is_attached() { names.get_mut(&key.name)?.take() } else { names.remove(&key.name)? }
     }
 
-    /// Adds a stream under a name that is free.
-    pub(crate) fn insert(&mut self, name: &StreamName, stream: Arc<Stream>) {
-        let stamp = stream.appended;
-        self.by_name.insert(name.clone(), stream);
-        self.recency.add(&self.by_name, name, stamp);
+    /// Caches what tables have for some names, all at once.
+    pub(crate) fn cache(&mut self, slots: Vec<(StreamKey, Slot)>) -> Evicted {
+        let is_full = self.cached[0].bytes >= self.budget_bytes;
+        let evicted = if is_full { self.add_generation(Layer::default()) } else { Evicted::default() };
+        let layer = Arc::make_mut(&mut self.cached[0]);
+        slots.into_iter().for_each(|(key, slot)| drop(layer.set(&key, slot)));
+        evicted
     }
 
-    pub(crate) fn remove(&mut self, name: &StreamName) -> Option<Arc<Stream>> {
-        let stream = self.by_name.remove(name)?;
-        self.recency.remove(&self.by_name, name);
-        Some(stream)
+    /// Begins a generation of the cache with these streams. They hide what tables had before.
+    pub(crate) fn add_generation(&mut self, layer: Layer) -> Evicted {
+        self.cached.swap(0, 1);
+        let is_too_large = layer.bytes > self.budget_bytes.saturating_mul(2);
+        let mut evicted = vec![std::mem::replace(&mut self.cached[0], Arc::new(layer))];
+        if is_too_large {
+            evicted.extend(self.drop_cache().0);
+        }
+        Evicted(evicted)
     }
 
-    /// Removes all streams.
-    pub(crate) fn take(&mut self) -> impl Iterator<Item = (StreamName, Arc<Stream>)> + use<> {
-        std::mem::take(self).by_name.into_iter()
+    pub(crate) fn drop_cache(&mut self) -> Evicted {
+        Evicted(std::mem::take(&mut self.cached).into())
     }
 
-    /// The streams of all kinds.
-    pub(crate) fn all(&self) -> impl Iterator<Item = Named<'_>> {
-        self.by_name.iter()
+    pub(crate) fn cached_bytes(&self) -> usize {
+        self.cached.iter().map(|layer| layer.bytes).sum()
     }
 
-    /// The same from a stored name on.
-    pub(crate) fn all_from<'a>(&'a self, from: Bound<&str>) -> impl Iterator<Item = Named<'a>> + use<'a> {
-        self.range("", from)
+    /// The same for those that read only one bucket.
+    pub(crate) fn of_bucket(&self, bucket: &BucketName) -> Streams {
+        let buckets = self.changed.buckets.get_key_value(bucket).map(|(name, names)| (name.clone(), names.clone()));
+        let changed = Layer { buckets: buckets.into_iter().collect(), bytes: 0 };
+        Streams { changed, cached: self.cached.clone(), reader: self.reader.clone(), ..Streams::default() }
     }
+}
 
-    /// All streams for changes, which must leave [`Stream::appended`] as it is.
-    pub(crate) fn all_mut(&mut self) -> impl Iterator<Item = (&StreamName, &mut Arc<Stream>)> {
-        self.by_name.iter_mut()
-    }
-
-    /// The streams of a part from a name on, except kept ones. Callers choose the [kinds](StreamName::kind), because those that they
-    /// pass over count as work, too.
-    pub(crate) fn walk<'a, 'p>(
-        &'a self,
-        part: &'p Part,
-        from: Bound<&str>,
-    ) -> impl Iterator<Item = Named<'a>> + use<'a, 'p> {
-        self.range(part.text.as_str().max(FIRST_NAME), from).take_while(|(name, _)| part.contains(name.as_str()))
-    }
-
-    /// The kept streams whose names were in a part, from a stored name on.
-    pub(crate) fn walk_kept<'a>(&'a self, part: &Part, from: Bound<&str>) -> impl Iterator<Item = Named<'a>> + use<'a> {
-        let prefix = kept_prefix(&part.text, part.is_name);
-        self.range(&prefix, from).take_while(move |(name, _)| name.as_str().starts_with(&prefix))
-    }
-
-    /// The companions of the streams that have or had a name.
-    pub(crate) fn companions<'a>(&'a self, owner: &'a StreamName) -> impl Iterator<Item = Named<'a>> {
-        self.range(owner.companion(0).as_str(), Unbounded).take_while(|(name, _)| name.is_companion_of(owner))
-    }
-
-    /// The selected streams by descending stamp, and those with equal stamps by name. Begins after this stamp and name.
-    pub(crate) fn latest<'a>(
-        &'a self,
-        selection: &'a Selection,
-        after: Option<(Stamp, &'a str)>,
-    ) -> impl Iterator<Item = (&'a StreamName, &'a Stream)> {
-        self.recency.latest(&self.by_name, selection, after)
-    }
-
-    /// Asserts that the index describes the streams.
-    pub(crate) fn check(&self) {
-        self.recency.check(&self.by_name);
-    }
-
-    /// Begins at `first`, or at `from` if that is later.
-    fn range<'a>(&'a self, first: &str, from: Bound<&str>) -> impl Iterator<Item = Named<'a>> + use<'a> {
-        let is_later = matches!(from, Included(name) | Excluded(name) if name >= first);
-        self.by_name.range::<str, _>((if is_later { from } else { Included(first) }, Unbounded))
-    }
+/// Estimates the memory of a stream. A flush repeats its name for each term of its attributes.
+fn weight(name: &StreamName, stream: Option<&Stream>) -> usize {
+    let Some(stream) = stream else { return 64 + name.as_str().len() };
+    let attributes = stream.attributes().map_or(0, |attributes| attributes.as_str().len());
+    let rare = stream.rare.as_ref().map_or(0, |rare| 320 + 80 * rare.producers.len() + 160 * rare.forks.len());
+    320 + rare + attributes + name.as_str().len() * (1 + ATTRIBUTE_TERMS_MAX.min(attributes / 32))
 }

@@ -55,8 +55,9 @@ pub(crate) fn trim_expired(state: &mut State, key: &StreamKey, effects: &mut Vec
 /// Changes what a stream retains, and updates what depends on that: needed bytes, the offload queue, quotas and
 /// the deadline.
 pub(crate) fn change(state: &mut State, key: &StreamKey, effects: &mut Vec<Effect>, change: impl FnOnce(&mut Stream)) {
-    let Some(Bucket { streams, shares, .. }) = state.buckets.get_mut(&key.bucket) else { return };
-    let Some(stream) = streams.get_mut(&key.name) else { return };
+    state.pull(key);
+    let Some(Bucket { shares, .. }) = state.buckets.get_mut(&key.bucket) else { return };
+    let Some(stream) = state.streams.changed_mut(key) else { return };
     let (floor, left, begins) = (stream.floor(), stream.not_offloaded_bytes(), stream.begins());
     let was_due = stream.due_at().map(|_| stream.indexed);
     change(stream);

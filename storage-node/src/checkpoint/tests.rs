@@ -13,7 +13,9 @@ fn checkpoint() -> Checkpoint {
     Checkpoint {
         meta: Bytes::from_static(b"meta"),
         state: vec![3; (2 << 20) + 17].into(),
-        places: GroupIndex {
+        tables: Vec::new(),
+        places: StoredIndex {
+            tables: None,
             streams: [
                 (StreamId(1), IndexedStream { newest, oldest: SegmentId(1) }),
                 (StreamId(5), IndexedStream { newest: None, oldest: SegmentId(4) }),
@@ -27,20 +29,38 @@ fn checkpoint() -> Checkpoint {
     }
 }
 
+fn with_tables() -> Checkpoint {
+    let file = |number| TableRef::decode(&[8, number, 16, 100, 24, 80][..]).expect("a table");
+    let spans = Spans { first: 1, begins: [(1, 2)].into(), ends: [(2, 1), (3, 1)].into() };
+    let tables = Some(ChainTables { files: vec![file(2)], spans, removed: vec![StreamId(9)] });
+    let places = StoredIndex { streams: Vec::new(), tables, unindexed: Vec::new() };
+    Checkpoint { meta: Bytes::from_static(b"meta"), state: Bytes::from_static(b"head"), tables: vec![file(1)], places }
+}
+
+#[test]
+fn a_checkpoint_with_tables_has_these_bytes() {
+    let hex: String = with_tables().encode().iter().map(|byte| format!("{byte:02x}")).collect();
+    let expected = concat!(
+        "555253434b50540201040000006d657461d467a63d02040000006865616480ec72d505270000000a06080110641850120608",
+        "021064185018012204080110022a04080210012a0408031001320109a89d79090f00000000e0736328",
+    );
+    assert_eq!(hex, expected);
+}
+
 impl Checkpoint {
     /// The bytes of the file. The state is written in parts that do not match its sections.
     fn encode(&self) -> Vec<u8> {
-        let Checkpoint { meta, state, places } = self.clone();
+        let Checkpoint { meta, state, tables, places } = self.clone();
         let state: StateParts = Box::new(move |put| state.chunks(700_001).try_for_each(put));
         let mut file = Vec::new();
-        Draft { meta, state, places }.write(&mut |bytes| file.write_all(bytes)).expect("no disk is asked");
+        Draft { meta, state, tables, places }.write(&mut |bytes| file.write_all(bytes)).expect("no disk is asked");
         file
     }
 }
 
 #[test]
 fn round_trips() {
-    for checkpoint in [checkpoint(), Checkpoint::default()] {
+    for checkpoint in [checkpoint(), with_tables(), Checkpoint::default()] {
         assert_eq!(Checkpoint::decode(checkpoint.encode().into()).expect("a checkpoint"), checkpoint);
     }
 }
@@ -50,7 +70,8 @@ fn splits_many_streams_into_sections() {
     let stream = |stream| (StreamId(stream), IndexedStream { newest: None, oldest: SegmentId(1) });
     let extents = |stream| (StreamId(stream), vec![Extent { offset: stream, at: 1, len: 1, crc: 0, time: Millis(0) }]);
     let streams = 0..3 * SECTION_STREAMS as u64;
-    let places = GroupIndex {
+    let places = StoredIndex {
+        tables: None,
         streams: streams.clone().map(stream).collect(),
         unindexed: vec![(SegmentId(1), streams.map(extents).collect())],
     };

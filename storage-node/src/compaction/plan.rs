@@ -2,7 +2,7 @@
 //! the last one of its bytes. So a byte is rewritten at most once for each factor of [`GROWTH_MIN`], and once more.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use ursula_common::packs::{Catalogue, PackRef};
@@ -13,13 +13,28 @@ const RUN_MIN: usize = 8;
 const RUN_MAX: usize = 256;
 /// Neighbours are of a similar size if together they are this many times as large as the largest.
 const GROWTH_MIN: u64 = 4;
+/// Decoded metadata takes about ten times its size, and a merge may use twice the weight of its result.
+const METADATA_FACTOR: u64 = 5;
 
-/// Returns neighbours to merge into an object of at most `object_bytes`. Never the newest object, and none with a
-/// nonce in `refused`.
-pub(crate) fn small_run(catalogue: &Catalogue, object_bytes: u64, refused: &BTreeSet<u64>) -> Option<Vec<PackRef>> {
-    let objects: Vec<PackRef> = catalogue.iter().copied().collect();
+/// What an object counts for in a merge: its size, or the memory for its metadata if that is more. An object of small streams is mostly
+/// metadata.
+pub(crate) fn weight(object_bytes: u64, metadata_bytes: u64) -> u64 {
+    object_bytes.max(METADATA_FACTOR * metadata_bytes)
+}
+
+/// Returns neighbours to merge into an object that weighs at most `object_bytes`. Never the newest object, and none with a
+/// nonce in `refused`. `weights` has the known [`weight`] by nonce; others count with their size.
+pub(crate) fn small_run(
+    catalogue: &Catalogue,
+    object_bytes: u64,
+    refused: &BTreeSet<u64>,
+    weights: &BTreeMap<u64, u64>,
+) -> Option<Vec<PackRef>> {
+    let weighed =
+        |object: &PackRef| PackRef { bytes: weights.get(&object.nonce).copied().unwrap_or(object.bytes), ..*object };
+    let objects: Vec<PackRef> = catalogue.iter().map(weighed).collect();
     let run = Planner { objects: &objects, object_bytes, refused }.run()?;
-    Some(objects[run].to_vec())
+    Some(catalogue.iter().take(run.end).skip(run.start).copied().collect())
 }
 
 struct Planner<'a> {

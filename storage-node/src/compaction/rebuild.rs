@@ -81,9 +81,7 @@ pub(crate) struct Rebuild {
     /// The new object. It does not cover the newest pack.
     pub(crate) id: PackId,
     pub(crate) now: Millis,
-    /// A state in which the replaced objects count.
-    pub(crate) state: State,
-    /// The objects after packs have taken the queue of that state.
+    /// The objects after packs have taken the queue of a state in which the replaced objects count.
     pub(crate) packs: Arc<Catalogue>,
 }
 
@@ -95,6 +93,8 @@ pub(crate) enum RebuildError {
     /// The tables of another object cannot be read.
     #[error("{1}")]
     Other(PackRef, String),
+    #[error("a table of streams cannot be read: {0}")]
+    Table(std::io::Error),
     #[error("the offload has not caught up")]
     NotYet,
     #[error("bytes of stream {0} from offset {1} on are in no object and not in the log of the leader")]
@@ -125,7 +125,7 @@ pub(crate) struct Gap {
 
 /// What the objects before and after the replaced ones contain.
 #[derive(Default)]
-struct Survey {
+pub(crate) struct Survey {
     /// The end of the last earlier row of each stream, and the last pack of its object.
     ends: BTreeMap<StreamId, (Offset, u64)>,
     /// The first later row of each stream.
@@ -144,16 +144,15 @@ struct Survey {
 }
 
 impl Rebuild {
-    /// Works out the content of the new object. Reads the tables of all other objects of the group.
+    /// Works out the content of the new object, from the state that [`Rebuild::packs`] means. Blocks.
     ///
     /// # Errors
     /// See [`RebuildError`].
-    pub(crate) async fn layout(&self, store: &dyn Store) -> Result<Layout, RebuildError> {
-        let survey = self.survey(store).await?;
+    pub(crate) fn layout(&self, state: &State, survey: &Survey) -> Result<Layout, RebuildError> {
         let next = survey.next.ok_or(RebuildError::NotYet)?;
         let mut gaps: Vec<Gap> = Vec::new();
         let (mut inventory, mut removed) = (PackInventory::default(), survey.earlier.clone());
-        for stream in self.state.offloaded_streams() {
+        for stream in state.offloaded_streams() {
             removed.remove(&stream.id);
             if survey.removed.contains(&stream.id) {
                 continue;
@@ -165,14 +164,14 @@ impl Rebuild {
                 }
                 inventory.streams.push(stream.id);
             }
-            gaps.extend(self.gap(stream, &survey));
+            gaps.extend(self.gap(stream, survey));
         }
         gaps.sort_unstable_by_key(|gap| gap.stream);
         // A merge keeps removals by their turns, so these must differ from all others. The lowest free ones are not
         // above the lost ones, and therefore valid in every later object.
         let turns = (1u64..).filter(|turn| !survey.turns.contains(turn));
         inventory.removed = turns.zip(removed.difference(&survey.removed).copied()).collect();
-        let metadata = self.state.rebuilt_metadata(&inventory).ok_or(RebuildError::NotYet)?;
+        let metadata = state.rebuilt_metadata(&inventory).ok_or(RebuildError::NotYet)?;
         // Metadata that later objects supersede is not rebuilt, so a restore of an earlier time must not use this
         // object. In version 1 its time is also that of its records, which must not be after the following ones.
         let made = if self.version == Version::V1 { next.made } else { self.now.max(next.made) };
@@ -180,7 +179,11 @@ impl Rebuild {
         Ok(Layout { version: self.version, head, gaps, metadata })
     }
 
-    async fn survey(&self, store: &dyn Store) -> Result<Survey, RebuildError> {
+    /// Reads the tables of all other objects of the group.
+    ///
+    /// # Errors
+    /// See [`RebuildError`].
+    pub(crate) async fn survey(&self, store: &dyn Store) -> Result<Survey, RebuildError> {
         let mut survey = Survey::default();
         let PackId { group, first, last, .. } = self.id;
         for object in self.packs.iter() {

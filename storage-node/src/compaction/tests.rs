@@ -207,12 +207,6 @@ async fn a_merged_object_has_the_time_of_the_merge() {
     assert_eq!(trailer[208..216], [6, 5, 4, 3, 2, 1, 0, 0]);
 }
 
-#[test]
-fn keeps_the_lower_offset_of_a_duplicate_stream() {
-    let kept = Kept::new(vec![(StreamId(2), Offset(5)), (StreamId(1), Offset(7)), (StreamId(2), Offset(0))]);
-    assert_eq!([1, 2, 3].map(|stream| kept.from(StreamId(stream))), [Some(Offset(7)), Some(Offset(0)), None]);
-}
-
 #[tokio::test]
 async fn does_not_merge_an_unexplained_gap() {
     let first: &[Given<'_>] = &[(1, 0, None, &["abc"])];

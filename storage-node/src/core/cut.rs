@@ -32,7 +32,7 @@ pub(super) async fn find_places(group: &Group, op: &mut Op, directory: &Director
 /// # Errors
 /// If the offset or the sub-offset is not a valid position in the source. Apply checks everything else.
 async fn find_cut(group: &Group, acquire: &mut AcquireFork, directory: &Directory) -> Result<(), Error> {
-    let info = group.state.borrow().info(&acquire.fork_ref.source, None, group.now());
+    let info = group.ask(|streams| streams.info(&acquire.fork_ref.source, group.now())).await?;
     let Ok(info) = info else { return Ok(()) };
     let Some(anchor) = acquire.anchor(info.tail, &info.former).filter(|anchor| *anchor >= info.earliest) else {
         return Ok(());
@@ -56,7 +56,7 @@ async fn find_record(
     at: Offset,
     directory: &Directory,
 ) -> Result<Option<ForkCut>, Error> {
-    let info = group.state.borrow().info(key, None, group.now());
+    let info = group.ask(|streams| streams.info(key, group.now())).await?;
     let Ok(info) = info else { return Ok(None) };
     let at = info.resolve(at);
     if at <= info.earliest || at >= info.tail {

@@ -27,6 +27,7 @@ use crate::group::state::GroupState;
 use crate::group::store_check::watch_store;
 use crate::raft::{Replica, Storage};
 use crate::replicas::{Leads, Refusals};
+use crate::tables::{TableStore, Tables};
 
 /// An election takes less time, unless the group has no quorum.
 const LEADERLESS_AFTER: Duration = Duration::from_secs(3);
@@ -177,8 +178,11 @@ impl Core {
     async fn start_replica(self: &Rc<Self>, id: GroupId) -> io::Result<()> {
         let (mut state, storage) = match &self.log {
             None => {
-                let now = self.clock.now();
-                (GroupState::in_memory(id, self.data_groups, self.hot.clone(), now), Storage::Memory)
+                let tables = Tables::new(Arc::new(TableStore::in_memory(self.tables.clone())));
+                (
+                    GroupState::in_memory(id, self.data_groups, self.hot.clone(), tables, self.clock.now()),
+                    Storage::Memory,
+                )
             }
             Some(Log { dir, journal, record_index }) => {
                 let found = self.found.borrow().get(&id).cloned();
@@ -191,12 +195,15 @@ impl Core {
                 let found = found.unwrap_or_default();
                 self.peers.check_recovered(id, &found).await?;
                 let (dir, journal, record_index) = (dir.clone(), journal.clone(), record_index.clone());
-                let mut state = GroupState::on_disk(id, self.data_groups, self.hot.clone(), record_index.clone());
+                let (files, shared) = (dir.clone(), self.tables.clone());
+                let tables = Tables::new(Arc::new(dir.blocking(move || files.table_store(shared, id)).await?));
+                let mut state =
+                    GroupState::on_disk(id, self.data_groups, self.hot.clone(), tables.clone(), record_index.clone());
                 if had_state {
                     // Clients that followed streams before a restart continue with the changes that are applied again.
                     state.keep_changes(Instant::now() + RESTART_KEEP);
                 }
-                (state, Storage::Disk { dir, journal, record_index, found })
+                (state, Storage::Disk { dir, journal, record_index, tables, found })
             }
         };
         if id == GroupId::META {
@@ -236,7 +243,17 @@ impl Core {
             let report = move |why| fitness.set_reason(Reason::HistoryUnreachable, id.0 as usize, why);
             spawn_local(watch_store(group.clone(), object_store, report)).abort_handle()
         };
-        let tasks = [Some(proposes), Some(publishes), Some(allots), Some(exempts), Some(reaches), packs, compacts];
+        let (scrubbed, rate, mut started) =
+            (group.clone(), self.scrub_bytes_per_second, self.signals.started.subscribe());
+        // As with the log, a single process should start and serve what is left.
+        let scrub = async move {
+            if started.wait_for(|started| *started).await.is_ok() {
+                scrubbed.scrub_tables(rate).await;
+            }
+        };
+        let scrubs = (rate > 0).then(|| spawn_local(scrub).abort_handle());
+        let tasks =
+            [Some(proposes), Some(publishes), Some(allots), Some(exempts), Some(reaches), packs, compacts, scrubs];
         let tasks = Rc::new(tasks.into_iter().flatten().collect());
         let gauges = Rc::new(self.metrics.replica(id));
         self.signals.set_caught_up(id, group.replica.has_caught_up());
@@ -266,6 +283,7 @@ impl Core {
             dir.clone().blocking(move || dir.write_tombstone(forgotten)).await?;
         }
         let hosted = self.groups.borrow_mut().remove(&id);
+        let store = hosted.as_ref().map(|hosted| hosted.group.state.borrow().tables().store().clone());
         if let Some(Hosted { group, tasks, .. }) = hosted {
             self.signals.remove(id);
             group.replica.stop().await;
@@ -278,7 +296,12 @@ impl Core {
         let Some(Log { dir, journal, .. }) = self.log.clone() else { return Ok(()) };
         journal.forget_group(id);
         journal.sync().await?;
-        dir.clone().blocking(move || dir.remove_checkpoint(id)).await
+        let (files, shared) = (dir.clone(), self.tables.clone());
+        let remove = move || {
+            store.map_or_else(|| files.table_store(shared, id)?.close(), |store| store.close())?;
+            files.remove_checkpoint(id)
+        };
+        dir.blocking(remove).await
     }
 }
 

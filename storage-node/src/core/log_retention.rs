@@ -5,11 +5,12 @@
 //! checkpoint must include that entry: a replica that installs it as a snapshot, or a node that starts with it, must
 //! not look for removed bytes in the log. See `docs/adr/0015-packs-hold-stream-records.md`.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::io;
 
 use tracing::info;
-use ursula_common::{GroupId, Offset, StreamId};
+use ursula_common::{GroupId, StreamId};
+use ursula_stream_core::State;
 use ursula_wal::SegmentId;
 
 use super::{Core, Hosted, Log};
@@ -48,8 +49,8 @@ struct AsOf {
 /// A group that may need nothing in old segments.
 struct Candidate {
     as_of: AsOf,
-    /// Streams with bytes that are not offloaded, and the offset of the first of them.
-    unpacked: HashMap<StreamId, Offset>,
+    /// A copy of the state; `None` if everything is offloaded.
+    streams: Option<State>,
     /// The segment with the first entry that was not applied. Such entries can still add bytes to streams.
     unapplied: Option<SegmentId>,
 }
@@ -106,33 +107,48 @@ impl LogPurger {
         for Hosted { group, .. } in hosted.iter().filter(|hosted| !self.ready.contains_key(&hosted.group.id)) {
             let begins = [oldest.get(&group.id).copied(), group.replica.oldest_entry()];
             if begins.iter().flatten().any(|begin| *begin <= upto)
-                && let (Some(applied), Some(unpacked)) = (group.replica.applied(), group.state.borrow().unoffloaded())
+                && let (Some(applied), Some(lag)) =
+                    (group.replica.applied(), group.state.borrow().streams().offload_lag())
             {
+                let streams = (lag.bytes > 0).then(|| group.state.borrow().streams().clone());
                 let as_of = AsOf { applied, restored: log.record_index.restored(group.id) };
                 let unapplied = group.replica.oldest_unapplied();
-                open.insert(group.id, Candidate { as_of, unpacked, unapplied });
+                open.insert(group.id, Candidate { as_of, streams, unapplied });
             }
         }
         let segments = log.dir.log().segments().into_iter().map(|(segment, _)| segment);
         for segment in segments.filter(|segment| *segment <= upto) {
-            if open.is_empty() {
-                break;
-            }
             let unindexed = log.record_index.unindexed_groups(segment);
             open.retain(|group, candidate| !unindexed.contains(group) && candidate.has_applied(segment));
             let dir = log.dir.log().clone();
-            let ends = log.dir.blocking(move || dir.index_ends(segment)).await?;
-            for (group, stream, end) in ends {
-                let keeps = |candidate: &Candidate| candidate.unpacked.get(&stream).is_some_and(|from| from.0 < end);
-                if open.get(&group).is_some_and(keeps) {
-                    open.remove(&group);
-                }
+            if open.is_empty() {
+                break;
             }
+            let failures;
+            (open, failures) = log.dir.blocking(move || Ok(without_needs(open, &dir.index_ends(segment)?))).await?;
+            failures.iter().for_each(|(group, error)| log.journal.report_damage(*group, error));
             let ready = |candidate: &Candidate| Ready { upto: segment, as_of: candidate.as_of };
             self.ready.extend(open.iter().map(|(group, candidate)| (*group, ready(candidate))));
         }
         Ok(())
     }
+}
+
+/// The candidates that have offloaded these rows of an index, and the errors of those whose tables cannot be read. Blocks.
+fn without_needs(
+    mut open: BTreeMap<GroupId, Candidate>,
+    ends: &[(GroupId, StreamId, u64)],
+) -> (BTreeMap<GroupId, Candidate>, Vec<(GroupId, io::Error)>) {
+    let mut failures = Vec::new();
+    open.retain(|group, candidate| {
+        let Some(mut streams) = candidate.streams.as_ref().map(State::by_id) else { return true };
+        let is_needed = |(_, stream, end): &(GroupId, StreamId, u64)| {
+            let bounds = streams.get(*stream).map_err(|error| failures.push((*group, error)));
+            bounds.map_or(true, |bounds| bounds.is_some_and(|bounds| bounds.offload_start.0 < *end))
+        };
+        !ends.iter().filter(|(other, ..)| other == group).any(is_needed)
+    });
+    (open, failures)
 }
 
 /// How many segments the disk can retain without refusing appends; any number before its space is known.

@@ -33,6 +33,9 @@ impl Core {
             if let Err(error) = record_index.index_oldest(is_settled).await {
                 error!(%error, "cannot write the index of a log segment; retrying");
             }
+            if let Err(error) = record_index.drop_removed().await {
+                error!(%error, "cannot drop removed streams from the index of the log; retrying");
+            }
             for Hosted { group, .. } in &hosted {
                 group.replica.run_maintenance().await;
             }
@@ -63,7 +66,8 @@ impl Core {
     pub(super) fn run_maintenance(&self, mailbox_requests: usize) {
         let hosted = self.all_hosted();
         for Hosted { group, outbox, .. } in &hosted {
-            group.state.borrow_mut().forget_abandoned_tails();
+            let left = group.state.borrow_mut().forget_abandoned_tails();
+            group.maintain_tables();
             group.state.borrow_mut().drop_unused_changes();
             // Only leaders propose maintenance ops.
             if group.replica.leads() {
@@ -72,7 +76,7 @@ impl Core {
                 outbox.send_again();
                 group.drop_abandoned_held();
                 group.drop_abandoned_ops();
-                group.touch_tailed();
+                group.touch_tailed(&left);
             } else {
                 group.clear_leader_state();
             }
@@ -98,6 +102,12 @@ impl Core {
         gauges.recent_changes.set(sum(|group| group.state.borrow().changes().map_or(0, RecentChanges::len)));
         gauges.streams.set(sum(|group| group.state.borrow().streams().stats().streams));
         gauges.kept_streams.set(sum(|group| group.state.borrow().streams().stats().kept));
+        gauges.changed_streams_bytes.set(sum(|group| group.state.borrow().streams().memory().changed));
+        gauges.cached_streams_bytes.set(sum(|group| group.state.borrow().streams().memory().cached));
+        let tables: Vec<_> = hosted.iter().map(|hosted| hosted.group.all_tables()).collect();
+        gauges.tables_max.set(tables.iter().map(Vec::len).max().unwrap_or_default() as f64);
+        gauges.table_bytes.set(tables.iter().flatten().map(|table| table.bytes()).sum::<u64>() as f64);
+        self.tables.set_gauges();
         gauges.writes_stopped.set(sum(|group| group.state.borrow().streams().are_writes_stopped().into()));
         gauges.sessions.set(sum(|group| group.state.borrow().streams().stats().sessions));
         let led = hosted.iter().filter(|hosted| hosted.group.replica.leads());

@@ -12,10 +12,13 @@ use ursula_wal::{File, Io};
 use super::{DataDir, files};
 use crate::checkpoint::{Checkpoint, Put};
 use crate::runtime::Runtime;
+use crate::tables::{SharedTables, TableStore};
 use crate::versioned::decode;
 
 /// The folder of these files.
 pub(super) const DIR: &str = "checkpoints";
+/// The folder of the tables that checkpoints name. It is created with the first one.
+pub(super) const TABLES_DIR: &str = "tables";
 
 /// A file that is deleted on drop.
 pub(crate) struct TemporaryFile {
@@ -51,6 +54,14 @@ impl DataDir {
     /// If it cannot be opened.
     pub(crate) fn open_checkpoint(&self, group: GroupId) -> io::Result<Option<Arc<dyn File>>> {
         files::open(&*self.0.io, &self.0.path.join(DIR).join(checkpoint_name(group)))
+    }
+
+    /// The files of the tables of a group. Blocks.
+    ///
+    /// # Errors
+    /// If they cannot be listed.
+    pub(crate) fn table_store(&self, shared: Arc<SharedTables>, group: GroupId) -> io::Result<TableStore> {
+        TableStore::open(shared, self.0.io.clone(), &self.0.path.join(TABLES_DIR), group)
     }
 
     /// Path of the checkpoint of a group.

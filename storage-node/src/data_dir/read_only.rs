@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use ursula_common::{ClusterId, GroupId};
@@ -15,6 +16,7 @@ use super::identity::{self, Identity};
 use super::{DataDirError, LOCK, LOG, checkpoints, checks, files};
 use crate::checkpoint::Checkpoint;
 use crate::config::Formation;
+use crate::tables::{TableStore, Tables};
 use crate::versioned::decode;
 
 /// A data directory in which no server can start until this value is dropped.
@@ -54,10 +56,16 @@ impl ReadOnlyDir {
     /// If its checkpoint or an entry is damaged or missing.
     pub(crate) fn state(&self, group: GroupId) -> io::Result<State> {
         let file = self.path.join(checkpoints::DIR).join(checkpoints::checkpoint_name(group));
-        let mut state = match files::read(&ReadOnlyIo, &file)? {
-            Some(bytes) => State::decode(Checkpoint::decode(Bytes::from(bytes))?.state).map_err(io::Error::other)?,
-            None => State::new(group, self.identity.groups),
-        };
+        let store =
+            TableStore::open(Arc::default(), Arc::new(ReadOnlyIo), &self.path.join(checkpoints::TABLES_DIR), group)?;
+        let (budget_bytes, tables) = (store.shared.group_budget_bytes, Tables::new(Arc::new(store)));
+        let mut state =
+            match files::read(&ReadOnlyIo, &file)?.map(|bytes| Checkpoint::decode(Bytes::from(bytes))).transpose()? {
+                Some(checkpoint) => {
+                    State::decode_onto(checkpoint.state, Arc::new(tables.open(&checkpoint.tables)?), budget_bytes)?
+                }
+                None => State::new(group, self.identity.groups).with_tables(Arc::new(tables), budget_bytes),
+            };
         let applied = checkpoints::applied(&ReadOnlyIo, &self.path, group)?;
         let Some(found) = self.groups.get(&group) else { return Ok(state) };
         if applied < found.purged.as_ref().map(|(index, _)| *index) {
@@ -68,6 +76,8 @@ impl ReadOnlyDir {
             for command in entry.batch.map(decode_batch).transpose().map_err(io::Error::other)?.unwrap_or_default() {
                 drop(state.apply(command, &mut Vec::new()));
             }
+            state.spill();
+            state.check_reads()?;
         }
         Ok(state)
     }

@@ -19,16 +19,15 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use tracing::{error, warn};
-use ursula_cold::pack::{self, PackId, Packed};
+use ursula_cold::pack::{self, Pack, PackId, Packed};
 use ursula_cold::retry::RetryingStore;
 use ursula_cold::store::{Store, StoreError};
+use ursula_common::ClusterId;
 use ursula_common::packs::{Catalogue, PackRef};
 use ursula_common::verb::{MergePacks, Op};
-use ursula_common::{ClusterId, Offset};
-use ursula_stream_core::State;
 
 use super::Group;
-use crate::compaction::{Kept, Merge, MergeError, small_run};
+use crate::compaction::{Kept, Merge, MergeError, small_run, weight};
 use crate::object_store::ObjectStore;
 use crate::runtime;
 use check::Checks;
@@ -58,9 +57,10 @@ pub(crate) struct Compactor {
     merged_at: u64,
     /// Start of the next round, which checks all objects.
     next_round: Option<Instant>,
-    /// Objects that this round still has to check, the last first, and the ranges that packs must retain.
+    /// Objects that this round still has to check, the last first.
     left: Vec<PackRef>,
-    kept: Arc<Kept>,
+    /// The [`weight`] of objects that were about to be merged, by nonce.
+    weights: BTreeMap<u64, u64>,
     /// Orphans, and when each was first seen.
     orphans: BTreeMap<PackId, Instant>,
     sighting: Sighting,
@@ -90,7 +90,7 @@ impl Compactor {
             merged_at: 0,
             next_round: None,
             left: Vec::new(),
-            kept: Arc::default(),
+            weights: BTreeMap::new(),
             orphans: BTreeMap::new(),
             sighting: Sighting::default(),
             is_kept_told: Cell::new(false),
@@ -206,13 +206,28 @@ impl Compactor {
             return Ok(());
         }
         let Some(packs) = self.group.state.borrow().streams().catalogue().cloned() else { return Ok(()) };
-        match small_run(&packs, self.object_store.compaction().object_bytes, &self.refused) {
-            Some(run) => self.merge(cluster, run).await,
-            None => {
-                self.merged_at = newest;
-                Ok(())
-            }
+        while let Some(run) =
+            small_run(&packs, self.object_store.compaction().object_bytes, &self.refused, &self.weights)
+        {
+            let Some(&object) = run.iter().find(|object| !self.weights.contains_key(&object.nonce)) else {
+                self.weights.retain(|nonce, _| run.iter().all(|object| object.nonce != *nonce));
+                return self.merge(cluster, run).await;
+            };
+            let id = PackId::of(self.group.id, &object);
+            let metadata_bytes = match self
+                .object_store
+                .ask(|store| async move { Pack::open_sized(&*store, id, object.bytes).await })
+                .await
+            {
+                Ok(pack) => pack.metadata_bytes(),
+                // The merge reports the damage.
+                Err(error) if error.defective().is_some() => 0,
+                Err(error) => return Err(self.failed(error)),
+            };
+            self.weights.insert(object.nonce, weight(object.bytes, metadata_bytes));
         }
+        self.merged_at = newest;
+        Ok(())
     }
 
     /// Merges these objects into one.
@@ -223,7 +238,7 @@ impl Compactor {
         let Some(op) = op else { return Ok(()) };
         let id = PackId { group: self.group.id, first: first.first, last: last.last, nonce: runtime::random() };
         let now = self.group.now();
-        let kept = self.kept().await;
+        let kept = self.kept().await?;
         let version = self.group.pack_version();
         let one = self.object_store.compaction_permit().await;
         let made = {
@@ -267,17 +282,9 @@ impl Compactor {
     }
 
     /// Ranges that packs must retain, for streams that were in packs before this call.
-    async fn kept(&self) -> Kept {
-        let mut streams = loop {
-            self.group.state.borrow_mut().watch_renames();
-            let found = self.group.scan(State::packed_floors).await;
-            if let Some(renamed) = self.group.state.borrow_mut().take_renames() {
-                break [found, renamed.into_iter().map(|stream| (stream, Offset::ZERO)).collect()].concat();
-            }
-        };
-        // Comes last, so that a stream that was removed in the meantime is here, or packs know of its removal.
-        streams.extend(self.group.state.borrow().streams().removed_streams().map(|stream| (stream, Offset::ZERO)));
-        Kept::new(streams)
+    async fn kept(&self) -> Result<Kept, Failed> {
+        let runtime = self.group.state.borrow().background().shared.runtime.clone();
+        self.group.inspect(|state| Kept::of(state, runtime)).await.map_err(|_| Failed)
     }
 
     /// Begins a round: deletes orphans, and schedules a check of all objects.
@@ -304,7 +311,8 @@ impl Compactor {
         self.left =
             packs.iter().flat_map(|packs| packs.iter()).filter(|object| object.last < newest).copied().collect();
         self.left.reverse();
-        self.kept = Arc::new(self.kept().await);
+        let counted: BTreeSet<u64> = self.left.iter().map(|object| object.nonce).collect();
+        self.weights.retain(|nonce, _| counted.contains(nonce));
         let wait = if self.orphans.is_empty() {
             compaction.purge.interval
         } else {
@@ -364,9 +372,13 @@ impl Compactor {
 
     /// Checks some objects of this round, and rewrites those whose garbage is due.
     async fn renew(&mut self, cluster: ClusterId) -> Result<(), Failed> {
+        if self.left.is_empty() {
+            return Ok(());
+        }
+        let kept = Arc::new(self.kept().await?);
         for _ in 0..OBJECTS_AT_ONCE {
             let Some(object) = self.left.pop() else { break };
-            let (group, kept) = (self.group.id, self.kept.clone());
+            let (group, kept) = (self.group.id, kept.clone());
             match self.object_store.ask(|store| async move { kept.usage(&*store, group, &object).await }).await {
                 // The next round checks an object that replaced this one.
                 Ok(usage) if usage.has_garbage() && self.counts(&object) => {

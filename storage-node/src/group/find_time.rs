@@ -46,7 +46,7 @@ impl Group {
                 Ok(None) | Err(_) => end,
             };
             // After a trim or a deletion, the gateway's next attempt gets the new beginning, or the error.
-            let offloaded = self.instead_of_log(key, info.id, from, logged.err())?.ok_or(Error::Unavailable)?;
+            let offloaded = self.instead_of_log(key, info.id, from, logged.err()).await?.ok_or(Error::Unavailable)?;
             if info.offloaded.map_or(from, |known| known.end.max(from)) < log_start {
                 debug!(situation = "offloads_during_searches", group = %self.id, "records left the log during a search");
             }

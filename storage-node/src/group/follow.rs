@@ -152,7 +152,7 @@ impl Group {
 
     /// Reads the new records of a stream. Removes those that are trimmed already.
     async fn content(&self, changes: &mut StreamChanges) -> Result<Content, Error> {
-        let info = self.state.borrow().info(&changes.key, None, self.now()).ok();
+        let info = self.ask(|streams| streams.info(&changes.key, self.now()).ok()).await?;
         let Some(info) = info.filter(|info| info.id == changes.stream) else {
             changes.records.clear();
             return Ok(Content::default());
@@ -172,7 +172,7 @@ impl Group {
             };
             if range.next == next {
                 // Unless the stream has ended meanwhile, it was trimmed. The next page says so.
-                match self.state.borrow().info(&changes.key, None, self.now()) {
+                match self.ask(|streams| streams.info(&changes.key, self.now())).await? {
                     Ok(now) if now.id == info.id => return Err(Error::Unavailable),
                     Ok(_) | Err(_) => break,
                 }

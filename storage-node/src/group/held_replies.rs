@@ -121,7 +121,12 @@ impl Group {
         match subject {
             Subject::Stream { stream, bucket, is_known } => {
                 let waits = *is_known || streams.ack(bucket) == Some(Ack::Offloaded);
-                waits.then(|| streams.offload_target(stream)).flatten()
+                let target = || {
+                    streams
+                        .attempt(|streams| streams.offload_target(stream))
+                        .unwrap_or_else(|_| streams.queue_offload_target())
+                };
+                waits.then(target).flatten()
             }
             Subject::Settings => streams.buckets_offload_target(),
             Subject::All => streams.complete_offload_target(),

@@ -9,6 +9,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 use tracing::error;
 use ursula_cold::pack::{Builder, Head, Link, PackId, Packed, Version};
@@ -16,7 +17,7 @@ use ursula_common::packs::PackRef;
 use ursula_common::record::end_of;
 use ursula_common::verb::Op;
 use ursula_common::{ClusterId, Offset, Record};
-use ursula_stream_core::{OffloadLag, PackPlan};
+use ursula_stream_core::{OffloadLag, PackPlan, PlannedStream, StreamRange};
 
 use super::Group;
 use crate::object_store::ObjectStore;
@@ -34,6 +35,15 @@ const RECORD_BYTES: u64 = 256;
 /// Lower bound of a plan: more may arrive while it waits for memory.
 const BYTES_MIN: u64 = 64 << 10;
 const STREAMS_MIN: u64 = 128;
+/// A pack is due when this part of the streams that fit into it wait. Its commit then pauses the group only briefly, and finds its
+/// streams in memory.
+const DUE_PART: u64 = 4;
+/// While more than this many full packs wait, each pack lets half as many streams be created as it has taken.
+const LAG_PACKS_MAX: u64 = 16;
+/// That limit ends after this time without a pack, so that an unavailable store stops nothing.
+const LIMIT_TIME: Duration = Duration::from_secs(5);
+/// Streams whose records are taken from memory before the core does other work.
+const STREAMS_AT_ONCE: usize = 1024;
 
 /// The state of the offload on the leader of one group.
 pub(crate) struct Offloader {
@@ -79,7 +89,7 @@ impl Offloader {
             }
             let stored = self.pack(cluster).await;
             last = Instant::now();
-            goes_on = stored && self.group.held_len() > 0;
+            goes_on = stored && (self.group.held_len() > 0 || self.has_many_streams());
             if !stored {
                 sleep(FAILED_PAUSE).await;
             }
@@ -105,8 +115,25 @@ impl Offloader {
         match self.group.state.borrow().streams().offload_lag() {
             None => true,
             Some(_) if self.group.held_len() > 0 || self.group.pack_health.wants_pack.get() => true,
-            Some(packing) => packing.bytes >= sizes.bytes || packing.due && last.elapsed() >= sizes.interval,
+            Some(packing) => {
+                packing.bytes >= sizes.bytes
+                    || self.has_many_streams()
+                    || packing.due && last.elapsed() >= sizes.interval
+            }
         }
+    }
+
+    /// The most streams of a pack.
+    fn streams_max(&self) -> u64 {
+        (self.object_store.pack_sizes().bytes / 2 / RECORD_BYTES).max(1)
+    }
+
+    fn waiting_streams(&self) -> u64 {
+        self.group.state.borrow().streams().offload_lag().map_or(0, |lag| lag.streams as u64)
+    }
+
+    fn has_many_streams(&self) -> bool {
+        self.waiting_streams() * DUE_PART >= self.streams_max() && self.group.state.borrow().streams().can_plan_pack()
     }
 
     /// Stores the next pack. Returns whether this step succeeded.
@@ -129,15 +156,24 @@ impl Offloader {
         };
         let bytes_max = self.object_store.pack_sizes().bytes;
         let bytes = bytes.max(BYTES_MIN).min(bytes_max);
-        let streams = (streams as u64).max(STREAMS_MIN).min(bytes_max / 2 / RECORD_BYTES).max(1);
+        let streams = (streams as u64).max(STREAMS_MIN).min(self.streams_max());
         // Memory for the records and for the object that is built from them.
         let memory = self.object_store.memory(2 * (bytes + streams * RECORD_BYTES) as usize).await;
         let Some(term) = self.group.replica.led_term() else { return false };
         self.group.offload_term.set(Some(term));
         self.group.refuse_held(Some(term));
         let is_wanted = self.group.pack_health.wants_pack.take();
-        let plan = self.group.state.borrow().streams().plan_pack(bytes, streams as usize);
-        let plan = plan.or_else(|| is_wanted.then(|| self.group.state.borrow().streams().plan_empty_pack())?);
+        let plan = if self.group.state.borrow().streams().can_plan_pack() {
+            match self.group.inspect(move |state| state.plan_pack(bytes, streams as usize)).await {
+                Ok(plan) => plan,
+                Err(error) => {
+                    error!(group = %self.group.id, %error, "cannot plan a pack; retrying");
+                    return false;
+                }
+            }
+        } else {
+            is_wanted.then(|| self.group.state.borrow().streams().plan_empty_pack()).flatten()
+        };
         let Some(plan) = plan else {
             self.group.release_all_held();
             return true;
@@ -168,15 +204,16 @@ impl Offloader {
             self.group.metrics.object_store.pack_bytes.record(bytes as f64);
             let offloaded = self.group.state.borrow().streams().offload_progress(&plan, &ends);
             self.group.release_held(&offloaded);
+            let is_behind = self.waiting_streams() > LAG_PACKS_MAX * self.streams_max().max(STREAMS_AT_ONCE as u64);
+            self.group.creations_left.set(is_behind.then(|| (plan.streams.len() / 2, Instant::now() + LIMIT_TIME)));
         }
         committed
     }
 
     /// Reads the records of a plan; `None` if some cannot be read.
     async fn read(&self, plan: &PackPlan) -> Option<Vec<Part>> {
-        let mut parts = Vec::with_capacity(plan.streams.len());
-        for planned in &plan.streams {
-            let mut part = Part { end: planned.start, records: Vec::new() };
+        let mut parts = self.first_records(plan).await;
+        for (planned, part) in plan.streams.iter().zip(&mut parts) {
             while part.end < planned.end {
                 let more = match self.group.own_records(planned.id, part.end, planned.end).await {
                     Ok(more) => more,
@@ -188,23 +225,57 @@ impl Offloader {
                 };
                 part.end = end_of(part.end, &more);
                 if more.is_empty() {
-                    if self.group.state.borrow().streams().floor(&planned.key, planned.id).is_some() {
+                    if self.group.ask(|streams| streams.floor(&planned.key, planned.id)).await.ok()?.is_some() {
                         // The stream was trimmed. The next plan starts after the trimmed bytes.
                         return None;
                     }
                     // The stream has ended, and its bytes are not needed any more.
-                    part = Part { end: planned.start, records: Vec::new() };
+                    *part = Part { end: planned.start, records: Vec::new() };
                     break;
                 }
                 part.records.extend(more);
             }
-            parts.push(part);
         }
         Some(parts)
+    }
+
+    /// What memory and a few reads of the log have of each stream of a plan. Usually that is everything.
+    async fn first_records(&self, plan: &PackPlan) -> Vec<Part> {
+        let (mut parts, mut missing) = (Vec::with_capacity(plan.streams.len()), Vec::new());
+        for (place, &PlannedStream { id: stream, start, end, .. }) in plan.streams.iter().enumerate() {
+            let records =
+                if start < end { self.group.state.borrow().hot_records(stream, start, end) } else { Vec::new() };
+            missing.extend((start < end && records.is_empty()).then_some((place, StreamRange { stream, start, end })));
+            parts.push(Part { end: end_of(start, &records), records });
+            if parts.len() % STREAMS_AT_ONCE == 0 {
+                yield_now().await;
+            }
+        }
+        missing.sort_unstable_by_key(|(_, range)| range.stream);
+        let (places, ranges): (Vec<usize>, Vec<StreamRange>) = missing.into_iter().unzip();
+        let (record_index, mut done) = (self.group.state.borrow().record_index().cloned(), 0);
+        while let Some(index) = record_index.as_ref().filter(|_| done < ranges.len())
+            && let Ok(all) = index.read_many(self.group.id, &ranges[done..], usize::MAX).await
+        {
+            for found in all {
+                parts[places[done]] = Part { end: end_of(ranges[done].start, &found.records), records: found.records };
+                done += 1;
+            }
+        }
+        parts
     }
 }
 
 impl Group {
+    /// Whether an op would create a stream beyond the limit that a lagging offload has set. Counts it otherwise.
+    pub(super) fn outruns_offload(&self, op: &Op) -> bool {
+        let limit =
+            self.creations_left.get().filter(|(_, until)| matches!(op, Op::Create(_)) && Instant::now() < *until);
+        let Some((left, until)) = limit else { return false };
+        self.creations_left.set(Some((left.saturating_sub(1), until)));
+        left == 0
+    }
+
     /// Makes the next pack due at once. Returns true if none is needed, because packs have everything.
     pub(crate) fn hurry_offload(&self) -> bool {
         let is_complete = self.state.borrow().streams().offload_lag().is_some_and(|lag| !lag.due);

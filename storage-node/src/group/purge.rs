@@ -2,21 +2,18 @@
 //! is the work of `compactor/purge.rs`.
 
 use std::cell::{Cell, RefCell};
-use std::collections::HashMap;
 use std::time::Duration;
 
-use tokio::task::yield_now;
 use tokio::time::sleep;
 use tracing::debug;
 use ursula_common::verb::{Op, PurgeStep};
-use ursula_common::{GroupId, Millis, Offset, SagaId, StreamId, StreamKey};
-use ursula_stream_core::{State, StorePurge};
-use ursula_wal::{NeededBytes, SegmentId};
+use ursula_common::{GroupId, Millis, SagaId};
+use ursula_stream_core::StorePurge;
+use ursula_wal::{Needed, NeededBytes, SegmentId};
 
 use super::Group;
+use crate::record_index::Chain;
 
-/// Streams that are visited before a scan yields.
-const STREAMS_AT_ONCE: usize = 4096;
 /// Interval of the checks while a replica waits for its log.
 const POLL: Duration = Duration::from_millis(50);
 /// A failed fork ends with a release, so the sagas are awaited twice.
@@ -31,8 +28,9 @@ pub(super) struct PurgeProgress {
     settling: Cell<(Millis, SagaId, u8)>,
     /// The purge whose mark was applied before the segments were sealed.
     prepared: Cell<Millis>,
-    /// The purge for which the log was released.
-    released: Cell<Millis>,
+    /// The purge for which the log was released, and how often the state was restored until then. A later snapshot can bring tables
+    /// that its sender has not rewritten yet.
+    released: Cell<(Millis, u64)>,
     /// What keeps the leader from purging the object store.
     pub(super) store_obstacle: RefCell<Option<String>>,
 }
@@ -91,59 +89,57 @@ impl Group {
 
     /// Whether [`Group::release_log`] has succeeded for a purge.
     pub(crate) fn has_released_log(&self, purge: Millis) -> bool {
-        self.purge.released.get() >= purge
+        let (released, restored) = self.purge.released.get();
+        released >= purge && self.state.borrow().record_index().is_none_or(|index| index.restored(self.id) == restored)
     }
 
-    /// Writes a checkpoint, and purges the entries in the sealed segments before `before`. Returns the bytes of streams that
+    /// Writes a checkpoint, rewrites the tables, and purges the entries in the sealed segments before `before`. Returns the bytes of streams that
     /// the replica still needs there; `None` if it was not prepared, or has stopped.
-    pub(crate) async fn release_log(&self, purge: Millis, before: SegmentId) -> Option<Vec<NeededBytes>> {
+    pub(crate) async fn release_log(&self, purge: Millis, before: SegmentId) -> Option<Needed> {
         let index = self.state.borrow().record_index().cloned().filter(|_| self.purge.prepared.get() == purge)?;
         let last = SegmentId(before.0.saturating_sub(1));
-        // A stream that the scan misses keeps all its bytes.
-        let floors: HashMap<StreamId, Offset> = self.scan(State::floors).await.into_iter().collect();
         while !self.replica.is_settled(last) || !index.is_indexed_before(before) {
             self.pause().await?;
         }
-        let (places, applied) = (index.places(self.id), self.replica.applied());
+        let (restored, applied) = (index.restored(self.id), self.replica.applied());
+        while self.replica.checkpointed() < applied || index.is_held(self.id) {
+            self.checkpoint_until(applied).await?;
+        }
+        self.rewrite_tables().await?;
+        let (chains, streams, applied) =
+            (index.chains(self.id)?, self.state.borrow().streams().clone(), self.replica.applied());
         // A restart, or a replica that gets a snapshot, must not look for other bytes than these.
         while self.replica.checkpointed() < applied {
-            self.replica.checkpoint().await;
-            self.pause().await?;
+            self.checkpoint_until(applied).await?;
         }
         while self.replica.oldest_entry().is_some_and(|oldest| oldest < before) || index.is_held(self.id) {
             self.replica.purge(last).await;
             self.pause().await?;
         }
         index.journal().sync().await.ok()?;
-        self.purge.released.set(purge);
-        let needed = places.streams.into_iter().filter_map(|(stream, places)| {
-            let from = floors.get(&stream).map_or(0, |floor| floor.0);
-            Some(NeededBytes { group: self.id, stream, from, newest: places.newest? })
+        self.purge.released.set((purge, restored));
+        let (group, background) = (self.id, self.state.borrow().background());
+        let mut streams = background.read(move || Ok(streams.by_id())).await.ok()?;
+        let needed = chains.newest_first().filter_map(move |chain| {
+            let needed = |(stream, Chain { newest, .. })| {
+                Ok(streams.get(stream)?.map(|bounds| NeededBytes { group, stream, from: bounds.floor.0, newest }))
+            };
+            chain.and_then(needed).transpose()
         });
-        let mut needed: Vec<NeededBytes> = needed.collect();
-        needed.sort_unstable_by_key(|needed| needed.stream);
-        Some(needed)
+        Some(Box::new(needed))
     }
 
-    async fn pause(&self) -> Option<()> {
+    /// Starts a checkpoint unless the last one has an entry, and pauses.
+    async fn checkpoint_until(&self, index: Option<u64>) -> Option<()> {
+        if self.replica.checkpointed() < index {
+            self.replica.checkpoint().await;
+        }
+        self.pause().await
+    }
+
+    /// `None` if the replica has stopped.
+    pub(super) async fn pause(&self) -> Option<()> {
         sleep(POLL).await;
         (!self.closed.get()).then_some(())
     }
-
-    /// An offset of each stream. Yields on the way, so it can miss a stream that is renamed meanwhile.
-    pub(super) async fn scan(&self, part: ScanPart) -> Vec<(StreamId, Offset)> {
-        let (mut streams, mut after) = (Vec::new(), None);
-        loop {
-            let (more, next) = part(self.state.borrow().streams(), after.as_ref(), STREAMS_AT_ONCE);
-            streams.extend(more);
-            if next.is_none() {
-                return streams;
-            }
-            after = next;
-            yield_now().await;
-        }
-    }
 }
-
-/// See [`State::floors`].
-type ScanPart = fn(&State, Option<&StreamKey>, usize) -> (Vec<(StreamId, Offset)>, Option<StreamKey>);

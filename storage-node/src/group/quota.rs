@@ -46,7 +46,8 @@ impl Group {
     /// What an op in a bucket with quotas lacks of them. A repeated op gets its first answer instead.
     pub(super) fn missing_allotment(&self, Proposal { op, origin, .. }: &Proposal) -> Option<MissingAllotment> {
         let state = self.state.borrow();
-        let missing = state.streams().missing_allotment(op)?;
+        // If its stream is not in memory, apply refuses the op for now, and the next attempt finds the stream.
+        let missing = state.streams().attempt(|streams| streams.missing_allotment(op)).ok()??;
         let is_known = origin.is_some_and(|origin| state.streams().has_result(&origin));
         // Another node may lead and have a larger allotment. Then this one cannot propose the op.
         (!is_known && state.leadership_is_confirmed()).then_some(missing)

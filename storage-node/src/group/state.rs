@@ -3,31 +3,38 @@
 //! Invariant: within an entry, bytes are stored first, then tails wake, then replies are sent. So a client that knows
 //! of an append can read it. `group/stored.rs` reads bytes that have left memory.
 
+mod flush;
+mod machine;
+
 use std::cell::RefCell;
-use std::collections::{BTreeSet, HashMap};
-use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 use ursula_common::cluster::Cluster;
-use ursula_common::verb::{Lifetime, Op, OpResult, StreamInfo};
+use ursula_common::verb::{Lifetime, OpResult, StreamInfo};
 use ursula_common::{CommitPosition, Error, GroupId, Millis, Offset, Record, SagaId, StreamId, StreamKey};
-use ursula_stream_core::{Answer, Command, Effect, Message, State, StreamRange};
+use ursula_stream_core::{Evicted, Loaded, Message, State};
 
+use super::background::Background;
 use crate::changes::RecentChanges;
-use crate::checkpoint::StateParts;
 use crate::hot::{Ends, HotBuffer, Range};
-use crate::raft::StateMachine;
 use crate::record_index::{GroupIndex, LoggedEntry, RecordIndex, TimeHit};
+use crate::tables::Tables;
 use crate::tails::{TailPage, TailWaiter, Tails};
 
 /// State of a group.
 pub(crate) struct GroupState {
     group: GroupId,
+    /// It must not read tables: see `group/lookups.rs`.
     streams: State,
+    /// See [`Sizes::has_twin`](crate::Sizes::has_twin).
+    twin: Option<State>,
+    /// Held while an entry is decided on a copy of `streams`, which then replaces them. A change of their tables would be lost.
+    deciding: Rc<Mutex<()>>,
+    phase: Phase,
     hot: Rc<RefCell<HotBuffer>>,
     /// Index of records in the log, if there is a log on disk.
     record_index: Option<RecordIndex>,
@@ -36,8 +43,6 @@ pub(crate) struct GroupState {
     applied: u64,
     /// Present while gateways follow many streams.
     changes: Option<Box<RecentChanges>>,
-    /// See [`GroupState::watch_renames`].
-    renamed: Option<Vec<StreamId>>,
     outgoing: Vec<Message>,
     finished: Vec<(SagaId, OpResult)>,
     /// Receiver of cluster changes, if this is the meta group.
@@ -46,12 +51,26 @@ pub(crate) struct GroupState {
     proof: Box<dyn Fn() -> Result<(), Error>>,
 }
 
+/// Where a replica is in its life.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Starting,
+    Running,
+    Removed,
+}
+
 impl GroupState {
     /// State of a new group in memory.
-    pub(crate) fn in_memory(group: GroupId, data_groups: u32, hot: Rc<RefCell<HotBuffer>>, now: Millis) -> GroupState {
+    pub(crate) fn in_memory(
+        group: GroupId,
+        data_groups: u32,
+        hot: Rc<RefCell<HotBuffer>>,
+        tables: Tables,
+        now: Millis,
+    ) -> GroupState {
         // Reserves a million streams for each millisecond of an earlier process.
         let first = StreamId(now.0 << 20);
-        GroupState::new(group, State::new(group, data_groups).with_first_stream(first), hot, None)
+        GroupState::new(group, State::new(group, data_groups).with_first_stream(first), hot, tables, None)
     }
 
     /// State of a group with a log on disk, before any entry is applied.
@@ -59,17 +78,24 @@ impl GroupState {
         group: GroupId,
         data_groups: u32,
         hot: Rc<RefCell<HotBuffer>>,
+        tables: Tables,
         record_index: RecordIndex,
     ) -> GroupState {
-        GroupState::new(group, State::new(group, data_groups), hot, Some(record_index))
+        record_index.restore(group, Some(GroupIndex::new(tables.clone())));
+        GroupState::new(group, State::new(group, data_groups), hot, tables, Some(record_index))
     }
 
     fn new(
         group: GroupId,
         streams: State,
         hot: Rc<RefCell<HotBuffer>>,
+        tables: Tables,
         record_index: Option<RecordIndex>,
     ) -> GroupState {
+        let shared = tables.store().shared.clone();
+        let twin = shared.sizes.has_twin.then(|| streams.clone());
+        let mut streams = streams.with_tables(Arc::new(tables), shared.group_budget_bytes);
+        streams.forbid_reads();
         let (tails, outgoing, finished) = (Tails::default(), Vec::new(), Vec::new());
         let proof = Box::new(|| Err(Error::NOT_HERE));
         let (applied, changes) = (0, None);
@@ -81,7 +107,9 @@ impl GroupState {
             tails,
             applied,
             changes,
-            renamed: None,
+            twin,
+            deciding: Rc::default(),
+            phase: Phase::Starting,
             outgoing,
             finished,
             cluster: None,
@@ -90,9 +118,9 @@ impl GroupState {
     }
 
     /// Sets the check that the replica leads. While it succeeds, tails may learn that they are up to date. Initially
-    /// it fails.
+    /// it fails. The replica has started then.
     pub(crate) fn set_leadership_check(&mut self, proof: impl Fn() -> Result<(), Error> + 'static) {
-        self.proof = Box::new(proof);
+        (self.proof, self.phase) = (Box::new(proof), Phase::Running);
     }
 
     /// Whether applied state certainly includes all acknowledged ops.
@@ -107,7 +135,8 @@ impl GroupState {
 
     /// Frees everything when the replica is removed.
     pub(crate) fn clear(&mut self) {
-        self.replace_bytes(GroupIndex::default());
+        self.phase = Phase::Removed;
+        self.replace_bytes(None);
         self.tails.end_all(&Error::NOT_HERE);
         self.changes = None;
     }
@@ -134,18 +163,8 @@ impl GroupState {
         self.changes.iter_mut().for_each(|changes| changes.forget_erased());
     }
 
-    /// Collects the streams that are kept or undeleted from now on: a scan by names that takes several steps can miss them.
-    pub(crate) fn watch_renames(&mut self) {
-        self.renamed = Some(Vec::new());
-    }
-
-    /// Ends [`GroupState::watch_renames`]. `None` if the state was replaced meanwhile.
-    pub(crate) fn take_renames(&mut self) -> Option<Vec<StreamId>> {
-        self.renamed.take()
-    }
-
     /// Replaces the index of records by `places`, and frees the hot buffer.
-    fn replace_bytes(&mut self, places: GroupIndex) {
+    fn replace_bytes(&mut self, places: Option<GroupIndex>) {
         self.hot.borrow_mut().remove_group(self.group);
         if let Some(record_index) = &self.record_index {
             record_index.restore(self.group, places);
@@ -165,17 +184,32 @@ impl GroupState {
         });
     }
 
-    /// Describes a stream; `inherited` is the incarnation that a fork refers to.
-    pub(crate) fn info(&self, key: &StreamKey, inherited: Option<StreamId>, now: Millis) -> Result<StreamInfo, Error> {
-        match inherited {
-            Some(id) => self.streams.info_for_fork(key, id),
-            None => self.streams.info(key, now),
-        }
-    }
-
-    /// The pure state machine.
+    /// The pure state machine. Its streams are only for [`Group::ask`](super::Group::ask) and the like.
     pub(crate) fn streams(&self) -> &State {
         &self.streams
+    }
+
+    /// The tables of its streams.
+    pub(crate) fn tables(&self) -> &Tables {
+        Tables::of(&self.streams)
+    }
+
+    /// Runs calls for its tables that block.
+    pub(crate) fn background(&self) -> Background {
+        let journal = self.record_index.as_ref().map(|record_index| record_index.journal().clone());
+        Background { group: self.group, shared: self.tables().store().shared.clone(), journal }
+    }
+
+    /// Caches streams that were read from tables.
+    pub(crate) fn remember(&mut self, loaded: Loaded) {
+        let evicted = self.streams.remember(loaded);
+        self.discard(evicted);
+    }
+
+    fn discard(&self, evicted: Evicted) {
+        if !evicted.is_empty() {
+            self.tables().store().shared.runtime.discard(evicted);
+        }
     }
 
     pub(crate) fn waiting_tails(&self) -> usize {
@@ -219,11 +253,6 @@ impl GroupState {
         self.streams.take_eviction_request()
     }
 
-    /// Streams with bytes that are not offloaded, and the offset of the first of them; `None` without an offload.
-    pub(crate) fn unoffloaded(&self) -> Option<HashMap<StreamId, Offset>> {
-        self.streams.offload_lag().map(|_| self.streams.unoffloaded().collect())
-    }
-
     /// The record in the hot buffer that contains `at`; see [`HotBuffer::record_at`].
     pub(crate) fn hot_record(&self, stream: StreamId, at: Offset) -> Option<(Offset, Offset)> {
         self.hot.borrow().record_at(self.group, stream, at)
@@ -235,14 +264,14 @@ impl GroupState {
     }
 
     /// Answers `waiter` when the stream has bytes after its offset, has ended, or is gone. Returns the waiter if its
-    /// bytes are not in memory.
+    /// bytes are not in memory. `info` describes the stream as it is now.
     pub(crate) fn wait(
         &mut self,
         key: &StreamKey,
-        now: Millis,
+        info: Result<StreamInfo, Error>,
         waiter: TailWaiter,
     ) -> Option<(TailWaiter, StreamInfo)> {
-        let info = match self.streams.info(key, now) {
+        let info = match info {
             Ok(info) if info.id != waiter.stream => Err(Error::StreamNotFound),
             Ok(info) if waiter.from < info.earliest => Err(info.offset_gone()),
             Ok(info) if waiter.from > info.tail => Err(Error::OffsetInvalid),
@@ -290,14 +319,18 @@ impl GroupState {
         self.tails.sliding().cloned().collect()
     }
 
-    /// Drops tails whose reader is gone.
-    pub(crate) fn forget_abandoned_tails(&mut self) {
-        self.tails.forget_abandoned();
+    /// See [`Tails::forget_abandoned`].
+    pub(crate) fn forget_abandoned_tails(&mut self) -> Vec<StreamKey> {
+        self.tails.forget_abandoned()
     }
 
     fn wake(&mut self, stream: StreamId, now: Millis) {
         let Some((key, waiters)) = self.tails.take(stream) else { return };
-        let info = self.streams.info(&key, now).ok().filter(|info| info.id == stream);
+        // A later command of the entry may have flushed the stream. Gateways then open their tails again.
+        let Ok(info) = self.streams.attempt(|streams| streams.info(&key, now)) else {
+            return waiters.into_iter().for_each(|waiter| waiter.answer(Err(Error::Unavailable)));
+        };
+        let info = info.ok().filter(|info| info.id == stream);
         for waiter in waiters {
             match &info {
                 Some(info) if waiter.from < info.earliest => {
@@ -310,9 +343,7 @@ impl GroupState {
         }
     }
 
-    fn appended(&mut self, stream: StreamId, at: Offset, data: Bytes, entry: Option<&LoggedEntry>) {
-        // The commit time of the record.
-        let time = self.streams.now();
+    fn appended(&mut self, stream: StreamId, at: Offset, time: Millis, data: Bytes, entry: Option<&LoggedEntry>) {
         self.hot.borrow_mut().append(self.group, stream, at, time, &data);
         if let (Some(record_index), Some(entry)) = (&self.record_index, entry) {
             record_index.add(self.group, stream, at, &Record { time, data }, entry);
@@ -324,94 +355,6 @@ impl GroupState {
         if let Some(record_index) = &self.record_index {
             record_index.remove(self.group, stream);
         }
-    }
-}
-
-impl StateMachine for GroupState {
-    fn apply(&mut self, commands: Vec<Command>, entry: Option<&LoggedEntry>) -> Vec<Answer> {
-        let now = commands.last().map_or(Millis(0), |command| command.at);
-        self.applied = entry.map_or(self.applied + 1, |entry| entry.index);
-        if let Some(changes) = &mut self.changes {
-            changes.begin(self.applied, self.streams.now());
-        }
-        let mut effects = Vec::new();
-        let mut woken = BTreeSet::new();
-        let mut ended = Vec::new();
-        let mut answers = Vec::with_capacity(commands.len());
-        for command in commands {
-            let appended_to = match &command.op {
-                Op::Append(append) if self.changes.is_some() => Some(append.key.clone()),
-                _ => None,
-            };
-            if let (Op::Erase(stream), Some(changes)) = (&command.op, &mut self.changes) {
-                changes.note_erasure(&stream.key);
-            }
-            answers.push(self.streams.apply(command, &mut effects));
-            for effect in effects.drain(..) {
-                match effect {
-                    Effect::Appended { stream, at, bytes } => {
-                        if let Some(changes) = &mut self.changes {
-                            let record = (at, Offset(at.0 + bytes.len() as u64));
-                            changes.appended(stream, record, appended_to.as_ref(), self.streams.now());
-                        }
-                        self.appended(stream, at, bytes, entry);
-                        woken.insert(stream);
-                    }
-                    Effect::Event { key, stream, event } => {
-                        if let Some(changes) = &mut self.changes {
-                            changes.happened(key, stream, event, self.streams.now());
-                        }
-                    }
-                    Effect::Trimmed { stream, to } => self.hot.borrow_mut().trim(self.group, stream, to),
-                    Effect::Closed { stream } => drop(woken.insert(stream)),
-                    Effect::Detached { stream } => ended.push((stream, Error::StreamGone)),
-                    Effect::Renamed { stream } => {
-                        self.renamed.iter_mut().for_each(|renamed| renamed.push(stream));
-                        ended.push((stream, Error::StreamNotFound));
-                    }
-                    Effect::Removed { stream } => {
-                        self.removed(stream);
-                        ended.push((stream, Error::StreamNotFound));
-                    }
-                    Effect::Send(message) => self.outgoing.push(message),
-                    Effect::Finished { saga, outcome } => self.finished.push((saga, outcome)),
-                }
-            }
-        }
-        // A stream that ended may have received its last bytes in this entry.
-        woken.into_iter().for_each(|stream| self.wake(stream, now));
-        ended.into_iter().for_each(|(stream, error)| self.tails.end(stream, &error));
-        if let Some(changes) = &mut self.changes {
-            changes.finish(self.streams.now());
-        }
-        self.hot.borrow_mut().evict();
-        self.publish_cluster();
-        answers
-    }
-
-    fn freeze(&self) -> StateParts {
-        let frozen = self.streams.freeze();
-        Box::new(move |put| frozen.encode_chunks().try_for_each(|part| put(&part)))
-    }
-
-    fn places(&self) -> GroupIndex {
-        self.record_index.as_ref().map(|record_index| record_index.places(self.group)).unwrap_or_default()
-    }
-
-    fn unoffloaded_ranges(state: &Bytes) -> io::Result<Vec<StreamRange>> {
-        Ok(State::decode(state.clone()).map_err(io::Error::other)?.unoffloaded_ranges().collect())
-    }
-
-    fn restore(&mut self, state: Bytes, places: GroupIndex) -> io::Result<()> {
-        self.streams = State::decode(state).map_err(io::Error::other)?;
-        self.replace_bytes(places);
-        self.tails.end_all(&Error::Unavailable);
-        (self.applied, self.renamed) = (0, None);
-        if let Some(changes) = &mut self.changes {
-            changes.restart();
-        }
-        self.publish_cluster();
-        Ok(())
     }
 }
 

@@ -95,7 +95,18 @@ impl Group {
 
     /// Answers a tail when the stream has more bytes than the reader.
     pub(crate) fn wait(self: Rc<Self>, key: StreamKey, waiter: TailWaiter) {
-        let behind = self.state.borrow_mut().wait(&key, self.now(), waiter);
+        let info = self.state.borrow().streams().attempt(|streams| streams.info(&key, self.now()));
+        match info {
+            Ok(info) => self.wait_with(key, info, waiter),
+            Err(_) => drop(spawn_local(async move {
+                let info = self.info(&key, None, self.now()).await;
+                self.wait_with(key, info, waiter);
+            })),
+        }
+    }
+
+    fn wait_with(self: Rc<Self>, key: StreamKey, info: Result<StreamInfo, Error>, waiter: TailWaiter) {
+        let behind = self.state.borrow_mut().wait(&key, info, waiter);
         let Some((waiter, info)) = behind else { return };
         // The bytes have left memory.
         spawn_local(async move {
@@ -143,7 +154,7 @@ impl Group {
             Ok(found) if !found.records.is_empty() => return Ok((found.start, found.records)),
             found => found.err(),
         };
-        match self.instead_of_log(key, info.id, from, error)? {
+        match self.instead_of_log(key, info.id, from, error).await? {
             Some(offloaded) => self.packed(key, info.id, offloaded, from, end.min(offloaded.end), bytes_max).await,
             None => Ok((from, Vec::new())),
         }
@@ -157,14 +168,14 @@ impl Group {
     ///
     /// # Errors
     /// [`Error::Unavailable`] if only the log should have the bytes.
-    pub(super) fn instead_of_log(
+    pub(super) async fn instead_of_log(
         &self,
         key: &StreamKey,
         stream: StreamId,
         from: Offset,
         error: Option<io::Error>,
     ) -> Result<Option<OffloadWatermark>, Error> {
-        let place = match self.still_needed(key, stream, from) {
+        let place = match self.still_needed(key, stream, from).await? {
             Some(info) => info.offloaded.filter(|offloaded| from < offloaded.end).map(Some).ok_or(Error::Unavailable),
             None => Ok(None),
         };
@@ -178,8 +189,8 @@ impl Group {
     }
 
     /// An incarnation as it is now, if readers or forks still need its bytes at `from`.
-    fn still_needed(&self, key: &StreamKey, stream: StreamId, from: Offset) -> Option<StreamInfo> {
-        self.state.borrow().streams().info_for_fork(key, stream).ok().filter(|info| info.earliest <= from)
+    async fn still_needed(&self, key: &StreamKey, stream: StreamId, from: Offset) -> Result<Option<StreamInfo>, Error> {
+        self.ask(|streams| streams.info_for_fork(key, stream).ok().filter(|info| info.earliest <= from)).await
     }
 
     /// Whole records from packs.
@@ -235,7 +246,7 @@ impl Group {
                 continue;
             }
             // Compaction leaves out what was trimmed or deleted meanwhile. That is no damage.
-            self.still_needed(key, stream, from).ok_or(Error::Unavailable)?;
+            self.still_needed(key, stream, from).await?.ok_or(Error::Unavailable)?;
             self.pack_health.suspect(&error);
             // Readers must not skip the bytes of an object that is only archived or refused.
             if !matches!(error, StoreError::NotFound(_) | StoreError::Damaged { .. }) {

@@ -31,7 +31,7 @@ async fn with_group(hot_bytes: usize, test: impl AsyncFnOnce(World)) {
     let run = async {
         let metrics = Metrics::new(1).expect("metrics");
         let hot = Rc::new(RefCell::new(HotBuffer::new(hot_bytes)));
-        let state = Rc::new(RefCell::new(GroupState::in_memory(GROUP, 1, hot, Millis(0))));
+        let state = Rc::new(RefCell::new(GroupState::in_memory(GROUP, 1, hot, Default::default(), Millis(0))));
         let peers = Peers::new(NodeId(1), 0, None, Workers::here(), metrics.clone());
         let replica = Replica::start(GROUP, state.clone(), Storage::Memory, peers).await.expect("a replica");
         replica.initialize([NodeId(1)]).await.expect("a group");

@@ -52,7 +52,9 @@ async fn attempt(purger: &Purger, dir: &DataDir, purge: Millis) -> io::Result<()
     doing("it writes checkpoints");
     let release = |group| directory.on(group, async move |group| group.release_log(purge, before).await);
     for (group, needed) in groups.iter().zip(join_all(groups.iter().copied().map(release)).await) {
-        let stopped = || io::Error::other(format!("its replica of group {group} was replaced"));
+        let stopped = || {
+            io::Error::other(format!("its replica of group {group} was replaced, or its tables cannot be rewritten"))
+        };
         redaction.keep(*group, needed.ok().flatten().flatten().ok_or_else(stopped)?);
     }
     doing("it rewrites its log");

@@ -61,7 +61,8 @@ pub(super) fn config(group: GroupId) -> Config {
         api_channel_size: Some(64),
         api_batch_capacity: Some(64),
         notification_channel_size: Some(NOTICES_MAX),
-        state_machine_channel_size: Some(64),
+        // A follower goes on to store entries and to answer heartbeats while apply waits for a table.
+        state_machine_channel_size: Some(NOTICES_MAX),
         log_stage_capacity: Some(64),
         ..Config::default()
     }

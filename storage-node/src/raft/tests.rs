@@ -17,6 +17,7 @@ use ursula_common::{Millis, NodeId, StreamKey};
 use ursula_wal::FaultIo;
 
 use super::*;
+use crate::checkpoint::Put;
 use crate::metrics::Metrics;
 
 /// Counts commands, and answers each with the sum of the time stamps so far.
@@ -27,7 +28,14 @@ struct Sums {
 }
 
 impl StateMachine for Sums {
-    fn apply(&mut self, commands: Vec<Command>, _entry: Option<&LoggedEntry>) -> Vec<Answer> {
+    type Prepared = ();
+    type Decoded = ();
+
+    async fn prepare(_: &RefCell<Self>, _: &[Command]) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn apply(&mut self, commands: Vec<Command>, (): (), _entry: Option<&LoggedEntry>) -> Vec<Answer> {
         let answer = |command: Command| {
             self.commands += 1;
             self.sum += command.at.0;
@@ -36,21 +44,19 @@ impl StateMachine for Sums {
         commands.into_iter().map(answer).collect()
     }
 
-    fn freeze(&self) -> StateParts {
-        Box::new(|_| Ok(()))
+    fn freeze(_: &Rc<RefCell<Self>>) -> LocalBoxFuture<'static, io::Result<(StateParts, Option<Tables>)>> {
+        Box::pin(async { Ok((Box::new(|_: Put<'_>| Ok(())) as StateParts, None)) })
     }
 
-    fn places(&self) -> GroupIndex {
-        GroupIndex::default()
-    }
-
-    fn unoffloaded_ranges(_state: &Bytes) -> io::Result<Vec<StreamRange>> {
-        Ok(Vec::new())
-    }
-
-    fn restore(&mut self, _state: Bytes, _places: GroupIndex) -> std::io::Result<()> {
+    fn decode(_: Bytes, _: Tables) -> io::Result<()> {
         Ok(())
     }
+
+    fn unoffloaded_ranges((): &()) -> Ranges {
+        Box::new(std::iter::empty())
+    }
+
+    fn restore(&mut self, (): (), _places: GroupIndex) {}
 }
 
 fn command(at: u64, body_bytes: usize) -> Command {

@@ -5,6 +5,7 @@ use std::io;
 use ursula_common::{GroupId, Offset, Record, StreamId};
 use ursula_wal::{Extent, Location, LogDir, Row, RowRef, SegmentId};
 
+use super::chains::ChainReader;
 use super::times;
 
 /// Limit of records in one result; bounds the memory for their positions.
@@ -16,8 +17,8 @@ pub(crate) struct Plan {
     dir: LogDir,
     group: GroupId,
     stream: StreamId,
-    /// The newest row in an index file.
-    newest: Option<RowRef>,
+    /// Whether index files may have records of it.
+    may_have_chain: bool,
     /// Records without an index file, beginning with the one that contains the offset.
     unindexed: Vec<(SegmentId, Extent)>,
     from: Offset,
@@ -35,7 +36,7 @@ impl Plan {
     pub(super) fn new<'a>(
         dir: LogDir,
         (group, stream): (GroupId, StreamId),
-        newest: Option<RowRef>,
+        may_have_chain: bool,
         unindexed: impl Iterator<Item = (SegmentId, &'a Vec<Extent>)>,
         from: Offset,
     ) -> Plan {
@@ -46,7 +47,7 @@ impl Plan {
         let mut unindexed: Vec<_> = unindexed.flat_map(of_segment).take(RECORDS_MAX).collect();
         // Only a displaced record is out of order: see `docs/formats/index.md`.
         unindexed.sort_by_key(|(_, extent)| extent.offset);
-        Plan { dir, group, stream, newest, unindexed, from }
+        Plan { dir, group, stream, may_have_chain, unindexed, from }
     }
 
     /// The last position that must be on disk before [`Plan::read`].
@@ -59,11 +60,12 @@ impl Plan {
     ///
     /// # Errors
     /// If the log cannot be read, or is damaged.
-    pub(crate) fn read(self, until: Offset, bytes_max: usize) -> io::Result<Found> {
+    pub(super) fn read(self, chains: &mut ChainReader, until: Offset, bytes_max: usize) -> io::Result<Found> {
         let end = until.0.min(self.from.0.saturating_add(bytes_max as u64));
         let is_before = |(_, extent): &(SegmentId, Extent)| extent.offset <= self.from.0;
         let mut places = Vec::new();
-        let mut next = self.newest.filter(|_| !self.unindexed.first().is_some_and(is_before));
+        let needs_chain = self.may_have_chain && !self.unindexed.first().is_some_and(is_before);
+        let mut next = if needs_chain { chains.get(self.stream)?.map(|chain| chain.newest) } else { None };
         // The row of a displaced record begins before the offset, although older rows have it.
         while next.is_some() && !places.first().is_some_and(is_before) {
             places = self.indexed(&self.rows(&mut next)?, end)?;

@@ -5,6 +5,7 @@ use std::io;
 use ursula_common::{GroupId, Millis, Offset, StreamId};
 use ursula_wal::{Extent, LogDir, Row, RowRef};
 
+use super::chains::ChainReader;
 use super::times;
 
 /// The result of a search for a commit time in a part of a stream, from some record on.
@@ -24,8 +25,8 @@ pub(crate) struct TimePlan {
     pub(super) stream: StreamId,
     pub(super) from: Offset,
     pub(super) time: Millis,
-    /// The newest row in an index file.
-    pub(super) newest: Option<RowRef>,
+    /// Whether index files may have records of it.
+    pub(super) may_have_chain: bool,
     /// The result for records without an index file.
     pub(super) unindexed: Option<TimeHit>,
 }
@@ -45,18 +46,18 @@ pub(super) fn is_earlier(extent: &Extent, time: Millis) -> bool {
 impl TimePlan {
     /// The result, if it needs no read.
     pub(crate) fn in_memory(&self) -> Option<TimeHit> {
-        self.unindexed.filter(|hit| self.newest.is_none() || hit.is_final(self.from))
+        self.unindexed.filter(|hit| !self.may_have_chain || hit.is_final(self.from))
     }
 
     /// Searches the records that the log still has from the offset on. `None` if it has none.
     ///
     /// # Errors
     /// If the log cannot be read, or is damaged.
-    pub(crate) fn find(self) -> io::Result<Option<TimeHit>> {
+    pub(super) fn find(self, chains: &mut ChainReader) -> io::Result<Option<TimeHit>> {
         // Rows without times, which an earlier version wrote: the newest first.
         let mut untimed: Vec<(RowRef, Row)> = Vec::new();
         let (mut hit, mut first) = (self.unindexed, None);
-        let mut next = self.newest;
+        let mut next = if self.may_have_chain { chains.get(self.stream)?.map(|chain| chain.newest) } else { None };
         while let Some(at) = next {
             // A segment can be removed even during the search. The result then begins later, and is final only if it says so.
             let Some(row) = self.dir.index_row(at, self.group, self.stream)? else { break };

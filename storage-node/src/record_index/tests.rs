@@ -66,6 +66,7 @@ async fn each_group_needs_the_segment_with_its_oldest_bytes() {
         index(&record_index).await;
         assert_eq!(record_index.oldest(), [(G, SegmentId(1)), (H, segment)].into());
         record_index.remove(G, StreamId(1));
+        record_index.drop_removed().await.expect("a table");
         assert_eq!(record_index.oldest(), [(H, segment)].into());
     })
     .await;
@@ -84,14 +85,16 @@ async fn keeps_segments_of_a_snapshot_that_is_still_arriving() {
         }
         add(&other, H, 1, 0);
         let here = record_index.journal().current_segment();
-        record_index.restore(G, GroupIndex::default());
+        record_index.restore(G, None);
         assert_eq!(record_index.oldest(), [(G, SegmentId(1)), (H, here)].into());
+        record_index.journal().sync().await.expect("a disk");
         let places = arrived.places(G);
         drop(other);
-        record_index.restore(G, places);
+        record_index.restore(G, Some(places));
         drop(arrived);
         assert_eq!(record_index.oldest(), [(G, SegmentId(1))].into());
         record_index.remove(G, StreamId(1));
+        record_index.drop_removed().await.expect("a table");
         assert_eq!(record_index.oldest(), [].into());
     })
     .await;
@@ -109,12 +112,12 @@ async fn ignores_positions_in_removed_segments() {
         let places = record_index.places(G);
         let dir = record_index.journal().dir().clone();
         assert_eq!(dir.remove_before(SegmentId(2)).expect("a removal"), [SegmentId(1)]);
-        record_index.restore(G, places);
+        record_index.restore(G, Some(places));
         index(&record_index).await;
         // The remaining records are in the current segment.
         let writing = record_index.journal().current_segment();
         let unindexed = record_index.places(G).unindexed;
-        assert_eq!(unindexed.iter().map(|(segment, _)| *segment).collect::<Vec<_>>(), [writing]);
+        assert_eq!(unindexed.into_keys().collect::<Vec<_>>(), [writing]);
     })
     .await;
 }
@@ -141,8 +144,16 @@ async fn release_frees_old_segments_and_keeps_newer_ones() {
         drop(hold);
         assert!(record_index.release(G, upto));
         assert_eq!(record_index.oldest(), [(G, SegmentId(3)), (H, last)].into());
-        let streams =
-            |record_index: &RecordIndex| record_index.places(G).streams.keys().copied().collect::<BTreeSet<_>>();
+        let streams = |record_index: &RecordIndex| {
+            record_index
+                .places(G)
+                .stored(false)
+                .expect("read")
+                .streams
+                .into_iter()
+                .map(|(id, _)| id)
+                .collect::<BTreeSet<_>>()
+        };
         assert_eq!(streams(&record_index), [StreamId(2), StreamId(3)].into());
         let found = record_index.read(G, StreamId(2), Offset(0), Offset(at), 1).await.expect("the log");
         assert_eq!(found.records.len(), 1, "it goes with its segment, not before");
@@ -227,7 +238,7 @@ async fn times_in_a_removed_segment_are_an_error_except_for_a_checkpoint() {
         let record_index = record_index();
         (0..40).for_each(|stream| _ = add(&record_index, G, stream, 0));
         record_index.journal().sync().await.expect("a disk");
-        let (dir, mut places) = (record_index.journal().dir(), record_index.places(G));
+        let (dir, mut places) = (record_index.journal().dir(), record_index.places(G).stored(false).expect("read"));
         assert_eq!(dir.remove_before(SegmentId(2)).expect("a removal"), [SegmentId(1)]);
         let (segment, streams) = &mut places.unindexed[0];
         let extents = &mut streams[0].1;

@@ -8,7 +8,7 @@ use ursula_common::{GroupId, Millis};
 use ursula_proto::raft::v1::Entry;
 use ursula_wal::{Extent, Location, LogDir, ReadError, SegmentId};
 
-use super::GroupIndex;
+use super::StoredIndex;
 use crate::journal::read_error;
 use crate::versioned;
 
@@ -24,7 +24,7 @@ pub(crate) fn stamp(payload: Bytes) -> Vec<u8> {
 ///
 /// # Errors
 /// If the disk fails. Other unreadable entries leave the times unknown.
-pub(crate) fn recover_times(dir: &LogDir, group: GroupId, places: &mut GroupIndex) -> io::Result<()> {
+pub(crate) fn recover_times(dir: &LogDir, group: GroupId, places: &mut StoredIndex) -> io::Result<()> {
     for (segment, streams) in &mut places.unindexed {
         match recover(dir, group, *segment, streams.iter_mut().flat_map(|(_, extents)| extents)) {
             Err(error) if matches!(read_error(&error), Some(ReadError::Gone(_))) => {}

@@ -10,8 +10,9 @@ use ursula_wal::File;
 
 use super::{SnapshotData, kind};
 use crate::data_dir::{DataDir, TemporaryFile};
-use crate::record_index::RecordIndex;
+use crate::record_index::{GroupIndex, RecordIndex};
 use crate::sections::Assembler;
+use crate::tables::{TableOutput, Tables};
 
 /// Bytes of the file that are read at a time.
 const READ_BYTES: u64 = 1 << 20;
@@ -69,33 +70,59 @@ impl ReceivedFile {
     }
 }
 
-/// Copies a snapshot into the log of `record_index`. Returns the state and the positions of the stream bytes in the log.
-/// The bytes are kept only while the returned index exists.
+/// A snapshot that is on the disk of this node.
+pub(crate) struct Installed {
+    pub(crate) state: Bytes,
+    /// Its tables, unless `state` has all streams.
+    pub(crate) tables: Option<Tables>,
+    /// The positions of the stream bytes in the log. The bytes are kept only while this exists.
+    pub(crate) arrived: RecordIndex,
+}
+
+/// Copies a snapshot into the log of `record_index`, and into the store of `empty`.
 ///
 /// # Errors
-/// If the snapshot is damaged or incomplete, or the log has failed.
+/// If the snapshot is damaged or incomplete, or the disk has failed.
 pub(crate) async fn install(
     group: GroupId,
     record_index: &RecordIndex,
+    empty: &Tables,
     mut snapshot: SnapshotData,
-) -> io::Result<(Bytes, RecordIndex)> {
+) -> io::Result<Installed> {
     // No stream refers to the bytes before all have arrived.
     let (arrived, journal) = (record_index.staging(), record_index.journal());
+    arrived.restore(group, Some(GroupIndex::new(empty.clone())));
     let (mut sections, mut state): (_, Vec<Bytes>) = (Assembler::default(), Vec::new());
+    let (mut tables, mut table): (Option<Tables>, Option<TableOutput>) = (None, None);
     while let Some(chunk) = snapshot.next().await? {
         sections.push(&chunk);
-        while let Some((kind, body)) = sections.next()? {
+        while let Some((kind, mut body)) = sections.next()? {
             match kind {
                 kind::STATE => state.push(body),
+                kind::HEAD => {
+                    // The sender knows the feature level.
+                    empty.store().use_files();
+                    tables = Some(empty.clone());
+                    state.push(body);
+                }
+                kind::TABLE => {
+                    let mut output = table.take().unwrap_or_else(|| TableOutput::new(empty.store().clone()));
+                    table = Some(journal.blocking(move || output.put(&body).map(|()| output)).await?);
+                }
+                kind::TABLE_END => {
+                    let ended = tables.as_mut().zip(table.take()).zip(body.try_get_u64_le().ok());
+                    let ((tables, output), root_at) = ended.ok_or_else(|| invalid("a table has no content"))?;
+                    *tables = tables.pushed(Some(journal.blocking(move || output.finish(root_at)).await?));
+                }
                 kind::RECORDS => {
                     // No record is later than the state.
                     let latest = state.first().and_then(|first| snapshot_time(first));
                     add(&arrived, group, body, Some(latest.unwrap_or_default()))?;
                 }
                 kind::TIMED_RECORDS => add(&arrived, group, body, None)?,
-                kind::END => {
+                kind::END if table.is_none() => {
                     journal.sync().await?;
-                    return Ok((ursula_common::pieces::join(&state), arrived));
+                    return Ok(Installed { state: ursula_common::pieces::join(&state), tables, arrived });
                 }
                 _ => return Err(invalid("a section has an unknown kind")),
             }

@@ -17,8 +17,9 @@ use crate::config::NodeConfig;
 use crate::data_dir::DataDir;
 use crate::journal::Journal;
 use crate::platform::Platform;
-use crate::record_index::{GroupIndex, RecordIndex};
+use crate::record_index::RecordIndex;
 use crate::runtime::Runtime;
+use crate::tables::Tables;
 
 const GROUP: GroupId = GroupId(1);
 
@@ -94,14 +95,9 @@ fn record(data: &'static [u8]) -> Record {
 }
 
 fn outgoing(from: &Node, state: &State) -> Outgoing {
-    let (ranges, state) = (state.unoffloaded_ranges().collect(), state.encode());
-    Outgoing::new(
-        GROUP,
-        move || Ok((state.into(), ranges)),
-        from.record_index.clone(),
-        from.record_index.hold(GROUP),
-        1 << 20,
-    )
+    let source =
+        Source { state: state.encode().into(), tables: None, ranges: Box::new(state.by_id().unoffloaded_ranges()) };
+    Outgoing::new(GROUP, move || Ok(source), from.record_index.clone(), from.record_index.hold(GROUP), 1 << 20)
 }
 
 async fn content(record_index: &RecordIndex, stream: StreamId, end: u64) -> Vec<Record> {
@@ -142,11 +138,13 @@ async fn transfers_every_record() {
         let state = state(&from, &streams);
         let mut outgoing = outgoing(&from, &state);
         outgoing.add_times();
-        let (arrived, places) =
-            install(GROUP, &to.record_index, receive(&to, outgoing).await).await.expect("installed");
+        let Installed { state: arrived, arrived: places, .. } =
+            install(GROUP, &to.record_index, &Tables::default(), receive(&to, outgoing).await)
+                .await
+                .expect("installed");
         assert_eq!(arrived, state.encode());
-        to.record_index.restore(GROUP, places.places(GROUP));
-        for range in state.unoffloaded_ranges() {
+        to.record_index.restore(GROUP, Some(places.places(GROUP)));
+        for range in state.by_id().unoffloaded_ranges().flatten() {
             let number = range.stream.0 as usize - 1;
             assert_eq!(content(&to.record_index, range.stream, range.end.0).await, streams[number]);
         }
@@ -161,9 +159,11 @@ async fn records_without_times_get_that_of_the_state() {
         let (from, to) = (node(), node());
         let records: Vec<Record> = (1..4).map(|i| Record { time: Millis(i * 10), data: vec![7; 9].into() }).collect();
         let state = state(&from, std::slice::from_ref(&records));
-        let (_, places) =
-            install(GROUP, &to.record_index, receive(&to, outgoing(&from, &state)).await).await.expect("installed");
-        to.record_index.restore(GROUP, places.places(GROUP));
+        let Installed { arrived: places, .. } =
+            install(GROUP, &to.record_index, &Tables::default(), receive(&to, outgoing(&from, &state)).await)
+                .await
+                .expect("installed");
+        to.record_index.restore(GROUP, Some(places.places(GROUP)));
         let expected: Vec<Record> = records.into_iter().map(|record| Record { time: Millis(30), ..record }).collect();
         assert_eq!(content(&to.record_index, StreamId(1), 27).await, expected);
     })
@@ -176,9 +176,11 @@ async fn transfers_a_group_without_stream_bytes() {
         let (from, to) = (node(), node());
         let state = state(&from, &[vec![], vec![]]);
         let outgoing = outgoing(&from, &state);
-        let (arrived, places) =
-            install(GROUP, &to.record_index, receive(&to, outgoing).await).await.expect("installed");
-        assert_eq!((arrived, places.places(GROUP)), (Bytes::from(state.encode()), GroupIndex::default()));
+        let Installed { state: arrived, arrived: places, .. } =
+            install(GROUP, &to.record_index, &Tables::default(), receive(&to, outgoing).await)
+                .await
+                .expect("installed");
+        assert_eq!((arrived, places.oldest()), (Bytes::from(state.encode()), [].into()));
     })
     .await;
 }
@@ -197,7 +199,7 @@ async fn refuses_damaged_and_truncated_snapshots() {
         let take = async |bytes: Vec<u8>| {
             let mut file = IncomingFile::create(&to.dir, GROUP).expect("a file");
             file.write(bytes.into()).await.expect("a write");
-            install(GROUP, &to.record_index, file.finish()).await
+            install(GROUP, &to.record_index, &Tables::default(), file.finish()).await
         };
         assert!(take(whole.clone()).await.is_ok());
         for len in 0..whole.len() {

@@ -227,7 +227,8 @@ async fn lists_streams_that_changed_since_a_time() {
     feed.records(1).await;
     let list = async |since: Millis, from: &str| {
         let selection = Some((&all()).into());
-        let request = v1::ListChangedRequest { group: GROUP, selection, since_ms: since.0, from: from.to_owned() };
+        let request =
+            v1::ListChangedRequest { group: GROUP, selection, since_ms: since.0, from: from.to_owned(), sieve: None };
         let found = within(world.client.clone().list_changed(request)).await.expect("a list").into_inner();
         assert_eq!(found.next, None);
         found.items.into_iter().map(|item| item.name).collect::<Vec<_>>()

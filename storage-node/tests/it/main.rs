@@ -18,6 +18,7 @@ mod repair;
 mod sessions;
 mod slow_reads;
 mod snapshots;
+mod tables;
 mod tails;
 mod times;
 mod trim;

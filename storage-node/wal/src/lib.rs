@@ -48,7 +48,7 @@ pub use options::{Options, OptionsError};
 pub use read::ReadError;
 pub use record::Location;
 pub use recover::{Damage, Recovered, RecoveredGroup, Slice};
-pub use redact::{GroupDamage, NeededBytes, Redaction};
+pub use redact::{GroupDamage, Needed, NeededBytes, Redaction};
 pub use scrub::DamagedGroups;
 pub use segment::SegmentId;
 pub use writer::{Poisoned, Writer};

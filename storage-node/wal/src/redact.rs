@@ -2,8 +2,9 @@
 //! trimmed streams. A segment is replaced by a copy with zeros in their place, so all positions stay valid. Must not change
 //! a byte that the caller needs.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
+use std::iter::Peekable;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -29,6 +30,9 @@ pub struct NeededBytes {
     pub newest: RowRef,
 }
 
+/// The needed bytes of a group, by descending segment of their newest rows. May block.
+pub type Needed = Box<dyn Iterator<Item = io::Result<NeededBytes>> + Send>;
+
 /// The cause of a failed [`Redaction::step`] if bytes that a group needs, or their index, are damaged or missing.
 #[derive(Debug, thiserror::Error)]
 #[error("{what}")]
@@ -46,14 +50,14 @@ impl GroupDamage {
 }
 
 /// A redaction of all segments before [`Redaction::before`]. While it exists, no segment becomes a spare file.
-#[derive(Debug)]
 pub struct Redaction {
     dir: LogDir,
     before: SegmentId,
     /// This segment and later ones are done.
     done: SegmentId,
-    groups: BTreeSet<GroupId>,
-    /// The next row of each stream, by its segment.
+    /// What each group needs in the segments that are not done.
+    groups: BTreeMap<GroupId, Peekable<Needed>>,
+    /// The next row of each stream that has begun, by its segment.
     rows: BTreeMap<SegmentId, Vec<NeededBytes>>,
 }
 
@@ -86,9 +90,8 @@ impl Redaction {
     }
 
     /// Names everything that a group needs. Must come before the first step.
-    pub fn keep(&mut self, group: GroupId, needed: Vec<NeededBytes>) {
-        self.groups.insert(group);
-        needed.into_iter().for_each(|needed| self.rows.entry(needed.newest.segment).or_default().push(needed));
+    pub fn keep(&mut self, group: GroupId, needed: Needed) {
+        self.groups.insert(group, needed.peekable());
     }
 
     /// Handles the next segment, from the newest to the oldest; blocks for long. Returns `false` at the end.
@@ -108,7 +111,7 @@ impl Redaction {
         }
         let is_unneeded = {
             let table = dir.shared.table();
-            if let Some(group) = table.user_of(id, |group| self.groups.contains(&group)) {
+            if let Some(group) = table.user_of(id, |group| self.groups.contains_key(&group)) {
                 return Err(io::Error::other(format!("group {group} still needs segment {id}")));
             }
             if table.segments[&id].active {
@@ -127,14 +130,19 @@ impl Redaction {
     /// The needed records in a segment, in the order of their positions. Follows their rows to earlier segments.
     fn extents(&mut self, id: SegmentId) -> io::Result<Vec<(GroupId, Extent)>> {
         let mut extents = Vec::new();
+        for (group, all) in &mut self.groups {
+            while let Some(needed) =
+                all.next_if(|needed| !needed.as_ref().is_ok_and(|needed| needed.newest.segment < id))
+            {
+                let needed = needed.map_err(|error| blame(*group, error))?;
+                self.rows.entry(needed.newest.segment).or_default().push(needed);
+            }
+        }
         // Rows in later segments that are left belong to removed ones, and the object store has their bytes.
         while let Some(rows) = self.rows.split_off(&id).remove(&id) {
             for needed @ NeededBytes { group, stream, from, newest } in rows {
                 let missing = || damage(group, format!("an index of segment {id} is missing"));
-                let blame = |error: io::Error| match error.kind() == io::ErrorKind::InvalidData {
-                    true => damage(group, error.to_string()),
-                    false => error,
-                };
+                let blame = |error| blame(group, error);
                 let row = self.dir.index_row(newest, group, stream).map_err(blame)?.ok_or_else(missing)?;
                 if id < self.before && row.end > from {
                     let found = self.dir.extents(newest, &row, from, u64::MAX, usize::MAX).map_err(blame)?;
@@ -235,6 +243,10 @@ fn redact(bytes: &mut [u8], records: &[(u32, Header)], extents: &[Extent], seed:
         bytes[range(*at, record::HEADER_BYTES)].copy_from_slice(&Header { payload_crc, ..*header }.encode(seed, *at));
     }
     has_changed
+}
+
+fn blame(group: GroupId, error: io::Error) -> io::Error {
+    if error.kind() == io::ErrorKind::InvalidData { damage(group, error.to_string()) } else { error }
 }
 
 fn damage(group: GroupId, what: String) -> io::Error {

@@ -3,7 +3,7 @@
 use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -91,6 +91,8 @@ pub(crate) struct Machine {
     /// Streams of led groups that are not fully offloaded.
     unpacked: AtomicU64,
     ended: Mutex<Option<io::Result<()>>>,
+    /// See [`Plan::converts`].
+    holds_level: AtomicBool,
 }
 
 impl Machine {
@@ -121,12 +123,17 @@ impl Machine {
         if let Some(erasures) = plan.erasures {
             config.erase_deadline_ms = erasures.deadline_ms;
         }
-        let sizes = Sizes {
+        let mut sizes = Sizes {
             checkpoint_log_bytes: plan.checkpoint_log_bytes,
             entries_kept: plan.entries_kept,
             recent_bytes: plan.recent_bytes,
             section_bytes: SECTION_BYTES,
+            has_twin: true,
+            ..Sizes::default()
         };
+        if plan.has_tiny_tables {
+            (config.table_cache_bytes, sizes.changed_bytes_min, sizes.block_bytes) = (0, 1500, 100);
+        }
         let is_steady = plan.load.lifetimes > 0 || plan.load.features.is_some_and(|features| features.steady_clocks);
         let clock = if is_steady { SimulatedClock::steady() } else { SimulatedClock::default() };
         let machine = Machine {
@@ -141,6 +148,7 @@ impl Machine {
             objects: plan.packs.map(|_| objects),
             unpacked: AtomicU64::new(0),
             ended: Mutex::default(),
+            holds_level: AtomicBool::new(plan.converts && id == 1),
         };
         machine.set_disk_max(plan.disk_max);
         Arc::new(machine)
@@ -231,7 +239,8 @@ impl Machine {
     }
 
     async fn serve(&self) -> io::Result<()> {
-        let node = self.start(&self.config).await?;
+        let feature_level_max = self.holds_level.swap(false, Ordering::Relaxed).then_some(1);
+        let node = self.start(&NodeConfig { feature_level_max, ..self.config.clone() }).await?;
         let listener = network::listen().await?;
         tokio::select! {
             ended = serve_on(node.clone(), network::incoming(listener), std::future::pending()) => ended,

@@ -47,6 +47,10 @@ pub struct Plan {
     pub entries_kept: u64,
     /// Memory for log entries.
     pub recent_bytes: usize,
+    /// Whether replicas have almost no memory for streams, so that they read, flush and merge tables all the time.
+    pub has_tiny_tables: bool,
+    /// Whether the first node keeps the cluster at feature level 1 until it restarts. Then all replicas convert their checkpoints.
+    pub converts: bool,
     /// Minimum latency of a message.
     pub latency_min: Duration,
     /// Maximum latency of a message.
@@ -206,6 +210,8 @@ impl Plan {
             checkpoint_log_bytes: choose(&[8 << 10, 32 << 10, 1 << 20]),
             entries_kept: choose(&[4, 32, 1000]),
             recent_bytes: choose(&[0, 0, 4 << 10, 1 << 20]) as usize,
+            has_tiny_tables: seed % 2 == 1,
+            converts: seed % 7 == 3,
             latency_min,
             latency_max: latency_min + Duration::from_millis(choose(&[2, 6, 20])),
             disk_max: Duration::from_micros(choose(&[500, 2000, 8000])),

@@ -8,6 +8,7 @@ use futures_util::FutureExt as _;
 use ursula_cold::pack::{Pack, PackId};
 use ursula_cold::store::{Name, Store, StoreError};
 use ursula_soak::{PERSON, PERSON_DIGITS};
+use ursula_tests::with_whole_keys;
 
 use crate::machine::Machine;
 use crate::objects::Objects;
@@ -20,7 +21,11 @@ pub(crate) fn find<'a>(
 ) -> Option<String> {
     for machine in machines {
         for file in machine.disk.files() {
-            if let Some(person) = find_in(erased, &machine.disk.contents(&file).unwrap_or_default()) {
+            let mut bytes = machine.disk.contents(&file).unwrap_or_default();
+            if file.parent().is_some_and(|folder| folder.ends_with("tables")) {
+                bytes = with_whole_keys(&bytes);
+            }
+            if let Some(person) = find_in(erased, &bytes) {
                 return Some(format!("erased person {person} is in {} of {}", file.display(), machine.host));
             }
         }

@@ -12,7 +12,7 @@ const LAYERS: [(&str, &[&str]); 3] = [
         "storage-node/src",
         &[
             "runtime platform config sections versioned",
-            "journal record_index checkpoint data_dir",
+            "tables journal record_index checkpoint data_dir",
             "hot changes tails replicas fitness",
             "compaction/purge object_store restore compaction",
             "metrics peers transfer raft",

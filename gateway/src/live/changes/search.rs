@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use ursula_common::verb::{ReadFrom, StreamInfo};
+use ursula_common::verb::{ReadFrom, Sieve, StreamInfo};
 use ursula_common::{CommitPosition, Error, Millis, Offset, Selection, StreamKey, StreamName, pieces};
 use ursula_protocol::Format;
 use ursula_protocol::follow::Search;
@@ -51,7 +51,7 @@ impl StreamSearch {
                     return Ok(None);
                 }
                 let Search { group, since, name, .. } = &self.progress;
-                let page = hub.0.cluster.list_changed(group_id(*group), selection, *since, name).await?;
+                let page = hub.0.cluster.list_changed(group_id(*group), selection, (*since, Sieve::All), name).await?;
                 self.is_complete = page.next.is_none();
                 self.found = page.streams.into_iter().filter(|(name, _)| name.kind().is_visible()).collect();
                 if self.found.is_empty()

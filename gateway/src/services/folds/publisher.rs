@@ -1,7 +1,7 @@
 //! Publishes states as snapshots of their streams, so that later reads begin there, and retention removes nothing that a state needs.
 //!
 //! Each gateway searches the buckets that it knows for streams that changed since its last search. The groups look at the metadata
-//! of all streams of the folds for that, but no program runs and nothing is written until a snapshot is due. Then one gateway at a
+//! of streams for that, but no program runs and nothing is written until a snapshot is due. Then one gateway at a
 //! time publishes, with the lease of the bucket. A second holder would only cost time: of two snapshots the newest wins.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
 use ursula_common::backoff::Temporary;
 use ursula_common::selection::Part;
-use ursula_common::verb::{ReadFrom, StreamInfo};
+use ursula_common::verb::{ReadFrom, Sieve, StreamInfo};
 use ursula_common::{BucketName, Error, GroupId, Millis, Selection, StreamKey, StreamName};
 use ursula_protocol::fold::FoldTable;
 
@@ -140,12 +140,15 @@ impl Folds {
         // Any stream may have chosen an opt-in fold.
         let parts = table.folds.iter().map(|fold| Part::prefix(fold.prefix.clone().unwrap_or_default()));
         let selection = Selection::new(bucket.clone(), parts.collect());
+        // The first search meets all streams, and most of them are too small for a snapshot. Later ones also tell whether the bucket is idle.
+        let sieve = if state.searched == Millis(0) { Sieve::Large(self.0.snapshot_after_bytes) } else { Sieve::All };
         let mut found = BTreeSet::new();
         state.searched_at = now;
         for group in 1..=cluster.data_groups().await? {
             let mut from = Some(String::new());
             while let Some(first) = from {
-                let page = cluster.list_changed(GroupId(group as u32), &selection, state.searched, &first).await?;
+                let page =
+                    cluster.list_changed(GroupId(group as u32), &selection, (state.searched, sieve), &first).await?;
                 for (name, info) in page.streams {
                     state.changed_at = now;
                     let key = StreamKey { bucket: bucket.clone(), name };

@@ -10,7 +10,7 @@ use futures_util::future::try_join_all;
 use tokio::time::{Instant, timeout};
 use ursula_common::backoff::Backoff;
 use ursula_common::selection::Part;
-use ursula_common::verb::ReadFrom;
+use ursula_common::verb::{ReadFrom, Sieve};
 use ursula_common::{BucketName, CommitPosition, Error, GroupId, Millis, Offset, Selection, StreamKey};
 use ursula_subscriptions::{Linked, State, Tail, Tails, UNFINISHED_MAX};
 
@@ -130,7 +130,7 @@ impl Tracker {
                 let mut missing: BTreeSet<&str> = selection.parts().iter().map(|part| &*part.text).collect();
                 let mut from = Some(String::new());
                 while let Some(first) = from {
-                    let page = lister.cluster.list_changed(*group, selection, Millis(0), &first).await?;
+                    let page = lister.cluster.list_changed(*group, selection, (Millis(0), Sieve::All), &first).await?;
                     for (name, info) in &page.streams {
                         missing.remove(name.as_str());
                         self.tails.insert(name.as_str().into(), Tail::from(info));
@@ -140,7 +140,7 @@ impl Tracker {
                 missing.into_iter().for_each(|name| self.tails.remove(name));
             }
             for selection in linked.get(group).map(Vec::as_slice).unwrap_or_default() {
-                let streams = lister.search(*group, selection, *since, &found).await?;
+                let streams = lister.search(*group, selection, (*since, Sieve::All), &found).await?;
                 streams.into_iter().for_each(|(name, tail)| self.tails.insert(name, tail));
             }
         }
@@ -181,15 +181,32 @@ impl Lister<'_> {
             for selection in selections {
                 let found = &found;
                 searches.push(async move {
-                    let mut streams = self.search(*group, selection, Millis(0), found).await?;
+                    let sieve = if self.state.horizon > 0 { Sieve::Open } else { Sieve::All };
+                    let mut streams = self.search(*group, selection, (Millis(0), sieve), found).await?;
                     if self.state.horizon > 0 {
-                        streams.extend(self.search(*group, selection, Millis(self.state.horizon), found).await?);
+                        streams.extend(
+                            self.search(*group, selection, (Millis(self.state.horizon), Sieve::All), found).await?,
+                        );
                     }
                     Ok::<_, Error>(streams)
                 });
             }
         }
-        Ok(try_join_all(searches).await?.into_iter().flatten().collect())
+        let named = if self.state.horizon > 0 { self.named().await? } else { Streams::new() };
+        Ok(named.into_iter().chain(try_join_all(searches).await?.into_iter().flatten()).collect())
+    }
+
+    /// The linked streams that count even if they were closed before the horizon.
+    async fn named(&self) -> Result<Streams, Error> {
+        let linked = self.linked.names().chain(self.state.cursor_names().filter(|name| self.linked.contains(name)));
+        let names = Selection::new(self.bucket.clone(), linked.map(Part::name).collect());
+        let mut streams = Streams::new();
+        for (group, selections) in self.cluster.split(&names).await? {
+            for selection in selections {
+                streams.extend(self.search(group, &selection, (Millis(0), Sieve::All), &AtomicUsize::new(0)).await?);
+            }
+        }
+        Ok(streams)
     }
 
     /// The linked streams of a group that changed since a time, without those that left the state. Without a time it also leaves out
@@ -199,7 +216,7 @@ impl Lister<'_> {
         &self,
         group: GroupId,
         selection: &Selection,
-        since: Millis,
+        (since, sieve): (Millis, Sieve),
         found: &AtomicUsize,
     ) -> Result<Streams, Error> {
         let is_needed =
@@ -207,7 +224,7 @@ impl Lister<'_> {
         let (mut streams, mut from) = (Streams::new(), Some(String::new()));
         // Both searches of `all` may count a stream.
         while let Some(first) = from.take_if(|_| found.load(Ordering::Relaxed) <= 2 * UNFINISHED_MAX) {
-            let page = self.cluster.list_changed(group, selection, since, &first).await?;
+            let page = self.cluster.list_changed(group, selection, (since, sieve), &first).await?;
             let (before, mut undated) = (streams.len(), Streams::new());
             for (name, info) in page.streams.iter().filter(|(name, _)| self.linked.contains(name.as_str())) {
                 let (name, tail) = (name.as_str(), Tail::from(info));

@@ -100,6 +100,11 @@ impl Pack {
         self.0.trailer.rows
     }
 
+    /// The size of the metadata of its streams.
+    pub fn metadata_bytes(&self) -> u64 {
+        self.0.trailer.blocks_at() - u64::from(self.0.trailer.records_at)
+    }
+
     /// The size of the object.
     pub fn bytes(&self) -> u64 {
         self.0.trailer.bytes()

@@ -5,17 +5,16 @@
 //! ever.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use ursula_common::packs::PackRef;
 use ursula_common::verb::{MergePacks, Op, Reply};
-use ursula_common::{BucketName, Error, FeatureLevel, Millis, Offset, StreamId, StreamKey};
+use ursula_common::{Error, FeatureLevel, Millis, StreamId, StreamKey};
 
 use super::Queued;
 use crate::stream::Stream;
-use crate::{CodecError, State};
+use crate::{CodecError, SharedMap, State};
 
 /// Largest number of replaced objects that may still be in the store. Beyond it, no more are replaced.
 pub(crate) const REPLACED_MAX: usize = 16 << 10;
@@ -46,7 +45,7 @@ pub(crate) fn merge(state: &mut State, merge: MergePacks, replaced_max: usize) -
     }
     let newest = packs.catalogue.next() - 1;
     Arc::make_mut(&mut packs.catalogue).replace(&replaced, object);
-    packs.replaced.extend(replaced.into_iter().map(|object| Replaced { object, at: now, newest }));
+    Arc::make_mut(&mut packs.replaced).extend(replaced.into_iter().map(|object| Replaced { object, at: now, newest }));
     // A pack must follow, even if nothing else changes: see `Replaced::newest`.
     state.mark_group_changed();
     Ok(Reply::Done)
@@ -56,7 +55,7 @@ pub(crate) fn merge(state: &mut State, merge: MergePacks, replaced_max: usize) -
 pub(crate) fn confirm_deleted(state: &mut State, gone: &[PackRef]) -> Result<Reply, Error> {
     let Some(packs) = &mut state.packs else { return Err(Error::Malformed) };
     let gone: BTreeSet<u64> = gone.iter().map(|object| object.nonce).collect();
-    packs.replaced.retain(|replaced| !gone.contains(&replaced.object.nonce));
+    Arc::make_mut(&mut packs.replaced).retain(|replaced| !gone.contains(&replaced.object.nonce));
     Ok(Reply::Done)
 }
 
@@ -75,51 +74,13 @@ impl State {
         self.packs.as_ref().map(|packs| packs.replaced.iter()).unwrap_or_default()
     }
 
-    /// For at most `count` streams with names after `after`: the first offset that packs must keep, which is
-    /// the floor in the newest metadata in packs. Also returns the last of these names, unless the list is
-    /// complete.
-    pub fn packed_floors(
-        &self,
-        after: Option<&StreamKey>,
-        count: usize,
-    ) -> (Vec<(StreamId, Offset)>, Option<StreamKey>) {
-        self.offsets_after(after, count, packed_floor)
-    }
-
-    /// An offset of each stream, in parts. A stream that is [renamed](crate::Effect::Renamed) between two calls can be missed.
-    pub(crate) fn offsets_after(
-        &self,
-        after: Option<&StreamKey>,
-        count: usize,
-        offset: fn(&Stream) -> Offset,
-    ) -> (Vec<(StreamId, Offset)>, Option<StreamKey>) {
-        let from = after.map_or(Bound::Unbounded, |key| Bound::Included(&key.bucket));
-        let all = self.buckets.range::<BucketName, _>((from, Bound::Unbounded)).flat_map(|(bucket, known)| {
-            let last = after.filter(|key| key.bucket == *bucket);
-            let from = last.map_or(Bound::Unbounded, |key| Bound::Excluded(key.name.as_str()));
-            known.streams.all_from(from).map(move |(name, stream)| (bucket, name, stream))
-        });
-        let (mut retained, mut last) = (Vec::new(), None);
-        for (bucket, name, stream) in all.take(count) {
-            retained.push((stream.id, offset(stream)));
-            last = Some((bucket, name));
-        }
-        let is_end = retained.len() < count;
-        let next = last.filter(|_| !is_end);
-        (retained, next.map(|(bucket, name)| StreamKey { bucket: bucket.clone(), name: name.clone() }))
-    }
-
     /// Removed streams that packs may still have as if they existed.
     pub fn removed_streams(&self) -> impl Iterator<Item = StreamId> {
-        self.packs.iter().flat_map(|packs| packs.queue.values()).filter_map(|waiting| match waiting {
+        self.packs.iter().flat_map(|packs| packs.queue.iter()).filter_map(|(_, waiting)| match waiting {
             Queued::Removed(stream) => Some(*stream),
             Queued::Stream(_) => None,
         })
     }
-}
-
-pub(super) fn packed_floor(stream: &Stream) -> Offset {
-    stream.retained().map_or(Offset::ZERO, |retained| retained.packed_floor)
 }
 
 /// The metadata of an object that replaces others: the newest state of the group, the newest metadata of each
@@ -135,28 +96,25 @@ pub fn merge_metadata(
 ) -> Result<Vec<u8>, CodecError> {
     let mut merged: Option<State> = None;
     let (mut streams, mut known) = (BTreeMap::<StreamKey, Arc<Stream>>::new(), BTreeSet::new());
-    let mut removed = BTreeMap::new();
+    let mut removed = SharedMap::default();
     for records in oldest_first.into_iter().rev() {
         let mut state = State::decode(records)?;
         let waiting = state.packs.as_mut().map(|packs| std::mem::take(&mut packs.queue)).unwrap_or_default();
         // A pack may have a stream that a later one records as removed. No pack has both.
-        for (turn, gone) in waiting {
-            let Queued::Removed(id) = gone else { return Err(CodecError::Damaged) };
+        for (&turn, gone) in waiting.iter() {
+            let Queued::Removed(id) = *gone else { return Err(CodecError::Damaged) };
             known.insert(id);
             removed.insert(turn, Queued::Removed(id));
         }
-        for (bucket, here) in &mut state.buckets {
-            let bucket_is_there =
-                merged.as_ref().is_none_or(|merged| merged.buckets.contains_key(bucket) || is_of_restore(merged));
-            for (name, stream) in here.streams.take() {
-                let is_newest = known.insert(stream.id);
-                if !is_newest || !is_wanted(stream.id) || !bucket_is_there {
-                    continue;
-                }
+        for (key, stream) in state.changed_streams() {
+            let has_bucket =
+                merged.as_ref().is_none_or(|merged| merged.buckets.contains_key(&key.bucket) || is_of_restore(merged));
+            if known.insert(stream.id) && is_wanted(stream.id) && has_bucket {
                 // A name that was used again belongs to the stream in the later pack. The other stream has changed since.
-                streams.entry(StreamKey { bucket: bucket.clone(), name }).or_insert(stream);
+                streams.entry(key).or_insert_with(|| stream.clone());
             }
         }
+        state.forget_streams();
         state.stream_count = 0;
         merged.get_or_insert(state);
     }
@@ -166,7 +124,7 @@ pub fn merge_metadata(
     }
     for (key, stream) in streams {
         merged.buckets.entry(key.bucket.clone()).or_default();
-        merged.insert_unchanged(&key, Stream::clone(&stream));
+        merged.insert_unchanged(&key, Arc::unwrap_or_clone(stream));
     }
     merged.drop_fork_names();
     Ok(merged.encode())

@@ -90,25 +90,26 @@ impl State {
         self.plan_pack_of(bytes_max, streams_max.min(PACK_STREAMS_MAX), APPEND_BYTES_MAX as u64)
     }
 
+    /// Whether [`State::plan_pack`] has a plan.
+    pub fn can_plan_pack(&self) -> bool {
+        !self.is_importing() && self.offload_lag().is_some_and(|lag| lag.due)
+    }
+
     /// Like [`State::plan_pack`], where records have at most `append_bytes_max` bytes.
     pub(crate) fn plan_pack_of(&self, bytes_max: u64, streams_max: usize, append_bytes_max: u64) -> Option<PackPlan> {
-        if self.is_importing() {
-            return None;
-        }
-        let packs = self.packs.as_ref().filter(|packs| !packs.queue.is_empty() || packs.group_changed > 0)?;
-        let mut plan = packs.empty_plan();
-        self.choose(packs, &mut plan, bytes_max, streams_max, append_bytes_max);
+        let mut plan = self.packs.as_ref().filter(|_| self.can_plan_pack())?.empty_plan();
+        self.choose(&mut plan, bytes_max, streams_max, append_bytes_max);
         plan.metadata = snapshot::encode_pack(self, &plan);
         Some(plan)
     }
 
-    fn choose(&self, packs: &Packs, plan: &mut PackPlan, bytes_max: u64, streams_max: usize, append_bytes_max: u64) {
+    fn choose(&self, plan: &mut PackPlan, bytes_max: u64, streams_max: usize, append_bytes_max: u64) {
         let mut left = bytes_max;
-        for (&turn, waiting) in packs.queue.iter().take(streams_max) {
+        for (turn, waiting) in self.queue().take(streams_max) {
             match waiting {
-                Queued::Removed(stream) => plan.removed.push(PackedStream::removed(turn, *stream)),
+                Queued::Removed(stream) => plan.removed.push(PackedStream::removed(turn, stream)),
                 Queued::Stream(key) => {
-                    let Some(stream) = self.stream(key) else { continue };
+                    let Some(stream) = self.stream(&key) else { continue };
                     let Some(offload) = &stream.offload else { continue };
                     let (start, tail) = (stream.offload_start(), stream.tail);
                     let skipped = start.0 - offload.end.0;
@@ -116,7 +117,7 @@ impl State {
                     // at the end of a record, never reaches the tail, and its metadata is rightly left out.
                     let whole = tail.0 - start.0 <= left.saturating_add(append_bytes_max);
                     let end = if whole { tail } else { Offset(start.0 + left.max(1)) };
-                    let (key, id, prev) = (key.clone(), stream.id, if skipped > 0 { 0 } else { offload.pack });
+                    let (id, prev) = (stream.id, if skipped > 0 { 0 } else { offload.pack });
                     let floor = stream.retained().filter(|_| whole).map_or(Offset::ZERO, |_| stream.floor());
                     let named = whole && stream.snapshots().is_some();
                     plan.streams.push(PlannedStream { turn, key, id, start, skipped, end, prev, whole, floor, named });

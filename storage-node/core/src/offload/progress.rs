@@ -49,9 +49,15 @@ impl State {
                 (changed > 0).then_some(OffloadTarget::Stream(stream.id, changed))
             }
             // A kept stream may wait under a turn that a pack without its deletion takes.
-            None if self.kept.count > 0 => (!packs.queue.is_empty()).then_some(OffloadTarget::All(packs.changes)),
-            None => packs.queue.last_key_value().map(|(turn, _)| OffloadTarget::QueueUpTo(*turn)),
+            None if self.kept.count > 0 => self.queue_offload_target(),
+            None if self.stored.turns > 0 => Some(OffloadTarget::QueueUpTo(packs.changes)),
+            None => packs.queue.iter().next_back().map(|(turn, _)| OffloadTarget::QueueUpTo(*turn)),
         }
+    }
+
+    /// What packs still lack of any stream; `None` if they lack nothing.
+    pub fn queue_offload_target(&self) -> Option<OffloadTarget> {
+        self.complete_offload_target().filter(|_| self.queue_len() > 0)
     }
 
     /// What packs still lack of the buckets and their settings; `None` if they lack nothing.
@@ -72,8 +78,7 @@ impl State {
         let there = plan.streams.iter().zip(ends).filter(|(planned, end)| planned.whole && planned.end == **end);
         let is_whole = there.clone().count() == plan.streams.len();
         let streams = there.map(|(planned, _)| planned.id).chain(plan.removed.iter().map(|gone| gone.stream)).collect();
-        let waiting = self.packs.as_ref().map(|packs| &packs.queue);
-        let first = waiting.and_then(|waiting| waiting.first_key_value()).map(|(turn, _)| *turn);
+        let first = self.first_turn();
         let is_complete = is_whole && first.is_none_or(|first| first > plan.as_of);
         OffloadProgress { as_of: plan.as_of, streams, first, is_complete }
     }

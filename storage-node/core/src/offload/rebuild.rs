@@ -1,14 +1,13 @@
 //! What the state knows about the content of packs, so that a lost object can be rebuilt. Only reads.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use ursula_common::packs::OffloadWatermark;
 use ursula_common::verb::PackedStream;
 use ursula_common::{Offset, StreamId, StreamKey};
 
-use super::compaction::packed_floor;
 use super::{PackPlan, PlannedStream, Queued};
 use crate::stream::Stream;
 use crate::{CodecError, State, snapshot};
@@ -47,10 +46,11 @@ impl PackInventory {
     /// If the bytes are not the metadata of a pack.
     pub fn decode(metadata: Bytes) -> Result<PackInventory, CodecError> {
         let state = State::decode(metadata)?;
-        let removed = state.packs.iter().flat_map(|packs| &packs.queue).filter_map(|(turn, waiting)| match waiting {
-            Queued::Removed(stream) => Some((*turn, *stream)),
-            Queued::Stream(_) => None,
-        });
+        let removed =
+            state.packs.iter().flat_map(|packs| packs.queue.iter()).filter_map(|(turn, waiting)| match waiting {
+                Queued::Removed(stream) => Some((*turn, *stream)),
+                Queued::Stream(_) => None,
+            });
         let streams = state.all_streams().map(|(_, stream)| stream.id).collect();
         Ok(PackInventory { streams, has_fork_names: state.has_fork_names(), removed: removed.collect() })
     }
@@ -62,7 +62,7 @@ impl State {
         self.all_streams().filter_map(|(key, stream)| {
             let offload = stream.offload.as_ref().filter(|offload| offload.recorded)?;
             let is_current = offload.turn == 0;
-            let floor = if is_current { stream.floor() } else { packed_floor(stream).max(stream.own_start()) };
+            let floor = if is_current { stream.floor() } else { stream.bounds().packed_floor.max(stream.own_start()) };
             Some(OffloadedStream { key, id: stream.id, floor, watermark: offload.end(), is_current })
         })
     }
@@ -74,7 +74,7 @@ impl State {
 
     /// Whether packs have taken every turn up to this one.
     pub fn has_offloaded_turns(&self, last: u64) -> bool {
-        self.packs.as_ref().and_then(|packs| packs.queue.first_key_value()).is_none_or(|(turn, _)| *turn > last)
+        self.first_turn().is_none_or(|turn| turn > last)
     }
 
     /// Plans a pack without streams, which gives the newest object a successor. `None` if no pack may be made.
@@ -89,7 +89,7 @@ impl State {
     pub fn rebuilt_metadata(&self, inventory: &PackInventory) -> Option<Vec<u8>> {
         let mut plan = self.packs.as_ref()?.empty_plan();
         let wanted: BTreeSet<StreamId> = inventory.streams.iter().copied().collect();
-        let planned = |(key, stream): (StreamKey, &Arc<Stream>)| PlannedStream {
+        let planned = |(key, stream): (StreamKey, Cow<'_, Stream>)| PlannedStream {
             turn: 0,
             key,
             id: stream.id,

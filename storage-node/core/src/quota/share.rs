@@ -1,6 +1,8 @@
 //! The share of a group in a quota: its allotment, and what its streams use. Every change of a stream's size passes
 //! here, and costs one branch in a bucket without quotas.
 
+use std::ops::Bound;
+
 use ursula_common::verb::{Allotment, AskAllotment, ClusterQuota, CollectAllotment, Op, Reply, SetAllotment};
 use ursula_common::{BucketName, Error, InternalKind, StreamName};
 
@@ -57,8 +59,10 @@ impl Counting {
     }
 
     /// How much of a quota the streams of a bucket use in this group.
-    pub(crate) fn used(self, quota: ClusterQuota, streams: &Streams) -> u64 {
-        streams.all().fold(0, |used: u64, (name, stream)| used.saturating_add(self.size(quota, name, stream)))
+    pub(crate) fn used(self, quota: ClusterQuota, streams: &Streams, bucket: &BucketName) -> u64 {
+        streams
+            .all(bucket, Bound::Unbounded)
+            .fold(0, |used: u64, (name, stream)| used.saturating_add(self.size(quota, &name, &stream)))
     }
 }
 
@@ -214,14 +218,13 @@ pub(crate) fn collect(state: &mut State, collect: CollectAllotment, effects: &mu
     // What has expired is not used. During an import nothing expires.
     if !state.is_importing() {
         expire::expire(state, effects)?;
-        if state.deadlines.first_key_value().is_some_and(|((at, _), _)| *at <= state.now) {
+        if state.deadlines.first().is_some_and(|((at, _), _)| *at <= state.now) {
             // One command may not be enough: the meta group asks again.
             return Err(Error::Overloaded);
         }
     }
-    let bucket = state.buckets.get_mut(&bucket).ok_or(Error::BucketNotFound)?;
-    let (counting, streams) = (state.counting, &bucket.streams);
-    let share = bucket.shares.get_mut(quota).get_or_insert_with(|| Share::closed(0, counting.used(quota, streams)));
+    let share = state.buckets.get_mut(&bucket).ok_or(Error::BucketNotFound)?.shares.get_mut(quota);
+    let share = share.get_or_insert_with(|| Share::closed(0, state.counting.used(quota, &state.streams, &bucket)));
     if share.order < order {
         *share = Share::closed(order, share.used);
     }
@@ -243,10 +246,10 @@ pub(crate) fn set(state: &mut State, set: SetAllotment) -> Result<Reply, Error> 
 /// Stops counting the server's own streams. Every replica supports that.
 pub(crate) fn exempt_internal(state: &mut State) -> Result<Reply, Error> {
     state.counting.exempts_internal = true;
-    for bucket in state.buckets.values_mut() {
+    for (name, bucket) in &mut state.buckets {
         for quota in ClusterQuota::ALL {
             if let Some(share) = bucket.shares.get_mut(quota) {
-                share.release(share.used.saturating_sub(state.counting.used(quota, &bucket.streams)));
+                share.release(share.used.saturating_sub(state.counting.used(quota, &state.streams, name)));
             }
         }
     }

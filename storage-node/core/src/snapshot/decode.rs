@@ -1,5 +1,6 @@
 //! Decodes records into a state. Checks everything, so that the verbs can rely on the result.
 
+use std::io;
 use std::sync::Arc;
 
 use ursula_common::cluster::Cluster;
@@ -7,9 +8,9 @@ use ursula_common::packs::PackRef;
 use ursula_common::verb::{
     Ack, BucketLimits, BucketSettings, ClusterQuota, ForkLink, ImportRun, Lifetime, Producer, Retention, SnapshotInfo,
 };
-use ursula_common::{Attributes, Stamp, StreamName, wire};
 use ursula_common::{
-    BucketName, ContentType, FeatureLevel, Former, GroupId, Millis, Offset, SagaId, SessionId, StreamId, StreamKey,
+    Attributes, BucketName, ContentType, FeatureLevel, Former, GroupId, Millis, Offset, SagaId, SessionId, Stamp,
+    StreamId, StreamKey, StreamName, wire,
 };
 
 use super::quota;
@@ -32,11 +33,11 @@ pub(super) struct Decoder {
 }
 
 impl Decoder {
-    pub(super) fn new(head: record::Head) -> Result<Decoder, CodecError> {
+    pub(super) fn new(head: record::Head, prepare: impl FnOnce(State) -> State) -> Result<Decoder, CodecError> {
         check((1..=DATA_GROUPS_MAX).contains(&head.data_groups))?;
         // Far below the numbers where counters could overflow.
         check(head.next_stream >= 1 && head.next_stream.max(head.last_saga) < 1 << 62)?;
-        let mut state = State::new(GroupId(head.group), head.data_groups);
+        let mut state = prepare(State::new(GroupId(head.group), head.data_groups));
         state.buckets.clear();
         state.now = Millis(head.now);
         state.last_stamp = Stamp(head.last_stamp);
@@ -64,10 +65,11 @@ impl Decoder {
                 check(id.0 <= state.sagas.last && !state.sagas.running.contains_key(&id))?;
                 state.sagas.insert(id, saga_in(saga)?);
             }
-            Kind::Released(fork) => state.released_forks.push_back(fork_in(fork)?.0),
+            Kind::Released(fork) => Arc::make_mut(&mut state.released_forks).push_back(fork_in(fork)?.0),
             Kind::Dropped(step) => drop(state.dropped_buckets.insert(step.order, bucket_name(&step.bucket)?)),
             Kind::Cluster(cluster) | Kind::ClusterWithLevel(cluster) => self.add_cluster(cluster)?,
             Kind::Purges(purges) => purges.add_to(state)?,
+            Kind::Summary(summary) => summary.add_to(state)?,
             Kind::Packs(packs) => self.add_packs(&packs)?,
             Kind::Pack(pack) => {
                 let pack = PackRef::try_from(pack)?;
@@ -79,7 +81,11 @@ impl Decoder {
                 let record::Replaced { object, at, newest } = replaced;
                 let packs = state.packs.as_mut().ok_or(CodecError::Damaged)?;
                 check(newest < packs.catalogue.next())?;
-                packs.replaced.push_back(Replaced { object: object.try_into()?, at: Millis(at), newest });
+                Arc::make_mut(&mut packs.replaced).push_back(Replaced {
+                    object: object.try_into()?,
+                    at: Millis(at),
+                    newest,
+                });
             }
             Kind::Import(import) => {
                 check(state.import.is_none())?;
@@ -90,6 +96,12 @@ impl Decoder {
             Kind::Head(_) | Kind::End(_) => return Err(CodecError::Damaged),
         }
         Ok(())
+    }
+
+    /// See [`State::spill`].
+    pub(super) fn spill(&mut self) -> io::Result<()> {
+        self.state.spill();
+        self.state.check_reads()
     }
 
     pub(super) fn finish(self, end: record::End) -> Result<State, CodecError> {
@@ -107,7 +119,7 @@ impl Decoder {
         let (shares, pools) = (quota::shares_in(shares)?, quota::pools_in(pools)?);
         let is_pooled = |quota| pools.get(quota).is_some() == settings.limits.cluster_quota(quota).is_some();
         check(ClusterQuota::ALL.into_iter().all(is_pooled))?;
-        let bucket = Bucket { busy, order, settings, shares, pools, ..Bucket::default() };
+        let bucket = Bucket { busy, order, settings, shares, pools };
         let old = self.state.buckets.insert(name, bucket);
         check(old.is_none())
     }
@@ -168,7 +180,7 @@ impl Decoder {
     }
 }
 
-fn stream_in(record: record::Stream) -> Result<Stream, CodecError> {
+pub(super) fn stream_in(record: record::Stream) -> Result<Stream, CodecError> {
     let lifetime = lifetime_in(record.lifetime)?;
     let content_type = ContentType::parse(&record.content_type);
     let mut stream = Stream::new(StreamId(record.id), content_type, lifetime, Millis(record.touched));

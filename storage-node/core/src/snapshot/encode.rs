@@ -1,13 +1,15 @@
 //! Encodes the state as records.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 
 use ursula_common::verb::{BucketLimits, BucketSettings, Lifetime, Producer, Retention, SnapshotInfo};
-use ursula_common::{BucketName, FeatureLevel, GroupId, StreamId, StreamKey, StreamName, wire};
+use ursula_common::{BucketName, FeatureLevel, GroupId, StreamId, StreamKey, wire};
 
 use super::purge::PurgeRecord;
 use super::quota;
 use super::record::{self, Kind};
+use super::summary::Summary;
 use crate::import::Import;
 use crate::offload::{Packs, Queued};
 use crate::retained::Retained;
@@ -21,9 +23,20 @@ use crate::{Answer, PackPlan, PlannedStream, Replaced, State, fork as forks};
 /// All records of a state, in the order of the format.
 pub(super) fn records(state: &State) -> impl Iterator<Item = Kind> {
     let buckets = state.buckets.iter().flat_map(|(name, known)| {
-        let streams = known.streams.all().map(|(name, known)| Kind::Stream(stream(name, known)));
+        let streams =
+            state.streams.all(name, Bound::Unbounded).map(|(name, known)| Kind::Stream(stream(name.as_str(), &known)));
         std::iter::once(bucket(name, known)).chain(streams)
     });
+    around(state, buckets)
+}
+
+/// The same with a summary instead of the streams.
+pub(super) fn head_records(state: &State) -> impl Iterator<Item = Kind> {
+    let buckets = state.buckets.iter().map(|(name, known)| bucket(name, known));
+    around(state, buckets.chain([Kind::Summary(Summary::of(state))]))
+}
+
+fn around(state: &State, buckets: impl Iterator<Item = Kind>) -> impl Iterator<Item = Kind> {
     std::iter::once(head(state))
         .chain(state.packs.iter().flat_map(|known| packs(known)))
         .chain(buckets)
@@ -42,7 +55,7 @@ pub(super) fn pack_records<'a>(state: &'a State, plan: &'a PackPlan) -> impl Ite
     let mut whole = whole.into_iter().peekable();
     let buckets = state.buckets.iter().flat_map(move |(name, known)| {
         let here = std::iter::from_fn(|| whole.next_if(|planned| planned.key.bucket == *name));
-        let streams = here.filter_map(|planned| packed(known, planned, plan.pack));
+        let streams = here.filter_map(|planned| packed(state, planned, plan.pack));
         std::iter::once(bucket(name, known)).chain(streams).collect::<Vec<_>>()
     });
     let removed = plan.removed.iter().map(|gone| removed(gone.turn, gone.stream));
@@ -66,7 +79,7 @@ pub(super) fn stream_records(
     let records = streams.iter().flat_map(move |(key, known)| {
         let is_next = last.replace(&key.bucket) != Some(&key.bucket);
         let of_bucket = is_next.then(|| bucket(&key.bucket, &Bucket::default()));
-        of_bucket.into_iter().chain(std::iter::once(Kind::Stream(stream(&key.name, known))))
+        of_bucket.into_iter().chain(std::iter::once(Kind::Stream(stream(key.name.as_str(), known))))
     });
     std::iter::once(Kind::Head(head))
         .chain(std::iter::once(Kind::Packs(record::Packs::default())))
@@ -122,7 +135,7 @@ fn replaced(replaced: &Replaced) -> record::Replaced {
 }
 
 fn bucket(name: &BucketName, bucket: &Bucket) -> Kind {
-    let Bucket { busy, order, settings, shares, pools, streams: _ } = bucket;
+    let Bucket { busy, order, settings, shares, pools } = bucket;
     let BucketSettings { ack, is_public, limits, keep_deleted } = settings;
     Kind::Bucket(record::Bucket {
         name: name.to_string(),
@@ -159,12 +172,12 @@ fn end(streams: usize) -> Kind {
 }
 
 /// The record of a stream that is whole in a pack.
-fn packed(bucket: &Bucket, planned: &PlannedStream, pack: u64) -> Option<Kind> {
-    let known = bucket.streams.get(&planned.key.name)?;
+fn packed(state: &State, planned: &PlannedStream, pack: u64) -> Option<Kind> {
+    let known = &*state.stream(&planned.key)?;
     let pack = if planned.start < planned.end { pack } else { planned.prev };
     let offload =
         record::StreamOffload { end: planned.end.0, pack, recorded: true, ..record::StreamOffload::default() };
-    let mut record = record::Stream { offload: Some(offload), ..stream(&planned.key.name, known) };
+    let mut record = record::Stream { offload: Some(offload), ..stream(planned.key.name.as_str(), known) };
     record.forks = anonymous_forks(known);
     record.snapshots.iter_mut().for_each(|named| named.since = 0);
     Some(Kind::Stream(record))
@@ -175,7 +188,7 @@ fn anonymous_forks(stream: &Stream) -> Vec<record::Fork> {
     all.map(|(id, start)| fork(&forks::anonymous(id), Some(start))).collect()
 }
 
-fn stream(name: &StreamName, stream: &Stream) -> record::Stream {
+pub(super) fn stream(name: &str, stream: &Stream) -> record::Stream {
     let mut out = record::Stream {
         name: name.to_string(),
         id: stream.id.0,

@@ -6,7 +6,7 @@ use ursula_common::wire;
 /// One record.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Record {
-    #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 14, 15, 16, 17")]
+    #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 14, 15, 16, 17, 18")]
     pub(super) kind: Option<Kind>,
 }
 
@@ -46,6 +46,8 @@ pub(super) enum Kind {
     ClusterWithLevel(wire::cluster::Cluster),
     #[prost(message, tag = "17")]
     Purges(super::purge::PurgeRecord),
+    #[prost(message, tag = "18")]
+    Summary(super::summary::Summary),
 }
 
 /// The first record.

@@ -280,7 +280,7 @@ fn decodes_what_it_encoded() {
     }
     let named: Vec<_> = {
         let state = published();
-        let all = state.stream(&key("a")).and_then(Stream::snapshots).expect("it has some");
+        let all = state.stream(&key("a")).and_then(|stream| stream.snapshots().cloned()).expect("it has some");
         all.iter().map(|known| (known.info.upload, known.since > 0)).collect()
     };
     assert_eq!(named, [(1, false), (0xfedc, true), (3, true)]);
@@ -442,7 +442,7 @@ const PACK: &[&str] = &[
 fn a_frozen_state_never_changes() {
     let mut state = packed();
     let before = state.encode();
-    let frozen = state.freeze();
+    let frozen = state.clone();
     let mut untouched = State::decode(before.clone().into()).expect("read");
     let later = [
         Op::Append(Append { stream_seq: Some("t".into()), ..append("c") }),

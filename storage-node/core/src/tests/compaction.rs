@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use ursula_common::packs::PackRef;
 use ursula_common::verb::{MergePacks, Op, Reply};
-use ursula_common::{Error, FeatureLevel, GroupId, Offset, StreamId, StreamKey};
+use ursula_common::{Error, FeatureLevel, GroupId, Offset, StreamId};
 
 use super::world::*;
 use crate::{Answer, State, merge_metadata};
@@ -93,16 +93,10 @@ fn rejects_compaction_before_offload_is_enabled() {
 }
 
 fn retained(world: &World) -> Vec<(u64, u64)> {
-    let (mut all, mut after): (Vec<_>, Option<StreamKey>) = (Vec::new(), None);
-    loop {
-        let (page, next) = world.state(GROUP).packed_floors(after.as_ref(), 2);
-        assert!(page.len() <= 2);
-        all.extend(page.iter().map(|(stream, from)| (stream.0, from.0)));
-        after = next;
-        if after.is_none() {
-            return all;
-        }
-    }
+    let mut streams = world.state(GROUP).by_id();
+    (0..10)
+        .filter_map(|id| Some((id, streams.get(ursula_common::StreamId(id)).expect("in memory")?.packed_floor.0)))
+        .collect()
 }
 
 #[test]

@@ -1,14 +1,16 @@
 //! Attributes and lists with details: a random walk beside a model that sorts all streams for each question.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use ursula_common::selection::Part;
-use ursula_common::verb::{Create, ListOrder, Op, PatchAttributes, Reply};
+use ursula_common::verb::{Create, ListOrder, Op, PatchAttributes, Reply, Sieve};
 use ursula_common::{AttributePatch, Attributes, Condition, Error, GroupId, Millis, Selection, Stamp};
 
 use super::dice::{Dice, run_walks};
-use super::world::{append, bucket, close, create, key};
-use crate::{Answer, Command, FindQuery, State};
+use super::replica::{ModelTables, Replica};
+use super::world::{World, append, bucket, close, create, fork, key};
+use crate::{Answer, ChangedQuery, Command, FindQuery, State};
 
 #[derive(Default)]
 struct Stream {
@@ -20,6 +22,7 @@ struct Stream {
 
 struct Walk {
     state: State,
+    replica: Replica,
     dice: Dice,
     now: u64,
     /// Counts creations and appends.
@@ -33,11 +36,10 @@ impl Walk {
     fn apply(&mut self, op: Op) -> Result<Reply, Error> {
         // The clock of a new leader can be behind.
         self.now = self.now + self.dice.below(3) - 1;
-        let Answer::Done(outcome) =
-            self.state.apply(Command { at: Millis(self.now), origin: None, op }, &mut Vec::new())
-        else {
-            panic!("no saga")
-        };
+        let (command, mut effects) = (Command { at: Millis(self.now), origin: None, op }, Vec::new());
+        let answer = self.state.apply(command.clone(), &mut effects);
+        self.replica.follow(command, &self.state, (&answer, &effects));
+        let Answer::Done(outcome) = answer else { panic!("no saga") };
         outcome
     }
 
@@ -49,7 +51,7 @@ impl Walk {
     fn change(&mut self) {
         let length = 1 + self.dice.below(3);
         let (name, colour) = (self.text(length), self.dice.chance(70).then(|| self.dice.below(3)));
-        let patch = format!(r#"{{"colour":{}}}"#, colour.map_or("null".to_owned(), |colour| colour.to_string()));
+        let patch = format!(r#"{{"colour":{}}}"#, colour.map_or("null", value));
         let patch = AttributePatch::parse(patch.as_bytes()).expect("a patch");
         let Some(known) = self.streams.get(&name) else {
             let attributes = Attributes::default().patched(&patch).ok();
@@ -59,7 +61,7 @@ impl Walk {
                 .insert(name, Stream { created: self.changes, appended: self.changes, colour, is_closed: false });
             return;
         };
-        let stored = known.colour.map_or("{}".to_owned(), |colour| format!(r#"{{"colour":{colour}}}"#));
+        let stored = known.colour.map_or("{}".to_owned(), |colour| format!(r#"{{"colour":{}}}"#, value(colour)));
         let (tag, is_closed) = (Attributes::from_stored(&stored).expect("attributes").tag(), known.is_closed);
         let patch = |expected_tag| Op::PatchAttributes(PatchAttributes { key: key(&name), patch, expected_tag });
         let mut stream = self.streams.remove(&name).expect("known");
@@ -73,7 +75,7 @@ impl Walk {
             }
             6 => stream.is_closed = self.apply(Op::Append(close(&name))).is_ok(),
             _ => {
-                assert_eq!(self.apply(Op::Append(append(&name, "x"))).is_err(), is_closed);
+                assert_eq!(self.apply(Op::Append(append(&name, "four"))).is_err(), is_closed);
                 self.changes += 1;
                 stream.appended = if is_closed { stream.appended } else { self.changes };
             }
@@ -99,13 +101,19 @@ impl Walk {
                 .collect(),
             order: orders[self.dice.below(4) as usize],
             after: None,
+            since: Millis(if self.dice.chance(30) { self.now - self.dice.below(20) } else { 0 }),
             limit: 1 + self.dice.below(12) as usize,
         };
         let matches = |stream: &Stream| colour.is_none() || stream.colour == colour;
         let mut expected: Vec<_> =
             self.streams.iter().filter(|(name, stream)| query.selection.contains(name) && matches(stream)).collect();
         match query.order {
-            ListOrder::Recent => expected.sort_by_key(|(_, stream)| std::cmp::Reverse(stream.appended)),
+            ListOrder::Recent => {
+                expected.retain(|(name, _)| {
+                    self.state.stream(&key(name)).is_some_and(|it| it.appended.time() >= query.since)
+                });
+                expected.sort_by_key(|(_, stream)| std::cmp::Reverse(stream.appended));
+            }
             ListOrder::MovedSince(_) => {
                 expected.retain(|(_, it)| it.created <= self.mark.1 && it.appended > self.mark.1)
             }
@@ -118,7 +126,17 @@ impl Walk {
         let mut expected: Vec<String> = expected.into_iter().map(|(name, _)| shown(name)).collect();
         expected.dedup();
         assert_eq!(all_pages(&self.state, query.clone()), expected, "{query:?}");
+        let view = self.replica.state.view(&bucket("default"));
+        assert_eq!(all_pages(&view, query.clone()), expected, "with tables: {query:?}");
+        let sieve = self.dice.pick(&[Sieve::All, Sieve::Open, Sieve::Large(1), Sieve::Large(8)]);
+        let changed = ChangedQuery { selection: query.selection, since: query.since, from: self.text(length), sieve };
+        assert_eq!(view.changed(&changed, Millis(0)), self.state.changed(&changed, Millis(0)), "{changed:?}");
     }
+}
+
+/// Colours are written in several ways. The last has more terms than the index takes.
+fn value(colour: u64) -> &'static str {
+    ["0.0", r#"["1",7]"#, "[5,6,7,2]"][colour as usize]
 }
 
 fn all_pages(state: &State, mut query: FindQuery) -> Vec<String> {
@@ -139,7 +157,15 @@ fn all_pages(state: &State, mut query: FindQuery) -> Vec<String> {
 fn lists_match_the_model() {
     run_walks(10_000, |seed| {
         let (state, streams) = (State::new(GroupId(1), 1), BTreeMap::new());
-        let mut walk = Walk { state, dice: Dice(seed), now: 10_000, changes: 0, streams, mark: (Stamp(0), 0) };
+        let mut walk = Walk {
+            state,
+            replica: Replica::new(GroupId(1), 1, seed),
+            dice: Dice(seed),
+            now: 10_000,
+            changes: 0,
+            streams,
+            mark: (Stamp(0), 0),
+        };
         for step in 0..1000 {
             walk.change();
             walk.compare_a_list();
@@ -158,7 +184,7 @@ fn streams_with_equal_stamps_are_listed_by_name() {
     let names: Vec<String> = (10..50).map(|number| number.to_string()).collect();
     for name in &names {
         earlier.apply(Command { at: Millis(5), origin: None, op: Op::Create(create(name)) }, &mut Vec::new());
-        let mut stream = earlier.stream(&key(name)).expect("created").clone();
+        let mut stream = earlier.stream(&key(name)).expect("created").into_owned();
         stream.appended = Stamp::at(Millis(5));
         state.insert_unchanged(&key(name), stream);
     }
@@ -166,7 +192,14 @@ fn streams_with_equal_stamps_are_listed_by_name() {
     state.apply(Command { at: Millis(5), origin: None, op: Op::Append(append("31", "x")) }, &mut Vec::new());
     state.check();
     let selection = Selection::new(bucket("default"), vec![Part::prefix("")]);
-    let query = FindQuery { selection, conditions: Vec::new(), order: ListOrder::Recent, after: None, limit: 3 };
+    let query = FindQuery {
+        selection,
+        conditions: Vec::new(),
+        order: ListOrder::Recent,
+        after: None,
+        since: Millis(0),
+        limit: 3,
+    };
     assert_eq!(all_pages(&state, query), [&names[21..22], &names[..21], &names[22..]].concat());
 }
 
@@ -177,8 +210,14 @@ fn a_list_has_only_the_stamps_of_its_selection() {
         state.apply(Command { at: Millis(at), origin: None, op }, &mut Vec::new());
         ["own/", "none/"].map(|prefix| {
             let selection = Selection::new(bucket("default"), vec![Part::prefix(prefix)]);
-            let query =
-                FindQuery { selection, conditions: Vec::new(), order: ListOrder::Recent, after: None, limit: 1 };
+            let query = FindQuery {
+                selection,
+                conditions: Vec::new(),
+                order: ListOrder::Recent,
+                after: None,
+                since: Millis(0),
+                limit: 1,
+            };
             state.find(&query, Millis(at)).expect("a list").last_stamp.time().0
         })
     };
@@ -186,4 +225,27 @@ fn a_list_has_only_the_stamps_of_its_selection() {
     assert_eq!(stamps_after(6, Op::Create(create("other"))), [5, 0]);
     assert_eq!(stamps_after(7, Op::Append(append("own/1", "x"))), [7, 0]);
     assert_eq!(stamps_after(8, Op::Append(append("other", "x"))), [7, 0]);
+}
+
+#[test]
+fn a_list_since_a_time_has_older_forks() {
+    let mut world = World::new();
+    for create in [create("a"), fork("a-fork", "a"), create("a-new")] {
+        world.pass(1.0);
+        world.run(create).expect("created");
+    }
+    let selection = Selection::new(bucket("default"), vec![Part::prefix("")]);
+    let query = FindQuery {
+        selection,
+        conditions: Vec::new(),
+        order: ListOrder::Recent,
+        after: None,
+        since: world.now,
+        limit: 1,
+    };
+    let memory = world.state(GroupId(1));
+    let stored = State::decode_onto(memory.encode().into(), Arc::new(ModelTables::default()), 0).expect("decoded");
+    for state in [memory, &stored] {
+        assert_eq!(all_pages(state, query.clone()), ["a-new", "a-fork"]);
+    }
 }

@@ -54,7 +54,10 @@ fn configure(keep: Option<u32>) -> Op {
 }
 
 fn keeping(seconds: u32) -> World {
-    let mut world = World::new();
+    keeping_in(World::new(), seconds)
+}
+
+fn keeping_in(mut world: World, seconds: u32) -> World {
     world.apply(GroupId::META, Op::EnableBucketSettings, None);
     world.run(configure(Some(seconds))).expect("changed");
     world
@@ -62,7 +65,7 @@ fn keeping(seconds: u32) -> World {
 
 impl Walk {
     fn new(seed: u64) -> Walk {
-        let mut world = keeping(5);
+        let mut world = keeping_in(World::with_tables(seed), 5);
         GROUPS.into_iter().for_each(|group| drop(world.apply(group, Op::EnableOffload, None)));
         Walk { world, dice: Dice(seed), keep: Some(5), streams: Vec::new(), objects: BTreeMap::new(), uploads: 0 }
     }

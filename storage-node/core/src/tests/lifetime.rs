@@ -141,6 +141,22 @@ fn one_sweep_does_a_bounded_amount_of_work() {
 }
 
 #[test]
+fn a_waiting_reader_renews_a_long_lifetime_once_a_minute() {
+    let mut world = World::new();
+    world.run(ttl("a-minute", 64)).expect("created");
+    world.run(ttl("a-day", 86_400)).expect("created");
+    let due = |world: &World, name| world.state(GroupId(1)).needs_touch_while_tailed(&key(name), world.now);
+    world.pass(3.0);
+    assert!(!due(&world, "a-minute"));
+    world.pass(1.0);
+    assert!(due(&world, "a-minute"));
+    world.pass(55.0);
+    assert!(!due(&world, "a-day"));
+    world.pass(1.0);
+    assert!(due(&world, "a-day"));
+}
+
+#[test]
 fn reads_renew_a_lifetime_at_intervals() {
     let mut world = World::new();
     world.run(ttl("a", 2)).expect("created");

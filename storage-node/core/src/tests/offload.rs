@@ -100,12 +100,12 @@ fn a_committed_pack_empties_the_queue() {
     assert_eq!(packing(&world), OffloadLag { streams: 0, bytes: 0, next: 2, due: false });
     assert_eq!(world.state(GROUP).plan_pack(1 << 20, 100), None);
     assert_eq!(world.state(GROUP).catalogue().and_then(|catalogue| catalogue.newest()), Some(&object(1)));
-    assert_eq!(world.state(GROUP).unoffloaded_ranges().count(), 0);
+    assert_eq!(world.state(GROUP).by_id().unoffloaded_ranges().flatten().count(), 0);
     assert_eq!(offloaded(&world, "a1"), Some((5, 1)));
 
     world.run(append("a1", "!!")).expect("appended");
     assert_eq!(packing(&world), OffloadLag { streams: 1, bytes: 2, next: 2, due: true });
-    let left: Vec<_> = world.state(GROUP).unoffloaded_ranges().collect();
+    let left: Vec<_> = world.state(GROUP).by_id().unoffloaded_ranges().flatten().collect();
     assert_eq!(left, [StreamRange { stream: StreamId(1), start: Offset(5), end: Offset(7) }]);
     let second = pack(&mut world);
     assert_eq!((second.pack, second.prev, planned(&second)), (2, Some(object(1)), vec![("a1", 5, 7)]));

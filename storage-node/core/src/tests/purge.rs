@@ -75,5 +75,5 @@ fn a_delayed_request_of_a_fork_is_refused_after_its_name_was_dropped() {
     apply(&mut world, GroupId(1), Op::Purge(PurgeStep::Mark(START)));
     assert!(!String::from_utf8_lossy(&world.state(GroupId(1)).encode()).contains("b-fork"));
     world.deliver(delayed);
-    assert_eq!(world.state(GroupId(1)).forks(&key("a")).count(), 0);
+    assert_eq!(world.state(GroupId(1)).forks(&key("a"), 9), []);
 }

@@ -6,7 +6,7 @@ use ursula_common::verb::{Create, Lifetime};
 use ursula_common::{Error, GroupId, Millis, Selection};
 
 use super::world::*;
-use crate::{Command, State};
+use crate::{ChangedQuery, Command, State};
 
 #[test]
 fn a_listing_is_ordered_and_comes_in_pages() {
@@ -49,7 +49,9 @@ fn counts_hidden_streams_but_does_not_list_them() {
 /// The changed streams from a name on, and where the search continues.
 fn changed(state: &State, parts: &[Part], since: Millis, from: &str) -> (Vec<String>, Option<String>) {
     let selection = Selection::new(bucket("default"), parts.to_vec());
-    let found = state.changed(&selection, since, from, state.now()).expect("a bucket");
+    let found = state
+        .changed(&ChangedQuery { selection, since, from: from.to_owned(), sieve: Default::default() }, state.now())
+        .expect("a bucket");
     (found.streams.iter().map(|(name, _)| name.to_string()).collect(), found.next.map(|name| name.to_string()))
 }
 
@@ -78,7 +80,13 @@ fn finds_selected_streams_that_changed() {
     assert_eq!(changed(state, &[Part::name("a")], Millis(0), "").0, [""; 0]);
     assert_eq!(changed(state, &all, Millis(since.0 + 1), "").0, [""; 0]);
     let unknown = Selection::new(bucket("unknown"), all.to_vec());
-    assert_eq!(state.changed(&unknown, since, "", since), Err(Error::BucketNotFound));
+    assert_eq!(
+        state.changed(
+            &ChangedQuery { selection: unknown, since, from: String::new(), sieve: Default::default() },
+            since
+        ),
+        Err(Error::BucketNotFound)
+    );
 }
 
 #[test]

@@ -53,7 +53,7 @@ impl Walk {
         let mut model = Model::default();
         model.now = START.0;
         model.buckets.extend([1, 2].map(|group| (GroupId(group), bucket("default"))));
-        let mut world = World::new();
+        let mut world = World::with_tables(seed);
         world.apply(GroupId::META, Op::EnableBucketSettings, None);
         [1, 2].map(GroupId).into_iter().for_each(|group| world.count_streams(group));
         Walk {

@@ -177,8 +177,8 @@ fn packs_leave_out_trimmed_bytes() {
     // Past what packs have: 4 bytes never get into a pack.
     world.run(trim("a", 16)).expect("trimmed");
     assert_eq!(bytes(&world), 4);
-    assert_eq!(world.state(GROUP).unoffloaded().collect::<Vec<_>>(), [(StreamId(1), Offset(16))]);
-    assert_eq!(world.state(GROUP).unoffloaded_ranges().next().map(|range| range.start), Some(Offset(16)));
+    let left = world.state(GROUP).by_id().unoffloaded_ranges().flatten().map(|range| (range.stream, range.start));
+    assert_eq!(left.collect::<Vec<_>>(), [(StreamId(1), Offset(16))]);
     assert_eq!(commit(&mut world), (16, 4, 0), "nothing before it is looked for");
     // Everything is trimmed: the next pack records that, and has no bytes.
     world.run(append("a", "x")).expect("appended");

@@ -11,6 +11,7 @@ use ursula_common::verb::{
 };
 use ursula_common::{BucketName, ContentType, Error, GroupId, Millis, Offset, SagaId, StreamId, StreamKey};
 
+use super::replica::Replica;
 use crate::{Answer, Command, Destination, Effect, Message, Origin, State, StreamEvent};
 
 pub(super) const START: Millis = Millis(1_700_000_000_000);
@@ -24,6 +25,8 @@ pub(super) enum InFlight {
 
 pub(super) struct World {
     pub(super) groups: Vec<State>,
+    /// For each group, or for none.
+    replicas: Vec<Replica>,
     pub(super) now: Millis,
     pub(super) in_flight: Vec<InFlight>,
     /// Effects of the last command, without events.
@@ -39,12 +42,21 @@ impl World {
     pub(super) fn new() -> World {
         World {
             groups: (0..3).map(|group| State::new(GroupId(group), 2)).collect(),
+            replicas: Vec::new(),
             now: START,
             in_flight: Vec::new(),
             effects: Vec::new(),
             events: Vec::new(),
             finished: BTreeMap::new(),
             buffers: BTreeMap::new(),
+        }
+    }
+
+    /// Each group also has a replica with tables, which must agree with it.
+    pub(super) fn with_tables(seed: u64) -> World {
+        World {
+            replicas: (0..3).map(|group| Replica::new(GroupId(group), 2, 3 * seed + u64::from(group))).collect(),
+            ..World::new()
         }
     }
 
@@ -61,8 +73,11 @@ impl World {
         let command = Command { at: self.now, origin, op };
         self.effects.clear();
         let state = &mut self.groups[group.0 as usize];
-        let answer = state.apply(command, &mut self.effects);
+        let answer = state.apply(command.clone(), &mut self.effects);
         state.check();
+        if let Some(replica) = self.replicas.get_mut(group.0 as usize) {
+            replica.follow(command, state, (&answer, &self.effects));
+        }
         let events = self.effects.extract_if(.., |effect| matches!(effect, Effect::Event { .. }));
         self.events.extend(events.filter_map(|effect| match effect {
             Effect::Event { key, stream, event } => Some((key, stream, event)),

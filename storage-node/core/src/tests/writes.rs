@@ -31,7 +31,7 @@ fn a_fork_in_flight_is_refused_after_the_stop() {
     world.apply(group, Op::StopWrites, None);
     world.settle();
     assert_eq!(world.finished[&(group, saga)], Err(Error::WritesStopped));
-    assert_eq!(world.state(home(&key("a"))).forks(&key("a")).count(), 0);
+    assert_eq!(world.state(home(&key("a"))).forks(&key("a"), 9), []);
 }
 
 #[test]

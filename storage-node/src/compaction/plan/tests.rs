@@ -23,7 +23,8 @@ fn catalogue(sizes: &[u64]) -> Catalogue {
 
 /// The first and last pack of the planned merge.
 fn plan(sizes: &[u64], refused: &[u64]) -> Option<(u64, u64)> {
-    let run = small_run(&catalogue(sizes), LARGE, &refused.iter().copied().collect::<BTreeSet<_>>())?;
+    let run =
+        small_run(&catalogue(sizes), LARGE, &refused.iter().copied().collect::<BTreeSet<_>>(), &Default::default())?;
     Some((run.first()?.first, run.last()?.last))
 }
 

@@ -22,8 +22,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(600);
 #[derive(Default)]
 pub(super) struct PurgeWork {
     part: GroupPurge,
-    /// Objects that are not checked yet, and what they may keep.
-    left: Option<(Vec<PackRef>, Arc<Kept>)>,
+    /// Objects that are not checked yet.
+    left: Option<Vec<PackRef>>,
     /// Objects that could not be rewritten.
     stuck: Vec<PackRef>,
     /// The newest pack when this leader began to wait for deletions.
@@ -63,10 +63,11 @@ impl Compactor {
     }
 
     async fn rewrite(&mut self, cluster: ClusterId, purge: Millis) -> Result<(), Failed> {
-        let (mut left, kept) = match self.purge.left.take() {
+        let mut left = match self.purge.left.take() {
             Some(left) => left,
             None => self.objects_to_check().await?,
         };
+        let kept = Arc::new(self.kept().await?);
         for _ in 0..OBJECTS_AT_ONCE {
             let Some(object) = left.pop() else { break };
             if !self.rewrite_one(cluster, object, kept.clone()).await? {
@@ -88,12 +89,12 @@ impl Compactor {
                 "object {id} cannot be rewritten: it is damaged or cannot be read, or compaction pauses"
             ));
         }
-        self.purge.left = Some((left, kept));
+        self.purge.left = Some(left);
         Ok(())
     }
 
     /// Waits until packs record every removal before the mark, and the newest object has nothing of it.
-    async fn objects_to_check(&self) -> Result<(Vec<PackRef>, Arc<Kept>), Failed> {
+    async fn objects_to_check(&self) -> Result<Vec<PackRef>, Failed> {
         // A pack that was planned before the mark adds its removed streams to the queue when it is committed.
         for _ in 0..2 {
             let turn = self.group.state.borrow().streams().last_turn();
@@ -101,7 +102,7 @@ impl Compactor {
         }
         let mut objects: Vec<PackRef> = self.catalogue().iter().copied().collect();
         objects.pop();
-        Ok((objects, Arc::new(self.kept().await)))
+        Ok(objects)
     }
 
     /// Returns whether the packs of an object are free of removed data. Any later merge makes them so.

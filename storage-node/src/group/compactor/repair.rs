@@ -44,8 +44,17 @@ impl Compactor {
 
         let (group, version, now) = (self.group.id, self.group.pack_version(), self.group.now());
         let id = PackId { group, first, last, nonce: runtime::random() };
-        let rebuild = Rebuild { cluster, version, id, now, state, packs: self.catalogue() };
-        let layout = self.object_store.ask(|store| async move { rebuild.layout(&*store).await }).await?;
+        let rebuild = Rebuild { cluster, version, id, now, packs: self.catalogue() };
+        let (survey, rebuild) = self
+            .object_store
+            .ask(|store| async move { rebuild.survey(&*store).await.map(|survey| (survey, rebuild)) })
+            .await?;
+        let lay_out = move || {
+            let layout = rebuild.layout(&state, &survey);
+            state.check_reads().map(|()| layout)
+        };
+        let background = self.group.state.borrow().background();
+        let layout = background.read(lay_out).await.map_err(RebuildError::Table)??;
         let one = self.object_store.compaction_permit().await;
         let sources = self.sources(&run, id);
         let salvage =

@@ -1,14 +1,15 @@
 //! Answers to tails, from a replica that can prove its leadership and from one that cannot.
 
 use std::cell::Cell;
-use std::io::Write as _;
 
-use tokio::sync::oneshot::{self, Receiver, error::TryRecvError};
-use tokio::time::Instant;
+use tokio::sync::oneshot::error::TryRecvError;
+use tokio::sync::oneshot::{self, Receiver};
 use ursula_common::verb::{Append, Create, Op, Retention};
 use ursula_common::{ContentType, NodeId};
+use ursula_stream_core::Command;
 
 use super::*;
+use crate::raft::StateMachine;
 
 const GROUP: GroupId = GroupId(1);
 
@@ -45,7 +46,7 @@ impl World {
     fn new() -> World {
         let hot = Rc::new(RefCell::new(HotBuffer::new(1 << 20)));
         let leads = Rc::new(Cell::new(true));
-        let mut state = GroupState::in_memory(GROUP, 1, hot, Millis(0));
+        let mut state = GroupState::in_memory(GROUP, 1, hot, Default::default(), Millis(0));
         let proof = leads.clone();
         state.set_leadership_check(move || if proof.get() { Ok(()) } else { Err(not_leader()) });
         let mut world = World { state, leads };
@@ -54,7 +55,7 @@ impl World {
     }
 
     fn apply(&mut self, op: Op) {
-        self.state.apply(vec![Command { at: Millis(1), origin: None, op }], None);
+        self.state.apply(vec![Command { at: Millis(1), origin: None, op }], None, None);
     }
 
     fn append(&mut self, body: &'static str, close: bool) {
@@ -71,10 +72,11 @@ impl World {
 
     fn wait(&mut self, name: &str, from: u64, tell_up_to_date: bool) -> Receiver<Answered> {
         let (reply, answer) = oneshot::channel();
-        let known = self.state.info(&key("stream"), None, Millis(1)).expect("a stream");
+        let known = self.state.streams.info(&key("stream"), Millis(1)).expect("a stream");
         let (stream, from, ends) = (known.id, Offset(from), Ends::All);
         let waiter = TailWaiter { stream, from, bytes_max: 1000, tell_up_to_date, ends, reply };
-        assert!(self.state.wait(&key(name), Millis(1), waiter).is_none(), "everything is in memory");
+        let info = self.state.streams.info(&key(name), Millis(1));
+        assert!(self.state.wait(&key(name), info, waiter).is_none(), "everything is in memory");
         answer
     }
 
@@ -109,7 +111,7 @@ fn only_a_leader_reports_up_to_date() {
     for (leads, rest) in [(true, "tes"), (false, "tesmore")] {
         world.leads.set(leads);
         assert_eq!(world.ask("stream", 2, false), Ok((rest.into(), leads, false)));
-        let from = world.state.info(&key("stream"), None, Millis(1)).expect("a stream").tail;
+        let from = world.state.streams.info(&key("stream"), Millis(1)).expect("a stream").tail;
         let waiting = world.wait("stream", from.0, false);
         world.append("more", false);
         assert_eq!(answer(waiting), Ok((b"more".to_vec(), leads, false)));
@@ -132,40 +134,12 @@ fn a_leader_reports_up_to_date_at_once_on_request() {
     assert_eq!(answer(waiting), Ok((b"more".to_vec(), false, false)));
 }
 
-#[test]
-fn installing_a_snapshot_ends_tails() {
+#[tokio::test]
+async fn installing_a_snapshot_ends_tails() {
     let mut world = World::new();
     let waiting = world.wait("stream", 5, false);
-    let (mut snapshot, places) = (Vec::new(), world.state.places());
-    world.state.freeze()(&mut |part| snapshot.write_all(part)).expect("a snapshot");
-    world.state.restore(snapshot.into(), places).expect("a snapshot");
+    let snapshot = GroupState::decode(world.state.streams.encode().into(), Tables::default()).expect("a snapshot");
+    world.state.restore(snapshot, GroupIndex::default());
     assert_eq!(answer(waiting), Err(Error::Unavailable));
     assert_eq!(world.state.waiting_tails(), 0);
-}
-
-/// Pause of a core for a checkpoint, compared with the time to encode the state:
-/// `cargo test --release -p ursula-storage-node --lib -- --ignored --nocapture pause_of_a_core`
-#[test]
-#[ignore = "measures time"]
-fn measures_the_pause_of_a_core_for_a_checkpoint() {
-    let mut world = World::new();
-    for n in 0..100_000 {
-        world.apply(create(key(&format!("user/{n:015}"))));
-    }
-    for _ in 0..5 {
-        let begin = Instant::now();
-        let bytes = world.state.streams.encode().len();
-        let encoded = begin.elapsed();
-        let begin = Instant::now();
-        let parts = world.state.freeze();
-        let frozen = begin.elapsed();
-        let mut written = 0;
-        parts(&mut |part| {
-            written += part.len();
-            Ok(())
-        })
-        .expect("no disk is asked");
-        assert_eq!(written, bytes);
-        println!("100,000 streams, {bytes} bytes: encoded in {encoded:?}, copied in {frozen:?}");
-    }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use openraft::alias::{SnapshotOf, VoteOf};
 use openraft::raft::SnapshotResponse;
 use std::io;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use ursula_common::verb::Op;
 use ursula_proto::peer::v1::SnapshotHead;
 
@@ -17,6 +17,8 @@ use crate::transfer::SnapshotData;
 /// Longest wait for one part, and for the installation at the end.
 const PART_TIMEOUT: Duration = Duration::from_secs(20);
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(120);
+/// The installation copies everything once more, so it may take this many times as long as the transfer on top.
+const INSTALL_FACTOR: u32 = 4;
 
 /// # Errors
 /// If the snapshot could not be sent completely, or was refused.
@@ -38,7 +40,7 @@ pub(super) async fn send(
         None => return Err(io::Error::other("the node does not tell its version")),
     }
     let mut sending = client.peers.send_snapshot(client.target, head).map_err(|error| refused(&error))?;
-    let mut wanted = true;
+    let (mut wanted, began) = (true, Instant::now());
     while wanted {
         wanted = match data.next().await? {
             Some(part) => timeout(PART_TIMEOUT, sending.send(part)).await?,
@@ -49,6 +51,6 @@ pub(super) async fn send(
         };
     }
     let lost = |_| io::Error::other("the call was lost");
-    let vote = timeout(INSTALL_TIMEOUT, &mut sending.done).await?.map_err(lost)?;
+    let vote = timeout(INSTALL_TIMEOUT + INSTALL_FACTOR * began.elapsed(), &mut sending.done).await?.map_err(lost)?;
     Ok(SnapshotResponse::new(vote_from_wire(vote.map_err(|error| refused(&error))?)))
 }

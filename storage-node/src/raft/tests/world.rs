@@ -6,8 +6,9 @@ use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use futures_util::stream::BoxStream;
-use futures_util::{FutureExt, StreamExt, stream};
+use futures_util::future::LocalBoxFuture;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{FutureExt, StreamExt};
 use metrics::Histogram;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, LocalSet, spawn_local};
@@ -33,6 +34,8 @@ use crate::peers::PeerAddress;
 use crate::platform::{Platform, Sizes};
 use crate::runtime::{Runtime, random};
 use crate::service::PeerService;
+use crate::tables::Tables;
+use crate::transfer::Ranges;
 
 pub(super) const CLUSTER: u128 = 0xC1;
 /// The group of tests with a single one.
@@ -47,7 +50,14 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 pub(super) struct Recorder(pub(super) Vec<u64>);
 
 impl StateMachine for Recorder {
-    fn apply(&mut self, commands: Vec<Command>, _entry: Option<&LoggedEntry>) -> Vec<Answer> {
+    type Prepared = ();
+    type Decoded = Vec<u64>;
+
+    async fn prepare(_: &RefCell<Self>, _: &[Command]) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn apply(&mut self, commands: Vec<Command>, (): (), _entry: Option<&LoggedEntry>) -> Vec<Answer> {
         let answer = |command: Command| {
             self.0.push(command.at.0);
             Answer::Done(Err(Error::StaleEpoch { current: self.0.len() as u64 }))
@@ -55,22 +65,22 @@ impl StateMachine for Recorder {
         commands.into_iter().map(answer).collect()
     }
 
-    fn freeze(&self) -> StateParts {
-        let state: Vec<u8> = self.0.iter().flat_map(|at| at.to_be_bytes()).collect();
-        Box::new(move |put| put(&state))
+    fn freeze(this: &Rc<RefCell<Self>>) -> LocalBoxFuture<'static, io::Result<(StateParts, Option<Tables>)>> {
+        let state: Vec<u8> = this.borrow().0.iter().flat_map(|at| at.to_be_bytes()).collect();
+        let parts: StateParts = Box::new(move |put| put(&state));
+        Box::pin(async { Ok((parts, None)) })
     }
 
-    fn places(&self) -> GroupIndex {
-        GroupIndex::default()
+    fn decode(state: Bytes, _: Tables) -> io::Result<Vec<u64>> {
+        Ok(state.chunks(8).map(|at| u64::from_be_bytes(at.try_into().expect("eight bytes"))).collect())
     }
 
-    fn unoffloaded_ranges(_state: &Bytes) -> io::Result<Vec<StreamRange>> {
-        Ok(Vec::new())
+    fn unoffloaded_ranges(_: &Vec<u64>) -> Ranges {
+        Box::new(std::iter::empty())
     }
 
-    fn restore(&mut self, state: Bytes, _places: GroupIndex) -> io::Result<()> {
-        self.0 = state.chunks(8).map(|at| u64::from_be_bytes(at.try_into().expect("eight bytes"))).collect();
-        Ok(())
+    fn restore(&mut self, state: Vec<u64>, _places: GroupIndex) {
+        self.0 = state;
     }
 }
 
@@ -260,8 +270,15 @@ pub(super) struct Node {
 }
 
 /// How the log of a node is kept: small, so that tests reach its limits.
-pub(super) const SIZES: Sizes =
-    Sizes { checkpoint_log_bytes: 64 << 10, entries_kept: 32, recent_bytes: 64 << 10, section_bytes: 64 << 10 };
+pub(super) const SIZES: Sizes = Sizes {
+    checkpoint_log_bytes: 64 << 10,
+    entries_kept: 32,
+    recent_bytes: 64 << 10,
+    section_bytes: 64 << 10,
+    block_bytes: 4 << 10,
+    changed_bytes_min: 0,
+    has_twin: false,
+};
 
 /// Opens the data directory and the log of a node on a disk in memory. Returns what the replica of a group starts with.
 pub(super) fn open(disk: &FaultIo, groups: u32) -> impl FnMut(GroupId) -> Storage + use<> {
@@ -285,7 +302,13 @@ pub(super) fn open(disk: &FaultIo, groups: u32) -> impl FnMut(GroupId) -> Storag
     let record_index = RecordIndex::new(journal.clone());
     move |group| {
         let (dir, journal, record_index) = (dir.clone(), journal.clone(), record_index.clone());
-        Storage::Disk { dir, journal, record_index, found: found.remove(&group).unwrap_or_default() }
+        Storage::Disk {
+            dir,
+            journal,
+            record_index,
+            tables: Tables::default(),
+            found: found.remove(&group).unwrap_or_default(),
+        }
     }
 }
 

@@ -82,7 +82,9 @@ fn redact(log: &LogDir, written: &Written) -> std::io::Result<()> {
     let (mut appender, mut writer) = log.writer(0);
     appender.put(G, Metadata::Vote, b"vote");
     writer.write(appender.take().unwrap()).map_err(std::io::Error::other)?;
-    redaction.keep(G, written.needed.clone());
+    let mut needed = written.needed.clone();
+    needed.sort_by_key(|needed| std::cmp::Reverse(needed.newest.segment));
+    redaction.keep(G, Box::new(needed.into_iter().map(Ok)));
     while redaction.step(&|_| Vec::new())? {}
     Ok(())
 }

@@ -46,6 +46,8 @@ const CALLS: [(Call, u32); 7] = [
 ];
 /// The directory of the log.
 const LOG: &str = "log";
+/// The directory of the tables.
+const TABLES: &str = "tables";
 /// Maximum number of flipped bits.
 const FLIPS_MAX: u32 = 8;
 /// How long a node lags before its leader's bytes are damaged.
@@ -89,7 +91,9 @@ impl Nemesis {
         self.note(world, format!("node {} stops after a checkpoint, and its log takes {time:?}", index + 1));
         world.machines[index].set_log(time);
         self.later(world, HOLD_MS, Action::QuickenDisk(index));
-        self.arm(world, index, true, true, 0, |made, path| made == Call::SyncDir && !path.ends_with(LOG));
+        self.arm(world, index, true, true, 0, |made, path| {
+            made == Call::SyncDir && !path.ends_with(LOG) && !path.ends_with(TABLES)
+        });
     }
 
     /// Arms the fault for the call after `left` other calls of that kind. If the machine is to crash after the call,
@@ -157,6 +161,9 @@ impl Nemesis {
         let lags = self.random.random_ratio(1, 2);
         if lags {
             files.drain(..files.len().saturating_sub(1));
+        } else if self.plan.has_tiny_tables && self.random.random_ratio(1, 2) {
+            self.victim = Some(index);
+            return self.damage_table(world, index);
         }
         let Some(file) = files.choose(&mut self.random) else { return };
         self.victim = Some(index);
@@ -174,6 +181,22 @@ impl Nemesis {
             self.later_by(world, LAGS, Action::ProveBytes(index, file, from));
         } else {
             self.later_by(world, Duration::ZERO, Action::ProveBytes(index, file, 0));
+        }
+    }
+
+    /// Flips bits in a table of streams, or deletes it.
+    fn damage_table(&mut self, world: &World, index: usize) {
+        let disk = &world.machines[index].disk;
+        let files: Vec<PathBuf> =
+            disk.files().into_iter().filter(|file| file.parent().is_some_and(|dir| dir.ends_with(TABLES))).collect();
+        let Some(file) = files.choose(&mut self.random) else { return };
+        match used_bits(disk, file) {
+            bits @ 1.. if self.random.random_ratio(3, 4) => self.damage(world, index, file, 0..bits),
+            _ => {
+                self.damaged = true;
+                self.note(world, format!("{} of node {} is lost", file.display(), index + 1));
+                disk.lose(file);
+            }
         }
     }
 

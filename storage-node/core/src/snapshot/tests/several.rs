@@ -36,7 +36,7 @@ fn several_snapshots_are_golden() {
     assert!(read.encode() == state.encode());
     assert_eq!(read.snapshots(&key("a"), NOW), state.snapshots(&key("a"), NOW));
     let retired: Vec<_> = {
-        let all = read.stream(&key("a")).and_then(Stream::snapshots).expect("it has some");
+        let all = read.stream(&key("a")).and_then(|stream| stream.snapshots().cloned()).expect("it has some");
         all.iter().map(|known| known.is_retired).collect()
     };
     assert_eq!(retired, [true, false, false]);

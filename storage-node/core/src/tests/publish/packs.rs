@@ -195,7 +195,7 @@ fn packed_metadata_names_snapshots() {
     let plan = plan(&world, 100);
     let records = State::decode(plan.metadata.clone().into()).expect("a snapshot");
     let named = |state: &State| -> Vec<(u64, u64)> {
-        let all = state.stream(&key("a")).and_then(|stream| stream.snapshots()).expect("it has some");
+        let all = state.stream(&key("a")).and_then(|stream| stream.snapshots().cloned()).expect("it has some");
         all.iter().map(|known| (known.info.upload, known.since)).collect()
     };
     assert_eq!(named(&records), [(1, 0), (2, 0)]);

@@ -52,7 +52,7 @@ impl Walk {
     fn new(seed: u64) -> Walk {
         let mut walk = Walk {
             dice: Dice(seed),
-            world: World::new(),
+            world: World::with_tables(seed),
             waiting: Vec::new(),
             late: Vec::new(),
             asked: Vec::new(),
@@ -68,7 +68,7 @@ impl Walk {
 
     fn count(&self) -> BTreeMap<ClusterQuota, u64> {
         let of_group = |quota| {
-            let used = |state: &State| state.counting.used(quota, &state.buckets[&bucket("default")].streams);
+            let used = |state: &State| state.counting.used(quota, &state.streams, &bucket("default"));
             (quota, self.world.groups.iter().map(used).sum())
         };
         ClusterQuota::ALL.map(of_group).into()

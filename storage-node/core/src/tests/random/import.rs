@@ -70,7 +70,7 @@ impl Walk {
                 let is_new = found.touched == self.world.now;
                 assert!(is_new || image.key().name.is_companion(), "its time to live begins anew");
                 let expected = self.expected(image, &ids);
-                assert_eq!(plain(found), plain(&expected), "{}", image.key());
+                assert_eq!(plain(&found), plain(&expected), "{}", image.key());
             }
         }
     }
@@ -146,7 +146,7 @@ impl Walk {
     /// The expected state of a stream of the walk under its new id.
     fn expected(&self, image: &StreamMetadata, ids: &Ids) -> Stream {
         let key = image.key();
-        let mut stream = self.world.state(home(key)).stream(key).expect("it is still there").clone();
+        let mut stream = self.world.state(home(key)).stream(key).expect("it is still there").into_owned();
         stream.id = image.id();
         let found = image.offload_watermark().map_or(0, |offloaded| offloaded.pack);
         stream.offload =

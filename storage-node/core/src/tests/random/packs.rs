@@ -206,7 +206,7 @@ impl Committed {
         }
         self.streams.extend(by_id(&state));
         let packs = state.packs.as_ref().expect("offload is enabled");
-        for gone in packs.queue.values() {
+        for (_, gone) in packs.queue.iter() {
             let Queued::Removed(id) = gone else { panic!("a stream in a pack does not wait") };
             self.streams.remove(id);
             self.bytes.remove(id);
@@ -234,5 +234,5 @@ pub(super) fn plain(stream: &Stream) -> Stream {
 }
 
 fn by_id(state: &State) -> impl Iterator<Item = (StreamId, (StreamKey, Arc<Stream>))> {
-    state.all_streams().map(|(key, stream)| (stream.id, (key, stream.clone())))
+    state.changed_streams().map(|(key, stream)| (stream.id, (key, stream.clone())))
 }

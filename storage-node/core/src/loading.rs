@@ -1,0 +1,145 @@
+//! Lets a host run the state on a thread that must not block. Commands and queries that name their streams run there once those are
+//! loaded. Any other runs on a copy, on a thread that reads tables as it goes.
+
+use std::io;
+use std::sync::Arc;
+
+use ursula_common::verb::{Lifetime, Op};
+use ursula_common::{BucketName, Millis, StreamKey};
+
+use crate::streams::{Evicted, Reader, Reading, Slot};
+use crate::{Command, State, entries};
+
+/// What commands need before they are applied on a thread that must not block.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Needs {
+    /// They can be applied now.
+    Nothing,
+    /// These streams must be [loaded](State::loader).
+    Streams(Vec<StreamKey>),
+    /// They must be applied to a clone, on a thread that may block.
+    Tables,
+}
+
+/// Reads streams from the tables of a state.
+#[derive(Debug)]
+pub struct Loader(Reader);
+
+/// What a [`Loader`] has read.
+#[derive(Debug)]
+pub struct Loaded {
+    version: Arc<()>,
+    slots: Vec<(StreamKey, Slot)>,
+}
+
+impl Loader {
+    /// Blocks.
+    ///
+    /// # Errors
+    /// If a table cannot be read.
+    pub fn load(self, keys: Vec<StreamKey>) -> io::Result<Loaded> {
+        let slots = keys
+            .into_iter()
+            .map(|key| (self.0.stream(&key).map(Arc::new), key))
+            .map(|(slot, key)| (key, slot))
+            .collect();
+        self.0.failure.take().map_or(Ok(Loaded { version: self.0.version, slots }), Err)
+    }
+}
+
+impl State {
+    /// From now on it breaks an invariant if this state reads tables. Its clones may read them.
+    pub fn forbid_reads(&mut self) {
+        self.streams.reader.reading.set(Reading::Forbidden);
+    }
+
+    /// Whether any stream may be in tables.
+    pub fn needs_tables(&self) -> bool {
+        self.streams.reader.tables().is_some()
+    }
+
+    /// Must be called before any result of a state that reads tables is used.
+    ///
+    /// # Errors
+    /// If a table could not be read or written since the last call. All results since then are wrong, and so is the state if it was
+    /// changed.
+    pub fn check_reads(&self) -> io::Result<()> {
+        self.streams.reader.failure.take().map_or(Ok(()), Err)
+    }
+
+    /// What the commands of an entry need. The answer holds until the state is changed in another way.
+    pub fn needs(&mut self, commands: &[Command]) -> Needs {
+        if self.is_overfull() {
+            return Needs::Tables;
+        }
+        let Some(tables) = self.streams.reader.tables().cloned() else { return Needs::Nothing };
+        let now = commands.first().map_or(self.now, |first| first.at.max(self.now));
+        let mut missing = Vec::new();
+        for Command { op, at, .. } in commands {
+            let Some(key) = only_stream(op, now).filter(|_| *at <= now) else { return Needs::Tables };
+            match self.streams.in_memory(key) {
+                // Its companions end with it.
+                Some(Some(stream)) if stream.due(now) => return Needs::Tables,
+                Some(_) => {}
+                None if tables.may_have(&entries::name_key(&key.bucket, key.name.as_str())) => {
+                    missing.push(key.clone())
+                }
+                // Another thread may evict the filter before the command asks again.
+                None => drop(self.streams.changed.set(key, None)),
+            }
+        }
+        if missing.is_empty() { Needs::Nothing } else { Needs::Streams(missing) }
+    }
+
+    /// Runs a query that names its streams, without blocking.
+    ///
+    /// # Errors
+    /// Some streams that must be [loaded](State::loader) first.
+    pub fn attempt<T>(&self, query: impl FnOnce(&State) -> T) -> Result<T, Vec<StreamKey>> {
+        let reader = &self.streams.reader;
+        let before = reader.reading.replace(Reading::Noted);
+        let result = query(self);
+        reader.reading.set(before);
+        Some(reader.missed.take()).filter(|missed| !missed.is_empty()).map_or(Ok(result), Err)
+    }
+
+    /// Reads streams for [`State::remember`] on another thread.
+    pub fn loader(&self) -> Loader {
+        Loader(self.streams.reader.clone())
+    }
+
+    /// Caches loaded streams, unless a flush has come in between. They stay until the state is changed again.
+    pub fn remember(&mut self, loaded: Loaded) -> Evicted {
+        let is_current = Arc::ptr_eq(&loaded.version, &self.streams.reader.version);
+        if is_current { self.streams.cache(loaded.slots) } else { Evicted::default() }
+    }
+
+    /// A copy for lists of one bucket. It is cheaper than a clone.
+    pub fn view(&self, bucket: &BucketName) -> State {
+        let buckets = self.buckets.get_key_value(bucket).map(|(name, known)| (name.clone(), known.clone()));
+        State {
+            now: self.now,
+            buckets: buckets.into_iter().collect(),
+            streams: self.streams.of_bucket(bucket),
+            import: self.import.clone(),
+            ..State::new(self.group, self.data_groups)
+        }
+    }
+}
+
+/// The stream of an op that looks at no other one, unless that stream has expired.
+fn only_stream(op: &Op, now: Millis) -> Option<&StreamKey> {
+    match op {
+        Op::Create(create) => {
+            let is_over = match &create.lifetime {
+                Lifetime::Forever => false,
+                Lifetime::Ttl(seconds) => *seconds == 0,
+                Lifetime::ExpiresAt { at, .. } => *at <= now,
+            };
+            (!is_over && !create.key.name.is_companion()).then_some(&create.key)
+        }
+        Op::Touch(key) => Some(key),
+        Op::Append(_) | Op::PatchAttributes(_) | Op::Trim(_) => op.stream_key(),
+        _ => None,
+    }
+}

@@ -1,0 +1,173 @@
+//! A sorted map whose copies share their entries until they change. Another thread can work on a copy, and making one does not block
+//! the core.
+
+use std::borrow::Borrow;
+use std::ops::Bound;
+use std::sync::Arc;
+
+/// A chunk with more entries is split.
+const CHUNK_MAX: usize = if cfg!(test) { 4 } else { 64 };
+/// A chunk grows by this many entries. Doubling would waste memory.
+const GROWTH: usize = 8;
+
+/// A sorted map. A clone costs a pointer for each chunk of entries, and a change then copies one chunk.
+#[derive(Debug, Clone)]
+pub struct SharedMap<K, V> {
+    /// In order; none is empty.
+    chunks: Vec<Chunk<K, V>>,
+    len: usize,
+}
+
+#[derive(Debug, Clone)]
+struct Chunk<K, V> {
+    /// A copy of the first key, so that a search follows fewer pointers.
+    first: K,
+    entries: Arc<Vec<(K, V)>>,
+}
+
+impl<K, V> Default for SharedMap<K, V> {
+    fn default() -> Self {
+        SharedMap { chunks: Vec::new(), len: 0 }
+    }
+}
+
+impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
+    /// The number of entries.
+    pub fn len(&self) -> usize {
+        self.len
+    }
+
+    /// Whether there is no entry.
+    pub fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    /// The value of a key.
+    pub fn get(&self, key: &K) -> Option<&V> {
+        let (chunk, place) = self.locate(key);
+        place.ok().map(|place| &self.chunks[chunk].entries[place].1)
+    }
+
+    /// The same for a change.
+    pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
+        let (chunk, place) = self.locate(key);
+        place.ok().map(|place| &mut Arc::make_mut(&mut self.chunks[chunk].entries)[place].1)
+    }
+
+    /// Sets the value of a key, and returns the earlier one.
+    pub fn insert(&mut self, key: K, value: V) -> Option<V> {
+        let (number, place) = self.locate(&key);
+        let place = match place {
+            Ok(place) => {
+                return Some(std::mem::replace(&mut Arc::make_mut(&mut self.chunks[number].entries)[place].1, value));
+            }
+            Err(place) => place,
+        };
+        self.len += 1;
+        // Ascending keys fill their chunks.
+        if self.chunks.is_empty() || (number + 1 == self.chunks.len() && place == CHUNK_MAX) {
+            self.chunks.push(Chunk::new(vec![(key, value)]));
+            return None;
+        }
+        let chunk = &mut self.chunks[number];
+        if place == 0 {
+            chunk.first = key.clone();
+        }
+        let entries = Arc::make_mut(&mut chunk.entries);
+        if entries.len() == entries.capacity() {
+            entries.reserve_exact(GROWTH);
+        }
+        entries.insert(place, (key, value));
+        if entries.len() > CHUNK_MAX {
+            let second = Chunk::new(entries.split_off(CHUNK_MAX / 2));
+            entries.shrink_to_fit();
+            self.chunks.insert(number + 1, second);
+        }
+        None
+    }
+
+    /// Removes a key, and returns its value.
+    pub fn remove(&mut self, key: &K) -> Option<V> {
+        let (number, Ok(place)) = self.locate(key) else { return None };
+        let chunk = &mut self.chunks[number];
+        let (_, value) = Arc::make_mut(&mut chunk.entries).remove(place);
+        self.len -= 1;
+        match chunk.entries.first() {
+            None => drop(self.chunks.remove(number)),
+            Some((first, _)) if place == 0 => chunk.first = first.clone(),
+            Some(_) => {}
+        }
+        Some(value)
+    }
+
+    /// All entries in order.
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&K, &V)> {
+        self.chunks.iter().flat_map(|chunk| chunk.entries.iter().map(|(key, value)| (key, value)))
+    }
+
+    /// The entry with the lowest key.
+    pub fn first(&self) -> Option<(&K, &V)> {
+        self.iter().next()
+    }
+
+    /// The entries from a key on.
+    pub fn iter_from<'a, Q: Ord + ?Sized>(
+        &'a self,
+        from: Bound<&Q>,
+    ) -> impl Iterator<Item = (&'a K, &'a V)> + use<'a, K, V, Q>
+    where
+        K: Borrow<Q>,
+    {
+        let (chunk, skipped) = match from {
+            Bound::Unbounded => (0, 0),
+            Bound::Included(key) | Bound::Excluded(key) => match self.locate(key) {
+                (chunk, Ok(place)) if matches!(from, Bound::Excluded(_)) => (chunk, place + 1),
+                (chunk, Ok(place) | Err(place)) => (chunk, place),
+            },
+        };
+        self.chunks[chunk..]
+            .iter()
+            .flat_map(|chunk| chunk.entries.iter())
+            .skip(skipped)
+            .map(|(key, value)| (key, value))
+    }
+
+    /// The chunk that has or would get a key, and the place in it.
+    fn locate<Q: Ord + ?Sized>(&self, key: &Q) -> (usize, Result<usize, usize>)
+    where
+        K: Borrow<Q>,
+    {
+        let Some(later) = self.chunks.get(1..) else { return (0, Err(0)) };
+        let chunk = later.partition_point(|chunk| chunk.first.borrow() <= key);
+        (chunk, self.chunks[chunk].entries.binary_search_by(|(known, _)| known.borrow().cmp(key)))
+    }
+}
+
+impl<K: Clone, V> Chunk<K, V> {
+    fn new(entries: Vec<(K, V)>) -> Self {
+        Chunk { first: entries[0].0.clone(), entries: Arc::new(entries) }
+    }
+}
+
+impl<K: Ord + Clone, V: Clone> Extend<(K, V)> for SharedMap<K, V> {
+    fn extend<I: IntoIterator<Item = (K, V)>>(&mut self, entries: I) {
+        entries.into_iter().for_each(|(key, value)| drop(self.insert(key, value)));
+    }
+}
+
+impl<K: Ord + Clone, V: Clone> FromIterator<(K, V)> for SharedMap<K, V> {
+    fn from_iter<I: IntoIterator<Item = (K, V)>>(entries: I) -> Self {
+        let mut map = SharedMap::default();
+        map.extend(entries);
+        map
+    }
+}
+
+impl<K: Ord + Clone, V: Clone + PartialEq> PartialEq for SharedMap<K, V> {
+    fn eq(&self, other: &Self) -> bool {
+        self.iter().eq(other.iter())
+    }
+}
+
+#[cfg(test)]
+mod tests;

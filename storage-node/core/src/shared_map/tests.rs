@@ -1,0 +1,30 @@
+//! Compares the map and its copies with the map of the standard library.
+
+use std::collections::BTreeMap;
+
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+
+use super::*;
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn behaves_like_a_tree_and_leaves_copies_alone(steps in prop::collection::vec((0..7u8, 0..40u8), 0..200)) {
+        let (mut map, mut model, mut copies) = (SharedMap::default(), BTreeMap::new(), Vec::new());
+        for (value, (step, key)) in steps.into_iter().enumerate() {
+            match step {
+                0..3 => assert_eq!(map.insert(key, value), model.insert(key, value)),
+                3..5 => assert_eq!(map.remove(&key), model.remove(&key)),
+                5 => assert_eq!(map.get_mut(&key).map(|known| *known += 1), model.get_mut(&key).map(|known| *known += 1)),
+                _ => copies.push((map.clone(), model.clone())),
+            }
+            assert_eq!((map.len(), map.get(&key), map.first()), (model.len(), model.get(&key), model.first_key_value()));
+            for from in [Bound::Included(&key), Bound::Excluded(&key), Bound::Unbounded] {
+                assert!(map.iter_from(from).eq(model.range((from, Bound::Unbounded))));
+            }
+        }
+        assert!(copies.iter().all(|(map, model)| map.iter().eq(model)));
+    }
+}

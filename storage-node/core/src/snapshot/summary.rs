@@ -1,0 +1,67 @@
+//! The record that stands for the streams of a state if tables have them: what a decoder would otherwise count. Persisted: field
+//! numbers are never reused or changed.
+
+use prost::Message;
+use ursula_common::Millis;
+
+use crate::indexes::StoredOrders;
+use crate::{CodecError, State};
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct Summary {
+    #[prost(uint64, tag = "1")]
+    streams: u64,
+    #[prost(uint64, tag = "2")]
+    kept: u64,
+    #[prost(uint64, tag = "3")]
+    unoffloaded_bytes: u64,
+    #[prost(uint64, tag = "4")]
+    turns: u64,
+    #[prost(uint64, tag = "5")]
+    first_turn: u64,
+    #[prost(uint64, optional, tag = "6")]
+    first_deadline: Option<u64>,
+    /// For each bucket in order, the use of its shares: streams before bytes.
+    #[prost(uint64, repeated, tag = "7")]
+    used: Vec<u64>,
+}
+
+impl Summary {
+    pub(super) fn of(state: &State) -> Summary {
+        let shares = state.buckets.values().flat_map(|bucket| [bucket.shares.streams, bucket.shares.bytes]);
+        Summary {
+            streams: state.stream_count as u64,
+            kept: state.kept.count as u64,
+            unoffloaded_bytes: state.packs.as_ref().map_or(0, |packs| packs.bytes),
+            turns: state.stored.turns as u64,
+            first_turn: state.stored.first_turn,
+            first_deadline: state.stored.first_deadline.map(|at| at.0),
+            used: shares.flatten().map(|share| share.used).collect(),
+        }
+    }
+
+    pub(super) fn add_to(self, state: &mut State) -> Result<(), CodecError> {
+        let Summary { streams, kept, unoffloaded_bytes, turns, first_turn, first_deadline, used } = self;
+        let has_tables = state.needs_tables() || (streams == 0 && state.tables().is_some());
+        if !has_tables
+            || state.stream_count > 0
+            || kept.max(turns) > streams
+            || streams.max(unoffloaded_bytes) >= 1 << 62
+        {
+            return Err(CodecError::Damaged);
+        }
+        (state.stream_count, state.kept.count) = (streams as usize, kept as usize);
+        state.stored = StoredOrders { first_deadline: first_deadline.map(Millis), turns: turns as usize, first_turn };
+        state.packs.iter_mut().for_each(|packs| packs.bytes = unoffloaded_bytes);
+        let mut used = used.into_iter();
+        for share in state
+            .buckets
+            .values_mut()
+            .flat_map(|bucket| [&mut bucket.shares.streams, &mut bucket.shares.bytes])
+            .flatten()
+        {
+            share.used = used.next().ok_or(CodecError::Damaged)?;
+        }
+        used.next().map_or(Ok(()), |_| Err(CodecError::Damaged))
+    }
+}

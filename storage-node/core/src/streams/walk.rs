@@ -1,0 +1,121 @@
+//! Walks over the streams of a bucket in the order of their stored names, wherever they are.
+
+use std::borrow::Cow;
+use std::cmp::Ordering;
+use std::ops::Bound::{self, Excluded, Included, Unbounded};
+
+use ursula_common::name::{FIRST_NAME, kept_prefix};
+use ursula_common::selection::Part;
+use ursula_common::{BucketName, Millis, StreamKey, StreamName};
+
+use super::Streams;
+use crate::stream::Stream;
+use crate::{entries, snapshot};
+
+/// A stream, and its stored name.
+pub(crate) type Named<'a> = (StreamName, Cow<'a, Stream>);
+
+/// Streams in order.
+pub(crate) type Walk<'a> = Box<dyn Iterator<Item = Named<'a>> + 'a>;
+
+impl Streams {
+    /// The streams of all kinds, from a stored name on.
+    pub(crate) fn all<'a>(&'a self, bucket: &BucketName, from: Bound<&str>) -> Walk<'a> {
+        self.range(bucket, "", from, Millis(0))
+    }
+
+    /// The streams of a part from a name on, except kept ones. Callers choose the [kinds](StreamName::kind), because those that they
+    /// pass over count as work, too.
+    pub(crate) fn walk<'a>(&'a self, bucket: &BucketName, part: &Part, from: Bound<&str>) -> Walk<'a> {
+        self.walk_since(bucket, part, from, Millis(0))
+    }
+
+    /// The same, but it may leave out streams that were neither touched nor appended to since a time.
+    pub(crate) fn walk_since<'a>(
+        &'a self,
+        bucket: &BucketName,
+        part: &Part,
+        from: Bound<&str>,
+        since: Millis,
+    ) -> Walk<'a> {
+        let from = later(FIRST_NAME, from);
+        if !part.is_name {
+            return self.range(bucket, &part.text, from, since);
+        }
+        let name = StreamName::parse_any(&part.text).ok().filter(|_| later(&part.text, from) == Included(&part.text));
+        Box::new(name.and_then(|name| self.named(bucket, name)).into_iter())
+    }
+
+    /// The kept streams whose names were in a part, from a stored name on.
+    pub(crate) fn walk_kept<'a>(&'a self, bucket: &BucketName, part: &Part, from: Bound<&str>) -> Walk<'a> {
+        self.range(bucket, &kept_prefix(&part.text, part.is_name), from, Millis(0))
+    }
+
+    /// The companions of the streams that have or had a name.
+    pub(crate) fn companions<'a>(&'a self, owner: &StreamKey) -> Walk<'a> {
+        let (bucket, prefix) = (&owner.bucket, format!("{}//", owner.name.owner()));
+        match self.reader.tables().is_some_and(|tables| tables.may_have(&entries::name_key(bucket, &prefix))) {
+            true => self.range(bucket, &prefix, Unbounded, Millis(0)),
+            false => Box::new(self.changed_in(bucket, &prefix, Unbounded).filter_map(present)),
+        }
+    }
+
+    /// The stream of a name, with that name.
+    pub(crate) fn named(&self, bucket: &BucketName, name: StreamName) -> Option<Named<'_>> {
+        let key = StreamKey { bucket: bucket.clone(), name };
+        self.get(&key).map(|stream| (key.name, stream))
+    }
+
+    /// The changed names with a prefix, from a name on.
+    pub(crate) fn changed_in<'a>(
+        &'a self,
+        bucket: &BucketName,
+        prefix: &str,
+        from: Bound<&str>,
+    ) -> impl Iterator<Item = (&'a StreamName, Option<&'a Stream>)> + use<'a> {
+        let changed = self.changed.buckets.get(bucket).map(|names| names.iter_from(later(prefix, from)));
+        let prefix = prefix.to_owned();
+        let changed = changed.into_iter().flatten().take_while(move |(name, _)| name.as_str().starts_with(&prefix));
+        changed.map(|(name, slot)| (name, slot.as_deref()))
+    }
+
+    fn range<'a>(&'a self, bucket: &BucketName, prefix: &str, from: Bound<&str>, since: Millis) -> Walk<'a> {
+        let start = match from {
+            Included(name) => entries::name_key(bucket, name),
+            Excluded(name) => [entries::name_key(bucket, name), vec![0]].concat(),
+            Unbounded => Vec::new(),
+        };
+        let mut name = prefix.as_bytes().to_vec();
+        let prefix_bytes = name.len();
+        let decode = move |rest: &[u8], record: &[u8]| {
+            name.splice(prefix_bytes.., rest.iter().copied());
+            Some((entries::decode_name(&name)?, Some(Cow::Owned(snapshot::decode_stream(record)?))))
+        };
+        let stored = self.reader.scan(&entries::name_key(bucket, prefix), &start, since, decode);
+        let changed =
+            self.changed_in(bucket, prefix, from).map(|(name, stream)| (name.clone(), stream.map(Cow::Borrowed)));
+        Box::new(merged(changed, stored).filter_map(|(name, stream)| Some((name, stream?))))
+    }
+}
+
+/// Merges entries that are in the order of their keys. Of two with the same key, that of `first` counts.
+pub(crate) fn merged<K: Ord, V>(
+    first: impl Iterator<Item = (K, V)>,
+    second: impl Iterator<Item = (K, V)>,
+) -> impl Iterator<Item = (K, V)> {
+    let (mut first, mut second) = (first.peekable(), second.peekable());
+    std::iter::from_fn(move || match first.peek().zip(second.peek()).map(|((one, _), (other, _))| one.cmp(other)) {
+        Some(Ordering::Greater) => second.next(),
+        Some(Ordering::Equal) => second.next().and(first.next()),
+        Some(Ordering::Less) | None => first.next().or_else(|| second.next()),
+    })
+}
+
+fn present<'a>((name, stream): (&StreamName, Option<&'a Stream>)) -> Option<Named<'a>> {
+    Some((name.clone(), Cow::Borrowed(stream?)))
+}
+
+/// `first`, or `from` if that is later.
+pub(crate) fn later<'a>(first: &'a str, from: Bound<&'a str>) -> Bound<&'a str> {
+    if matches!(from, Included(name) | Excluded(name) if name >= first) { from } else { Included(first) }
+}

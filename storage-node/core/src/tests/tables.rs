@@ -1,0 +1,109 @@
+//! Streams in tables: what a core may decide, failures, and the bytes of entries. The random walks compare all results.
+
+use std::sync::Arc;
+
+use ursula_common::verb::{Append, Create, Lifetime, Op};
+use ursula_common::{Attributes, GroupId, Millis};
+
+use super::replica::{ModelTables, entries, flushed};
+use super::world::{append, by, create, delete, key};
+use crate::{Command, Needs, State};
+
+fn command(at: u64, op: Op) -> Command {
+    Command { at: Millis(at), origin: None, op }
+}
+
+/// A state with these streams in tables, and none in memory.
+fn stored(creates: impl IntoIterator<Item = Create>) -> State {
+    let mut state = State::new(GroupId(1), 1).with_tables(Arc::new(ModelTables::default()), 1 << 20);
+    creates.into_iter().for_each(|create| drop(state.apply(command(1000, Op::Create(create)), &mut Vec::new())));
+    let mut state = flushed(&state);
+    state.drop_cache();
+    state
+}
+
+#[test]
+fn a_core_decides_ops_on_loaded_streams_and_on_new_names() {
+    let mut state = stored([create("old"), Create { lifetime: Lifetime::Ttl(5), ..create("short") }]);
+    let appends = |at| ["old", "short"].map(|name| command(at, Op::Append(append(name, "x"))));
+    assert_eq!(state.needs(&[command(2000, Op::Create(create("a")))]), Needs::Nothing);
+    assert_eq!(state.needs(&appends(2000)), Needs::Streams(vec![key("old"), key("short")]));
+    assert_eq!(state.attempt(|state| state.info(&key("old"), Millis(0))), Err(vec![key("old")]));
+    state.remember(state.loader().load(vec![key("old"), key("short")]).expect("loaded"));
+    assert_eq!(state.needs(&appends(2000)), Needs::Nothing);
+    assert_eq!(state.needs(&appends(6000)), Needs::Tables, "the companions of an expired stream end with it");
+    assert_eq!(state.needs(&[command(2000, delete("old"))]), Needs::Tables);
+}
+
+#[test]
+#[should_panic(expected = "a core has loaded the streams that it needs")]
+fn a_stream_that_is_not_loaded_never_counts_as_absent() {
+    let mut state = stored([create("old")]);
+    state.forbid_reads();
+    drop(state.info(&key("old"), Millis(0)));
+}
+
+#[test]
+fn a_load_from_before_a_flush_is_not_cached() {
+    let mut state = stored([create("old")]);
+    let loaded = state.loader().load(vec![key("old")]).expect("loaded");
+    state.apply(command(2000, Op::Append(append("old", "x"))), &mut Vec::new());
+    let mut state = flushed(&state);
+    state.remember(loaded);
+    assert_eq!(state.info(&key("old"), Millis(0)).map(|info| info.tail.0), Ok(1));
+}
+
+#[test]
+fn every_failed_read_is_reported() {
+    let ops = [Op::Append(append("old", "x")), Op::Create(create("old")), delete("old"), Op::Expire, Op::EnableOffload];
+    for op in ops {
+        let mut state = stored([Create { lifetime: Lifetime::Ttl(5), ..create("old") }]);
+        state.replace_tables(Arc::new(ModelTables { is_broken: true, ..entries(&state) }));
+        assert!(state.loader().load(vec![key("old")]).is_err());
+        state.apply(command(9000, op.clone()), &mut Vec::new());
+        assert!(state.check_reads().is_err(), "{op:?}");
+    }
+}
+
+#[test]
+fn a_command_for_all_streams_keeps_few_in_memory() {
+    let mut state = stored((0..200).map(|number| create(&format!("s{number}"))));
+    state.streams.budget_bytes = 500;
+    state.apply(command(2000, Op::EnableOffload), &mut Vec::new());
+    state.check();
+    assert_eq!(state.offload_lag().map(|lag| lag.streams), Some(200));
+    assert!(state.changed_streams().count() < 10);
+}
+
+#[test]
+fn entries_have_these_bytes() {
+    let attributes = Attributes::from_stored(r#"{"u":1}"#).ok();
+    let mut state = stored([Create { lifetime: Lifetime::Ttl(5), attributes, ..create("r/1") }]);
+    for op in [Op::EnableOffload, Op::Append(Append { producer: by("p", 0, 0), ..append("r/1", "12345678") })] {
+        state.apply(command(2000, op), &mut Vec::new());
+    }
+    let (state, hex) =
+        (flushed(&state), |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>());
+    let mut found: Vec<String> =
+        entries(&state).entries.iter().map(|(key, (value, _))| format!("{} {}", hex(key), hex(value))).collect();
+    found.push(hex(&state.encode_head().collect::<Vec<_>>().concat()));
+    let expected = [
+        "6400000000000017700000000000000001 64656661756c7400722f31",
+        "690000000000000001 080810081808",
+        concat!(
+            "6e64656661756c7400722f31 1001180820d00f28f02e320a746578742f706c61696e3a02080562080a030a017010d00f7a0",
+            "418012003a8018080a01fb0018080c03eba01077b2275223a317d",
+        ),
+        "710000000000000001 64656661756c7400722f31",
+        "7464656661756c74000000000000000003ffffffffffffffff722f31 ",
+        "7464656661756c74000000000000000004ffffffffffffffff722f31 ",
+        "7464656661756c74000a65eacea7338b0dfffffffff82fffff722f31 ",
+        "7464656661756c74002d06800538d394c2fffffffff82fffff722f31 ",
+        "7464656661756c740091b2d13c854c8171fffffffff82fffff722f31 ",
+        concat!(
+            "01100a0e0801100118d00f2002608080c03e064a04080310020b12090a0764656661756c740e92010b080118082001280130",
+            "f02e047a020801",
+        ),
+    ];
+    assert_eq!(found, expected);
+}

@@ -1,0 +1,48 @@
+//! Runs calls that read or write the tables of a group outside of its core, and reports their failures.
+
+use std::io;
+use std::sync::Arc;
+
+use ursula_common::GroupId;
+
+use crate::journal::Journal;
+use crate::runtime::Work;
+use crate::tables::SharedTables;
+
+/// Runs blocking calls for one group.
+pub(crate) struct Background {
+    pub(super) group: GroupId,
+    pub(super) shared: Arc<SharedTables>,
+    /// Takes reports of damage, if there is a data directory.
+    pub(super) journal: Option<Journal>,
+}
+
+impl Background {
+    /// # Errors
+    /// Those of `read`.
+    pub(crate) async fn read<T: Send + 'static>(
+        &self,
+        read: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        self.shared.runtime.blocking_as(Work::Read, read).await.inspect_err(|error| self.failed(error))
+    }
+
+    /// # Errors
+    /// Those of `write`.
+    pub(crate) async fn write<T: Send + 'static>(
+        &self,
+        write: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        self.shared.runtime.blocking(write).await.inspect_err(|error| self.failed(error))
+    }
+
+    /// Tells the node if an error means that files of the group are damaged.
+    pub(super) fn report_damage(&self, error: &io::Error) {
+        self.journal.iter().for_each(|journal| journal.report_damage(self.group, error));
+    }
+
+    fn failed(&self, error: &io::Error) {
+        self.shared.count(|metrics| &metrics.failures, 1);
+        self.report_damage(error);
+    }
+}

@@ -1,0 +1,118 @@
+//! Asks the state of a group about its streams, which may be in tables. The core never waits for a disk.
+
+use std::io;
+
+use tokio::sync::Semaphore;
+use tracing::{debug, warn};
+use ursula_common::verb::StreamInfo;
+use ursula_common::{BucketName, Error, Millis, StreamId, StreamKey};
+use ursula_stream_core::State;
+
+use super::Group;
+
+/// Reads of named streams, and lists, that a group runs at the same time. Others wait.
+const LOADS_MAX: usize = 16;
+const LISTS_MAX: usize = 2;
+
+/// The turns of the requests of clients that read tables.
+pub(super) struct Turns {
+    loads: Semaphore,
+    lists: Semaphore,
+}
+
+impl Default for Turns {
+    fn default() -> Turns {
+        Turns { loads: Semaphore::new(LOADS_MAX), lists: Semaphore::new(LISTS_MAX) }
+    }
+}
+
+impl Group {
+    /// Describes a stream as it is when this returns; `inherited` is the incarnation that a fork refers to.
+    ///
+    /// # Errors
+    /// Those of [`State::info`] and [`Group::ask`].
+    pub(crate) async fn info(
+        &self,
+        key: &StreamKey,
+        inherited: Option<StreamId>,
+        now: Millis,
+    ) -> Result<StreamInfo, Error> {
+        self.ask(|streams| inherited.map_or_else(|| streams.info(key, now), |id| streams.info_for_fork(key, id)))
+            .await?
+    }
+
+    /// Runs a query that names its streams, on the state as it is when this returns. Loads the streams if necessary.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`] if a table cannot be read.
+    pub(crate) async fn ask<T>(&self, query: impl Fn(&State) -> T) -> Result<T, Error> {
+        // All are loaded each time, because the cache may be too small to keep the earlier ones.
+        let mut wanted: Vec<StreamKey> = Vec::new();
+        loop {
+            match self.state.borrow().streams().attempt(&query) {
+                Ok(answer) => return Ok(answer),
+                Err(missed) => wanted.extend(missed),
+            }
+            wanted.sort_unstable();
+            wanted.dedup();
+            Box::pin(self.load(wanted.clone())).await?;
+        }
+    }
+
+    async fn load(&self, keys: Vec<StreamKey>) -> Result<(), Error> {
+        debug!(situation = "loads_for_readers", group = %self.id, "a reader waits for its streams");
+        let _turn = self.turns.loads.acquire().await;
+        let (loader, background) = (self.state.borrow().streams().loader(), self.state.borrow().background());
+        let loaded = background.read(move || loader.load(keys)).await.map_err(|error| self.unreadable(&error))?;
+        self.state.borrow_mut().remember(loaded);
+        Ok(())
+    }
+
+    /// Runs a query that looks at many streams of a bucket.
+    ///
+    /// # Errors
+    /// Those of `query`; [`Error::Unavailable`] if a table cannot be read.
+    pub(crate) async fn list<T: Send + 'static>(
+        &self,
+        bucket: &BucketName,
+        query: impl FnOnce(&State) -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        let _turn = self.turns.lists.acquire().await;
+        self.on_copy(|streams| streams.view(bucket), query).await.map_err(|error| self.unreadable(&error))?
+    }
+
+    /// Runs work of the group itself that looks at any streams, on the state as it is at the first poll.
+    ///
+    /// # Errors
+    /// If a table cannot be read.
+    pub(crate) async fn inspect<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&State) -> T + Send + 'static,
+    ) -> io::Result<T> {
+        self.on_copy(State::clone, work).await
+    }
+
+    async fn on_copy<T: Send + 'static>(
+        &self,
+        copy: impl FnOnce(&State) -> State,
+        query: impl FnOnce(&State) -> T + Send + 'static,
+    ) -> io::Result<T> {
+        let (streams, background) = {
+            let state = self.state.borrow();
+            if !state.streams().needs_tables() {
+                return Ok(query(state.streams()));
+            }
+            (copy(state.streams()), state.background())
+        };
+        let run = move || {
+            let answer = query(&streams);
+            streams.check_reads().map(|()| answer)
+        };
+        background.read(run).await
+    }
+
+    fn unreadable(&self, error: &io::Error) -> Error {
+        warn!(group = %self.id, %error, "cannot read a table of streams");
+        Error::Unavailable
+    }
+}

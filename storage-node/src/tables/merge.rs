@@ -1,0 +1,139 @@
+//! Chooses adjacent tables, and merges them into one in steps. Must not decide when.
+//!
+//! A merge makes a table four times as large as its oldest part, so a byte is written once for each factor of four between a flush
+//! and all tables. Deletions cause a merge of all tables once they are a quarter of the entries.
+
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::cursor::MergedCursor;
+use super::writer::Writer;
+use super::{Table, Tables};
+
+/// A table is merged with the newer ones when those are this many times as large.
+const GROWTH: u64 = 3;
+/// All tables are merged when this part of their entries are tombstones.
+const TOMBSTONE_PART: u64 = 4;
+/// Of more tables, the newer half is merged whatever their sizes.
+pub(super) const TABLES_MAX: usize = 24;
+
+/// Whether an entry is obsolete although nothing has replaced it.
+type IsObsolete = Box<dyn Fn(&[u8], &[u8]) -> bool + Send>;
+
+/// A merge in progress.
+pub(crate) struct Merge {
+    inputs: Inputs,
+    /// Whether no table is older, so that tombstones hide nothing.
+    is_bottom: bool,
+    is_obsolete: IsObsolete,
+    cursor: MergedCursor,
+    has_begun: bool,
+    writer: Writer,
+    step_bytes: usize,
+}
+
+/// The result of a merge.
+pub(crate) struct Merged {
+    inputs: Inputs,
+    /// `None` if nothing was left.
+    table: Option<Arc<Table>>,
+}
+
+/// No other merge takes these tables while this exists.
+struct Inputs(Vec<Arc<Table>>);
+
+impl Drop for Inputs {
+    fn drop(&mut self) {
+        self.0.iter().for_each(|table| table.is_merging.store(false, Ordering::Relaxed));
+    }
+}
+
+impl Tables {
+    /// The next merge, among the tables that are newer than those of running merges.
+    pub(crate) fn due_merge(&self) -> Option<Merge> {
+        let first =
+            self.stack.iter().rposition(|table| table.is_merging.load(Ordering::Relaxed)).map_or(0, |last| last + 1);
+        let (free, end) = (&self.stack[first..], self.stack.len());
+        let sum = |tables: &[Arc<Table>], of: fn(&Table) -> u64| tables.iter().map(|table| of(table)).sum::<u64>();
+        let has_garbage = sum(free, |table| table.tombstones) * TOMBSTONE_PART >= sum(free, |table| table.entries);
+        let is_outgrown = |at: &usize| self.stack[*at].bytes() * GROWTH <= sum(&self.stack[at + 1..], Table::bytes);
+        let start = (first == 0 && end > 1 && has_garbage).then_some(0).or_else(|| (first..end).find(is_outgrown));
+        start.or((free.len() > TABLES_MAX).then(|| end - TABLES_MAX / 2)).map(|start| self.merge(start..end))
+    }
+
+    /// The merge of all tables, after which no replaced or removed value is left. `None` while another merge runs.
+    pub(crate) fn full_merge(&self) -> Option<Merge> {
+        self.stack
+            .iter()
+            .all(|table| !table.is_merging.load(Ordering::Relaxed))
+            .then(|| self.merge(0..self.stack.len()))
+    }
+
+    /// The stack with the result of a merge. `None` if it no longer has the merged tables.
+    pub(crate) fn merged(&self, Merged { inputs: Inputs(inputs), table }: &Merged) -> Option<Tables> {
+        let are_inputs = |tables: &[Arc<Table>]| tables.iter().zip(inputs).all(|(a, b)| Arc::ptr_eq(a, b));
+        let start = self.stack.windows(inputs.len().max(1)).position(are_inputs)?;
+        let stack =
+            self.stack[..start].iter().chain(table).chain(&self.stack[start + inputs.len()..]).cloned().collect();
+        Some(Tables { store: self.store.clone(), stack })
+    }
+
+    fn merge(&self, run: Range<usize>) -> Merge {
+        let (is_bottom, inputs) = (run.start == 0, &self.stack[run]);
+        inputs.iter().for_each(|table| table.is_merging.store(true, Ordering::Relaxed));
+        Merge {
+            inputs: Inputs(inputs.to_vec()),
+            is_bottom,
+            is_obsolete: Box::new(|_, _| false),
+            cursor: MergedCursor::new(inputs),
+            has_begun: false,
+            writer: Writer::new(self.store.clone(), inputs.iter().map(|table| table.time()).max().unwrap_or_default()),
+            step_bytes: 4 * self.store.shared.sizes.section_bytes,
+        }
+    }
+}
+
+impl Merge {
+    /// Leaves out more entries. Older values of their keys must be obsolete, too.
+    #[must_use]
+    pub(crate) fn without(self, is_obsolete: impl Fn(&[u8], &[u8]) -> bool + Send + 'static) -> Merge {
+        Merge { is_obsolete: Box::new(is_obsolete), ..self }
+    }
+
+    /// The size of the merged tables.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.inputs.0.iter().map(|table| table.bytes()).sum()
+    }
+
+    /// Merges some megabytes. Returns whether there is more. Blocks.
+    ///
+    /// # Errors
+    /// If a table cannot be read or written. The merge cannot continue then.
+    pub(crate) fn step(&mut self) -> io::Result<bool> {
+        if !std::mem::replace(&mut self.has_begun, true) {
+            self.cursor.seek(&[])?;
+        }
+        let mut bytes = 0;
+        while bytes < self.step_bytes {
+            let Some((key, mut value)) = self.cursor.entry() else { return Ok(false) };
+            value.is_new |= self.is_bottom;
+            if value.bytes.map_or(!value.is_new, |bytes| !(self.is_obsolete)(key, bytes)) {
+                self.writer.add(key, value)?;
+            }
+            bytes += key.len() + value.bytes.map_or(0, <[u8]>::len);
+            self.cursor.advance()?;
+        }
+        Ok(true)
+    }
+
+    /// Merges the rest. Blocks.
+    ///
+    /// # Errors
+    /// If a table cannot be read or written.
+    pub(crate) fn finish(mut self) -> io::Result<Merged> {
+        while self.step()? {}
+        Ok(Merged { table: self.writer.finish()?, inputs: self.inputs })
+    }
+}
