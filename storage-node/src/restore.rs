@@ -1,5 +1,5 @@
 //! Reads the packs of a cluster from an object store, for `ursula backup verify` and `ursula restore`. Must not
-//! change the store.
+//! change the store. What it knows about each stream is in temporary files, so its memory does not grow with their number.
 
 mod copy;
 mod drive;
@@ -7,8 +7,11 @@ mod extract;
 mod plan;
 mod point;
 mod scan;
+mod scratch;
+mod streams;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -18,19 +21,18 @@ use ursula_cold::pack::{Pack, PackId};
 use ursula_cold::retry::{RetryOptions, RetryingStore};
 use ursula_cold::store::{DirectoryStore, StoreError};
 use ursula_common::verb::{Ack, BucketSettings};
-use ursula_common::{BucketName, ClusterId, GroupId, Millis, StreamId, StreamKey};
-use ursula_stream_core::{PackMetadata, StreamMetadata};
+use ursula_common::{BucketName, ClusterId, GroupId, Millis, StreamId};
+use ursula_stream_core::PackMetadata;
 
 use crate::config::{NodeConfig, StoreLocation};
-use crate::object_store;
-use crate::runtime;
-
+use crate::{object_store, runtime};
 pub use copy::{Copier, ImportTarget};
 pub use drive::{Guide, Progress, Restore, is_owner, mebibytes};
 pub use extract::{ExtractError, Extraction};
 pub use plan::{Plan, SkippedStream};
 pub(crate) use scan::BufferedObject;
 pub use scan::{MissingBytes, Objects, Piece, Scan, Tracker};
+use scratch::Scratch;
 pub use ursula_cold::history::History;
 pub use ursula_cold::store::Store;
 
@@ -89,6 +91,17 @@ pub async fn owner(store: &dyn Store) -> Result<Option<ClusterId>, StoreError> {
     object_store::owner_of(store).await
 }
 
+/// Why a backup cannot be read or copied.
+#[derive(Debug, thiserror::Error)]
+pub enum BackupError {
+    /// The store fails.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The disk of this machine fails.
+    #[error("cannot use a temporary file: {0}; name another TMPDIR")]
+    Temporary(#[from] io::Error),
+}
+
 /// Damage in a store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Damage {
@@ -105,8 +118,8 @@ pub struct Damage {
 pub struct GroupCut {
     /// The chain of its packs.
     pub history: History,
-    /// Its streams, each with its newest record.
-    pub streams: BTreeMap<StreamId, StreamMetadata>,
+    /// The number of its streams.
+    pub streams: usize,
     /// Whether its writes were stopped when its newest pack was made.
     pub writes_stopped: bool,
 }
@@ -128,6 +141,8 @@ pub struct Backup {
     pub damages: Vec<Damage>,
     /// If compaction has removed the state of the wanted time: the next time that may have it.
     next_point: Option<Millis>,
+    /// Its streams: see `restore/streams.rs`.
+    scratch: Arc<Scratch>,
 }
 
 impl Backup {
@@ -135,7 +150,7 @@ impl Backup {
     ///
     /// # Errors
     /// If the store fails. Damage is part of the result.
-    pub async fn read(store: &Arc<dyn Store>, cluster: ClusterId, at: Option<Millis>) -> Result<Backup, StoreError> {
+    pub async fn read(store: &Arc<dyn Store>, cluster: ClusterId, at: Option<Millis>) -> Result<Backup, BackupError> {
         let mut backup = Backup {
             cluster,
             groups: BTreeMap::new(),
@@ -144,6 +159,7 @@ impl Backup {
             next_stream: StreamId(1),
             damages: Vec::new(),
             next_point: None,
+            scratch: Arc::default(),
         };
         for (group, history) in history::read(store, cluster, at).await? {
             let missing = history.missing.iter();
@@ -152,45 +168,50 @@ impl Backup {
                 packs: (missing.first, missing.last),
                 what: missing.why.clone(),
             }));
-            let mut gathered = Gathered::default();
+            // The streams with lower ids existed when the newest pack was made, or before.
+            let mut next_stream = None;
             let read = |object: Object| async move { (object.head.id, records(&**store, &object).await) };
             let newest_first: Vec<Object> = history.objects.iter().rev().copied().collect();
             let mut all = stream::iter(newest_first).map(read).buffered(READS_MAX);
             while let Some((id, images)) = all.next().await {
-                match images {
-                    Ok(images) => backup.take(&mut gathered, group, images),
+                match images.and_then(|records| decode(id, records)) {
+                    Ok(images) => {
+                        backup.next_stream = backup.next_stream.max(images.next_stream);
+                        if next_stream.is_none() {
+                            backup.take_newest(&images);
+                        }
+                        next_stream = next_stream.max(Some(images.next_stream));
+                        backup.add_streams(images)?;
+                    }
                     Err(
                         error @ (StoreError::Unavailable(_)
                         | StoreError::Denied(_)
                         | StoreError::NoPlace(_)
                         | StoreError::Foreign(_)),
-                    ) => return Err(error),
+                    ) => return Err(error.into()),
                     Err(error) => backup.damages.push(damage(id, error.to_string())),
                 }
             }
             if let Some(at) = at {
-                backup.next_point = backup.next_point.max(point::next(&**store, &history, &gathered, at).await?);
+                let next =
+                    backup.next_point(&**store, (group, next_stream.unwrap_or(StreamId(0))), &history, at).await?;
+                backup.next_point = backup.next_point.max(next);
             }
             if at.is_none() || !history.objects.is_empty() || !history.missing.is_empty() {
-                backup.groups.insert(
-                    group,
-                    GroupCut { history, streams: gathered.streams, writes_stopped: gathered.writes_stopped },
-                );
+                backup.groups.entry(group).or_default().history = history;
             }
         }
         Ok(backup)
     }
 
-    fn take(&mut self, gathered: &mut Gathered, group: GroupId, images: PackMetadata) {
-        self.next_stream = self.next_stream.max(images.next_stream);
-        if !gathered.begun {
-            let offloaded = images.buckets.iter().filter(|(_, settings)| settings.ack == Ack::Offloaded);
-            self.offloaded.extend(offloaded.map(|(bucket, _)| bucket.clone()));
-        }
-        if group == GroupId::META && !gathered.begun {
+    /// Takes what only the newest pack of a group says.
+    fn take_newest(&mut self, images: &PackMetadata) {
+        let offloaded = images.buckets.iter().filter(|(_, settings)| settings.ack == Ack::Offloaded);
+        self.offloaded.extend(offloaded.map(|(bucket, _)| bucket.clone()));
+        if images.group == GroupId::META {
             self.buckets.clone_from(&images.buckets);
         }
-        gathered.add(images);
+        self.groups.entry(images.group).or_default().writes_stopped = images.writes_stopped;
     }
 
     /// The size of all objects.
@@ -200,7 +221,7 @@ impl Backup {
 
     /// The number of streams, including deleted ones with forks.
     pub fn streams(&self) -> usize {
-        self.groups.values().map(|group| group.streams.len()).sum()
+        self.groups.values().map(|group| group.streams).sum()
     }
 }
 
@@ -208,48 +229,17 @@ fn damage(id: PackId, what: String) -> Damage {
     Damage { group: id.group, packs: (id.first, id.last), what }
 }
 
-async fn records(store: &dyn Store, object: &Object) -> Result<PackMetadata, StoreError> {
-    let id = object.head.id;
-    let records: Bytes = Pack::open_sized(store, id, object.bytes).await?.records(store).await?;
+async fn records(store: &dyn Store, object: &Object) -> Result<Bytes, StoreError> {
+    Pack::open_sized(store, object.head.id, object.bytes).await?.records(store).await
+}
+
+fn decode(id: PackId, records: Bytes) -> Result<PackMetadata, StoreError> {
     let reason = "its records are inconsistent, or of a later version";
     let damaged = |_| StoreError::Damaged { name: id.name(), reason: reason.to_owned() };
     PackMetadata::decode(records).map_err(damaged).and_then(|images| match images.group == id.group {
         true => Ok(images),
         false => Err(StoreError::Damaged { name: id.name(), reason: format!("it speaks of group {}", images.group) }),
     })
-}
-
-/// Collects the streams of a group from its packs, the newest first.
-#[derive(Debug, Default)]
-struct Gathered {
-    begun: bool,
-    writes_stopped: bool,
-    streams: BTreeMap<StreamId, StreamMetadata>,
-    names: BTreeSet<StreamKey>,
-    /// Streams with a newer record or deletion.
-    known: BTreeSet<StreamId>,
-    /// The streams with lower ids existed when the newest pack was made, or before.
-    next_stream: u64,
-}
-
-impl Gathered {
-    fn add(&mut self, images: PackMetadata) {
-        self.writes_stopped |= !self.begun && images.writes_stopped;
-        self.begun = true;
-        self.next_stream = self.next_stream.max(images.next_stream.0);
-        // A stream and its deletion are never in the same pack.
-        self.known.extend(images.removed);
-        for image in images.streams {
-            let id = image.id();
-            if !self.known.insert(id) {
-                continue;
-            }
-            // A reused name belongs to the stream in the later pack. The deletion of the other one is in no pack yet.
-            if self.names.insert(image.key().clone()) {
-                self.streams.insert(id, image);
-            }
-        }
-    }
 }
 
 #[cfg(test)]

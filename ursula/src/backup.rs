@@ -138,14 +138,14 @@ impl Found {
         while let Some(scan) = objects.next().await {
             let Scan { group, bytes, pieces, damages: more } = scan.map_err(failed)?;
             for piece in pieces {
-                tracker.take(&self.backup, group, piece);
+                tracker.take(&self.backup, group, piece).map_err(failed)?;
             }
             for damage in more.into_iter().filter(|damage| !self.backup.damages.contains(damage)) {
                 damages.push(damage);
             }
             progress.add(bytes, |line| output.progress(line));
         }
-        Ok((damages, tracker.finish(&self.backup)))
+        Ok((damages, tracker.finish(&self.backup).map_err(failed)?))
     }
 }
 
@@ -224,7 +224,7 @@ pub(crate) fn groups_text(backup: &Backup) -> String {
             || "without a time".to_owned(),
             |made| format!("from {} ({} ago)", text_of(made), duration_text(age_seconds(made))),
         );
-        let streams = cut.streams.len();
+        let streams = cut.streams;
         format!("group {group}: packs up to {newest}, {made}; {streams} streams, {}\n", mebibytes(bytes))
     };
     backup.groups.iter().map(line).collect()
@@ -241,7 +241,7 @@ pub(crate) fn groups_json(backup: &Backup) -> Vec<Value> {
             "newest_pack": cut.history.objects.last().map(|object| object.head.id.last),
             "objects": cut.history.objects.len(),
             "bytes": cut.history.objects.iter().map(|object| object.bytes).sum::<u64>(),
-            "streams": cut.streams.len(),
+            "streams": cut.streams,
         })
     };
     backup.groups.iter().map(group).collect()

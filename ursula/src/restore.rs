@@ -18,7 +18,7 @@ use ursula_storage_node::NodeConfig;
 use ursula_storage_node::restore::{Damage, Guide, Plan, Restore, SkippedStream, is_owner};
 
 use crate::backup::{
-    Found, Source, Store, damage_json, damages_text, groups_json, groups_text, lost_places, on_runtime,
+    Found, Source, Store, damage_json, damages_text, failed, groups_json, groups_text, lost_places, on_runtime,
 };
 use crate::cluster::change::Worker;
 use crate::cluster::nodes_tls::NodesTls;
@@ -111,7 +111,7 @@ async fn restore(found: &Found, flags: &RestoreFlags, output: &Output, begun: In
     }
     let worker = flags.worker(output)?;
     let (view, target) = new_cluster(&worker, flags, found.backup.cluster).await?;
-    let mut plan = Plan::new(&found.backup, &damaged, &view.cluster);
+    let mut plan = Plan::new(&found.backup, &damaged, &view.cluster).map_err(failed)?;
     if !keeps_offsets {
         plan.renumber();
     }

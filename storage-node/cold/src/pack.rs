@@ -99,6 +99,18 @@ pub fn hash(body: &[u8]) -> Hash {
     digest(&SHA256, body).as_ref().try_into().expect("SHA-256 has 32 bytes")
 }
 
+/// The same for bytes that come in pieces.
+///
+/// # Errors
+/// The first one among the pieces.
+pub fn hash_pieces<E>(pieces: impl Iterator<Item = Result<String, E>>) -> Result<Hash, E> {
+    let mut context = ring::digest::Context::new(&SHA256);
+    for piece in pieces {
+        context.update(piece?.as_bytes());
+    }
+    Ok(context.finish().as_ref().try_into().expect("SHA-256 has 32 bytes"))
+}
+
 /// The head of a pack.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Head {

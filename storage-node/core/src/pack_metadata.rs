@@ -13,7 +13,7 @@ use ursula_common::{Attributes, BucketName, ContentType, GroupId, Millis, Offset
 use crate::offload::StreamOffload;
 use crate::stream::{ForkStart, Presence, Stream};
 use crate::stream_snapshots::{PublishedSnapshot, StreamSnapshots};
-use crate::{CodecError, State, snapshot};
+use crate::{CodecError, State, entries, snapshot};
 
 /// The metadata in one pack.
 #[derive(Debug, Clone)]
@@ -73,6 +73,27 @@ pub(crate) fn decode(records: Bytes) -> Result<PackMetadata, CodecError> {
 }
 
 impl StreamMetadata {
+    /// Its bytes for a temporary file.
+    pub fn encode(&self) -> Vec<u8> {
+        [
+            self.key.bucket.as_str().as_bytes(),
+            &[0],
+            self.key.name.as_str().as_bytes(),
+            &[0],
+            &snapshot::encode_stream(&self.stream),
+        ]
+        .concat()
+    }
+
+    /// Decodes what [`StreamMetadata::encode`] wrote.
+    pub fn decode(bytes: &[u8]) -> Option<StreamMetadata> {
+        let (end, _) = bytes.iter().enumerate().filter(|(_, byte)| **byte == 0).nth(1)?;
+        Some(StreamMetadata {
+            key: entries::decode_key(&bytes[..end])?,
+            stream: Arc::new(snapshot::decode_stream(&bytes[end + 1..])?),
+        })
+    }
+
     /// Its stored name.
     pub fn key(&self) -> &StreamKey {
         &self.key
@@ -128,9 +149,9 @@ impl StreamMetadata {
         self.stream.appended
     }
 
-    /// The snapshot whose bytes are in this upload.
-    pub fn snapshot(&self, upload: u64) -> Option<&SnapshotInfo> {
-        self.stream.snapshots()?.iter().map(|known| &known.info).find(|info| info.upload == upload)
+    /// Its snapshots, also retired ones.
+    pub fn snapshots(&self) -> impl Iterator<Item = &SnapshotInfo> {
+        self.stream.snapshots().into_iter().flat_map(StreamSnapshots::iter).map(|known| &known.info)
     }
 
     /// Whether it refuses appends.
@@ -208,8 +229,8 @@ impl StreamMetadata {
     }
 
     /// Replaces the forks that reference the stream. The forks have these ids.
-    pub fn set_forks<'a>(&mut self, forks: impl Iterator<Item = (StreamId, &'a StreamMetadata)>) {
-        let start = |(id, fork): (StreamId, &StreamMetadata)| {
+    pub fn set_forks(&mut self, forks: impl Iterator<Item = (StreamId, StreamMetadata)>) {
+        let start = |(id, fork): (StreamId, StreamMetadata)| {
             let ForkLink { anchor, at, .. } = *fork.fork()?;
             // The fork may have been trimmed past its anchor.
             Some(((fork.key.owner(), id), ForkStart { anchor, at, from: fork.earliest().min(anchor) }))

@@ -2,6 +2,7 @@
 //! stored.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,12 +14,15 @@ use ursula_common::packs::PackRef;
 use ursula_common::{ClusterId, GroupId, Millis, Offset, Record, StreamId};
 use ursula_stream_core::{StreamMetadata, encode_stream_metadata};
 
-use super::Plan;
 use super::scan::Piece;
+use super::scratch::{Scratch, place_key};
+use super::{BackupError, Plan};
 use crate::runtime;
 
 /// The size of the objects in one round.
 const ROUND_BYTES: u64 = 192 << 20;
+/// What a record counts beside its bytes. Small records need more memory for that.
+const RECORD_BYTES: u64 = 128;
 /// The size of a pack.
 const PACK_BYTES: usize = 64 << 20;
 /// Groups whose packs are built and stored concurrently.
@@ -26,14 +30,13 @@ const GROUPS_MAX: usize = 4;
 /// The size and the number of stream records in one step of an import.
 const STEP_BYTES: usize = 1 << 20;
 const STEP_STREAMS: usize = 1024;
+/// The stream records in a pack.
+const PACK_STREAMS: usize = 16 << 10;
 
 /// Copies the streams of a plan.
-pub struct Copier {
+pub struct Copier<'a> {
     store: Arc<dyn Store>,
-    cluster: ClusterId,
-    data_groups: u32,
-    next_stream: StreamId,
-    places: BTreeMap<(GroupId, StreamId), (GroupId, StreamId)>,
+    plan: &'a Plan,
     groups: BTreeMap<GroupId, NewPacks>,
     held: u64,
 }
@@ -58,29 +61,25 @@ struct NewPacks {
     /// Records for the next packs.
     parts: BTreeMap<StreamId, (Offset, Vec<Record>)>,
     /// The newest pack of each stream.
-    newest: BTreeMap<StreamId, u64>,
-    images: Vec<StreamMetadata>,
+    newest: Arc<Scratch>,
 }
 
-impl Copier {
+impl<'a> Copier<'a> {
     /// Copies to the groups that have begun to import.
-    pub fn new(store: Arc<dyn Store>, plan: &Plan, begun: BTreeMap<GroupId, ImportTarget>, now: Millis) -> Copier {
+    pub fn new(
+        store: Arc<dyn Store>,
+        plan: &'a Plan,
+        begun: BTreeMap<GroupId, ImportTarget>,
+        now: Millis,
+    ) -> Copier<'a> {
+        let newest_packs = Arc::<Scratch>::default();
         let packs = |(group, ImportTarget { newest, version }): (GroupId, ImportTarget)| {
             let prev = newest.map(|newest| Link { id: PackId::of(group, &newest), hash: newest.hash });
             let next = newest.map_or(1, |newest| newest.last + 1);
-            let images = plan.groups.get(&group).cloned().unwrap_or_default();
-            let (made, parts, newest) = Default::default();
-            (group, NewPacks { group, version, now, prev, next, made, parts, newest, images })
+            let (made, parts) = Default::default();
+            (group, NewPacks { group, version, now, prev, next, made, parts, newest: newest_packs.clone() })
         };
-        Copier {
-            store,
-            cluster: plan.cluster,
-            data_groups: plan.data_groups,
-            next_stream: plan.next_stream,
-            places: plan.places.clone(),
-            groups: begun.into_iter().map(packs).collect(),
-            held: 0,
-        }
+        Copier { store, plan, groups: begun.into_iter().map(packs).collect(), held: 0 }
     }
 
     /// Deletes the packs of an earlier attempt. They count in no group, because none has ended its import.
@@ -99,26 +98,30 @@ impl Copier {
     }
 
     /// Adds records of a stream of the old cluster.
-    pub fn take(&mut self, group: GroupId, piece: Piece) {
-        let Some((group, id)) = self.places.get(&(group, piece.stream)).copied() else { return };
-        let Some(packs) = self.groups.get_mut(&group) else { return };
-        let Ok(place) = packs.images.binary_search_by_key(&id, StreamMetadata::id) else { return };
-        let start = piece.start.renumbered(packs.images[place].tail());
+    ///
+    /// # Errors
+    /// If a temporary file fails.
+    pub fn take(&mut self, group: GroupId, (piece, image): (Piece, StreamMetadata)) -> Result<(), BackupError> {
+        let Some((group, id)) = self.plan.place((group, piece.stream))? else { return Ok(()) };
+        let Some(packs) = self.groups.get_mut(&group) else { return Ok(()) };
+        let start = piece.start.renumbered(self.plan.renumbered(image).tail());
+        self.held += RECORD_BYTES * piece.records.len() as u64;
         packs.parts.entry(id).or_insert((start, Vec::new())).1.extend(piece.records);
+        Ok(())
     }
 
     /// Called after all records of an object were added.
     ///
     /// # Errors
     /// Those of the store.
-    pub async fn after_object(&mut self, bytes: u64) -> Result<(), StoreError> {
+    pub async fn after_object(&mut self, bytes: u64) -> Result<(), BackupError> {
         self.held += bytes;
         if self.held < ROUND_BYTES { Ok(()) } else { self.flush().await }
     }
 
-    async fn flush(&mut self) -> Result<(), StoreError> {
-        let (store, cluster) = (self.store.clone(), self.cluster);
-        let data_groups = self.data_groups;
+    async fn flush(&mut self) -> Result<(), BackupError> {
+        let (store, cluster) = (self.store.clone(), self.plan.cluster);
+        let data_groups = self.plan.data_groups;
         let unstored = self.groups.values_mut().filter(|packs| !packs.parts.is_empty());
         let store_all = unstored.map(|packs| {
             let store = store.clone();
@@ -133,36 +136,37 @@ impl Copier {
     }
 
     /// Stores the rest, and the records of all streams in the last packs, so that the new store is restorable itself.
-    /// Returns the import steps of each group.
     ///
     /// # Errors
-    /// Those of the store.
-    pub async fn finish(mut self) -> Result<BTreeMap<GroupId, Vec<(Vec<PackRef>, Bytes)>>, StoreError> {
+    /// Those of the store, or if a temporary file fails.
+    pub async fn finish(&mut self) -> Result<(), BackupError> {
         self.flush().await?;
-        let mut steps = BTreeMap::new();
-        for (group, mut packs) in std::mem::take(&mut self.groups) {
-            let mut images = std::mem::take(&mut packs.images);
-            for image in &mut images {
-                let id = image.id();
-                image.relocate(id, packs.newest.get(&id).copied().unwrap_or(0));
+        let Plan { cluster, data_groups, next_stream, .. } = *self.plan;
+        for (group, packs) in &mut self.groups {
+            for some in images(self.plan, *group, packs.newest.clone(), PACK_STREAMS) {
+                let records = encode_stream_metadata(*group, data_groups, next_stream, &some?);
+                packs.store(&*self.store, cluster, Vec::new(), records).await?;
             }
-            for some in images.chunks(PACK_STREAMS_MAX) {
-                let records = encode_stream_metadata(group, self.data_groups, self.next_stream, some);
-                packs.store(&*self.store, self.cluster, Vec::new(), records).await?;
-            }
-            let mut told: Vec<(Vec<PackRef>, Bytes)> =
-                packs.made.chunks(STEP_STREAMS).map(|packs| (packs.to_vec(), Bytes::new())).collect();
-            let records = images.chunks(STEP_STREAMS).flat_map(|some| self.encode(group, some));
-            told.extend(records.map(|records| (Vec::new(), records)));
-            steps.insert(group, told);
         }
-        Ok(steps)
+        Ok(())
+    }
+
+    /// The import steps of a group, after [`Copier::finish`]: its packs, and then its streams.
+    pub fn steps(&self, group: GroupId) -> impl Iterator<Item = Result<(Vec<PackRef>, Bytes), BackupError>> {
+        self.groups.get(&group).into_iter().flat_map(move |packs| {
+            let encode = move |some: io::Result<Vec<StreamMetadata>>| match some {
+                Ok(some) => self.encode(group, &some).into_iter().map(|records| Ok((Vec::new(), records))).collect(),
+                Err(error) => vec![Err(error.into())],
+            };
+            let streams = images(self.plan, group, packs.newest.clone(), STEP_STREAMS).flat_map(encode);
+            packs.made.chunks(STEP_STREAMS).map(|packs| Ok((packs.to_vec(), Bytes::new()))).chain(streams)
+        })
     }
 
     /// Splits stream records into steps of limited size.
     fn encode(&self, group: GroupId, images: &[StreamMetadata]) -> Vec<Bytes> {
         let next = images.last().map_or(StreamId(1), |last| StreamId(last.id().0 + 1));
-        let records = encode_stream_metadata(group, self.data_groups, next, images);
+        let records = encode_stream_metadata(group, self.plan.data_groups, next, images);
         if records.len() <= STEP_BYTES || images.len() == 1 {
             return vec![records.into()];
         }
@@ -171,8 +175,31 @@ impl Copier {
     }
 }
 
+/// The streams of a new group with their newest packs, `count` at a time.
+fn images(
+    plan: &Plan,
+    group: GroupId,
+    newest: Arc<Scratch>,
+    count: usize,
+) -> impl Iterator<Item = io::Result<Vec<StreamMetadata>>> {
+    let mut all = plan.images(group).map(move |image| {
+        let mut image = image?;
+        image.relocate(image.id(), newest.number(0, &place_key((group, image.id())))?.unwrap_or(0));
+        Ok(image)
+    });
+    std::iter::from_fn(move || {
+        Some(all.by_ref().take(count).collect::<io::Result<Vec<_>>>())
+            .filter(|some| !some.as_ref().is_ok_and(Vec::is_empty))
+    })
+}
+
 impl NewPacks {
-    async fn store_parts(&mut self, store: &dyn Store, cluster: ClusterId, records: Vec<u8>) -> Result<(), StoreError> {
+    async fn store_parts(
+        &mut self,
+        store: &dyn Store,
+        cluster: ClusterId,
+        records: Vec<u8>,
+    ) -> Result<(), BackupError> {
         let mut rows = Vec::new();
         let mut bytes = 0;
         for (id, (start, parts)) in std::mem::take(&mut self.parts) {
@@ -192,12 +219,13 @@ impl NewPacks {
         cluster: ClusterId,
         rows: Vec<(StreamId, Offset, Vec<Record>)>,
         records: Vec<u8>,
-    ) -> Result<(), StoreError> {
+    ) -> Result<(), BackupError> {
         let id = PackId { group: self.group, first: self.next, last: self.next, nonce: runtime::random() };
         let head = Head { cluster, id, made: self.now, as_of: 0, prev: self.prev, merged: None };
         let ids: BTreeSet<StreamId> = rows.iter().map(|(id, ..)| *id).collect();
-        let rows: Vec<_> =
-            rows.into_iter().map(|(id, start, parts)| (id, start, self.newest.get(&id).copied(), parts)).collect();
+        let with_prev =
+            |(id, start, parts)| Ok((id, start, self.newest.number(0, &place_key((self.group, id)))?, parts));
+        let rows = rows.into_iter().map(with_prev).collect::<io::Result<Vec<_>>>()?;
         let version = self.version;
         let built = tokio::spawn(async move {
             let mut builder = Builder::new(version, head);
@@ -210,7 +238,8 @@ impl NewPacks {
         let bytes = body.len() as u64;
         store.put(&id.name(), body).await?;
         self.made.push(PackRef { first: id.first, last: id.last, nonce: id.nonce, bytes, hash });
-        self.newest.extend(ids.into_iter().map(|stream| (stream, id.last)));
+        ids.into_iter()
+            .try_for_each(|stream| self.newest.put(0, &place_key((self.group, stream)), &id.last.to_be_bytes()))?;
         (self.prev, self.next) = (Some(Link { id, hash }), self.next + 1);
         Ok(())
     }

@@ -9,7 +9,7 @@ use ursula_common::verb::{Ack, BucketSettings, ConfigureBucket, EndImport, Impor
 use ursula_common::{BucketName, Clock, ClusterId, Error, GroupId};
 use ursula_proto::AdminClient;
 
-use super::{Backup, Copier, ImportTarget, MissingBytes, Plan, Scan, Store, Tracker, owner};
+use super::{Backup, BackupError, Copier, ImportTarget, MissingBytes, Plan, Scan, Store, Tracker, owner};
 use crate::runtime;
 
 /// How often groups are asked whether all their replicas can read packs with commit times.
@@ -60,8 +60,8 @@ impl<G: Guide> Restore<'_, G> {
     /// # Errors
     /// Errors of the guide. The new cluster then serves no streams yet.
     pub async fn work(&self, to: Arc<dyn Store>, clock: &dyn Clock) -> Result<bool, G::Failure> {
-        let failed = |error: super::StoreError| self.guide.refused(error.to_string());
-        let run = ImportRun { import: self.plan.import(self.backup), attempt: runtime::random() };
+        let failed = |error: BackupError| self.guide.refused(error.to_string());
+        let run = ImportRun { import: self.plan.import().map_err(failed)?, attempt: runtime::random() };
         self.create_buckets().await?;
         let mut begun: BTreeMap<GroupId, ImportTarget> = BTreeMap::new();
         for group in self.plan.groups.keys() {
@@ -76,18 +76,19 @@ impl<G: Guide> Restore<'_, G> {
         }
         self.wait_for_versions(run, &mut begun).await?;
         let mut copier = Copier::new(to, self.plan, begun.clone(), clock.now());
-        copier.clear().await.map_err(failed)?;
+        copier.clear().await.map_err(|error| failed(error.into()))?;
         self.copy(&mut copier).await?;
-        let steps = copier.finish().await.map_err(failed)?;
-        for (group, steps) in steps {
-            for (packs, records) in steps {
+        copier.finish().await.map_err(failed)?;
+        for group in begun.keys().copied() {
+            for step in copier.steps(group) {
+                let (packs, records) = step.map_err(failed)?;
                 self.step(group, Op::Import(Box::new(Import { run, packs, records }))).await?;
             }
             self.guide.progress(&format!("group {group} has its streams"));
         }
         self.configure_buckets().await?;
         for group in begun.keys() {
-            let streams = self.plan.groups.get(group).map_or(0, Vec::len) as u64;
+            let streams = self.plan.groups.get(group).copied().unwrap_or_default() as u64;
             let end = EndImport { run, streams, next_stream: self.plan.next_stream };
             self.step(*group, Op::EndImport(end)).await?;
         }
@@ -129,8 +130,7 @@ impl<G: Guide> Restore<'_, G> {
     }
 
     async fn create_buckets(&self) -> Result<(), G::Failure> {
-        let streams = self.plan.groups.values().flatten().map(|image| &image.key().bucket);
-        let mut buckets: BTreeSet<&BucketName> = streams.chain(self.backup.buckets.keys()).collect();
+        let mut buckets: BTreeSet<&BucketName> = self.plan.buckets.iter().chain(self.backup.buckets.keys()).collect();
         buckets.remove(&BucketName::default_bucket());
         for bucket in buckets {
             let ack = if self.backup.offloaded.contains(bucket) { Ack::Offloaded } else { Ack::Quorum };
@@ -151,23 +151,26 @@ impl<G: Guide> Restore<'_, G> {
     }
 
     /// Copies the bytes. Damage ends the restore, before anything is served.
-    async fn copy(&self, copier: &mut Copier) -> Result<(), G::Failure> {
-        let failed = |error: super::StoreError| self.guide.refused(error.to_string());
+    async fn copy(&self, copier: &mut Copier<'_>) -> Result<(), G::Failure> {
+        let failed = |error: BackupError| self.guide.refused(error.to_string());
         let mut objects = Scan::all(self.from, self.backup);
         let mut tracker = Tracker::default();
         let mut progress = Progress::new("copied", self.backup.bytes());
         while let Some(scan) = objects.next().await {
-            let Scan { group, bytes, pieces, .. } = scan.map_err(failed)?;
+            let Scan { group, bytes, pieces, .. } = scan.map_err(|error| failed(error.into()))?;
             for piece in pieces {
-                if let Some(piece) = tracker.take(self.backup, group, piece) {
-                    copier.take(group, piece);
+                if let Some(piece) = tracker.take(self.backup, group, piece).map_err(failed)? {
+                    copier.take(group, piece).map_err(failed)?;
                 }
             }
             copier.after_object(bytes).await.map_err(failed)?;
             progress.add(bytes, |line| self.guide.progress(line));
         }
-        let lost = tracker.finish(self.backup);
-        let lost: Vec<MissingBytes> = lost.into_iter().filter(|lost| self.plan.restores(lost.group, lost.id)).collect();
+        let mut lost: Vec<MissingBytes> = Vec::new();
+        for missing in tracker.finish(self.backup).map_err(failed)? {
+            let place = self.plan.place((missing.group, missing.id)).map_err(|error| failed(error.into()))?;
+            lost.extend(place.map(|_| missing));
+        }
         match lost.first() {
             None => Ok(()),
             Some(first) => Err(self.guide.refused(format!(

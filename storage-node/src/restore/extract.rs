@@ -2,23 +2,24 @@
 //! groups that have them, and keeps a few objects in memory.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ursula_cold::store::{Store, StoreError};
-use ursula_common::verb::{Incarnation, SnapshotInfo};
+use ursula_cold::store::Store;
+use ursula_common::verb::SnapshotInfo;
 use ursula_common::{Offset, StreamKey};
 use ursula_stream_core::StreamMetadata;
 
-use super::plan::Place;
-use super::{Backup, Piece, Scan};
+use super::scratch::Place;
+use super::{Backup, BackupError, Piece, Scan};
 
 /// Some streams of a backup.
 #[derive(Debug)]
 pub struct Extraction<'a> {
     backup: &'a Backup,
-    streams: Vec<&'a StreamMetadata>,
+    streams: Vec<StreamMetadata>,
     /// For each stream, where its bytes are: its own ones first, those of its most distant source last.
     parts: Vec<Vec<(Place, Range<Offset>)>>,
 }
@@ -26,9 +27,9 @@ pub struct Extraction<'a> {
 /// Why streams cannot be read from a backup.
 #[derive(Debug, thiserror::Error)]
 pub enum ExtractError {
-    /// The store fails.
+    /// The store or a temporary file fails.
     #[error(transparent)]
-    Store(#[from] StoreError),
+    Backup(#[from] BackupError),
     /// The store lacks bytes of this stream.
     #[error("bytes of stream {0} are damaged or missing in the object store: `ursula backup verify` lists the damage")]
     Missing(StreamKey),
@@ -43,24 +44,22 @@ impl<'a> Extraction<'a> {
     /// # Errors
     /// [`ExtractError::Source`].
     pub fn new(backup: &'a Backup, is_wanted: impl Fn(&StreamKey) -> bool) -> Result<Extraction<'a>, ExtractError> {
-        let all = backup.groups.iter().flat_map(|(group, cut)| cut.streams.values().map(move |image| (*group, image)));
-        let all: BTreeMap<Incarnation, _> = all.map(|it| (it.1.incarnation(), it)).collect();
+        let is_chosen =
+            |image: &StreamMetadata| image.is_live() && image.key().name.kind().is_visible() && is_wanted(image.key());
+        let chosen = backup.all().filter(|stream| stream.as_ref().map_or(true, |(_, image)| is_chosen(image)));
+        let mut chosen = chosen.collect::<io::Result<Vec<_>>>().map_err(BackupError::from)?;
+        chosen.sort_by(|(_, a), (_, b)| a.key().cmp(b.key()));
         let (mut streams, mut parts) = (Vec::new(), Vec::new());
-        for &(mut group, stream) in all.values() {
-            let name = &stream.key().name;
-            let is_visible = stream.is_live() && name.kind().is_visible();
-            if !is_visible || !is_wanted(stream.key()) {
-                continue;
-            }
-            let (mut ranges, mut image, mut end) = (Vec::new(), stream, stream.tail());
+        for (mut group, stream) in chosen {
+            let (mut ranges, mut image, mut end) = (Vec::new(), stream.clone(), stream.tail());
             while let Some(link) = image.fork().filter(|link| stream.earliest() < link.at.min(end)) {
                 ranges.push(((group, image.id()), link.at..end));
                 end = end.min(link.at);
-                let source = all.get(&link.incarnation());
+                let source = backup.source(link).map_err(BackupError::from)?;
                 let source =
                     source.filter(|(_, it)| it.tail() >= end && it.fork().is_none_or(|it| it.depth < link.depth));
                 (group, image) =
-                    *source.ok_or_else(|| ExtractError::Source(stream.key().clone(), link.source.clone()))?;
+                    source.ok_or_else(|| ExtractError::Source(stream.key().clone(), link.source.clone()))?;
             }
             ranges.push(((group, image.id()), stream.earliest()..end));
             ranges.retain(|(_, range)| !range.is_empty());
@@ -71,31 +70,30 @@ impl<'a> Extraction<'a> {
     }
 
     /// The chosen streams, in the order of their names.
-    pub fn streams(&self) -> &[&'a StreamMetadata] {
+    pub fn streams(&self) -> &[StreamMetadata] {
         &self.streams
     }
 
     /// The complete snapshots of the chosen streams, oldest first, each with the index of its stream. The second result has a stream
     /// with the bytes of each.
-    pub fn snapshots(&self) -> (Vec<(usize, SnapshotInfo)>, Extraction<'a>) {
-        let all = self.backup.groups.iter().flat_map(|(group, cut)| cut.streams.values().map(move |it| (*group, it)));
-        let companions: BTreeMap<_, _> =
-            all.filter(|(_, it)| it.key().name.is_companion()).map(|it| (it.1.key(), it)).collect();
+    ///
+    /// # Errors
+    /// If a temporary file fails.
+    pub fn snapshots(&self) -> Result<(Vec<(usize, SnapshotInfo)>, Extraction<'a>), ExtractError> {
         let mut uploads = Extraction { backup: self.backup, streams: Vec::new(), parts: Vec::new() };
         let mut snapshots = Vec::new();
         for (index, stream) in self.streams.iter().enumerate() {
-            let companion = |upload| companions.get(&stream.key().companion(upload)).copied();
-            let is_whole = |upload, bytes| companion(upload).is_some_and(|(_, it)| it.is_whole(bytes));
-            for upload in stream.restorable_snapshots(is_whole) {
-                let info = stream.snapshot(upload).filter(|info| info.at >= stream.earliest());
-                let Some((info, (group, image))) = info.zip(companion(upload)) else { continue };
+            let mut whole = self.backup.whole_uploads(stream).map_err(BackupError::from)?;
+            for upload in stream.restorable_snapshots(|upload, _| whole.contains_key(&upload)) {
+                let info = stream.snapshots().find(|info| info.upload == upload && info.at >= stream.earliest());
+                let Some((info, (group, image))) = info.zip(whole.remove(&upload)) else { continue };
                 let part = ((group, image.id()), image.earliest()..image.tail());
                 snapshots.push((index, info.clone()));
                 uploads.streams.push(image);
                 uploads.parts.push(Vec::from_iter((!part.1.is_empty()).then_some(part)));
             }
         }
-        (snapshots, uploads)
+        Ok((snapshots, uploads))
     }
 
     /// Passes each record to `take`, with the index of its stream. Needs a tokio runtime.
@@ -122,7 +120,7 @@ impl<'a> Extraction<'a> {
             needed.groups.retain(|group, _| wanted.keys().any(|(of, _)| of == group));
             let mut objects = Scan::all(store, &needed);
             while let Some(scan) = objects.next().await {
-                let scan = scan.map_err(ExtractError::from)?;
+                let scan = scan.map_err(|error| ExtractError::Backup(error.into()))?;
                 for piece in &scan.pieces {
                     for (index, range) in wanted.get_mut(&(scan.group, piece.stream)).into_iter().flatten() {
                         for record in next_records(piece, range) {

@@ -1,15 +1,18 @@
-//! Assigns the streams of a backup to the groups of a new cluster, and finds those that cannot be restored. Pure.
+//! Assigns the streams of a backup to the groups of a new cluster, and finds those that cannot be restored.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
 
-use ursula_cold::pack::hash;
+use ursula_cold::pack::{hash, hash_pieces};
 use ursula_common::cluster::Cluster;
 use ursula_common::placement::SlotTable;
-use ursula_common::verb::{ForkLink, Incarnation};
-use ursula_common::{ClusterId, FeatureLevel, GroupId, Offset, StreamId, StreamKey};
+use ursula_common::verb::ForkLink;
+use ursula_common::{BucketName, ClusterId, FeatureLevel, GroupId, Offset, StreamId, StreamKey};
 use ursula_stream_core::StreamMetadata;
 
-use super::Backup;
+use super::scratch::{Place, Scratch, place_key, place_of};
+use super::{Backup, BackupError};
 
 /// Ids that stay unused, for lost streams that are newer than the newest pack: clients may remember them.
 const LOST_IDS: u64 = 1 << 20;
@@ -17,8 +20,14 @@ const LOST_IDS: u64 = 1 << 20;
 /// The number of incarnation numbers in offsets.
 const ROUND: u64 = Offset::NUMBERS - 1;
 
-/// A stream of the old cluster.
-pub(super) type Place = (GroupId, StreamId);
+/// Kinds of keys, which begin with an old place: whether a fork can be restored; a restored fork, after the place of its source; a source
+/// of such forks; an upload that is a restored snapshot; the new place. The last has the old place of a new one.
+const IS_RESTORABLE: u8 = 0;
+const FORK: u8 = 1;
+const SOURCE: u8 = 2;
+const SNAPSHOT: u8 = 3;
+const NEW_PLACE: u8 = 4;
+const OLD_PLACE: u8 = 5;
 
 /// The plan of a restore.
 #[derive(Debug, Clone)]
@@ -27,18 +36,21 @@ pub struct Plan {
     pub cluster: ClusterId,
     /// The number of groups with streams.
     pub data_groups: u32,
-    /// The streams of each new group, with their new ids.
-    pub groups: BTreeMap<GroupId, Vec<StreamMetadata>>,
+    /// The number of streams of each new group.
+    pub groups: BTreeMap<GroupId, usize>,
     /// The first id for streams that are created after the restore.
     pub next_stream: StreamId,
     /// Streams that cannot be restored.
     pub skipped: Vec<SkippedStream>,
-    /// The new group and id of each restored stream.
-    pub(super) places: BTreeMap<Place, Place>,
+    /// The buckets with restored streams.
+    pub(super) buckets: BTreeSet<BucketName>,
+    backup: Backup,
+    damaged: BTreeSet<Place>,
+    scratch: Arc<Scratch>,
     /// The feature level of the new cluster.
     level: FeatureLevel,
-    /// See [`Plan::renumber`].
-    is_renumbered: bool,
+    /// The random number of [`Plan::renumber`].
+    renumbering: Option<u64>,
 }
 
 /// A stream that cannot be restored.
@@ -54,22 +66,30 @@ pub struct SkippedStream {
 
 impl Plan {
     /// Plans a restore without damaged streams. Offsets stay as they are: see [`Plan::renumber`].
-    pub fn new(backup: &Backup, damaged: &BTreeSet<(GroupId, StreamId)>, target: &Cluster) -> Plan {
+    ///
+    /// # Errors
+    /// If a temporary file fails.
+    pub fn new(
+        backup: &Backup,
+        damaged: &BTreeSet<(GroupId, StreamId)>,
+        target: &Cluster,
+    ) -> Result<Plan, BackupError> {
         let mut plan = Plan {
             cluster: target.id,
             data_groups: target.data_groups(),
-            groups: (1..=target.data_groups()).map(|group| (GroupId(group), Vec::new())).collect(),
+            groups: (1..=target.data_groups()).map(|group| (GroupId(group), 0)).collect(),
             next_stream: StreamId(backup.next_stream.0 + LOST_IDS),
             skipped: Vec::new(),
-            places: BTreeMap::new(),
+            buckets: BTreeSet::new(),
+            backup: backup.clone(),
+            damaged: damaged.clone(),
+            scratch: Arc::default(),
             level: target.feature_level,
-            is_renumbered: false,
+            renumbering: None,
         };
-        let mut kept = plan.choose(backup, damaged);
-        let snapshots = choose_snapshots(&mut kept);
-        plan.give_places(&kept, &target.slots);
-        plan.connect(&kept, &snapshots);
-        plan
+        plan.choose()?;
+        plan.give_places(&target.slots)?;
+        Ok(plan)
     }
 
     /// Gives the offsets of all streams other incarnation numbers, so that those of lost records are refused. The same
@@ -79,159 +99,190 @@ impl Plan {
     /// If the new cluster has no feature level: its nodes would refuse the offsets of restored records, too.
     pub fn renumber(&mut self) {
         assert!(self.level >= FeatureLevel::FIRST, "invariant: all nodes know former offsets");
-        self.is_renumbered = true;
-        let random = short_hash(&self.cluster.to_string());
-        let images = self.groups.values_mut().flatten();
-        images.filter(|image| !image.key().name.is_companion()).for_each(|image| image.renumber(random));
+        self.renumbering = Some(short(hash(self.cluster.to_string().as_bytes())));
     }
 
     /// An id of the plan: the same for the same plan, so that an interrupted run can continue.
-    pub fn import(&self, backup: &Backup) -> u64 {
-        let mut text = format!("{} {}", backup.cluster, self.cluster);
-        for (group, cut) in &backup.groups {
+    ///
+    /// # Errors
+    /// If a temporary file fails.
+    pub fn import(&self) -> Result<u64, BackupError> {
+        let mut text = format!("{} {}", self.backup.cluster, self.cluster);
+        for (group, cut) in &self.backup.groups {
             let newest = cut.history.objects.last().map(|object| object.head.id);
             text += &format!(" {group} {newest:?}");
         }
-        for (from, to) in &self.places {
-            text += &format!(" {from:?} {to:?}");
-        }
-        if self.is_renumbered {
-            text += " renumbered";
-        }
-        short_hash(&text)
+        let pair = |(from, to): (Vec<u8>, Vec<u8>)| Ok(format!(" {:?} {:?}", place_of(&from)?, place_of(&to)?));
+        let places = self.scratch.scan(NEW_PLACE, &[]).map(|entry| entry.and_then(pair));
+        let end = self.renumbering.map(|_| Ok(" renumbered".to_owned()));
+        Ok(short(hash_pieces([Ok(text)].into_iter().chain(places).chain(end))?))
     }
 
     /// The number of restored streams, including deleted ones with forks.
     pub fn streams(&self) -> usize {
-        self.places.len()
+        self.groups.values().sum()
     }
 
-    /// Whether the plan has a stream of the old cluster.
-    pub fn restores(&self, group: GroupId, stream: StreamId) -> bool {
-        self.places.contains_key(&(group, stream))
+    /// The new group and id of a stream of the old cluster; `None` unless it is restored.
+    pub(super) fn place(&self, old: Place) -> io::Result<Option<Place>> {
+        self.scratch.get(NEW_PLACE, &place_key(old))?.map(|new| place_of(&new)).transpose()
     }
 
-    /// Chooses the streams to restore, by old group and id. Forks need their source.
-    fn choose<'a>(
-        &mut self,
-        backup: &'a Backup,
-        damaged: &BTreeSet<(GroupId, StreamId)>,
-    ) -> BTreeMap<Place, &'a StreamMetadata> {
-        let all = backup
-            .groups
-            .iter()
-            .flat_map(|(group, cut)| cut.streams.iter().map(move |(id, image)| ((*group, *id), image)));
-        let (bad, good): (Vec<_>, Vec<_>) = all.partition(|(place, _)| damaged.contains(place));
-        for ((group, _), image) in bad {
-            self.skip(group, image, "bytes of it are damaged or missing".to_owned());
+    /// The streams of a new group by their ids, as packs require.
+    pub(super) fn images(&self, group: GroupId) -> impl Iterator<Item = io::Result<StreamMetadata>> {
+        let image = move |(id, old): (Vec<u8>, Vec<u8>)| {
+            let (new, old) = (place_of(&[&group.0.to_be_bytes(), &id[..]].concat())?, place_of(&old)?);
+            self.connected(old, new.1)
+        };
+        self.scratch.scan(OLD_PLACE, &group.0.to_be_bytes()).map(move |entry| entry.and_then(image))
+    }
+
+    /// Gives a stream the offsets that it has in the new cluster.
+    pub(super) fn renumbered(&self, mut image: StreamMetadata) -> StreamMetadata {
+        if let Some(random) = self.renumbering.filter(|_| !image.key().name.is_companion()) {
+            image.renumber(random);
         }
-        let depth = |image: &StreamMetadata| image.fork().map_or(0, |link| link.depth);
-        let mut good: Vec<(Place, &StreamMetadata)> = good;
-        good.sort_by_key(|(_, image)| depth(image));
-        let mut sources: BTreeMap<Incarnation, &StreamMetadata> = BTreeMap::new();
-        let mut kept: BTreeMap<Place, &StreamMetadata> = BTreeMap::new();
-        for (place, image) in &good {
-            let link = image.fork();
-            let source = link.and_then(|link| sources.get(&link.incarnation()));
-            match (link, source) {
-                (Some(link), None) => {
-                    self.skip(place.0, image, format!("it is a fork of {}, which is not restored", link.source));
+        image
+    }
+
+    /// Notes what the live streams need, and which of them cannot be restored. Only forks could read a hidden one.
+    fn choose(&mut self) -> io::Result<()> {
+        let mut skipped = Vec::new();
+        for stream in self.backup.all() {
+            let (group, image) = stream?;
+            match self.obstacle(group, &image)? {
+                _ if !image.is_live() => {}
+                Some(why) => {
+                    let order = (!self.damaged.contains(&(group, image.id()))).then(|| depth(&image));
+                    skipped.push((order, SkippedStream { group, key: image.key().clone(), why }));
                 }
-                (Some(ForkLink { at, source: name, .. }), Some(source)) if source.tail() < *at => {
-                    let why = format!("it is a fork of {name} at {at}, which is restored up to {}", source.tail());
-                    self.skip(place.0, image, why);
-                }
-                _ => {
-                    sources.insert(image.incarnation(), image);
-                    kept.insert(*place, image);
-                }
+                None => self.note_needs((group, image))?,
             }
         }
-        // Deleted streams without restored forks are left out, forks of forks first.
-        let mut needed: BTreeSet<Incarnation> = BTreeSet::new();
-        for (place, image) in good.iter().rev().filter(|(place, _)| kept.contains_key(place)).collect::<Vec<_>>() {
-            match image.is_live() || needed.contains(&image.incarnation()) {
-                true => needed.extend(image.fork().map(ForkLink::incarnation)),
-                false => drop(kept.remove(place)),
+        // The causes come before their consequences.
+        skipped.sort_by_key(|(order, _)| *order);
+        self.skipped = skipped.into_iter().map(|(_, skipped)| skipped).collect();
+        Ok(())
+    }
+
+    /// Why a stream cannot be restored. Forks need their source.
+    fn obstacle(&self, group: GroupId, image: &StreamMetadata) -> io::Result<Option<String>> {
+        if self.damaged.contains(&(group, image.id())) {
+            return Ok(Some("bytes of it are damaged or missing".to_owned()));
+        }
+        let Some(link @ ForkLink { at, source: name, .. }) = image.fork() else { return Ok(None) };
+        let source = self.backup.source(link)?.filter(|(_, source)| depth(source) < link.depth);
+        Ok(match source {
+            Some((group, source)) if self.is_restorable(group, &source)? => (source.tail() < *at)
+                .then(|| format!("it is a fork of {name} at {at}, which is restored up to {}", source.tail())),
+            Some(_) | None => Some(format!("it is a fork of {name}, which is not restored")),
+        })
+    }
+
+    /// Remembers the answer for forks, so that a chain is followed once.
+    fn is_restorable(&self, group: GroupId, image: &StreamMetadata) -> io::Result<bool> {
+        let key = place_key((group, image.id()));
+        if image.fork().is_none() {
+            return Ok(self.obstacle(group, image)?.is_none());
+        }
+        if let Some(known) = self.scratch.get(IS_RESTORABLE, &key)? {
+            return Ok(known == [1]);
+        }
+        let is_restorable = self.obstacle(group, image)?.is_none();
+        self.scratch.put(IS_RESTORABLE, &key, &[is_restorable.into()]).map(|()| is_restorable)
+    }
+
+    /// Notes the snapshots of a restored stream, and its sources as far as they are not noted yet.
+    fn note_needs(&self, (mut group, mut image): (GroupId, StreamMetadata)) -> io::Result<()> {
+        for (_, upload) in self.snapshots(&image)? {
+            self.scratch.put(SNAPSHOT, &place_key(upload), &[])?;
+        }
+        while let Some((source_group, source)) =
+            image.fork().map(|link| self.backup.source(link)).transpose()?.flatten()
+        {
+            let source_key = place_key((source_group, source.id()));
+            self.scratch.put(FORK, &[&source_key[..], &place_key((group, image.id()))].concat(), &[])?;
+            if self.scratch.has(SOURCE, &source_key)? {
+                break;
             }
+            self.scratch.put(SOURCE, &source_key, &[])?;
+            (group, image) = (source_group, source);
         }
-        kept
+        Ok(())
     }
 
-    fn skip(&mut self, group: GroupId, image: &StreamMetadata, why: String) {
-        // Only forks could read a hidden stream.
-        if image.is_live() {
-            self.skipped.push(SkippedStream { group, key: image.key().clone(), why });
-        }
+    /// The complete snapshots of a stream, with the places of their uploads: both were offloaded at different moments.
+    fn snapshots(&self, image: &StreamMetadata) -> io::Result<Vec<(u64, Place)>> {
+        let mut whole = self.backup.whole_uploads(image)?;
+        whole.retain(|_, (group, upload)| !self.damaged.contains(&(*group, upload.id())));
+        let chosen = image.restorable_snapshots(|upload, _| whole.contains_key(&upload));
+        Ok(chosen.into_iter().map(|upload| (upload, (whole[&upload].0, whole[&upload].1.id()))).collect())
     }
 
-    fn give_places(&mut self, kept: &BTreeMap<Place, &StreamMetadata>, slots: &SlotTable) {
+    /// Leaves out deleted streams without restored forks, and uploads that are no snapshot.
+    fn give_places(&mut self, slots: &SlotTable) -> io::Result<()> {
         let first = self.next_stream.0;
-        let mut next: BTreeMap<GroupId, u64> = BTreeMap::new();
-        for (place, image) in kept {
-            let group = slots.group_of(image.key());
-            let next = next.entry(group).or_insert(first);
-            self.places.insert(*place, (group, StreamId(*next)));
-            *next += 1;
+        for stream in self.backup.all() {
+            let (old_group, image) = stream?;
+            let old = place_key((old_group, image.id()));
+            let is_restored = match image.key().name.is_companion() {
+                true => self.scratch.has(SNAPSHOT, &old)?,
+                false if image.is_live() => self.is_restorable(old_group, &image)?,
+                false => self.scratch.has(SOURCE, &old)?,
+            };
+            if is_restored {
+                let group = slots.group_of(image.key());
+                let count = self.groups.entry(group).or_default();
+                let new = place_key((group, StreamId(first + *count as u64)));
+                *count += 1;
+                self.scratch.put(NEW_PLACE, &old, &new)?;
+                self.scratch.put(OLD_PLACE, &new, &old)?;
+                self.buckets.insert(image.key().bucket.clone());
+            }
         }
         // The new incarnation numbers begin half a round after those of the old cluster, so the first new streams
         // share none with recent or lost streams.
-        let next = next.values().copied().max().unwrap_or(first);
+        let next = first + self.groups.values().copied().max().unwrap_or_default() as u64;
         let half = first - LOST_IDS + ROUND / 2;
         self.next_stream = StreamId(next + (half + ROUND - next % ROUND) % ROUND);
+        Ok(())
     }
 
-    /// Assigns new ids, updates the links between forks and sources, and sets the chosen snapshots.
-    fn connect(&mut self, kept: &BTreeMap<Place, &StreamMetadata>, snapshots: &BTreeMap<Place, Vec<u64>>) {
-        let ids: BTreeMap<Incarnation, StreamId> =
-            kept.iter().filter_map(|(place, image)| Some((image.incarnation(), self.places.get(place)?.1))).collect();
-        let mut forks: BTreeMap<Incarnation, Vec<_>> = BTreeMap::new();
-        for image in kept.values() {
-            if let (Some(link), Some(id)) = (image.fork(), ids.get(&image.incarnation())) {
-                forks.entry(link.incarnation()).or_default().push((*id, *image));
-            }
+    /// A stream with its new id, the new ids of its source and its forks, and its chosen snapshots.
+    fn connected(&self, old: Place, id: StreamId) -> io::Result<StreamMetadata> {
+        let mut image = self.backup.stream(old)?.ok_or(io::ErrorKind::InvalidData)?;
+        let source = image.fork().map(|link| self.backup.source(link)).transpose()?.flatten();
+        if let Some((_, source)) = source.map(|(group, source)| self.place((group, source.id()))).transpose()?.flatten()
+        {
+            image.set_source(source);
         }
-        for (place, image) in kept {
-            let Some((group, id)) = self.places.get(place) else { continue };
-            let mut new = (*image).clone();
-            if let Some(source) = image.fork().and_then(|link| ids.get(&link.incarnation())) {
-                new.set_source(*source);
-            }
-            new.set_forks(forks.remove(&image.incarnation()).unwrap_or_default().into_iter());
-            new.set_snapshots(snapshots.get(place).map_or(&[], Vec::as_slice));
-            if new.key().name.is_companion() {
-                new.make_permanent();
-            } else if self.level >= FeatureLevel::FIRST {
-                new.record_former();
-            }
-            new.relocate(*id, 0);
-            self.groups.entry(*group).or_default().push(new);
+        let mut forks = Vec::new();
+        for fork in self
+            .scratch
+            .has(SOURCE, &place_key(old))?
+            .then(|| self.scratch.scan(FORK, &place_key(old)))
+            .into_iter()
+            .flatten()
+        {
+            let fork = place_of(&fork?.0)?;
+            forks.extend(self.place(fork)?.map(|(_, id)| id).zip(self.backup.stream(fork)?));
         }
-        // Sorted by id, as packs require.
-        self.groups.values_mut().for_each(|images| images.sort_by_key(StreamMetadata::id));
+        image.set_forks(forks.into_iter());
+        image.set_snapshots(&Vec::from_iter(self.snapshots(&image)?.into_iter().map(|(upload, _)| upload)));
+        if image.key().name.is_companion() {
+            image.make_permanent();
+        } else if self.level >= FeatureLevel::FIRST {
+            image.record_former();
+        }
+        image.relocate(id, 0);
+        Ok(self.renumbered(image))
     }
 }
 
-fn short_hash(text: &str) -> u64 {
-    hash(text.as_bytes()).first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes))
+fn depth(image: &StreamMetadata) -> u32 {
+    image.fork().map_or(0, |link| link.depth)
 }
 
-/// Chooses the complete snapshots of each stream: stream and snapshots were offloaded at different moments. Drops uploads
-/// that are no snapshot then.
-fn choose_snapshots(kept: &mut BTreeMap<Place, &StreamMetadata>) -> BTreeMap<Place, Vec<u64>> {
-    let is_upload = |image: &StreamMetadata| image.key().name.is_companion();
-    let uploads = kept.values().filter(|image| is_upload(image)).map(|image| (image.key(), *image));
-    let uploads: BTreeMap<&StreamKey, &StreamMetadata> = uploads.collect();
-    let is_whole = |key: StreamKey, bytes| uploads.get(&key).is_some_and(|upload| upload.is_whole(bytes));
-    let (mut chosen, mut named) = (BTreeMap::new(), BTreeSet::new());
-    for (place, image) in kept.iter() {
-        let companion = |upload| image.key().companion(upload);
-        let uploads = image.restorable_snapshots(|upload, bytes| is_whole(companion(upload), bytes));
-        named.extend(uploads.iter().map(|upload| companion(*upload)));
-        if !uploads.is_empty() {
-            chosen.insert(*place, uploads);
-        }
-    }
-    kept.retain(|_, image| !is_upload(image) || named.contains(image.key()));
-    chosen
+fn short(hash: [u8; 32]) -> u64 {
+    hash.first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes))
 }

@@ -11,8 +11,10 @@ use ursula_cold::history::Object;
 use ursula_cold::pack::{Pack, Row, hash};
 use ursula_cold::store::{Answer, Listed, Name, Put, Store, StoreError};
 use ursula_common::{GroupId, Offset, Record, StreamId, StreamKey};
+use ursula_stream_core::StreamMetadata;
 
-use super::{Backup, Damage, damage};
+use super::scratch::{Scratch, place_key};
+use super::{Backup, BackupError, Damage, damage};
 
 /// The most objects that are read concurrently; each is in memory.
 const READS_MAX: usize = 4;
@@ -175,45 +177,55 @@ impl Scan {
 /// Finds gaps between the pieces of streams, up to the tails in their records.
 #[derive(Debug, Default)]
 pub struct Tracker {
-    reached: BTreeMap<(GroupId, StreamId), Offset>,
+    /// The end of the last piece of each stream.
+    reached: Scratch,
     lost: BTreeMap<(GroupId, StreamId), Vec<Range<Offset>>>,
 }
 
 impl Tracker {
-    /// Checks the next piece of a stream. Returns the part that belongs to the restored stream.
-    pub fn take(&mut self, backup: &Backup, group: GroupId, mut piece: Piece) -> Option<Piece> {
-        let image = backup.groups.get(&group)?.streams.get(&piece.stream)?;
-        let (place, tail) = ((group, piece.stream), image.tail());
-        let reached = self.reached.entry(place).or_insert(image.start());
+    /// Checks the next piece of a stream. Returns the part that belongs to the restored stream, and that stream.
+    ///
+    /// # Errors
+    /// If a temporary file fails.
+    pub fn take(
+        &mut self,
+        backup: &Backup,
+        group: GroupId,
+        mut piece: Piece,
+    ) -> Result<Option<(Piece, StreamMetadata)>, BackupError> {
+        let place = (group, piece.stream);
+        let Some(image) = backup.stream(place)? else { return Ok(None) };
+        let reached = self.reached.number(0, &place_key(place))?.map_or(image.start(), Offset);
         // A pack can have records after the tail of the newest stream record, and before a trim.
-        while piece.end > tail.max(piece.start) {
-            let last = piece.records.pop()?;
+        while piece.end > image.tail().max(piece.start) {
+            let Some(last) = piece.records.pop() else { return Ok(None) };
             piece.end = Offset(piece.end.0 - last.data.len() as u64);
         }
-        if piece.end <= *reached {
-            return None;
+        if piece.end <= reached {
+            return Ok(None);
         }
-        if piece.start > *reached {
-            self.lost.entry(place).or_default().push(*reached..piece.start);
+        if piece.start > reached {
+            self.lost.entry(place).or_default().push(reached..piece.start);
         }
-        *reached = piece.end;
-        Some(piece)
+        self.reached.put(0, &place_key(place), &piece.end.0.to_be_bytes())?;
+        Ok(Some((piece, image)))
     }
 
-    /// Returns the gaps after the last piece.
-    pub fn finish(mut self, backup: &Backup) -> Vec<MissingBytes> {
-        for (group, cut) in &backup.groups {
-            for (id, image) in &cut.streams {
-                let reached = self.reached.get(&(*group, *id)).copied().unwrap_or(image.start());
-                if reached < image.tail() {
-                    self.lost.entry((*group, *id)).or_default().push(reached..image.tail());
-                }
-            }
+    /// Returns all gaps, also those after the last pieces.
+    ///
+    /// # Errors
+    /// If a temporary file fails.
+    pub fn finish(mut self, backup: &Backup) -> Result<Vec<MissingBytes>, BackupError> {
+        let mut all = Vec::new();
+        for stream in backup.all() {
+            let (group, image) = stream?;
+            let (id, place) = (image.id(), (group, image.id()));
+            let reached = self.reached.number(0, &place_key(place))?.map_or(image.start(), Offset);
+            let mut ranges = self.lost.remove(&place).unwrap_or_default();
+            ranges.extend((reached < image.tail()).then_some(reached..image.tail()));
+            all.extend((!ranges.is_empty()).then(|| MissingBytes { group, key: image.key().clone(), id, ranges }));
         }
-        let key = |(group, id): (GroupId, StreamId)| Some(backup.groups.get(&group)?.streams.get(&id)?.key().clone());
-        let lost = self.lost.into_iter();
-        lost.filter_map(|((group, id), ranges)| Some(MissingBytes { group, key: key((group, id))?, id, ranges }))
-            .collect()
+        Ok(all)
     }
 }
 

@@ -213,13 +213,12 @@ async fn contents(store: &Arc<dyn Store>, backup: &Backup) -> BTreeMap<StreamKey
         let scan = scan.expect("it can be read");
         assert_eq!(scan.damages, []);
         for piece in scan.pieces {
-            if let Some(piece) = tracker.take(backup, scan.group, piece) {
-                let image = &backup.groups[&scan.group].streams[&piece.stream];
+            if let Some((piece, image)) = tracker.take(backup, scan.group, piece).expect("read") {
                 found.entry(image.key().clone()).or_default().extend(piece.records);
             }
         }
     }
-    assert_eq!(tracker.finish(backup), []);
+    assert_eq!(tracker.finish(backup).expect("read"), []);
     found
 }
 
@@ -231,13 +230,13 @@ async fn texts(store: &Arc<dyn Store>, backup: &Backup) -> BTreeMap<StreamKey, B
 
 /// Restores a backup into a new cluster with one group.
 async fn restored(old: &Old, backup: &Backup) -> (Arc<dyn Store>, State, Plan) {
-    restored_by(old, backup, Plan::new(backup, &BTreeSet::new(), &target())).await
+    restored_by(old, backup, Plan::new(backup, &BTreeSet::new(), &target()).expect("a plan")).await
 }
 
 async fn restored_by(old: &Old, backup: &Backup, plan: Plan) -> (Arc<dyn Store>, State, Plan) {
     let mut group = State::new(GroupId(1), 1);
     let mut apply = |op| group.apply(Command { at: NOW, origin: None, op }, &mut Vec::new());
-    let run = ImportRun { import: plan.import(backup), attempt: 1 };
+    let run = ImportRun { import: plan.import().expect("read"), attempt: 1 };
     assert_eq!(apply(Op::BeginImport(run)), Answer::Done(Ok(Reply::ImportBegun { newest: None, pack_times: false })));
     let store: Arc<dyn Store> = Arc::new(MemoryStore::default());
     let begun = ImportTarget { newest: None, version: Version::V2 };
@@ -245,12 +244,14 @@ async fn restored_by(old: &Old, backup: &Backup, plan: Plan) -> (Arc<dyn Store>,
     let (mut tracker, mut objects) = (Tracker::default(), Scan::all(&old.store, backup));
     while let Some(scan) = objects.next().await {
         let scan = scan.expect("it can be read");
-        for piece in scan.pieces.into_iter().filter_map(|piece| tracker.take(backup, scan.group, piece)) {
-            copier.take(scan.group, piece);
+        for piece in scan.pieces.into_iter().filter_map(|piece| tracker.take(backup, scan.group, piece).expect("read"))
+        {
+            copier.take(scan.group, piece).expect("read");
         }
         copier.after_object(scan.bytes).await.expect("stored");
     }
-    for (packs, records) in copier.finish().await.expect("stored").remove(&GroupId(1)).expect("a group") {
+    copier.finish().await.expect("stored");
+    for (packs, records) in copier.steps(GroupId(1)).map(|step| step.expect("read")) {
         let done = apply(Op::Import(Box::new(Import { run, packs, records })));
         assert_eq!(done, Answer::Done(Ok(Reply::Done)));
     }
@@ -271,7 +272,7 @@ async fn a_restored_place_can_be_restored() {
     assert_eq!(bodies[&key("fork-a")], text("own;"));
 
     let (store, group, plan) = restored(&old, &backup).await;
-    assert!(plan.skipped.is_empty() && plan.groups[&GroupId(1)].len() == 6, "{plan:?}");
+    assert!(plan.skipped.is_empty() && plan.groups[&GroupId(1)] == 6, "{plan:?}");
     let source = group.info(&key("a"), NOW).expect("it is there");
     let fork = group.info(&key("fork-a"), NOW).expect("it is there").fork.expect("a fork");
     assert_eq!((fork.source_id, fork.at), (source.id, source.tail));
@@ -317,13 +318,13 @@ async fn reports_damaged_and_missing_packs() {
     while let Some(scan) = objects.next().await {
         let scan = scan.expect("it can be read");
         damages += scan.damages.len();
-        scan.pieces.into_iter().for_each(|piece| drop(tracker.take(&backup, scan.group, piece)));
+        scan.pieces.into_iter().for_each(|piece| drop(tracker.take(&backup, scan.group, piece).expect("read")));
     }
-    let lost = tracker.finish(&backup);
+    let lost = tracker.finish(&backup).expect("read");
     assert!(damages > 0 && lost.len() == 1, "one stream has lost bytes: {lost:?}");
-    assert_eq!(lost[0].ranges[0].start, backup.groups[&group].streams[&lost[0].id].start());
+    assert_eq!(lost[0].ranges[0].start, backup.stream((group, lost[0].id)).expect("read").expect("a stream").start());
     let bad = lost.iter().map(|lost| (lost.group, lost.id)).collect();
-    let plan = Plan::new(&backup, &bad, &target());
+    let plan = Plan::new(&backup, &bad, &target()).expect("a plan");
     let skipped: Vec<&StreamKey> = plan.skipped.iter().map(|out| &out.key).collect();
     assert!(skipped.contains(&&lost[0].key) && plan.streams() + skipped.len() == 6, "{skipped:?}");
     // The whole pack is missing.
@@ -340,9 +341,9 @@ async fn reports_damaged_and_missing_packs() {
 async fn leaves_out_forks_without_their_source() {
     let old = old().await;
     let backup = Backup::read(&old.store, OLD, None).await.expect("it is whole");
-    let all = backup.groups.iter().flat_map(|(group, cut)| cut.streams.values().map(|image| (*group, image)));
+    let all = backup.all().flatten();
     let source = all.into_iter().find(|(_, image)| *image.key() == key("a")).map(|(group, image)| (group, image.id()));
-    let plan = Plan::new(&backup, &source.into_iter().collect(), &target());
+    let plan = Plan::new(&backup, &source.into_iter().collect(), &target()).expect("a plan");
     let skipped: BTreeSet<&str> = plan.skipped.iter().map(|out| out.key.name.as_str()).collect();
     assert_eq!(skipped, BTreeSet::from(["a", "fork-a"]));
     assert_eq!(plan.streams(), 4);

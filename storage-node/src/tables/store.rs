@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -52,6 +53,11 @@ impl TableStore {
     /// For a replica without a data directory.
     pub(crate) fn in_memory(shared: Arc<SharedTables>) -> TableStore {
         TableStore { shared, folder: None, uses_files: false.into(), files: Mutex::default(), is_closed: false.into() }
+    }
+
+    /// For tables that end with the process. Large ones are in temporary files without names.
+    pub(crate) fn temporary() -> TableStore {
+        TableStore { uses_files: true.into(), ..TableStore::default() }
     }
 
     /// Lists the files of a group in a folder, which need not exist. Blocks.
@@ -147,6 +153,13 @@ impl TableStore {
 
     pub(super) fn create_file(&self) -> io::Result<Arc<TableFile>> {
         let is_closed = self.is_closed.lock();
+        if self.folder.is_none() && self.uses_files() {
+            return Ok(Arc::new(TableFile {
+                number: 0,
+                path: std::env::temp_dir(),
+                file: Arc::new(UnnamedFile(tempfile::tempfile()?)),
+            }));
+        }
         let folder = self.folder.as_ref().filter(|_| !*is_closed).ok_or_else(removed)?;
         folder.io.create_dir(&folder.path)?;
         let number = {
@@ -212,6 +225,31 @@ impl TableStore {
         let free =
             self.folder.as_ref().filter(|_| self.uses_files()).and_then(|folder| folder.io.free(&folder.path).ok());
         free.is_none_or(|free| free > bytes)
+    }
+}
+
+/// A file that nothing finds after a crash, so it needs no sync.
+struct UnnamedFile(std::fs::File);
+
+impl File for UnnamedFile {
+    fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<()> {
+        self.0.read_exact_at(buf, at)
+    }
+
+    fn write_at(&self, buf: &[u8], at: u64) -> io::Result<()> {
+        self.0.write_all_at(buf, at)
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.0.set_len(len)
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.0.metadata()?.len())
     }
 }
 

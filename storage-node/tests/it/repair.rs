@@ -52,20 +52,21 @@ pub(crate) fn objects(dir: &Path) -> Vec<PathBuf> {
 async fn restorable(dir: &Path) -> Option<Streams> {
     let store = restore::open(&url(dir), &LocationOptions::default()).await.ok()?;
     let backup = Backup::read(&store, restore::owner(&*store).await.ok()??, None).await.ok()?;
-    let all = backup.groups.values().flat_map(|group| group.streams.values());
+    let all = backup.all().map(|stream| stream.expect("read").1);
     let mut streams: Streams = all.map(|stream| (stream.key().clone(), Vec::new())).collect();
     let (mut scans, mut tracker, mut is_whole) = (Scan::all(&store, &backup), Tracker::default(), true);
     while let Some(scan) = scans.next().await {
         let Scan { group, pieces, damages, .. } = scan.ok()?;
         is_whole &= damages.is_empty();
-        for piece in pieces.into_iter().filter_map(|piece| tracker.take(&backup, group, piece)) {
-            let stream = &backup.groups[&group].streams[&piece.stream];
+        for (piece, stream) in
+            pieces.into_iter().filter_map(|piece| tracker.take(&backup, group, piece).expect("taken"))
+        {
             let trimmed = stream.start().0.saturating_sub(piece.start.0) as usize;
             let bytes = piece.records.iter().flat_map(|record| record.data.iter().copied());
             streams.get_mut(stream.key())?.extend(bytes.skip(trimmed));
         }
     }
-    (is_whole && backup.damages.is_empty() && tracker.finish(&backup).is_empty()).then_some(streams)
+    (is_whole && backup.damages.is_empty() && tracker.finish(&backup).expect("finished").is_empty()).then_some(streams)
 }
 
 pub(crate) async fn await_backup(dir: &Path, streams: &Streams, what: &str) {

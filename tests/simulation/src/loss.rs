@@ -261,7 +261,7 @@ impl Job {
         if cluster.feature_level < FeatureLevel::FIRST {
             return Err("the node knows no feature level".to_owned());
         }
-        let mut plan = restore::Plan::new(&backup, &BTreeSet::new(), &cluster);
+        let mut plan = restore::Plan::new(&backup, &BTreeSet::new(), &cluster).map_err(|error| error.to_string())?;
         plan.renumber();
         plan.skipped.iter().for_each(|out| LogGuide.progress(&format!("left out: {out:?}")));
         let restore = Restore { guide: &LogGuide, node, from: &from, backup: &backup, plan: &plan };

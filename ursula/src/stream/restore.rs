@@ -106,7 +106,7 @@ fn taken(name: &str) -> Failure {
 /// Creates, fills and closes the copies. They get the order by activity that their sources had.
 async fn copy(found: &Found, extraction: Extraction<'_>, targets: &mut [Target<'_>]) -> Result<(), Failure> {
     // A snapshot is published as soon as the records reach it, before a fold can publish a later one.
-    let ((snapshots, uploads), spool) = (extraction.snapshots(), &mut Spool::new());
+    let ((snapshots, uploads), spool) = (extraction.snapshots()?, &mut Spool::new());
     let mut places = vec![Vec::new(); snapshots.len()];
     uploads.read(&found.store, async |index, bytes| spool.put(&bytes).map(|place| places[index].push(place))).await?;
     for ((index, info), places) in snapshots.into_iter().zip(places) {

@@ -308,7 +308,7 @@ fn imports_the_source_of_a_trimmed_fork() {
     for (number, image) in new.iter_mut().enumerate() {
         image.relocate(StreamId(100 + number as u64), 1);
     }
-    new[0].set_forks([(StreamId(101), &old[1])].into_iter());
+    new[0].set_forks([(StreamId(101), old[1].clone())].into_iter());
     new[1].set_source(StreamId(100));
     let mut world = World::new();
     assert!(matches!(

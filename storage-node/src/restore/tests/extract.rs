@@ -34,6 +34,6 @@ async fn missing_bytes_and_sources_are_errors() {
     let mut backup = Backup::read(&old.store, OLD, None).await.expect("it is whole");
     backup.groups.values_mut().for_each(|cut| cut.history.objects.retain(|object| object.head.id.first > 2));
     assert!(matches!(extracted(&old, &backup, "a").await, Err(ExtractError::Missing(stream)) if stream == key("a")));
-    backup.groups.values_mut().for_each(|cut| cut.streams.retain(|_, image| *image.key() != key("a")));
+    backup.forget(&key("a"));
     assert!(matches!(extracted(&old, &backup, "fork-a").await, Err(ExtractError::Source(..))));
 }

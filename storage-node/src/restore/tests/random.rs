@@ -75,7 +75,7 @@ impl Walk {
     async fn restore(&mut self) {
         let backup = Backup::read(&self.old.store, self.old.cluster, None).await.expect("it is read");
         let cluster = ClusterId(self.old.cluster.0 * 1000 + u128::from(self.seed));
-        let mut plan = Plan::new(&backup, &BTreeSet::new(), &Cluster { id: cluster, ..target() });
+        let mut plan = Plan::new(&backup, &BTreeSet::new(), &Cluster { id: cluster, ..target() }).expect("a plan");
         plan.renumber();
         let (store, state, _) = restored_by(&self.old, &backup, plan).await;
         let state = State::decode(state.encode().into()).expect("a checkpoint");

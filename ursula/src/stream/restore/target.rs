@@ -45,7 +45,7 @@ pub(super) struct Target<'a> {
 
 impl<'a> Target<'a> {
     pub(super) fn new(client: &'a Client, extraction: &Extraction<'_>, index: usize, name: &str) -> Target<'a> {
-        let stream = extraction.streams()[index];
+        let stream = &extraction.streams()[index];
         let stored = stream.content_type().as_str();
         let (plain, fold) = stored.rsplit_once(CHOICE).map_or((stored, None), |(plain, fold)| (plain, Some(fold)));
         Target {

@@ -270,7 +270,7 @@ fn renamed(old: &[StreamMetadata], slots: &SlotTable) -> (Ids, BTreeMap<GroupId,
         let is_fork = |fork: &&StreamMetadata| {
             fork.fork().is_some_and(|link| (&link.source, link.source_id) == (image.key(), image.id()))
         };
-        new.set_forks(old.iter().filter(is_fork).map(|fork| (id(fork), fork)));
+        new.set_forks(old.iter().filter(is_fork).map(|fork| (id(fork), fork.clone())));
         new.relocate(id(image), 0);
         groups.entry(slots.group_of(image.key())).or_default().push(new);
     }
