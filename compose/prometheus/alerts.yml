@@ -155,6 +155,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} needs {{ $value | humanizeDuration }} to sync its log"
           runbook_url: docs/runbook.md#logslow
+      - alert: TablesFailing
+        expr: increase(ursula_node_table_failures_total[1m]) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot read or write its tables of streams"
+          runbook_url: docs/runbook.md#tablesfailing
 
   - name: object store
     rules:

@@ -314,6 +314,21 @@ tests:
               summary: o needs 1m 10s to sync its log
               runbook_url: docs/runbook.md#logslow
 
+  - name: TablesFailing for failures that go on
+    interval: 5s
+    input_series:
+      - { series: 'ursula_node_table_failures_total{job="storage-nodes", instance="n"}', values: "0+2x90" }
+      - { series: 'ursula_node_table_failures_total{job="storage-nodes", instance="m"}', values: "0+2x10 20x80" }
+    alert_rule_test:
+      - { alertname: TablesFailing, eval_time: 4m }
+      - alertname: TablesFailing
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: storage-nodes, instance: n }
+            exp_annotations:
+              summary: n cannot read or write its tables of streams
+              runbook_url: docs/runbook.md#tablesfailing
+
   - name: BackupDamaged only if no repair follows
     interval: 5s
     input_series:
