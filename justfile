@@ -79,7 +79,7 @@ bench-peers *flags:
 bench-against revision *flags:
     python3 bench/peers --against {{ revision }} {{ flags }}
 
-# Run a script in bench/ with a release build: access, costs, finding, fold_costs, scrapes, subscriptions, tenants or times
+# Run a script in bench/ with a release build: access, costs, finding, fold_costs, runs, scrapes, subscriptions, tenants or times
 measure script *flags:
     cargo build --release -p ursula
     python3 -B bench/{{ script }}.py {{ flags }}
