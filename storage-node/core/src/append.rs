@@ -7,6 +7,7 @@ use ursula_common::{Error, Millis, Offset};
 use crate::retained::Retained;
 use crate::state::Bucket;
 use crate::stream::{Presence, ProducerState, RareState, Stream};
+use crate::streams::PRODUCER_BYTES;
 use crate::{Effect, State, StreamEvent, producers, trim};
 
 /// Appends, closes, or both.
@@ -52,7 +53,11 @@ fn try_append(state: &mut State, append: Append, is_first: bool, effects: &mut V
         stream.appended = state.last_stamp.advance(now);
     }
     let producer = append.producer.as_ref().map(|producer| (producer.epoch, producer.seq));
+    let mut added_bytes = 0;
     if let (Some(slot), Some(producer)) = (slot, &append.producer) {
+        if !matches!(slot, ProducerSlot::Replace(_)) {
+            added_bytes = PRODUCER_BYTES + producer.id.len();
+        }
         commit_producer(stream.rare_mut(), slot, producer, now);
     }
     if !append.body.is_empty() {
@@ -70,6 +75,7 @@ fn try_append(state: &mut State, append: Append, is_first: bool, effects: &mut V
         effects.extend(Effect::event(&append.key, id, StreamEvent::Closed(tail)));
         effects.push(Effect::Closed { stream: id });
     }
+    state.streams.changed.bytes += added_bytes;
     if is_retained {
         trim::apply_retention(state, &append.key, at, effects);
     }

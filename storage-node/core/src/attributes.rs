@@ -17,8 +17,10 @@ pub(crate) fn patch(state: &mut State, change: &PatchAttributes, effects: &mut V
     let tag = after.tag();
     stream.touched = now;
     if after != before {
+        let added_bytes = after.as_str().len().saturating_sub(before.as_str().len());
         stream.set_attributes(Some(after));
         effects.extend(Effect::event(key, stream.id, StreamEvent::Attributes));
+        state.streams.changed.bytes += added_bytes;
         state.mark_changed(key);
     }
     Ok(Reply::AttributesPatched(tag))

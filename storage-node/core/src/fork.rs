@@ -14,6 +14,7 @@ use ursula_common::{BucketName, Error, Former, InternalKind, Offset, SagaId, Str
 
 use crate::saga::{ForkSaga, Saga};
 use crate::stream::{ForkId, ForkStart, Presence, Stream};
+use crate::streams::FORK_BYTES;
 use crate::{Effect, State, create, trim};
 
 /// Largest number of released references to remember.
@@ -44,6 +45,7 @@ pub(crate) fn acquire(state: &mut State, acquire: AcquireFork, effects: &mut Vec
     }
     stream.add_fork(id.clone(), start);
     let point = point(stream, start);
+    state.streams.changed.bytes += FORK_BYTES;
     if source.name.is_kept() {
         state.kept.sources.insert(id, source.clone());
     }

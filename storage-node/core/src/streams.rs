@@ -16,6 +16,10 @@ use crate::stream::{Presence, Stream};
 pub(crate) use reader::{Reader, Reading, damaged};
 pub(crate) use walk::{Walk, later, merged};
 
+/// Estimates of the memory of a producer without its id, and of the reference of a fork.
+pub(crate) const PRODUCER_BYTES: usize = 80;
+pub(crate) const FORK_BYTES: usize = 160;
+
 /// What a name stands for. `None` is known to be no stream.
 pub(crate) type Slot = Option<Arc<Stream>>;
 
@@ -37,7 +41,7 @@ pub(crate) struct Streams {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Layer {
     buckets: BTreeMap<BucketName, SharedMap<StreamName, Slot>>,
-    /// An estimate of their memory when they were added.
+    /// An estimate of their memory. Commands that let a stream grow add to it, and nothing is subtracted.
     pub(crate) bytes: usize,
 }
 
@@ -156,6 +160,9 @@ impl Streams {
 fn weight(name: &StreamName, stream: Option<&Stream>) -> usize {
     let Some(stream) = stream else { return 64 + name.as_str().len() };
     let attributes = stream.attributes().map_or(0, |attributes| attributes.as_str().len());
-    let rare = stream.rare.as_ref().map_or(0, |rare| 320 + 80 * rare.producers.len() + 160 * rare.forks.len());
+    let rare = stream.rare.as_ref().map_or(0, |rare| {
+        let producers: usize = rare.producers.iter().map(|producer| PRODUCER_BYTES + producer.id.len()).sum();
+        320 + producers + FORK_BYTES * rare.forks.len()
+    });
     320 + rare + attributes + name.as_str().len() * (1 + ATTRIBUTE_TERMS_MAX.min(attributes / 32))
 }

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use ursula_common::verb::{Append, Create, Lifetime, Op};
-use ursula_common::{Attributes, GroupId, Millis};
+use ursula_common::verb::{Append, Create, Lifetime, Op, PatchAttributes};
+use ursula_common::{AttributePatch, Attributes, GroupId, Millis};
 
 use super::replica::{ModelTables, entries, flushed};
 use super::world::{append, by, create, delete, key};
@@ -41,6 +41,23 @@ fn a_stream_that_is_not_loaded_never_counts_as_absent() {
     let mut state = stored([create("old")]);
     state.forbid_reads();
     drop(state.info(&key("old"), Millis(0)));
+}
+
+#[test]
+fn a_changed_stream_that_grows_counts_for_the_next_flush() {
+    let mut state = stored([create("old")]);
+    state.apply(command(2000, Op::Append(append("old", "x"))), &mut Vec::new());
+    let mut added_by = |op| {
+        let before = state.memory().changed;
+        state.apply(command(2000, op), &mut Vec::new());
+        state.memory().changed - before
+    };
+    let id = "p".repeat(200);
+    let produce = |seq| Op::Append(Append { producer: by(&id, 0, seq), ..append("old", "x") });
+    assert!(added_by(produce(0)) > id.len());
+    assert_eq!(added_by(produce(1)), 0, "the producer is known");
+    let patch = AttributePatch::parse(format!(r#"{{"note":"{}"}}"#, "x".repeat(3000)).as_bytes()).expect("a patch");
+    assert!(added_by(Op::PatchAttributes(PatchAttributes { key: key("old"), patch, expected_tag: None })) > 3000);
 }
 
 #[test]
