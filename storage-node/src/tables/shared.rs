@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use metrics::{Counter, Gauge};
+use parking_lot::Mutex;
 use quick_cache::sync::{Cache, DefaultLifecycle};
 use quick_cache::{OptionsBuilder, Weighter};
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -46,6 +47,8 @@ pub(crate) struct SharedTables {
     /// The hasher has no random key, so that a simulation can be repeated.
     blocks: Cache<Key, Bytes, Weights, BuildHasherDefault<DefaultHasher>>,
     next_table: AtomicU64,
+    /// Held while the folder of all tables is created, so that no group uses it before it is durable.
+    pub(super) creating_folder: Mutex<()>,
     small_merges: Semaphore,
     large_merges: Semaphore,
     pub(crate) metrics: Option<TableMetrics>,
@@ -79,6 +82,7 @@ impl SharedTables {
             group_budget_bytes: (part / groups.max(1) as usize).max(sizes.changed_bytes_min),
             blocks: Cache::with_options(options, Weights, BuildHasherDefault::default(), DefaultLifecycle::default()),
             next_table: AtomicU64::new(0),
+            creating_folder: Mutex::default(),
             small_merges: Semaphore::new(SMALL_MERGES_MAX),
             large_merges: Semaphore::new(LARGE_MERGES_MAX),
             metrics: registry.map(TableMetrics::register),

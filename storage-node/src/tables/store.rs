@@ -161,7 +161,10 @@ impl TableStore {
             }));
         }
         let folder = self.folder.as_ref().filter(|_| !*is_closed).ok_or_else(removed)?;
-        folder.io.create_dir(&folder.path)?;
+        {
+            let _creating = self.shared.creating_folder.lock();
+            folder.io.create_dir(&folder.path)?;
+        }
         let number = {
             let mut files = self.files.lock();
             files.last += 1;
