@@ -22,7 +22,12 @@ const LARGE_APPENDS: usize = 3;
 const STREAMS: usize = 20;
 
 /// Data directories of earlier builds, and the check of their content.
-const RECORDED: [(&str, Check); 2] = [("directory-1", check), ("directory-480765f", check_all)];
+const RECORDED: [(&str, Check); 4] = [
+    ("directory-1", check),
+    ("directory-480765f", check_all),
+    ("directory-8e8f8869", check_all),
+    ("directory-41250c2a", check_all),
+];
 
 type Check = fn(&Server, usize);
 
