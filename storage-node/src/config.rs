@@ -105,7 +105,7 @@ cluster_settings! {
     }
 
     "Object store" {
-        /// Object store for the history of streams: s3://BUCKET, s3://BUCKET/PREFIX or none; for a single process also
+        /// Object store for the history of streams: s3://BUCKET, s3://BUCKET/PREFIX or none; for `ursula dev` also
         /// file:///DIRECTORY or local.
         ///
         /// The same for all nodes of a cluster, and for no other cluster. `local` is the folder `store` of `data_dir`. Needs
