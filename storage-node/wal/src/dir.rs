@@ -52,6 +52,8 @@ pub(crate) struct Shared {
     pub(crate) pool: Mutex<Pool>,
     pub(crate) files: Mutex<OpenFiles<Arc<dyn File>>>,
     pub(crate) claims: Mutex<BTreeMap<GroupId, Claim>>,
+    /// Held from the choice of a name for an index file until the file has it.
+    pub(crate) writing_index: Mutex<()>,
     /// Held while files of complete segments are removed, summarized or redacted.
     pub(crate) maintenance: Mutex<()>,
     pub(crate) lock: Mutex<Option<Box<dyn Lock>>>,

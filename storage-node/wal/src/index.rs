@@ -88,12 +88,13 @@ impl LogDir {
     }
 
     /// Writes a file of the index of a segment, in addition to existing ones. Returns the references to its
-    /// rows; blocks. Calls for one segment must not overlap.
+    /// rows; blocks. Calls take turns: each snapshot that is being installed indexes its own records of a segment.
     ///
     /// # Errors
     /// If the file cannot be written. Nothing refers to it then, and the call may be repeated.
     pub fn write_index(&self, segment: SegmentId, rows: &[NewRow]) -> io::Result<Vec<RowRef>> {
         let bytes = format::encode(segment, rows);
+        let _writing = self.shared.writing_index.lock();
         let part = self.free_part(segment)?;
         // A half-written part would look like a damaged one, and keep its segment from being purged.
         self.shared.write_whole(&segment::index_name(segment, part), &bytes)?;

@@ -198,6 +198,7 @@ pub(crate) fn load(
         files: Mutex::default(),
         maintenance: Mutex::default(),
         claims: Mutex::new(claims),
+        writing_index: Mutex::default(),
         lock: Mutex::new(lock),
     };
     Ok((shared, recovered))

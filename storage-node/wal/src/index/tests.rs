@@ -205,3 +205,17 @@ fn reads_an_index_without_times() {
     let new = format::encode(segment, &rows()[1..]);
     assert_eq!(new[32..bytes.len()], bytes[32..]);
 }
+
+#[test]
+fn simultaneous_indexes_of_one_segment_get_files_of_their_own() {
+    let (_io, log, ..) = log();
+    let segment = log.segments()[0].0;
+    let write_all = |stream: StreamId| {
+        for _ in 0..15 {
+            let row = NewRow { group: GROUP, stream, prev: None, extents: extents(0, 1) };
+            let written = log.write_index(segment, &[row]).expect("an index");
+            log.index_row(written[0], GROUP, stream).expect("its own row").expect("a segment");
+        }
+    };
+    std::thread::scope(|scope| (0..4).for_each(|stream| drop(scope.spawn(move || write_all(StreamId(stream))))));
+}
