@@ -302,7 +302,8 @@ fn nothing_stays_on_nodes_without_a_store() {
     let first = format!("/shop/__ds/erasures/{}", first["id"].as_str().expect("an id"));
     eventually("the end of the erasure", || is_done(&mut http, &first).then_some(()));
     for folder in places.chunks(1) {
-        assert!([NAME, CONTENT].iter().all(|text| !tables_with(text, folder).is_empty()), "{folder:?} has it");
+        let has_both = || [NAME, CONTENT].iter().all(|text| !tables_with(text, folder).is_empty());
+        eventually("tables with her name and her attributes", || has_both().then_some(()));
     }
 
     let refused = http.request("POST", &ERASE.replace("&forks=true", ""), &[], "");

@@ -94,9 +94,11 @@ fn runs_that_are_not_in_memory_work_like_all_others() {
         let is_all = sum(&cluster, "ursula_node_streams") > RUNS as f64;
         (is_all && bytes[0] <= 2.0 * CHANGED_BYTES && bytes[1] <= 20.0 * CHANGED_BYTES).then_some(())
     });
-    let keys: Vec<u8> =
-        files(&cluster, 1, "tables").iter().flat_map(fs::read).flat_map(|table| with_whole_keys(&table)).collect();
-    assert!(String::from_utf8_lossy(&keys).contains("nshop\0run/1234"), "tables have the documented format");
+    // A merge may replace a file between the list and the read.
+    eventually("a table with the documented format", || {
+        let mut tables = files(&cluster, 1, "tables").into_iter().flat_map(fs::read);
+        tables.any(|table| String::from_utf8_lossy(&with_whole_keys(&table)).contains("nshop\0run/1234")).then_some(())
+    });
     crash(&mut cluster);
     assert_runs(&mut http);
     assert!(sum(&cluster, "ursula_node_table_reads_total") > 0.0);
@@ -142,7 +144,6 @@ fn a_replica_with_a_damaged_or_missing_table_gets_the_tables_of_another_one() {
             (Metrics::fetch(metrics).value("ursula_node_streams") >= RUNS as f64).then_some(())
         });
     };
-    // A merge that is still running would replace a table that it has read before.
     cluster.kill(Member::Node(2));
     files(&cluster, 2, "tables")
         .iter()

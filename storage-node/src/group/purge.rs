@@ -93,8 +93,8 @@ impl Group {
         released >= purge && self.state.borrow().record_index().is_none_or(|index| index.restored(self.id) == restored)
     }
 
-    /// Writes a checkpoint, rewrites the tables, and purges the entries in the sealed segments before `before`. Returns the bytes of streams that
-    /// the replica still needs there; `None` if it was not prepared, or has stopped.
+    /// Writes a checkpoint, rewrites the tables, and purges the entries in the sealed segments before `before`. Returns the bytes of
+    /// streams that the replica still needs there; `None` if it was not prepared, or has stopped.
     pub(crate) async fn release_log(&self, purge: Millis, before: SegmentId) -> Option<Needed> {
         let index = self.state.borrow().record_index().cloned().filter(|_| self.purge.prepared.get() == purge)?;
         let last = SegmentId(before.0.saturating_sub(1));
