@@ -153,6 +153,12 @@ fn all_pages(state: &State, mut query: FindQuery) -> Vec<String> {
     }
 }
 
+/// The first page of the latest streams with a prefix.
+fn recent(prefix: &str, limit: usize) -> FindQuery {
+    let selection = Selection::new(bucket("default"), vec![Part::prefix(prefix)]);
+    FindQuery { selection, conditions: Vec::new(), order: ListOrder::Recent, after: None, since: Millis(0), limit }
+}
+
 #[test]
 fn lists_match_the_model() {
     run_walks(10_000, |seed| {
@@ -191,15 +197,7 @@ fn streams_with_equal_stamps_are_listed_by_name() {
     state.next_stream = earlier.next_stream;
     state.apply(Command { at: Millis(5), origin: None, op: Op::Append(append("31", "x")) }, &mut Vec::new());
     state.check();
-    let selection = Selection::new(bucket("default"), vec![Part::prefix("")]);
-    let query = FindQuery {
-        selection,
-        conditions: Vec::new(),
-        order: ListOrder::Recent,
-        after: None,
-        since: Millis(0),
-        limit: 3,
-    };
+    let query = recent("", 3);
     assert_eq!(all_pages(&state, query), [&names[21..22], &names[..21], &names[22..]].concat());
 }
 
@@ -209,15 +207,7 @@ fn a_list_has_only_the_stamps_of_its_selection() {
     let mut stamps_after = |at: u64, op: Op| {
         state.apply(Command { at: Millis(at), origin: None, op }, &mut Vec::new());
         ["own/", "none/"].map(|prefix| {
-            let selection = Selection::new(bucket("default"), vec![Part::prefix(prefix)]);
-            let query = FindQuery {
-                selection,
-                conditions: Vec::new(),
-                order: ListOrder::Recent,
-                after: None,
-                since: Millis(0),
-                limit: 1,
-            };
+            let query = recent(prefix, 1);
             state.find(&query, Millis(at)).expect("a list").last_stamp.time().0
         })
     };
