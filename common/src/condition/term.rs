@@ -13,32 +13,48 @@ use crate::{Attributes, json};
 impl Condition {
     /// The term that all attributes have which meet the condition. `None` unless it is an equality of a top-level member.
     pub fn term(&self) -> Option<u64> {
+        self.equality().map(|(key, operand)| term(key, operand.as_bytes()))
+    }
+
+    /// What an index would answer for attributes that it does not have yet: `false` only if they lack the [term](Condition::term).
+    pub fn may_match(&self, attributes: &str) -> bool {
+        let Some((key, operand)) = self.equality() else { return true };
+        // Only numbers and escapes have several spellings.
+        if Decimal::parse(operand.as_bytes()).is_none() && !attributes.contains('\\') {
+            return attributes.contains(operand);
+        }
+        terms(attributes).is_none_or(|terms| terms.contains(&term(key, operand.as_bytes())))
+    }
+
+    /// The key and the operand.
+    fn equality(&self) -> Option<(&str, &str)> {
         let ([key], Some(comparison), false) = (&self.path[..], &self.comparison, self.is_negated) else { return None };
-        (comparison.accepted == [Ordering::Equal]).then(|| term(key, comparison.operand.as_bytes()))
+        (comparison.accepted == [Ordering::Equal]).then_some((key, &comparison.operand))
     }
 }
 
 impl Attributes {
     /// The terms of the top-level members, and of the elements of those that are arrays. `None` if they are more than `count_max`.
     pub fn terms(&self, count_max: usize) -> Option<Vec<u64>> {
-        let mut terms = Vec::new();
-        for (key, value) in serde_json::from_str::<BTreeMap<String, &RawValue>>(self.as_str()).ok()? {
-            let values =
-                if value.get().starts_with('[') { serde_json::from_str(value.get()).ok()? } else { vec![value] };
-            for value in values.into_iter().map(|value| value.get().as_bytes()) {
-                match value.first() {
-                    Some(b'[' | b'{') => {}
-                    Some(b'"') => {
-                        terms.push(term(&key, &json::unescaped_beyond(json::inside(value, b'"'), value.len())))
-                    }
-                    _ => terms.push(term(&key, value)),
-                }
+        terms(self.as_str()).filter(|terms| terms.len() <= count_max)
+    }
+}
+
+fn terms(attributes: &str) -> Option<Vec<u64>> {
+    let mut terms = Vec::new();
+    for (key, value) in serde_json::from_str::<BTreeMap<String, &RawValue>>(attributes).ok()? {
+        let values = if value.get().starts_with('[') { serde_json::from_str(value.get()).ok()? } else { vec![value] };
+        for value in values.into_iter().map(|value| value.get().as_bytes()) {
+            match value.first() {
+                Some(b'[' | b'{') => {}
+                Some(b'"') => terms.push(term(&key, &json::unescaped_beyond(json::inside(value, b'"'), value.len()))),
+                _ => terms.push(term(&key, value)),
             }
         }
-        terms.sort_unstable();
-        terms.dedup();
-        (terms.len() <= count_max).then_some(terms)
     }
+    terms.sort_unstable();
+    terms.dedup();
+    Some(terms)
 }
 
 /// An unquoted operand means a text and a number. So a text that looks like a number has the term of that number.

@@ -47,23 +47,20 @@ impl State {
         self.check_open()?;
         let (selection, streams) = (&query.selection, self.streams_of(query.selection.bucket())?);
         let all = Latest { streams, selection, after: None };
-        let terms: Vec<u64> = query.conditions.iter().filter_map(Condition::term).collect();
         let last_stamp = match query.order {
             // Clients get this stamp in their cursor, so it is that of the streams that they may see. Any later one is greater all the
             // same.
-            ListOrder::Recent | ListOrder::MovedSince(_) => {
-                all.places(&[]).next().map_or(Stamp(0), |(stamp, _)| stamp.0)
-            }
+            ListOrder::Recent | ListOrder::MovedSince(_) => all.last_stamp().unwrap_or(Stamp(0)),
             ListOrder::Name | ListOrder::Folders(_) => Stamp(0),
         };
         let part = ListPart { last_stamp, ..ListPart::default() };
         let mut finder = Finder { query, streams, now: self.now.max(now), work: 0, last: None, part };
         let is_complete = match query.order {
             ListOrder::MovedSince(since) if since >= last_stamp => true,
-            ListOrder::Recent => finder.look_at_latest(&terms),
+            ListOrder::Recent => finder.look_at_latest(),
             ListOrder::MovedSince(_) => selection.parts().iter().all(|part| finder.walk(part, None)),
             ListOrder::Name | ListOrder::Folders(_) => {
-                let candidates = all.names_with(&terms);
+                let candidates = all.names_with(&query.conditions);
                 selection.parts().iter().all(|part| finder.walk(part, candidates.as_ref()))
             }
         };
@@ -85,10 +82,11 @@ struct Finder<'a> {
 
 impl<'a> Finder<'a> {
     /// Looks at the streams by their last appends. Returns `false` if the answer is full before their end.
-    fn look_at_latest(&mut self, terms: &[u64]) -> bool {
-        let (FindQuery { selection, after, since, .. }, streams) = (self.query, self.streams);
+    fn look_at_latest(&mut self) -> bool {
+        let (FindQuery { selection, conditions, after, since, .. }, streams) = (self.query, self.streams);
         let after = after.as_ref().map(|after| (after.stamp.0, after.name.as_str()));
-        let new = Latest { streams, selection, after }.places(terms).take_while(|(stamp, _)| stamp.0.time() >= *since);
+        let new =
+            Latest { streams, selection, after }.places(conditions).take_while(|(stamp, _)| stamp.0.time() >= *since);
         // Each stream with this stamp or a greater one is among the new ones.
         let first_new = (Stamp::at(*since), "\u{10ffff}");
         let after = Some(after.filter(|(stamp, _)| *stamp < first_new.0).unwrap_or(first_new));

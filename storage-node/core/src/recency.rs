@@ -6,7 +6,7 @@ use std::collections::{BTreeSet, BinaryHeap};
 use std::ops::Bound::{self, Unbounded};
 
 use ursula_common::selection::Part;
-use ursula_common::{BucketName, Millis, Selection, Stamp, StreamName};
+use ursula_common::{Attributes, BucketName, Condition, Millis, Selection, Stamp, StreamName};
 
 use crate::entries::{self, Term};
 use crate::stream::{Presence, Stream};
@@ -37,41 +37,56 @@ pub(crate) struct Latest<'a> {
 }
 
 impl<'a> Latest<'a> {
-    /// The selected live streams of clients. Leaves out some that lack one of these terms of attributes.
-    pub(crate) fn places(self, attributes: &[u64]) -> Places<'a> {
+    /// The selected live streams of clients. Leaves out some whose attributes do not meet these conditions.
+    pub(crate) fn places(self, conditions: &[Condition]) -> Places<'a> {
         let mut sources = vec![self.selected()];
-        sources.extend(attributes.iter().map(|term| self.with_attribute(*term)));
+        sources.extend(self.indexed(conditions));
         let stored = if sources.len() == 1 { sources.remove(0) } else { rarest(sources) };
-        union(self.changed(|_| true), self.unchanged(stored))
+        union(in_order(self.changed_with(conditions)), self.unchanged(stored))
+    }
+
+    /// The stamp of the first of all [places](Latest::places).
+    pub(crate) fn last_stamp(self) -> Option<Stamp> {
+        let stored = self.unchanged(self.selected()).next().map(|(stamp, _)| stamp.0);
+        self.changed().map(|(_, stream)| stream.appended).chain(stored).max()
     }
 
     /// The forks among the selected live streams.
     pub(crate) fn forks(self) -> Places<'a> {
-        union(self.changed(|stream| stream.fork().is_some()), self.unchanged(self.postings(Term::Fork)))
+        let changed = self.changed().filter(|(_, stream)| stream.fork().is_some());
+        union(in_order(changed), self.unchanged(self.postings(Term::Fork)))
     }
 
-    /// The names of all streams that may have one of these terms of attributes, in order. `None` if each is frequent.
-    pub(crate) fn names_with(self, attributes: &[u64]) -> Option<BTreeSet<StreamName>> {
+    /// The names of all streams that may meet these conditions, in order. `None` unless the term of one is rare.
+    pub(crate) fn names_with(self, conditions: &[Condition]) -> Option<BTreeSet<StreamName>> {
         self.streams.reader.tables()?;
-        let stored: Vec<Place> =
-            rarest(attributes.iter().map(|term| self.with_attribute(*term)).collect()).take(RARE_MAX + 1).collect();
-        let is_rare = !attributes.is_empty() && stored.len() <= RARE_MAX;
-        is_rare.then(|| stored.into_iter().chain(self.changed(|_| true)).map(|(_, name)| name).collect())
+        let sources = Some(self.indexed(conditions)).filter(|sources| !sources.is_empty())?;
+        let stored: Vec<Place> = rarest(sources).take(RARE_MAX + 1).collect();
+        let is_rare = stored.len() <= RARE_MAX;
+        let changed = self.changed_with(conditions).map(|(name, _)| name.clone());
+        is_rare.then(|| stored.into_iter().map(|(_, name)| name).chain(changed).collect())
     }
 
-    fn with_attribute(self, term: u64) -> Places<'a> {
-        union(self.postings(Term::Attribute(term)), self.postings(Term::ManyAttributes))
+    /// The candidates in tables for each condition that has a term.
+    fn indexed(self, conditions: &[Condition]) -> Vec<Places<'a>> {
+        let places = |term| union(self.postings(Term::Attribute(term)), self.postings(Term::ManyAttributes));
+        conditions.iter().filter_map(Condition::term).map(places).collect()
     }
 
-    fn changed(self, is_wanted: fn(&Stream) -> bool) -> Places<'a> {
-        let changed = self.selection.parts().iter().flat_map(|part| {
+    fn changed(self) -> impl Iterator<Item = (&'a StreamName, &'a Stream)> {
+        let changed = self.selection.parts().iter().flat_map(move |part| {
             let names = self.streams.changed_in(self.selection.bucket(), &part.text, Unbounded);
             names.take_while(|(name, _)| part.contains(name.as_str()))
         });
-        let wanted = changed
-            .filter_map(|(name, stream)| Some((stream.filter(|it| is_wanted(it) && self.is_listed(name, it))?, name)));
-        let mut heap: BinaryHeap<_> = wanted.map(|(stream, name)| (stream.appended, Reverse(name))).collect();
-        Box::new(std::iter::from_fn(move || heap.pop().map(|(stamp, Reverse(name))| (Reverse(stamp), name.clone()))))
+        changed.filter_map(move |(name, stream)| Some((name, stream.filter(|stream| self.is_listed(name, stream))?)))
+    }
+
+    /// Memory has no index. But a list that had to look at all changed streams would need many answers, and each sorts them again.
+    fn changed_with(self, conditions: &[Condition]) -> impl Iterator<Item = (&'a StreamName, &'a Stream)> {
+        self.changed().filter(|(_, stream)| {
+            let attributes = || stream.attributes().map_or(Attributes::NONE, Attributes::as_str);
+            conditions.iter().all(|condition| condition.may_match(attributes()))
+        })
     }
 
     fn is_listed(self, name: &StreamName, stream: &Stream) -> bool {
@@ -158,6 +173,12 @@ impl Streams {
         let names = merged(changed, self.reader.scan(&prefix, &start, Millis(0), decode)).map(|(name, ())| name);
         Box::new(names.take_while(|name| part.contains(name.as_str())).filter_map(|name| self.named(bucket, name)))
     }
+}
+
+/// Sorts only as far as the caller reads.
+fn in_order<'a>(streams: impl Iterator<Item = (&'a StreamName, &'a Stream)>) -> Places<'a> {
+    let mut heap: BinaryHeap<_> = streams.map(|(name, stream)| (stream.appended, Reverse(name))).collect();
+    Box::new(std::iter::from_fn(move || heap.pop().map(|(stamp, Reverse(name))| (Reverse(stamp), name.clone()))))
 }
 
 fn union<'a>(one: Places<'a>, other: Places<'a>) -> Places<'a> {
