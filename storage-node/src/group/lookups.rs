@@ -13,6 +13,8 @@ use super::Group;
 /// Reads of named streams, and lists, that a group runs at the same time. Others wait.
 const LOADS_MAX: usize = 16;
 const LISTS_MAX: usize = 2;
+/// A query may look at all changed streams. Up to this size that takes about a millisecond.
+const ON_CORE_BYTES_MAX: usize = 1 << 20;
 
 /// The turns of the requests of clients that read tables.
 pub(super) struct Turns {
@@ -99,7 +101,7 @@ impl Group {
     ) -> io::Result<T> {
         let (streams, background) = {
             let state = self.state.borrow();
-            if !state.streams().needs_tables() {
+            if !state.streams().needs_tables() && state.streams().memory().changed <= ON_CORE_BYTES_MAX {
                 return Ok(query(state.streams()));
             }
             (copy(state.streams()), state.background())
