@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use serde_json::{Value, json};
 use tempfile::TempDir;
 use ursula_tests::{Response, Server};
 
@@ -22,11 +23,12 @@ const LARGE_APPENDS: usize = 3;
 const STREAMS: usize = 20;
 
 /// Data directories of earlier builds, and the check of their content.
-const RECORDED: [(&str, Check); 4] = [
+const RECORDED: [(&str, Check); 5] = [
     ("directory-1", check),
     ("directory-480765f", check_all),
     ("directory-8e8f8869", check_all),
     ("directory-41250c2a", check_all),
+    ("directory-d08a7f4", check_services),
 ];
 
 type Check = fn(&Server, usize);
@@ -178,6 +180,39 @@ fn check_all(server: &Server, visits: usize) {
     assert_eq!(read(server, "/offloaded/one"), "in a pack");
 }
 
+const JOB: &str = "/v1/stream/jobs/1";
+const SUBSCRIPTION: &str = "/v1/stream/__ds/subscriptions/jobs";
+
+/// [`fill_all`], a fold, and a subscription that has handled one of two messages.
+fn fill_services(server: &Server) {
+    fill_all(server);
+    let send = |method, path: &str, headers: &[(&str, &str)], body: &str| {
+        let response = server.request(method, path, headers, body);
+        assert!(response.status < 300, "{path}: {}", response.text());
+        response
+    };
+    send("PUT", "/v1/stream/__ds/folds/usage?prefix=jobs/", &[], "sum /tokens by /model");
+    send("PUT", "/v1/stream/wakes", &[JSON], "");
+    send("PUT", SUBSCRIPTION, &[JSON], r#"{"type":"pull-wake","wake_stream":"wakes","pattern":"jobs/*"}"#);
+    let handled = offset_of(&send("PUT", JOB, &[JSON], r#"{"model":"large","tokens":40}"#));
+    let claim = send("POST", &format!("{SUBSCRIPTION}/claim"), &[JSON], r#"{"worker":"w"}"#);
+    let claim: Value = serde_json::from_slice(&claim.body).expect("JSON");
+    let acks = json!([{ "stream": "jobs/1", "offset": handled }]);
+    let ack = json!({ "wake_id": claim["wake_id"], "generation": claim["generation"], "acks": acks, "done": true });
+    let token = format!("Bearer {}", claim["token"].as_str().expect("a token"));
+    send("POST", &format!("{SUBSCRIPTION}/ack"), &[JSON, ("Authorization", &token)], &ack.to_string());
+    send("POST", JOB, &[JSON], r#"{"model":"large","tokens":2}"#);
+}
+
+/// [`check_all`], and everything that [`fill_services`] created.
+fn check_services(server: &Server, visits: usize) {
+    check_all(server, visits);
+    assert_eq!(server.request("GET", &format!("{JOB}/state"), &[], "").text(), r#"{"large":42}"#);
+    let subscription: Value = serde_json::from_slice(&server.request("GET", SUBSCRIPTION, &[], "").body).expect("JSON");
+    let handled = subscription["streams"][0]["acked_offset"].as_str().expect("an offset");
+    assert_eq!(read_from(server, JOB, format!("offset={handled}")), r#"[{"model":"large","tokens":2}]"#);
+}
+
 #[expect(clippy::disallowed_methods, reason = "compared with the commit times of a server on this machine")]
 fn now_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_millis() as u64
@@ -192,7 +227,7 @@ fn check_since(began: u64, server: &Server, visits: usize) {
     }
     assert_eq!(since("/v1/stream/large"), "");
     let listed = server.request("GET", "/recorded?list&order=recent&prefix=text-", &[], "");
-    let listed: serde_json::Value = serde_json::from_slice(&listed.body).expect("JSON");
+    let listed: Value = serde_json::from_slice(&listed.body).expect("JSON");
     assert_eq!(listed["streams"].as_array().map(Vec::len), Some(STREAMS));
     for stream in listed["streams"].as_array().into_iter().flatten() {
         let last = server.request(
@@ -201,7 +236,7 @@ fn check_since(began: u64, server: &Server, visits: usize) {
             &[],
             "",
         );
-        let last: serde_json::Value = serde_json::from_slice(&last.body).expect("one record");
+        let last: Value = serde_json::from_slice(&last.body).expect("one record");
         assert!(last["time"].is_string() && stream["appended_at"] == last["time"], "{stream} ends with {last}");
     }
 }
@@ -245,7 +280,7 @@ fn record_a_directory() {
     for part in 0..2 {
         let server = serve(&dir, "");
         if part == 0 {
-            fill_all(&server);
+            fill_services(&server);
         }
         check(&server, 0);
         server.gateway().kill();
