@@ -145,11 +145,6 @@ impl Pen {
         let record = self.record();
         let stream = self.stream.clone();
         let (result, acked) = self.take(&mut stream.ledger(), stream.is_gone(), since, record, answer);
-        match answer {
-            Answer::Unknown => count(&shared.counters.unknown, 1),
-            Answer::Refused(reason) if reason != NOT_SENT => count(&shared.counters.refused, 1),
-            _ => {}
-        }
         shared.findings.check(format!("append to {}", stream.path), result);
         acked
     }
@@ -284,14 +279,23 @@ impl Shared {
     async fn step(self: &Arc<Self>, client: &mut Client, index: usize, mut pens: Vec<&mut Pen>, wait_ms: Option<u64>) {
         let sent: Vec<Since> = pens.iter_mut().map(|pen| pen.begin()).collect();
         let answers = if let [pen] = &pens[..] {
-            vec![pen.send(client).await]
+            vec![Some(pen.send(client).await)]
         } else {
             let root = pens[0].stream.path.rsplitn(3, '/').last().expect("a path");
             let lines: Vec<Value> = pens.iter().map(|pen| pen.line(root)).collect();
             let answers = lines::send(client, root, &lines, wait_ms).await;
             answers.iter().for_each(|answer| self.checked.count(if answer.is_some() { "lines" } else { "late_lines" }));
-            answers.into_iter().map(|answer| answer.unwrap_or(Answer::Unknown)).collect()
+            answers
         };
+        // A line that is late for the limit of its own request has not failed, although its outcome is unknown.
+        for answer in answers.iter().flatten() {
+            match answer {
+                Answer::Unknown => count(&self.counters.unknown, 1),
+                Answer::Refused(reason) if reason != NOT_SENT => count(&self.counters.refused, 1),
+                _ => {}
+            }
+        }
+        let answers: Vec<Answer> = answers.into_iter().map(|answer| answer.unwrap_or(Answer::Unknown)).collect();
         let mut failed = None;
         for ((pen, since), answer) in pens.iter_mut().zip(sent).zip(&answers) {
             if pen.end(self, since, answer) {
