@@ -129,11 +129,13 @@ impl<'a> Nemesis<'a> {
     /// Restarts processes that ended, and reports them.
     fn look_after(&mut self, kind: Kind, target: &str) {
         for member in self.cluster.members() {
-            let output = self.cluster.process(member).map(ursula_tests::Process::output).unwrap_or_default();
+            // The output is complete only after the exit.
+            let exit = self.cluster.process(member).and_then(|process| Some((process.try_wait()?, process.output())));
             if !self.cluster.runs(member) {
+                let (status, output) = exit.map(|(status, output)| (status.to_string(), output)).unwrap_or_default();
                 let end: Vec<&str> = output.lines().rev().take(5).collect();
                 if !matches!(kind, Kind::DiskHang | Kind::DisksHang) {
-                    self.complain(kind, target, format!("{member} has ended: {}", end.join(" | ")));
+                    self.complain(kind, target, format!("{member} has ended with {status}: {}", end.join(" | ")));
                 }
                 self.cluster.start_member(member);
             }
