@@ -1,5 +1,5 @@
-"""Measures what finished runs cost: memory, the rate of new runs, pauses, lists, a fold and a restart for one process, and the
-replacement of a node for three. Fails if a response is wrong.
+"""Measures what finished runs cost: memory, the rate of new runs, pauses, lists, a fold, a restart and a purge for one process,
+and the replacement of a node for three. Fails if a response is wrong.
 """
 
 import argparse
@@ -26,6 +26,9 @@ PROFILE_SECONDS = 10
 # The first search for a new fold, and one more round.
 FOLD_SECONDS = 40
 IDLE_SECONDS = 20
+# An erasure is done a quarter of this after its purge.
+ERASE_DEADLINE_MS = 4000
+PURGE_SECONDS_MAX = 3600
 LEADER = 4
 EVENTS = '[{"role":"user","text":"Where is my parcel?"},{"role":"assistant","text":"It arrives on Monday."}]'
 LINE = (
@@ -62,29 +65,51 @@ def add_runs(address: str, first: int, end: int) -> None:
 
 
 @contextlib.contextmanager
-def steady_writer(address: str) -> Iterator[list[tuple[int, float]]]:
-    """Appends to 16 streams in turn, 100 times a second. Yields the status and the milliseconds of each append."""
+def steadily(address: str, method: str) -> Iterator[list[tuple[int, float]]]:
+    """Sends a request to 16 streams in turn, 100 times a second. Yields the status and the milliseconds of each."""
     client, done = Client(address), threading.Event()
     results: list[tuple[int, float]] = []
 
-    def write() -> None:
+    def send() -> None:
         while not done.wait(0.01):
-            response = client.attempt("POST", f"/default/steady/{len(results) % 16}", "1", JSON)
+            response = client.attempt(method, f"/default/steady/{len(results) % 16}", "1" if method == "POST" else "", JSON)
             results.append((response.status, response.ms))
 
     for number in range(16):
         client.send("PUT", f"/default/steady/{number}", headers=JSON)
-    writer = threading.Thread(target=write)
-    writer.start()
+    sender = threading.Thread(target=send)
+    sender.start()
     try:
         yield results
     finally:
         done.set()
-        writer.join()
+        sender.join()
+
+
+def latencies(results: list[tuple[int, float]]) -> str:
+    waits = sorted(ms for _, ms in results)
+    return f"p99 {waits[len(waits) * 99 // 100]:.0f} ms, slowest {waits[-1]:.0f} ms"
 
 
 def mebibytes(process: Process, field: str = "VmRSS") -> int:
     return int(re.findall(rf"{field}:\s+(\d+)", Path(f"/proc/{process.pid}/status").read_text())[0]) >> 10
+
+
+@contextlib.contextmanager
+def memory_samples(process: Process) -> Iterator[list[int]]:
+    """Memory rises and falls with each flush, so one sample says little."""
+    samples, done = [mebibytes(process)], threading.Event()
+
+    def sample() -> None:
+        while not done.wait(0.1):
+            samples.append(mebibytes(process))
+
+    with ThreadPoolExecutor(1) as sampler:
+        sampler.submit(sample)
+        try:
+            yield samples
+        finally:
+            done.set()
 
 
 def cpu_seconds(process: Process) -> float:
@@ -118,14 +143,14 @@ def grow(options: Options, gateway: str, node: Process, operations: str) -> None
     """Adds runs up to each count, and prints a line for each."""
     for have, count in zip([0, *options.runs], options.runs):
         began, cpu = time.monotonic(), cpu_seconds(node)
-        with steady_writer(gateway) as results:
+        with steadily(gateway, "POST") as appends, steadily(gateway, "HEAD") as reads, memory_samples(node) as memory:
             add_runs(gateway, have, count)
-        took, waits = time.monotonic() - began, sorted(ms for _, ms in results)
+        took = time.monotonic() - began
         print(
             f"{count:>11,} runs: {(count - have) / took:,.0f} a second, {(cpu_seconds(node) - cpu) / (count - have) * 1e6:.0f} µs each;",
-            f"{mebibytes(node)} MiB, at most {mebibytes(node, 'VmHWM')};",
+            f"median {statistics.median(memory):.0f} MiB, at most {mebibytes(node, 'VmHWM')};",
             f"{metric(operations, 'ursula_node_table_bytes') / count:.0f} bytes of tables each;",
-            f"other appends: p99 {waits[len(waits) * 99 // 100]:.0f} ms, slowest {waits[-1]:.0f} ms",
+            f"other appends: {latencies(appends)}; reads: {latencies(reads)}",
             flush=True,
         )
         if options.profile:
@@ -172,6 +197,7 @@ def one_process(options: Options, stack: contextlib.ExitStack, folder: Path) -> 
     print(f"the runs of one user: {check_runs(gateway, options.runs[-1]):.0f} ms", flush=True)
     server.send_signal(signal.SIGKILL)
     server.wait()
+    os.environ["URSULA_DEV_NODE"] = f"{{groups={options.groups},erase_deadline_ms={ERASE_DEADLINE_MS}}}"
     began, server = time.monotonic(), start(stack, options, "dev", "--data-dir", str(folder / "data"), *flags)
     wait_for("the restart", lambda: all(answers(gateway, "GET", f"/default/{name(run)}") for run in range(64)))
     print(f"restart after kill -9: {time.monotonic() - began:.1f} s, {mebibytes(server)} MiB", flush=True)
@@ -180,6 +206,30 @@ def one_process(options: Options, stack: contextlib.ExitStack, folder: Path) -> 
     before = cpu_seconds(server)
     time.sleep(IDLE_SECONDS)
     print(f"idle with a fold: {(cpu_seconds(server) - before) / IDLE_SECONDS:.3f} cores", flush=True)
+    purge(gateway, server)
+    if options.store == "local":
+        server.terminate()
+        server.wait()
+        verify(options, stack, folder / "data/store")
+
+
+def purge(gateway: str, server: Process) -> None:
+    began, client = time.monotonic(), Client(gateway)
+    erasure = json.loads(client.send("POST", f"/default/__ds/erasures?stream={name(0)}").body)["id"]
+    while json.loads(client.send("GET", f"/default/__ds/erasures/{erasure}").body)["status"] != "done":
+        if time.monotonic() > began + PURGE_SECONDS_MAX:
+            raise SystemExit("the purge does not end")
+        time.sleep(0.5)
+    print(f"a purge: {time.monotonic() - began:.0f} s, at most {mebibytes(server, 'VmHWM')} MiB", flush=True)
+
+
+def verify(options: Options, stack: contextlib.ExitStack, store: Path) -> None:
+    began, command = time.monotonic(), start(stack, options, "backup", "verify", "--from", store.resolve().as_uri())
+    _, status, usage = os.wait4(command.pid, 0)
+    command.returncode = os.waitstatus_to_exitcode(status)
+    if command.returncode:
+        raise SystemExit("the store is damaged")
+    print(f"backup verify: {time.monotonic() - began:.0f} s, at most {usage.ru_maxrss >> 10} MiB", flush=True)
 
 
 def by_group(operations: str, series: str) -> dict[int, int]:
@@ -204,7 +254,7 @@ def three_nodes(options: Options, stack: contextlib.ExitStack, folder: Path) -> 
     grow(options, gateway, nodes[1], operations[1])
     led = {group for group, role in by_group(operations[3], "ursula_node_raft_role").items() if role == LEADER}
     terms = by_group(operations[1], "ursula_node_raft_term")
-    with steady_writer(gateway) as results:
+    with steadily(gateway, "POST") as results:
         nodes[3].kill()
         began, new = time.monotonic(), start_node(4)
         replace = ["replace-node", "3", f"--node=4={listen[4]}", "--address", listen[1], "--timeout", "3600"]
