@@ -224,6 +224,7 @@ paths:
         - $ref: "#/components/parameters/where"
         - $ref: "#/components/parameters/contains"
         - $ref: "#/components/parameters/ignore-case"
+        - $ref: "#/components/parameters/join"
         - name: format
           in: query
           description: Returns each message or record as a JSON object with its positions and its time.
@@ -1026,13 +1027,18 @@ paths:
         - $ref: "#/components/parameters/where"
         - $ref: "#/components/parameters/contains"
         - $ref: "#/components/parameters/ignore-case"
+        - $ref: "#/components/parameters/join"
+        - name: having
+          in: query
+          description: In a search, conditions that the attributes of a stream must meet.
+          schema: { type: array, maxItems: 16, items: { type: string, maxLength: 1024 } }
         - name: last
           in: query
           description: In a search, only so many of the last matches of each stream, newest first.
           schema: { type: integer, minimum: 1, maximum: 100000 }
         - name: until
           in: query
-          description: In a search, only records before this time.
+          description: In a search, only records before this time. In a list, only streams whose last append is before it.
           schema: { type: string }
         - name: attributes
           in: query
@@ -1513,13 +1519,18 @@ components:
     contains:
       name: contains
       in: query
-      description: Texts that messages or records must contain.
+      description: Texts that messages or records must contain, or in a list the name or the attributes.
       schema: { type: array, maxItems: 16, items: { type: string, minLength: 1, maxLength: 1024 } }
     ignore-case:
       name: ignore-case
       in: query
       description: Whether `contains` takes upper and lower case for the same.
       schema: { type: boolean }
+    join:
+      name: join
+      in: query
+      description: Lets `contains` find a text across consecutive messages. `deltas` is the default of a search, and `none` that of a read.
+      schema: { type: string, maxLength: 1024, examples: [deltas, none, /text] }
     Accept-Encoding:
       name: Accept-Encoding
       in: header
@@ -1990,6 +2001,7 @@ components:
             offset: { $ref: "#/components/schemas/Offset" }
             content_type: { type: string }
             data: { description: "The value of JSON, or text." }
+            joined: { type: string, description: "Of a match in a streamed text, the text around it." }
             base64: { type: string, description: Content of any other type. }
         stream:
           description: Everything after the snapshot.

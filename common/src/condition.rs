@@ -1,16 +1,15 @@
 //! Conditions on JSON values, such as `/type=tool_call`. Gateways apply them to messages, and storage nodes to attributes. They work
 //! on the stored text, and build no tree.
 
+mod comparison;
 mod decimal;
 mod term;
 mod walk;
 
-use std::cmp::Ordering;
-use std::hash::{Hash, Hasher};
-
 use crate::json::{self, InvalidPointer};
 use crate::limits::FILTER_TERM_BYTES_MAX;
 use crate::work::Meter;
+use comparison::Comparison;
 use decimal::Decimal;
 use walk::Walk;
 
@@ -19,33 +18,12 @@ use walk::Walk;
 pub struct Condition {
     /// As the client wrote it.
     text: String,
-    /// The keys and indexes of the pointer.
+    /// The keys and indexes of the pointer. In an array, `*` means any element.
     path: Vec<String>,
     /// `None` if the value only has to exist.
     comparison: Option<Comparison>,
     is_negated: bool,
 }
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Comparison {
-    /// How the value may compare with the operand.
-    accepted: &'static [Ordering],
-    operand: String,
-    /// Whether the operand is only a text, even if it looks like a number or a literal.
-    is_quoted: bool,
-    /// The operand, if it can mean a number.
-    number: Option<Decimal<'static>>,
-}
-
-/// Each operator comes before those that it begins with.
-const OPERATORS: [(&str, &[Ordering]); 6] = [
-    ("!=", &[Ordering::Equal]),
-    ("<=", &[Ordering::Less, Ordering::Equal]),
-    (">=", &[Ordering::Greater, Ordering::Equal]),
-    ("=", &[Ordering::Equal]),
-    ("<", &[Ordering::Less]),
-    (">", &[Ordering::Greater]),
-];
 
 impl Condition {
     /// Parses a condition.
@@ -78,45 +56,6 @@ impl Condition {
             meter.spend(walk.advance()).await;
         }
         walk.holds != self.is_negated
-    }
-}
-
-impl Comparison {
-    fn parse(text: &str) -> Result<Comparison, &'static str> {
-        let split = OPERATORS.iter().find_map(|(operator, accepted)| Some((text.strip_prefix(operator)?, *accepted)));
-        let unknown = "must have one of the operators =, !=, <, <=, > and >= after its pointer";
-        let (operand, accepted) = split.ok_or(unknown)?;
-        if operand.starts_with(['=', '<', '>', ' ']) {
-            return Err(
-                "has an unknown operator, or a space after it: write /id=1, and put a value that begins so in quotes",
-            );
-        }
-        let is_quoted = operand.starts_with('"');
-        let operand: String = match is_quoted {
-            true => serde_json::from_str(operand).map_err(|_| "has a value in quotes that is no JSON string")?,
-            false => operand.to_owned(),
-        };
-        let number = Decimal::parse(operand.as_bytes()).filter(|_| !is_quoted).map(Decimal::into_owned);
-        Ok(Comparison { accepted, operand, is_quoted, number })
-    }
-
-    /// The work depends on the value, not on the operand.
-    fn holds(&self, value: &[u8]) -> bool {
-        let operand = self.operand.as_bytes();
-        let order = match value.first() {
-            Some(b'"') => Some(json::unescaped_beyond(json::inside(value, b'"'), operand.len()).as_ref().cmp(operand)),
-            _ if self.is_quoted => None,
-            Some(b't' | b'f' | b'n') => return self.accepted == [Ordering::Equal] && value == operand,
-            _ => self.number.as_ref().and_then(|operand| Some(Decimal::parse(value)?.compare(operand))),
-        };
-        order.is_some_and(|order| self.accepted.contains(&order))
-    }
-}
-
-/// The cursors of searches have this hash, so it must stay the same in all versions.
-impl Hash for Comparison {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        (self.accepted, &self.operand, self.is_quoted).hash(state);
     }
 }
 

@@ -1,7 +1,6 @@
 //! Terms for an index of attributes. A term is a hash of a top-level key and a value. Equal values have equal terms, so an index finds
 //! every match of an equality, and perhaps more. Stored: the hash of a value never changes.
 
-use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use serde_json::value::RawValue;
@@ -29,7 +28,7 @@ impl Condition {
     /// The key and the operand.
     fn equality(&self) -> Option<(&str, &str)> {
         let ([key], Some(comparison), false) = (&self.path[..], &self.comparison, self.is_negated) else { return None };
-        (comparison.accepted == [Ordering::Equal]).then_some((key, &comparison.operand))
+        Some((key, comparison.equality()?))
     }
 }
 

@@ -113,6 +113,31 @@ fn finds_values_and_compares_them() {
 }
 
 #[test]
+fn a_star_means_any_element_of_an_array() {
+    let message =
+        r#"{"content":[7,{"name":"read","in":[[1],[2,3]]},{"name":"search"},[],{"text":"a"}],"*":{"*":1},"no":[]}"#;
+    let matching =
+        ["/content/*/name=search", "/content/*/name=read", "/content/*/name!=x", "/content/*/text", "/content/*=7"];
+    let others = ["/content/*/name=x", "/content/*/name!=read", "/content/*/id", "/no/*", "/content/1/*", "/*/name"];
+    for condition in matching.into_iter().chain(["/content/*/in/*/*>2", "!/no/*", "/*/*=1"]) {
+        assert!(matches(condition, message), "{condition}");
+    }
+    others.iter().for_each(|condition| assert!(!matches(condition, message), "{condition}"));
+    assert!(!matches("/a/*/b=1", r#"{"a":[{"b":1}],"a":[{"b":1,"b":2}]}"#));
+}
+
+#[test]
+fn a_list_accepts_each_of_its_values() {
+    let message = r#"{"type":"a|b","id":42,"ok":null,"tags":["x","y,]"],"list":"[a]"}"#;
+    let matching = ["/type=a|b", "/list=[a]", "/type==[c, a|b]", "/id==[7,4.2e1]", "/ok==[true,null]", "/no!==[1]"];
+    let others = ["/type==[a,b]", r#"/id==["42",7]"#, "/id!==[1,42]", "/no==[null]", "/tags==[y,z]"];
+    for condition in matching.into_iter().chain([r#"/tags==["z","y,]"]"#]) {
+        assert!(matches(condition, message), "{condition}");
+    }
+    others.iter().for_each(|condition| assert!(!matches(condition, message), "{condition}"));
+}
+
+#[test]
 fn compares_numbers_exactly() {
     let ascending: [&[&str]; 12] = [
         &["-1e400"],
@@ -145,6 +170,11 @@ fn names_the_mistake_in_a_condition() {
         ("/a~2=1", "~0"),
         ("/a~", "~0"),
         ("/a==1", "unknown operator"),
+        ("/a==[]", "1 to 64 values"),
+        ("/a==[1,2", "1 to 64 values"),
+        ("/a==[1,,2]", "1 to 64 values"),
+        (&format!("/a==[{}1]", "1,".repeat(64)), "1 to 64 values"),
+        ("/a>==[1]", "unknown operator"),
         ("/a=>1", "unknown operator"),
         ("/a!1", "one of the operators"),
         ("!", "one of the operators"),

@@ -1,6 +1,6 @@
 //! Tests a condition in one pass over a JSON text, however deep the pointer is. The pass can pause between any two tokens.
 
-use super::Condition;
+use super::{Comparison, Condition};
 use crate::json;
 use crate::work::SLICE;
 
@@ -33,6 +33,8 @@ enum Container {
     Member(bool),
     /// An array, and how many elements come before the one that the pointer means, unless that is past.
     Element(Option<usize>),
+    /// An array in which the pointer means any element, and whether an earlier one has met the condition.
+    Any(bool),
     /// The array at the pointer, each of whose elements is compared.
     Compared,
 }
@@ -81,10 +83,11 @@ impl<'a> Walk<'a> {
         match text[start] {
             b':' | ..=b' ' => return 0,
             b',' => {
-                self.inner = self.inner.map(Container::after_comma);
+                self.inner = self.inner.map(|inner| inner.after_comma(self.holds));
                 return 0;
             }
             b']' | b'}' => {
+                self.holds |= matches!(self.inner, Some(Container::Any(true)));
                 self.inner = self.outer.pop();
                 return 0;
             }
@@ -102,9 +105,11 @@ impl<'a> Walk<'a> {
                 let is_meant = is_key(json::inside(token, b'"'), &self.condition.path[self.outer.len()]);
                 self.inner = Some(Container::Member(is_meant));
             }
-            None | Some(Container::Member(true) | Container::Element(Some(0))) => return self.wanted(token),
+            None | Some(Container::Member(true) | Container::Element(Some(0)) | Container::Any(false)) => {
+                return self.wanted(token);
+            }
             Some(Container::Compared) if !self.holds && !is_opening(token) => return self.compare(token),
-            Some(Container::Member(false) | Container::Element(_) | Container::Compared) => {
+            Some(Container::Member(false) | Container::Element(_) | Container::Any(true) | Container::Compared) => {
                 self.skipped = usize::from(is_opening(token));
             }
         }
@@ -118,6 +123,7 @@ impl<'a> Walk<'a> {
         self.holds = step.is_none() && comparison.is_none();
         let container = match (token, step) {
             (b"{", Some(_)) => Some(Container::Key),
+            (b"[", Some(step)) if step == "*" => Some(Container::Any(false)),
             (b"[", Some(step)) => Some(Container::Element(json::index(step.as_bytes()))),
             (b"[", None) if comparison.is_some() => Some(Container::Compared),
             (_, None) if !is_opening(token) => return self.compare(token),
@@ -131,16 +137,20 @@ impl<'a> Walk<'a> {
     }
 
     fn compare(&mut self, token: &[u8]) -> usize {
-        self.holds = self.condition.comparison.as_ref().is_none_or(|comparison| comparison.holds(token));
-        COMPARISON_WORK + if token.starts_with(b"\"") { 0 } else { DIGIT_WORK * token.len() }
+        let comparison = self.condition.comparison.as_ref();
+        self.holds = comparison.is_none_or(|comparison| comparison.holds(token));
+        let digits = if token.starts_with(b"\"") { 0 } else { DIGIT_WORK * token.len() };
+        COMPARISON_WORK * comparison.map_or(1, Comparison::count) + digits
     }
 }
 
 impl Container {
-    fn after_comma(self) -> Container {
+    /// `holds` is the result for the value before the comma.
+    fn after_comma(self, holds: bool) -> Container {
         match self {
             Container::Key | Container::Member(_) => Container::Key,
             Container::Element(before) => Container::Element(before.and_then(|before| before.checked_sub(1))),
+            Container::Any(earlier) => Container::Any(earlier || holds),
             Container::Compared => Container::Compared,
         }
     }

@@ -40,14 +40,14 @@ pub fn index(step: &[u8]) -> Option<usize> {
     str::from_utf8(step).ok().filter(|_| matches!(step, b"0" | [b'1'..=b'9', ..]))?.parse().ok()
 }
 
-/// A pointer of a fold.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// A pointer to one value.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Pointer {
     steps: Vec<Vec<u8>>,
 }
 
 impl Pointer {
-    /// Parses a pointer.
+    /// Parses a pointer of a fold.
     ///
     /// # Errors
     /// A sentence with the rule that it breaks.
@@ -64,6 +64,14 @@ impl Pointer {
             unescaped(step.as_bytes()).map_err(|_| wrong("a tilde is written as ~0, and a slash as ~1"))
         };
         Ok(Pointer { steps: parts.map(step).collect::<Result<_, _>>()? })
+    }
+
+    /// Parses a pointer of a filter.
+    ///
+    /// # Errors
+    /// The rule that it breaks.
+    pub fn parse_string(text: &str) -> Result<Pointer, InvalidPointer> {
+        Ok(Pointer { steps: steps(text.as_bytes()).collect::<Result<_, _>>()? })
     }
 
     /// The value in a valid JSON text that the pointer names.

@@ -42,7 +42,7 @@ pub(crate) fn unescaped_beyond(text: &[u8], length: usize) -> Cow<'_, [u8]> {
 }
 
 /// The text before `end` with its escapes decoded, and how much of the text that takes: the last escape can go beyond `end`. Half of a
-/// surrogate pair becomes U+FFFD.
+/// surrogate pair becomes U+FFFD, and a backslash that begins no escape stays.
 pub fn unescaped_until(text: &[u8], end: usize) -> (Cow<'_, [u8]>, usize) {
     decode(text, end, |_| [0xef, 0xbf, 0xbd])
 }
@@ -78,7 +78,7 @@ fn decode(text: &[u8], end: usize, encode_half: fn(u16) -> [u8; 3]) -> (Cow<'_, 
             [b'\\', b'n', ..] => ('\n', 2),
             [b'\\', b'r', ..] => ('\r', 2),
             [b'\\', b't', ..] => ('\t', 2),
-            [b'\\', other, ..] => (other.into(), 2),
+            [b'\\', other @ (b'"' | b'\\' | b'/'), ..] => (other.into(), 2),
             [other, ..] => (other.into(), 1),
         };
         decoded.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
@@ -91,12 +91,12 @@ fn decode(text: &[u8], end: usize, encode_half: fn(u16) -> [u8; 3]) -> (Cow<'_, 
 fn unicode_escape(text: &[u8]) -> Result<(char, usize), u16> {
     let unit = |at: usize| {
         let digits = text.get(at..at + 6)?.strip_prefix(b"\\u")?;
-        u16::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()
+        digits.iter().try_fold(0, |unit, digit| Some(unit << 4 | char::from(*digit).to_digit(16)? as u16))
     };
     match char::decode_utf16([0, 6].into_iter().map_while(unit)).next() {
         Some(Ok(character)) => Ok((character, 6 * character.len_utf16())),
         Some(Err(half)) => Err(half.unpaired_surrogate()),
-        None => Ok((char::REPLACEMENT_CHARACTER, 2)),
+        None => Ok(('\\', 1)),
     }
 }
 

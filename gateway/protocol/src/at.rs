@@ -20,6 +20,14 @@ pub(crate) fn parse(text: &str) -> Result<Millis, ProtocolError> {
     parse_named("at", text)
 }
 
+/// The time in a parameter.
+///
+/// # Errors
+/// [`ProtocolError::InvalidQuery`].
+pub(crate) fn parameter(text: Option<&str>, name: &'static str) -> Result<Option<Millis>, ProtocolError> {
+    crate::query::single(text, name)?.map(|time| parse_named(name, &time)).transpose()
+}
+
 /// Like [`parse`], for another parameter.
 pub(crate) fn parse_named(name: &'static str, text: &str) -> Result<Millis, ProtocolError> {
     let invalid = |problem| ProtocolError::InvalidQuery { name, problem };

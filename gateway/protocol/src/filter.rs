@@ -1,6 +1,8 @@
-//! Filters select messages and records: the parameters `where`, `contains` and `ignore-case`. They count their work, and can pause
+//! Filters select messages and records: the parameters `where`, `contains`, `ignore-case` and `join`. They count their work, and can pause
 //! within a message: see [`ursula_common::work`].
 
+mod join;
+pub(crate) mod joined;
 mod texts;
 
 use std::hash::{Hash, Hasher};
@@ -14,6 +16,7 @@ use ursula_common::work::Meter;
 use crate::ProtocolError;
 use crate::content::DataKind;
 use crate::query::{self, invalid};
+use join::Join;
 use texts::{PIECE_BYTES, Pieces, lower_case};
 
 /// The work to take a message or record from its page, apart from its bytes.
@@ -23,16 +26,20 @@ const SEARCH_WORK: usize = 16;
 /// The longest spelling that [`Terms::may_hide`] looks for, and how many searches it needs at most.
 const HIDING_BYTES_MAX: usize = 6;
 const HIDING_SEARCHES: usize = 5;
+/// What a message has that needs a second and a third decoding of its escapes: tools return JSON as a text.
+const NESTED_ESCAPES: [&[u8]; 2] = [br"\\", br"\\\\"];
 
 /// What a message or record must meet. By default everything matches. Cheap to clone.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct Filter(Option<Arc<Terms>>);
 
-#[derive(Debug, PartialEq, Eq, Hash)]
+#[derive(Debug, PartialEq, Eq)]
 struct Terms {
     conditions: Vec<Condition>,
     texts: Vec<Text>,
     ignores_case: bool,
+    /// Only with texts.
+    join: Option<Join>,
 }
 
 /// A text to search for; in lower case if the case is ignored.
@@ -45,7 +52,29 @@ impl Filter {
     /// # Errors
     /// [`ProtocolError::InvalidQuery`].
     pub fn parse(text: Option<&str>) -> Result<Filter, ProtocolError> {
-        let (conditions, texts) = (conditions(text)?, query::all(text, "contains")?);
+        Filter::new(text, conditions(text, "where")?, None)
+    }
+
+    /// The same for a search, which joins deltas unless the query says otherwise.
+    pub(crate) fn of_search(text: Option<&str>) -> Result<Filter, ProtocolError> {
+        if !query::has(text, "contains") {
+            query::refuse(text, &["join"], "needs contains")?;
+        }
+        Filter::new(text, conditions(text, "where")?, Some(Join::Deltas))
+    }
+
+    /// Only the texts in a query.
+    pub(crate) fn of_texts(text: Option<&str>) -> Result<Filter, ProtocolError> {
+        Filter::new(text, Vec::new(), None)
+    }
+
+    fn new(text: Option<&str>, conditions: Vec<Condition>, join: Option<Join>) -> Result<Filter, ProtocolError> {
+        let texts = query::all(text, "contains")?;
+        // Without a text, `join` can be a parameter that a client of the protocol has added for itself.
+        let join = match texts.is_empty() {
+            true => None,
+            false => query::single(text, "join")?.map_or(Ok(join), |named| Join::parse(&named))?,
+        };
         let ignores_case = query::flag(text, "ignore-case")?;
         if conditions.len() + texts.len() > FILTER_TERMS_MAX {
             return Err(invalid("contains", "and where must be given at most 16 times together"));
@@ -60,7 +89,7 @@ impl Filter {
             true => Finder::new(&lower_case(text.as_bytes())).into_owned(),
             false => Finder::new(text).into_owned(),
         };
-        let terms = Terms { conditions, texts: texts.iter().map(finder).map(Text).collect(), ignores_case };
+        let terms = Terms { conditions, texts: texts.iter().map(finder).map(Text).collect(), ignores_case, join };
         Ok(Filter((!terms.conditions.is_empty() || !texts.is_empty()).then(|| Arc::new(terms))))
     }
 
@@ -74,8 +103,18 @@ impl Filter {
         kind == DataKind::Json || self.0.as_ref().is_none_or(|terms| terms.conditions.is_empty())
     }
 
+    /// Whether it finds texts across messages. That needs a [`Joined`](crate::Joined).
+    pub fn joins(&self) -> bool {
+        self.0.as_ref().is_some_and(|terms| terms.join.is_some())
+    }
+
     /// Whether a message or record matches, given as it is stored. Also counts the work of taking it from its page.
     pub async fn matches(&self, kind: DataKind, stored: &[u8], meter: &mut Meter) -> bool {
+        self.matches_with(kind, stored, 0, meter).await
+    }
+
+    /// The same if the texts with these bits were found already.
+    async fn matches_with(&self, kind: DataKind, stored: &[u8], found: u32, meter: &mut Meter) -> bool {
         meter.spend(ITEM_WORK + stored.len()).await;
         let Some(terms) = &self.0 else { return true };
         if !self.applies_to(kind) {
@@ -86,7 +125,15 @@ impl Filter {
                 return false;
             }
         }
-        terms.texts.is_empty() || terms.has_texts(kind, stored, meter).await
+        let mut missing = Missing::new(terms);
+        missing.bits &= !found;
+        for depth in 1..=1 + NESTED_ESCAPES.len() {
+            if missing.is_empty() || (depth > 1 && !terms.may_nest(kind, stored, depth, &missing, meter).await) {
+                break;
+            }
+            terms.find_texts(Pieces::new(kind, stored, depth, terms.ignores_case), &mut missing, meter).await;
+        }
+        missing.is_empty()
     }
 
     /// `false` if none of these stored messages or records can match. Much faster than a look at each of them.
@@ -126,6 +173,11 @@ impl Missing<'_> {
         self.bits == 0
     }
 
+    fn needles(&self) -> impl Iterator<Item = &[u8]> {
+        let texts = self.texts.iter().enumerate().filter(|(number, _)| self.bits & (1 << number) != 0);
+        texts.map(|(_, Text(finder))| finder.needle())
+    }
+
     /// Removes those that are found. Returns how many were sought.
     fn remove(&mut self, is_found: impl Fn(&Finder<'_>) -> bool) -> usize {
         let sought = self.bits.count_ones() as usize;
@@ -162,8 +214,33 @@ impl Terms {
         }
     }
 
-    async fn has_texts(&self, kind: DataKind, stored: &[u8], meter: &mut Meter) -> bool {
-        let (mut missing, mut pieces) = (Missing::new(self), Pieces::new(kind, stored, self.ignores_case));
+    /// Whether a message has a JSON text at this depth, in which a missing text may have escapes.
+    async fn may_nest(
+        &self,
+        kind: DataKind,
+        stored: &[u8],
+        depth: usize,
+        missing: &Missing<'_>,
+        meter: &mut Meter,
+    ) -> bool {
+        if kind != DataKind::Json {
+            return false;
+        }
+        // Each of these searches takes at most a few milliseconds.
+        let has = |part: &[u8]| memmem::find(stored, part).is_some();
+        let is_nested = has(NESTED_ESCAPES[depth - 2]) && has(br#"\""#);
+        meter.spend(search_work(stored)).await;
+        for text in missing.needles().filter(|_| is_nested) {
+            meter.spend(HIDING_SEARCHES * search_work(stored)).await;
+            // With any case, the digits of an escape can be in upper case, which `may_hide` does not expect.
+            if self.may_hide(kind, stored, text) || (self.ignores_case && has(br"\u212A")) {
+                return true;
+            }
+        }
+        false
+    }
+
+    async fn find_texts(&self, mut pieces: Pieces<'_>, missing: &mut Missing<'_>, meter: &mut Meter) {
         // The end of the pieces so far, where a text can begin.
         let mut before: Vec<u8> = Vec::new();
         while let Some((mut piece, work)) = pieces.next() {
@@ -177,12 +254,21 @@ impl Terms {
             }
             before = piece[piece.len().saturating_sub(self.overlap())..].to_vec();
         }
-        missing.is_empty()
     }
 
     /// How much of a text can be in the piece before its end.
     fn overlap(&self) -> usize {
         self.texts.iter().map(|Text(finder)| finder.needle().len() - 1).max().unwrap_or_default()
+    }
+}
+
+/// The cursors of searches have this hash, so it must stay the same in all versions for a query without `join`.
+impl Hash for Terms {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        (&self.conditions, &self.texts, self.ignores_case).hash(state);
+        if !self.texts.is_empty() && self.join != Some(Join::Deltas) {
+            self.join.hash(state);
+        }
     }
 }
 
@@ -200,16 +286,13 @@ impl Hash for Text {
     }
 }
 
-/// The conditions in a query.
-pub(crate) fn conditions(text: Option<&str>) -> Result<Vec<Condition>, ProtocolError> {
-    let conditions = query::all(text, "where")?;
+/// The conditions in a parameter.
+pub(crate) fn conditions(text: Option<&str>, name: &'static str) -> Result<Vec<Condition>, ProtocolError> {
+    let conditions = query::all(text, name)?;
     if conditions.len() > FILTER_TERMS_MAX {
-        return Err(invalid("where", "must be given at most 16 times"));
+        return Err(invalid(name, "must be given at most 16 times"));
     }
-    conditions
-        .iter()
-        .map(|condition| Condition::parse(condition).map_err(|problem| invalid("where", problem)))
-        .collect()
+    conditions.iter().map(|condition| Condition::parse(condition).map_err(|problem| invalid(name, problem))).collect()
 }
 
 #[cfg(test)]

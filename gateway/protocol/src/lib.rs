@@ -70,6 +70,7 @@ pub use encoding::{Coding, codings};
 pub use etag::IfNoneMatch;
 pub use exists::{name_reserved, stream_exists};
 pub use filter::Filter;
+pub use filter::joined::{JOINED_BYTES_MAX, Joined};
 pub use follow::{FollowFrom, FollowParts};
 pub use json_check::JsonCheck;
 pub use parameters::asks_for_messages;

@@ -7,11 +7,13 @@ use http::Response;
 use serde::Serialize;
 use serde_json::value::RawValue;
 use ursula_common::verb::{ListEntry, ListOrder, StreamInfo};
-use ursula_common::{Attributes, BucketName, ClusterId, Condition, StreamKey};
+use ursula_common::work::Meter;
+use ursula_common::{Attributes, BucketName, ClusterId, Condition, Millis, StreamKey};
 
+use crate::content::DataKind;
 use crate::fold_name::plain_type;
 use crate::query::{self, invalid};
-use crate::{ListParts, ProtocolError, at, filter, path, response, status};
+use crate::{Filter, ListParts, ProtocolError, at, filter, path, response, status};
 pub use cursor::{Cursor, QueryId, StreamRest};
 
 /// The head of a request for a list with details.
@@ -23,14 +25,20 @@ pub struct DetailsParts {
     pub order: ListOrder,
     /// What the attributes must meet.
     pub conditions: Vec<Condition>,
+    /// The texts that the name or the attributes must have.
+    pub texts: Filter,
+    /// Only streams whose last append is of this time or later.
+    pub at: Option<Millis>,
+    /// Only streams whose last append is before this time.
+    pub until: Option<Millis>,
 }
 
 impl DetailsParts {
     /// Parses a query that has `list`. `None` if it asks only for names.
     pub(crate) fn parse(list: &ListParts, text: Option<&str>) -> Result<Option<DetailsParts>, ProtocolError> {
         let only_in_searches = "is not for lists: omit list to search the content of streams";
-        query::refuse(text, &["contains", "ignore-case", "last", "until"], only_in_searches)?;
-        let (conditions, named) = (filter::conditions(text)?, query::single(text, "order")?);
+        query::refuse(text, &["last", "having", "join"], only_in_searches)?;
+        let (conditions, named) = (filter::conditions(text, "where")?, query::single(text, "order")?);
         let order = match (named.as_deref(), query::single(text, "delimiter")?.as_deref()) {
             (None | Some("name"), None) => ListOrder::Name,
             (None | Some("name"), Some("/")) => ListOrder::Folders(list.prefix.len()),
@@ -42,14 +50,37 @@ impl DetailsParts {
         if order != ListOrder::Recent && list.after.as_ref().is_some_and(|after| after.starts_with(cursor::BEGIN)) {
             return Err(invalid("after", "is from a list with order=recent or from a search: this list needs a name"));
         }
-        let has_details = named.is_some() || order != ListOrder::Name || !conditions.is_empty();
-        Ok(has_details.then(|| DetailsParts { list: list.clone(), order, conditions }))
+        if matches!(order, ListOrder::Folders(_)) {
+            query::refuse(text, &["contains", "at", "until"], "cannot be combined with delimiter")?;
+        }
+        let (texts, at, until) = (Filter::of_texts(text)?, at::parameter(text, "at")?, at::parameter(text, "until")?);
+        let parts = DetailsParts { list: list.clone(), order, conditions, texts, at, until };
+        let has_details = named.is_some() || order != ListOrder::Name || !parts.conditions.is_empty();
+        Ok((has_details || parts.is_selective()).then_some(parts))
+    }
+
+    /// Whether it asks for something that the groups do not test.
+    pub fn is_selective(&self) -> bool {
+        !self.texts.is_empty() || self.at.is_some() || self.until.is_some()
+    }
+
+    /// Tests that on an entry from a group.
+    pub async fn selects(&self, ListEntry { position, info }: &ListEntry, meter: &mut Meter) -> bool {
+        let Some(info) = info.as_ref().filter(|_| self.is_selective()) else { return true };
+        let time = info.appended.time();
+        if self.at.is_some_and(|at| time < at) || self.until.is_some_and(|until| time >= until) {
+            return false;
+        }
+        let attributes = info.attributes.as_ref().map_or("", Attributes::as_str);
+        let searched = format!("{}\0{attributes}", position.name.replace('\\', r"\\"));
+        self.texts.matches(DataKind::Json, searched.as_bytes(), meter).await
     }
 
     /// What its cursors belong to.
     pub fn id(&self, cluster: Option<ClusterId>) -> QueryId {
         let conditions: Vec<&str> = self.conditions.iter().map(Condition::as_str).collect();
-        QueryId::new(cluster, ("list", self.list.bucket.as_str(), &self.list.prefix, conditions))
+        let further = (self.texts.clone(), [self.at, self.until].map(|time| time.map(|time| time.0)));
+        QueryId::new(cluster, ("list", self.list.bucket.as_str(), &self.list.prefix, conditions)).with(&further)
     }
 }
 

@@ -75,10 +75,35 @@ impl Request {
                 ..NONE
             },
             Request::List(_) | Request::ListDetails(_) => {
-                only!("list", "prefix", "after", "limit", "order", "delimiter", "where")
+                only!(
+                    "list",
+                    "prefix",
+                    "after",
+                    "limit",
+                    "order",
+                    "delimiter",
+                    "where",
+                    "contains",
+                    "ignore-case",
+                    "at",
+                    "until"
+                )
             }
             Request::Search(_) => {
-                only!("prefix", "where", "contains", "ignore-case", "at", "until", "last", "limit", "after", "format")
+                only!(
+                    "prefix",
+                    "having",
+                    "where",
+                    "contains",
+                    "ignore-case",
+                    "join",
+                    "at",
+                    "until",
+                    "last",
+                    "limit",
+                    "after",
+                    "format"
+                )
             }
             Request::Follow(_) => only!(
                 "live",
@@ -136,7 +161,7 @@ impl Request {
     fn takes_several(&self, name: &str) -> bool {
         match name {
             // A polyfill can add its parameter to a URL that has one.
-            "where" | "contains" | LAST_EVENT_ID => true,
+            "where" | "having" | "contains" | LAST_EVENT_ID => true,
             "prefix" | "stream" => matches!(self, Request::Follow(_)),
             _ => false,
         }

@@ -8,7 +8,7 @@ use ursula_common::limits::LIST_ITEMS_MAX;
 use crate::{ProtocolError, headers, query};
 
 /// The query parameters that the server reads. It ignores all others.
-pub const PARAMETERS: [&str; 32] = [
+pub const PARAMETERS: [&str; 34] = [
     ACCESS_TOKEN,
     "after",
     "all",
@@ -22,8 +22,10 @@ pub const PARAMETERS: [&str; 32] = [
     "fold",
     "forks",
     "format",
+    "having",
     "id",
     "ignore-case",
+    "join",
     "last",
     LAST_EVENT_ID,
     "limit",

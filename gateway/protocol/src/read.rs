@@ -126,6 +126,9 @@ impl ReadParts {
         if live != Live::No {
             query::refuse(text, &["before"], "cannot be combined with live, which continues at the tail")?;
         }
+        if live != Live::No && filter.joins() {
+            return Err(invalid("join", "cannot be combined with live"));
+        }
         if live != Live::No && from.is_none() && last.is_none() {
             return Err(invalid(
                 "live",

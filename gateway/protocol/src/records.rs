@@ -38,10 +38,12 @@ pub struct Item {
     pub time: Millis,
     /// The bytes as stored, without the comma after a message.
     pub data: Bytes,
+    /// Of a match: its string with those of its neighbours, if the filter has [joined](crate::Joined) them.
+    pub joined: Option<Box<str>>,
 }
 
 /// The items in a range of stored bytes.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Items {
     is_json: bool,
     next: Offset,
@@ -116,7 +118,7 @@ impl Iterator for Items {
             data.truncate(length - 1);
         }
         self.next = Offset(offset.0 + length as u64);
-        Some(Item { offset, next: self.next, time, data })
+        Some(Item { offset, next: self.next, time, data, joined: None })
     }
 }
 
@@ -201,7 +203,7 @@ pub fn separate_events(kind: DataKind, format: Format, items: impl Iterator<Item
 
 /// Writes an object up to its value.
 fn begin(kind: DataKind, item: Item, stream: Option<&str>, object: &mut String) -> Value {
-    let Item { offset, next, time, data } = item;
+    let Item { offset, next, time, data, joined } = item;
     object.push('{');
     if let Some(stream) = stream {
         object.push_str("\"stream\":\"");
@@ -211,6 +213,9 @@ fn begin(kind: DataKind, item: Item, stream: Option<&str>, object: &mut String) 
     write!(object, "\"offset\":\"{offset}\",\"next\":\"{next}\"").expect("a string takes all");
     if let Some(time) = at::in_millis(time) {
         write!(object, ",\"time\":\"{time}\"").expect("a string takes all");
+    }
+    if let Some(joined) = joined {
+        write!(object, ",\"joined\":{}", quoted(&joined)).expect("a string takes all");
     }
     let value = Value::new(kind, data);
     object.push_str(match value.form {

@@ -206,7 +206,11 @@ fn describe_or_list(bucket: BucketName, text: Option<&str>) -> Result<Request, P
     let list = ListParts { bucket, prefix, after: query::text(text, "after")?, limit };
     if !is_list {
         query::refuse(text, &["order", "delimiter"], "needs list")?;
-        query::refuse(text, &["last", "until", "ignore-case"], "needs where or contains, for a search")?;
+        query::refuse(
+            text,
+            &["last", "until", "ignore-case", "having", "join"],
+            "needs where or contains, for a search",
+        )?;
         return Ok(Request::DescribeBucket(list.bucket));
     }
     Ok(DetailsParts::parse(&list, text)?.map_or(Request::List(list), Request::ListDetails))

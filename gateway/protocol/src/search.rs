@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use http::{HeaderValue, Response};
-use ursula_common::{BucketName, ClusterId, Millis, Offset};
+use ursula_common::{BucketName, ClusterId, Condition, Millis, Offset};
 
 use crate::content::DataKind;
 use crate::headers::{CACHE_CONTROL, CONTENT_TYPE, STREAM_NEXT_PAGE};
@@ -12,7 +12,7 @@ use crate::list::QueryId;
 use crate::read::scan::has_more;
 use crate::records::{self, Item};
 use crate::response::{self, NDJSON, NO_STORE};
-use crate::{Filter, ProtocolError, at, query, status};
+use crate::{Filter, ProtocolError, at, filter, query, status};
 
 /// The matches in a response, unless the request has a limit.
 const LIMIT_DEFAULT: u64 = 1000;
@@ -24,6 +24,8 @@ pub struct SearchParts {
     pub bucket: BucketName,
     /// Only names with this prefix.
     pub prefix: String,
+    /// Only streams whose attributes meet these conditions.
+    pub having: Vec<Condition>,
     /// What to find.
     pub filter: Filter,
     /// Only records of this time or later.
@@ -42,13 +44,13 @@ impl SearchParts {
     pub(crate) fn parse(bucket: BucketName, text: Option<&str>) -> Result<SearchParts, ProtocolError> {
         query::refuse(text, &["offset", "before", "stream"], "is not for a search of many streams: read that stream")?;
         query::refuse(text, &["order", "delimiter"], "needs list")?;
-        let time = |name| query::single(text, name)?.map(|time| at::parse_named(name, &time)).transpose();
         Ok(SearchParts {
             bucket,
             prefix: query::single(text, "prefix")?.unwrap_or_default(),
-            filter: Filter::parse(text)?,
-            at: time("at")?,
-            until: time("until")?,
+            having: filter::conditions(text, "having")?,
+            filter: Filter::of_search(text)?,
+            at: at::parameter(text, "at")?,
+            until: at::parameter(text, "until")?,
             last: query::count(text, "last")?,
             limit: query::count(text, "limit")?.unwrap_or(LIMIT_DEFAULT),
             after: query::single(text, "after")?,
@@ -57,9 +59,9 @@ impl SearchParts {
 
     /// What its cursors belong to.
     pub fn id(&self, cluster: Option<ClusterId>) -> QueryId {
-        let SearchParts { bucket, prefix, filter, at, until, last, limit: _, after: _ } = self;
+        let SearchParts { bucket, prefix, having, filter, at, until, last, limit: _, after: _ } = self;
         let times = [at, until].map(|time| time.map(|time| time.0));
-        QueryId::new(cluster, ("search", bucket.as_str(), prefix, filter, times, last))
+        QueryId::new(cluster, ("search", bucket.as_str(), prefix, filter, times, last)).with(having)
     }
 }
 

@@ -3,11 +3,12 @@
 //! In the order of recent appends, a stream that gets an append moves to the front, and so can pass the place of a client. Such a list
 //! therefore ends with the streams that have moved since it began, by name. See `docs/adr/0047-recent-streams.md`.
 
+use std::cmp::Reverse;
 use std::collections::HashSet;
 
 use futures_util::future::try_join_all;
 use ursula_common::verb::{ListEntry, ListOrder, ListPart, ListPosition};
-use ursula_common::{Condition, Error, GroupId, Millis, Selection};
+use ursula_common::{Condition, Error, GroupId, Millis, Selection, Stamp};
 use ursula_proto::{from_status, v1};
 use ursula_protocol::list::{Cursor, Listed};
 
@@ -21,6 +22,8 @@ pub(crate) struct Listing<'a> {
     order: ListOrder,
     /// See [`Listing::since`].
     since: Millis,
+    /// See [`Listing::between`].
+    ends_at_since: bool,
     /// `None` at the end.
     cursor: Option<Cursor>,
     /// The names that this request has listed by their appends. The limit of the request bounds them.
@@ -42,13 +45,24 @@ impl<'a> Listing<'a> {
         order: ListOrder,
         cursor: Cursor,
     ) -> Listing<'a> {
-        Listing { cluster, selection, conditions, order, since: Millis(0), cursor: Some(cursor), seen: HashSet::new() }
+        let (cursor, seen) = (Some(cursor), HashSet::new());
+        Listing { cluster, selection, conditions, order, since: Millis(0), ends_at_since: false, cursor, seen }
     }
 
     /// Lets a list by recent appends leave out the streams that have no record from this time on.
     #[must_use]
     pub(crate) fn since(self, since: Millis) -> Listing<'a> {
         Listing { since, ..self }
+    }
+
+    /// Lets a list by recent appends leave out the streams whose last append is not between these times.
+    #[must_use]
+    pub(crate) fn between(mut self, since: Option<Millis>, until: Option<Millis>) -> Listing<'a> {
+        let is_new = |cursor: &&mut Cursor| self.order == ListOrder::Recent && **cursor == Cursor::default();
+        if let (Some(cursor), Some(until)) = (self.cursor.as_mut().filter(is_new), until) {
+            cursor.after = Some(ListPosition { stamp: Reverse(Stamp::at(until)), name: String::new() });
+        }
+        Listing { since: since.unwrap_or_default(), ends_at_since: true, ..self }
     }
 
     /// Where the list continues; `None` at its end.
@@ -71,7 +85,9 @@ impl<'a> Listing<'a> {
         }
         let (mut entries, after) = merge(parts, limit);
         let is_first_part = self.order == ListOrder::Recent && !cursor.is_in_moved;
-        self.cursor = match after {
+        // Older forks follow, which only a search needs.
+        let is_past = |after: &ListPosition| is_first_part && self.ends_at_since && after.stamp.0.time() < self.since;
+        self.cursor = match after.filter(|after| !is_past(after)) {
             Some(after) => Some(Cursor { after: Some(after), ..cursor.clone() }),
             None if is_first_part && stamps != cursor.since => {
                 Some(Cursor { is_in_moved: true, after: None, ..cursor.clone() })

@@ -9,10 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use ursula_common::work::Meter;
 use ursula_common::{Error, Offset};
-use ursula_protocol::Filter;
-use ursula_protocol::records::Item;
+use ursula_protocol::records::{Item, Items};
 use ursula_protocol::respond::Coverage;
+use ursula_protocol::{Filter, JOINED_BYTES_MAX, Joined};
 
 use crate::budget::Reservation;
 use crate::budget::shares::{Places, Shares};
@@ -33,6 +34,8 @@ const PAGE_COST_MIN: usize = 16 << 10;
 const ITEM_BYTES: u64 = 256;
 /// The least that a scan for the last messages reads.
 const LAST_BYTES_MIN: u64 = 4 << 10;
+/// What a scan first reads before a page that begins within a streamed text: about a hundred deltas.
+const EARLIER_BYTES_MIN: u64 = 8 << 10;
 
 /// Scans streams for all requests of a gateway.
 pub(crate) struct Scanner {
@@ -216,13 +219,58 @@ impl Scanner {
         let work_max = cost.max(bytes).saturating_mul(WORK_PER_BYTE);
         let selector =
             Selector { kind: span.kind(), filter: filter.clone(), direction, room, range, work_max, deadline };
+        let items = page.take_items();
+        let (joined, earlier_cost) = self.joined_before(span, filter, &items).await?;
         // The page keeps its memory reserved until it is scanned.
-        let select = async move { selector.select(page.take_items()).await };
+        let select = async move {
+            let _page = page;
+            selector.select(items, joined).await
+        };
         let Selected { items, position, work } = match filter.is_empty() {
             true => Turns::here(select).await,
             false => self.turns.filter(&span.key.bucket, bytes, select).await?,
         };
-        Ok(Step { items, position, cost: bytes.max(work / WORK_PER_BYTE) })
+        Ok(Step { items, position, cost: bytes.max(work / WORK_PER_BYTE) + earlier_cost })
+    }
+
+    /// The messages before a page in which its matches can begin, and their cost. `None` if the filter joins nothing in the page.
+    async fn joined_before(
+        &self,
+        span: &Span,
+        filter: &Filter,
+        page: &Items,
+    ) -> Result<(Option<Joined>, usize), Error> {
+        if !Joined::applies(filter, span.kind(), page.stored()) {
+            return Ok((None, 0));
+        }
+        let end = page.position();
+        let mut floor = Offset(end.0.saturating_sub(JOINED_BYTES_MAX)).max(span.info.earliest);
+        let (mut bytes, mut cost) = (EARLIER_BYTES_MIN, 0);
+        while floor < end && Joined::may_begin_before(filter, page) {
+            let from = Offset(end.0.saturating_sub(bytes)).max(floor);
+            let mut earlier = match self.pages.last_records(&Span { start: from, end, ..span.clone() }, from).await {
+                Err(Error::OffsetGone { earliest: next, .. } | Error::HistoryDamaged { until: next, .. })
+                    if next > floor =>
+                {
+                    floor = next;
+                    continue;
+                }
+                earlier => earlier?,
+            };
+            let (size, mut joined) = (end.0 - earlier.start.0, Joined::new(filter));
+            self.metrics.scanned_bytes.increment(size);
+            cost += size as usize;
+            let join = async move {
+                joined.extend(earlier.take_items(), &mut Meter::default()).await;
+                joined
+            };
+            let joined = self.turns.filter(&span.key.bucket, size as usize, join).await?;
+            if from == floor || joined.is_enough() {
+                return Ok((Some(joined), cost));
+            }
+            bytes *= 8;
+        }
+        Ok((Some(Joined::new(filter)), cost))
     }
 
     /// A page that ends with a span, and the start of its first whole record within the span.

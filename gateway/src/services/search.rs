@@ -80,7 +80,7 @@ impl<'a> Search<'a> {
         {
             return Ok(Some(Cursor { rest: Some(rest), ..cursor }));
         }
-        let listing = Listing::new(self.cluster, self.selection.clone(), &[], ListOrder::Recent, cursor);
+        let listing = Listing::new(self.cluster, self.selection.clone(), &self.parts.having, ListOrder::Recent, cursor);
         let mut listing = listing.since(self.parts.at.unwrap_or_default());
         while let Some(batch) = listing.next(BATCH).await? {
             if let Some(stopped) = self.search_batch(batch).await? {

@@ -129,7 +129,7 @@ fn append(input: &[u8]) -> bool {
     let text = String::from_utf8_lossy(input);
     assert!(!check.is_value() || serde_json::from_str::<&RawValue>(&text).is_ok(), "it is no JSON");
     std::hint::black_box((json::cut(input, 2), json::is_boundary(input, 3), json::messages(input).count()));
-    for query in ["where=/b/2%3C0", "contains=%C3%9C&ignore-case=true"] {
+    for query in ["where=/b/2%3C0", "where=/*/*==[1,a]", "contains=%C3%9C&ignore-case=true"] {
         filter(&Filter::parse(Some(query)).expect("a filter"), input);
     }
     if let Ok(patch) = AttributePatch::parse(input) {

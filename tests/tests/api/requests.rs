@@ -371,11 +371,11 @@ fn finds() -> Vec<Request> {
         request("describeStream", "/shop/fork", 200),
         read("run?last=1&before=<2>"),
         read("run?until=<2>"),
-        read("run?where==2&contains=2&ignore-case=true"),
+        read("run?where==2&contains=2&ignore-case=true&join=/a"),
         request("readStream", "/shop/closed?offset=-1&live=long-poll&contains=missing", 204),
         in_bucket("list&order=recent&where=/a&limit=1"),
         in_bucket("list&delimiter=/"),
-        in_bucket("contains=L&ignore-case=true&last=1&until=2100-01-31T12:00:00Z&limit=1"),
+        in_bucket("contains=L&ignore-case=true&join=none&having=!/b&last=1&until=2100-01-31T12:00:00Z&limit=1"),
         request("describeBucket", "/shop?live=sse&attributes=true", 204).with("Last-Event-ID: end"),
     ];
     requests.extend(on_attributes("missing", 404));

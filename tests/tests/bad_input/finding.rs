@@ -110,11 +110,14 @@ const READS: [&str; 17] = [
     "offset=-1&live=sse&until=2200-01-31T12:00:00Z",
 ];
 
-const FILTERS: [&str; 11] = [
+const FILTERS: [&str; 14] = [
     "where=",
     "where=type%3Da",
     "where=/a~2",
     "where=/a==1",
+    "where=/a==[1",
+    "contains=a&join=text",
+    "contains=a&join=/a&join=/b",
     "where=/a+=+1",
     "where=/a=%22b",
     "where=/%FF",
@@ -124,13 +127,19 @@ const FILTERS: [&str; 11] = [
     "where=/a&ignore-case=true",
 ];
 
-const OF_BUCKETS: [&str; 19] = [
+const OF_BUCKETS: [&str; 25] = [
     "list&order=size",
     "list&order=recent&order=name",
     "list&order=recent&delimiter=/",
     "list&delimiter=-",
     "list&where=a",
-    "list&contains=a",
+    "list&contains=a&delimiter=/",
+    "list&at=soon",
+    "list&having=/a",
+    "having=/a",
+    "contains=a&having=a",
+    "where=/a&join=/text",
+    "live=sse&contains=a&join=deltas",
     "list&order=recent&after=held",
     "list&order=recent&after=__ds/AAAA",
     "list&after=__ds/AAAA",

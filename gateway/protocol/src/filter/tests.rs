@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use ursula_common::work::{self, SLICE};
 
 use super::*;
+use crate::Joined;
 
 fn filter(query: &str) -> Filter {
     Filter::parse(Some(query)).expect(query)
@@ -42,6 +43,24 @@ fn finds_text_however_it_is_stored() {
 }
 
 #[test]
+fn finds_text_in_json_within_a_string() {
+    let ascii = |json: String| json.replace('ö', r"\u00f6").replace('😀', r"\ud83d\ude00");
+    for padding in 0..13 {
+        let mut stored = json!({"in": format!("{}Köln😀 C:\\tmp \"a b\"", "x".repeat(padding))}).to_string();
+        for depth in 1..=4 {
+            stored = ascii(stored);
+            for text in ["kÖln😀", r"C:\tmp", "\"a b\""] {
+                let filter = filter(&format!("contains={}&ignore-case=true", encoded(text)));
+                assert_eq!(matches(&filter, DataKind::Json, stored.as_bytes()), depth <= 3, "{text} in {stored}");
+                assert!(work::finish(filter.may_match(DataKind::Json, stored.as_bytes(), &mut Meter::default())));
+            }
+            stored = json!({"output": stored}).to_string();
+        }
+    }
+    assert!(!matches(&filter("contains=%22C:Users"), DataKind::Json, br#""\"C:\\Users\"""#));
+}
+
+#[test]
 fn equal_filters_are_one_key() {
     assert_eq!(filter("contains=A&ignore-case=true&where=/a"), filter("where=%2Fa&contains=a&ignore-case=true"));
     assert_ne!(filter("contains=a"), filter("contains=a&ignore-case=true"));
@@ -71,6 +90,41 @@ fn parts(pointer: &str, value: &Value) -> Vec<(String, Value)> {
 }
 
 proptest! {
+    /// Compares with a search in the whole text up to each message.
+    #[test]
+    fn a_joined_text_belongs_to_the_message_in_which_it_ends(
+        deltas in prop::collection::vec(prop::option::weighted(0.9, "[xyÜ\n]{0,3}"), 1..30),
+        text in "[xyÜ\n]{1,4}",
+        ignores_case: bool,
+        first in 0..30usize,
+    ) {
+        let message = |(at, delta): (usize, &Option<String>)| match at % 2 {
+            0 => format!("{},", json!({"delta": delta})),
+            _ => format!("{},", json!({"choices": [{"delta": {"content": delta}}]})),
+        };
+        let messages: Vec<String> = deltas.iter().enumerate().map(message).collect();
+        let wanted = if ignores_case { text.to_lowercase() } else { text.clone() };
+        let filter = filter(&format!("contains={}&join=deltas&ignore-case={ignores_case}", encoded(&wanted)));
+        let (before, page) = messages.split_at(first % messages.len());
+        let (before, page) = (before.concat(), page.concat());
+        let items = |start: usize, stored: &String| {
+            crate::records::Items::new(DataKind::Json, ursula_common::Offset(start as u64), stored.clone().into(), Vec::new())
+        };
+        let (mut joined, meter) = (Joined::new(&filter), &mut Meter::default());
+        if Joined::may_begin_before(&filter, &items(0, &page)) {
+            work::finish(joined.extend(items(0, &before), meter));
+        }
+        work::finish(joined.extend(items(before.len(), &page), meter));
+        for (at, mut item) in (first % messages.len()..).zip(items(before.len(), &page)) {
+            let run: Vec<&str> = deltas[..=at].iter().rev().map_while(Option::as_deref).collect();
+            let (whole, own) = (run.iter().rev().copied().collect::<String>(), run.first().map_or(0, |own| own.len()));
+            let is_expected = (whole.len() - own + 1..=whole.len()).any(|end| whole.as_bytes()[..end].ends_with(text.as_bytes()));
+            prop_assert_eq!(work::finish(joined.matches(&mut item, meter)), is_expected, "message {}", at);
+            let shown = item.joined.as_deref().or(run.first().copied());
+            prop_assert!(!is_expected || shown.is_some_and(|shown| shown.contains(&text)));
+        }
+    }
+
     #[test]
     fn conditions_agree_with_a_parser(message in value(), other in value(), escapes: bool) {
         let stored = message.to_string();

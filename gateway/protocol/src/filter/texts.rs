@@ -11,22 +11,33 @@ use crate::content::DataKind;
 pub(super) const PIECE_BYTES: usize = if cfg!(test) { 5 } else { 8 << 10 };
 /// The work to decode a byte, or to convert the case of one that is not ASCII.
 const CONVERSION_WORK: usize = 8;
+/// The longest escape: a surrogate pair.
+const ESCAPE_BYTES_MAX: usize = 12;
 
 /// The pieces of a text, each with the work that it took. Joined, they are the text that the whole would give.
 pub(super) struct Pieces<'a> {
     rest: &'a [u8],
     is_json: bool,
     decoder: Option<Decoder>,
+    /// For each further decoding of the escapes, the end of the last piece, which can be the beginning of an escape.
+    undecoded: Vec<Vec<u8>>,
     ignores_case: bool,
 }
 
 impl<'a> Pieces<'a> {
-    pub(super) fn new(kind: DataKind, stored: &'a [u8], ignores_case: bool) -> Pieces<'a> {
+    /// `depth` is 1 for the texts in a message, 2 for those in a JSON text within it, and so on.
+    pub(super) fn new(kind: DataKind, stored: &'a [u8], depth: usize, ignores_case: bool) -> Pieces<'a> {
         let decoder = match kind {
             DataKind::Converted(encoding) => Some(encoding.new_decoder_without_bom_handling()),
             DataKind::Json | DataKind::Text | DataKind::Base64 => None,
         };
-        Pieces { rest: stored, is_json: kind == DataKind::Json, decoder, ignores_case }
+        Pieces {
+            rest: stored,
+            is_json: kind == DataKind::Json,
+            decoder,
+            undecoded: vec![Vec::new(); depth - 1],
+            ignores_case,
+        }
     }
 
     pub(super) fn is_done(&self) -> bool {
@@ -53,12 +64,29 @@ impl<'a> Iterator for Pieces<'a> {
         };
         self.rest = &rest[taken..];
         let mut work = if matches!(piece, Cow::Owned(_)) { 2 * taken } else { 0 };
+        for undecoded in &mut self.undecoded {
+            undecoded.extend_from_slice(&piece);
+            piece = decode_again(undecoded, self.rest.is_empty()).into();
+            work += 3 * taken;
+        }
         if self.ignores_case {
             work += taken + if piece.is_ascii() { 0 } else { CONVERSION_WORK * non_ascii(&piece) };
             piece = lower_case(&piece).into();
         }
         Some((piece, work))
     }
+}
+
+/// Takes whole characters from a text, and decodes their escapes.
+fn decode_again(text: &mut Vec<u8>, is_last: bool) -> Vec<u8> {
+    let mut end = if is_last { text.len() } else { text.len().saturating_sub(ESCAPE_BYTES_MAX) };
+    while end > 0 && text.get(end).is_some_and(|byte| byte & 0xc0 == 0x80) {
+        end -= 1;
+    }
+    let (decoded, taken) = json::unescaped_until(text, end);
+    let decoded = decoded.into_owned();
+    text.drain(..taken);
+    decoded
 }
 
 fn non_ascii(text: &[u8]) -> usize {

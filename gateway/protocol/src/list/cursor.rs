@@ -56,6 +56,11 @@ impl QueryId {
         (cluster.map(|cluster| cluster.to_string()), query).hash(&mut hasher);
         QueryId(hasher.finish())
     }
+
+    /// The same with parameters that earlier versions lack. A query without them keeps its id, so clients can change gateways.
+    pub(crate) fn with<T: Hash + Default + PartialEq>(self, further: &T) -> QueryId {
+        if *further == T::default() { self } else { QueryId::new(None, (self.0, further)) }
+    }
 }
 
 impl Cursor {

@@ -40,7 +40,8 @@ fn values(name: &str) -> &'static [&'static str] {
         "list" => &[""],
         "live" => &["sse", "long-poll"],
         "order" => &["recent"],
-        "where" => &["/a"],
+        "join" => &["none"],
+        "having" | "where" => &["/a"],
         _ => panic!("{name} has no values"),
     }
 }

@@ -39,7 +39,7 @@ fn an_object_has_position_time_and_data() {
         "{\"offset\":\"0000000000000000_0000000000000007\",\"next\":\"0000000000000000_0000000000000019\",\
          \"time\":\"2027-01-01T08:19:28.123Z\",\"data\":{\"a\":[1,2]}}\n"
     );
-    let item = Item { offset: Offset(0), next: Offset(1), time: Millis(0), data: "x".into() };
+    let item = Item { offset: Offset(0), next: Offset(1), time: Millis(0), data: "x".into(), joined: None };
     let object = object(DataKind::Text, item, Some("agent/\"7\""));
     assert!(object.starts_with("{\"stream\":\"agent/\\\"7\\\"\",\"offset\":\""), "{object}");
     assert!(object.ends_with("_0000000000000001\",\"data\":\"x\"}"), "{object}");

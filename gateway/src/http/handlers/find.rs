@@ -4,13 +4,15 @@ use axum::body::Body;
 use bytes::Bytes;
 use http::request::Parts;
 use tokio::time::Instant;
+use ursula_common::limits::LIST_ITEMS_MAX;
 use ursula_common::verb::{ListOrder, ListPosition};
-use ursula_protocol::list::{self, Cursor, DetailsParts, QueryId};
+use ursula_common::work::Meter;
+use ursula_protocol::list::{self, Cursor, DetailsParts, Listed, QueryId};
 use ursula_protocol::search::{self, SearchParts};
 
 use super::answer::{Answer, HandlerError};
 use crate::app::App;
-use crate::cluster::listing::Listing;
+use crate::cluster::listing::{Batch, Listing};
 use crate::cluster::pages;
 use crate::http::access::Caller;
 use crate::http::quotas;
@@ -21,7 +23,7 @@ const ROUNDS_MAX: usize = 64;
 
 /// Lists the streams that the caller can read.
 pub(super) async fn list(gateway: &App, parts: DetailsParts, caller: &Caller) -> Answer {
-    let DetailsParts { list, order, conditions } = &parts;
+    let DetailsParts { list, order, conditions, texts, at, until } = &parts;
     let (deadline, limit) = (Instant::now() + gateway.config.scan_timeout(), list.limit as usize);
     gateway.cluster.describe_bucket(&list.bucket).await?;
     let id = parts.id(gateway.cluster.id());
@@ -30,15 +32,28 @@ pub(super) async fn list(gateway: &App, parts: DetailsParts, caller: &Caller) ->
         _ => Cursor { after: list.after.as_ref().map(ListPosition::named), ..Cursor::default() },
     };
     let selection = caller.selection(&list.bucket, &list.prefix);
-    let (mut listing, mut listed) = (Listing::new(&gateway.cluster, selection, conditions, *order, cursor), Vec::new());
+    let mut listing = Listing::new(&gateway.cluster, selection, conditions, *order, cursor).between(*at, *until);
+    let (mut listed, mut cut, mut meter) = (Vec::new(), None, Meter::default());
+    // Few streams may be selected, and each round costs a call to every group.
+    let is_sparse = !texts.is_empty() || (parts.is_selective() && *order != ListOrder::Recent);
     for _ in 0..ROUNDS_MAX {
-        let Some(batch) = listing.next(limit - listed.len()).await? else { break };
-        listed.extend(batch.entries);
+        let wanted = if is_sparse { LIST_ITEMS_MAX as usize } else { limit - listed.len() };
+        let Some(Batch { entries, cursor }) = listing.next(wanted).await? else { break };
+        for one in entries {
+            if listed.len() == limit {
+                let after = listed.last().map(|last: &Listed| last.entry.position.clone());
+                cut = Some(Cursor { after, ..cursor });
+                break;
+            }
+            if parts.selects(&one.entry, &mut meter).await {
+                listed.push(one);
+            }
+        }
         if listed.len() == limit || Instant::now() >= deadline {
             break;
         }
     }
-    let next = listing.cursor().and_then(|cursor| match order {
+    let next = cut.as_ref().or(listing.cursor()).and_then(|cursor| match order {
         ListOrder::Recent => Some(cursor.text(id)),
         _ => cursor.after.as_ref().map(|after| after.name.clone()),
     });

@@ -7,9 +7,9 @@ use tokio::time::Instant;
 use ursula_common::Offset;
 use ursula_common::limits::PAGE_BYTES_MAX;
 use ursula_common::work::{Meter, SLICE};
-use ursula_protocol::Filter;
 use ursula_protocol::records::{Item, Items};
 use ursula_protocol::sse::DataKind;
+use ursula_protocol::{Filter, Joined};
 
 use crate::cluster::pages::Span;
 
@@ -96,8 +96,13 @@ pub(super) struct Selected {
 }
 
 impl Selector {
-    pub(super) async fn select(&self, mut items: Items) -> Selected {
+    /// `joined` has the messages before the page, if the filter joins those of the page.
+    pub(super) async fn select(&self, mut items: Items, mut joined: Option<Joined>) -> Selected {
         let (Range { start, end }, mut meter) = (self.range.clone(), Meter::default());
+        if let Some(joined) = &mut joined {
+            joined.extend(items.clone(), &mut meter).await;
+        }
+        let joined = joined.as_ref().filter(|joined| joined.has_text());
         // A page can begin far before the range, with the start of a record.
         let mut blocks = Vec::new();
         while !items.is_done() && (self.direction == Direction::Backward || items.position() < start) {
@@ -109,10 +114,10 @@ impl Selector {
         let is_in_range = move |item: &Item| item.next > start;
         let items = blocks.into_iter();
         match self.direction {
-            Direction::Forward => self.take(items, |block| block.filter(is_in_range), start..end, meter).await,
+            Direction::Forward => self.take(items, |block| block.filter(is_in_range), start..end, joined, meter).await,
             Direction::Backward => {
                 let reversed = |block: Items| block.filter(is_in_range).collect::<Vec<_>>().into_iter().rev();
-                self.take(items.rev(), reversed, end..start, meter).await
+                self.take(items.rev(), reversed, end..start, joined, meter).await
             }
         }
     }
@@ -123,18 +128,23 @@ impl Selector {
         blocks: impl Iterator<Item = Items>,
         items_of: impl Fn(Items) -> I,
         way: Range<Offset>,
+        joined: Option<&Joined>,
         mut meter: Meter,
     ) -> Selected {
         let (mut room, mut items, mut position) = (self.room, Vec::new(), way.start);
         let (before, mut checked) = (meter.used(), meter.used());
         'scan: {
             for block in blocks {
-                if !self.filter.may_match(self.kind, block.stored(), &mut meter).await {
+                if joined.is_none() && !self.filter.may_match(self.kind, block.stored(), &mut meter).await {
                     continue;
                 }
-                for item in items_of(block) {
+                for mut item in items_of(block) {
                     let after = self.direction.after(&item);
-                    if self.filter.matches(self.kind, &item.data, &mut meter).await {
+                    let is_match = match joined {
+                        Some(joined) => joined.matches(&mut item, &mut meter).await,
+                        None => self.filter.matches(self.kind, &item.data, &mut meter).await,
+                    };
+                    if is_match {
                         if !room.fits(&item) {
                             break 'scan;
                         }
@@ -162,7 +172,7 @@ impl Selector {
 }
 
 fn memory_bytes(item: &Item) -> usize {
-    item.data.len() + size_of::<Item>()
+    item.data.len() + item.joined.as_deref().map_or(0, str::len) + size_of::<Item>()
 }
 
 #[cfg(test)]

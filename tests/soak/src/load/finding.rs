@@ -138,10 +138,19 @@ impl Seeker {
 
     /// A filter that is not empty, and never matches [`change::FILLER`].
     fn some_filter(&mut self, allows_conditions: bool) -> Filter {
-        let texts = [Filter::Text("Timeout"), Filter::Text("ü"), Filter::TextInAnyCase("ZÜRICH"), Filter::Text("none")];
-        let conditions = [Filter::Tools, Filter::NoTokens, Filter::Errors, Filter::SlowTools(500)];
-        let filters = if allows_conditions && self.random.random() { conditions } else { texts };
-        self.pick(&filters)
+        use Filter::{CallsOf, City, Errors, NoTokens, SlowTools, Text, TextInAnyCase, Tools, ToolsOrFailures};
+        let texts = [Text("Timeout"), Text("ü"), TextInAnyCase("ZÜRICH"), Text("none"), City("Köln")];
+        let conditions = [Tools, NoTokens, Errors, SlowTools(500), ToolsOrFailures, CallsOf("search")];
+        let filters = if allows_conditions && self.random.random() { &conditions[..] } else { &texts };
+        self.pick(filters)
+    }
+
+    /// The same for a request without `live`, which can join messages.
+    fn some_scan_filter(&mut self, allows_conditions: bool) -> Filter {
+        match self.random.random_ratio(1, 3) {
+            true => Filter::Streamed(self.pick(&["réfund", "dréf", "und"])),
+            false => self.some_filter(allows_conditions),
+        }
     }
 
     fn pick<T: Clone>(&mut self, all: &[T]) -> T {

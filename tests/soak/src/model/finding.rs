@@ -25,6 +25,12 @@ pub(crate) enum Filter {
     NoTokens,
     Errors,
     SlowTools(u64),
+    ToolsOrFailures,
+    CallsOf(&'static str),
+    /// A city in the JSON text that a tool has returned.
+    City(&'static str),
+    /// A text of deltas in lower case, which are found in any case.
+    Streamed(&'static str),
     Text(&'static str),
     TextInAnyCase(&'static str),
 }
@@ -80,12 +86,16 @@ impl Filter {
             Filter::NoTokens => "&where=/kind!=token".to_owned(),
             Filter::Errors => "&where=/error".to_owned(),
             Filter::SlowTools(ms) => format!("&where=/kind=tool&where=/ms%3E{ms}"),
-            Filter::Text(text) => format!("&contains={}", encoded(text)),
+            Filter::ToolsOrFailures => "&where=/kind==[tool,failure]".to_owned(),
+            Filter::CallsOf(name) => format!("&where=/calls/*/name={name}"),
+            Filter::Streamed(text) => format!("&contains={}&ignore-case=true&join=deltas", encoded(text)),
+            Filter::Text(text) | Filter::City(text) => format!("&contains={}", encoded(text)),
             Filter::TextInAnyCase(text) => format!("&contains={}&ignore-case=true", encoded(text)),
         }
     }
 
-    pub(crate) fn matches(self, data: &Value) -> bool {
+    /// Whether a message matches that follows these entries.
+    fn matches(self, before: &[Entry], data: &Value) -> bool {
         let text = data.as_str().or(data["text"].as_str()).unwrap_or_default();
         match self {
             Filter::None => true,
@@ -93,6 +103,15 @@ impl Filter {
             Filter::NoTokens => data.is_object() && data["kind"] != "token",
             Filter::Errors => data.get("error").is_some(),
             Filter::SlowTools(ms) => data["kind"] == "tool" && data["ms"].as_u64() > Some(ms),
+            Filter::ToolsOrFailures => data["kind"] == "tool" || data["kind"] == "failure",
+            Filter::CallsOf(name) => data["calls"].as_array().into_iter().flatten().any(|call| call["name"] == name),
+            Filter::City(city) => serde_json::from_str(data["output"].as_str().unwrap_or_default())
+                .is_ok_and(|it: Value| it["city"] == city),
+            Filter::Streamed(part) => data["delta"].as_str().is_some_and(|own| {
+                let earlier: Vec<&str> = before.iter().rev().map_while(|entry| entry.data["delta"].as_str()).collect();
+                let earlier = earlier.into_iter().rev().collect::<String>().to_lowercase();
+                (earlier.clone() + &own.to_lowercase()).matches(part).count() > earlier.matches(part).count()
+            }),
             Filter::Text(part) => text.contains(part),
             Filter::TextInAnyCase(part) => text.to_lowercase().contains(&part.to_lowercase()),
         }
@@ -125,7 +144,9 @@ impl Run {
         };
         let is_within =
             |entry: &&Entry| is_reached(from, entry) != Some(false) && is_reached(until, entry) != Some(true);
-        self.entries.iter().filter(is_within).filter(|entry| filter.matches(&entry.data)).cloned().collect()
+        let matches =
+            self.entries.iter().enumerate().filter(|(at, entry)| filter.matches(&self.entries[..*at], &entry.data));
+        matches.map(|(_, entry)| entry).filter(is_within).cloned().collect()
     }
 }
 

@@ -50,7 +50,7 @@ async fn steps_that_end_within_a_record_find_every_match_once() {
         while !range.is_empty() {
             let step = Selector { work_max: 1, ..selector(kind, query, direction, range.clone()) };
             let page = items().split_to((range.end.0 - 100) as usize);
-            let Selected { items, position, work } = work::finish(step.select(page));
+            let Selected { items, position, work } = work::finish(step.select(page, None));
             assert!(work < 2 * CHECK_WORK, "seed {seed}: {work}");
             found.extend(items);
             let edge = if direction == Direction::Forward { &mut range.start } else { &mut range.end };
@@ -69,7 +69,8 @@ async fn the_deadline_ends_a_scan_within_a_record() {
         let range = Offset(0)..Offset(stored.len() as u64);
         let late =
             Selector { deadline: Instant::now(), ..selector(DataKind::Json, "where==2", direction, range.clone()) };
-        let selected = work::finish(late.select(Items::new(DataKind::Json, range.start, stored.clone(), Vec::new())));
+        let selected =
+            work::finish(late.select(Items::new(DataKind::Json, range.start, stored.clone(), Vec::new()), None));
         assert!(range.start < selected.position && selected.position < range.end, "{direction:?}");
     }
 }

@@ -157,10 +157,19 @@ impl Seeker {
             let padding = ".".repeat(self.pick(&[0, 0, 40, 300, 3000]));
             let text = format!("{} {word} {padding}", self.count);
             let ms = self.pick(&[1, 500, 501, 30_000]);
-            match self.pick(&["token", "token", "tool", "tool", "failure"]) {
+            match self.pick(&["token", "token", "token", "token", "tool", "tool", "failure"]) {
                 _ if !is_json => text.into(),
                 "failure" => json!({"kind": "failure", "error": null, "text": text}),
-                kind => json!({"kind": kind, "ms": ms, "text": text}),
+                "token" => {
+                    let delta =
+                        if self.random.random_ratio(1, 6) { "" } else { ["RÉF", "und"][self.count as usize % 2] };
+                    json!({"kind": "token", "ms": ms, "text": text, "delta": delta})
+                }
+                kind => {
+                    let calls = [(); 2].map(|()| json!({"name": self.pick(&["search", "read", "write"])}));
+                    let output = self.pick(&[r#"{"city":"K\u00f6ln"}"#, r#"{"city":"Oslo"}"#]);
+                    json!({"kind": kind, "ms": ms, "text": text, "calls": calls, "output": output})
+                }
             }
         };
         (0..count).map(message).collect()

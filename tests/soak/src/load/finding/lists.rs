@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::reads::{at_most, parameter};
 use super::{BUCKET, PAGES_MAX, Seeker, endless, entry, header};
 use crate::load::features::parse;
-use crate::model::{Bound, Hit, Question, Run, check_list, check_search, compare};
+use crate::model::{Bound, Hit, Question, Run, Runs, check_list, check_search, compare};
 use crate::violation::Violation;
 
 impl Seeker {
@@ -17,10 +17,11 @@ impl Seeker {
         let run = self.runs[&name].clone();
         let [from, until] =
             [(); 2].map(|()| if has_times && self.random.random() { self.some_time(&run) } else { Bound::Open });
-        let question = Question { filter: self.some_filter(true), from, until };
+        let question = Question { filter: self.some_scan_filter(true), from, until };
+        let (having, runs) = self.some_status("having");
         let (last, limit) = (self.pick(&[None, None, Some(1), Some(3)]), self.pick(&[2, 5, 1000]));
         let path = [
-            format!("{BUCKET}?prefix={}&limit={limit}{}", self.prefix, question.filter.query()),
+            format!("{BUCKET}?prefix={}&limit={limit}{having}{}", self.prefix, question.filter.query()),
             parameter(&question.from, "", "at"),
             parameter(&question.until, "", "until"),
             last.map_or(String::new(), |last| format!("&last={last}")),
@@ -34,7 +35,7 @@ impl Seeker {
                 hits.push(hit(&line, "stream", entry(&line)?));
             }
             if header(&response, "stream-has-more")? == "false" {
-                return check_search(&self.runs, &question, last, hits).map_err(|violation| violation.seen(path));
+                return check_search(&runs, &question, last, hits).map_err(|violation| violation.seen(path));
             }
             after = format!("&after={}", header(&response, "stream-next-page")?);
             self.between_pages(may_append, &mut changed).await?;
@@ -44,19 +45,53 @@ impl Seeker {
 
     pub(super) async fn list(&mut self, may_append: bool) -> Result<(), Violation> {
         let (order, limit) = (self.pick(&["recent", "recent", "name"]), self.pick(&[1, 2, 1000]));
-        let status = self.pick(&[None, None, Some("running"), Some("failed")]);
-        let condition = status.map_or(String::new(), |status| format!("&where=/status={status}"));
-        let path = format!("{BUCKET}?list&prefix={}&order={order}&limit={limit}{condition}", self.prefix);
+        let (condition, mut runs) = self.some_status("where");
+        let mut path = format!("{BUCKET}?list&prefix={}&order={order}&limit={limit}{condition}", self.prefix);
+        if self.random.random_ratio(1, 4) {
+            path += "&contains=A/&ignore-case=true";
+            runs.retain(|name, _| name.contains("a/"));
+        }
+        // An append would move a stream out of a range of times.
+        let has_times = self.random.random_ratio(1, 3);
+        if has_times {
+            path += &self.some_times(&mut runs).await?;
+        }
         let mut changed = BTreeSet::new();
-        let pages = self.pages(&path, may_append, &mut changed).await?;
+        let pages = self.pages(&path, may_append && !has_times, &mut changed).await?;
         let mut hits = Vec::new();
         for page in &pages {
             let entries = at_most(limit, items(page, "streams").collect())?;
             hits.extend(entries.into_iter().map(|entry| hit(entry, "name", entry.clone())));
         }
-        let mut runs = self.runs.clone();
-        runs.retain(|_, run| status.is_none_or(|status| run.attributes["status"] == status));
         check_list(&runs, &changed, order == "recent", hits).map_err(|violation| violation.seen(path))
+    }
+
+    /// Perhaps a condition on the attributes, as this parameter, and the streams that meet it.
+    fn some_status(&mut self, parameter: &str) -> (String, Runs) {
+        let statuses = self.pick(&[&[][..], &[], &["running"], &["failed"], &["running", "failed"]]);
+        let mut runs = self.runs.clone();
+        runs.retain(|_, run| statuses.is_empty() || statuses.iter().any(|status| run.attributes["status"] == *status));
+        match statuses {
+            [] => (String::new(), runs),
+            [status] => (format!("&{parameter}=/status={status}"), runs),
+            several => (format!("&{parameter}=/status==[{}]", several.join(",")), runs),
+        }
+    }
+
+    /// The parameters for a range between last appends, which a list without a range has. Removes the streams outside of it.
+    async fn some_times(&mut self, runs: &mut Runs) -> Result<String, Violation> {
+        let path = format!("{BUCKET}?list&prefix={}&order=name", self.prefix);
+        let pages = self.pages(&path, false, &mut BTreeSet::new()).await?;
+        let entries: Vec<&Value> = pages.iter().flat_map(|page| items(page, "streams")).collect();
+        let times: Vec<Option<&str>> = entries.iter().map(|entry| entry["appended_at"].as_str()).collect();
+        let [at, until] = [(); 2].map(|()| self.pick(&times).filter(|_| self.random.random_ratio(2, 3)));
+        for (entry, time) in entries.iter().zip(times) {
+            if time < at || (until.is_some() && time >= until) {
+                runs.remove(entry["name"].as_str().unwrap_or_default());
+            }
+        }
+        let bound = |(name, time): (&str, Option<&str>)| Some(format!("&{name}={}", time?));
+        Ok([("at", at), ("until", until)].into_iter().filter_map(bound).collect())
     }
 
     pub(super) async fn list_folders(&mut self) -> Result<(), Violation> {

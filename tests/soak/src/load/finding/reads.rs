@@ -100,7 +100,7 @@ impl Seeker {
     }
 
     fn maybe_filter(&mut self, run: &Run) -> Filter {
-        if self.random.random() { self.some_filter(run.is_json) } else { Filter::None }
+        if self.random.random() { self.some_scan_filter(run.is_json) } else { Filter::None }
     }
 
     fn some_bound(&mut self, run: &Run) -> Bound {
