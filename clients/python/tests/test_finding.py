@@ -167,6 +167,19 @@ class StreamAttributes(ServerTest):
 
 
 class ManyStreams(ServerTest):
+    def test_a_search_joins_deltas_and_selects_streams_and_a_list_takes_texts_and_times(self) -> None:
+        prefix = f"{self.name()}/"
+        stream = self.client.stream(f"{prefix}Ab12", attributes={"user": ODD})
+        stream.append_many([{"delta": "ref", "text": "ba"}, {"delta": "und", "text": "ck"}])
+
+        def joined(text: str, **options: Any) -> list[str | None]:
+            return [event.joined for event in self.client.search(prefix, contains=text, **options)]
+
+        self.assertEqual([joined("refund", having={"/user": ODD}), joined("back", join="/text")], [["refund"], ["back"]])
+        self.assertEqual([joined("refund", having="/user=bo"), joined("refund", join="none")], [[], []])
+        self.assertEqual([one.name for one in self.client.streams(prefix, contains="/aB1", ignore_case=True, at=PAST)], [stream.name])
+        self.assertEqual([*self.client.streams(prefix, contains="/aB1"), *self.client.streams(prefix, until=PAST)], [])
+
     def test_lists_details_and_without_options_names(self) -> None:
         prefix = f"{self.name()}/"
         source = self.client.stream(f"{prefix}a")

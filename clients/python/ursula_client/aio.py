@@ -21,7 +21,7 @@ from .descriptions import BucketSettings, StreamDetails, StreamInfo
 from .encoding import JSON, Encoder, JsonDefault
 from .events import Event, Position, T
 from .filters import Filter, Where, filter_query
-from .finding import Folder, Order
+from .finding import Folder, ListOptions, Order, Time
 from .many import Selection
 from .producer import Target
 from .session import Session
@@ -113,24 +113,10 @@ class AsyncUrsula:
     def streams(self, prefix: str = "") -> AsyncGenerator[str, None]: ...
 
     @overload
-    def streams(
-        self, prefix: str = "", *, order: Order, where: Where = None, limit: int | None = None
-    ) -> AsyncGenerator[StreamDetails, None]: ...
-
-    @overload
-    def streams(self, prefix: str = "", *, where: Where, limit: int | None = None) -> AsyncGenerator[StreamDetails, None]: ...
-
-    @overload
-    def streams(self, prefix: str = "", *, limit: int | None) -> AsyncGenerator[StreamDetails, None]: ...
+    def streams(self, prefix: str = "", **options: Unpack[ListOptions]) -> AsyncGenerator[StreamDetails, None]: ...
 
     def streams(self, prefix: str = "", **options: Any) -> AsyncGenerator[Any, None]:
-        """The details of the streams that begin with `prefix`, each once. Without any of the options, only the names, as from `list`.
-
-        Args:
-            order: `name`, or `recent` to begin with the stream that has the latest append.
-            where: conditions on the attributes, in the forms that a `Filter` takes.
-            limit: at most this many streams.
-        """
+        """The details of the streams that begin with `prefix`, each once. Without any of the options, only the names, as from `list`."""
         return flatten(self._details(prefix, **options)) if options else self.list(prefix)
 
     async def folders(self, prefix: str = "") -> Folder:
@@ -141,6 +127,8 @@ class AsyncUrsula:
         self,
         prefix: str = "",
         *,
+        having: Where = None,
+        join: str | None = None,
         at: str | datetime | None = None,
         until: str | datetime | None = None,
         last: int | None = None,
@@ -150,12 +138,15 @@ class AsyncUrsula:
         """The messages that match a filter in the streams that begin with `prefix`. The stream with the latest append comes first.
 
         Args:
+            having: conditions on the attributes of the streams.
+            join: where `contains` looks across consecutive messages: `deltas` of known formats by default, a pointer, or `none`.
             at: only messages of this time or later.
             until: only messages before this time.
             last: only this many matches of each stream, newest first. 1 finds the streams that have a match.
             limit: at most this many matches in all.
         """
-        query = finding.search_query(prefix, self._filter(filter), at, until, last)
+        query = finding.search_query(prefix, self._filter(filter), self._filter({"where": having}), join, last)
+        query += finding.times_query(at, until)
         return flatten(finding.search(self._session, self._bucket_path(), query, checked_limit(limit)))
 
     def subscription(self, name: str) -> AsyncSubscription:
@@ -258,9 +249,10 @@ class AsyncUrsula:
         return finding.names(self._session, self._bucket_path(), prefix)
 
     def _details(
-        self, prefix: str, *, order: Order = "name", where: Where = None, limit: int | None = None
+        self, prefix: str, *, order: Order = "name", at: Time = None, until: Time = None, limit: int | None = None, **filter: Any
     ) -> AsyncGenerator[builtins.list[StreamDetails], None]:
-        return finding.streams(self._session, self._bucket_path(), prefix, order, self._filter({"where": where}), checked_limit(limit))
+        query = self._filter(filter) + finding.times_query(at, until)
+        return finding.streams(self._session, self._bucket_path(), prefix, order, query, checked_limit(limit))
 
 
 class AsyncSubscription:

@@ -59,6 +59,8 @@ class Event(Generic[T]):
     """That of a snapshot, for `if_match`."""
     content_type: str | None = field(default=None, repr=False, compare=False)
     """That of a snapshot."""
+    joined: str | None = field(default=None, repr=False, compare=False)
+    """Of a match of a search in a streamed text: its delta with those around it."""
 
     if TYPE_CHECKING:
         # With `data: T`, a list of events that a program builds from different data would have the type `list[object]`.
@@ -74,6 +76,7 @@ class Event(Generic[T]):
             after_trim: bool = False,
             etag: str | None = None,
             content_type: str | None = None,
+            joined: str | None = None,
         ) -> None: ...
 
     @property

@@ -17,7 +17,7 @@ from . import events
 from .descriptions import StreamDetails, stream_details
 from .errors import TrimmedError, malformed, parsing
 from .events import NOW, START, ZERO, Event, Position
-from .filters import has_more
+from .filters import Filter, has_more
 from .session import Session
 
 # The most that one request can ask for.
@@ -26,6 +26,20 @@ LISTED_MAX = 1000
 MATCHES_MAX = 100_000
 
 Order = Literal["name", "recent"]
+Time = str | datetime | None
+
+
+class ListOptions(Filter, total=False):
+    """Selects streams: `where` tests their attributes, and `contains` their names and attributes."""
+
+    order: Order
+    """`name`, or `recent` to begin with the stream that has the latest append."""
+    at: Time
+    """Only streams whose last append is of this time or later."""
+    until: Time
+    """Only streams whose last append is before this time."""
+    limit: int | None
+    """At most this many streams."""
 
 
 @dataclass(slots=True)
@@ -127,14 +141,21 @@ async def pages(session: Session, bucket: str, prefix: str, query: str) -> Async
         after = following
 
 
-def search_query(prefix: str, filter: str, at: str | datetime | None, until: str | datetime | None, last: int | None) -> str:
+def search_query(prefix: str, filter: str, having: str, join: str | None, last: int | None) -> str:
+    """`having` is a result of `filter_query` with only conditions."""
     if not filter:
         raise ValueError("a search needs where or contains")
-    query = f"prefix={quote(prefix, safe='')}{filter}" + ("" if last is None else f"&last={checked_count('last', last)}")
+    query = f"prefix={quote(prefix, safe='')}{filter}{having.replace('&where=', '&having=')}"
+    query += "" if join is None else f"&join={quote(join, safe='')}"
+    return query + ("" if last is None else f"&last={checked_count('last', last)}")
+
+
+def times_query(at: Time, until: Time) -> str:
+    query = ""
     for name, given in (("at", at), ("until", until)):
         if given is not None:
             if not isinstance(time := events.parse_position(given), datetime):
-                raise ValueError(f"{name} of a search is a time, not {given!r}: each stream has its own offsets")
+                raise ValueError(f"{name} of a search or list is a time, not {given!r}: each stream has its own offsets")
             query += f"&{name}={events.to_ms(time)}"
     return query
 
@@ -171,6 +192,7 @@ def matches(body: bytes, searched: set[str]) -> tuple[list[Event], TrimmedError 
                 message = f"the stream {stream} cannot be searched from {record['offset']} to {record['next']} ({code})"
                 return found, TrimmedError(message, code=code)
             found.append(events.from_record(record, stream))
+            found[-1].joined = record.get("joined")
     return found, None
 
 

@@ -21,7 +21,7 @@ from .descriptions import BucketSettings, StreamDetails
 from .encoding import JSON, JsonDefault
 from .events import Event, Position, T
 from .filters import Filter, Where
-from .finding import Folder, Order
+from .finding import Folder, ListOptions
 from .many import Selection
 from .portal import portal
 from .settings import Ack, BucketOptions, StreamOptions
@@ -114,24 +114,10 @@ class Ursula:
     def streams(self, prefix: str = "") -> Generator[str, None, None]: ...
 
     @overload
-    def streams(
-        self, prefix: str = "", *, order: Order, where: Where = None, limit: int | None = None
-    ) -> Generator[StreamDetails, None, None]: ...
-
-    @overload
-    def streams(self, prefix: str = "", *, where: Where, limit: int | None = None) -> Generator[StreamDetails, None, None]: ...
-
-    @overload
-    def streams(self, prefix: str = "", *, limit: int | None) -> Generator[StreamDetails, None, None]: ...
+    def streams(self, prefix: str = "", **options: Unpack[ListOptions]) -> Generator[StreamDetails, None, None]: ...
 
     def streams(self, prefix: str = "", **options: Any) -> Generator[Any, None, None]:
-        """The details of the streams that begin with `prefix`, each once. Without any of the options, only the names, as from `list`.
-
-        Args:
-            order: `name`, or `recent` to begin with the stream that has the latest append.
-            where: conditions on the attributes, in the forms that a `Filter` takes.
-            limit: at most this many streams.
-        """
+        """The details of the streams that begin with `prefix`, each once. Without any of the options, only the names, as from `list`."""
         return portal.iterate(self._client._details(prefix, **options)) if options else self.list(prefix)
 
     def folders(self, prefix: str = "") -> Folder:
@@ -142,6 +128,8 @@ class Ursula:
         self,
         prefix: str = "",
         *,
+        having: Where = None,
+        join: str | None = None,
         at: str | datetime | None = None,
         until: str | datetime | None = None,
         last: int | None = None,
@@ -151,12 +139,15 @@ class Ursula:
         """The messages that match a filter in the streams that begin with `prefix`. The stream with the latest append comes first.
 
         Args:
+            having: conditions on the attributes of the streams.
+            join: where `contains` looks across consecutive messages: `deltas` of known formats by default, a pointer, or `none`.
             at: only messages of this time or later.
             until: only messages before this time.
             last: only this many matches of each stream, newest first. 1 finds the streams that have a match.
             limit: at most this many matches in all.
         """
-        query = finding.search_query(prefix, self._client._filter(filter), at, until, last)
+        query = finding.search_query(prefix, self._client._filter(filter), self._client._filter({"where": having}), join, last)
+        query += finding.times_query(at, until)
         return portal.iterate(finding.search(self._client._session, self._client._bucket_path(), query, checked_limit(limit)))
 
     def subscription(self, name: str) -> Subscription:

@@ -30,6 +30,8 @@ pub struct Event {
     /// Whether this is the first message that a reader gets of a trimmed stream: those before it are gone, and no snapshot replaces
     /// them.
     pub after_trim: bool,
+    /// Of a match in a streamed text: its delta with those around it. See [`Filter::join`](crate::Filter::join).
+    pub joined: Option<String>,
 }
 
 /// The content of an [`Event`].
@@ -120,6 +122,7 @@ struct Record<'a> {
     #[serde(borrow)]
     data: Option<&'a RawValue>,
     base64: Option<Cow<'a, str>>,
+    joined: Option<String>,
 }
 
 /// The lines of a body that are not empty.
@@ -129,7 +132,7 @@ pub(crate) fn lines(body: &Bytes) -> impl Iterator<Item = Bytes> {
 
 /// Parses a record. `None` if this is something else: a server without `format=records` ignores the parameter.
 pub(crate) fn record(json: &Bytes, stream: &Arc<str>) -> Option<Event> {
-    let Record { stream: name, offset, next, time, data, base64 } = serde_json::from_slice(json).ok()?;
+    let Record { stream: name, offset, next, time, data, base64, joined } = serde_json::from_slice(json).ok()?;
     let data = match (data, base64) {
         (_, Some(base64)) => EventData::Binary(STANDARD.decode(&*base64).ok()?.into()),
         (Some(data), None) => EventData::Json(json.slice_ref(data.get().as_bytes())),
@@ -144,6 +147,7 @@ pub(crate) fn record(json: &Bytes, stream: &Arc<str>) -> Option<Event> {
         time: time.and_then(|time| time::parse(&time)),
         data,
         after_trim: false,
+        joined,
     })
 }
 

@@ -13,10 +13,11 @@ pub struct Filter {
     conditions: Vec<String>,
     texts: Vec<String>,
     ignores_case: bool,
+    join: Option<String>,
 }
 
 impl Filter {
-    /// Adds a condition of the parameter `where`, such as `/type=tool_call`, `/ms>500` or `!/error`.
+    /// Adds a condition of the parameter `where`, such as `/type==[error,tool_call]`, `/ms>500` or `!/error`.
     pub fn condition(mut self, condition: impl Into<String>) -> Filter {
         self.conditions.push(condition.into());
         self
@@ -43,6 +44,12 @@ impl Filter {
         Filter { ignores_case, ..self }
     }
 
+    /// Finds texts across consecutive messages, in their strings at a JSON pointer such as `/text`. `deltas` stands for the pointers
+    /// of known formats, and is the default of a search; `none` is that of a read. Not for following.
+    pub fn join(self, pointer: impl Into<String>) -> Filter {
+        Filter { join: Some(pointer.into()), ..self }
+    }
+
     /// Whether all messages match.
     pub fn is_empty(&self) -> bool {
         self.conditions.is_empty() && self.texts.is_empty()
@@ -53,7 +60,13 @@ impl Filter {
         let conditions = self.conditions.iter().map(|condition| format!("&where={}", encoded(condition)));
         let texts = self.texts.iter().map(|text| format!("&contains={}", encoded(text)));
         let case = (self.ignores_case && self.has_texts()).then(|| "&ignore-case=true".to_owned());
-        conditions.chain(texts).chain(case).collect()
+        let join = self.join.iter().filter(|_| self.has_texts()).map(|join| format!("&join={}", encoded(join)));
+        conditions.chain(texts).chain(case).chain(join).collect()
+    }
+
+    /// The conditions as the parameter `having`.
+    pub(crate) fn having(&self) -> String {
+        self.conditions.iter().map(|condition| format!("&having={}", encoded(condition))).collect()
     }
 
     pub(crate) fn has_texts(&self) -> bool {

@@ -218,6 +218,20 @@ suite("find", () => {
     }
   })
 
+  test("a search joins deltas and selects streams, and a list takes texts and times", async () => {
+    const prefix = `${freshName()}/`
+    const stream = await filled([{ delta: "ref", text: "ba" }, { delta: "und", text: "ck" }], `${prefix}Ab12`)
+    await updateAttributes(stream, { user: "ada" })
+    const joined = async (options: object) => (await search(u, { prefix, contains: "refund", ...options })).map((match) => match.joined)
+    assert.deepEqual(await joined({ having: { "/user": "ada" } }), ["refund"])
+    assert.deepEqual(await joined({ contains: "back", join: "/text" }), ["back"])
+    assert.deepEqual([await joined({ having: "/user=bo" }), await joined({ join: "none" })], [[], []])
+    const count = async (options: object) => (await streams(u, { prefix, ...options })).length
+    const early = new Date(1000)
+    assert.deepEqual([await count({ contains: "/aB1", ignoreCase: true, at: early }), await count({ contains: "/aB1" })], [1, 0])
+    assert.equal(await count({ until: early }), 0)
+  })
+
   test("the server names what is wrong with a filter or an end", async () => {
     const stream = await filled([1])
     const beyond = (await stream.info()).next.replace(/\d{4}$/, "9999")

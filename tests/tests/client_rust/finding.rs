@@ -205,7 +205,11 @@ fn invalid_requests_name_their_cause() {
         let refused = [
             stream.last(0).await.err(),
             client.search(Search::new("", Filter::default())).into_vec().await.err(),
-            client.streams(List::prefix("").matching(Filter::default().contains("a"))).into_vec().await.err(),
+            client
+                .search(Search::new("", Filter::default().contains("a")).having(Filter::default().contains("a")))
+                .into_vec()
+                .await
+                .err(),
         ];
         assert_eq!(refused.map(|error| error.map(|error| error.kind())), [Some(ErrorKind::Invalid); 3]);
     });

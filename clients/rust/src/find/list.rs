@@ -22,13 +22,15 @@ pub struct List {
     prefix: String,
     is_recent: bool,
     filter: Filter,
+    at: Option<SystemTime>,
+    until: Option<SystemTime>,
     limit: Option<u64>,
 }
 
 impl List {
     /// All streams whose names begin with `prefix`, in the order of the bytes of their names.
     pub fn prefix(prefix: impl Into<String>) -> List {
-        List { prefix: prefix.into(), is_recent: false, filter: Filter::default(), limit: None }
+        List { prefix: prefix.into(), is_recent: false, filter: Filter::default(), at: None, until: None, limit: None }
     }
 
     /// Begins with the stream that has the latest append.
@@ -36,9 +38,19 @@ impl List {
         List { is_recent: true, ..self }
     }
 
-    /// Only streams whose attributes match the conditions of this filter, which cannot have texts.
+    /// Only streams whose attributes match the conditions of this filter, and that have its texts in their name or attributes.
     pub fn matching(self, filter: Filter) -> List {
         List { filter, ..self }
+    }
+
+    /// Only streams whose last append is of this time or later.
+    pub fn at(self, time: SystemTime) -> List {
+        List { at: Some(time), ..self }
+    }
+
+    /// Only streams whose last append is before this time.
+    pub fn until(self, time: SystemTime) -> List {
+        List { until: Some(time), ..self }
     }
 
     /// Ends after this many streams and folders.
@@ -151,9 +163,6 @@ impl Pages {
     }
 
     async fn next(&mut self) -> Result<Option<Folder>, Error> {
-        if self.list.filter.has_texts() {
-            return Err(Error::invalid("a list takes only conditions on attributes: a search finds texts"));
-        }
         let Some(after) = self.after.take().filter(|_| self.list.limit != Some(0)) else { return Ok(None) };
         let path = format!("{}?list{}", self.client.bucket_path().await?, self.query(&after));
         let response = self.client.send(&Request::new(Method::GET, path, Repeat::Read)).await?;
@@ -179,11 +188,14 @@ impl Pages {
     }
 
     fn query(&self, after: &str) -> String {
-        let List { prefix, is_recent, filter, limit } = &self.list;
+        let List { prefix, is_recent, filter, at, until, limit } = &self.list;
+        let bound =
+            |(name, time): (&str, &Option<SystemTime>)| Some(format!("&{name}={}", time::milliseconds((*time)?)));
+        let times: String = [("at", at), ("until", until)].into_iter().filter_map(bound).collect();
         let order = if *is_recent { "recent" } else { "name" };
         let limit = limit.map(|limit| format!("&limit={}", limit.min(LISTED_MAX))).unwrap_or_default();
         let after = if after.is_empty() { String::new() } else { format!("&after={}", encoded(after)) };
-        format!("&prefix={}&order={order}{}{}{limit}{after}", encoded(prefix), self.delimiter, filter.query())
+        format!("&prefix={}&order={order}{}{}{times}{limit}{after}", encoded(prefix), self.delimiter, filter.query())
     }
 }
 

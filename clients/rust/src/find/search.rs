@@ -17,12 +17,15 @@ use crate::{Client, Error, Event, Filter, time};
 
 /// The maximum page size of a search.
 const MATCHES_MAX: u64 = 100_000;
+/// The page size without a limit. Each page lists streams and reads ahead again.
+const PAGE: u64 = 20_000;
 
 /// What to find, and in which streams of a bucket.
 #[derive(Debug, Clone)]
 #[must_use]
 pub struct Search {
     prefix: String,
+    having: Filter,
     filter: Filter,
     at: Option<SystemTime>,
     until: Option<SystemTime>,
@@ -33,7 +36,20 @@ pub struct Search {
 impl Search {
     /// The messages that match a filter, in all streams whose names begin with `prefix`.
     pub fn new(prefix: impl Into<String>, filter: Filter) -> Search {
-        Search { prefix: prefix.into(), filter, at: None, until: None, last: None, limit: None }
+        Search {
+            prefix: prefix.into(),
+            having: Filter::default(),
+            filter,
+            at: None,
+            until: None,
+            last: None,
+            limit: None,
+        }
+    }
+
+    /// Only streams whose attributes match the conditions of this filter, which cannot have texts.
+    pub fn having(self, having: Filter) -> Search {
+        Search { having, ..self }
     }
 
     /// Only messages of this time or later.
@@ -61,11 +77,11 @@ impl Search {
             ("at", self.at.map(time::milliseconds)),
             ("until", self.until.map(time::milliseconds)),
             ("last", self.last.map(u128::from)),
-            ("limit", self.limit.map(|limit| limit.min(MATCHES_MAX).into())),
+            ("limit", Some(self.limit.map_or(PAGE, |limit| limit.min(MATCHES_MAX)).into())),
         ];
         let numbers: String =
             numbers.iter().filter_map(|(name, number)| Some(format!("&{name}={}", (*number)?))).collect();
-        format!("prefix={}{}{numbers}", encoded(&self.prefix), self.filter.query())
+        format!("prefix={}{}{}{numbers}", encoded(&self.prefix), self.having.having(), self.filter.query())
     }
 }
 
@@ -104,6 +120,9 @@ impl Pages {
     async fn next(&mut self) -> Result<Option<Vec<Event>>, Error> {
         if self.search.filter.is_empty() {
             return Err(Error::invalid("a search needs a condition or a text"));
+        }
+        if self.search.having.has_texts() {
+            return Err(Error::invalid("having takes only conditions on attributes"));
         }
         if self.search.limit == Some(0) {
             return Ok(None);

@@ -22,6 +22,9 @@ export function filterQuery({ where = [], contains = [], ignoreCase }: Filter): 
   return repeat("where", conditions(where)) + texts + (texts && ignoreCase ? "&ignore-case=true" : "")
 }
 
+/** Conditions on the attributes of the streams of a search. */
+export const havingQuery = (having: Conditions = []): string => repeat("having", conditions(having))
+
 function repeat(name: string, values: readonly unknown[]): string {
   const parameter = (value: unknown) => {
     if (typeof value !== "string") throw new TypeError(`\`${name}\` takes texts, not ${String(value)}`)

@@ -7,7 +7,7 @@ import { pages, query } from "../pages.js"
 import type { RequestOptions } from "../stream.js"
 import { filterQuery } from "./filter.js"
 import type { Conditions } from "./filter.js"
-import { checkCount, sourceFor, tooOld } from "./requests.js"
+import { checkCount, sourceFor, timeOf, tooOld } from "./requests.js"
 
 export interface StreamsOptions extends RequestOptions {
   /** Only streams whose names begin with this text. */
@@ -16,6 +16,14 @@ export interface StreamsOptions extends RequestOptions {
   order?: "name" | "recent"
   /** Only streams whose attributes fulfil these conditions. */
   where?: Conditions
+  /** Only streams that have this text, or all of these, in their name or attributes. */
+  contains?: string | readonly string[]
+  /** `contains` does not tell upper from lower case. */
+  ignoreCase?: boolean
+  /** Only streams whose last append is of this time or later. */
+  at?: string | Date
+  /** Only streams whose last append is before this time. */
+  until?: string | Date
   /** The most streams to return. */
   limit?: number
 }
@@ -72,9 +80,10 @@ export async function folders<A = Record<string, unknown>>(
 }
 
 async function* list<A>(http: Requests, options: StreamsOptions): AsyncGenerator<StreamDetails<A>, void> {
-  const { prefix = "", order = "name", where, limit = Infinity, signal } = options
+  const { prefix = "", order = "name", limit = Infinity, signal } = options
   checkCount("limit", limit, 0)
-  const path = `?list&${query({ order, limit: Math.min(limit, PAGE_MAX) })}${filterQuery({ where })}&`
+  const times = { at: timeOf("at", options.at), until: timeOf("until", options.until) }
+  const path = `?list&${query({ order, ...times, limit: Math.min(limit, PAGE_MAX) })}${filterQuery(options)}&`
   if (limit === 0) return
   // A stream that gets an append between two pages comes at the end, also if an earlier page had it.
   const returned = new Set<string>()

@@ -8,13 +8,17 @@ import type { Requests } from "../http.js"
 import { Content } from "../iterable.js"
 import { query } from "../pages.js"
 import type { RequestOptions } from "../stream.js"
-import { filterQuery } from "./filter.js"
-import type { Filter } from "./filter.js"
+import { filterQuery, havingQuery } from "./filter.js"
+import type { Conditions, Filter } from "./filter.js"
 import { COUNT_MAX, checkCount, hasMore, linesOf, sourceFor, timeOf } from "./requests.js"
 
 export interface SearchOptions extends Filter, RequestOptions {
   /** Only streams whose names begin with this text. */
   prefix?: string
+  /** Only streams whose attributes fulfil these conditions. */
+  having?: Conditions
+  /** Where `contains` looks across messages: `"deltas"` of known formats by default, a pointer such as `"/text"`, or `"none"`. */
+  join?: string
   /** Only messages of this time or later. */
   at?: string | Date
   /** Only messages before this time. */
@@ -29,9 +33,12 @@ export interface SearchOptions extends Filter, RequestOptions {
 export interface Match<T> extends Message<T> {
   /** The name of the stream. */
   stream: string
+  /** Of a match in a streamed text: its delta with those around it. */
+  joined?: string
 }
 
 interface Line extends RecordJson {
+  joined?: string
   maybe_repeated?: boolean
   error?: string
 }
@@ -43,27 +50,27 @@ export function search<T = unknown>(client: Ursula, options: SearchOptions): Con
 }
 
 async function* matches<T>(http: Requests, options: SearchOptions): AsyncGenerator<Match<T>, void> {
-  const { prefix, last, limit = Infinity, signal } = options
+  const { prefix, join, last, limit = Infinity, signal } = options
   const filter = filterQuery(options)
   if (!filter) throw new TypeError("a search needs `where` or `contains`")
   checkCount("limit", limit, 0)
   if (last !== undefined) checkCount("last", last, 1)
-  const question = { prefix, last, at: timeOf("at", options.at), until: timeOf("until", options.until) }
+  const question = { prefix, join, last, at: timeOf("at", options.at), until: timeOf("until", options.until) }
   // A stream that gets an append between two pages is searched at the end, also if an earlier page had it.
   const searched = new Set<string>()
   let after: string | undefined
   for (let left = limit; left > 0; ) {
-    const path = `?${query({ ...question, limit: Math.min(left, COUNT_MAX), after })}${filter}`
+    const path = `?${query({ ...question, limit: Math.min(left, COUNT_MAX), after })}${filter}${havingQuery(options.having)}`
     const answer = await http.send(path, { signal, isBucket: true })
     const isLast = !hasMore(answer)
     for (const json of linesOf(answer.body)) {
       const line: Line = recordOf(json, http.options.bigInts)
-      const { stream, error } = line
+      const { stream, joined, error } = line
       if (stream === undefined) throw malformed("a match without a stream")
       if (!line.maybe_repeated) searched.add(stream)
       else if (searched.has(stream)) continue
       if (error) throw new UrsulaError(error, `${JSON.stringify(stream)} cannot be read from ${line.offset} to ${line.next}: ${error}`)
-      yield { ...message<T>(line), stream }
+      yield { ...message<T>(line), stream, ...(joined !== undefined && { joined }) }
       left -= 1
     }
     if (isLast) return

@@ -47,6 +47,7 @@ impl Reader {
             time: None,
             data,
             after_trim: false,
+            joined: None,
         };
         Ok(messages.into_iter().enumerate().map(event).collect())
     }
