@@ -8,6 +8,8 @@ mod command;
 mod copy;
 mod deleted;
 mod erase;
+mod events;
+mod excerpt;
 mod export;
 mod filter;
 mod grep;
@@ -96,7 +98,11 @@ async fn dispatch(arguments: &StreamArguments, output: &Output) -> Result<(), Fa
             say(&at(&reader.next(), closed));
             return Ok(());
         }
-        StreamCommand::Tail { name, offset, selection } => {
+        StreamCommand::Tail { name: None, prefix, offset, selection } => {
+            let follow = read::follow_prefix(client, prefix.as_deref().unwrap_or_default(), offset, selection);
+            return until_stopped(follow, async || "interrupted".to_owned()).await;
+        }
+        StreamCommand::Tail { name: Some(name), offset, selection, .. } => {
             let sink = Sink::new();
             let reader = Reader::new(client, name, &sink, offset, selection);
             let followed = until_stopped(reader.follow(), async || interrupted(&reader).await).await;

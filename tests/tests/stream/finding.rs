@@ -1,5 +1,7 @@
 //! The last messages, filters, lists, searches and attributes.
 
+use std::collections::BTreeSet;
+
 use super::*;
 
 const JSON: (&str, &str) = ("Content-Type", "application/json");
@@ -89,6 +91,19 @@ fn tail_begins_with_the_last_messages_and_follows() {
     }
 }
 
+#[test]
+fn tail_follows_a_prefix() {
+    let server = Server::dev();
+    fill(&server, "run/a", &[JSON], &["[1,2]"]);
+    let mut tail = Shell::start(&server.base_url, &["tail", "--prefix", "run/", "--offset", "-1", "--where", ">1"]);
+    let mut next = || String::from_utf8(tail.written("run/a  2030-01-31T12:00:00.000Z  2\n".len())).expect("text");
+    assert!(matches!(next(), line if line.starts_with("run/a  ") && line.ends_with("Z  2\n")));
+    fill(&server, "other", &[JSON], &["3"]);
+    fill(&server, "run/b", &[JSON], &["4"]);
+    assert!(matches!(next(), line if line.starts_with("run/b  ") && line.ends_with("Z  4\n")));
+    fails(&server.base_url, &["tail", "--prefix", "run/", "--offset", "7"], 1, &["its own offsets"]);
+}
+
 /// Three runs with attributes, each with a later append than the one before.
 fn runs(server: &Server) {
     let mut last = String::new();
@@ -169,6 +184,39 @@ fn grep_searches_a_prefix_or_a_stream() {
     assert_eq!(stream(url, &["grep", "absent"]), (0, String::new(), "nothing matches\n".to_owned()));
     fails(url, &["grep"], 2, &["TEXT"]);
     fails(url, &["grep", "a", "--at", "yesterday"], 2, &["10m (ago)"]);
+}
+
+#[test]
+fn grep_shows_streamed_and_nested_texts_counts_and_context() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let server = slow_scanner(&folder);
+    let url = &server.base_url;
+    let deltas = ["Our", " ref", "", "und", " period"].map(|delta| format!(r#"{{"delta":"{delta}"}}"#));
+    fill(&server, "chat/ab12", &[JSON, ("Stream-Attributes", r#"{"user":"ada"}"#)], &deltas);
+    fill(&server, "chat/tool", &[JSON], &[r#"{"output":"{\"city\":\"K\\u00f6ln\"}"}"#, r#"{"text":"a\nrefund"}"#]);
+    fill(&server, "numbers", &[JSON], &["[1,2,70,71,3,4,5,6,72,8,9]"]);
+    // Without the stream and the time.
+    let shown = |arguments: &[&str]| -> Vec<String> {
+        done(url, arguments).lines().map(|line| line.splitn(3, "  ").last().unwrap_or_default().to_owned()).collect()
+    };
+    assert_eq!(shown(&["grep", "refund", "--prefix", "chat/a"]), ["Our refund"]);
+    assert_eq!(shown(&["grep", "refund", "--prefix", "chat/t"]), [r#"{"text":"a\nrefund"}"#]);
+    assert_eq!(shown(&["grep", "r refun", "--stream", "chat/ab12"]), ["Our refund"]);
+    assert_eq!(shown(&["grep", "refund", "--join", "none", "--excerpt"]), [r#"{"text":"a refund"}"#]);
+    assert_eq!(shown(&["grep", "-i", "KÖLN"]), [r#"{"output":"{"city":"Köln"}"}"#]);
+    assert_eq!(done(url, &["grep", "-l", "refund", "--having", "/user=ada"]), "chat/ab12\n");
+    let counts = done(url, &["grep", "-c", "--where", "!==[1,2]"]);
+    assert_eq!(counts.lines().collect::<BTreeSet<_>>(), ["numbers  9", "chat/tool  2", "chat/ab12  5"].into());
+    assert_eq!(shown(&["grep", "7", "-C", "1"]), ["2", "70", "71", "3", "--", "6", "72", "8"]);
+    assert_eq!(shown(&["grep", "7", "-C", "3"]), ["1", "2", "70", "71", "3", "4", "5", "6", "72", "8", "9"]);
+    for (flags, names) in [
+        (&["chat/"][..], "chat/ab12\nchat/tool\n"),
+        (&["--contains", "B1"], "chat/ab12\n"),
+        (&["--contains", "ada", "--recent", "--at", "10m"], "chat/ab12\n"),
+        (&["--until", "10m"], ""),
+    ] {
+        assert_eq!(done(url, &[&["ls"], flags].concat()), names, "{flags:?}");
+    }
 }
 
 #[test]

@@ -52,7 +52,11 @@ pub(super) enum StreamCommand {
     /// Print new content as it arrives, until the stream is closed or Ctrl-C.
     Tail {
         /// The name of the stream.
-        name: String,
+        #[arg(required_unless_present = "prefix")]
+        name: Option<String>,
+        /// Follow all streams with this prefix, also new ones. Each line has a stream, a time and a message.
+        #[arg(long, conflicts_with_all = ["name", "last"])]
+        prefix: Option<String>,
         /// First offset: one that the server returned, -1 for the beginning, or now.
         #[arg(long, default_value = "now", allow_hyphen_values = true)]
         offset: String,

@@ -1,21 +1,23 @@
 //! `ursula stream grep`: prints the messages of one stream or of many that have a text or match conditions.
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use std::io::{IsTerminal, stdout};
+
 use clap::Args;
-use serde::Serialize;
+use futures_util::StreamExt;
 use serde_json::json;
-use serde_json::value::RawValue;
-use ursula_client::{Client, Event, EventData, Filter, Offset, Position, Search};
+use tokio::time::Instant;
+use ursula_client::{Client, Event, EventData, Filter, LastOptions, Position, Search};
 use ursula_common::Millis;
 
+use super::events::{self, Lines};
+use super::excerpt::Wanted;
 use super::filter::filter_of;
 use super::say;
-use super::sink::{Sink, json_line};
+use super::sink::json_line;
 use super::terminal::printable;
 use crate::failure::Failure;
 use crate::format::Format;
-use crate::time_flag::{self, date_of, rfc3339};
+use crate::time_flag::{self, date_of};
 
 /// Flags of `ursula stream grep`.
 #[derive(Debug, Args)]
@@ -27,11 +29,17 @@ pub(super) struct GrepFlags {
     #[arg(long, default_value = "")]
     prefix: String,
     /// Search only this stream.
-    #[arg(long, value_name = "NAME", conflicts_with = "prefix")]
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["prefix", "having"])]
     stream: Option<String>,
+    /// Search only streams whose attributes match this condition, such as /user=ada. Repeatable.
+    #[arg(long, value_name = "CONDITION")]
+    having: Vec<String>,
     /// Treat upper and lower case alike in the text.
     #[arg(long, short, requires = "text")]
     ignore_case: bool,
+    /// Find the text across consecutive messages: in the deltas of known formats, at a pointer such as /text, or none.
+    #[arg(long, value_name = "POINTER", default_value = "deltas")]
+    join: String,
     /// Only JSON messages that match this condition, such as /type=error or '/ms>500'. Repeatable.
     #[arg(long = "where", value_name = "CONDITION")]
     conditions: Vec<String>,
@@ -41,93 +49,156 @@ pub(super) struct GrepFlags {
     /// Only messages before this time.
     #[arg(long, value_name = "TIME", value_parser = time_flag::past)]
     until: Option<Millis>,
-    /// Print only the names of the streams that have a match.
-    #[arg(long, short = 'l')]
-    names_only: bool,
-    /// Stop after this many lines.
+    #[command(flatten)]
+    shown: Shown,
+    /// Stop after this many matches.
     #[arg(long, short = 'n', value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     limit: Option<u64>,
 }
 
-/// A match with the fields of a search of the API.
-#[derive(Serialize)]
-struct Match<'a> {
-    stream: &'a str,
-    offset: &'a Offset,
-    next: &'a Offset,
-    time: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    data: Option<&'a RawValue>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    base64: Option<String>,
+/// What is printed of the matches.
+#[derive(Debug, Args)]
+#[group(multiple = false)]
+struct Shown {
+    /// Print only the names of the streams that have a match.
+    #[arg(long, short = 'l')]
+    names_only: bool,
+    /// Print only the number of matches of each stream that has one.
+    #[arg(long, short)]
+    count: bool,
+    /// Also print this many messages before and after each match.
+    #[arg(long, short = 'C', value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1000))]
+    context: Option<u64>,
+    /// Print the text around each match instead of its message, as on a terminal.
+    #[arg(long, requires = "text")]
+    excerpt: bool,
+}
+
+/// Prints the matches in their order.
+struct Printer<'a> {
+    client: &'a Client,
+    flags: &'a GrepFlags,
+    format: Format,
+    wants_excerpts: bool,
+    lines: Lines,
+    /// The last match, and the number of matches in its stream so far.
+    last: Option<(Event, u64)>,
 }
 
 /// Prints a line for each match.
 pub(super) async fn grep(client: &Client, flags: &GrepFlags, format: Format) -> Result<(), Failure> {
-    let (sink, mut has_match) = (Sink::new(), false);
-    let mut print = async |event: Event| {
-        has_match = true;
-        sink.write(line(&event, flags.names_only, format)?.as_bytes()).await
-    };
-    match &flags.stream {
+    let mut matches = match &flags.stream {
         Some(name) => {
             let end = flags.until.map_or(Position::Now, |until| position(Millis(until.0.saturating_sub(1))));
             // A read from a time returns no snapshot in place of a trimmed beginning.
             let events = client.stream(name).read(position(flags.at.unwrap_or(Millis(0)))).to(end);
-            let limit = if flags.names_only { Some(1) } else { flags.limit };
-            let mut events = limit.into_iter().fold(events.matching(flags.filter()), ursula_client::Events::limit);
-            while let Some(event) = events.next().await {
-                print(event?).await?;
-            }
+            let limit = if flags.shown.names_only { Some(1) } else { flags.limit };
+            limit.into_iter().fold(events.matching(flags.filter()), ursula_client::Events::limit).left_stream()
         }
-        None => {
-            let mut matches = client.search(flags.search());
-            while let Some(event) = matches.next().await {
-                print(event?).await?;
-            }
-        }
+        None => client.search(flags.search()).right_stream(),
+    };
+    let wants_excerpts = flags.shown.excerpt || stdout().is_terminal();
+    let mut printer = Printer { client, flags, format, wants_excerpts, lines: Lines::new(), last: None };
+    let (began, mut found) = (Instant::now(), 0u64);
+    let progress = |found| move || Some(format!("searching for {} s, {found} found", began.elapsed().as_secs()));
+    while let Some(event) = printer.lines.next_of(&mut matches, progress(found)).await? {
+        found += 1;
+        printer.print(event).await?;
     }
-    if !has_match {
+    printer.end_before(None).await?;
+    if found == 0 {
         say("nothing matches");
     }
-    Ok(())
+    printer.lines.flush().await
+}
+
+impl Printer<'_> {
+    async fn print(&mut self, event: Event) -> Result<(), Failure> {
+        let before = self.end_before(Some(&event)).await?;
+        let line = match (&self.flags.shown, self.format) {
+            (Shown { count: true, .. }, _) => String::new(),
+            (Shown { names_only: true, .. }, Format::Text) => format!("{}\n", event.stream),
+            (Shown { names_only: true, .. }, Format::Json) => json_line(&json!({ "name": &*event.stream })),
+            (_, format) => match self.excerpt(&event) {
+                Some(excerpt) => events::text_line(&event, &excerpt),
+                None => events::line(&event, format)?,
+            },
+        };
+        self.lines.push(&line);
+        self.last = Some((event, before + 1));
+        Ok(())
+    }
+
+    /// Prints what stands between the last match and the next one. Returns the matches of the latter's stream so far.
+    async fn end_before(&mut self, next: Option<&Event>) -> Result<u64, Failure> {
+        let last = self.last.take();
+        let same = last.as_ref().filter(|(last, _)| next.is_some_and(|next| next.stream == last.stream));
+        if let Some((last, count)) = last.as_ref().filter(|_| self.flags.shown.count && same.is_none()) {
+            self.lines.push(&match self.format {
+                Format::Text => printable(&format!("{}  {count}", last.stream)) + "\n",
+                Format::Json => json_line(&json!({ "name": &*last.stream, "count": count })),
+            });
+        }
+        if let Some(count) = self.flags.shown.context {
+            self.print_context(last.as_ref().map(|(last, _)| last), next, count).await?;
+        }
+        Ok(same.map_or(0, |(_, count)| *count))
+    }
+
+    /// Prints the messages after one match and before the next, each once. As in grep, `--` marks a gap.
+    async fn print_context(&mut self, last: Option<&Event>, next: Option<&Event>, count: u64) -> Result<(), Failure> {
+        let same = next.filter(|next| last.is_some_and(|last| last.stream == next.stream));
+        let (mut after, mut before) = (Vec::new(), Vec::new());
+        if let Some(last) = last {
+            let end = same.map_or(Position::Now, |next| next.offset.clone().into());
+            after = self.client.stream(&last.stream).read(last.next.clone()).to(end).limit(count).into_vec().await?;
+        }
+        let printed = after.last().or(last).filter(|_| same.is_some()).map(|event| event.next.clone());
+        if let Some(next) = next {
+            let options = LastOptions::default().before(&next.offset);
+            before = self.client.stream(&next.stream).last_with(count, &options).await?.events;
+            before.retain(|event| printed.as_ref().is_none_or(|printed| event.offset >= *printed));
+        }
+        let has_gap =
+            last.is_some() && before.first().or(next).is_some_and(|first| Some(&first.offset) != printed.as_ref());
+        for event in &after {
+            self.lines.push(&events::line(event, self.format)?);
+        }
+        self.lines.push(if has_gap && self.format == Format::Text { "--\n" } else { "" });
+        before.iter().try_for_each(|event| events::line(event, self.format).map(|line| self.lines.push(&line)))
+    }
+
+    /// Programs get whole messages, unless the text cannot be read in those.
+    fn excerpt(&self, event: &Event) -> Option<String> {
+        let text = self.flags.text.as_deref().filter(|_| self.format == Format::Text)?;
+        let (wanted, EventData::Json(message)) = (Wanted { text, ignores_case: self.flags.ignore_case }, &event.data)
+        else {
+            return None;
+        };
+        let joined = || wanted.in_text(event.joined.as_deref()?);
+        if !self.wants_excerpts && event.joined.is_none() && !message.contains(&b'\\') {
+            return None;
+        }
+        match wanted.in_message(message) {
+            Some((_, 1)) if !self.wants_excerpts => None,
+            own => joined().or(own.map(|(excerpt, _)| excerpt)),
+        }
+    }
 }
 
 impl GrepFlags {
     fn filter(&self) -> Filter {
-        filter_of(&self.conditions, self.text.as_slice()).ignore_case(self.ignore_case)
+        filter_of(&self.conditions, self.text.as_slice()).ignore_case(self.ignore_case).join(&self.join)
     }
 
     fn search(&self) -> Search {
-        let search = Search::new(&self.prefix, self.filter());
+        let search = Search::new(&self.prefix, self.filter()).having(filter_of(&self.having, &[]));
         let search = self.at.into_iter().fold(search, |search, at| search.at(date_of(at).into()));
         let search = self.until.into_iter().fold(search, |search, until| search.until(date_of(until).into()));
-        self.limit.into_iter().fold(if self.names_only { search.last(1) } else { search }, Search::limit)
+        self.limit.into_iter().fold(if self.shown.names_only { search.last(1) } else { search }, Search::limit)
     }
 }
 
 fn position(time: Millis) -> Position {
     Position::Time(date_of(time).into())
-}
-
-fn line(event: &Event, names_only: bool, format: Format) -> Result<String, Failure> {
-    let (stream, time) = (&*event.stream, event.time.map(rfc3339));
-    let (data, bytes): (Option<&RawValue>, _) = match &event.data {
-        EventData::Json(json) => (serde_json::from_slice(json).ok(), None),
-        EventData::Binary(bytes) => (None, Some(bytes)),
-        _ => return Err(Failure::refused(format!("{stream} was trimmed during the search: run it again"))),
-    };
-    Ok(match format {
-        Format::Text if names_only => format!("{stream}\n"),
-        Format::Json if names_only => json_line(&json!({ "name": stream })),
-        Format::Text => {
-            let bytes = || bytes.map(|bytes| bytes.escape_ascii().to_string()).unwrap_or_default();
-            let shown = data.map_or_else(bytes, |data| data.get().to_owned());
-            printable(&format!("{stream}  {}  {shown}", time.as_deref().unwrap_or("-"))) + "\n"
-        }
-        Format::Json => {
-            let base64 = bytes.map(|bytes| STANDARD.encode(bytes));
-            json_line(&Match { stream, offset: &event.offset, next: &event.next, time, data, base64 })
-        }
-    })
 }

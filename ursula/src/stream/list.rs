@@ -5,6 +5,7 @@ use serde::Serialize;
 use serde_json::json;
 use serde_json::value::RawValue;
 use ursula_client::{Client, List, Offset, StreamDetails};
+use ursula_common::Millis;
 
 use super::deleted;
 use super::filter::filter_of;
@@ -13,16 +14,19 @@ use super::terminal::printable;
 use crate::cluster::paint::size;
 use crate::failure::Failure;
 use crate::format::Format;
-use crate::time_flag::rfc3339;
+use crate::time_flag::{self, date_of, rfc3339};
 
 /// Flags of `ursula stream ls`.
 #[derive(Debug, Args)]
 pub(super) struct ListFlags {
     /// Only names with this prefix.
+    #[arg(value_name = "PREFIX", conflicts_with = "prefix")]
+    beginning: Option<String>,
+    /// The same.
     #[arg(long, default_value = "")]
     prefix: String,
     /// List the deleted streams that the bucket keeps: id, when deleted, until when kept, bytes and name.
-    #[arg(long, conflicts_with_all = ["recent", "long", "conditions", "folders", "limit"])]
+    #[arg(long, conflicts_with_all = ["recent", "long", "conditions", "contains", "at", "until", "folders", "limit"])]
     deleted: bool,
     /// Begin with the stream that has the latest append.
     #[arg(long)]
@@ -33,12 +37,27 @@ pub(super) struct ListFlags {
     /// Only streams whose attributes match this condition, such as /status=failed. Repeatable.
     #[arg(long = "where", value_name = "CONDITION")]
     conditions: Vec<String>,
+    /// Only streams whose name or attributes have this text, in any case. Repeatable.
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
+    contains: Vec<String>,
+    /// Only streams whose last append is of this time or later, such as 2030-01-31T12:00:00Z, 14:32 (UTC) or 1h (ago).
+    #[arg(long, value_name = "TIME", value_parser = time_flag::past)]
+    at: Option<Millis>,
+    /// Only streams whose last append is before this time.
+    #[arg(long, value_name = "TIME", value_parser = time_flag::past)]
+    until: Option<Millis>,
     /// Join the names that have a / after the prefix to folders.
-    #[arg(long, conflicts_with = "recent")]
+    #[arg(long, conflicts_with_all = ["recent", "contains", "at", "until"])]
     folders: bool,
     /// Stop after this many streams and folders.
     #[arg(long, short = 'n', value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     limit: Option<u64>,
+}
+
+impl ListFlags {
+    fn prefix(&self) -> &str {
+        self.beginning.as_ref().unwrap_or(&self.prefix)
+    }
 }
 
 /// A stream with the fields of a list of the API.
@@ -60,12 +79,15 @@ struct Details<'a> {
 /// Prints a line for each stream and folder.
 pub(super) async fn list(client: &Client, flags: &ListFlags, format: Format) -> Result<(), Failure> {
     if flags.deleted {
-        return deleted::list(client, &flags.prefix, format).await;
+        return deleted::list(client, flags.prefix(), format).await;
     }
-    if !(flags.recent || flags.long || flags.folders) && flags.conditions.is_empty() {
+    let filter = filter_of(&flags.conditions, &flags.contains).ignore_case(true);
+    if !(flags.recent || flags.long || flags.folders) && filter.is_empty() && flags.at.or(flags.until).is_none() {
         return names(client, flags, format).await;
     }
-    let list = List::prefix(&flags.prefix).matching(filter_of(&flags.conditions, &[]));
+    let list = List::prefix(flags.prefix()).matching(filter);
+    let list = flags.at.into_iter().fold(list, |list, at| list.at(date_of(at).into()));
+    let list = flags.until.into_iter().fold(list, |list, until| list.until(date_of(until).into()));
     let list = flags.limit.into_iter().fold(if flags.recent { list.recent() } else { list }, List::limit);
     let sink = Sink::new();
     if flags.folders {
@@ -88,7 +110,7 @@ async fn names(client: &Client, flags: &ListFlags, format: Format) -> Result<(),
     let (sink, mut after) = (Sink::new(), String::new());
     let mut left = flags.limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX);
     loop {
-        let page = client.names(&flags.prefix, &after).await?;
+        let page = client.names(flags.prefix(), &after).await?;
         let lines: String = page.names.iter().take(left).map(|name| name_line(name, format)).collect();
         sink.write(lines.as_bytes()).await?;
         left = left.saturating_sub(page.names.len());

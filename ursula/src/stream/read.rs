@@ -10,12 +10,14 @@ use http::Method;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 use ursula_client::request::{Repeat, Request, encoded};
-use ursula_client::{Client, ContentKind as Kind, Filter, LastOptions, Offset, Position, Stream};
+use ursula_client::{Client, ContentKind as Kind, Filter, Follow, LastOptions, Offset, Position, Stream};
 
+use super::events::{self, Lines};
 use super::filter::{FilterFlags, unconfirmed};
 use super::say;
 use super::sink::{Sink, lines_of};
 use crate::failure::{End, Failure};
+use crate::format::Format;
 use crate::time_flag;
 
 /// Requests pages of 4 MiB instead of the whole stream, which bounds memory and what a lost connection costs.
@@ -306,6 +308,33 @@ impl Reader<'_> {
         self.next.replace(next);
         Ok(())
     }
+}
+
+/// Prints the messages of all streams with a prefix as they arrive.
+///
+/// # Errors
+/// Those of the gateway and of the output.
+pub(super) async fn follow_prefix(
+    client: &Client,
+    prefix: &str,
+    offset: &str,
+    selection: &SelectionFlags,
+) -> Result<(), Failure> {
+    let from = match (&selection.at, offset) {
+        (Some(time), _) => position_of(time)?,
+        (None, "now") => Position::Now,
+        (None, "-1") => Position::Start,
+        (None, _) => {
+            return Err(Failure::refused("each stream has its own offsets: with --prefix, use -1, now or --at"));
+        }
+    };
+    let format = if selection.records { Format::Json } else { Format::Text };
+    let mut events = client.follow(Follow::prefix(prefix).from(from).matching(selection.filter.filter()));
+    let mut lines = Lines::new();
+    while let Some(event) = lines.next_of(&mut events, || None).await? {
+        lines.push(&events::line(&event, format)?);
+    }
+    Ok(())
 }
 
 /// The position for a flag with an offset or a time.
