@@ -1,7 +1,8 @@
-// Prints the turns that the console's Conversation view shows for a JSON stream: `node conversation.mjs STREAM_URL`.
+// Prints the messages, calls and steps that the console shows for a JSON stream: `node conversation.mjs STREAM_URL`.
 
 import { entryOf, recordsIn } from "../../gateway/console/src/api/stream.js"
-import { conversationOf } from "../../gateway/console/src/conversation/formats.js"
+import { runOf } from "../../gateway/console/src/run/formats.js"
+import { textOf } from "../../gateway/console/src/run/model.js"
 
 const entries = []
 for (let offset = "-1", isUpToDate = false; !isUpToDate;) {
@@ -12,4 +13,14 @@ for (let offset = "-1", isUpToDate = false; !isUpToDate;) {
   offset = response.headers.get("stream-next-offset") ?? ""
   isUpToDate = response.headers.has("stream-up-to-date")
 }
-console.log(JSON.stringify(conversationOf(entries).map(({ kind, title, text, result }) => ({ kind, title, text, result }))))
+const items = runOf(entries).items.filter(({ kind, role }) => kind !== "span" || role === "step")
+const brief = (item) => {
+  const { kind, title, input = "", hasResult, isFailed } = item
+  return {
+    kind,
+    title,
+    isFailed,
+    ...(kind === "tool" ? { text: input, result: hasResult ? textOf(item) : undefined } : { text: textOf(item) }),
+  }
+}
+console.log(JSON.stringify(items.map(brief)))

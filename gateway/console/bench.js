@@ -1,4 +1,4 @@
-// Measures the console: how soon the end of a long stream is visible, and how a page bears a fast stream. It is not a test.
+// Measures the console: how soon the end of a long stream and a long run are visible, and how a page bears a fast stream. It is not a test.
 //
 //     URSULA_PROGRAM=../../target/release/ursula node bench.js [SECONDS]
 
@@ -9,6 +9,7 @@ import { BUCKET, Dev, Owner, PATIENCE_MS } from "./tests/lib/server.js"
 
 const EVENTS = 1_000_000
 const EVENTS_IN_APPEND = 1000
+const DELTAS = 100_000
 const LOADS = 5
 const EVENTS_PER_SECOND = 5000
 const APPENDS_PER_SECOND = 50
@@ -65,6 +66,40 @@ async function measureOpening(dev, browser) {
   for (const [place, all] of Object.entries(times)) {
     const median = all.toSorted((a, b) => a - b)[LOADS >> 1]
     console.log(`in ${place}, the end of ${EVENTS.toLocaleString("en-US")} events is visible after ${median} ms (of ${all.join(", ")})`)
+  }
+}
+
+/** A run of ten answers, each in a tenth of the deltas. */
+async function measureRun(dev, browser) {
+  await dev.create("run")
+  for (let answer = 0; answer < 10; answer++) {
+    const event = (phase, more) => ({ type: `TEXT_MESSAGE_${phase}`, messageId: `m${answer}`, ...more })
+    await dev.append("run", [event("START", { role: "assistant" })])
+    const deltas = Array.from({ length: EVENTS_IN_APPEND }, (_, index) => event("CONTENT", { delta: index % 50 ? "word " : "end.\n\n" }))
+    for (let count = 0; count < DELTAS / 10; count += EVENTS_IN_APPEND) await dev.append("run", deltas)
+    await dev.append("run", [event("END")])
+  }
+  const times = []
+  for (let load = 0; load < LOADS; load++) {
+    const page = await coldPage(browser)
+    await page.goto(`${dev.url}/console/#/${BUCKET}`)
+    await page.getByRole("link", { name: "run", exact: true }).waitFor()
+    const open = async () => {
+      const began = performance.now()
+      const until = async (isShown) => {
+        while (!isShown()) await new Promise(requestAnimationFrame)
+        return Math.round(performance.now() - began)
+      }
+      document.querySelector("a.name").click()
+      const hasTotals = () => document.querySelector(".totals")?.textContent.includes("10 messages")
+      return [await until(() => document.querySelector(".turn.message")), await until(hasTotals)]
+    }
+    times.push(await page.evaluate(open))
+    await page.close()
+  }
+  for (const [index, what] of ["the last whole answer", "all answers with their totals"].entries()) {
+    const all = times.map((time) => time[index])
+    console.log(`of ${DELTAS} deltas, ${what} after ${all.toSorted((a, b) => a - b)[LOADS >> 1]} ms (of ${all.join(", ")})`)
   }
 }
 
@@ -126,6 +161,7 @@ const owner = new Owner()
 try {
   const [dev, browser] = [await Dev.start(owner), await launch(owner)]
   await measureOpening(dev, browser)
+  await measureRun(dev, browser)
   await measureFollowing(dev, browser, seconds)
 } finally {
   await owner.end()

@@ -3,13 +3,14 @@
 import { listBuckets, permits } from "./api/bucket.js"
 import { writeDemo } from "./api/demo.js"
 import { Server, hasStatus } from "./api/server.js"
-import { Latest, detach, isAbort } from "./lib/tasks.js"
+import { Latest, detach, isAbort, sleep } from "./lib/tasks.js"
 import { clusterScreen } from "./screens/cluster.js"
 import { compareScreen } from "./screens/compare.js"
 import { foldsScreen } from "./screens/folds.js"
 import { streamScreen } from "./screens/stream.js"
 import { streamsScreen } from "./screens/streams.js"
 import { workersScreen } from "./screens/workers.js"
+import { importFiles } from "./stream/transfer.js"
 import { div, h, onSubmit, render, span, takesKeys } from "./ui/dom.js"
 import { go, link, parseRoute, streamLink } from "./ui/links.js"
 import {
@@ -49,6 +50,8 @@ const KEYS = [
   ["Space", "Play or pause"],
   ["1 2 3", "Show the event, the state or the change"],
   ["C", "Switch between events and conversation"],
+  ["T", "Show the timeline"],
+  ["I", "Open or close the inspector"],
   ["E", "Go to the next error"],
   ["F", "Fork here"],
   ["/", "Search or filter"],
@@ -59,7 +62,7 @@ const THEME_KEY = "ursula-console-theme"
 const server = new Server(new URL("../", import.meta.url))
 const forever = new AbortController().signal
 const visits = new Latest(forever)
-const [header, banners, main] = [h("header", { class: "top" }), h("aside", { "aria-label": "Connection" }), h("main")]
+const [header, banners, main] = [h("header", { class: "top" }), h("aside", { "aria-label": "Connection" }), h("main", { tabindex: -1 })]
 /**
  * Unknown without a token, on a server that needs one.
  * @type {import("./api/bucket.js").Bucket[] | undefined}
@@ -71,7 +74,18 @@ let isEnteringToken = false
 /** @type {unknown} */
 let problem
 
+/** How far each place of the history was scrolled. @type {Map<string, number>} */
+const scrolls = new Map()
+const SCROLLS_MAX = 50
+
+/** A list needs some time until it is long enough. @param {number} top @param {AbortSignal} signal */
+async function scrollBack(top, signal) {
+  for (let tries = 0; tries < 100 && main.scrollHeight - main.clientHeight < top; tries++) await sleep(30, signal)
+  main.scrollTop = top
+}
+
 async function visit() {
+  const wasSearching = document.activeElement?.matches(".search input")
   const signal = visits.begin()
   const route = parseRoute(location.hash)
   screen = undefined
@@ -81,7 +95,7 @@ async function visit() {
     (listed) => void (buckets = listed),
     (error) => void (isAbort(error) || (buckets = hasStatus(error, 401) ? undefined : buckets)),
   )
-  void listing.then(drawShell)
+  void listing.then(() => (drawShell(), screen?.draw?.()))
   if (!route.bucket) {
     await listing
     if (signal.aborted) return
@@ -96,8 +110,15 @@ async function visit() {
     /** @type {Context["may"]} */
     const may = (permission, name) =>
       buckets?.some((bucket) => bucket.bucket === route.bucket && permits(bucket, permission, name)) ?? false
-    screen = build({ server, route, signal, may, startDemo: () => detach(startDemo(route.bucket), report) })
+    const keepsDeleted = () => buckets?.find(({ bucket }) => bucket === route.bucket)?.keep_deleted
+    const chooseFiles = () => h("input", { type: "file", multiple: true, onchange: (event) => store(event.currentTarget.files) }).click()
+    screen = build({ server, route, signal, may, keepsDeleted, chooseFiles, startDemo: () => detach(startDemo(route.bucket), report) })
     main.replaceChildren(screen.element)
+    const search = wasSearching && main.querySelector(".search input")
+    ;(search instanceof HTMLElement ? search : main).focus()
+    // A link makes a new entry of the history, which has no state yet.
+    if (history.state === null) history.replaceState(String(Math.random()), "")
+    detach(scrollBack(scrolls.get(history.state) ?? 0, signal), report)
     document.title = `${screen.title} · Ursula`
     drawShell()
   } catch (error) {
@@ -111,6 +132,11 @@ const page = (title, text) => div("page", emptyState(title, note(text)))
 /** The live run goes on while the user looks around. @param {string} bucket */
 async function startDemo(bucket) {
   await writeDemo(server, bucket, forever, (name) => go(streamLink({ bucket, name }, { view: "conversation" })))
+}
+
+/** @param {FileList | undefined} files */
+function store(files) {
+  if (files?.length) importFiles(server, parseRoute(location.hash).bucket || "default", [...files], visits.signal)
 }
 
 /** @param {unknown} error */
@@ -148,6 +174,7 @@ function drawShell() {
   const select = header.querySelector("select")
   if (select) select.value = bucket
   const trouble = server.trouble && div("callout warn", span("spinner"), `${messageOf(server.trouble)} Reconnecting…`)
+  main.classList.toggle("waits", server.tokenProblem !== undefined)
   render(
     banners,
     div("", (isEnteringToken || server.tokenProblem !== undefined) && tokenForm()),
@@ -180,7 +207,8 @@ function tokenForm() {
       "span",
       { class: "grow", role: "alert" },
       server.tokenProblem ?? "Paste a token, or nothing to forget the present one.",
-      span("muted", " It stays in the memory of this tab."),
+      span("muted", " It stays in the memory of this tab. The operator makes one with "),
+      h("code", {}, "ursula token create --key KEY.pem --allow read"),
     ),
     input({ type: "password", name: "token", "aria-label": "Token", placeholder: "Token" }),
     submitButton("Use token"),
@@ -216,7 +244,20 @@ function switchTheme() {
   applyTheme(theme === "dark" ? "light" : "dark")
 }
 
+main.addEventListener("scroll", () => {
+  if (main.scrollTop > 0 || main.scrollHeight > main.clientHeight) scrolls.set(history.state, main.scrollTop)
+  if (scrolls.size > SCROLLS_MAX) scrolls.delete(scrolls.keys().next().value ?? "")
+})
+for (const type of /** @type {const} */ (["dragover", "dragleave", "drop"])) {
+  document.addEventListener(type, (event) => {
+    if (!event.dataTransfer?.types.includes("Files")) return
+    event.preventDefault()
+    document.body.classList.toggle("dropping", type === "dragover")
+    if (type === "drop") store(event.dataTransfer.files)
+  })
+}
 document.addEventListener("keydown", (event) => {
+  if (event.key === "Escape" && document.activeElement?.matches(".search input")) return main.focus()
   if (!(event.target instanceof Element) || takesKeys(event.target) || event.ctrlKey || event.metaKey) return
   const search = main.querySelector(".search input")
   if (event.key === "?") showKeys()

@@ -6,6 +6,8 @@ import { accessTests } from "./browser/access.js"
 import { appearanceTests } from "./browser/appearance.js"
 import { contentTests } from "./browser/content.js"
 import { liveTests } from "./browser/live.js"
+import { runTests } from "./browser/runs.js"
+import { transcriptTests } from "./browser/transcripts.js"
 import { workflowTests } from "./browser/workflow.js"
 import { CHROMIUM, launch, newPage } from "./lib/browser.js"
 import { Dev, Owner } from "./lib/server.js"
@@ -28,5 +30,5 @@ describe("in Chromium", { concurrency: 2, skip: !CHROMIUM && "there is no Chromi
     }
     return { owner, openTab, start }
   }
-  for (const define of [workflowTests, liveTests, contentTests, accessTests, appearanceTests]) define(stage)
+  for (const define of [workflowTests, runTests, transcriptTests, liveTests, contentTests, accessTests, appearanceTests]) define(stage)
 })

@@ -3,12 +3,19 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
 
-import { conversationOf } from "../src/conversation/formats.js"
-import { ERROR_WORD, isError } from "../src/stream/meaning.js"
+import { runOf } from "../src/run/formats.js"
+import { textOf } from "../src/run/model.js"
+import { ERROR_WORD, meaningOf } from "../src/stream/meaning.js"
 import { forSeeds } from "./lib/chance.js"
 
 const entryOf = (event) => ({ kind: "json", text: typeof event === "string" ? event : JSON.stringify(event) })
-const turnsOf = (events) => conversationOf(events.map(entryOf))
+const isError = (entry) => meaningOf(entry).isError
+const turnOf = (item) => ({ ...item, text: item.input ?? textOf(item), result: item.hasResult ? textOf(item) : undefined })
+/** Without the notes for events of no format. */
+const turnsOf = (events) =>
+  runOf(events.map(entryOf))
+    .items.filter(({ kind, parts }) => kind !== "note" || parts[0]?.kind !== "json")
+    .map(turnOf)
 const brief = ({ kind, title, text, result, isFailed }) => ({ kind, title, text, result, isFailed })
 
 /** The events with which each format writes a turn. */
@@ -34,7 +41,7 @@ const WRITERS = {
       return [
         { type: "tool-input-start", toolCallId: id, toolName: title },
         ...deltas.map((inputTextDelta) => ({ type: "tool-input-delta", toolCallId: id, inputTextDelta })),
-        `{"type":"tool-input-available","toolCallId":"${id}","toolName":"${title}","input":${text}}`,
+        { type: "tool-input-available", toolCallId: id, toolName: title, input: text },
         isFailed
           ? { type: "tool-output-error", toolCallId: id, errorText: result }
           : { type: "tool-output-available", toolCallId: id, output: result },
@@ -174,6 +181,7 @@ test("records of agent frameworks show the messages that they hold", () => {
       ["message", "assistant", "Again", undefined],
       ["note", "the newest item was removed", "", undefined],
       ["message", "user", "Why?", undefined],
+      ["note", "the question was replaced", "", undefined],
       ["message", "user", "How?", undefined],
     ],
   )

@@ -97,7 +97,7 @@ describe("at the edges", { skip: !CHROMIUM && "there is no Chromium on PATH" }, 
     await tab.open("chat", { view: "conversation" })
     await tab.sees(/^message\s+began earlier.*do NOT do it$/s, tab.page.locator(".turn"))
     await tab.open("chat", { view: "conversation", contains: "do" })
-    await tab.sees("Remove the filter")
+    await tab.sees(/do NOT do it$/, tab.page.locator(".turn"))
   })
 
   test("a stopped fold leads to the event that it refused", async (t) => {

@@ -7,13 +7,14 @@ import { entryOf, filterQuery, recordsIn, timeOf } from "./stream.js"
  * @typedef {import("./server.js").Server} Server
  * @typedef {import("./server.js").Request} Request
  * @typedef {{ prefix?: string, stream?: string, permissions: string[] }} Access
- * @typedef {{ bucket: string, access: Access[] }} Bucket
+ * @typedef {{ bucket: string, access: Access[], keep_deleted?: number }} Bucket
  * @typedef {object} Listed
  * @property {string} name
  * @property {string} type
  * @property {number} bytes
  * @property {boolean} isClosed
  * @property {boolean} isFork
+ * @property {number | undefined} createdAt
  * @property {number | undefined} appendedAt
  * @property {string} attributes A JSON object.
  */
@@ -54,6 +55,7 @@ export async function listStreams(server, request, signal) {
       bytes: Number(stream.get("bytes")),
       isClosed: stream.get("closed") === "true",
       isFork: stream.has("fork_offset"),
+      createdAt: timeOf(stringOf(stream.get("created_at"))),
       appendedAt: timeOf(stringOf(stream.get("appended_at"))),
       attributes: stream.get("attributes") ?? "{}",
     }
@@ -64,15 +66,15 @@ export async function listStreams(server, request, signal) {
 }
 
 /**
- * @param {string} bucket
- * @param {string} prefix
- * @param {import("./stream.js").Filter} filter
- * @returns {Request}
+ * The deleted streams that a bucket keeps.
+ * @param {Server} server @param {string} bucket @param {import("./server.js").Query} query @param {AbortSignal} signal
+ * @returns {Promise<{ streams: { name: string, id: string, bytes: number, deleted_at: string, kept_until: string }[], next?: string }>}
  */
-export const searchRequest = (bucket, prefix, filter) => ({
-  path: encodeURIComponent(bucket),
-  query: { prefix: prefix || undefined, ...filterQuery(filter) },
-})
+export const listDeleted = (server, bucket, query, signal) =>
+  server.json({ path: `${encodeURIComponent(bucket)}/__ds/deleted`, query }, signal)
+
+/** @param {string} bucket @param {import("./stream.js").Filter} filter @param {import("./server.js").Query} query @returns {Request} */
+export const searchRequest = (bucket, filter, query) => ({ path: encodeURIComponent(bucket), query: { ...filterQuery(filter), ...query } })
 
 /**
  * One page of matches. A record of text appears as a JSON string.
@@ -85,6 +87,7 @@ export async function searchStreams(server, request, signal) {
   const matches = recordsIn(text).map((line) => ({
     name: stringOf(line.get("stream")) ?? "",
     entry: entryOf(line, true),
+    joined: stringOf(line.get("joined")),
     isDamaged: line.has("error"),
   }))
   return { matches, next: headers.get("stream-next-page") ?? undefined }

@@ -2,7 +2,7 @@
 
 import { sleep } from "../lib/tasks.js"
 import { hasStatus } from "./server.js"
-import { Stream } from "./stream.js"
+import { createFree, producerOf } from "./stream.js"
 
 /**
  * @typedef {import("./server.js").Server} Server
@@ -12,7 +12,6 @@ import { Stream } from "./stream.js"
  */
 
 const WORD_PAUSE_MS = 40
-const JSON_TYPE = { "Content-Type": "application/json" }
 
 /**
  * @param {Server} server
@@ -34,39 +33,22 @@ export async function writeDemo(server, bucket, signal, onLive) {
     })
   }
   for (const sample of streams.toSorted((a, b) => Number(a.live) - Number(b.live))) {
-    const stream = await create(server, bucket, sample, signal)
+    const stream = await createFree(server, bucket, sample.name, JSON.stringify(sample.attributes), signal)
     if (sample.live) onLive(stream.name)
     await play(stream, sample, signal)
   }
 }
 
-/**
- * Creates the stream under the first name that is free.
- * @param {Server} server
- * @param {string} bucket
- * @param {Sample} sample
- * @param {AbortSignal} signal
- */
-async function create(server, bucket, { name, attributes }, signal) {
-  const headers = { ...JSON_TYPE, "Stream-Attributes": JSON.stringify(attributes) }
-  for (let copy = 1; ; copy++) {
-    const stream = new Stream(server, bucket, copy === 1 ? name : `${name}-${copy}`)
-    try {
-      if ((await server.send({ path: stream.path, method: "PUT", headers }, signal)).status === 201) return stream
-    } catch (error) {
-      if (!hasStatus(error, 409)) throw error
-    }
+/** @param {import("./stream.js").Stream} stream @param {Sample} sample @param {AbortSignal} signal */
+async function play(stream, { live, steps }, signal) {
+  const [{ server, path, bucket, name }, produce] = [stream, producerOf(stream, signal)]
+  const append = (/** @type {unknown[]} */ events) => produce(JSON.stringify(events))
+  const patch = (/** @type {object} */ attributes) => {
+    const request = { path: `${encodeURIComponent(bucket)}/__ds/attributes/${name}`, method: "PATCH", body: JSON.stringify(attributes) }
+    return server.send({ ...request, isRepeatable: true, outlivesPage: true }, signal)
   }
-}
-
-/** @param {Stream} stream @param {Sample} sample @param {AbortSignal} signal */
-async function play({ server, path, bucket, name }, { live, steps }, signal) {
-  let sequence = 0
-  /** @param {unknown[]} events */
-  const append = (events) => {
-    const headers = { ...JSON_TYPE, "Producer-Id": "demo", "Producer-Epoch": "0", "Producer-Seq": String(sequence++) }
-    return server.send({ path, method: "POST", headers, body: JSON.stringify(events), isRepeatable: true }, signal)
-  }
+  const stop = () => patch({ status: "stopped" })
+  if (live) addEventListener("pagehide", stop)
   for (const { event, split, pause_ms: pauseMs, attributes, close } of steps) {
     if (event && split) {
       for (const word of String(event[split]).match(/\S+\s*/g) ?? []) {
@@ -75,10 +57,8 @@ async function play({ server, path, bucket, name }, { live, steps }, signal) {
       }
     } else if (event) await append([event])
     if (pauseMs && live) await sleep(pauseMs, signal)
-    if (attributes) {
-      const patch = { path: `${encodeURIComponent(bucket)}/__ds/attributes/${name}`, method: "PATCH", body: JSON.stringify(attributes) }
-      await server.send({ ...patch, isRepeatable: true }, signal)
-    }
+    if (attributes) await patch(attributes)
     if (close) await server.send({ path, method: "POST", headers: { "Stream-Closed": "true" }, isRepeatable: true }, signal)
   }
+  removeEventListener("pagehide", stop)
 }

@@ -1,6 +1,6 @@
 // The only code that sends requests. It owns the token and the two connections of a tab, and repeats what may be repeated.
 
-import { shellWord } from "../lib/format.js"
+import { join, shellWord } from "../lib/format.js"
 import { nextEvent, sleep } from "../lib/tasks.js"
 import { EventParser } from "./events.js"
 
@@ -13,6 +13,7 @@ import { EventParser } from "./events.js"
  * @property {Record<string, string>} [headers]
  * @property {string} [body]
  * @property {boolean} [isRepeatable] A change that can be sent twice.
+ * @property {boolean} [outlivesPage] Is sent also when the tab closes.
  * @property {boolean} [isOptional] Fails without a token, instead of asking for one.
  * @typedef {{ status: number, headers: Headers, bytes: Uint8Array<ArrayBuffer>, text: string }} Reply
  */
@@ -169,7 +170,7 @@ export class Server extends EventTarget {
     this.#connections += 1
     try {
       const init = { method: request.method ?? "GET", headers, body: request.body ?? null, signal: exchange.signal }
-      const response = await fetch(this.url(request), { ...init, cache: "no-store" }).catch(fail)
+      const response = await fetch(this.url(request), { ...init, cache: "no-store", keepalive: request.outlivesPage ?? false }).catch(fail)
       const aheadMs = Date.parse(response.headers.get("date") ?? "") - Date.now()
       this.#clockAheadMs = Math.abs(aheadMs) > 3000 ? aheadMs : 0
       if (!TEMPORARY.has(response.status)) this.#report("trouble", undefined)
@@ -211,15 +212,4 @@ export class Server extends EventTarget {
     this[field] = text
     this.dispatchEvent(new Event("status"))
   }
-}
-
-/** @param {Uint8Array[]} chunks */
-function join(chunks) {
-  const bytes = new Uint8Array(chunks.reduce((sum, chunk) => sum + chunk.length, 0))
-  let at = 0
-  for (const chunk of chunks) {
-    bytes.set(chunk, at)
-    at += chunk.length
-  }
-  return bytes
 }

@@ -3,7 +3,7 @@
 import { textIn } from "../lib/format.js"
 import { fields, stringOf } from "../lib/json.js"
 import { offsetAt } from "../lib/offsets.js"
-import { ApiError } from "./server.js"
+import { ApiError, hasStatus } from "./server.js"
 
 /**
  * @typedef {object} Entry A message of a JSON stream, or a record of another. The console calls both events.
@@ -39,6 +39,9 @@ import { ApiError } from "./server.js"
  * @typedef {import("./server.js").Server} Server
  * @typedef {import("./server.js").Query} Query
  */
+
+/** The usual form of a message in `format=records`, which is read without a scan. */
+const RECORD = /^\{"offset":"(\w+)","next":"(\w+)","time":"([^"]+)","data":/
 
 /** @param {Filter} filter */
 export const isFiltering = ({ where, contains }) => where.length + contains.length > 0
@@ -80,6 +83,20 @@ export function entryOf(record, isJson) {
   const [offset = "", next = "", time] = ["offset", "next", "time"].map((name) => record.get(name)?.slice(1, -1))
   return { offset, next, time: timeOf(time), kind, text: text ?? base64 }
 }
+
+/** @param {string} text @param {boolean} isJson @returns {Entry[]} */
+function entriesIn(text, isJson) {
+  let [date, time] = ["", 0]
+  return text.split("\n").flatMap((line) => {
+    const [head, offset = "", next = "", own = ""] = (isJson && RECORD.exec(line)) || []
+    if (!head) return line ? entryOf(fields(line), isJson) : []
+    if (own !== date) [date, time] = [own, Date.parse(own)]
+    return { offset, next, time, kind: "json", text: line.slice(head.length, -1) }
+  })
+}
+
+/** A page finds texts also across deltas. @param {Filter} [filter] */
+const pageQuery = (filter) => ({ ...filterQuery(filter), join: filter?.contains.length ? "deltas" : undefined })
 
 export class Stream {
   /** Known after `describe`. */
@@ -127,6 +144,11 @@ export class Stream {
     }
   }
 
+  /** Brings a deleted stream back. @param {string} id @param {AbortSignal} signal */
+  undelete(id, signal) {
+    return this.server.send({ path: this.#pathBelow("__ds/undelete/"), method: "POST", query: { id }, isRepeatable: true }, signal)
+  }
+
   /** A JSON object. @param {AbortSignal} signal */
   async attributes(signal) {
     return (await this.server.send({ path: this.#pathBelow("__ds/attributes/") }, signal)).text
@@ -151,7 +173,7 @@ export class Stream {
    * @param {Filter} [filter]
    */
   backwards(before, last, signal, filter) {
-    return this.read({ last, before, ...filterQuery(filter) }, signal)
+    return this.read({ last, before, ...pageQuery(filter) }, signal)
   }
 
   /**
@@ -162,7 +184,7 @@ export class Stream {
    * @param {Filter} [filter]
    */
   forwards(offset, limit, signal, filter) {
-    return this.read({ offset, limit, ...filterQuery(filter) }, signal)
+    return this.read({ offset, limit, ...pageQuery(filter) }, signal)
   }
 
   /**
@@ -172,7 +194,7 @@ export class Stream {
    */
   async read(query, signal) {
     const { headers, text } = await this.server.send({ path: this.path, query: { format: "records", ...query } }, signal)
-    const entries = recordsIn(text).map((record) => entryOf(record, this.isJson))
+    const entries = entriesIn(text, this.isJson)
     const end = headers.get("stream-next-offset") ?? ""
     const start = headers.get("stream-start-offset") ?? entries[0]?.offset ?? end
     const hasMore = (headers.get("stream-has-more") ?? String(!headers.has("stream-up-to-date"))) === "true"
@@ -263,6 +285,34 @@ function foldHeaders(headers) {
     version: headers.get("stream-fold-version") ?? "",
     problem: headers.get("stream-fold-error") ?? undefined,
     skipped: Number(headers.get("stream-fold-skipped")),
+  }
+}
+
+/**
+ * Creates a JSON stream under the first name that is free.
+ * @param {Server} server @param {string} bucket @param {string} name @param {string} attributes @param {AbortSignal} signal
+ */
+export async function createFree(server, bucket, name, attributes, signal) {
+  const headers = { "Content-Type": "application/json", "Stream-Attributes": inHeader(attributes) }
+  for (let copy = 1; ; copy++) {
+    const stream = new Stream(server, bucket, copy === 1 ? name : `${name}-${copy}`)
+    try {
+      if ((await server.send({ path: stream.path, method: "PUT", headers }, signal)).status === 201) return stream
+    } catch (error) {
+      if (!hasStatus(error, 409)) throw error
+    }
+  }
+}
+
+/** JSON in ASCII. @param {string} json */
+export const inHeader = (json) => json.replace(/[^ -~]/g, (letter) => `\\u${letter.charCodeAt(0).toString(16).padStart(4, "0")}`)
+
+/** A function that appends batches of JSON in their order, each once. @param {Stream} stream @param {AbortSignal} signal */
+export function producerOf({ server, path }, signal) {
+  let sequence = 0
+  return (/** @type {string} */ body) => {
+    const headers = { "Content-Type": "application/json", "Producer-Id": "console", "Producer-Epoch": "0", "Producer-Seq": `${sequence++}` }
+    return server.send({ path, method: "POST", headers, body, isRepeatable: true }, signal)
   }
 }
 

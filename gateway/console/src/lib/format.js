@@ -48,6 +48,30 @@ export function duration(ms) {
   return ms < 172_800_000 ? `${Math.floor(ms / 3_600_000)} h` : `${Math.floor(ms / 86_400_000)} days`
 }
 
+/** How long something took, more exactly than `duration`. @param {number} ms */
+export function lasted(ms) {
+  const unit = ms < 3_600_000 ? 60_000 : 3_600_000
+  return ms < 60_000 || ms >= 172_800_000
+    ? duration(ms)
+    : `${duration(ms)} ${Math.floor((ms % unit) / (unit / 60))} ${unit === 60_000 ? "s" : "min"}`
+}
+
+/** The text around the first of some texts, in any case: before it, itself, and after it. @param {string} text @param {string[]} wanted */
+export function excerpt(text, wanted) {
+  const found = patternOf(wanted)?.exec(text)
+  if (!found) return undefined
+  const [start, end] = [found.index, found.index + found[0].length]
+  const parts = [(start > 50 ? "…" : "") + text.slice(Math.max(0, start - 50), start), found[0], cut(text.slice(end, end + 201), 200)]
+  return parts.map((part) => visible(part.replace(/\s+/g, " ").toWellFormed()))
+}
+
+/** Finds any of some texts, in any case. @param {string[]} texts */
+export const patternOf = (texts) =>
+  texts.length > 0 ? new RegExp(texts.map((text) => text.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&")).join("|"), "giu") : undefined
+
+/** A text with the escapes of JSON decoded once. @param {string} text */
+export const unescaped = (text) => text.replace(/\\(u[\da-fA-F]{4}|["\\/bfnrt])/g, (escape) => JSON.parse(`"${escape}"`))
+
 /** @param {number} value @param {number} digits */
 const pad = (value, digits = 2) => String(value).padStart(digits, "0")
 
@@ -104,6 +128,20 @@ export function fromBase64(text, limit) {
   const decoded = atob(text.slice(0, Math.ceil(limit / 3) * 4)).slice(0, limit)
   const bytes = new Uint8Array(decoded.length)
   for (let at = 0; at < bytes.length; at++) bytes[at] = decoded.charCodeAt(at)
+  return bytes
+}
+
+/** @param {Uint8Array} bytes */
+export const toBase64 = (bytes) => btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""))
+
+/** @param {Uint8Array[]} chunks */
+export function join(chunks) {
+  const bytes = new Uint8Array(chunks.reduce((sum, chunk) => sum + chunk.length, 0))
+  let at = 0
+  for (const chunk of chunks) {
+    bytes.set(chunk, at)
+    at += chunk.length
+  }
   return bytes
 }
 

@@ -1,5 +1,5 @@
 // Reads JSON as text. `JSON.parse` rounds large numbers, reorders numeric keys and drops repeated ones, so a value stays its
-// text here, and only the level that is asked for is divided. Nothing recurses. The text must be valid JSON.
+// text here, and only the level that is asked for is divided. The text must be valid JSON.
 
 /** @typedef {"object" | "array" | "string" | "number" | "literal"} Kind */
 
@@ -123,6 +123,45 @@ export const stringOf = (text) => (text?.[0] === '"' ? JSON.parse(text) : undefi
 
 /** A string without its quotes, and any other value as it is. @param {string} text */
 export const plain = (text) => stringOf(text) ?? text
+
+/** Marks the digits of an integer that a number of JavaScript would round. */
+const LARGE = "\ue000#"
+
+/**
+ * For events of known formats, where speed counts. Large integers are marked strings, which `stringify` restores.
+ * @param {string} text @returns {any}
+ */
+export function parse(text) {
+  if (!/[:,[]\s*-?\d{16}/.test(text)) return JSON.parse(text)
+  return JSON.parse(
+    text.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|[-\d.eE+]+/g, (token) => (/^-?\d{16,}$/.test(token) ? `"${LARGE}${token}"` : token)),
+  )
+}
+
+/** @param {unknown} value */
+export const stringify = (value) => (JSON.stringify(value) ?? "").replace(/"\ue000#(-?\d+)"/g, "$1")
+
+/** An integer as `parse` would return it. @param {bigint} value */
+export const largeNumber = (value) => (Number.isSafeInteger(Number(value)) ? Number(value) : LARGE + value)
+
+/** The number in a result of `parse`, also in a string. @param {unknown} value */
+export const numberOf = (value) => Number(typeof value === "string" ? value.replace(LARGE, "") : value)
+
+/** An object of keys and JSON values. @param {Iterable<[string, string]>} pairs */
+export const objectOf = (pairs) => `{${[...pairs].map(([key, value]) => `${JSON.stringify(key)}:${value}`)}}`
+
+/**
+ * The same text with another value at a path.
+ * @param {string} text @param {(string | number)[]} path @param {(value: string) => string} change
+ * @returns {string}
+ */
+export function withValue(text, [step, ...rest], change) {
+  if (step === undefined) return change(text)
+  const all = [...members(text)].map(
+    ([key, value]) => /** @type {[string, string]} */ ([key, key === `${step}` ? withValue(value, rest, change) : value]),
+  )
+  return text[0] === "[" ? `[${all.map(([, value]) => value)}]` : objectOf(all)
+}
 
 /** A JSON pointer. @param {string[]} path */
 export const pointer = (path) => path.map((key) => `/${key.replaceAll("~", "~0").replaceAll("/", "~1")}`).join("")

@@ -1,10 +1,11 @@
 // The health of the cluster, and its groups by nodes. It changes nothing.
 
 import { hasStatus } from "../api/server.js"
+import { prose } from "../conversation/content.js"
 import { number } from "../lib/format.js"
-import { poll } from "../lib/tasks.js"
+import { detach, poll } from "../lib/tasks.js"
 import { div, h, render, span } from "../ui/dom.js"
-import { badge, emptyState, failure, icon, loading, messageOf, note, table, userText } from "../ui/parts.js"
+import { badge, button, emptyState, failure, icon, loading, messageOf, note, openDialog, table, userText } from "../ui/parts.js"
 
 /**
  * @typedef {{ node: number, role: string, lag: number | null }} Replica
@@ -25,14 +26,28 @@ export function clusterScreen({ server, signal }) {
   const content = div("stack", loading())
   const forbidden = () =>
     emptyState("This token cannot see the cluster", note("It needs the permission ", h("code", {}, "manage"), " on all buckets."))
-  const refresh = async () => render(content, view(await server.json(request, signal)))
+  /** @param {string} entry */
+  const showRunbook = (entry) => {
+    const { show, signal: closed } = openDialog("Runbook", signal)
+    const read = async () => {
+      const sections = (await server.send({ path: "console/runbook.md" }, closed)).text.split(/^(?=## )/m)
+      const text = sections.find((section) => section.toLowerCase().startsWith(`## ${entry}\n`)) ?? sections.join("")
+      // Lines are wrapped, and links lead to other pages of the manual.
+      show(prose(text.replace(/\[([^\]]+)\]\(([^)]+)\)/g, "$1 (`$2`)").replace(/(?<!^#.*)\n *(?=[^-\n ])/gm, " ")))
+    }
+    detach(read(), (error) => show(failure(error)))
+  }
+  const refresh = async () => render(content, view(await server.json(request, signal), showRunbook))
   poll(REFRESH_MS, signal, refresh, (error) => render(content, hasStatus(error, 403, 404) ? forbidden() : failure(error)))
   return { element: div("page", h("h1", {}, "Cluster"), content), title: "Cluster", requests: () => [request] }
 }
 
-/** @param {Health} health */
-function view({ status, summary, problems, nodes, groups }) {
-  const causes = problems.map(({ message, runbook }) => h("li", {}, messageOf(message), " ", h("code", {}, `docs/runbook.md#${runbook}`)))
+/** @param {Health} health @param {(entry: string) => void} showRunbook */
+function view({ status, summary, problems, nodes, groups }, showRunbook) {
+  const causes = problems.map(({ message, runbook }) => {
+    const entry = button("What to do", () => showRunbook(runbook), { class: "button small" })
+    return h("li", {}, !summary.includes(message) && `${messageOf(message)} `, entry)
+  })
   const nodeRows = nodes.map(({ id, address, zone, up, state, version }) => [
     span("name", `Node ${id}`),
     !up ? badge("bad", "down") : state === "active" ? badge("good", "up") : badge("warn", state),

@@ -1,13 +1,17 @@
 // Two streams, or two positions of one: the difference of their states, and their events from the first difference on.
 
+import { listRequest, listStreams } from "../api/bucket.js"
 import { ApiError, hasStatus } from "../api/server.js"
 import { Stream, streamAt } from "../api/stream.js"
 import { align } from "../lib/diff.js"
 import { count, parseTime } from "../lib/format.js"
 import { bytesAt, isOffset } from "../lib/offsets.js"
-import { detach } from "../lib/tasks.js"
+import { Latest, detach } from "../lib/tasks.js"
+import { Run } from "../run/model.js"
+import { RUN_BYTES_MAX, readRun } from "../run/reader.js"
 import { eventsOf, firstDifference } from "../stream/divergence.js"
 import { comparable } from "../stream/inspector.js"
+import { ownState } from "../stream/player.js"
 import { div, h, onSubmit, render, span } from "../ui/dom.js"
 import { go, link, streamLink } from "../ui/links.js"
 import { emptyState, failure, field, input, loading, note, submitButton, userText } from "../ui/parts.js"
@@ -47,8 +51,27 @@ export function compareScreen({ server, route: { bucket, query }, signal }) {
       report(error)
     }
   })
+  const [names, suggesting] = [h("datalist", { id: "names" }), new Latest(signal)]
+  /** @param {{ currentTarget?: HTMLInputElement }} event */
+  const suggest = ({ currentTarget }) => {
+    const request = listRequest(bucket, { order: "recent", contains: currentTarget?.value || undefined, limit: 30 })
+    const work = listStreams(server, { ...request, isOptional: true }, suggesting.begin())
+    detach(
+      work.then(({ streams }) =>
+        render(
+          names,
+          streams.map(({ name }) => h("option", { value: name })),
+        ),
+      ),
+      () => render(names),
+    )
+  }
+  suggest({})
   const fields = SIDES.flatMap((side, index) => [
-    field(index === 0 ? "Left stream" : "Right stream", input({ name: side, value: streams[index]?.name, required: true })),
+    field(
+      index === 0 ? "Left stream" : "Right stream",
+      input({ name: side, value: streams[index]?.name, required: true, list: "names", oninput: suggest }),
+    ),
     field("Up to", input({ name: `${side}At`, value: query.get(`${side}At`) ?? "", placeholder: "the end", title: "An offset or a time" })),
   ])
   const form = h(
@@ -94,7 +117,7 @@ export function compareScreen({ server, route: { bucket, query }, signal }) {
 
   const requests = () =>
     sides.flatMap(({ stream, end }) => [{ path: stream.path, query: { format: "records", until: end } }, stream.stateRequest(end, fold)])
-  return { element: div("page", h("h1", {}, "Compare"), form, states, events), title: "Compare", requests }
+  return { element: div("page", h("h1", {}, "Compare"), form, names, states, events), title: "Compare", requests }
 }
 
 /**
@@ -126,7 +149,7 @@ async function showStates(a, b, fold, target, signal) {
     render(target, div("card", div("card-head", h("h2", {}, "Difference of the states")), div("card-body", ...content)))
   show(loading("Computing the states…"))
   try {
-    const both = /** @type {const} */ ([await a.stream.state(a.end, fold, signal), await b.stream.state(b.end, fold, signal)])
+    const both = /** @type {const} */ ([await stateOf(a, fold, signal), await stateOf(b, fold, signal)])
     const problems = both.map(({ problem }, index) => problem && failure(`The fold of the ${SIDES[index]} stream reports: ${problem}`))
     show(
       problems,
@@ -139,6 +162,19 @@ async function showStates(a, b, fold, target, signal) {
   } catch (error) {
     if (!(error instanceof ApiError && error.code === "state_not_found")) throw error
     show(note("A stream has no fold, and so no state. Preview a built-in fold above, such as ", h("code", {}, "merge"), "."))
+  }
+}
+
+/** The state of the fold, or else that of the run. @param {Side} side @param {string | undefined} fold @param {AbortSignal} signal */
+async function stateOf({ stream, info, end }, fold, signal) {
+  try {
+    return await stream.state(end, fold, signal)
+  } catch (error) {
+    if (!(error instanceof ApiError && error.code === "state_not_found") || bytesAt(end) - bytesAt(info.start) > RUN_BYTES_MAX) throw error
+    const run = new Run()
+    await readRun(stream, run, info.start, end, signal)
+    if (!run.isAgent) throw error
+    return ownState(run, end)
   }
 }
 

@@ -52,7 +52,11 @@ export function workersScreen(context) {
         h("bdi", { class: "subtitle" }, oneLine(description ?? type, 100)),
       ],
       pattern ? h("code", {}, oneLine(pattern, 60)) : span("muted", "by name"),
-      status === "failed" ? badge("bad", "failed") : badge("good", status),
+      status === "failed"
+        ? badge("bad", "failed")
+        : holder || leased
+          ? badge("good", status)
+          : badge("plain", type === "pull-wake" ? "no worker" : status),
       leased ? badge("live", count(leased, "stream")) : holderOf(holder),
       span("figure", number(generation)),
     ])
@@ -95,6 +99,11 @@ async function details({ server, route: { bucket }, signal }, subscription) {
     span("", type),
     span("", `${subscription.leased_streams === undefined ? "a lease" : "the lease of each stream"} lasts ${duration(leaseMs)}`),
     span("", `${count(streams.length, "stream")} with work`),
+    type === "pull-wake" &&
+      streams.length > 0 &&
+      !subscription.holder &&
+      !subscription.leased_streams &&
+      badge("warn", "work waits for a worker"),
     stalls > 0 && badge("warn", `${count(stalls, "wake")} without progress`),
     deadLetter && h("a", { href: streamLink({ bucket, name: deadLetter.stream }) }, "Dead letters"),
   ]

@@ -40,10 +40,11 @@ export function timelineBar(player, snapshots) {
       isDense ? [["hue-0", box(Math.min(STEPS - 3, x(window.start)), Math.max(3, x(window.end) - x(window.start)))]] : [],
     )
     for (const entry of isDense ? [] : window.entries) {
-      const { hue, isError } = meaningOf(entry)
-      const [name, width] = [isError ? "bad" : `hue-${hue}`, x(entry.next) - x(entry.offset)]
+      const [name, width] = [player.isError(entry) ? "bad" : `hue-${meaningOf(entry).hue}`, x(entry.next) - x(entry.offset)]
       paths.set(name, (paths.get(name) ?? "") + box(x(entry.offset), Math.max(0.8, width - Math.min(2.5, width / 4))))
     }
+    const failures = new Set([...(player.failures ?? [])].map((next) => Math.min(STEPS - 3, Math.round(x(next)) - 3)))
+    paths.set("bad", (paths.get("bad") ?? "") + [...failures].map((left) => box(left, 3)).join(""))
     const at = player.at === undefined ? STEPS : x(player.at)
     /** @param {string} kind @param {string} offset @param {string} label */
     const mark = (kind, offset, label) => h("span", { class: `mark ${kind}`, style: `left: ${x(offset) / 10}%;`, title: label })
@@ -61,7 +62,7 @@ export function timelineBar(player, snapshots) {
     if (!isDragging) range.value = String(at)
     range.setAttribute("aria-valuetext", dateTime(player.entry?.time) || "the start")
     const isFollowing = player.at === undefined
-    const isRunning = player.isPlaying || (isFollowing && !info.isClosed)
+    const isRunning = player.isPlaying || (isFollowing && !player.hasEnded)
     render(
       controls,
       iconButton("first", "First event", () => player.toStart()),
@@ -72,7 +73,7 @@ export function timelineBar(player, snapshots) {
       iconButton("forward", "Next event", () => player.step(1)),
     )
     const { trouble, tokenProblem } = player.stream.server
-    const label = info.isClosed
+    const label = player.hasEnded
       ? [icon("last"), "End"]
       : [span("dot"), !isFollowing ? "Go live" : trouble || tokenProblem ? "Waiting" : "Live"]
     render(

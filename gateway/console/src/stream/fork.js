@@ -1,39 +1,98 @@
-// The dialog "Fork here": a fork at the playhead, optionally with another event in place of the current one.
+// The dialog "Fork here": a fork at the playhead, optionally with another message or event in place of the current one.
 
 import { ApiError } from "../api/server.js"
-import { Stream } from "../api/stream.js"
+import { Stream, inHeader, producerOf } from "../api/stream.js"
 import { clock, size } from "../lib/format.js"
-import { indent } from "../lib/json.js"
+import { fields, indent, objectOf, stringOf, stringify } from "../lib/json.js"
 import { bytesAt } from "../lib/offsets.js"
-import { detach } from "../lib/tasks.js"
+import { detach, sleep } from "../lib/tasks.js"
+import { checkName, editedEvents, frameworkOf, proposedName, resumeLines } from "../run/forks.js"
 import { div, h, onSubmit, render, span } from "../ui/dom.js"
 import { link, streamLink } from "../ui/links.js"
-import { codeBlock, failure, field, icon, input, loading, note, openDialog, submitButton, switcher, userText } from "../ui/parts.js"
+import {
+  codeBlock,
+  failure,
+  field,
+  icon,
+  input,
+  isInternal,
+  loading,
+  note,
+  openDialog,
+  submitButton,
+  switcher,
+  userText,
+} from "../ui/parts.js"
 
-/** @typedef {{ offset: string, body: string | undefined, copy: { from: string, until: string } | undefined }} Plan */
+/**
+ * @typedef {import("./player.js").Player} Player
+ * @typedef {{ offset: string, body: string | undefined, copy: { from: string, until: string } | undefined, attributes: string }} Plan
+ * @typedef {{ label: string, noun: string, text: string, offset: string, end: string, body: (text: string) => string }} Edit
+ */
 
 const EDIT_LENGTH_MAX = 256 << 10
 /** The browser copies later events itself. */
 const COPY_BYTES_MAX = 64 << 20
 const COPY_PAGE = 10_000
+/** Attributes that describe what has happened in the source. The fork gets the others. */
+const OF_THE_RUN = /^(status|error|tokens|duration_ms|run)$/
 
 /**
- * @param {import("./player.js").Player} player
+ * What can take the place of the message or event at the playhead. Nothing if an edit would have no effect.
+ * @param {Player} player @param {string} type @param {ReturnType<typeof frameworkOf>} use @param {AbortSignal} signal
+ * @returns {Promise<Edit | undefined>}
+ */
+async function editOf({ stream, entry, item, position = "", reader: { agent } }, type, { framework, isRecord }, signal) {
+  if (!entry || isRecord) return undefined
+  const text = item?.parts.find(({ kind }) => kind === "text")?.text ?? ""
+  if (agent && item?.edit && !item.isCut && position <= item.last && text.length <= EDIT_LENGTH_MAX && stream.isJson) {
+    const event = (await stream.entryBefore(item.first, signal))?.text ?? ""
+    const events = (/** @type {string} */ text) => editedEvents(agent, item, event, text)
+    const body = (/** @type {string} */ text) => (text.trim() ? `[${events(text)}]` : fail("A message needs a text"))
+    if (events(text)) return { label: "Edit this message", noun: "Message", text, offset: item.offset, end: item.last, body }
+  }
+  // A text area turns every line break into a line feed. They can be restored only if all were of one kind.
+  const lineBreaks = [...new Set(entry.kind === "text" ? entry.text.slice(0, EDIT_LENGTH_MAX).match(/\r\n?|\n/g) : [])]
+  const isUtf8 = !/charset="?(?!utf-?8)\w/i.test(type)
+  if (framework || !isUtf8 || entry.kind === "binary" || entry.text.length > EDIT_LENGTH_MAX || lineBreaks.length > 1) return undefined
+  const body = stream.isJson ? batchOf : (/** @type {string} */ text) => text.replaceAll("\n", lineBreaks[0] ?? "\n")
+  return {
+    label: "Replace it",
+    noun: "Event",
+    text: entry.kind === "json" ? indent(entry.text) : entry.text,
+    offset: entry.offset,
+    end: position,
+    body,
+  }
+}
+
+/** @param {string} message @returns {never} */
+function fail(message) {
+  throw new Error(message)
+}
+
+/**
+ * @param {Player} player
+ * @param {string} attributes Those of the stream.
  * @param {string | undefined} fold The preview that the user looks at.
  * @param {AbortSignal} screen
  */
-export function askToFork({ stream, entry, position, log: { info } }, fold, screen) {
+export async function askToFork(player, attributes, fold, screen) {
+  while (player.reader.isBusy) await sleep(20, screen)
+  const { stream, entry, item, position, log, reader } = player
+  const { info } = log
   if (!info || position === undefined) return
+  const all = fields(attributes)
+  const use = frameworkOf(reader.agent, stream.name, stringOf(all.get("framework")))
+  const { framework } = use
+  const edit = await editOf(player, info.type, use, screen)
   const { show, signal } = openDialog("Fork here", screen)
-  // A text area turns every line break into a line feed. They can be restored only if all were of one kind.
-  const lineBreaks = [...new Set(entry?.kind === "text" ? entry.text.slice(0, EDIT_LENGTH_MAX).match(/\r\n?|\n/g) : [])]
-  const isUtf8 = !/charset="?(?!utf-?8)\w/i.test(info.type)
-  const canEdit = !!entry && isUtf8 && entry.kind !== "binary" && entry.text.length <= EDIT_LENGTH_MAX && lineBreaks.length <= 1
   const laterBytes = bytesAt(info.tail) - bytesAt(position)
-  const canCopy = stream.isJson && laterBytes > 0 && laterBytes <= COPY_BYTES_MAX
+  // Later events of a framework would put the old text back.
+  const canCopy = stream.isJson && !framework && laterBytes > 0 && laterBytes <= COPY_BYTES_MAX
   const editor = h("textarea", { name: "event", rows: 12, spellcheck: "false" })
-  editor.value = canEdit ? (entry.kind === "json" ? indent(entry.text) : entry.text) : ""
-  const editing = field("Event", editor)
+  editor.value = edit?.text ?? ""
+  const editing = field(edit?.noun ?? "", editor)
   editing.hidden = true
   /** @param {string} value @param {string} label */
   const choice = (value, label) => {
@@ -44,14 +103,17 @@ export function askToFork({ stream, entry, position, log: { info } }, fold, scre
 
   const onsubmit = onSubmit((value) => {
     const create = async () => {
-      const fork = new Stream(stream.server, stream.bucket, value("name"))
-      const place = value("place")
-      const body =
-        place !== "edit" ? undefined : stream.isJson ? batchOf(editor.value) : editor.value.replaceAll("\n", lineBreaks[0] ?? "\n")
-      const offset = place === "after" || !entry ? position : entry.offset
-      const copy = value("copy") ? { from: position, until: info.tail } : undefined
-      const tail = await createFork(stream, fork, info.type, { offset, body, copy }, signal)
-      show(created(stream, fork, tail, fold))
+      const [fork, place] = [new Stream(stream.server, stream.bucket, value("name")), value("place")]
+      if (framework) checkName(framework, stream.name, fork.name)
+      const offset = place === "after" ? position : (edit?.offset ?? entry?.offset ?? position)
+      const events = place === "edit" ? edit?.body(editor.value) : undefined
+      // A framework would wait for a turn that is still open.
+      const closing = framework && place !== "before" && item && position <= item.last && item.closing && stringify(item.closing)
+      const body = closing ? `[${events ? `${events.slice(1, -1)},` : ""}${closing}]` : events
+      const copy = value("copy") ? { from: place === "after" ? position : (edit?.end ?? position), until: info.tail } : undefined
+      const inherited = [...all].filter(([key]) => !isInternal(key) && !OF_THE_RUN.test(key))
+      const tail = await createFork(stream, fork, info.type, { offset, body, copy, attributes: objectOf(inherited) }, signal)
+      show(created(stream, fork, tail, fold, framework))
     }
     submit.disabled = true
     render(status, loading("Creating the fork…"))
@@ -60,14 +122,18 @@ export function askToFork({ stream, entry, position, log: { info } }, fold, scre
       render(status, failure(error))
     })
   })
-  const places = [choice("after", "Keep this event"), entry && choice("before", "Leave it out"), canEdit && choice("edit", "Replace it")]
+  const noun = (edit?.noun ?? "event").toLowerCase()
+  const places = [choice("after", `Keep this ${noun}`), entry && choice("before", "Leave it out"), edit && choice("edit", edit.label)]
+  const hint = use.isRecord
+    ? " It is the record of a run, which no agent reads, so an edit would have no effect."
+    : framework && !edit && " To edit a message, choose it first."
   show(
     h(
       "form",
       { class: "stack", onsubmit },
-      note("The fork shares the earlier events and continues on its own. This stream does not change."),
-      field("Name", input({ name: "name", value: `${stream.name}-fork`, required: true })),
-      entry && h("div", { class: "line", role: "radiogroup", "aria-label": "The event at the playhead" }, places),
+      note("The fork shares the earlier events and continues on its own. This stream does not change.", hint),
+      field("Name", input({ name: "name", value: proposedName(framework, stream.name), required: true })),
+      entry && h("div", { class: "line", role: "radiogroup", "aria-label": `The ${noun} at the playhead` }, places),
       editing,
       canCopy &&
         h(
@@ -100,17 +166,21 @@ function batchOf(text) {
  * @param {Plan} plan
  * @param {AbortSignal} signal
  */
-async function createFork({ server, path }, fork, type, { offset, body, copy }, signal) {
-  const headers = { "Content-Type": type, "Stream-Forked-From": `/${path}`, "Stream-Fork-Offset": offset }
+async function createFork({ server, path }, fork, type, { offset, body, copy, attributes }, signal) {
+  const headers = {
+    "Content-Type": type,
+    "Stream-Forked-From": `/${path}`,
+    "Stream-Fork-Offset": offset,
+    "Stream-Attributes": inHeader(attributes),
+  }
   let reply = await server.send({ path: fork.path, method: "PUT", headers, ...(body === undefined ? {} : { body }) }, signal)
   if (reply.status !== 201) throw new ApiError(409, "stream_exists", "a stream of this name exists: choose another name")
-  const producer = { "Content-Type": type, "Producer-Id": "console", "Producer-Epoch": "0" }
+  const produce = producerOf(fork, signal)
   let { from, until } = copy ?? { from: offset, until: offset }
   try {
-    for (let sequence = 0; from < until; sequence++) {
+    while (from < until) {
       const page = await server.send({ path, query: { offset: from, until, limit: COPY_PAGE } }, signal)
-      const headers = { ...producer, "Producer-Seq": String(sequence) }
-      reply = await server.send({ path: fork.path, method: "POST", headers, body: page.text, isRepeatable: true }, signal)
+      reply = await produce(page.text)
       from = page.headers.get("stream-next-offset") ?? until
     }
   } catch (error) {
@@ -119,28 +189,34 @@ async function createFork({ server, path }, fork, type, { offset, body, copy }, 
   return reply.headers.get("stream-next-offset") ?? offset
 }
 
-/** @param {Stream} source @param {Stream} fork @param {string} tail @param {string | undefined} fold */
-function created(source, fork, tail, fold) {
+/**
+ * @param {Stream} source @param {Stream} fork @param {string} tail @param {string | undefined} fold
+ * @param {import("../run/forks.js").Framework | undefined} framework
+ */
+function created(source, fork, tail, fold, framework) {
   const { server, bucket, name, path } = fork
   const [address, text] = [JSON.stringify(server.base.href.slice(0, -1)), JSON.stringify(name)]
-  const snippets = {
-    curl: server.curl({ path, query: { offset: tail, live: "sse" } }),
+  const general = {
     TypeScript: `const u = ursula(${address}, { bucket: "${bucket}" })\nconst run = u.stream(${text})`,
     Python: `u = Ursula(${address}, bucket="${bucket}")\nrun = u.stream(${text})`,
+    curl: server.curl({ path, query: { offset: tail, live: "sse" } }),
   }
+  /** @type {Record<string, string>} */
+  const snippets = framework ? resumeLines(framework, name, server.base.href + encodeURIComponent(bucket)) : general
+  const languages = Object.keys(snippets)
   const code = div("stack")
-  /** @param {keyof typeof snippets} language */
+  /** @param {string} language */
   const choose = (language) =>
     render(
       code,
       div(
         "line",
         span("label grow", "Resume there"),
-        switcher("Language", { TypeScript: "TypeScript", Python: "Python", curl: "curl" }, language, choose),
+        switcher("Language", Object.fromEntries(languages.map((name) => [name, name])), language, choose),
       ),
-      codeBlock(snippets[language]),
+      codeBlock(snippets[language] ?? ""),
     )
-  choose("TypeScript")
+  choose(languages[0] ?? "")
   return [
     h("div", { class: "callout good", role: "status" }, icon("check"), span("", "Created ", h("strong", {}, userText(name)))),
     code,

@@ -23,6 +23,8 @@ import { States } from "./states.js"
  */
 
 const TABS = { event: "Event", state: "State", change: "Change" }
+/** In a narrower window the inspector is below the events, and begins closed. Also in `stream.css`. */
+const BESIDE_PX = 860
 const FORMS = { tree: "Tree", raw: "Raw", hex: "Hex" }
 
 /** A state as JSON, for comparisons. @param {State} state */
@@ -39,6 +41,7 @@ export class Inspector {
   element = h("section", { class: "pane inspector", "aria-label": "Inspector" }, this.#head, this.#body)
   /** @type {Tab} */
   #tab
+  isOpen
   /** @type {keyof typeof FORMS} */
   #form = "tree"
   /**
@@ -67,6 +70,7 @@ export class Inspector {
   constructor(player, query, filterBy, redraw, signal) {
     const tab = query.get("tab")
     this.#tab = tab === "state" || tab === "change" ? tab : "event"
+    this.isOpen = tab ? tab !== "none" : innerWidth >= BESIDE_PX
     this.#player = player
     this.#filterBy = filterBy
     this.#redraw = () => {
@@ -81,16 +85,24 @@ export class Inspector {
 
   /** What the URL keeps. */
   get query() {
-    return { tab: this.#tab === "event" ? undefined : this.#tab, fold: this.#states.preview }
+    const tab = this.isOpen ? this.#tab : "none"
+    return { tab: tab === (innerWidth >= BESIDE_PX ? "event" : "none") ? undefined : tab, fold: this.#states.preview }
   }
 
   /** @param {Tab} tab */
   show(tab) {
-    this.#tab = tab
+    ;[this.#tab, this.isOpen] = [tab, true]
+    this.#redraw()
+  }
+
+  toggle() {
+    this.isOpen = !this.isOpen
     this.#redraw()
   }
 
   draw() {
+    this.element.hidden = !this.isOpen
+    if (!this.isOpen) return
     const { entry, position } = this.#player
     if (this.#tab !== "event") this.#states.update()
     if (this.#drawn.length > 0 && this.#drawn[0] === entry && this.#drawn[1] === position) return
@@ -103,7 +115,9 @@ export class Inspector {
     render(
       this.#head,
       switcher("Details", TABS, this.#tab, (tab) => this.show(tab), "tabs"),
+      span("grow"),
       this.#tab !== "change" && switcher("Form", FORMS, this.#form, chooseForm),
+      iconButton("close", "Close the inspector", () => this.toggle()),
     )
     render(this.#body, this.#tab === "event" ? this.#event(entry) : this.#state())
   }
@@ -119,7 +133,7 @@ export class Inspector {
           ? entry.text.trim()
           : undefined
     const action = entry.kind === "json" ? { title: "Show only events with this value", run: this.#filterBy } : undefined
-    const save = () => this.#withBytes(entry, (bytes) => download(bytes, `event-${bytesAt(entry.offset)}`))
+    const save = () => this.#withBytes(entry, (bytes) => download([bytes], `event-${bytesAt(entry.offset)}`))
     const facts = [dateTime(entry.time), size(bytesAt(entry.next) - bytesAt(entry.offset) - Number(entry.kind === "json"))].map((fact) =>
       span("", fact),
     )
@@ -162,6 +176,8 @@ export class Inspector {
     if (error instanceof ApiError && error.code === "state_not_found") return this.#withoutFold()
     const fold = this.#foldLine(after)
     if (!after) return [fold, failure(error)]
+    const offer = !after.version && this.#player.reader.run?.format === "ag-ui"
+    if (offer) fold.append(button("With shared state", () => this.#states.choose("ag-ui"), { class: "button small" }))
     const hasStopped = isStop(after.problem) && after.at < result.position
     const problem = hasStopped ? this.#stop(after) : after.problem && failure(`The fold reports: ${after.problem}`)
     const view = this.#views.state
@@ -193,11 +209,11 @@ export class Inspector {
   /** @param {State | undefined} state */
   #foldLine(state) {
     const { preview } = this.#states
-    const name = preview ? "Preview" : state && `Fold ${state.fold}`
+    const name = preview ? "Preview" : state && (state.version ? `Fold ${state.fold}` : state.fold)
     return div(
       "line meta",
       span("", name),
-      h("code", {}, oneLine(preview ?? state?.version ?? "", 40)),
+      !!(preview ?? state?.version) && h("code", {}, oneLine(preview ?? state?.version ?? "", 40)),
       !!state?.skipped && span("", `${count(state.skipped, "event")} skipped`),
       span("grow"),
       preview && button("End preview", () => this.#states.choose(undefined), { class: "button small" }),
@@ -234,7 +250,7 @@ export class Inspector {
     /** @type {import("./bisect.js").History} */
     const history = {
       start: log.info?.start ?? at,
-      valueAt: async (offset) => pick((await stream.state(offset, preview, signal)).text, path),
+      valueAt: async (offset) => pick((await this.#player.state(offset, preview, signal)).text, path),
       entriesBefore: async (before, last) => (await stream.backwards(before, last, signal)).entries,
       boundaryAfter: (position) => stream.boundaryAfter(position, signal),
     }

@@ -2,7 +2,7 @@
 
 import { isFiltering } from "../api/stream.js"
 import { clock, dateTime, duration } from "../lib/format.js"
-import { div, h, render, span } from "../ui/dom.js"
+import { div, h, onSingleClick, render, span } from "../ui/dom.js"
 import { loading, note } from "../ui/parts.js"
 import { entrySummary } from "../ui/values.js"
 import { meaningOf } from "./meaning.js"
@@ -60,15 +60,13 @@ export function eventList(player, filterBy, redraw) {
     const isCurrent = entry.next === player.position
     const idleMs = (entry.time ?? 0) - (previousTime ?? Infinity)
     /** @param {{ target: Element }} event */
-    const onclick = ({ target }) => {
-      const key = target.closest("[data-key]")?.getAttribute("data-key") ?? undefined
+    const onclick = (event) => {
+      const key = event.target.closest("[data-key]")?.getAttribute("data-key") ?? undefined
       const value = key === undefined ? undefined : meaningOf(entry).fields.get(key)
-      if (isCurrent && entry.kind === "json" && player.at !== undefined && key !== undefined && value !== undefined) filterBy([key], value)
-      else player.select(entry)
+      const isValue = isCurrent && entry.kind === "json" && player.at !== undefined && key !== undefined && value !== undefined
+      return isValue ? onSingleClick(() => filterBy([key], value))(event) : player.select(entry)
     }
-    const classes = ["row", meaningOf(entry).isError && "failed", entry.offset === log.info?.forkOffset && "forked"]
-      .filter(Boolean)
-      .join(" ")
+    const classes = ["row", player.isError(entry) && "failed", entry.offset === log.info?.forkOffset && "forked"].filter(Boolean).join(" ")
     return h(
       "div",
       {

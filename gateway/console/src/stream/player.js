@@ -2,13 +2,19 @@
 //
 // The playhead is the offset after the current event, so the state at the playhead includes that event.
 
-import { hasStatus } from "../api/server.js"
+import { ApiError, hasStatus } from "../api/server.js"
+import { isFiltering } from "../api/stream.js"
 import { areRelated, bytesAt, isOffset, offsetAt } from "../lib/offsets.js"
 import { Latest, detach, sleep } from "../lib/tasks.js"
+import { stateAt } from "../run/formats.js"
+import { RunReader } from "../run/reader.js"
 import { Log } from "./log.js"
-import { ERROR_WORD, isError } from "./meaning.js"
+import { ERROR_WORD, meaningOf } from "./meaning.js"
 
-/** @typedef {import("../api/stream.js").Entry} Entry */
+/**
+ * @typedef {import("../api/stream.js").Entry} Entry
+ * @typedef {import("../run/model.js").Item} Item
+ */
 
 /** Playing keeps the pauses between events within these bounds, so that idle time collapses. */
 const PLAY_PAUSE_MS = { min: 40, same: 350, max: 900 }
@@ -23,6 +29,14 @@ export class Player extends EventTarget {
   /** The event at the playhead, which a filter may hide. @type {Entry | undefined} */
   #entry
   #moves
+  /** Whether the attributes say that the run is over. */
+  isOver = false
+  /** Whether the last move leads to an item that may be folded away. */
+  mustOpen = true
+  /** The key of the item that the user has chosen: one event can have many. @type {string | undefined} */
+  #chosen
+  /** @type {{ run: unknown, version: number, ends: Set<string> } | undefined} */
+  #failures
 
   /**
    * @param {import("../api/stream.js").Stream} stream
@@ -35,6 +49,8 @@ export class Player extends EventTarget {
     this.filter = filter
     this.log = new Log(stream, filter, signal)
     this.#moves = new Latest(signal)
+    this.reader = new RunReader(stream, this.log, isFiltering(filter), () => this.#changed(), signal)
+    this.log.addEventListener("replaced", () => this.reader.forget())
     this.log.addEventListener("change", () => this.#changed())
     this.log.addEventListener("replaced", () => this.follow("The stream was replaced. This is the one that has the name now."))
     this.log.addEventListener("trimmed", () => {
@@ -54,6 +70,52 @@ export class Player extends EventTarget {
   /** The offset whose state is shown. */
   get position() {
     return this.at ?? this.entry?.next ?? this.log.info?.start
+  }
+
+  get hasEnded() {
+    return this.isOver || !!this.log.info?.isClosed
+  }
+
+  get hasChosen() {
+    return this.#chosen !== undefined
+  }
+
+  /** The item of the run at the playhead. */
+  get item() {
+    const [position = "", items] = [this.position, this.reader.run?.items.filter(({ same }) => !same) ?? []]
+    const own = items.filter(({ first, last }) => first === position || last === position)
+    const chosen = own.find(({ key }) => key === this.#chosen)
+    return chosen ?? own.findLast(({ kind }) => kind !== "span") ?? own.at(-1) ?? items.findLast(({ first }) => first <= position)
+  }
+
+  /** The offsets after the events that report a failure, if the stream is the run of an agent. */
+  get failures() {
+    const run = this.reader.agent
+    if (run && (this.#failures?.run !== run || this.#failures.version !== run.version)) {
+      this.#failures = { run, version: run.version, ends: new Set(run.items.flatMap(({ isFailed, last }) => (isFailed ? last : []))) }
+    }
+    return run && this.#failures?.ends
+  }
+
+  /** @param {Entry} entry */
+  isError(entry) {
+    return this.failures?.has(entry.next) ?? meaningOf(entry).isError
+  }
+
+  /**
+   * The state of the stream's fold. Without a fold, a run has its own: channels, or the conversation.
+   * @param {string} offset @param {string | undefined} preview @param {AbortSignal} signal
+   * @returns {Promise<import("../api/stream.js").State>}
+   */
+  async state(offset, preview, signal) {
+    try {
+      return await this.stream.state(offset, preview, signal)
+    } catch (error) {
+      if (!(error instanceof ApiError && error.code === "state_not_found")) throw error
+      while (this.reader.isBusy) await sleep(20, signal)
+      if (!this.reader.agent) throw error
+      return ownState(this.reader.agent, offset)
+    }
   }
 
   /** Opens the stream at the position of a link, or at its tail. @param {string | undefined} at */
@@ -100,6 +162,16 @@ export class Player extends EventTarget {
     this.#move(() => this.#reveal(entry.next, entry))
   }
 
+  /** To the last event of an item. @param {Item} item @param {boolean} mustOpen */
+  selectItem({ key, last }, mustOpen) {
+    this.#move(async (signal) => {
+      const entry = this.log.window?.entries[this.log.window.countUntil(last) - 1]
+      const found = entry?.next === last ? entry : await this.stream.entryBefore(last, signal)
+      ;[this.#chosen, this.mustOpen] = [key, mustOpen]
+      await this.#reveal(last, found)
+    })
+  }
+
   /** @param {number} distance How many events; negative for earlier ones. */
   step(distance) {
     this.#move((signal) => this.#step(distance, signal))
@@ -130,16 +202,25 @@ export class Player extends EventTarget {
     this.#move(async (signal) => this.#jump((await this.stream.read({ at: ms, limit: 1 }, signal)).end, signal))
   }
 
-  /** To the next error, or the first one if none follows. The server finds the candidates. */
+  /** To the next error, or the first one if none follows. Outside of a run that was read, the server finds the candidates. */
   nextError() {
-    const { position: from, log } = this
+    const { position: from, log, reader, item } = this
     this.#move(async (signal) => {
       if (from === undefined || !log.info) return
       this.tell("Looking for an error…")
+      while (reader.isBusy) await sleep(20, signal)
+      const items = reader.agent?.items.filter(({ same }) => !same) ?? []
+      // The call at the playhead comes first if its failure is still ahead.
+      const index =
+        this.at === undefined ? items.length : items.findIndex(({ key }) => key === item?.key) + Number((item?.last ?? "") <= from)
+      const isWhole = !reader.isFull && reader.range.start <= log.info.start
+      const failed = items.slice(index).find(({ isFailed }) => isFailed) ?? (isWhole ? items.find(({ isFailed }) => isFailed) : undefined)
+      if (failed) return this.selectItem(failed, true)
+      if (items.length > 0 && isWhole) return this.tell("Nothing in this run has failed.")
       for (const [start, until] of [[from], [log.info.start, from]]) {
         for (let [offset, hasMore] = [start, true]; hasMore;) {
           const page = await this.stream.read({ offset, until, limit: 200, contains: ERROR_WORD, "ignore-case": "true" }, signal)
-          const found = page.entries.find(isError)
+          const found = page.entries.find((entry) => meaningOf(entry).isError)
           if (found) {
             this.notice = undefined
             return this.#reveal(found.next, found)
@@ -177,7 +258,7 @@ export class Player extends EventTarget {
   /** Each move ends the one before it. @param {(signal: AbortSignal) => Promise<void>} move */
   #move(move) {
     const signal = this.#moves.begin()
-    this.isPlaying = false
+    ;[this.isPlaying, this.mustOpen] = [false, true]
     this.notice = undefined
     const work = move(signal).finally(() => this.#changed())
     detach(work, (error) => {
@@ -239,6 +320,7 @@ export class Player extends EventTarget {
   #set(at, entry) {
     this.at = at
     this.#entry = entry
+    if (at === undefined || this.item?.key !== this.#chosen) this.#chosen = undefined
     this.log.isFollowing = at === undefined
     this.dispatchEvent(new Event("moved"))
     this.#changed()
@@ -247,4 +329,10 @@ export class Player extends EventTarget {
   #changed() {
     this.dispatchEvent(new Event("change"))
   }
+}
+
+/** @param {import("../run/model.js").Run} run @param {string} at @returns {import("../api/stream.js").State} */
+export function ownState(run, at) {
+  const [text, fold] = [stateAt(run, at), run.format === "langgraph" ? "The channels of the graph" : "The conversation so far"]
+  return { kind: "json", text, bytes: new TextEncoder().encode(text), at, fold, version: "", problem: undefined, skipped: 0 }
 }

@@ -52,7 +52,7 @@ export class States {
 
   /** Begins a read if the result is not current. */
   update() {
-    const { position, entry, at, stream } = this.#player
+    const { position, entry, at } = this.#player
     if (position === undefined) return
     if (this.#beganAt !== undefined) {
       if (at === undefined || position === this.#wanted || performance.now() - this.#beganAt < CANCEL_AFTER_MS) return
@@ -60,7 +60,7 @@ export class States {
     const signal = this.#reads.begin()
     ;[this.#beganAt, this.#wanted] = [performance.now(), position]
     /** @param {string} offset */
-    const read = (offset) => stream.state(offset, this.preview, signal)
+    const read = (offset) => this.#player.state(offset, this.preview, signal)
     const work = async () => {
       try {
         // The earlier state first: the server continues from it. A trim may have removed it.

@@ -91,13 +91,52 @@ export function render(parent, ...children) {
     const old = parent.childNodes[index]
     if (!old) parent.appendChild(node)
     else if (old.nodeName !== node.nodeName) old.replaceWith(node)
-    else if (old instanceof Element && node instanceof Element) {
-      for (const name of old.getAttributeNames()) if (!node.hasAttribute(name)) old.removeAttribute(name)
-      for (const { name, value } of node.attributes) if (old.getAttribute(name) !== value) setAttribute(old, name, value)
-      listen(old, listeners.get(node))
-      render(old, [...node.childNodes])
-    } else if (old.nodeValue !== node.nodeValue) old.nodeValue = node.nodeValue
+    else if (old instanceof Element && node instanceof Element) update(old, node)
+    else if (old.nodeValue !== node.nodeValue) old.nodeValue = node.nodeValue
   })
+}
+
+/** Makes an element like a new one of its kind. @template {Element} E @param {E | undefined} old @param {E} node */
+function update(old, node) {
+  if (!old) return node
+  for (const name of old.getAttributeNames()) if (!node.hasAttribute(name) && name !== "open") old.removeAttribute(name)
+  for (const { name, value } of node.attributes) if (old.getAttribute(name) !== value) setAttribute(old, name, value)
+  listen(old, listeners.get(node))
+  render(old, [...node.childNodes])
+  return old
+}
+
+/**
+ * A key, a text that changes with the element, and a function that builds the element.
+ * @typedef {[string, string, () => HTMLElement]} Keyed
+ */
+
+/** Children that are costly to build. Each stays in its place while its key does, so the browser keeps the position of the scroll. */
+export class KeyedList {
+  /** @type {Map<string, { version: string, element: HTMLElement }>} */
+  #shown = new Map()
+
+  /** @param {Element} parent */
+  constructor(parent) {
+    this.parent = parent
+  }
+
+  /** Returns whether any element was built. @param {Keyed[]} wanted */
+  show(wanted) {
+    const [before, keys] = [this.#shown, new Set(wanted.map(([key]) => key))]
+    for (const [key, { element }] of before) if (!keys.has(key)) element.remove()
+    let [next, hasBuilt] = [this.parent.firstChild, false]
+    this.#shown = new Map()
+    for (const [key, version, build] of wanted) {
+      const old = before.get(key)
+      const element = old?.version === version ? old.element : update(old?.element, build())
+      hasBuilt ||= old?.version !== version
+      if (element === next) next = next.nextSibling
+      else this.parent.insertBefore(element, next)
+      this.#shown.set(key, { version, element })
+    }
+    return hasBuilt
+  }
 }
 
 /**
@@ -128,3 +167,11 @@ export const onSubmit = (submit) => (event) => {
   const values = new FormData(event.currentTarget, event.submitter)
   submit((name) => String(values.get(name) ?? ""), event.currentTarget)
 }
+
+/** Runs a click's action unless a second click follows, with which people select a word. @param {() => void} action @returns {Listener} */
+export const onSingleClick = (action) => (event) => {
+  clearTimeout(clickTimer)
+  if (event.detail < 2)
+    clickTimer = setTimeout(() => event.target.isConnected && getSelection()?.isCollapsed && action(), event.detail * 300)
+}
+let clickTimer = 0

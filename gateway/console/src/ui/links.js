@@ -9,10 +9,13 @@ import { encodeName } from "../api/stream.js"
  * @property {Route} route
  * @property {AbortSignal} signal Aborted when the user leaves the screen.
  * @property {(permission: string, name?: string) => boolean} may Whether the token permits something in the bucket.
+ * @property {() => number | undefined} keepsDeleted For how many seconds the bucket does.
  * @property {() => void} startDemo
+ * @property {() => void} chooseFiles Asks for transcripts to store.
  * @typedef {object} Screen
  * @property {HTMLElement} element
  * @property {string} title
+ * @property {() => void} [draw] Called when the permissions are known.
  * @property {() => import("../api/server.js").Request[]} requests What "Copy as curl" shows.
  */
 
@@ -49,12 +52,17 @@ export function go(target) {
 /** @param {URLSearchParams} query @returns {import("../api/stream.js").Filter} */
 export const filterOf = (query) => ({ where: query.getAll("where"), contains: query.getAll("contains") })
 
+/** The condition that a user has typed. A pointer alone could be a path, so it needs `has:`. @param {string} typed */
+export const conditionIn = (typed) =>
+  /^has:(\/.*)/.exec(typed)?.[1] ?? (/^(!"?\/|=|("\/[^"]*"|\/[^\s=!<>?]*)(!?=|[<>]))/.test(typed) ? typed : undefined)
+
 /**
- * Adds what a user typed: a condition if it begins like a JSON pointer, and otherwise text.
+ * Adds what a user typed: a condition, or else text.
  * @param {import("../api/stream.js").Filter} filter
  * @param {string} typed
  */
 export function withTyped(filter, typed, isJson = true) {
-  const kind = isJson && /^(!?"?\/|=)/.test(typed) ? "where" : "contains"
-  return typed ? { ...filter, [kind]: [...new Set([...filter[kind], typed])] } : filter
+  const where = isJson ? conditionIn(typed) : undefined
+  const kind = where ? "where" : "contains"
+  return typed ? { ...filter, [kind]: [...new Set([...filter[kind], where ?? typed])] } : filter
 }

@@ -28,6 +28,9 @@ const ICONS = {
   close: "m4 4 8 8M12 4l-8 8",
   trash: "M3 4.5h10M6.5 4.5v-2h3v2M4.5 4.5l.5 9h6l.5-9",
   alert: "M8 2 1.5 13.5h13zM8 6.5v3M8 11.5v.1",
+  upload: "M8 10.5v-8M5 5.5l3-3 3 3M2.5 10.5v3h11v-3",
+  download: "M8 2.5v8M5 7.5l3 3 3-3M2.5 10.5v3h11v-3",
+  panel: "M2 3h12v10H2zM10 3v10",
   check: "m3 8.5 3.5 3.5L13 4.5",
 }
 
@@ -146,20 +149,46 @@ export function table(label, columns, rows) {
  */
 export const shortValue = (text, length = 120) => span(`json ${kindOf(text)}`, oneLine(text, length))
 
+/** What our modules keep for themselves. @param {string} key */
+export const isInternal = (key) => /^(summary_(python|typescript)|long_id)$/.test(key)
+
+/** Whether the attribute `status` says that nothing more will come. @param {string | undefined} status */
+export const hasEnded = (status) => /^"(done|failed|stopped)"$/.test(status ?? "")
+
+/** @param {string | undefined} status The attribute. */
+export function statusBadge(status = "") {
+  const tone = /fail|error/i.test(status)
+    ? "bad"
+    : /done|ok|succe|complete|finished/i.test(status)
+      ? "good"
+      : status === '"running"'
+        ? "live"
+        : "plain"
+  return status && badge(tone, oneLine(plain(status), 24))
+}
+
 /**
- * The attributes of a stream, without its title.
- * @param {string} attributes
- * @param {(key: string, value: string) => string} linkOf
- * @param {number} max
+ * The attributes of a stream that have no other place. A click shows those beyond the first.
+ * @param {string} attributes @param {(key: string, value: string) => string} linkOf @param {number} max @param {string[]} elsewhere
  */
-export function attributeChips(attributes, linkOf, max) {
-  const all = firstMembers(attributes, 1000).filter(([key]) => key !== "title")
-  const chips = all.slice(0, max).map(([key, value]) => {
-    const tone = key !== "status" ? "" : /fail|error/i.test(value) ? " bad" : /done|ok|succe|complete|finished/i.test(value) ? " good" : ""
+export function attributeChips(attributes, linkOf, max, elsewhere = ["tokens", "duration_ms"]) {
+  const all = firstMembers(attributes, 1000).filter(
+    ([key]) => !isInternal(key) && !["title", "status", "error", ...elsewhere].includes(key),
+  )
+  const chips = all.map(([key, value]) => {
     const content = [span("key", oneLine(key, 24)), h("bdi", {}, oneLine(plain(value), 32))]
-    return h("a", { class: `chip${tone}`, href: linkOf(key, value), title: "Show streams with this attribute" }, content)
+    return h(
+      "a",
+      { class: "chip", href: linkOf(key, value), title: `Show streams with ${oneLine(`${key}=${plain(value)}`, 300)}` },
+      content,
+    )
   })
-  return span("chips", chips, all.length > max && span("muted", `+${all.length - max}`))
+  const rest = chips.splice(max)
+  return div(
+    "chips",
+    chips,
+    rest.length > 0 && h("details", {}, h("summary", { class: "chip", title: "More attributes" }, `+${rest.length}`), div("chips", rest)),
+  )
 }
 
 /**

@@ -1,11 +1,12 @@
 // Shows events, values of any size, and their differences. Large values are cut, and open on demand.
 
+import { gistOf } from "../conversation/cards.js"
 import { difference } from "../lib/diff.js"
 import { count, cut, fromBase64, hexDump, number, oneLine, visible } from "../lib/format.js"
 import { firstMembers, isContainer, pointer } from "../lib/json.js"
 import { bytesAt } from "../lib/offsets.js"
 import { meaningOf } from "../stream/meaning.js"
-import { div, h, span } from "./dom.js"
+import { div, h, onSingleClick, span } from "./dom.js"
 import { button, icon, note, shortValue } from "./parts.js"
 
 /**
@@ -24,7 +25,7 @@ const INDENT_MAX = 16
 
 /** An event on one line. Values have their key in `data-key`. @param {Entry} entry */
 export function entrySummary(entry) {
-  const { fields, typeKey, type, hue, isError } = meaningOf(entry)
+  const { fields, typeKey, type, hue, isError, items } = meaningOf(entry)
   if (entry.kind === "binary") {
     const digits = [...fromBase64(entry.text, 32)].map((byte) => byte.toString(16).padStart(2, "0")).join(" ")
     return span("summary", span("type hue-0", count(bytesAt(entry.next) - bytesAt(entry.offset), "byte")), span("json", digits))
@@ -33,6 +34,8 @@ export function entrySummary(entry) {
     return span("summary", entry.kind === "json" ? shortValue(entry.text, 240) : span("json", oneLine(entry.text, 240)))
   const shown = [...fields].filter(([key]) => key !== typeKey).slice(0, ROW_FIELDS_MAX)
   const label = typeKey && h("span", { class: `type ${isError ? "bad" : `hue-${hue}`}`, "data-key": typeKey }, oneLine(type, 40))
+  const said = items.slice(0, 3).map((item) => span("pair", item.title !== type && span("key", oneLine(item.title, 40)), gistOf(item)))
+  if (said.length > 0) return span("summary", label, said)
   const pairs = shown.map(([key, value]) => span("pair", span("key", oneLine(key, 40)), h("span", { "data-key": key }, shortValue(value))))
   return span("summary", label, pairs)
 }
@@ -41,15 +44,16 @@ export function entrySummary(entry) {
  * The parts of a filter, each a link to the view without it.
  * @param {Filter} filter
  * @param {(filter: Filter) => string} linkOf
+ * @param {string} subject What the conditions test.
  */
-export function filterChips(filter, linkOf) {
+export function filterChips(filter, linkOf, subject = "event") {
   return /** @type {const} */ (["where", "contains"]).flatMap((kind) =>
     filter[kind].map((text) => {
       const href = linkOf({ ...filter, [kind]: filter[kind].filter((other) => other !== text) })
       return h(
         "a",
         { class: "chip active", href, title: "Remove this filter" },
-        span("key", kind),
+        span("key", kind === "where" ? subject : "text"),
         h("bdi", {}, oneLine(text, 60)),
         icon("close"),
       )
@@ -144,7 +148,13 @@ export class ValueView {
           "div",
           row(Math.max(1, path.length)),
           hasMembers ? button([icon(isOpen ? "down" : "forward"), key], toggle, { class: "toggle", "aria-expanded": isOpen }) : key,
-          action ? button(value, () => action.run(path, text), { class: "value", title: action.title }) : value,
+          action
+            ? h(
+                "button",
+                { type: "button", class: "value", title: action.title, onclick: onSingleClick(() => action.run(path, text)) },
+                value,
+              )
+            : value,
           !isContainer(text) && this.#more(id, limit, text.length, "characters"),
         ),
       )
@@ -169,11 +179,11 @@ export class ValueView {
 
 /**
  * Saves bytes as a file. The type keeps a browser from showing them as a page.
- * @param {Uint8Array<ArrayBuffer>} bytes
+ * @param {BlobPart[]} bytes
  * @param {string} name
  */
 export function download(bytes, name) {
-  const href = URL.createObjectURL(new Blob([bytes], { type: "application/octet-stream" }))
+  const href = URL.createObjectURL(new Blob(bytes, { type: "application/octet-stream" }))
   h("a", { href, download: name }).click()
   setTimeout(() => URL.revokeObjectURL(href), 60_000)
 }

@@ -7,8 +7,8 @@ import { overflow, violations } from "../lib/browser.js"
 import { ORDER, RUN, writeSamples } from "../lib/samples.js"
 
 export function appearanceTests(stage) {
-  test("every screen and dialog is accessible in both themes, and fits into 900 pixels", async (t) => {
-    const { dev, tab, page } = await stage(t).start([], { viewport: { width: 900, height: 700 } })
+  test("every screen and dialog is accessible in both themes, and fits into 390 pixels", async (t) => {
+    const { dev, tab, page } = await stage(t).start([], { viewport: { width: 390, height: 800 } })
     const found = []
     const check = async (name, text, within) => {
       await tab.sees(text, within)
@@ -53,8 +53,13 @@ export function appearanceTests(stage) {
     await page.getByLabel("Built-in fold").fill("count by /type")
     await tab.button("Preview").click()
     await check("folds", /1 of 1 failing[^]*parcel_scanned/)
-    await visit(`/stream/${RUN}?view=conversation&tab=state`, /The parcel is in Sydney[^]*This stream has no fold/)
+    await visit(`/stream/${RUN}?view=conversation&tab=state`, /The parcel is in Sydney[^]*The conversation so far/)
+    await visit("/stream/demo/runs/rounding", "47 passed")
+    assert.ok((await page.locator(".conversation").boundingBox()).width > 340)
+    await visit("/stream/demo/runs/rounding?view=timeline", "Find the callers")
+    await visit("/stream/totals/wrong?tab=state", "The fold stops at this event")
 
+    await page.setViewportSize({ width: 900, height: 700 })
     await tab.open(ORDER)
     await check("event", "T-311", tab.details)
     await tab.button("State").click()

@@ -143,6 +143,7 @@ export function workflowTests(stage) {
     await tab.sees(/Is the desk lamp in stock\?[^]*check_stock[^]*Yes, 14 are in stock\./)
 
     await tab.button("Delete the stream").click()
+    await tab.sees("that cannot be undone", tab.dialog)
     assert.equal(await tab.button("Delete").isDisabled(), true)
     await tab.dialog.getByLabel("Type the name").fill("demo/chats/stock")
     await tab.button("Delete").click()

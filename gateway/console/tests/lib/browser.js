@@ -33,7 +33,7 @@ function watch(connectionsMax) {
 async function serveSources(context, base) {
   const entrance = await context.request.get(`${base}/console/`)
   const kept = Object.entries(entrance.headers()).filter(([name]) => /policy|options/.test(name))
-  const isSource = (url) => url.href.startsWith(`${base}/console/`)
+  const isSource = (url) => url.href.startsWith(`${base}/console/`) && !url.href.endsWith(".md")
   await context.route(isSource, (route) => {
     const path = new URL(route.request().url()).pathname.split("/console/")[1] || "index.html"
     return route.fulfill({ path: join(SOURCES, path), headers: Object.fromEntries(kept) })
@@ -82,4 +82,4 @@ export async function violations(page) {
 
 /** By how many pixels the page is wider than its window. */
 export const overflow = (page) =>
-  page.evaluate(() => Math.max(document.documentElement.scrollWidth, document.body.scrollWidth) - innerWidth)
+  page.evaluate(() => Math.max(...[...document.querySelectorAll("html, body, main")].map(({ scrollWidth }) => scrollWidth)) - innerWidth)

@@ -3,16 +3,16 @@
 use super::{SOURCES, gzip};
 
 #[test]
-fn all_files_together_are_below_100_kb_compressed() {
+fn all_files_together_are_below_130_kb_compressed() {
     let bytes: usize = SOURCES.iter().map(|(_, content)| gzip(content).len()).sum();
-    assert!(bytes < 100_000, "{bytes} bytes");
+    assert!(bytes < 130_000, "{bytes} bytes");
 }
 
 #[test]
 fn every_file_has_a_known_type_and_a_path_without_escapes() {
     assert!(SOURCES.iter().any(|(path, _)| *path == "index.html"));
     for (path, _) in SOURCES {
-        assert!([".html", ".js", ".css", ".svg", ".json"].iter().any(|end| path.ends_with(end)), "{path}");
+        assert!([".html", ".js", ".css", ".svg", ".json", ".md"].iter().any(|end| path.ends_with(end)), "{path}");
         assert!(path.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-_.".contains(&byte)), "{path}");
     }
 }

@@ -1,0 +1,44 @@
+// The rows of the tree of a run, each with a bar on the axis of time.
+
+import { lasted, oneLine } from "../lib/format.js"
+import { div, h, span } from "../ui/dom.js"
+import { button, icon, iconButton } from "../ui/parts.js"
+import { gistOf, tokensOf } from "./cards.js"
+
+/** @typedef {ReturnType<typeof import("../run/tree.js").axisOf>} Axis */
+
+/** @type {Record<string, string>} */
+const HUES = { tool: "hue-2", model: "hue-0", message: "hue-0", reasoning: "hue-3", agent: "hue-4", subagent: "hue-4" }
+
+/** @param {Axis} axis */
+export function axisRow({ total, hasGaps }) {
+  const ticks =
+    total > 0 ? [0, 0.5, 1].map((share) => span("", share ? lasted(total * share) : "0")) : "The events have no times of their own."
+  return div("lane axis", span("", hasGaps && "Idle time takes no room."), div("lane-bar", ticks))
+}
+
+/**
+ * @param {import("../run/tree.js").Node} node @param {Axis} axis
+ * @param {{ depth: number, isOpen: boolean, isCurrent: boolean, toggle: () => void, select: () => void }} state
+ */
+export function laneRow({ item, children, start, end, failures }, { total, at }, { depth, isOpen, isCurrent, toggle, select }) {
+  const [left = 0, right = 0] = [start, end].map((time) => (100 * at(time)) / total)
+  const tone = item.isFailed ? "bad" : item.title === "user" ? "plain" : (HUES[item.role ?? item.kind] ?? "hue-1")
+  const title = h("bdi", { class: "turn-title" }, item.kind === "reasoning" ? item.kind : oneLine(item.title, 80))
+  const sign =
+    (item.isFailed || (failures > 0 && !isOpen)) && h("span", { class: "tinted bad", role: "img", "aria-label": "failed" }, icon("alert"))
+  const name = [
+    children.length > 0
+      ? iconButton(isOpen ? "down" : "forward", isOpen ? "Fold" : "Unfold", toggle, { class: "lane-toggle" })
+      : span("lane-toggle"),
+    button([sign, title, span("gist", gistOf(item))], select, { class: "turn-main", "aria-current": isCurrent }),
+    span("turn-facts", tokensOf(item), end - start >= 1 && span("", lasted(end - start))),
+  ]
+  const bar = total > 0 && start <= end && h("span", { class: `extent ${tone}`, style: `left: ${left}%; width: ${right - left}%;` })
+  return h(
+    "div",
+    { class: isCurrent ? "lane current" : "lane", style: `--depth: ${Math.min(depth, 12)};` },
+    div("lane-name", name),
+    h("div", { class: "lane-bar", onclick: select }, bar),
+  )
+}

@@ -1,0 +1,123 @@
+// Turns events into the model of a run. A new format is a function in `FORMATS`. Pure.
+
+import { isJson, parse, stringify } from "../lib/json.js"
+import { agUi, aiSdk, modelChunks } from "./deltas.js"
+import { channelsAt, langGraph } from "./langgraph.js"
+import { text } from "./messages.js"
+import { Run, conversationAt } from "./model.js"
+import { claude, codex, openHands, wrapped } from "./sessions.js"
+import { arrange, openAiTrace, openTelemetry } from "./traces.js"
+
+/**
+ * @typedef {import("../api/stream.js").Entry} Entry
+ * @typedef {import("./model.js").Json} Json
+ */
+
+const FORMATS = [agUi, aiSdk, claude, langGraph, openAiTrace, openTelemetry, codex, openHands, modelChunks, wrapped]
+const TYPE_KEYS = ["type", "event", "event_type", "eventType", "role", "kind", "op", "action", "level"]
+/** So many unknown events in a row are one note. */
+const OTHERS_MAX = 50
+const LATE_MS = 5000
+
+/** The key of the member that says what kind of event this is. @param {(key: string) => boolean} isText */
+export const typeKeyOf = (isText) => TYPE_KEYS.find(isText)
+
+/** @param {Entry[]} entries */
+export const runOf = (entries) => addEvents(new Run(), entries)
+
+/** @param {Run} run @param {Entry[]} entries */
+export function addEvents(run, entries) {
+  for (const { offset, next, time, kind, text } of entries) {
+    const event = kind === "json" || (kind === "text" && text[0] === "{" && isJson(text)) ? parse(text) : undefined
+    run.enter({ offset, next, time: timeOf(run, ownTime(event), time) })
+    if (event === undefined) addOther(run, {}, kind === "text" ? text : "(binary)", /\bERROR\b/.test(kind === "text" ? text : atob(text)))
+    else if (!addPart(run, event)) addEvent(run, event, text)
+  }
+  arrange(run)
+  return run
+}
+
+/** The state of a run without a fold, as JSON. @param {Run} run @param {string} offset */
+export const stateAt = (run, offset) => stringify(run.format === "langgraph" ? channelsAt(run, offset) : conversationAt(run, offset))
+
+/** @param {Run} run @param {Json} event @param {string} json */
+function addEvent(run, event, json) {
+  try {
+    const isKnown = (/** @type {import("./model.js").Format} */ format) => ((run.parent = undefined), format(run, event))
+    if (event && typeof event === "object" && FORMATS.some(isKnown)) return
+  } catch {
+    // It only looks like a known event.
+  }
+  const isSet = (/** @type {Json} */ value) => !!value && !/^(\[\]|\{\})$/.test(text(value))
+  const type = event?.[typeKeyOf((key) => typeof event?.[key] === "string") ?? ""]
+  const isError =
+    /error/i.test(text(type)) ||
+    ["level", "status", "severity"].some((key) => typeof event?.[key] === "string" && /^error$/i.test(event[key])) ||
+    ["error", "is_error", "isError"].some((key) => isSet(event?.[key]))
+  addOther(
+    run,
+    { type: [type, event?.subtype ?? event?.payload?.type ?? event?.attachment?.type].map(text).join(" ").trim() },
+    json,
+    isError,
+  )
+}
+
+const others = () => ({ last: /** @type {import("./model.js").Item | undefined} */ (undefined), types: new Set() })
+
+/**
+ * An event that no format knows is shown as it is.
+ * @param {Run} run @param {{ type?: string }} event @param {string} json @param {boolean} isError
+ */
+function addOther(run, { type }, json, isError) {
+  const state = run.memory(others)
+  run.parent = undefined
+  if (isError) return void run.add("error", type || "error", [{ kind: "json", text: json }])
+  if (!state.last || state.last !== run.items.at(-1) || state.last.parts.length >= OTHERS_MAX) {
+    Object.assign(state, { last: run.add("note", ""), types: new Set() })
+  }
+  if (!state.last) return
+  if (state.types.size < 4) state.last.title = [...state.types.add(type?.slice(0, 60) || "event")].join(", ")
+  // These events are often written long before or after the run, so their times do not count.
+  Object.assign(state.last, { last: run.place.next, startedAt: undefined, endedAt: undefined }).parts.push({ kind: "json", text: json })
+}
+
+/** The texts of the parts of each large change. */
+const parts = () => /** @type {Map<unknown, string[]>} */ (new Map())
+
+/** Our modules store a change that exceeds an append in parts, which count when all are there. @param {Run} run @param {Json} event */
+function addPart(run, event) {
+  const part = event?.name === "ursula.part" ? event.value : /^(ursula-)?part$/.test(text(event?.type)) ? event : undefined
+  if (typeof part?.text !== "string" || typeof part.count !== "number") return false
+  const all = run.memory(parts)
+  const texts = part.number === 0 ? [] : (all.get(part.count) ?? [])
+  all.set(part.count, texts)
+  if (part.number === texts.length && texts.push(part.text) === part.count && all.delete(part.count)) {
+    const [json, count] = [texts.join(""), run.items.length]
+    for (const whole of isJson(json) ? [parse(json)].flat() : []) addEvent(run, whole, json)
+    for (const item of run.items.slice(count)) delete item.edit
+  }
+  return true
+}
+
+/** The last time in an event of a run that was stored later than it happened. */
+const clock = () => ({ last: /** @type {number | undefined} */ (undefined) })
+
+/**
+ * An event without a time of its own has that of its append, unless the other events show that appends came late.
+ * @param {Run} run @param {number | undefined} own @param {number | undefined} appended
+ */
+function timeOf(run, own, appended) {
+  const state = run.memory(clock)
+  if (own === undefined) return state.last ?? appended
+  if (state.last === undefined && Math.abs(own - (appended ?? own)) < LATE_MS) return own
+  for (const item of state.last === undefined ? run.items : [])
+    if (Math.abs((item.startedAt ?? own) - own) > LATE_MS) item.startedAt = item.endedAt = undefined
+  return (state.last = own)
+}
+
+/** The time in an event: a date, or seconds or milliseconds since 1970. @param {Json} event */
+function ownTime(event) {
+  const time = event?.timestamp ?? event?.created_at ?? event?.time
+  if (typeof time === "string") return (/^\d{4}-\d\d-\d\d[T ]\d/.test(time) && Date.parse(time)) || undefined
+  return typeof time === "number" && time > 1e9 && time < 1e13 ? (time < 1e11 ? time * 1000 : time) : undefined
+}

@@ -1,0 +1,69 @@
+// The events of many streams that match a search, each with the text around its match.
+
+import { searchStreams } from "../api/bucket.js"
+import { count, dateTime, excerpt, oneLine, unescaped } from "../lib/format.js"
+import { pick, plain } from "../lib/json.js"
+import { Stream } from "../api/stream.js"
+import { runOf } from "../run/formats.js"
+import { textOf } from "../run/model.js"
+import { div, h, render, span } from "../ui/dom.js"
+import { filterOf, streamLink } from "../ui/links.js"
+import { badge, emptyState, loading, note, userText } from "../ui/parts.js"
+import { entrySummary } from "../ui/values.js"
+
+const MATCHES_MIN = 50
+
+/**
+ * The text of a message is better than the JSON around it.
+ * @param {import("../api/stream.js").Entry} entry @param {string[]} wanted @param {string} joined
+ */
+function summaryOf(entry, wanted, joined = "") {
+  const items = wanted.length > 0 ? runOf([entry]).items.filter(({ kind }) => kind !== "note") : []
+  const own = items.map((item) => [item.title, `${item.input ?? ""} ${textOf(item)}`])
+  for (const [title = "", text = ""] of [["", joined], ...own, ["", entry.text]]) {
+    for (const decoded of [unescaped(text), text, unescaped(unescaped(text)), unescaped(unescaped(unescaped(text)))]) {
+      const [before, match, after] = excerpt(decoded, wanted) ?? []
+      if (match) return span("summary text", title && span("type hue-0", oneLine(title, 40)), before, h("mark", {}, match), after)
+    }
+  }
+  return entrySummary(entry)
+}
+
+/**
+ * Shows matches as they are found, until a page is full. Returns where the search continues.
+ * @param {import("../ui/links.js").Context} context @param {import("../api/server.js").Request} request @param {HTMLElement} content
+ */
+export async function showMatches({ server, route: { bucket, query }, signal }, request, content) {
+  const filter = filterOf(query)
+  /** @type {Map<string, { title: HTMLElement, card: HTMLElement }>} */
+  const streams = new Map()
+  const [summary, cards] = [div("", loading("Searching…")), div("stack")]
+  content.replaceChildren(summary, cards)
+  let [found, next] = [0, /** @type {string | undefined} */ (query.get("after") ?? undefined)]
+  do {
+    const page = await searchStreams(server, { ...request, query: { ...request.query, after: next } }, signal)
+    for (const { name, entry, joined, isDamaged } of page.matches) {
+      if (!streams.has(name)) {
+        const [title, all] = [h("h2", {}, userText(name)), h("a", { href: streamLink({ bucket, name }, filter) }, "All matches")]
+        streams.set(name, { title, card: cards.appendChild(div("card", div("card-head", div("line grow", title), all))) })
+      }
+      const href = streamLink({ bucket, name }, { at: entry.next, mark: filter.contains })
+      const text = isDamaged ? badge("bad", "damaged events were not searched") : summaryOf(entry, filter.contains, joined)
+      streams.get(name)?.card.append(h("a", { class: "row", href }, text, span("time", dateTime(entry.time).slice(0, 19))))
+    }
+    ;[found, next] = [found + page.matches.length, page.next]
+  } while (next && found < MATCHES_MIN)
+  render(
+    summary,
+    found === 0 ? emptyState("No event matches") : note(`The last matches of ${count(streams.size, "stream")}, newest first.`),
+  )
+  const addTitles = async () => {
+    for (const [name, { title }] of streams) {
+      const own = pick(await new Stream(server, bucket, name).attributes(signal), ["title"])
+      if (own) title.replaceWith(h("h2", {}, h("bdi", {}, oneLine(plain(own), 100))), span("subtitle", userText(name)))
+    }
+  }
+  // The names are enough.
+  addTitles().catch(() => undefined)
+  return next
+}

@@ -1,0 +1,85 @@
+// The header of a stream: its name, its facts, and links to the streams that belong to it.
+
+import { listRequest, listStreams } from "../api/bucket.js"
+import { hasStatus } from "../api/server.js"
+import { Stream, streamAt } from "../api/stream.js"
+import { count, oneLine, size } from "../lib/format.js"
+import { condition, fields, plain, stringOf } from "../lib/json.js"
+import { bytesAt } from "../lib/offsets.js"
+import { div, h, span } from "../ui/dom.js"
+import { link, streamLink } from "../ui/links.js"
+import { attributeChips, badge, statusBadge, userText } from "../ui/parts.js"
+
+/** @typedef {{ attributes: string, snapshots: string[], isSourceGone: boolean, relatives: [string, string][] }} Details */
+
+const COUNTED_MAX = 100
+
+/** @param {Stream} stream @param {import("../api/stream.js").Info | undefined} info @param {Details} details @param {boolean} hasEnded */
+export function heading({ server, bucket, name }, info, { attributes, isSourceGone, relatives }, hasEnded) {
+  const [segments, all] = [name.split("/"), fields(attributes)]
+  const folders = segments
+    .slice(0, -1)
+    .flatMap((segment, index) => [
+      h("a", { href: link(bucket, "", { prefix: `${segments.slice(0, index + 1).join("/")}/` }) }, userText(segment)),
+      span("slash", "/"),
+    ])
+  const [title, error, path] = [all.get("title"), all.get("error"), [...folders, userText(segments.at(-1) ?? "")]]
+  const source = info?.source === undefined ? undefined : streamAt(server, info.source)
+  const origin =
+    source &&
+    (isSourceGone
+      ? [userText(source.name), ", which was deleted"]
+      : h("a", { href: streamLink(source, { at: info?.forkOffset }) }, userText(source.name)))
+  const facts = info && [
+    info.isClosed ? badge("plain", "closed") : !hasEnded && badge("live", "open"),
+    title && span("path", path),
+    span("", size(bytesAt(info.tail) - bytesAt(info.start))),
+    info.type !== "application/json" && span("", oneLine(info.type, 60)),
+    bytesAt(info.start) > 0 && badge("warn", "trimmed"),
+    origin && span("", "fork of ", origin),
+    ...relatives.map(([label, href]) => span("", h("a", { href }, label))),
+    attributeChips(attributes, (key, value) => link(bucket, "", { attribute: condition([key], value) }), 6),
+  ]
+  const cause = error && h("bdi", { class: "tinted bad" }, oneLine(plain(error), 200))
+  return div(
+    "grow",
+    div("line", h("h1", {}, title ? h("bdi", {}, oneLine(plain(title), 120)) : path), statusBadge(all.get("status")), cause),
+    div("line meta", facts),
+  )
+}
+
+/**
+ * Links to the thread or session of a run, and to its runs, traces and sub-agents. They follow the names and attributes of our modules.
+ * @param {Stream} stream @param {string} attributes @param {string} format @param {AbortSignal} signal
+ */
+export async function relativesOf({ server, bucket, name }, attributes, format, signal) {
+  const [all, id] = [fields(attributes), name.slice(name.lastIndexOf("/") + 1)]
+  const group = stringOf(all.get("group_id"))
+  const parents = {
+    Thread: stringOf(all.get("parent")) ?? /^langgraph-runs(\/[^/]+)\//.exec(name)?.[1]?.replace(/^/, "langgraph"),
+    Session: /^(.+)\/subagents~2F[^/]+$/.exec(name)?.[1] ?? (group && `openai/${group}`),
+  }
+  /** @type {Record<string, { prefix?: string, where?: string } | false>} */
+  const lists = {
+    run:
+      format === "langgraph" &&
+      (name.startsWith("langgraph/") ? { prefix: `langgraph-runs/${id}/` } : { where: condition(["parent"], JSON.stringify(name)) }),
+    "sub-agent": format === "claude" && { prefix: `${name}/` },
+    trace: format === "openai-session" && { where: condition(["group_id"], JSON.stringify(id)) },
+  }
+  /** @type {[string, string][]} */
+  const links = []
+  const ignore = (/** @type {unknown} */ error) => (hasStatus(error, 400, 401, 403, 404, 410) ? undefined : Promise.reject(error))
+  for (const [label, parent] of Object.entries(parents)) {
+    const exists = parent && (await (async () => new Stream(server, bucket, parent).describe(signal))().catch(ignore))
+    if (exists) links.push([label, streamLink({ bucket, name: parent })])
+  }
+  for (const [noun, query] of Object.entries(lists)) {
+    if (!query) continue
+    const request = { ...listRequest(bucket, { ...query, order: "name", limit: COUNTED_MAX }), isOptional: true }
+    const { streams = [], next } = (await listStreams(server, request, signal).catch(ignore)) ?? {}
+    const href = link(bucket, "", { prefix: query.prefix, attribute: query.where })
+    if (streams.length > 0) links.push([`${next ? "at least " : ""}${count(streams.length, noun)}`, href])
+  }
+  return links
+}
