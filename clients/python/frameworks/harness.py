@@ -148,6 +148,14 @@ class FrameworkTest(ServerTest):
         turns: list[dict[str, Any]] = json.loads(done.stdout)
         return turns
 
+    def fork_in_console(self, stream: str, before: str, after: str) -> dict[str, Any]:
+        """Edits a message in a browser. Returns the `line` that resumes in the fork, and the `messages` and the `state` shown of it."""
+        command = ["node", str(ROOT / "gateway/console/tests/lib/fork.js"), self.server.url, stream, before, after]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=3 * PATIENCE_SECONDS, check=False)
+        self.assertEqual(done.returncode, 0, done.stderr)
+        shown: dict[str, Any] = json.loads(done.stdout)
+        return shown
+
     def run_guide(self, name: str, env: dict[str, str] | None = None) -> Server:
         """Runs the `python` blocks of a file in docs/guides as one program, with a new server, which it returns.
 

@@ -42,6 +42,7 @@ def answer(request: httpx2.Request) -> httpx2.Response:
         message = {"role": "assistant", **({"tool_calls": calls} if call else {"content": text})}
         choice = {"index": 0, "finish_reason": "stop", "delta" if body.get("stream") else "message": message}
         whole = event = {"id": "c", "object": "chat.completion", "created": 0, "model": "m", "choices": [choice]}
+        whole["usage"] = {"prompt_tokens": 3, "completion_tokens": 2, "total_tokens": 5}
     else:
         content = [{"type": "output_text", "text": text, "annotations": []}]
         item = (
@@ -49,6 +50,8 @@ def answer(request: httpx2.Request) -> httpx2.Response:
         )
         output = [{"id": f"item-{len(given)}", "status": "completed", **item}]
         whole = {"id": "r", "object": "response", "created_at": 0, "model": "m", "status": "completed", "output": output}
+        details = {"input_tokens_details": {"cached_tokens": 0, "cache_write_tokens": 0}, "output_tokens_details": {"reasoning_tokens": 0}}
+        whole["usage"] = {"input_tokens": 3, "output_tokens": 2, "total_tokens": 5, **details}
         event = {"type": "response.completed", "sequence_number": 0, "response": whole}
     if body.get("stream"):
         return httpx2.Response(200, text=f"data: {json.dumps(event)}\n\n", headers={"content-type": "text/event-stream"})

@@ -18,6 +18,20 @@ from harness import Child, FrameworkTest, data_of, eventually, refusal
 from ursula_client import NotFoundError, Stream
 from ursula_client.claude import UrsulaSessionStore
 
+RESUME = """
+import asyncio, os
+from claude_agent_sdk import ClaudeAgentOptions, ResultMessage, query
+from ursula_client.claude import UrsulaSessionStore
+
+async def main():
+    async for message in {line}:
+        if isinstance(message, ResultMessage):
+            print(message.result)
+
+os.chdir(os.environ["PROJECT"])
+asyncio.run(main())
+"""
+
 
 def kill(agent: Child) -> None:
     if agent.process.poll() is None:
@@ -72,10 +86,20 @@ class Scenarios(FrameworkTest):
         found = {one.name: one.attributes for one in self.client.streams(main.name, order="name")}
         labels = [(one["title"], one["status"], one["framework"]) for one in found.values()]
         self.assertEqual(labels, [("say:one", "done", "claude-agent-sdk"), ("say:inner", "done", "claude-agent-sdk")])
+        own = found[main.name]
+        self.assertEqual((own["tokens"], own["model"][:6], own["duration_ms"] > 0, "error" in own), (8, "claude", True, False))
         turns = self.conversation(main.name)
         texts = [turn["text"] for turn in turns if turn["kind"] == "message"]
         self.assertEqual(texts, ["say:one", "heard one", "say:delegate", "heard one delegate", "say:three", "heard one delegate three"])
         self.assertIn("heard inner", str([turn.get("result") for turn in turns]))
+
+    def test_a_fork_from_the_console_resumes_with_the_edited_message(self) -> None:
+        session = self.begin("say:one", "say:two", "say:three")
+        shown = self.fork_in_console(self.transcript(session).name, "say:two", "say:edited")
+        self.assertEqual(shown["messages"], ["say:one", "heard one", "say:edited"])
+        program = Path(self.folder()) / "resume.py"
+        program.write_text(RESUME.format(line=shown["line"]))
+        self.assertEqual(self.child(str(program), env=self.machine()).finish(), ["heard one edited"])
 
     def test_resumes_after_a_kill_in_the_middle_of_a_step(self) -> None:
         agent = self.agent("new", "say:one", "say:hang")

@@ -91,7 +91,7 @@ class Runs(TracingTest):
                 self.play(agent(chat=chat), "use weather", streamed, workflow_name="Forecast", group_id="chat")
                 self.assertEqual(self.shown(), [("user", "use weather"), ("weather", "sunny"), ("assistant", "seen 1")])
                 own = {"title": "use weather", "status": "done", "workflow": "Forecast", "group_id": "chat", "user": "ada"}
-                self.assertEqual(self.attributes(), {"framework": "openai-agents", **own})
+                self.assertEqual(self.attributes(), {"framework": "openai-agents", "model": "m", "tokens": 10, **own})
                 records = self.records()
                 self.assertEqual((records[0]["type"], records[-1]["type"]), ("trace_start", "trace_end"))
                 self.assertCountEqual(
@@ -141,6 +141,7 @@ class Runs(TracingTest):
             with self.subTest(text, streamed=streamed), mock.patch("agents.logger.logger.disabled", True):
                 self.assertRaises(error, self.play, agent(), text, streamed, max_turns=1)
                 self.assertEqual((self.attributes()["status"], self.shown()[-1][0]), ("failed", "error"))
+                self.assertEqual(self.attributes()["error"], self.shown()[-1][1])
 
     def test_an_error_that_is_handled_is_no_failure(self) -> None:
         @function_tool
@@ -153,6 +154,8 @@ class Runs(TracingTest):
             with mock.patch("agents.logger.logger.disabled", True):
                 self.play(agent(tools=[broken]), "use broken")
         self.assertEqual(self.attributes()["status"], "done")
+        turns = self.conversation(self.processor.stream_name(self.trace_id))
+        self.assertEqual([turn["title"] for turn in turns if turn["isFailed"]], ["broken"])
 
     def test_a_run_that_is_resumed_after_an_approval_continues_its_stream(self) -> None:
         statuses = []

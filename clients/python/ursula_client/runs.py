@@ -82,6 +82,12 @@ def title(text: str) -> str:
     return re.sub(r"[\ud800-\udfff]", "\ufffd", line)
 
 
+def outcome(model: object, tokens: int, error: str | None) -> dict[str, Any]:
+    """The attributes that say how a run went. `error` is `None` unless it has failed, which removes that of an earlier turn."""
+    known = {"model": title(model) if isinstance(model, str) else "", "tokens": tokens}
+    return {**{key: value for key, value in known.items() if value}, "error": None if error is None else title(error)}
+
+
 def text_of(content: object) -> str:
     """The text in the content of a message, which is a text or a list of parts."""
     if isinstance(content, (list, tuple)):

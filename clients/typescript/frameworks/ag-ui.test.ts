@@ -59,6 +59,23 @@ for (const prefix of ["plain/", "folded/"]) {
       assert.deepEqual(await described(), { title: "one", status: "done", framework: "ag-ui", user: "ada", run })
     })
 
+    test("the attributes have the tokens of all runs, and the cause of a failure until the next run", async () => {
+      const { open, described } = thread()
+      const agent = new Scripted(function* ({ threadId, runId, messages }) {
+        const usage = [{ model: "m", inputTokens: 3, outputTokens: 2 }]
+        const isBad = messages.at(-1)?.content === "bad"
+        yield { type: "RUN_STARTED", threadId, runId }
+        yield isBad ? { type: "RUN_ERROR", message: "no quota", usage } : { type: "RUN_FINISHED", threadId, runId, usage }
+      })
+      const outcomes = []
+      for (const text of ["bad", "good"]) {
+        await say(open({ agent }), text)
+        const { status, model, tokens, error } = await described()
+        outcomes.push([status, model, tokens, error])
+      }
+      assert.deepEqual(outcomes, [["failed", "m", 5, "no quota"], ["done", "m", 10, undefined]])
+    })
+
     test("a reader and the console join in the middle of a tool call", async () => {
       const [{ open, described }, pause] = [thread(), gate()]
       const [writer, reader] = [open({ agent: new Scripted(answer(pause.wait)) }), open()]

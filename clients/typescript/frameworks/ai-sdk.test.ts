@@ -122,6 +122,19 @@ suite("ai-sdk", () => {
     await shows([a, b, open()], ["new", "re: new (1)"])
   })
 
+  test("the attributes have the model and the tokens of the metadata, and the cause of a failure until the next turn", async (t) => {
+    const { id, backend: { chats }, stream } = await world(t, server)
+    const finish = { type: "finish", messageMetadata: { model: "m", totalUsage: { inputTokens: 3, outputTokens: 2 } } }
+    const outcomes = []
+    for (const [index, last] of [finish, { type: "error", errorText: "no quota" }, finish].entries()) {
+      await (await chats.respond(question(id, `q${index}`), () => (ReadableStream as any).from([{ type: "start" }, last]))).text()
+      await chats.flush()
+      const { status, model, tokens, error } = (await attributes(stream)).attributes
+      outcomes.push([status, model, tokens, error])
+    }
+    assert.deepEqual(outcomes, [["done", "m", 5, undefined], ["failed", "m", 5, "no quota"], ["done", "m", 10, undefined]])
+  })
+
   test("a tool of the backend appears in tabs and in the console", async (t) => {
     const { stream, open } = await world(t, server)
     const [a, b] = [open(), open()]

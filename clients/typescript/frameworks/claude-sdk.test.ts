@@ -89,6 +89,9 @@ test("a session with a subagent goes from TypeScript to Python and back, and is 
   const main = project.transcript(session)
   const labels = (await streams(client, { prefix: main.name })).map(({ attributes: one }) => `${one.title} ${one.status} ${one.framework}`)
   assert.deepEqual(labels, ["say:one done claude-agent-sdk", "say:inner done claude-agent-sdk"])
+  // Each of five answers has two tokens.
+  const [{ attributes: outcome } = assert.fail()] = await streams(client, { prefix: main.name })
+  assert.deepEqual([outcome.tokens, typeof outcome.model, typeof outcome.duration_ms], [10, "string", "number"])
   const texts = (await conversation(main.url)).map((turn) => turn.text ?? "").filter((text) => /^(say:|heard )/.test(text))
   assert.deepEqual(texts.slice(0, 3), ["say:one", "heard one", "say:delegate"])
   assert.equal(texts.length, 8)

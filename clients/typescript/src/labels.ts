@@ -10,7 +10,7 @@ type Attributes = Record<string, unknown>
 
 export interface Labels {
   /** What the module maintains: written if it is missing or differs. `null` removes. */
-  maintained: Record<string, string | null>
+  maintained: Record<string, string | number | null>
   /** Written only where the stream lacks the key. */
   defaults: Attributes
   /** A title that counts as missing, because its message was cleared. */

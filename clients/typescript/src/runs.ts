@@ -79,6 +79,17 @@ export function title(text: string): string {
   return start.replace(/\p{Cs}/gu, "\ufffd")
 }
 
+/** The attributes that say how a run went. Without an `error`, that of an earlier turn is removed. */
+export function outcome(model: unknown, tokens: number, error: string | undefined): Record<string, string | number | null> {
+  const name = typeof model === "string" && title(model)
+  return { ...(name && { model: name }), ...(tokens > 0 && { tokens }), error: error === undefined ? null : title(error) }
+}
+
+/** The sum of those values that are counts. */
+export function sum(values: unknown[]): number {
+  return values.reduce((total: number, value) => total + (Number.isSafeInteger(value) ? Number(value) : 0), 0)
+}
+
 /** The text in the content of a message, which is a text or a list of parts. */
 export function textOf(content: unknown): string {
   if (!Array.isArray(content)) return typeof content === "string" ? content : ""

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass, field
+from datetime import datetime
 from typing import Any
 
 from claude_agent_sdk import SessionKey, SessionSummaryEntry, fold_session_summary
@@ -14,6 +16,7 @@ from .. import runs
 Entry = Any
 # The type of the records that store an entry which exceeds an append. They count only if all follow each other.
 PART = "ursula-part"
+TOKENS = ("input_tokens", "cache_creation_input_tokens", "cache_read_input_tokens", "output_tokens")
 
 
 @dataclass
@@ -24,6 +27,11 @@ class Digest:
     title: str = ""
     prompts: int = 0
     status: runs.Status | None = None
+    model: str = ""
+    tokens: dict[str, int] = field(default_factory=dict)
+    """By the id of an answer, each of whose blocks is an entry that repeats them."""
+    error: str | None = None
+    times: tuple[datetime, datetime] | None = None
     summary: SessionSummaryEntry | None = None
     parts: list[str] = field(default_factory=list)
     """The texts of an entry whose last part has not come yet."""
@@ -47,11 +55,35 @@ class Digest:
             return
         if uuid := uuid_of(entry):
             self.uuids.add(uuid)
-        if prompt := prompt_of(entry):
-            self.title, self.prompts = self.title or runs.title(prompt), self.prompts + 1
-        self.status = status_after(entry) or self.status
+        self._count(entry)
+        # Earlier versions of the SDK wrote the entries of subagents into their session.
+        if "subpath" in self.key or not entry.get("isSidechain"):
+            if prompt := prompt_of(entry):
+                self.title, self.prompts = self.title or runs.title(prompt), self.prompts + 1
+            if status := status_after(entry):
+                self.status, self.error = status, runs.text_of(_field(entry, "message", "content")) if status == "failed" else None
         if "subpath" not in self.key:
             self.summary = fold_session_summary(self.summary, self.key, [entry])  # type: ignore[list-item]
+
+    def _count(self, entry: Entry) -> None:
+        if entry.get("type") not in ("user", "assistant"):
+            return
+        if isinstance(usage := _field(entry, "message", "usage"), dict):
+            counts = (usage.get(kind) for kind in TOKENS)
+            self.tokens[str(_field(entry, "message", "id") or len(self.tokens))] = sum(count for count in counts if type(count) is int)
+        # The SDK's own messages have the model `<synthetic>`.
+        if isinstance(model := _field(entry, "message", "model"), str) and not model.startswith("<"):
+            self.model = model
+        with suppress(TypeError, ValueError):
+            time = datetime.strptime(entry.get("timestamp"), "%Y-%m-%dT%H:%M:%S.%f%z")
+            first, last = self.times or (time, time)
+            self.times = min(first, time), max(last, time)
+
+    def outcome(self) -> dict[str, Any]:
+        """The attributes that follow from the entries."""
+        duration_ms = round((self.times[1] - self.times[0]).total_seconds() * 1000) if self.times else 0
+        known = {key: value for key, value in {"status": self.status, "duration_ms": duration_ms}.items() if value}
+        return known and known | runs.outcome(self.model, sum(self.tokens.values()), self.error)
 
     def unseen(self, entries: Iterable[Entry]) -> list[Entry]:
         """The entries without a `uuid`, and the first with each new one."""

@@ -181,8 +181,7 @@ class Transcript:
 
     async def _label(self) -> None:
         """Updates the attributes. The entries are stored, so a failure is a warning, and the next append tries again."""
-        patch: dict[str, Any] = {"status": self.digest.status} if self.digest.status else {}
-        patch |= summaries.patch_of(self.digest)
+        patch = self.digest.outcome() | summaries.patch_of(self.digest)
         try:
             if self._labelled != self.digest.prompts:
                 wanted = runs.attributes(FRAMEWORK, self._attributes, text=self.digest.title)

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import itertools
+import traceback
 import uuid
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any
@@ -11,13 +13,13 @@ from typing import Any
 from langchain_core.messages import AIMessage, AIMessageChunk, BaseMessage, ToolMessage
 from langgraph.errors import GraphInterrupt, ParentCommand
 
-from .. import parts
-from ..runs import Status
-from .messages import clean, json_of, reasoning_of, role_of, text_of
+from .. import parts, runs
+from .messages import clean, json_of, model_of, reasoning_of, role_of, text_of, usage_of
 from .values import Json
 
 TEXT_ROLES = ("user", "assistant", "system", "developer")
 SHORTENED_LENGTH = 1000
+TRACEBACK_LENGTH_MAX = 20_000
 
 
 @dataclass
@@ -27,6 +29,8 @@ class Answer:
     task: str
     has_text: bool = False
     has_reasoning: bool = False
+    model: str = ""
+    usage: Counter[str] = field(default_factory=Counter)
     calls: list[str] = field(default_factory=list)
     call_at: dict[int | None, str] = field(default_factory=dict)
     """Later chunks of a tool call have only its index."""
@@ -39,14 +43,19 @@ class Translator:
         self._ids = {"threadId": clean(thread_id), "runId": clean(run_id)}
         self._steps: dict[str, str] = {}
         self._answers: dict[str, Answer] = {}
+        self._usage: dict[str, Counter[str]] = {}
+        """By the model."""
         self.interrupts: list[Any] | None = None
         """Those of LangGraph. A breakpoint gives an empty list."""
 
     def begin(self, messages: Iterable[BaseMessage]) -> list[Json]:
-        return [{"type": "RUN_STARTED", **self._ids}, *(event for message in messages for event in self.message(message, ""))]
+        events = [{"type": "RUN_STARTED", **self._ids}, *(event for message in messages for event in self.message(message, ""))]
+        # Answers in the input are those of earlier runs.
+        self._usage.clear()
+        return events
 
-    def end(self, error: BaseException | None) -> tuple[list[Json], Status]:
-        """The last events, and the status. An error that is no `Exception` means that the caller has stopped the run."""
+    def end(self, error: BaseException | None) -> tuple[list[Json], Json]:
+        """The last events, and the attributes. An error that is no `Exception` means that the caller has stopped the run."""
         # A graph that is a node of another one hands these to its parent.
         if isinstance(error, GraphInterrupt):
             self.interrupts = [*error.args[0]]
@@ -54,13 +63,20 @@ class Translator:
             error = None
         events = [event for id in [*self._answers] for event in self._answer_ended(id)]
         events += [event for id in reversed([*self._steps]) for event in self.step_ended(id)]
+        used = [{**({"model": model} if model else {}), **tokens} for model, tokens in self._usage.items()]
+        usage = {"usage": used} if used else {}
+        model, tokens = next(reversed(self._usage), ""), sum(one.total() for one in self._usage.values())
         if isinstance(error, Exception):
-            return [*events, {"type": "RUN_ERROR", "message": clean(str(error) or repr(error)), "code": type(error).__name__}], "failed"
+            message, code = clean(str(error) or repr(error)), type(error).__name__
+            metadata = {"traceback": clean("".join(traceback.format_exception(error))[-TRACEBACK_LENGTH_MAX:])}
+            events.append({"type": "RUN_ERROR", "message": message, "code": code, "metadata": metadata, **usage})
+            return events, {"status": "failed", **runs.outcome(model, tokens, f"{code}: {message}")}
         outcome: Json = {"type": "success" if error is None else "cancelled"}
         if error is None and self.interrupts is not None:
             waiting = [{"id": item.id, "reason": "interrupt", "message": question_of(item.value)} for item in self.interrupts]
             outcome = {"type": "interrupt", "interrupts": waiting or [{"id": self._ids["runId"], "reason": "breakpoint"}]}
-        return [*events, {"type": "RUN_FINISHED", **self._ids, "outcome": outcome}], "done" if outcome["type"] == "success" else "stopped"
+        events.append({"type": "RUN_FINISHED", **self._ids, "outcome": outcome, **usage})
+        return events, {"status": "done" if outcome["type"] == "success" else "stopped", **runs.outcome(model, tokens, None)}
 
     def step_began(self, task: str, graphs: Iterable[str], node: str) -> Iterator[Json]:
         """A task is known by its namespace, such as `agent:ID|model:ID`. `graphs` are the parts of it that are subgraphs."""
@@ -79,7 +95,8 @@ class Translator:
     def message(self, message: BaseMessage, task: str) -> Iterator[Json]:
         id, role, text = message.id or str(uuid.uuid4()), role_of(message), text_of(message)
         if isinstance(message, ToolMessage):
-            yield {"type": "TOOL_CALL_RESULT", "messageId": id, "toolCallId": message.tool_call_id, "content": text, "role": "tool"}
+            rest: Json = {"content": text, "role": "tool", **({"metadata": {"error": True}} if message.status == "error" else {})}
+            yield {"type": "TOOL_CALL_RESULT", "messageId": id, "toolCallId": message.tool_call_id, **rest}
             return
         if role not in TEXT_ROLES:
             return
@@ -89,6 +106,8 @@ class Translator:
             yield from self._answer_ended(id)
             return
         answer = self._answers.setdefault(id, Answer(task))
+        answer.model = answer.model or model_of(message)
+        answer.usage.update(usage_of(message))
         if reasoning := reasoning_of(message):
             if not answer.has_reasoning:
                 answer.has_reasoning = True
@@ -120,6 +139,8 @@ class Translator:
 
     def _answer_ended(self, id: str) -> Iterator[Json]:
         answer = self._answers.pop(id)
+        if answer.model or answer.usage:
+            self._usage.setdefault(answer.model, Counter()).update(answer.usage)
         if answer.has_reasoning:
             yield {"type": "REASONING_MESSAGE_END", "messageId": f"{id}-reasoning"}
         if answer.has_text:

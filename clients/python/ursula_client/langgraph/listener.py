@@ -13,7 +13,6 @@ from langgraph.callbacks import GraphCallbackHandler, GraphInterruptEvent
 from langgraph.constants import TAG_HIDDEN
 from langgraph.pregel._messages import StreamMessagesHandler, graph_namespace
 
-from ..runs import Status
 from .events import Translator
 from .values import Json
 
@@ -49,14 +48,14 @@ class Listener(StreamMessagesHandler, GraphCallbackHandler):
             for events in held:
                 self._write(events())
 
-    def end(self, error: BaseException | None) -> Status:
-        """Passes on the last events. A task that outlives the run is ignored."""
+    def end(self, error: BaseException | None) -> Json:
+        """Passes on the last events, and returns the attributes of the run. A task that outlives the run is ignored."""
         with self._lock:
             self.release()
             self._has_ended = True
-            events, status = self._translator.end(error)
+            events, attributes = self._translator.end(error)
             self._write(events)
-            return status
+            return attributes
 
     # Callbacks
 

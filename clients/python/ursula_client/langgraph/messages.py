@@ -36,6 +36,16 @@ def reasoning_of(message: BaseMessage) -> str:
     return clean("".join(block.get("reasoning", "") for block in message.content_blocks if block["type"] == "reasoning"))
 
 
+def usage_of(message: BaseMessage) -> dict[str, int] | None:
+    """Its tokens, with the names of AG-UI."""
+    usage = message.usage_metadata if isinstance(message, AIMessage) else None
+    return {"inputTokens": usage["input_tokens"], "outputTokens": usage["output_tokens"]} if usage else None
+
+
+def model_of(message: BaseMessage) -> str:
+    return clean(str(message.response_metadata.get("model_name") or ""))
+
+
 def json_of(value: object) -> str:
     try:
         return clean(json.dumps(value, ensure_ascii=False, default=str))
@@ -76,7 +86,7 @@ def question_in(values: Mapping[str, Any]) -> str:
 
 
 def shown(value: object) -> list[Json]:
-    """Messages as AG-UI has them, with their text and their tool calls."""
+    """Messages as AG-UI has them, with their text, their tool calls and their tokens."""
     result = []
     for message in as_messages(value):
         if (role := role_of(message)) is None:
@@ -89,6 +99,12 @@ def shown(value: object) -> list[Json]:
                 {"id": call["id"] or "", "type": "function", "function": {"name": call["name"], "arguments": json_of(call["args"])}}
                 for call in message.tool_calls
             ]
+        if isinstance(message, ToolMessage) and message.status == "error":
+            entry["status"] = "error"
+        if (usage := usage_of(message)) is not None:
+            entry["usage"] = usage
+        if model := model_of(message):
+            entry["model"] = model
         result.append(entry)
     return result
 

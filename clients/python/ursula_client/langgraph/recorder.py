@@ -22,6 +22,7 @@ from . import messages
 from .events import Translator
 from .listener import Listener
 from .run import OPEN, Run
+from .saver import UrsulaSaver
 from .threads import text_of
 
 
@@ -106,7 +107,9 @@ class RecordedGraph(Pregel[Any, Any, Any, Any]):
         ids = (place.get("thread_id") for source in sources for place in (source, source.get("configurable") or {}))
         thread_id = text_of(next((id for id in ids if id is not None), run_id))
         given = messages.messages_in(input.update if isinstance(input, Command) else input)
-        attributes = runs.attributes(messages.FRAMEWORK, self._attributes, text=messages.first_question(given), status="running")
+        saver = self.graph.checkpointer
+        parent = {"parent": saver.stream_name(thread_id)} if isinstance(saver, UrsulaSaver) else {}
+        attributes = runs.attributes(messages.FRAMEWORK, parent | self._attributes, text=messages.first_question(given), status="running")
         return Run(self._connection, self.stream_name(thread_id, run_id), attributes, Translator(thread_id, run_id)), given
 
     def _check_serializer(self) -> None:

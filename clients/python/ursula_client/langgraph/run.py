@@ -89,7 +89,7 @@ class Run:
                 raise
             log.error("the end of the run in %s was not stored: %s", self._stream.name, failure)
 
-    async def _finish(self, status: runs.Status) -> None:
+    async def _finish(self, attributes: Json) -> None:
         try:
             if room := self.keep_up():
                 await self.outbox.wait(room)
@@ -101,7 +101,7 @@ class Run:
                     await self._stream.update_attributes({"status": "failed"})
             raise
         # A reader that sees the end of the stream finds the status.
-        await self._stream.update_attributes({"status": status})
+        await self._stream.update_attributes(attributes)
         await self._writer.finish()
 
     def _write(self, events: Iterable[Json]) -> None:

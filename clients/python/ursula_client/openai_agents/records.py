@@ -32,6 +32,8 @@ class Recording:
         self._needs_title = False
         self._error: str | None = None
         """That of the agent that has ended last."""
+        self._model: object = None
+        self._tokens = 0
         self._open_calls: dict[str, None] = {}
         self._call_of_span: dict[str, str] = {}
 
@@ -54,9 +56,11 @@ class Recording:
         status: runs.Status = "failed" if exception or self._error else "done"
         if isinstance(exception, (asyncio.CancelledError, KeyboardInterrupt, GeneratorExit, SystemExit)):
             status = "stopped"
-        self.attributes = {**self.attributes, "status": status}
         # The text of the exception could have data that the program keeps out of its traces.
-        errors = [{"type": "error", "errorText": self._error or type(exception).__name__}] if status == "failed" else []
+        error = (self._error or type(exception).__name__) if status == "failed" else None
+        outcome = {key: value for key, value in runs.outcome(self._model, self._tokens, error).items() if value}
+        self.attributes = {**outcome, **self.attributes, "status": status}
+        errors = [{"type": "error", "errorText": error}] if error else []
         return [*errors, {"type": "trace_end", "status": status}]
 
     def span_start(self, span: Span[Any]) -> list[Record]:
@@ -70,7 +74,9 @@ class Recording:
         record, kind = {"type": "span_end", **self._export(span)}, span.span_data.type
         shown: list[Item] = []
         if kind in ("generation", "response"):
-            shown = self._model_items(record["span_data"])
+            shown, usage = self._model_items(record["span_data"]), record["span_data"].get("usage") or {}
+            self._model = record["span_data"].get("model") or self._model
+            self._tokens += sum(count for kind in ("input_tokens", "output_tokens") if type(count := usage.get(kind)) is int)
         elif kind == "function":
             shown = self._function_items(span, record["span_data"])
         elif kind == "agent":
@@ -87,6 +93,7 @@ class Recording:
             details["input"] = [{"role": "user", "content": data.input}] if isinstance(data.input, str) else data.input
             if data.response is not None:
                 details |= {"model": data.response.model, "output": data.response.output}
+                details["usage"] = details.get("usage") or next(iter(plain(filter(None, [data.response.usage]))), None)
         if data.type in ("generation", "response"):
             given = list(details.get("input") or ())
             omitted = 0 if self._has_full_input else known_count(given)

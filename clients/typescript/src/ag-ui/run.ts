@@ -1,12 +1,12 @@
 // One run: waits for its turn in the thread, stores its input, runs the wrapped agent, and stores its events and its status.
 
 import { EventType } from "@ag-ui/client"
-import type { AbstractAgent, BaseEvent, Message, RunAgentInput } from "@ag-ui/client"
+import type { AbstractAgent, BaseEvent, Message, RunAgentInput, TokenUsage } from "@ag-ui/client"
 
 import { UrsulaError, isOneOf } from "../errors.js"
 import { attributes as readAttributes, updateAttributes } from "../find/attributes.js"
 import { defaultsOf, label } from "../labels.js"
-import { textOf } from "../runs.js"
+import { outcome, sum, textOf } from "../runs.js"
 import type { Status } from "../runs.js"
 import { isEnd, isEqual, replace, replaceMessages, runError } from "./events.js"
 import type { View } from "./events.js"
@@ -42,7 +42,7 @@ export async function record(run: Run): Promise<void> {
   let end: BaseEvent
   try {
     const text = textOf(view.messages.find(({ role }) => role === "user")?.content)
-    const maintained = { framework: "ag-ui", status: "running", run: input.runId }
+    const maintained = { framework: "ag-ui", status: "running", run: input.runId, error: null }
     await label(thread.stream, { maintained, defaults: defaultsOf(run.attributes, text) })
     const ended = AbortSignal.any([signal, recorder.failure.signal])
     end = await withThread(run.agent, input.threadId, view, (agent) => drive(agent, input, recorder, ended))
@@ -56,10 +56,10 @@ export async function record(run: Run): Promise<void> {
   } catch (error) {
     // If only one event was refused, readers need not wait for the lease to expire.
     const isRefused = !(error instanceof UrsulaError) || ["body_too_large", "writer_full"].includes(error.code)
-    if (isRefused) await thread.append([failed(error)]).then(run.deliver).then(() => setStatus(run, "failed")).catch(() => {})
+    if (isRefused) await thread.append([failed(error)]).then(run.deliver).then(() => setStatus(run, failed(error))).catch(() => {})
     throw error
   }
-  await setStatus(run, statusOf(end)).catch((error) => failures.push(error))
+  await setStatus(run, end).catch((error) => failures.push(error))
   if (failures.length > 0) throw failures[0]
 }
 
@@ -131,12 +131,18 @@ function statusOf(end: BaseEvent): Status {
   return (end["outcome"] as { type?: string } | undefined)?.type === "cancelled" ? "stopped" : "done"
 }
 
-/** Leaves the status alone if the next run has begun. */
-async function setStatus({ thread: { stream }, input }: Run, status: Status): Promise<void> {
+/** Leaves the attributes alone if the next run has begun. The tokens are those of all runs of the thread. */
+async function setStatus({ thread: { stream }, input }: Run, end: BaseEvent): Promise<void> {
+  const [status, usage] = [statusOf(end), (end["usage"] ?? []) as TokenUsage[]]
+  const used = usage.flatMap(({ inputTokens, outputTokens }) => [inputTokens, outputTokens])
   for (;;) {
     try {
       const { attributes, etag } = await readAttributes(stream)
-      if (attributes["run"] === input.runId) await updateAttributes(stream, { status }, { ifMatch: etag })
+      // After a lost response, the status shows that the tokens were added.
+      if (attributes["run"] !== input.runId || attributes["status"] === status) return
+      const error = status === "failed" ? String(end["message"]) : undefined
+      const patch = { status, ...outcome(usage.at(-1)?.model, sum([attributes["tokens"], ...used]), error) }
+      await updateAttributes(stream, patch, { ifMatch: etag })
       return
     } catch (error) {
       if (!isOneOf(error, ["attributes_mismatch"])) throw error

@@ -8,7 +8,7 @@ import { updateAttributes } from "../find/attributes.js"
 import { defaultsOf, label } from "../labels.js"
 import { VALUE_LENGTH_MAX } from "../parts.js"
 import { randomName } from "../producer.js"
-import { clientOf, idText, title } from "../runs.js"
+import { clientOf, idText, outcome, sum, title } from "../runs.js"
 import type { Client, Id } from "../runs.js"
 import { Answer } from "./answer.js"
 import type { Generate } from "./answer.js"
@@ -176,9 +176,13 @@ export class UrsulaChats<M extends UIMessage = UIMessage> {
     }
   }
 
-  async #patch(id: Id, { stream, messages, status, clearedQuestion }: Log): Promise<void> {
+  async #patch(id: Id, { stream, messages, status, error, clearedQuestion }: Log): Promise<void> {
     const own = typeof this.options.attributes === "function" ? this.options.attributes(idText(id)) : this.options.attributes
-    const maintained = { framework: "ai-sdk", status: status ?? null }
+    // The chunks have the model and the tokens only if the program adds them as metadata.
+    const metadata = messages.flatMap(({ role, metadata }) => (role === "assistant" ? [Object(metadata)] : []))
+    const tokens = metadata.map(({ totalUsage, usage }) => totalUsage ?? usage).flatMap((used) => [used?.inputTokens, used?.outputTokens])
+    const cause = status === "failed" ? (error ?? "An error occurred.") : undefined
+    const maintained = { framework: "ai-sdk", status: status ?? null, ...outcome(metadata.at(-1)?.model, sum(tokens), cause) }
     await label(stream, { maintained, defaults: defaultsOf(own, firstQuestion(messages)), staleTitle: title(clearedQuestion) })
   }
 }

@@ -80,6 +80,8 @@ export class Log {
   /** The id and the status of the latest turn. */
   turn: string | undefined
   status: Status | undefined
+  /** The text of the last error in the chunks that were read. */
+  error: string | undefined
   /** The offset after the last record, unless there is none. */
   next: string | undefined
   /** The first question before the latest clear. A late patch can have made it the title again. */
@@ -248,6 +250,7 @@ export class Log {
       this.#isCut = false
       this.turn = this.status = undefined
     } else {
+      if (record.type === "error") this.error = String(record.errorText)
       ;(this.running?.chunks ?? this.#between).push(record)
     }
   }

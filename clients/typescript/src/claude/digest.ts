@@ -2,12 +2,13 @@
 
 import { Joiner } from "../parts.js"
 import type { Part } from "../parts.js"
-import { textOf, title } from "../runs.js"
+import { outcome, sum, textOf, title } from "../runs.js"
 import type { Status } from "../runs.js"
 import type { Entry, FoldSummary, SessionKey, Summary } from "./sdk.js"
 
 /** The type of the parts of an entry that exceeds an append. The store for Python has the same format. */
 export const PART = "ursula-part"
+const TOKENS = ["input_tokens", "cache_creation_input_tokens", "cache_read_input_tokens", "output_tokens"]
 
 export class Digest {
   tail = "start"
@@ -16,6 +17,11 @@ export class Digest {
   title = ""
   status: Status | undefined
   summary: Summary | undefined
+  #model = ""
+  /** By the id of an answer, each of whose blocks is an entry that repeats them. */
+  readonly #tokens = new Map<unknown, number>()
+  #error: string | undefined
+  #times = [Infinity, -Infinity]
 
   constructor(
     readonly key: SessionKey,
@@ -34,9 +40,30 @@ export class Digest {
   #note(entry: Entry): void {
     const uuid = uuidOf(entry)
     if (uuid) this.uuids.add(uuid)
-    this.title ||= title(promptOf(entry))
-    this.status = statusAfter(entry) ?? this.status
+    if (entry.type === "user" || entry.type === "assistant") this.#count(entry)
+    // Earlier versions of the SDK wrote the entries of subagents into their session.
+    if (this.key.subpath !== undefined || !entry.isSidechain) {
+      const status = statusAfter(entry)
+      this.title ||= title(promptOf(entry))
+      if (status) [this.status, this.#error] = [status, status === "failed" ? textOf(field(entry.message, "content")) : undefined]
+    }
     if (this.key.subpath === undefined) this.summary = this.fold(this.summary, this.key, [entry])
+  }
+
+  #count({ message, timestamp }: Entry): void {
+    const [id, usage, model] = ["id", "usage", "model"].map((name) => field(message, name))
+    if (isObject(usage)) this.#tokens.set(id ?? this.#tokens.size, sum(TOKENS.map((kind) => usage[kind])))
+    // The SDK's own messages have the model `<synthetic>`.
+    if (typeof model === "string" && !model.startsWith("<")) this.#model = model
+    const time = Date.parse(String(timestamp))
+    if (time) this.#times = [Math.min(this.#times[0]!, time), Math.max(this.#times[1]!, time)]
+  }
+
+  /** The attributes that follow from the entries. */
+  outcome(): Record<string, string | number | null> {
+    const [{ status }, durationMs] = [this, this.#times[1]! - this.#times[0]!]
+    const known = { ...(status && { status }), ...(durationMs > 0 && { duration_ms: durationMs }) }
+    return { ...known, ...outcome(this.#model, sum([...this.#tokens.values()]), this.#error) }
   }
 
   /** The entries without a `uuid`, and the first with each new one. */

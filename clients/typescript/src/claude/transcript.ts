@@ -180,8 +180,8 @@ export class Transcript {
 
   /** Updates the attributes. The entries are stored, so a failure is a warning, and the next append tries again. */
   async #label(): Promise<void> {
-    const { status, title } = this.digest
-    const maintained = { ...this.attributes.maintained, ...(status && { status }), ...patchOf(this.digest) }
+    const { title } = this.digest
+    const maintained = { ...this.attributes.maintained, ...this.digest.outcome(), ...patchOf(this.digest) }
     try {
       this.#labelled = await label(this.stream, { maintained, defaults: defaultsOf(this.attributes.own, title) }, this.#labelled)
     } catch (error) {
