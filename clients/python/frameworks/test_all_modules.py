@@ -88,7 +88,7 @@ class Session(Module):
 
 
 class Traces(Module):
-    framework, has_status, own = "openai-agents", True, ("workflow",)
+    framework, has_status, own = "openai-agents", True, ("workflow", "model", "tokens")
 
     def open(self) -> None:
         self.processor = UrsulaTracingProcessor(self.client, **self.options)

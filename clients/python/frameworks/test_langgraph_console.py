@@ -33,7 +33,7 @@ class Console(FrameworkTest):
     def test_the_model_receives_the_message_that_was_edited_in_a_fork(self) -> None:
         for sends in (False, True):
             with self.subTest(sends=sends):
-                id, received = self.name(), list[list[str]]()
+                id, received = self.name().replace("/", "-"), list[list[str]]()
                 graph = self.graph(received, sends)
                 # The long question makes later values deltas.
                 for text in (filler(1), "I live in Australia", "Where do I live?"):
@@ -45,6 +45,13 @@ class Console(FrameworkTest):
                 self.assertEqual((received[-1], texts(state)), (shown["messages"], [*shown["messages"], "answer 4"]))
                 self.assertEqual(texts(graph.get_state(thread(id)).values)[2], "I live in Australia")
 
+    def test_a_message_that_is_left_out_does_not_come_back(self) -> None:
+        for left_out, expected in (("Rome", ["Paris", "answer 1"]), ("answer 2", ["Paris", "answer 1", "Rome", "answer 3"])):
+            id, graph = self.name().replace("/", "-"), self.graph([], sends=False)
+            for text in ("Paris", "Rome"):
+                graph.invoke(question(text), thread(id), durability="sync")
+            self.assertEqual(texts(eval(self.fork_in_console(f"langgraph/{id}", left_out, "")["line"], {"graph": graph})), expected)
+
     def test_a_run_records_its_model_its_tokens_and_the_cause_of_its_failure(self) -> None:
         usage: Any = {"input_tokens": 30, "output_tokens": 12, "total_tokens": 42}
         answer = AIMessage("Hm.", usage_metadata=usage, response_metadata={"model_name": "small"})
@@ -55,9 +62,9 @@ class Console(FrameworkTest):
 
         builder = StateGraph(MessagesState).add_node(think).add_node("inner", agent()).add_node("ask", lambda _: question("fail"))
         builder.add_edge(START, "think").add_edge("think", "ask").add_edge("ask", "inner")
-        id = self.name()
+        id = self.name().replace("/", "-")
         graph = RecordedGraph(builder.compile(checkpointer=UrsulaSaver(self.server.url)), self.server.url)
-        self.assertRaises(RuntimeError, graph.invoke, question("Hello"), thread(id))
+        self.assertRaises(RuntimeError, graph.invoke, question("Hello"), thread(id), durability="sync")
         (run,) = self.client.streams(f"langgraph-runs/{id}/", order="name")
         expected = {"model": "small", "tokens": 42, "error": "RuntimeError: the model is down", "parent": f"langgraph/{id}"}
         self.assertEqual({key: run.attributes.get(key) for key in expected}, expected)

@@ -118,6 +118,7 @@ test("Markdown becomes a tree, and what does not parse stays text", () => {
       "| a | b |\n|--|:-:|\n| 1 | x \\| y |\n> q\n\n---",
       "<table><tr><th>a</><th>b</></><tr><td>1</><td>x | y</></></><blockquote><p>q</></><hr></>",
     ],
+    ["[w](https://w.example/a_(b)).", "<p><a>w</>.</>"],
     ["<b>x</b> [a](javascript:x) [b](https://b.example) **c", "<p><b>x</b> [a](javascript:x) <a>b</> **c</>"],
   ]) {
     assert.equal(markdown(text).map(written).join(""), expected)
@@ -160,4 +161,9 @@ test("the attributes of the sample session are its totals", () => {
   const { attributes, steps } = streams.find(({ name }) => name === "demo/runs/rounding")
   const { tokens, durationMs, model } = totalsOf(runOf(entriesOf(steps.flatMap(({ event }) => event ?? []))))
   assert.deepEqual([tokens, durationMs, model], [attributes.tokens, attributes.duration_ms, attributes.model])
+})
+
+test("half a line at the end of a transcript is kept as text", () => {
+  const [{ events }] = transcriptsIn('{"role":"user","content":"Hi"}\n{"role":"assistant","cont\n')
+  assert.deepEqual(JSON.parse(events[1]), { type: "cut-off line", text: '{"role":"assistant","cont' })
 })

@@ -154,6 +154,11 @@ export class Stream {
     return (await this.server.send({ path: this.#pathBelow("__ds/attributes/") }, signal)).text
   }
 
+  /** @param {string} body A merge patch. @param {AbortSignal} signal */
+  async setAttributes(body, signal) {
+    await this.server.send({ path: this.#pathBelow("__ds/attributes/"), method: "PATCH", body, isRepeatable: true }, signal)
+  }
+
   /**
    * The offsets of all snapshots.
    * @param {AbortSignal} signal
@@ -292,12 +297,12 @@ function foldHeaders(headers) {
  * Creates a JSON stream under the first name that is free.
  * @param {Server} server @param {string} bucket @param {string} name @param {string} attributes @param {AbortSignal} signal
  */
-export async function createFree(server, bucket, name, attributes, signal) {
+export async function createFree(server, bucket, name, attributes, signal, body = "") {
   const headers = { "Content-Type": "application/json", "Stream-Attributes": inHeader(attributes) }
   for (let copy = 1; ; copy++) {
     const stream = new Stream(server, bucket, copy === 1 ? name : `${name}-${copy}`)
     try {
-      if ((await server.send({ path: stream.path, method: "PUT", headers }, signal)).status === 201) return stream
+      if ((await server.send({ path: stream.path, method: "PUT", headers, body }, signal)).status === 201) return stream
     } catch (error) {
       if (!hasStatus(error, 409)) throw error
     }

@@ -21,7 +21,7 @@ const UNFOLDED_MAX = 150
 const HIGHLIGHTS_MAX = 1000
 
 /** Spans that only structure a run are in the timeline. @param {Node} node */
-const isSpoken = ({ item }) => item.kind !== "span" || !!item.isFailed || !!item.role?.endsWith("agent")
+export const isSpoken = ({ item }) => item.kind !== "span" || !!item.isFailed || !!item.role?.endsWith("agent")
 
 /** @param {import("../stream/player.js").Player} player @param {string[]} marks Texts to highlight. @param {() => void} redraw */
 export function runView(player, marks, redraw) {
@@ -142,7 +142,9 @@ export function runView(player, marks, redraw) {
     scroller.classList.toggle("timeline", isTimeline)
     const found = list.show(shown) || mustReveal ? highlight(scroller, pattern) : []
     const card = scroller.querySelector(".current")
-    if (player.at === undefined) scroller.scrollTop = isOverview ? (mustReveal ? 0 : scroller.scrollTop) : scroller.scrollHeight
+    if (player.at === undefined && found.length > 0 && isFiltered && mustReveal) reveal(scroller, found.at(-1) ?? null)
+    else if (player.at === undefined && (mustReveal || !isFiltered))
+      scroller.scrollTop = isOverview ? (mustReveal ? 0 : scroller.scrollTop) : scroller.scrollHeight
     else if (mustReveal && (player.mustOpen || !player.hasChosen))
       reveal(scroller, found.find((range) => card?.contains(range.startContainer)) ?? card)
     ;[mustReveal, top] = [reader.progress !== undefined, scroller.scrollTop]

@@ -28,6 +28,10 @@ export function transcriptsIn(file) {
   const text = file.trim()
   const isDocument = isJson(text)
   const lines = isDocument ? [] : file.split(/\r\n?|\n/).map((line) => line.trim())
+  // An agent that is killed can leave half a line.
+  const last = lines.findLastIndex(Boolean)
+  if (last > 0 && lines[last]?.[0] === "{" && !isJson(lines[last]))
+    lines[last] = JSON.stringify({ type: "cut-off line", text: lines[last] })
   const wrong = lines.findIndex((line) => line !== "" && !isJson(line))
   if (wrong >= 0) throw new Error(`it is not JSON, and neither is its line ${wrong + 1}`)
   const values = !isDocument ? lines.filter(Boolean) : text[0] === "[" ? [...members(text)].map(([, value]) => value) : [text]
@@ -96,6 +100,6 @@ function attributesOf(run) {
     error: last?.isFailed ? line(last, 199) : undefined,
     model: cut(model, 79) || undefined,
     tokens: tokens || undefined,
-    duration_ms: Math.round(durationMs) || undefined,
+    duration_ms: Math.round(durationMs),
   }
 }

@@ -17,6 +17,8 @@ const thread = () => ({
   blobs: /** @type {Map<string, Json>} */ (new Map()),
   /** Those of the graph itself, each with the offset after its event. */
   checkpoints: /** @type {{ next: string, record: Json }[]} */ ([]),
+  /** By the id of a checkpoint, the offset after the first writes of its tasks. */
+  writtenAt: /** @type {Map<string, string>} */ (new Map()),
 })
 
 /** @param {Json} event @returns {Json[]} */
@@ -29,25 +31,41 @@ const isRoot = (record) => record.type === "checkpoint" && record.ns === "" && !
 export function langGraph(run, event) {
   if (!event.key || !/^(checkpoint|writes|batch)$/.test(event.type) || !(event.blobs ?? event.records)) return false
   ;[run.format, run.isAgent] = ["langgraph", true]
-  const { blobs, checkpoints } = run.memory(thread)
+  const { blobs, checkpoints, writtenAt } = run.memory(thread)
   const count = run.items.length
   for (const record of recordsOf(event)) {
     for (const [key, blob] of Object.entries(record.blobs ?? {})) if (!blobs.has(key)) blobs.set(key, blob)
     if (isRoot(record)) checkpoints.push({ next: run.place.next, record })
-    for (const [, , , channel, key] of list(record.writes)) {
+    if (record.writes && !writtenAt.has(record.id)) writtenAt.set(record.id, run.place.next)
+    // The graph repeats the errors and interrupts of its subgraphs.
+    for (const [, , , channel, key] of record.ns ? [] : list(record.writes)) {
       if (channel === "__error__") run.add("error", "error", text(valueOf(run, key)))
       if (channel === "__interrupt__") run.add("note", "interrupted", text(valueOf(run, key)))
     }
   }
+  // A pruned thread has whole turns in one checkpoint, and would keep the answers to the old text.
+  const lastAnswer = list(event.messages).findLastIndex((message) => message?.role === "assistant")
   for (const [index, message] of list(event.messages).entries()) {
     const before = run.items.length
     addList(run, [message])
     const item = run.items.slice(before).find(({ kind }) => kind === "message")
-    if (item && message.id) item.edit = { message: ["messages", index], text: [] }
+    if (item && message.id && index >= lastAnswer) item.edit = { message: ["messages", index], text: [] }
   }
   // A checkpoint stores a call and its result when they are done, so it has no time for them.
   for (const item of run.items.slice(count)) item.startedAt = item.endedAt
   return true
+}
+
+/**
+ * Where a fork must end so that the graph does not bring back what follows an offset: its input and the results of its tasks are stored
+ * before their messages. Nothing if there is no such place.
+ * @param {Run} run @param {string} offset
+ */
+export function checkpointBefore(run, offset) {
+  const { checkpoints, writtenAt } = run.memory(thread)
+  const index = checkpoints.findLastIndex(({ next, record }) => next <= offset && !record.values?.["__start__"])
+  const { next, record } = checkpoints[index] ?? {}
+  return next && checkpoints[index + 1]?.next !== next && (writtenAt.get(record.id) ?? "~") > next ? next : undefined
 }
 
 /** The bytes of a value. A delta takes from its base only what it needs. @param {Run} run @param {string} key */

@@ -1,6 +1,7 @@
 // The dialog that deletes a stream, once the user has typed its name, and the offer to bring it back.
 
 import { listDeleted } from "../api/bucket.js"
+import { hasStatus } from "../api/server.js"
 import { Stream } from "../api/stream.js"
 import { dateTime, duration, size } from "../lib/format.js"
 import { detach } from "../lib/tasks.js"
@@ -32,9 +33,10 @@ export function askToDelete({ signal: screen, keepsDeleted }, stream, createdAt)
 /** @param {Context} context @param {{ name: string, id: string }} deleted @param {string} label */
 function undeleteButton({ server, route: { bucket }, signal }, { name, id }, label) {
   const work = async () => (await new Stream(server, bucket, name).undelete(id, signal), go(streamLink({ bucket, name })))
-  return button(label, () => detach(work(), (error) => openDialog("The stream is still deleted", signal).show(failure(error))), {
-    class: "button small",
-  })
+  const taken = "Another stream has its name. Delete that one first, or choose another name with `ursula stream undelete`"
+  const report = (/** @type {unknown} */ error) =>
+    openDialog("The stream is still deleted", signal).show(failure(hasStatus(error, 409) ? taken : error))
+  return button(label, () => detach(work(), report), { class: "button small" })
 }
 
 /**

@@ -2,11 +2,12 @@
 
 import { ApiError } from "../api/server.js"
 import { Stream, inHeader, producerOf } from "../api/stream.js"
-import { clock, size } from "../lib/format.js"
+import { clock, count, size } from "../lib/format.js"
 import { fields, indent, objectOf, stringOf, stringify } from "../lib/json.js"
 import { bytesAt } from "../lib/offsets.js"
 import { detach, sleep } from "../lib/tasks.js"
 import { checkName, editedEvents, frameworkOf, proposedName, resumeLines } from "../run/forks.js"
+import { checkpointBefore } from "../run/langgraph.js"
 import { div, h, onSubmit, render, span } from "../ui/dom.js"
 import { link, streamLink } from "../ui/links.js"
 import {
@@ -87,6 +88,9 @@ export async function askToFork(player, attributes, fold, screen) {
   const { framework } = use
   const edit = await editOf(player, info.type, use, screen)
   const { show, signal } = openDialog("Fork here", screen)
+  const [{ agent }, start] = [reader, edit?.offset ?? entry?.offset]
+  const before = start && agent?.format === "langgraph" ? checkpointBefore(agent, start) : start
+  const others = agent?.items.filter((other) => other !== item && other.kind === "message" && other.first === item?.first).length ?? 0
   const laterBytes = bytesAt(info.tail) - bytesAt(position)
   // Later events of a framework would put the old text back.
   const canCopy = stream.isJson && !framework && laterBytes > 0 && laterBytes <= COPY_BYTES_MAX
@@ -105,7 +109,7 @@ export async function askToFork(player, attributes, fold, screen) {
     const create = async () => {
       const [fork, place] = [new Stream(stream.server, stream.bucket, value("name")), value("place")]
       if (framework) checkName(framework, stream.name, fork.name)
-      const offset = place === "after" ? position : (edit?.offset ?? entry?.offset ?? position)
+      const offset = (place === "before" ? before : place === "edit" ? start : undefined) ?? position
       const events = place === "edit" ? edit?.body(editor.value) : undefined
       // A framework would wait for a turn that is still open.
       const closing = framework && place !== "before" && item && position <= item.last && item.closing && stringify(item.closing)
@@ -123,10 +127,10 @@ export async function askToFork(player, attributes, fold, screen) {
     })
   })
   const noun = (edit?.noun ?? "event").toLowerCase()
-  const places = [choice("after", `Keep this ${noun}`), entry && choice("before", "Leave it out"), edit && choice("edit", edit.label)]
+  const places = [choice("after", `Keep this ${noun}`), before && choice("before", "Leave it out"), edit && choice("edit", edit.label)]
   const hint = use.isRecord
     ? " It is the record of a run, which no agent reads, so an edit would have no effect."
-    : framework && !edit && " To edit a message, choose it first."
+    : framework && !edit && " To edit a message, choose it first. Some cannot be edited."
   show(
     h(
       "form",
@@ -134,6 +138,7 @@ export async function askToFork(player, attributes, fold, screen) {
       note("The fork shares the earlier events and continues on its own. This stream does not change.", hint),
       field("Name", input({ name: "name", value: proposedName(framework, stream.name), required: true })),
       entry && h("div", { class: "line", role: "radiogroup", "aria-label": `The ${noun} at the playhead` }, places),
+      others > 0 && note(`Its event also has ${count(others, "other message")}. An event is kept or left out as a whole.`),
       editing,
       canCopy &&
         h(

@@ -159,7 +159,7 @@ export const hasEnded = (status) => /^"(done|failed|stopped)"$/.test(status ?? "
 export function statusBadge(status = "") {
   const tone = /fail|error/i.test(status)
     ? "bad"
-    : /done|ok|succe|complete|finished/i.test(status)
+    : /done|ok|succe|\bcomplete|finished/i.test(status)
       ? "good"
       : status === '"running"'
         ? "live"

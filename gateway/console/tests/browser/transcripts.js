@@ -73,7 +73,7 @@ export function transcriptTests(stage) {
     const { dev, tab, page } = await begin(t)
     for (const [content, cause] of [
       [Buffer.from(PIXEL, "base64"), "it is not JSON"],
-      [`${TRANSCRIPTS["pi.jsonl"]}{"cut`, "its line 7"],
+      [`${TRANSCRIPTS["pi.jsonl"]}{"cut\n{}`, "its line 7"],
       ['{"name":"a package"}', "it has no messages"],
       ["", "it has no messages"],
     ]) {

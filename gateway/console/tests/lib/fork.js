@@ -1,5 +1,6 @@
-// Edits a message in a fork, as a user of the console does: `node fork.js SERVER STREAM OLD NEW`. The tests of the modules for agent
-// frameworks run it. It prints the line that resumes there, and the messages and the state that the console shows of the fork.
+// Edits a message in a fork, as a user of the console does: `node fork.js SERVER STREAM OLD NEW`. An empty text leaves it out.
+// The tests of the modules for agent frameworks run it. It prints the line that resumes there, and the messages and the state that the
+// console shows of the fork.
 
 import { launch, newPage } from "./browser.js"
 import { Owner } from "./server.js"
@@ -14,8 +15,8 @@ try {
   await page.locator(".turn.message").getByText(before, { exact: true }).click()
   await page.locator(".turn.current").waitFor()
   await tab.button("Fork here").click()
-  await tab.dialog.getByLabel("Edit this message").check()
-  await tab.dialog.locator("textarea").fill(after)
+  await tab.dialog.getByLabel(after ? "Edit this message" : "Leave it out").check()
+  if (after) await tab.dialog.locator("textarea").fill(after)
   await tab.button("Create fork").click()
   const line = await tab.dialog.locator("pre").innerText()
   await tab.link("Open the fork").click()
