@@ -58,10 +58,7 @@ paths:
       description: The body is optional, and becomes the first content. Its type is the type of the stream.
       parameters:
         - $ref: "#/components/parameters/Stream-Closed"
-        - name: Stream-TTL
-          in: header
-          description: The stream expires after this time in seconds without a read or an append.
-          schema: { type: integer, minimum: 1, maximum: 3162240000 }
+        - $ref: "#/components/parameters/Stream-TTL"
         - name: Stream-Expires-At
           in: header
           description: The stream expires at this time. Excludes `Stream-TTL`.
@@ -828,6 +825,40 @@ paths:
         4XX: { $ref: "#/components/responses/InvalidRequest" }
         5XX: { $ref: "#/components/responses/Failure" }
 
+  /{bucket}/__ds/otlp/v1/{signal}:
+    parameters:
+      - $ref: "#/components/parameters/bucket"
+      - $ref: "#/components/parameters/signal"
+    post:
+      operationId: exportTelemetry
+      tags: [Streams]
+      summary: Store spans or log records of OpenTelemetry
+      description: OTLP/HTTP. Each record is appended to the stream `traces/TRACE_ID`. Metrics are dropped.
+      parameters:
+        - $ref: "#/components/parameters/Stream-TTL"
+      requestBody: { $ref: "#/components/requestBodies/Otlp" }
+      responses:
+        "200": { $ref: "#/components/responses/Otlp" }
+        4XX: { $ref: "#/components/responses/Otlp" }
+        5XX: { $ref: "#/components/responses/Otlp" }
+
+  /{bucket}/__ds/otlp/{folder}/v1/{signal}:
+    parameters:
+      - $ref: "#/components/parameters/bucket"
+      - $ref: "#/components/parameters/signal"
+      - { name: folder, in: path, required: true, description: Takes the place of `traces`. It can contain `/`., schema: { type: string } }
+    post:
+      operationId: exportTelemetryToFolder
+      tags: [Streams]
+      summary: Store spans or log records of OpenTelemetry in a folder
+      parameters:
+        - $ref: "#/components/parameters/Stream-TTL"
+      requestBody: { $ref: "#/components/requestBodies/Otlp" }
+      responses:
+        "200": { $ref: "#/components/responses/Otlp" }
+        4XX: { $ref: "#/components/responses/Otlp" }
+        5XX: { $ref: "#/components/responses/Otlp" }
+
   /{bucket}/__ds/undelete/{stream}:
     parameters:
       - $ref: "#/components/parameters/bucket"
@@ -1499,6 +1530,16 @@ components:
       in: path
       required: true
       schema: { type: string, pattern: "^[a-z0-9][a-z0-9_-]{1,63}$", default: default }
+    signal:
+      name: signal
+      in: path
+      required: true
+      schema: { enum: [traces, logs, metrics] }
+    Stream-TTL:
+      name: Stream-TTL
+      in: header
+      description: A new stream expires after this time in seconds without a read or an append.
+      schema: { type: integer, minimum: 1, maximum: 3162240000 }
     stream:
       name: stream
       in: path
@@ -1588,6 +1629,11 @@ components:
       schema: { type: string, enum: ["true"] }
 
   requestBodies:
+    Otlp:
+      description: An export request of OTLP, of up to 16 MiB.
+      content:
+        application/x-protobuf: { schema: { type: string, format: binary } }
+        application/json: { schema: { type: object } }
     Records:
       description: Up to 16 MiB. A JSON stream stores each element of an array as a message, and any other value as one message.
       content:
@@ -1636,6 +1682,13 @@ components:
     Vary: { schema: { type: string } }
 
   responses:
+    Otlp:
+      description: The export response of OTLP, or after an error a `google.rpc.Status`, in the encoding of the request.
+      headers:
+        Cache-Control: { $ref: "#/components/headers/Cache-Control" }
+      content:
+        application/x-protobuf: { schema: { type: string, format: binary } }
+        application/json: { schema: { type: object } }
     NotFound:
       description: The bucket, the stream or the snapshot does not exist.
       headers:

@@ -53,6 +53,9 @@ ursula_common::metrics! {
         pub(crate) appends: Counter = "ursula_gateway_appends_total", "Accepted appends";
         pub(crate) late_lines: Counter = "ursula_gateway_late_lines_total",
             "Lines of appends to many streams that had no result within the wait of their request";
+        pub(crate) otlp_stored: Counter = "ursula_gateway_otlp_stored_total", "Spans and log records that were stored";
+        pub(crate) otlp_rejected: Counter = "ursula_gateway_otlp_rejected_total",
+            "Spans and log records of valid requests that were rejected for good";
         pub(crate) appended_bytes: Counter = "ursula_gateway_appended_bytes_total", "Bytes appended to streams";
         pub(crate) delivered_bytes: Counter = "ursula_gateway_delivered_bytes_total",
             "Bytes of streams delivered in pages, and in events to each live reader";

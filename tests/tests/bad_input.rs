@@ -36,7 +36,7 @@ const TIMEOUTS: &str = "header_timeout_ms = 2000\nbody_timeout_ms = 2000\n";
 /// Codes that no row can cause: they need 10 PB in a stream, 100 folds, retention, an object store, a fault between the tiers, a
 /// concurrent request, a node of an older version, the token of a claim, a setting, or an operator. The codes of tokens have their own
 /// table in `gateway/src/http/access/tests.rs`.
-const OUT_OF_REACH: [&str; 28] = [
+const OUT_OF_REACH: [&str; 30] = [
     "FENCED",
     "INVALID_OFFSET",
     "bucket_busy",
@@ -47,6 +47,8 @@ const OUT_OF_REACH: [&str; 28] = [
     "https_required",
     // Only a line has it, in a response with the status 200: see `many_appends.rs`.
     "invalid_line",
+    // OTLP has errors of another form: see `otlp.rs`.
+    "invalid_otlp",
     "malformed_message",
     "memory_full",
     "not_leader",
@@ -64,6 +66,7 @@ const OUT_OF_REACH: [&str; 28] = [
     "too_many_folds",
     "too_many_producers",
     "unavailable",
+    "unsupported_content_type",
     "upgrade_pending",
     "writes_stopped",
 ];

@@ -38,6 +38,7 @@ mod membership;
 mod metrics;
 mod operations_token;
 mod operator;
+mod otlp;
 mod programs;
 mod proxies;
 mod quotas;

@@ -164,6 +164,8 @@ const PLACES: [Place; 7] = [
         words: &["StatusCode::", "StatusCode as", "as_u16()"],
         allowed: &[
             ("gateway/protocol/src/status.rs", "owns HTTP statuses"),
+            ("gateway/protocol/src/otlp/json.rs", "spans have a status code"),
+            ("gateway/protocol/src/otlp/streams.rs", "spans have a status code"),
             ("gateway/webhooks/src/send.rs", "owns responses of receivers"),
             ("storage-node/src/operations.rs", "the operations listener does not use the dialect of streams"),
             ("storage-node/cold/src/store/s3.rs", "owns responses of S3"),
@@ -171,7 +173,10 @@ const PLACES: [Place; 7] = [
     },
     Place {
         words: &["Code::", "tonic::..Code", "Status::new(", "Status::internal(", "Status::unavailable("],
-        allowed: &[("proto/src/status.rs", "owns gRPC codes")],
+        allowed: &[
+            ("proto/src/status.rs", "owns gRPC codes"),
+            ("gateway/protocol/src/otlp/", "spans have a status code"),
+        ],
     },
     Place {
         words: &["openraft"],

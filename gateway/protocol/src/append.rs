@@ -44,20 +44,24 @@ impl AppendParts {
         self.close
     }
 
+    /// An append without a producer or a condition.
+    pub(crate) fn plain(key: StreamKey, content_type: Option<ContentType>) -> Self {
+        AppendParts {
+            key,
+            content_type,
+            close: false,
+            producer: None,
+            stream_seq: None,
+            expected_offset: None,
+            if_match: false,
+        }
+    }
+
     /// Parses the headers, those of producers first, like the reference server.
     pub(crate) fn parse(key: StreamKey, headers: &HeaderMap) -> Result<Self, ProtocolError> {
         if headers::are_common(headers) {
             headers::check_length(headers)?;
-            let content_type = body::content_type(headers)?;
-            return Ok(AppendParts {
-                key,
-                content_type,
-                close: false,
-                producer: None,
-                stream_seq: None,
-                expected_offset: None,
-                if_match: false,
-            });
+            return Ok(AppendParts::plain(key, body::content_type(headers)?));
         }
         let producer = producer(headers)?;
         headers::check_length(headers)?;

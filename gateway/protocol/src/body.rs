@@ -29,6 +29,11 @@ impl StoredBody {
         messages(text).map(StoredBody)
     }
 
+    /// Messages that the server has written in their stored form, within the limits.
+    pub(crate) fn of_messages(stored: Vec<u8>) -> Self {
+        StoredBody(stored.into())
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

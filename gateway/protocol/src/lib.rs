@@ -39,6 +39,7 @@ mod json_check;
 pub mod list;
 pub mod multi_append;
 pub mod multipart;
+pub mod otlp;
 mod parameters;
 mod path;
 mod query;

@@ -68,6 +68,7 @@ impl Request {
             // if their URL is that of a bucket.
             Request::Preflight | Request::Console(_) | Request::Health | Request::Ready => return None,
             Request::MultiAppend(_) => only!("wait"),
+            Request::Otlp(_) => NONE,
             Request::Trim(_) => only!("before"),
             Request::ListBuckets(_) | Request::ListDeleted(_) => only!("prefix", "after", "limit"),
             Request::DescribeBucket(_) => Taken {

@@ -2,6 +2,7 @@
 
 mod control;
 mod deletion;
+mod otlp;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use ursula_common::name::DEFAULT_BUCKET;
@@ -12,6 +13,7 @@ use crate::fold_name::FoldName;
 use crate::query::percent_decoded;
 pub use control::{ControlRoute, WorkerAction};
 pub use deletion::{DeletionRoute, ErasureId};
+pub use otlp::Signal;
 
 /// The resource that a path names.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,6 +32,8 @@ pub enum Route {
     Stream(StreamKey),
     /// Where a request appends to many streams of a bucket.
     MultiAppend(BucketName),
+    /// Where exporters of OpenTelemetry send a signal, with the prefix in the path.
+    Otlp(BucketName, String, Signal),
     /// The newest snapshot of a stream.
     NewestSnapshot(StreamKey),
     /// The snapshot of a stream at an offset.
@@ -53,7 +57,7 @@ pub enum Route {
 }
 
 /// The paths of the server, and the methods that each supports, as in `Allow`.
-pub const ROUTES: [(&str, &str); 30] = [
+pub const ROUTES: [(&str, &str); 32] = [
     ("/health", "GET, HEAD, OPTIONS"),
     ("/ready", "GET, HEAD, OPTIONS"),
     ("/{bucket}", "GET, HEAD, PUT, PATCH, DELETE, OPTIONS"),
@@ -84,6 +88,8 @@ pub const ROUTES: [(&str, &str); 30] = [
     ("/{bucket}/__ds/preview/{stream}", "GET, HEAD, OPTIONS"),
     ("/v1/cluster", "GET, HEAD, OPTIONS"),
     ("/{bucket}/__ds/append", "POST, OPTIONS"),
+    ("/{bucket}/__ds/otlp/v1/{signal}", "POST, OPTIONS"),
+    ("/{bucket}/__ds/otlp/{folder}/v1/{signal}", "POST, OPTIONS"),
 ];
 
 impl Route {
@@ -109,6 +115,7 @@ impl Route {
             Route::Preview(_) => ROUTES[27],
             Route::Cluster => ROUTES[28],
             Route::MultiAppend(_) => ROUTES[29],
+            Route::Otlp(..) => ROUTES[30],
             Route::Control(_, route) => return route.allow(),
         };
         methods
@@ -122,6 +129,7 @@ const SNAPSHOT: &str = "/snapshot";
 const BOOTSTRAP: &str = "/bootstrap";
 /// Paths of appends to many streams, folds, states and attributes, within a bucket. No stream can have a name that begins with `__ds`.
 const APPEND: &str = "__ds/append";
+const OTLP: &str = "__ds/otlp/";
 const FOLDS: &str = "__ds/folds";
 const STATE: &str = "__ds/state/";
 const PREVIEW: &str = "__ds/preview/";
@@ -188,6 +196,10 @@ fn below_mount(path: &str) -> Option<&str> {
 fn within(bucket: &str, name: &str) -> Result<Route, ProtocolError> {
     if name == APPEND {
         return Ok(Route::MultiAppend(BucketName::parse(bucket)?));
+    }
+    if let Some(rest) = name.strip_prefix(OTLP) {
+        let (prefix, signal) = otlp::endpoint(rest).ok_or(ProtocolError::NotFound)?;
+        return Ok(Route::Otlp(BucketName::parse(bucket)?, prefix, signal));
     }
     if let Some(route) = name.strip_prefix("__ds/").map(DeletionRoute::parse).transpose()?.flatten() {
         return Ok(Route::Deletion(BucketName::parse(bucket)?, route));

@@ -195,6 +195,17 @@ pub enum ProtocolError {
     /// It has more than [`LINES_MAX`].
     #[error("the body has more than {LINES_MAX} lines: nothing was applied, split it into several requests")]
     TooManyLines,
+    /// A request of OTLP has neither of its encodings.
+    #[error("OTLP needs the Content-Type application/x-protobuf or application/json; gRPC is not supported")]
+    OtlpContentType,
+    /// It cannot be read, or has nothing that can be stored.
+    #[error("the request of OTLP is invalid: {0}")]
+    InvalidOtlp(String),
+    /// It exceeds a limit.
+    #[error(
+        "the request has more than 100,000 records, 10,000 traces or 64 MiB as JSON: lower the exporter's batch size"
+    )]
+    OtlpTooLarge,
     /// The request line and the headers exceed what the HTTP library reads.
     #[error("the URL and the headers exceed 64 KiB or 100 headers: shorten them, and follow many streams by a prefix")]
     HeadTooLarge,
@@ -272,7 +283,9 @@ impl ProtocolError {
             ProtocolError::NoSetting => "missing_setting",
             ProtocolError::EmptyBody | ProtocolError::NoLines => "empty_body",
             ProtocolError::InvalidLine(_) => "invalid_line",
-            ProtocolError::LineTooLarge | ProtocolError::TooManyLines => "body_too_large",
+            ProtocolError::LineTooLarge | ProtocolError::TooManyLines | ProtocolError::OtlpTooLarge => "body_too_large",
+            ProtocolError::OtlpContentType => "unsupported_content_type",
+            ProtocolError::InvalidOtlp(_) => "invalid_otlp",
             ProtocolError::MissingContentType => "missing_content_type",
             ProtocolError::InvalidJson(_) => "invalid_json",
             ProtocolError::EmptyArray => "empty_array",

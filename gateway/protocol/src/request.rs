@@ -11,6 +11,7 @@ use crate::fold_name::FoldName;
 use crate::follow::events::EventChoice;
 use crate::list::DetailsParts;
 use crate::multi_append::MultiAppendParts;
+use crate::otlp::OtlpParts;
 use crate::path::ErasureId;
 use crate::search::SearchParts;
 use crate::{
@@ -55,6 +56,8 @@ pub enum Request {
     Append(AppendParts),
     /// Append each line of the body to a stream.
     MultiAppend(MultiAppendParts),
+    /// Append the spans or log records of the body to the streams of their traces.
+    Otlp(OtlpParts),
     /// Read the attributes of a stream.
     Attributes(StreamKey),
     /// Merge the body into the attributes of a stream.
@@ -122,6 +125,7 @@ impl Request {
             Request::Create(parts) => Some(&parts.key.bucket),
             Request::Append(parts) => Some(&parts.key.bucket),
             Request::MultiAppend(parts) => Some(&parts.bucket),
+            Request::Otlp(parts) => Some(parts.bucket()),
             Request::Delete(key) | Request::Head(key) | Request::Attributes(key) => Some(&key.bucket),
             Request::ListSnapshots(key) | Request::Bootstrap(key, _) => Some(&key.bucket),
             Request::ListDeleted(parts) => Some(&parts.bucket),

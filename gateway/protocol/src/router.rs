@@ -11,6 +11,7 @@ use crate::fold::{PreviewParts, PushFoldParts, StateParts};
 use crate::headers::{self, CONTENT_RANGE, HOST, IF_MATCH, IF_NONE_MATCH, TRANSFER_ENCODING};
 use crate::list::DetailsParts;
 use crate::multi_append::MultiAppendParts;
+use crate::otlp::OtlpParts;
 use crate::path::{self, DeletionRoute};
 use crate::query::{self, list_limit};
 use crate::search::SearchParts;
@@ -117,6 +118,9 @@ fn parse_leniently(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Re
         Route::MultiAppend(bucket) if method == Method::POST => {
             MultiAppendParts::parse(bucket, uri.query(), headers).map(Request::MultiAppend)
         }
+        Route::Otlp(bucket, prefix, signal) if method == Method::POST => {
+            OtlpParts::parse(&bucket, &prefix, signal, headers).map(Request::Otlp)
+        }
         Route::Folds(bucket) if is_read => Ok(Request::ListFolds(bucket)),
         Route::Fold(bucket, fold) => match *method {
             _ if is_read => Ok(Request::DescribeFold(bucket, fold)),
@@ -130,9 +134,12 @@ fn parse_leniently(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Re
         Route::Attributes(key) if method == Method::PATCH => {
             PatchParts::parse(key, headers).map(Request::PatchAttributes)
         }
-        Route::MultiAppend(_) | Route::Folds(_) | Route::State(_) | Route::Preview(_) | Route::Attributes(_) => {
-            unsupported
-        }
+        Route::MultiAppend(_)
+        | Route::Otlp(..)
+        | Route::Folds(_)
+        | Route::State(_)
+        | Route::Preview(_)
+        | Route::Attributes(_) => unsupported,
     }
 }
 

@@ -29,6 +29,13 @@ pub fn is_throttled(status: StatusCode) -> bool {
     status == StatusCode::TOO_MANY_REQUESTS
 }
 
+/// For exporters of OpenTelemetry, which send a request again only after 429, 502, 503 and 504. A span that is stored twice is
+/// better than a lost one.
+pub(crate) fn for_exporters(status: StatusCode) -> StatusCode {
+    let can_help = is_own_failure(status) || status == StatusCode::REQUEST_TIMEOUT;
+    if can_help { StatusCode::SERVICE_UNAVAILABLE } else { status }
+}
+
 /// For a create request.
 pub(crate) fn created(new: bool) -> StatusCode {
     if new { StatusCode::CREATED } else { StatusCode::OK }
@@ -126,6 +133,7 @@ pub(crate) fn rejection(rejection: &ProtocolError) -> StatusCode {
         | ProtocolError::EmptyBody
         | ProtocolError::NoLines
         | ProtocolError::InvalidLine(_)
+        | ProtocolError::InvalidOtlp(_)
         | ProtocolError::MissingContentType
         | ProtocolError::InvalidJson(_)
         | ProtocolError::EmptyArray
@@ -133,7 +141,7 @@ pub(crate) fn rejection(rejection: &ProtocolError) -> StatusCode {
         | ProtocolError::DigestMismatch(_)
         | ProtocolError::InvalidEncoding(_)
         | ProtocolError::BodyIncomplete => StatusCode::BAD_REQUEST,
-        ProtocolError::UnsupportedEncoding(_) => StatusCode::UNSUPPORTED_MEDIA_TYPE,
+        ProtocolError::UnsupportedEncoding(_) | ProtocolError::OtlpContentType => StatusCode::UNSUPPORTED_MEDIA_TYPE,
         ProtocolError::TokenMissing | ProtocolError::TokenRefused { .. } => StatusCode::UNAUTHORIZED,
         ProtocolError::TokenKeysMissing => StatusCode::SERVICE_UNAVAILABLE,
         ProtocolError::Forbidden { .. } | ProtocolError::ForkForbidden | ProtocolError::OriginNotAllowed => {
@@ -157,6 +165,7 @@ pub(crate) fn rejection(rejection: &ProtocolError) -> StatusCode {
         ProtocolError::BodyTooLarge
         | ProtocolError::SnapshotTooLarge { .. }
         | ProtocolError::LineTooLarge
+        | ProtocolError::OtlpTooLarge
         | ProtocolError::TooManyLines => StatusCode::PAYLOAD_TOO_LARGE,
     }
 }

@@ -36,13 +36,15 @@ fn routes_support_exactly_the_methods_in_the_table() {
             ("{file}", "index.html"),
             ("{path}", "a"),
             ("{fold}", "usage"),
+            ("{folder}", "a/b"),
+            ("{signal}", "traces"),
             ("/{erasure}", "/00000001-5"),
         ];
         let path = names.iter().fold(path.to_owned(), |path, (name, value)| path.replace(name, value));
         let path = if path.ends_with("/erasures") { path + "?all=true" } else { path };
         let path = if path.contains("/preview/") { path + "?fold=count" } else { path };
         let path = path.replace("{offset}", &ursula_common::Offset(4).to_string());
-        let headers = [(headers::CONTENT_TYPE, "text/plain"), (headers::BUCKET_PUBLIC, "true")];
+        let headers = [(headers::CONTENT_TYPE, "application/json"), (headers::BUCKET_PUBLIC, "true")];
         let headers = HeaderMap::from_iter(headers.map(|(name, value)| (name, value.parse().expect("a value"))));
         for method in ["GET", "HEAD", "PUT", "POST", "DELETE", "OPTIONS", "PATCH"] {
             let query = if method == "PUT" && path.contains("/folds/") { "?prefix=" } else { "" };

@@ -236,8 +236,9 @@ impl Change {
             | Request::DescribeErasure(..)
             | Request::Follow(_)
             | Request::Append(_)
-            // Its handler has a line for each creation and each close.
+            // Their handlers have a line for each creation and each close.
             | Request::MultiAppend(_)
+            | Request::Otlp(_)
             | Request::Head(_)
             | Request::Read(_)
             | Request::HeadSnapshot(_)

@@ -14,6 +14,7 @@ mod folds;
 mod follow;
 mod limited;
 mod multi_append;
+mod otlp;
 mod producers;
 mod read;
 mod snapshots;
@@ -34,6 +35,7 @@ use http::{HeaderMap, Response, Version};
 use tokio::time::Instant;
 use ursula_common::metrics::OpenGauge;
 use ursula_common::traces::{Span, TRACEPARENT};
+use ursula_protocol::otlp::Encoding;
 use ursula_protocol::{self as protocol, ErrorCode, ProtocolError, Request, RequestOrigin, respond};
 
 use crate::app::App;
@@ -68,6 +70,10 @@ pub(crate) async fn serve(gateway: &Arc<App>, peer: Option<Peer>, request: HttpR
             Box::pin(gateway.audit.record(line, trace(span, answer))).await
         }
     };
+    let response = match exchange.otlp.filter(|_| !response.status().is_success()) {
+        Some(encoding) => Box::pin(otlp::refusal(encoding, response)).await,
+        None => response,
+    };
     finish(gateway, exchange, response)
 }
 
@@ -81,6 +87,8 @@ struct Exchange {
     is_private: bool,
     chooses_events: bool,
     needs_sandbox: bool,
+    /// That of a request of OTLP, whose errors have another form.
+    otlp: Option<Encoding>,
 }
 
 /// Parses a request, and checks its host, its origin and its token.
@@ -108,6 +116,7 @@ async fn admit(
         chooses_events: parsed.as_ref().is_ok_and(Request::chooses_events),
         // The console has a policy of its own.
         needs_sandbox: head.method.is_safe() && gateway.config.has_sandbox() && operation != Operation::Console,
+        otlp: if let Ok(Request::Otlp(parts)) = &parsed { Some(parts.encoding) } else { None },
     };
     let caller = match (&parsed, in_query) {
         (Err(_), _) => Ok(Caller::Anybody),
@@ -123,7 +132,7 @@ async fn admit(
 
 /// Adds the headers that depend only on the request, and counts the response.
 fn finish(gateway: &App, exchange: Exchange, mut response: Response<Body>) -> Response<Body> {
-    let Exchange { since, info, operation, origin, is_private, chooses_events, needs_sandbox } = exchange;
+    let Exchange { since, info, operation, origin, is_private, chooses_events, needs_sandbox, otlp: _ } = exchange;
     if chooses_events {
         respond::confirm_choice(&mut response);
     }

@@ -187,6 +187,14 @@ impl RequestQuotas {
         Ok(Arc::new(permits))
     }
 
+    /// Counts further requests and bytes, also beyond the quotas. Later requests wait for them.
+    pub(crate) fn owe(&self, requests: u64, bytes: u64) {
+        for allowance in self.allowances.iter().flatten() {
+            allowance.add_requests(self.since.elapsed(), requests);
+            allowance.add_bytes(self.since.elapsed(), bytes);
+        }
+    }
+
     /// Takes back bytes of the body that [`count_bytes`] has counted.
     pub(crate) fn refund_bytes(&self, bytes: u64) {
         self.allowances.iter().flatten().for_each(|allowance| allowance.refund_bytes(self.since.elapsed(), bytes));
@@ -230,9 +238,7 @@ pub(crate) fn count_bytes(request: &Extensions, body: Body) -> Body {
 
 /// Counts the pages that a request has scanned as further requests: a client that read them itself would send as many.
 pub(crate) fn count_scan(quotas: Option<&RequestQuotas>, bytes: usize) {
-    let Some(RequestQuotas { since, allowances, .. }) = quotas else { return };
-    let requests = (bytes / PAGE_BYTES_MAX) as u64;
-    allowances.iter().flatten().for_each(|allowance| allowance.add_requests(since.elapsed(), requests));
+    quotas.iter().for_each(|quotas| quotas.owe((bytes / PAGE_BYTES_MAX) as u64, 0));
 }
 
 #[cfg(test)]

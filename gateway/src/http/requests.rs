@@ -21,6 +21,7 @@ pub(crate) enum Operation {
     Create,
     Append,
     MultiAppend,
+    Otlp,
     Attributes,
     Trim,
     Delete,
@@ -44,7 +45,7 @@ pub(crate) enum Operation {
     Unknown,
 }
 
-const OPERATIONS: [(Operation, &str); 29] = [
+const OPERATIONS: [(Operation, &str); 30] = [
     (Operation::Probe, "probe"),
     (Operation::Preflight, "preflight"),
     (Operation::Bucket, "bucket"),
@@ -54,6 +55,7 @@ const OPERATIONS: [(Operation, &str); 29] = [
     (Operation::Create, "create"),
     (Operation::Append, "append"),
     (Operation::MultiAppend, "multi_append"),
+    (Operation::Otlp, "otlp"),
     (Operation::Attributes, "attributes"),
     (Operation::Trim, "trim"),
     (Operation::Delete, "delete"),
@@ -111,6 +113,7 @@ impl Operation {
             Ok(Request::Create(_)) => Operation::Create,
             Ok(Request::Append(_)) => Operation::Append,
             Ok(Request::MultiAppend(_)) => Operation::MultiAppend,
+            Ok(Request::Otlp(_)) => Operation::Otlp,
             Ok(Request::Trim(_)) => Operation::Trim,
             Ok(Request::Delete(_)) => Operation::Delete,
             Ok(Request::Undelete(_)) => Operation::Undelete,

@@ -3,6 +3,7 @@
 
 mod folds;
 mod memory;
+mod otlp;
 mod requests;
 mod subscriptions;
 mod tokens;
@@ -22,11 +23,12 @@ pub struct Target {
 }
 
 /// All targets.
-pub static TARGETS: [Target; 8] = [
+pub static TARGETS: [Target; 9] = [
     requests::HEADS,
     requests::POSITIONS,
     requests::JSON,
     requests::LINES,
+    otlp::BODIES,
     subscriptions::BODIES,
     folds::BUILT_IN,
     folds::YJS,

@@ -47,10 +47,16 @@ fn values(name: &str) -> &'static [&'static str] {
 }
 
 fn ask(method: &str, path: &str, query: &str) -> Result<Request, ProtocolError> {
-    let names = [("{bucket}", "shop"), ("{offset}", OFFSET), ("{erasure}", "00000001-5"), ("{file}", "index.html")];
+    let names = [
+        ("{bucket}", "shop"),
+        ("{offset}", OFFSET),
+        ("{erasure}", "00000001-5"),
+        ("{file}", "index.html"),
+        ("{signal}", "logs"),
+    ];
     let path =
         names.iter().fold(path.to_owned(), |path, (name, value)| path.replace(name, value)).replace(['{', '}'], "");
-    let headers = [(BUCKET_PUBLIC, "true"), (CONTENT_TYPE, "text/plain")];
+    let headers = [(BUCKET_PUBLIC, "true"), (CONTENT_TYPE, "application/json")];
     let headers = HeaderMap::from_iter(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
     let method = Method::from_bytes(method.as_bytes()).expect("a method");
     parse(&method, &format!("{path}?{query}").parse().expect("a URI"), &headers)

@@ -62,6 +62,7 @@ pub(super) fn needs(request: &Request) -> [Option<Need<'_>>; 2] {
         Request::Append(append) => [Some(on_stream(Permission::Append, &append.key)), None],
         // The handler checks each line.
         Request::MultiAppend(parts) => [any_in(&parts.bucket), None],
+        Request::Otlp(parts) => [any_in(parts.bucket()), None],
         Request::PatchAttributes(parts) => [Some(on_stream(Permission::Append, &parts.key)), None],
         Request::Delete(key) => [Some(on_stream(Permission::Delete, key)), None],
         Request::ListDeleted(parts) => [any_in(&parts.bucket), None],

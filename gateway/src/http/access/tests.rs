@@ -74,6 +74,9 @@ const RULES: &[(&str, &str, &str)] = &[
     ("POST", "/{bucket}/__ds/undelete/{stream}", "delete+create"),
     // The model of permissions in `tests/tests/access` checks its lines.
     ("POST", "/{bucket}/__ds/append", "any"),
+    // `tests/tests/otlp.rs` checks the streams.
+    ("POST", "/{bucket}/__ds/otlp/v1/{signal}", "any"),
+    ("POST", "/{bucket}/__ds/otlp/{folder}/v1/{signal}", "any"),
     ("POST", "/{bucket}/__ds/erasures", "erase"),
     ("GET", "/{bucket}/__ds/erasures/{erasure}", "any"),
     ("HEAD", "/{bucket}/__ds/erasures/{erasure}", "any"),
@@ -112,7 +115,8 @@ impl World {
 
     async fn ask(&self, method: &str, path: &str, token: Option<&str>) -> Response<Body> {
         let request = Request::builder().method(method).uri(path).header("host", "here");
-        let request = request.header("content-type", "text/plain");
+        let request =
+            request.header("content-type", if path.contains("/otlp/") { "application/json" } else { "text/plain" });
         // A change without a setting would be refused before its token is checked.
         let request = if method == "PATCH" { request.header("bucket-public", "false") } else { request };
         let request = match token {
@@ -154,6 +158,7 @@ async fn every_route_needs_its_permission() {
             let at = at.replace("{fold}", if method == "PUT" { "usage?prefix=" } else { "usage" });
             let at = if at.ends_with("/erasures") { at + "?all=true" } else { at.replace("{erasure}", "00000001-5") };
             let at = if at.contains("/preview/") { at + "?fold=count" } else { at };
+            let at = at.replace("{signal}", "traces").replace("{folder}", "a");
             let is_bucket = !path.contains("{stream}");
             let ask = async |claims: Option<Value>| {
                 let token = claims.map(|claims| world.token(claims));

@@ -10,7 +10,7 @@ use ursula_protocol::{self as protocol, ProtocolError, Request, respond};
 
 use super::answer::{Answer, closing, respond_with};
 use super::{
-    attributes, buckets, console, deletions, find, folds, follow, multi_append, read, snapshots, state, streams,
+    attributes, buckets, console, deletions, find, folds, follow, multi_append, otlp, read, snapshots, state, streams,
     subscriptions, upload,
 };
 use crate::app::App;
@@ -48,7 +48,7 @@ async fn handle_any(
 ) -> Response<Body> {
     let skipped_bytes_max = match &parsed {
         Ok(Request::Append(_) | Request::Create(_) | Request::PublishSnapshot(_) | Request::PushFold(_)) => None,
-        Ok(Request::PatchAttributes(_) | Request::MultiAppend(_)) => None,
+        Ok(Request::PatchAttributes(_) | Request::MultiAppend(_) | Request::Otlp(_)) => None,
         Ok(Request::Control(parts)) if parts.takes_body() => None,
         _ if gateway.access.is_open() || caller.token().is_some() => Some(APPEND_BYTES_MAX),
         _ => Some(upload::SKIPPED_BYTES_MAX),
@@ -79,6 +79,7 @@ async fn handle_any(
         Ok(Request::Create(parts)) => respond_with(streams::create(gateway, parts, caller, &head, body).await),
         Ok(Request::Append(parts)) => respond_with(streams::append(gateway, parts, &head, body).await),
         Ok(Request::MultiAppend(parts)) => respond_with(multi_append::serve(gateway, parts, caller, &head, body).await),
+        Ok(Request::Otlp(parts)) => respond_with(Box::pin(otlp::serve(gateway, parts, caller, &head, body)).await),
         Ok(Request::Read(parts)) if state::may_be_state(&head) => {
             state::explain_missing(read::serve(gateway, parts, caller, head).await)
         }

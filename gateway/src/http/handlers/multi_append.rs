@@ -27,10 +27,10 @@ use crate::http::quotas::RequestQuotas;
 use crate::http::requests::Operation;
 
 /// What the lines of one request share.
-struct Shared<'a> {
-    gateway: &'a Arc<App>,
-    caller: &'a Caller,
-    head: &'a Parts,
+pub(super) struct Shared<'a> {
+    pub(super) gateway: &'a Arc<App>,
+    pub(super) caller: &'a Caller,
+    pub(super) head: &'a Parts,
 }
 
 /// What became of a line, and whether it has created its stream.
@@ -73,14 +73,18 @@ pub(super) async fn serve(
 }
 
 impl Shared<'_> {
-    /// Checks the permissions and the quotas of a line. The request itself has paid for the first one.
-    fn admit(&self, line: Line, is_first: bool) -> Result<Line, ProtocolError> {
+    pub(super) fn permit(&self, line: &Line) -> Result<(), ProtocolError> {
         let permit = |permission| {
             let permitted = self.caller.permit_on_stream(permission, &line.append.key);
             permitted.inspect_err(|refusal| self.gateway.metrics.access_refused(refusal.code()))
         };
         permit(Permission::Append)?;
-        line.create.iter().try_for_each(|_| permit(Permission::Create))?;
+        line.create.iter().try_for_each(|_| permit(Permission::Create))
+    }
+
+    /// Checks the permissions and the quotas of a line. The request itself has paid for the first one.
+    fn admit(&self, line: Line, is_first: bool) -> Result<Line, ProtocolError> {
+        self.permit(&line)?;
         if let Some(quotas) = self.head.extensions.get::<RequestQuotas>() {
             quotas.refund_bytes(line.envelope_bytes as u64);
             if !is_first {
@@ -90,7 +94,7 @@ impl Shared<'_> {
         Ok(line)
     }
 
-    async fn apply(&self, Line { append, data, create, .. }: Line) -> Finished {
+    pub(super) async fn apply(&self, Line { append, data, create, .. }: Line) -> Finished {
         let is_created = match create {
             None => false,
             Some(create) => match Box::pin(self.create(*create)).await {

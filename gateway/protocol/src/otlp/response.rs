@@ -1,0 +1,112 @@
+//! The responses of OTLP, which have the encoding of their requests.
+
+use bytes::Bytes;
+use http::{HeaderValue, Response, StatusCode};
+use opentelemetry_proto::tonic::collector::trace::v1::{ExportTracePartialSuccess, ExportTraceServiceResponse};
+use prost::Message;
+use serde_json::{Value, json};
+use ursula_common::ContentType;
+
+use super::decode::Encoding;
+use crate::headers::{CONTENT_TYPE, RETRY_AFTER};
+use crate::path::Signal;
+use crate::response::{self, JSON};
+use crate::{ProtocolError, status};
+
+const PROTOBUF: &str = "application/x-protobuf";
+/// Characters of a reason. That of a nested value names each level.
+const REASON_CHARS_MAX: usize = 300;
+
+pub(super) fn protobuf() -> ContentType {
+    ContentType::parse(PROTOBUF)
+}
+
+/// The spans or log records that were not stored, and must not be sent again.
+#[derive(Debug, Default)]
+pub struct Rejected {
+    /// How many.
+    pub count: u64,
+    first_reason: String,
+}
+
+impl Rejected {
+    pub(super) fn add(&mut self, count: u64, reason: &str) {
+        if self.count == 0 {
+            self.first_reason = reason.chars().take(REASON_CHARS_MAX).collect();
+        }
+        self.count += count;
+    }
+
+    /// Counts the events of an append that got this response.
+    pub fn add_refused(&mut self, count: u64, stream: &str, response: &Response<Bytes>) {
+        self.add(count, &format!("{stream}: {}", message_in(response.body())));
+    }
+
+    /// The error for a request of which nothing was stored. Many exporters do not report a partial success.
+    pub fn into_error(self) -> ProtocolError {
+        ProtocolError::InvalidOtlp(format!("all of its records were rejected; the first: {}", self.first_reason))
+    }
+
+    /// The response for a request whose other records are stored.
+    pub fn into_response(self, encoding: Encoding, signal: Signal) -> Response<Bytes> {
+        let (count, error_message) = (self.count, format!("the first one: {}", self.first_reason));
+        let body = match encoding {
+            Encoding::Json if count == 0 => b"{}".to_vec(),
+            Encoding::Json => {
+                let name = if signal == Signal::Traces { "rejectedSpans" } else { "rejectedLogRecords" };
+                json!({"partialSuccess": {name: count.to_string(), "errorMessage": error_message}})
+                    .to_string()
+                    .into_bytes()
+            }
+            // The response for logs has the same fields.
+            Encoding::Protobuf => {
+                let partial = ExportTracePartialSuccess { rejected_spans: count as i64, error_message };
+                ExportTraceServiceResponse { partial_success: (count > 0).then_some(partial) }.encode_to_vec()
+            }
+        };
+        let mut response = response::new(status::OK, body.into());
+        response.headers_mut().insert(CONTENT_TYPE, content_type(encoding));
+        response
+    }
+}
+
+/// Whether an exporter should send its request again after this status of an append.
+pub fn is_temporary(status: StatusCode) -> bool {
+    status::is_own_failure(status) || status::is_throttled(status)
+}
+
+/// `google.rpc.Status`, of which OTLP uses only the message.
+#[derive(Message)]
+struct Status {
+    #[prost(string, tag = "2")]
+    message: String,
+}
+
+/// Turns an error response into that of OTLP, with a status on which exporters try again if that can help.
+pub fn refusal(encoding: Encoding, response: Response<Bytes>) -> Response<Bytes> {
+    let (mut head, body) = response.into_parts();
+    let message = message_in(&body);
+    head.status = status::for_exporters(head.status);
+    // Exporters have few attempts. Their own growing pauses bridge a longer outage than the second that other clients are told.
+    if status::is_own_failure(head.status) {
+        head.headers.remove(RETRY_AFTER);
+    }
+    head.headers.insert(CONTENT_TYPE, content_type(encoding));
+    let body = match encoding {
+        Encoding::Protobuf => Status { message }.encode_to_vec(),
+        Encoding::Json => json!({"message": message}).to_string().into_bytes(),
+    };
+    Response::from_parts(head, body.into())
+}
+
+fn message_in(body: &[u8]) -> String {
+    let error = serde_json::from_slice::<Value>(body).unwrap_or_default()["error"].take();
+    format!("{}: {}", error["code"].as_str().unwrap_or_default(), error["message"].as_str().unwrap_or_default())
+}
+
+fn content_type(encoding: Encoding) -> HeaderValue {
+    match encoding {
+        Encoding::Protobuf => HeaderValue::from_static(PROTOBUF),
+        Encoding::Json => JSON,
+    }
+}
