@@ -6,6 +6,7 @@ import { Server, hasStatus } from "./api/server.js"
 import { Latest, detach, isAbort, sleep } from "./lib/tasks.js"
 import { clusterScreen } from "./screens/cluster.js"
 import { compareScreen } from "./screens/compare.js"
+import { conversationScreen } from "./screens/conversation.js"
 import { foldsScreen } from "./screens/folds.js"
 import { streamScreen } from "./screens/stream.js"
 import { streamsScreen } from "./screens/streams.js"
@@ -37,6 +38,7 @@ import {
 const SCREENS = new Map([
   ["", streamsScreen],
   ["stream", streamScreen],
+  ["conversation", conversationScreen],
   ["compare", compareScreen],
   ["folds", foldsScreen],
   ["workers", workersScreen],
@@ -148,7 +150,7 @@ function report(error) {
 function drawShell() {
   const route = parseRoute(location.hash)
   const bucket = route.bucket || "default"
-  const current = route.screen === "stream" ? "" : route.screen
+  const current = /^(stream|conversation)$/.test(route.screen) ? "" : route.screen
   const names = [...new Set([...(buckets ?? []).map((listed) => listed.bucket), bucket])]
   const options = names.map((name) => h("option", { value: name }, name))
   /** @param {{ currentTarget: HTMLSelectElement }} event */

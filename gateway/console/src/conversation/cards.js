@@ -11,6 +11,11 @@ import { content, value } from "./content.js"
 /**
  * @typedef {import("../run/model.js").Item} Item
  * @typedef {import("../run/tree.js").Node} Node
+ * @typedef {object} Viewer What cards need of a player.
+ * @property {{ bucket: string, name: string }} stream
+ * @property {{ run: import("../run/model.js").Run | undefined }} reader
+ * @property {string | undefined} position
+ * @property {(item: Item, mustOpen: boolean) => void} selectItem
  */
 
 /** Messages of these roles are instructions, which are the same in many runs. */
@@ -47,7 +52,7 @@ export class Cards {
   /** @type {Set<string>} */
   #whole = new Set()
 
-  /** @param {import("../stream/player.js").Player} player @param {RegExp | undefined} pattern @param {() => void} redraw */
+  /** @param {Viewer} player @param {RegExp | undefined} pattern @param {() => void} redraw */
   constructor(player, pattern, redraw) {
     this.player = player
     this.pattern = pattern

@@ -69,6 +69,8 @@ export async function relativesOf({ server, bucket, name }, attributes, format, 
   }
   /** @type {[string, string][]} */
   const links = []
+  const [conversation, prefix] = [stringOf(all.get("conversation")), name.slice(0, -id.length)]
+  if (format === "otel" && conversation) links.push(["Whole conversation", link(bucket, "conversation", { id: conversation, prefix })])
   const ignore = (/** @type {unknown} */ error) => (hasStatus(error, 400, 401, 403, 404, 410) ? undefined : Promise.reject(error))
   for (const [label, parent] of Object.entries(parents)) {
     const exists = parent && (await (async () => new Stream(server, bucket, parent).describe(signal))().catch(ignore))

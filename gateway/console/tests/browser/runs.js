@@ -37,6 +37,38 @@ export function runTests(stage) {
     await eventually(async () => assert.ok(before > 1000 && (await top()) === before))
   })
 
+  test("the traces of a conversation are joined, with each message once", async (t) => {
+    const { dev, tab, page } = await stage(t).start()
+    const history = []
+    const turn = async (number, conversation = "chat <1>") => {
+      const say = (role, content) => ({ role, parts: [{ type: "text", content }] })
+      const [input, output] = [[...history, say("user", `question ${number}`)], [say("assistant", `answer ${number}`)]]
+      history.push(input.at(-1), ...output)
+      const all = { "operation.name": "chat", "conversation.id": conversation, system_instructions: "Be brief.", "usage.input_tokens": "7" }
+      Object.assign(all, { "input.messages": JSON.stringify(input), "output.messages": JSON.stringify(output) })
+      const span = {
+        traceId: `${9 - number}`.repeat(32),
+        spanId: "1".repeat(16),
+        name: `turn ${number}`,
+        startTimeUnixNano: `17${number}`.padEnd(19, "0"),
+        attributes: Object.entries(all).map(([key, stringValue]) => ({ key: `gen_ai.${key}`, value: { stringValue } })),
+      }
+      const body = JSON.stringify({ resourceSpans: [{ scopeSpans: [{ spans: [span, span] }] }] })
+      await dev.send("POST", "__ds/otlp/v1/traces", body, { "Content-Type": "application/json" })
+    }
+    await turn(1)
+    await turn(2)
+    await tab.go()
+    await tab.link("turn 2").click()
+    await tab.link("Whole conversation").click()
+    await tab.sees("14 tokens")
+    await turn(3)
+    await turn(4, "another")
+    await tab.sees("answer 3")
+    const expected = [1, 2, 3].flatMap((number) => [`question ${number}`, `answer ${number}`])
+    assert.deepEqual([await page.locator(".turn .prose").allInnerTexts(), await page.locator(".turn").count()], [expected, 7])
+  })
+
   test("one box finds attributes, parts of names, paths and streamed phrases", async (t) => {
     const { dev, tab, page } = await stage(t).start()
     await dev.create("runs/7f3a9c", answer("m", ["See /path/to/", "NOTES.md for the ref", "und period."]), attributes({ user: "ada" }))
