@@ -159,7 +159,7 @@ class FrameworkTest(ServerTest):
     def run_guide(self, name: str, env: dict[str, str] | None = None) -> Server:
         """Runs the `python` blocks of a file in docs/guides as one program, with a new server, which it returns.
 
-        A block must print what the `text output` block after it shows. Blocks in other languages are not run.
+        A block must print what the `text output` block after it shows. Of `sh` blocks, only the variables are exported.
         """
         server, mark = self.own_server(), "-- next block --"
         program, expected = "", []
@@ -167,6 +167,9 @@ class FrameworkTest(ServerTest):
             if language == "python":
                 program += f"{text.replace('http://127.0.0.1:4437', server.url)}\nprint({mark!r})\n"
                 expected.append(mark)
+            elif language == "sh":
+                exported = re.findall(r"^export (\w+)=(\S+)$", text.replace("http://127.0.0.1:4437", server.url), re.MULTILINE)
+                env = {**dict(exported), **(env or {})}
             elif language == "text output":
                 expected[-1:-1] = text.splitlines()
         self.assertGreater(len(set(expected)), 1, "the guide shows no output")
