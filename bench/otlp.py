@@ -73,12 +73,13 @@ def measure(is_otlp: bool, of_trace: int, requests: int) -> tuple[float, float]:
             for number in range(sender, requests, SENDERS):
                 client.send("POST", path, body.replace(MARK, b"%08d" % number), {"Content-Type": "application/x-protobuf"})
 
-        appends: Callable[[], float] = lambda: metric(server.gateway_operations, "ursula_gateway_appends_total")
-        before, began, cpu = appends(), time.perf_counter(), cpu_seconds(server.pid)
+        name, expected = ("otlp_stored", requests * SPANS) if is_otlp else ("appends", requests * SPANS // of_trace)
+        stored: Callable[[], float] = lambda: metric(server.gateway_operations, f"ursula_gateway_{name}_total")
+        before, began, cpu = stored(), time.perf_counter(), cpu_seconds(server.pid)
         with ThreadPoolExecutor(SENDERS) as pool:
             list(pool.map(send, range(SENDERS)))
         seconds, cpu = time.perf_counter() - began, cpu_seconds(server.pid) - cpu
-        if appends() - before != requests * SPANS // of_trace:
+        if stored() - before != expected:
             raise SystemExit("some spans are not stored")
         return requests * SPANS / seconds, cpu * 1e6 / requests / SPANS
 

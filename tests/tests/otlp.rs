@@ -146,6 +146,19 @@ fn a_request_beyond_a_quota_is_stored_whole_and_the_next_one_waits() {
 }
 
 #[test]
+fn a_full_bucket_rejects_only_what_has_no_room_and_keeps_no_empty_run() {
+    let server = Server::dev();
+    server.request("PUT", "/full", &[("Bucket-Max-Bytes", "1000")], "");
+    let export = |spans: Vec<_>| server.request("POST", "/full/__ds/otlp/v1/traces", &[PROTOBUF], request(spans));
+    let large = || (1..20).map(|id| (2, id));
+    assert_eq!(refusal(&export(large().collect())), (429, "quota_exceeded".to_owned()));
+    assert_eq!(get(&server, "/full?list")["streams"], json!([]));
+    let response =
+        ExportTraceServiceResponse::decode(&*export(large().chain([(1, 1)]).collect()).body).expect("a response");
+    assert_eq!(response.partial_success.map(|partial| partial.rejected_spans), Some(19));
+}
+
+#[test]
 fn a_token_needs_create_and_append_for_the_prefix() {
     let folder = tempfile::tempdir().expect("a folder");
     let token = |arguments: &str| {

@@ -17,7 +17,8 @@ use crate::headers::{self, CONTENT_TYPE};
 pub struct StoredBody(Bytes);
 
 impl StoredBody {
-    pub(crate) const EMPTY: StoredBody = StoredBody(Bytes::new());
+    /// No content.
+    pub const EMPTY: StoredBody = StoredBody(Bytes::new());
 
     pub(crate) fn new(content_type: &ContentType, body: Bytes) -> Result<Self, ProtocolError> {
         let stored = if content_type.is_json() { flatten(&body)? } else { body };

@@ -15,7 +15,7 @@ pub use crate::path::Signal;
 use crate::response::JSON;
 use crate::{CreateParts, ProtocolError, body, path};
 pub use decode::Encoding;
-pub use response::{Rejected, is_temporary, refusal};
+pub use response::{Rejected, refusal};
 pub use streams::{Batch, Labels, Trace};
 use streams::{Collected, Destination};
 
@@ -51,7 +51,7 @@ impl OtlpParts {
             _ => return Err(ProtocolError::OtlpContentType),
         };
         if prefix.len() > PREFIX_BYTES_MAX {
-            return Err(ProtocolError::InvalidOtlp("the prefix in the path is longer than 256 bytes".to_owned()));
+            return Err(ProtocolError::InvalidOtlp("the folder in the path is longer than 255 bytes".to_owned()));
         }
         let prefix = if prefix.is_empty() { PREFIX } else { prefix }.to_owned();
         let mut settings = HeaderMap::from_iter([(CONTENT_TYPE, JSON)]);

@@ -75,9 +75,10 @@ pub(super) fn hex(id: &[u8]) -> String {
     id.iter().flat_map(|byte| [byte >> 4, byte & 15]).filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
 }
 
-/// To a microsecond.
+/// To a microsecond; 0 without a start.
 pub(super) fn duration_ms(span: &Span) -> f64 {
-    (span.end_time_unix_nano.saturating_sub(span.start_time_unix_nano) / 1000) as f64 / 1000.0
+    let end = if span.start_time_unix_nano == 0 { 0 } else { span.end_time_unix_nano };
+    (end.saturating_sub(span.start_time_unix_nano) / 1000) as f64 / 1000.0
 }
 
 /// Writes each value with a comma after it.

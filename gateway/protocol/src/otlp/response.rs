@@ -1,7 +1,7 @@
 //! The responses of OTLP, which have the encoding of their requests.
 
 use bytes::Bytes;
-use http::{HeaderValue, Response, StatusCode};
+use http::{HeaderValue, Response};
 use opentelemetry_proto::tonic::collector::trace::v1::{ExportTracePartialSuccess, ExportTraceServiceResponse};
 use prost::Message;
 use serde_json::{Value, json};
@@ -68,11 +68,6 @@ impl Rejected {
         response.headers_mut().insert(CONTENT_TYPE, content_type(encoding));
         response
     }
-}
-
-/// Whether an exporter should send its request again after this status of an append.
-pub fn is_temporary(status: StatusCode) -> bool {
-    status::is_own_failure(status) || status::is_throttled(status)
 }
 
 /// `google.rpc.Status`, of which OTLP uses only the message.

@@ -246,7 +246,8 @@ proptest! {
             name: names[rank].to_owned(),
             parent_span_id: if rank == 2 { vec![] } else { vec![1; 8] },
             flags: if rank == 1 { 0x300 } else { 0x100 },
-            end_time_unix_nano: rank as u64 * 1_000_000,
+            start_time_unix_nano: 1,
+            end_time_unix_nano: 1 + rank as u64 * 1_000_000,
             status: failures[rank].then(|| Status { code: 2, message: names[rank].to_owned() }),
             ..span(if rank == 0 { vec![text("gen_ai.conversation.id", "c"), text("gen_ai.request.model", "m")] } else { vec![] })
         };

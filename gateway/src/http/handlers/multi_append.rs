@@ -13,7 +13,9 @@ use tokio::time::{Instant, timeout};
 use ursula_common::verb::Reply;
 use ursula_common::{Error, Offset};
 use ursula_protocol::multi_append::{Line, MultiAppendParts, Outcome, Results};
-use ursula_protocol::{self as protocol, AppendOp, CreateParts, ErrorCode, ProtocolError, Request, respond};
+use ursula_protocol::{
+    self as protocol, AppendOp, CreateParts, ErrorCode, ProtocolError, Request, StoredBody, respond,
+};
 use ursula_tokens::Permission;
 
 use super::answer::{Answer, HandlerError};
@@ -97,7 +99,7 @@ impl Shared<'_> {
     pub(super) async fn apply(&self, Line { append, data, create, .. }: Line) -> Finished {
         let is_created = match create {
             None => false,
-            Some(create) => match Box::pin(self.create(*create)).await {
+            Some(create) => match Box::pin(self.create(*create, StoredBody::EMPTY)).await {
                 Ok(is_created) => is_created,
                 Err(refusal) => return (refusal, false),
             },
@@ -111,10 +113,11 @@ impl Shared<'_> {
         (outcome, is_created)
     }
 
-    /// Returns whether the stream is new. One that exists stays as it is, whatever its settings.
-    async fn create(&self, parts: CreateParts) -> Result<bool, Outcome> {
+    /// Returns whether the stream is new. One that exists stays as it is, whatever its settings, and does not get the body.
+    pub(super) async fn create(&self, parts: CreateParts, body: StoredBody) -> Result<bool, Outcome> {
         let (line, gateway) = (self.audit_line(&Request::Create(parts.clone())), self.gateway.clone());
-        let created = async move { create(&gateway, parts).await.unwrap_or_else(|HandlerError(refusal)| refusal) };
+        let created =
+            async move { create(&gateway, parts, body).await.unwrap_or_else(|HandlerError(refusal)| refusal) };
         let response = self.gateway.audit.record(line, created).await;
         let exists = ErrorCode(Error::StreamExists { tail: Offset::ZERO, closed: false }.code());
         match response.status().is_success() || response.extensions().get() == Some(&exists) {
@@ -165,11 +168,10 @@ impl Shared<'_> {
     }
 }
 
-async fn create(gateway: &App, mut parts: CreateParts) -> Answer {
+async fn create(gateway: &App, mut parts: CreateParts, body: StoredBody) -> Answer {
     parts.check_lifetime(gateway.clock.now())?;
-    let stored = parts.store(Bytes::new())?;
     streams::prepare_creation(gateway, &mut parts).await?;
-    match gateway.cluster.submit(&parts.into_op(stored)).await? {
+    match gateway.cluster.submit(&parts.into_op(body)).await? {
         Reply::Created(created) => Ok(respond::created(&created, None)),
         _ => Err(HandlerError::unexpected_reply()),
     }

@@ -1,4 +1,4 @@
-//! The handler of OTLP. Each trace of a request is a line of an append to many streams.
+//! The handler of OTLP. Each trace of a request has the permissions and the audit of a line in an append to many streams.
 
 use std::sync::Arc;
 
@@ -10,8 +10,9 @@ use http::request::Parts;
 use tokio::time::Instant;
 use ursula_common::Error;
 use ursula_common::limits::{LINE_BYTES_MAX, LINES_MAX};
-use ursula_protocol::multi_append::Outcome;
-use ursula_protocol::otlp::{self, Batch, Encoding, Labels, OtlpParts, Trace};
+use ursula_protocol::is_own_failure;
+use ursula_protocol::multi_append::{Line, Outcome};
+use ursula_protocol::otlp::{self, Batch, Encoding, OtlpParts, Trace};
 
 use super::answer::{Answer, HandlerError};
 use super::multi_append::Shared;
@@ -53,54 +54,68 @@ pub(super) async fn serve(gateway: &Arc<App>, parts: OtlpParts, caller: &Caller,
         stored += count;
         let Some((missing, response)) = failure else { continue };
         rejected.add_refused(missing, name.as_str(), &response);
-        if refusal.as_ref().is_none_or(|first| !otlp::is_temporary(first.status())) {
+        if refusal.as_ref().is_none_or(|first| !is_own_failure(first.status())) {
             refusal = Some(response);
         }
     }
     gateway.metrics.otlp_stored.increment(stored);
-    if refusal.as_ref().is_none_or(|refusal| !otlp::is_temporary(refusal.status())) {
+    if refusal.as_ref().is_none_or(|refusal| !is_own_failure(refusal.status())) {
         gateway.metrics.otlp_rejected.increment(rejected.count);
     }
     match refusal {
-        Some(refusal) if stored == 0 || otlp::is_temporary(refusal.status()) => Err(HandlerError(refusal)),
+        Some(refusal) if stored == 0 || is_own_failure(refusal.status()) => Err(HandlerError(refusal)),
         None if stored == 0 && rejected.count > 0 => Err(rejected.into_error().into()),
         _ => Ok(rejected.into_response(parts.encoding, parts.signal)),
     }
 }
 
 async fn store(shared: &Shared<'_>, Trace { lines, labels }: Trace) -> Stored {
-    let (mut stored, mut is_new) = (Stored::default(), false);
-    let total: u64 = lines.iter().map(|(_, count)| count).sum();
-    for (line, count) in lines {
-        let since = Instant::now();
-        let (outcome, is_created) = match shared.permit(&line) {
-            Ok(()) => shared.apply(line).await,
-            Err(refusal) => (Outcome::Answered(Box::new(HandlerError::from(refusal).0)), false),
+    let (total, mut count) = (lines.iter().map(|(_, count)| count).sum::<u64>(), 0);
+    let storing = async {
+        lines.iter().try_for_each(|(line, _)| shared.permit(line))?;
+        let mut present = match shared.gateway.cluster.describe(&labels.key).await {
+            Err(Error::StreamNotFound) => None,
+            found => Some(found?.attributes.unwrap_or_default()),
         };
-        shared.gateway.metrics.answered(Operation::Append, outcome.status(), since.elapsed());
-        is_new |= is_created;
-        if let Outcome::Answered(response) = outcome {
-            return Stored { failure: Some((total - stored.count, *response)), ..stored };
+        let mut is_new = false;
+        for (line, events) in lines {
+            is_new |= append(shared, line, present.is_some()).await?;
+            count += events;
         }
-        stored.count += count;
-    }
-    if !is_new && let Err(HandlerError(response)) = label(shared.gateway, &labels).await {
-        // The events are stored, also if the attributes have no room. Otherwise the next attempt corrects them.
-        stored.failure = otlp::is_temporary(response.status()).then_some((0, response));
-    }
-    stored
+        for _ in 0..PATCH_ATTEMPTS_MAX {
+            let attributes = match present.take() {
+                _ if is_new => return Ok(()),
+                Some(attributes) => attributes,
+                None => shared.gateway.cluster.describe(&labels.key).await?.attributes.unwrap_or_default(),
+            };
+            let Some(patch) = labels.patch(&attributes) else { return Ok(()) };
+            match shared.gateway.cluster.submit(&patch).await {
+                Err(Error::AttributesMismatch) => {}
+                result => return Ok(result.map(drop)?),
+            }
+        }
+        Err(HandlerError::from(Error::Overloaded))
+    };
+    let refusal = storing.await.err().map(|HandlerError(response)| response);
+    // If only the attributes have no room, the events are stored all the same.
+    let failure = refusal.filter(|refusal| count < total || is_own_failure(refusal.status()));
+    Stored { count, failure: failure.map(|refusal| (total - count, refusal)) }
 }
 
-async fn label(gateway: &App, labels: &Labels) -> Result<(), HandlerError> {
-    for _ in 0..PATCH_ATTEMPTS_MAX {
-        let present = gateway.cluster.describe(&labels.key).await?.attributes.unwrap_or_default();
-        let Some(patch) = labels.patch(&present) else { return Ok(()) };
-        match gateway.cluster.submit(&patch).await {
-            Err(Error::AttributesMismatch) => {}
-            result => return Ok(result.map(drop)?),
-        }
-    }
-    Err(Error::Overloaded.into())
+/// A new stream is created with its events, so a refusal leaves no empty run behind. Returns whether the stream is new.
+async fn append(shared: &Shared<'_>, mut line: Line, exists: bool) -> Result<bool, HandlerError> {
+    let since = Instant::now();
+    let created = match line.create.take().filter(|_| !exists) {
+        Some(create) => shared.create(*create, line.data.clone()).await,
+        None => Ok(false),
+    };
+    let outcome = match created {
+        Ok(true) => return Ok(true),
+        Ok(false) => shared.apply(line).await.0,
+        Err(refusal) => refusal,
+    };
+    shared.gateway.metrics.answered(Operation::Append, outcome.status(), since.elapsed());
+    if let Outcome::Answered(response) = outcome { Err(HandlerError(*response)) } else { Ok(false) }
 }
 
 /// Gives an error the form of OTLP, wherever it arose.
