@@ -167,3 +167,30 @@ test("half a line at the end of a transcript is kept as text", () => {
   const [{ events }] = transcriptsIn('{"role":"user","content":"Hi"}\n{"role":"assistant","cont\n')
   assert.deepEqual(JSON.parse(events[1]), { type: "cut-off line", text: '{"role":"assistant","cont' })
 })
+
+test("a call that runs within the span of its model is shown once, with the cause of its failure first", () => {
+  const span = (id, start, end, attributes, rest) =>
+    JSON.stringify({
+      trace_id: "a",
+      span_id: id,
+      name: id,
+      start_time_unix_nano: start * 1e6,
+      end_time_unix_nano: end * 1e6,
+      attributes,
+      ...rest,
+    })
+  const output = [{ role: "assistant", parts: [{ type: "tool_call", id: "1", name: "find", arguments: {} }] }]
+  const exception = {
+    "exception.type": "KeyError",
+    "exception.message": "seat",
+    "exception.stacktrace": "Traceback (most recent call last)",
+  }
+  const tool = { "gen_ai.operation.name": "execute_tool", "gen_ai.tool.name": "find", "gen_ai.tool.call.id": "1" }
+  const events = [
+    span("tool", 20, 30, tool, { status: { code: "error" }, events: [{ name: "exception", attributes: exception }] }),
+    span("model", 10, 40, { "gen_ai.operation.name": "chat", "gen_ai.output.messages": JSON.stringify(output) }),
+  ]
+  const { items } = runOf(events.map((text, at) => ({ kind: "json", text, offset: `${at}`, next: `${at}+` })))
+  const calls = items.filter(({ kind }) => kind === "tool").map(({ title, parts }) => [title, parts[0].text.split("\n")[0]])
+  assert.deepEqual(calls, [["find", "KeyError: seat"]])
+})

@@ -132,6 +132,7 @@ export class Cards {
     const build = () => {
       const look = { isRaw, isWhole, isGrowing: isRunning, pattern, showWhole }
       const tookMs = (endedAt ?? 0) - (startedAt ?? 0)
+      const steps = node.owned.filter((one) => one.item.kind !== "span").length
       const label = h("bdi", { class: "turn-title" }, kind === "reasoning" ? kind : oneLine(title, 80))
       const gist = this.canFold(item) && !isOpen && span("gist", gistOf(item))
       const main = this.canFold(item)
@@ -141,8 +142,8 @@ export class Cards {
         "turn-head",
         main,
         item.removedAt && kind !== "note" && badge("plain", "removed later"),
-        node.owned.length > 0 && badge("plain", `sub-agent: ${count(node.owned.length, "step")}`),
-        node.owned.length > 0 && node.failures > 0 && badge("bad", `${node.failures} failed`),
+        steps > 0 && badge("plain", `sub-agent: ${count(steps, "step")}`),
+        steps > 0 && node.failures > 0 && badge("bad", `${node.failures} failed`),
         item.link &&
           h("a", { href: streamLink({ bucket: player.stream.bucket, name: `${player.stream.name}/${item.link}` }) }, "Sub-agent"),
         span(

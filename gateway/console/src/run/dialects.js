@@ -11,6 +11,7 @@ import { Run, textOf } from "./model.js"
  * @typedef {import("./model.js").Json} Json
  */
 
+const EARLY_MAX = 1000
 const MESSAGE_EVENT = /^gen_ai\.(\w+)\.message$|^gen_ai\.choice$/
 
 /** @param {Span} span */
@@ -23,7 +24,9 @@ export const isModel = (span) =>
 /** @param {Span} span */
 export function toolNameOf({ attributes: all, name }) {
   const isTool = all["gen_ai.operation.name"] === "execute_tool" || all["openinference.span.kind"] === "TOOL"
-  return isTool ? text(all["gen_ai.tool.name"] ?? all["tool.name"]) || name : ""
+  const tool = isTool ? text(all["gen_ai.tool.name"] ?? all["tool.name"]) || name : ""
+  // Google ADK adds a span that repeats the results of parallel calls.
+  return tool === "(merged tools)" ? "" : tool
 }
 
 /** The objects in attributes such as `PREFIX.0.message.role`. @param {Json} attributes @param {string} prefix @returns {Json[]} */
@@ -59,6 +62,8 @@ export class Dialects {
   #logs = new Map()
   /** @type {Map<string, Span>} */
   #answers = new Map()
+  /** Calls that have run before the span of their model has ended, as in Google ADK. @type {Set<Item>} */
+  #early = new Set()
   #run
 
   /** @param {Run} run @param {Span[]} spans */
@@ -106,22 +111,37 @@ export class Dialects {
     const prompt = all.user_prompt ?? (span.name === "user_prompt" ? all.prompt : undefined)
     // Claude tells the prompt in a span, and again in a log record of that span.
     if (prompt && this.#isNew(`${"body" in span ? span.parentId : span.id} ${prompt}`)) run.add("message", "user", text(prompt))
-    if (span.name === "assistant_response") run.add("message", "assistant", text(all.response))
+    const isAside = all.query_source === "generate_session_title"
+    if (span.name === "assistant_response") run.add(isAside ? "note" : "message", isAside ? "title" : "assistant", text(all.response))
     if (span.name === "tool_result") Object.assign(run.find("tool", text(all.tool_use_id)) ?? {}, { input: text(all.tool_input) })
     if (isCall) this.#addInput(this.#messages(span)[0].map(usual))
     if (!name) return undefined
     const told = (/** @type {string} */ name) => span.events.find((event) => event.name === name)?.attributes
     const id = text(all["gen_ai.tool.call.id"] ?? all["tool.id"])
     const input = all["gen_ai.tool.call.arguments"] ?? all["input.value"] ?? all["gen_ai.prompt"] ?? told("gen_ai.tool.message")?.content
-    const call = run.waiting(id || "-") ?? run.waiting("", name) ?? run.call(id, name, text(input))
+    const announced = run.waiting(id || "-") ?? run.waiting("", name)
+    const call = announced ?? run.call(id, name, text(input))
+    if (!announced && this.#early.size < EARLY_MAX) this.#early.add(call)
+    const printed = told("tool.output")
     const output =
-      all["gen_ai.tool.call.result"] ?? all["output.value"] ?? all["gen_ai.completion"] ?? decoded(told("gen_ai.choice")?.message)
+      all["gen_ai.tool.call.result"] ??
+      all["output.value"] ??
+      all["gen_ai.completion"] ??
+      decoded(told("gen_ai.choice")?.message) ??
+      printed?.content ??
+      printed?.output
     const message = usual(decoded(output)?.output ?? decoded(output))
     const isFailed = span.error !== undefined || all.success === false || all["gen_ai.tool.status"] === "error" || undefined
     return addResult(
       run,
       call.id,
-      message?.role === "tool" ? message.content : typeof output === "string" && isJson(output) ? plain(output) : output,
+      isFailed && output === "{}"
+        ? undefined
+        : message?.role === "tool"
+          ? message.content
+          : typeof output === "string" && isJson(output)
+            ? plain(output)
+            : output,
       isFailed,
       name,
     )
@@ -136,6 +156,7 @@ export class Dialects {
       const messages = this.#messages(span)[1].map((message) => ({ ...usual(message), usage_metadata: undefined }))
       const first = this.#firstWith(messages, span)
       for (const message of first === span ? messages : []) addMessage(run, message)
+      for (const added of run.items.slice(count)) this.#dropIfEarly(added)
       const input = all["gen_ai.usage.input_tokens"] ?? all["gen_ai.usage.prompt_tokens"] ?? all["llm.token_count.prompt"]
       const output = all["gen_ai.usage.output_tokens"] ?? all["gen_ai.usage.completion_tokens"] ?? all["llm.token_count.completion"]
       const usage = { input, output, cost: all["llm.cost.total"] ?? all["operation.cost"] ?? all.cost_usd }
@@ -147,6 +168,17 @@ export class Dialects {
       )
     }
     for (const added of run.items.slice(count)) this.#seen.add(`${added.title} ${textOf(added)}`)
+  }
+
+  /** @param {Item} added */
+  #dropIfEarly(added) {
+    const { items } = this.#run
+    // Their ids can differ. A call that is dropped wrongly comes back with the span of its tool.
+    const early = added.kind === "tool" && [...this.#early].find(({ title }) => title === added.title)
+    if (!early) return
+    this.#early.delete(early)
+    this.#run.result(added.id ?? "", [], false, added.title)
+    items.splice(items.lastIndexOf(added), 1)
   }
 
   /** Two libraries can report one call, each with a span around it. Returns the inner one. @param {Json[]} answer @param {Span} span */

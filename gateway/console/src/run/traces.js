@@ -149,7 +149,10 @@ export function arrange(run) {
 function itemOf(run, span, isInnermost) {
   const { name, end, attributes, events, error, body } = span
   const exception = events.find((event) => event.name === "exception")?.attributes
-  const item = run.add("span", name, text(body ?? exception?.["exception.stacktrace"] ?? error) || [])
+  const [type, message, trace = ""] = ["type", "message", "stacktrace"].map((part) => text(exception?.[`exception.${part}`]))
+  // Python names the cause at the end of a long traceback.
+  const failure = trace.startsWith("Traceback") ? `${type}: ${message}\n\n${trace}` : trace || error || message
+  const item = run.add("span", name, text(body ?? failure) || [])
   const isAgent = attributes["gen_ai.operation.name"] === "invoke_agent"
   const isFailed = error !== undefined && (isInnermost || !!toolNameOf(span))
   const details = events.length > 0 ? { ...attributes, events } : attributes

@@ -193,6 +193,7 @@ export function streamScreen(context) {
     redraw()
     details.snapshots = log.info?.snapshotOffset ? await stream.snapshots(signal) : []
     details.isSourceGone = !!log.info && (await isSourceGone(server, log.info, signal))
+    reader.update(player.at)
     while (reader.isBusy) await sleep(20, signal)
     if (reader.agent && relativesAt !== reader.range.end) {
       details.relatives = await relativesOf(stream, details.attributes, reader.agent.format, signal)

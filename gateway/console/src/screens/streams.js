@@ -199,7 +199,7 @@ function row({ server, route: { bucket } }, { name, type, bytes, isClosed, isFor
       error && h("bdi", { class: "subtitle" }, oneLine(plain(error), 70)),
     ],
     attributeChips(attributes, (key, value) => linkTo(condition([key], value)), 3, COLUMNS),
-    span("figure", tookMs >= 50 && lasted(tookMs)),
+    span("figure", tookMs >= (all.has("duration_ms") ? 1 : 50) && lasted(tookMs)),
     span("figure", tokens > 0 && number(tokens)),
     span("figure", size(bytes)),
     h("span", { class: "figure", title: dateTime(appendedAt) }, silentMs < ACTIVE_MS ? "just now" : `${duration(silentMs)} ago`),
