@@ -80,7 +80,7 @@ resource "aws_lb" "this" {
   load_balancer_type = "application"
   subnets            = aws_subnet.public[*].id
   security_groups    = [aws_security_group.balancer.id]
-  # docs/aws.md explains the timeouts.
+  # docs/reference/deployments.md explains the timeouts.
   idle_timeout               = 60
   enable_http2               = true
   drop_invalid_header_fields = false

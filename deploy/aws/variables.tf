@@ -149,7 +149,7 @@ variable "public_url" {
 }
 
 variable "monitoring" {
-  description = "Networks that may reach /metrics of gateways and storage nodes, which also needs a secret: see docs/aws.md."
+  description = "Networks that may reach /metrics of gateways and storage nodes, which also needs a secret: see docs/reference/deployments.md."
   type        = list(string)
   default     = []
 }

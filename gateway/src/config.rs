@@ -165,7 +165,7 @@ cluster_settings! {
     }
 
     "Scans" {
-        /// Stored bytes that one request with a [filter](api.md#filters) scans before it says where to continue.
+        /// Stored bytes that one request with a [filter](reference/reads.md#filters) scans before it says where to continue.
         scan_bytes_max: usize = 64 << 20;
         /// The same in time, also for a list with details.
         scan_timeout_ms: u64 = 5000;

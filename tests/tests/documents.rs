@@ -6,7 +6,8 @@
 //! - An `http` block after a `sh` block is the last response of `curl -i`. Left out are only the headers that every response
 //!   has, and what `...` stands for.
 //! - A `python run` block must succeed, with the client library of this tree.
-//! - Each line of a `text output` block must be part of the output of its section; `...` stands for other lines.
+//! - A `text output` block is the whole output of the block before it; `...` stands for any text. In a section with a command that
+//!   stays, each of its lines must be a line of the output of that section.
 //!
 //! The programs are on `PATH`. Commands run in the root of the tree, or in an empty folder if they create files.
 //!
@@ -29,11 +30,18 @@ const NOT_RUN: [(&str, &str, &str); 3] = [
     ("tests/js/README.md", "npm ci", "run by the test of the official suites"),
 ];
 /// Documents whose commands create files.
-const IN_AN_EMPTY_FOLDER: [&str; 3] = ["docs/cluster.md", "docs/object-store.md", "docs/security.md"];
+const IN_AN_EMPTY_FOLDER: [&str; 6] = [
+    "docs/cluster.md",
+    "docs/export.md",
+    "docs/object-store.md",
+    "docs/security.md",
+    "docs/reference/cluster.md",
+    "docs/reference/security.md",
+];
 /// Other languages of blocks. A command in an unknown language would not be run.
 /// The tests of the client libraries run programs.
-const LANGUAGES: [&str; 7] = ["", "js", "json", "python", "rust", "text", "toml"];
-const FOLDERS: [&str; 6] = ["", "docs", "docs/adr", "docs/formats", "bench", "tests/js"];
+const LANGUAGES: [&str; 8] = ["", "html", "js", "json", "python", "rust", "text", "toml"];
+const FOLDERS: [&str; 7] = ["", "docs", "docs/adr", "docs/formats", "docs/reference", "bench", "tests/js"];
 /// Headers that `http` blocks leave out.
 const HEADERS_OF_EVERY_RESPONSE: [&str; 7] = [
     "access-control-allow-origin",
@@ -119,7 +127,10 @@ impl Shell {
         let address = format!("127.{}.{b}.{}", a.saturating_add(100), c.max(1));
         let ursula = program("ursula");
         let programs = ursula.parent().expect("a folder").to_str().expect("a path of text").to_owned();
-        Shell { address, programs, folder: tempfile::tempdir().expect("a folder"), directory: root().to_owned() }
+        let folder = tempfile::tempdir().expect("a folder");
+        // As on a terminal.
+        fs::write(folder.path().join(".curlrc"), "no-progress-meter").expect("a file");
+        Shell { address, programs, folder, directory: root().to_owned() }
     }
 
     fn in_an_empty_folder() -> Shell {
@@ -148,6 +159,7 @@ impl Shell {
             .env("PYTHONDONTWRITEBYTECODE", "1")
             .env("NO_COLOR", "1")
             .env("TMPDIR", self.folder.path())
+            .env("CURL_HOME", self.folder.path())
             .env("URSULA_URL", format!("http://{}", at(4437)))
             .env("URSULA_GATEWAY_LISTEN", at(4437))
             .env("URSULA_GATEWAY_OPERATIONS_LISTEN", at(4436))
@@ -171,28 +183,34 @@ impl Shell {
     /// Returns the commands that keep running.
     fn run_section(&self, document: &Path, blocks: &[Block]) -> Vec<Process> {
         let mut terminals: Vec<Process> = Vec::new();
-        let mut output = String::new();
-        let mut last_response = String::new();
+        let mut outputs: Vec<String> = Vec::new();
         let mut blocks = blocks.iter().filter(|block| should_run(document, block)).peekable();
         while let Some(block) = blocks.next() {
             let text = self.localize(&block.text);
             match block.language.as_str() {
                 "sh" => {
                     let shows_response = blocks.peek().is_some_and(|next| next.language == "http");
-                    last_response = self.run(block, &text, shows_response);
-                    output.push_str(&last_response);
+                    outputs.push(self.run(block, &text, shows_response));
                 }
                 "python run" => {
                     let script = format!("PYTHONPATH=clients/python python3 <<'END'\n{text}END");
-                    output.push_str(&self.run(block, &script, false));
+                    outputs.push(self.run(block, &script, false));
                 }
                 "sh stays" => terminals.push(Process::spawn(&block.place, self.command(&format!("exec {text}")))),
-                "http" => assert_response(&block.place, &text, &last_response),
+                "http" => assert_response(&block.place, &text, outputs.last().expect("a command")),
+                "text output" if terminals.is_empty() => {
+                    let actual = outputs.last().expect("a command").trim_end();
+                    assert!(
+                        matches(text.trim_end(), actual),
+                        "{} shows\n{text}but the output is\n{actual}",
+                        block.place
+                    );
+                }
                 "text output" => {
                     for line in text.lines().map(str::trim).filter(|line| !matches!(*line, "" | "...")) {
                         eventually(&format!("{line:?} of {}", block.place), || {
-                            let outputs = terminals.iter().map(Process::output);
-                            outputs.chain([output.clone()]).any(|output| output.contains(line)).then_some(())
+                            let mut all = terminals.iter().map(Process::output).chain(outputs.clone());
+                            all.any(|output| output.lines().any(|actual| matches(line, actual.trim()))).then_some(())
                         });
                     }
                 }
@@ -204,8 +222,8 @@ impl Shell {
 
     /// Runs a block to its end, and returns its output.
     fn run(&self, block: &Block, script: &str, may_be_refused: bool) -> String {
-        let output = self.command(script).output().expect("bash runs");
-        let text = String::from_utf8_lossy(&[&output.stderr[..], &output.stdout[..]].concat()).into_owned();
+        let output = self.command(&format!("exec 2>&1\n{script}")).output().expect("bash runs");
+        let text = String::from_utf8_lossy(&output.stdout).into_owned();
         assert!(output.status.success(), "{} fails: {}\n{text}", block.place, output.status);
         // curl succeeds whatever the server answers.
         let was_refused =

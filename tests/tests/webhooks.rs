@@ -94,7 +94,7 @@ impl Hook {
         serde_json::from_slice(&self.body).expect("JSON")
     }
 
-    /// Verifies the signature with the key set of the server, as docs/subscriptions.md says.
+    /// Verifies the signature with the key set of the server, as docs/reference/subscriptions.md says.
     fn verify(&self, server: &Server) {
         let fields: Vec<&str> = self.signature.split([',', '=']).collect();
         let ["t", time, "kid", id, "ed25519", signature] = fields[..] else { panic!("{}", self.signature) };

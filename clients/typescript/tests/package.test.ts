@@ -41,13 +41,13 @@ suite("package", () => {
     assert.equal(JSON.parse(readFileSync(join(folder, "package.json"), "utf8")).dependencies, undefined)
   })
 
-  test("the guide of each module for a framework has all its names, and no other entry imports a framework", () => {
+  test("the reference of each module for a framework has all its names, and no other entry imports a framework", () => {
     for (const [entry, guide] of [["ag-ui", "ag-ui"], ["ai-sdk", "ai-sdk"], ["claude", "claude-agent-sdk"]]) {
       const source = readFileSync(join(folder, `src/${entry}.ts`), "utf8")
       const exports = source.matchAll(/^export (?:(?:type )?\{([^}]*)\}|(?:async )?\w+ (\w+))/gm)
       const names = Array.from(exports, ([, list, name]) => (list ?? name)?.match(/\w+/g) ?? []).flat()
       assert.ok(names.length > 0, `${entry} exports something`)
-      const text = readFileSync(join(folder, `../../docs/guides/${guide}.md`), "utf8")
+      const text = readFileSync(join(folder, `../../docs/reference/${guide}.md`), "utf8")
       const documented = new Set(text.match(/`[^`\n]+`/g)?.flatMap((code) => code.split(/\W+/)))
       assert.deepEqual(names.filter((name) => !documented.has(name)), [], `names that ${guide}.md lacks`)
     }

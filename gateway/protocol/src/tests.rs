@@ -90,7 +90,11 @@ fn lower(names: &[&str]) -> BTreeSet<String> {
 
 #[test]
 fn the_reference_lists_every_route_header_parameter_and_event() {
-    let reference = include_str!("../../../docs/api.md");
+    let index = include_str!("../../../docs/api.md");
+    let pages: BTreeSet<&str> =
+        index.split("](reference/").skip(1).filter_map(|link| link.split([')', '#']).next()).collect();
+    let read = |page| std::fs::read_to_string(format!("{}/../../docs/reference/{page}", env!("CARGO_MANIFEST_DIR")));
+    let reference = &pages.into_iter().fold(index.to_owned(), |all, page| all + "\n" + &read(page).expect("a page"));
     assert_eq!(names_in_tables(reference, "request header"), lower(headers::REQUEST));
     assert_eq!(names_in_tables(reference, "response header"), lower(headers::RESPONSE));
     assert_eq!(names_in_tables(reference, "parameter"), lower(&PARAMETERS));

@@ -1,4 +1,4 @@
-//! Decisions about a subscription. The rules are those of the protocol; the table in `docs/subscriptions.md` lists them.
+//! Decisions about a subscription. The rules are those of the protocol; the table in `docs/reference/subscriptions.md` lists them.
 
 mod cleanup;
 mod streams;

@@ -219,7 +219,7 @@ impl Peers {
                 return Err(io::Error::other(format!(
                     "the data directory {} is an outdated copy ({doubt}). The replica recovers as soon as a majority of \
                      the others has a leader: start the other nodes. If they cannot be started, see \"Outdated copies\" in \
-                     docs/cluster.md",
+                     docs/reference/cluster.md",
                     detector.dir.name()
                 )));
             };

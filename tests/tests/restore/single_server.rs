@@ -11,7 +11,7 @@ use ursula_tests::{Response, blocks, program};
 
 use super::*;
 
-const PAGE: &str = "docs/object-store.md";
+const PAGE: &str = "docs/moving.md";
 /// The streams that random requests change.
 const RANDOM: usize = 12;
 const RUN: &str = "/v1/stream/run/1";

@@ -24,9 +24,10 @@ fn links(text: &str) -> Vec<&str> {
     targets.map(|(target, _)| target).filter(|target| !target.contains("://")).collect()
 }
 
-/// The anchors that GitHub gives to the headings.
+/// The anchors that GitHub gives to the headings, and those that a page names itself.
 fn anchors(text: &str) -> BTreeSet<String> {
-    let mut found = BTreeSet::new();
+    let named = prose(text).flat_map(|line| line.split("<a id=\"").skip(1)).filter_map(|rest| rest.split_once('"'));
+    let mut found: BTreeSet<String> = named.map(|(id, _)| id.to_owned()).collect();
     for heading in prose(text).filter(|line| line.starts_with('#')) {
         let title = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
         let first: String = title.chars().filter(|&c| c.is_alphanumeric() || matches!(c, '-' | '_')).collect();
@@ -104,6 +105,17 @@ fn pages_that_other_files_name_exist() {
     }
     assert_none("missing pages or headings", &wrong);
     assert!(count > 100, "files name pages: {count}");
+}
+
+/// Programs of earlier releases print these.
+#[test]
+fn links_of_released_programs_still_work() {
+    let printed = "api.md#filters cluster.md#creating-a-cluster cluster.md#number-of-groups cluster.md#zones \
+                   security.md#tenants security.md#tokens subscriptions.md#webhooks upgrades.md#feature-level";
+    for target in printed.split(' ') {
+        let (file, anchor) = resolve(Path::new(INDEX), target);
+        assert!(exists(&file, anchor), "{target}");
+    }
 }
 
 /// A folder with a `README.md` lists its own pages, and the index names that list.

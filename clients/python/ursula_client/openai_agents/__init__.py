@@ -1,4 +1,4 @@
-"""Sessions and traces of the OpenAI Agents SDK in Ursula. docs/guides/openai-agents.md is the reference."""
+"""Sessions and traces of the OpenAI Agents SDK in Ursula. See docs/guides/openai-agents.md."""
 
 from importlib.util import find_spec
 

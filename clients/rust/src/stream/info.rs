@@ -64,7 +64,7 @@ impl Properties {
         request::is(&self.0, "stream-closed")
     }
 
-    /// Any header of the response; docs/api.md lists them.
+    /// Any header of the response; docs/reference/requests.md lists them.
     pub fn header(&self, name: &str) -> Option<&str> {
         request::text(&self.0, name)
     }
