@@ -49,7 +49,7 @@ def request(of_trace: int) -> bytes:
 def as_lines(client: Client, body: bytes) -> bytes:
     """The events and attributes that the server makes of a request."""
     client.send("POST", "/default/__ds/otlp/sample/v1/traces", body, {"Content-Type": "application/x-protobuf"})
-    lines = []
+    lines: list[str] = []
     for stream in json.loads(client.send("GET", "/default?list&order=recent&prefix=sample/").body)["streams"]:
         data = json.loads(client.send("GET", f"/default/{stream['name']}").body)
         line = {"stream": f"lines/{MARK.decode()}{len(lines)}", "data": data, "create": {"attributes": stream["attributes"]}}

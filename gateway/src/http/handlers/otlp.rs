@@ -26,7 +26,6 @@ use crate::http::requests::Operation;
 const PATCH_ATTEMPTS_MAX: usize = 8;
 
 /// What became of the events of one stream.
-#[derive(Default)]
 struct Stored {
     count: u64,
     /// The number of the events that are missing, and why.
