@@ -46,6 +46,9 @@ pub(super) struct CopyDetector {
     /// Ends the process when set.
     end: watch::Sender<bool>,
     acceptance: watch::Sender<Acceptance>,
+    /// Held from a comparison to the reaction. Otherwise the next comparison could let replicas start in between, and the
+    /// process would end for no reason.
+    merges: Mutex<()>,
     /// Whether this detection has ended the process.
     has_ended: AtomicBool,
     /// Until then replicas wait for another node to accept this one.
@@ -85,6 +88,7 @@ impl Peers {
             dir,
             end,
             acceptance,
+            merges: Mutex::default(),
             has_ended: AtomicBool::new(false),
             accept_deadline,
             has_replicas,
@@ -177,12 +181,17 @@ impl Peers {
     /// Merges reported starts. If the directory of the other node is an outdated copy, returns the start that it
     /// lacks.
     async fn merge_starts(&self, node: NodeId, directory: u64, reported: Starts) -> Option<Start> {
+        let (dir, peers) = (&self.0.starts.get()?.dir, self.clone());
+        dir.blocking(move || Ok(peers.compare_and_react(node, directory, &reported))).await.ok()?
+    }
+
+    /// The reaction belongs to the blocking call, because the task that waits for it may be late or cancelled.
+    fn compare_and_react(&self, node: NodeId, directory: u64, reported: &Starts) -> Option<Start> {
         let detector = self.0.starts.get()?;
-        let dir = detector.dir.clone();
+        let _one = detector.merges.lock();
         let members = self.read().peers.values().map(|peer| peer.address.incarnation()).collect();
-        let comparison =
-            dir.clone().blocking(move || Ok(dir.compare_starts(directory, &reported, &members, random()))).await;
-        let StartComparison { forgotten, forgotten_there } = comparison.unwrap_or_default();
+        let StartComparison { forgotten, forgotten_there } =
+            detector.dir.compare_starts(directory, reported, &members, random());
         // Callers with an earlier start must be checked again.
         self.write().version += 1;
         if let Some(start) = forgotten {
@@ -272,12 +281,13 @@ impl CopyDetector {
              restore that directory",
             start.number
         );
-        self.acceptance.send_replace(Acceptance::default());
         if self.has_replicas.load(Ordering::SeqCst) {
             error!("replicas run on the outdated copy already: the process ends. Start it again");
             self.has_ended.store(true, Ordering::SeqCst);
             self.end.send_replace(true);
         }
+        // After the check, because replicas may start once no refusal is left.
+        self.acceptance.send_replace(Acceptance::default());
     }
 
     fn recoveries(&self) -> MutexGuard<'_, BTreeMap<GroupId, Recovery>> {

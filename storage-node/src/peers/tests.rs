@@ -1,8 +1,10 @@
 //! Links between nodes; the tests stand in for the cores. Which callers are refused and why, and what happens to
 //! requests when a link is lost.
 
+use std::pin::{Pin, pin};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
@@ -13,7 +15,8 @@ use ursula_proto::peer::v1::message::Body;
 use ursula_proto::peer::v1::refused::Reason;
 use ursula_proto::peer::v1::{Ballot, Voted};
 use ursula_proto::raft::v1::Vote;
-use ursula_proto::{local, peer_server};
+use ursula_proto::{Start, Starts, local, peer_server};
+use ursula_wal::RecoveredGroup;
 
 use super::*;
 use crate::data_dir::DataDir;
@@ -342,7 +345,7 @@ async fn refuses_an_outdated_copy_until_it_recovers() {
         one.peers.set(NodeId(2), two.address(kept.identity().incarnation));
         let refused = asks(&one, &mut two).await.expect_err("refused");
         assert!(refused.to_string().contains("which had counted to 2"), "{refused}");
-        let unsafe_start = one.peers.check_recovered(GroupId(1), &ursula_wal::RecoveredGroup::default()).await;
+        let unsafe_start = one.peers.check_recovered(GroupId(1), &RecoveredGroup::default()).await;
         assert!(unsafe_start.is_err_and(|error| error.to_string().contains("is not accepted by the other nodes")));
         end(one, dir).await;
     }
@@ -355,7 +358,53 @@ async fn refuses_an_outdated_copy_until_it_recovers() {
         sleep(Duration::from_millis(10)).await;
     }
     while asks(&one, &mut two).await.is_err() {}
-    let waits =
-        one.peers.check_recovered(GroupId(1), &ursula_wal::RecoveredGroup::default()).await.expect_err("no leader");
+    let waits = one.peers.check_recovered(GroupId(1), &RecoveredGroup::default()).await.expect_err("no leader");
     assert!(waits.to_string().contains("is an outdated copy (another node remembers a later start of it"), "{waits}");
+}
+
+/// A node on a new data directory, and the starts of a node that remembers a later start of that directory.
+fn outdated_node(path: &std::path::Path) -> (World, DataDir, Starts) {
+    let (world, dir) = node_on(1, path);
+    world.peers.set(NodeId(2), node(2, 20, Some(CLUSTER)).address(20));
+    let later = Start { number: 5, random: 1 };
+    let reported = Starts { own: Vec::new(), seen: [(dir.identity().incarnation, later)].into() };
+    (world, dir, reported)
+}
+
+/// Polls a merge once, and waits until its blocking part has ended. Returns whether the merge is complete.
+async fn merge_halfway(merge: Pin<&mut impl Future>, dir: &DataDir) -> bool {
+    let is_done = merge.now_or_never().is_some();
+    dir.runtime().finish().await;
+    assert!(dir.doubted(GroupId(1)).is_some());
+    is_done
+}
+
+fn caller(from: u64) -> Handshake {
+    let (version, version_min, from_incarnation) = (PROTOCOL.into(), PROTOCOL_MIN.into(), from * 10);
+    Handshake { version, version_min, cluster: CLUSTER, from, from_incarnation, to: 1, to_incarnation: 0, start: None }
+}
+
+#[tokio::test]
+async fn a_replica_that_starts_after_the_detection_does_not_end_the_process() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let (one, dir, reported) = outdated_node(folder.path());
+    let two = caller(2);
+    let mut first = pin!(one.peers.merge_later_starts(&two, reported.clone()));
+    let is_done = merge_halfway(first.as_mut(), &dir).await;
+    one.peers.merge_later_starts(&caller(3), reported).await.expect("accepted");
+    let waits = one.peers.check_recovered(GroupId(1), &RecoveredGroup::default()).await.expect_err("no leader");
+    assert!(waits.to_string().contains("is an outdated copy"), "{waits}");
+    if !is_done {
+        first.await.expect("accepted");
+    }
+    assert!(!one.peers.ran_on_outdated_copy());
+}
+
+#[tokio::test]
+async fn a_cancelled_call_still_ends_a_process_whose_replicas_run_on_a_copy() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let (one, dir, reported) = outdated_node(folder.path());
+    one.peers.check_recovered(GroupId(1), &RecoveredGroup::default()).await.expect("nobody has objected");
+    merge_halfway(pin!(one.peers.merge_later_starts(&caller(2), reported)), &dir).await;
+    assert!(one.peers.ran_on_outdated_copy());
 }
