@@ -184,6 +184,7 @@ impl Plan {
             lifetimes: 0,
             seekers: 0,
             times: false,
+            new_questions: true,
             parallel: loads.contains(&Load::Parallel),
             time_of_day: clock::time_of_day,
             offloaded: false,
