@@ -2,6 +2,7 @@
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpStream};
+use std::time::Duration;
 
 use rustls::{ClientConnection, Stream};
 
@@ -216,6 +217,16 @@ impl Http {
         let (host, _port) = self.host.rsplit_once(':').expect("host and port");
         self.tls = Some(Box::new(client.handshake(host, &mut self.stream)?));
         Ok(self)
+    }
+
+    /// Waits this long for each read, for a response that takes more work than [`PATIENCE`] allows.
+    ///
+    /// # Panics
+    /// If the time is zero.
+    #[must_use]
+    pub fn with_patience(self, time: Duration) -> Http {
+        self.stream.set_read_timeout(Some(time)).expect("a timeout");
+        self
     }
 
     /// Ends the direction to the server.

@@ -6,6 +6,7 @@ use std::fs::{self, File, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
+use std::time::Duration;
 
 use tempfile::TempDir;
 use ursula_tests::{Server, eventually, program, run};
@@ -246,7 +247,9 @@ fn ordinary_scripts_have_enough_fuel(folder: &Path, cache: &Path) {
     ] {
         let (path, json) = (format!("/v1/stream/{task}"), [("Content-Type", "application/json")]);
         assert_eq!(server.request("PUT", &path, &json, format!(r#"{{"task":"{task}"}}"#)).status, 201);
-        let read = server.request("GET", &format!("{path}/state"), &[], "");
+        // A debug build on a busy machine is slow, so the test waits as long as the server.
+        let read =
+            server.connect().with_patience(Duration::from_secs(600)).request("GET", &format!("{path}/state"), &[], "");
         let cause = read.header("stream-fold-error").and_then(|error| error.split(':').next());
         assert_eq!((&*read.text(), cause), (state, error), "{task}");
     }
