@@ -93,8 +93,13 @@ impl Old {
     }
 
     fn append(&mut self, name: &str, body: &str) {
+        self.append_to(key(name), body);
+    }
+
+    fn append_to(&mut self, key: StreamKey, body: &str) {
+        let group = self.slots.group_of(&key);
         let append = Append {
-            key: key(name),
+            key,
             content_type: Some(ContentType::parse("text/plain")),
             body: text(body),
             close: false,
@@ -102,7 +107,7 @@ impl Old {
             stream_seq: None,
             expected_offset: None,
         };
-        let answer = self.apply(self.slots.group_of(&key(name)), Op::Append(append));
+        let answer = self.apply(group, Op::Append(append));
         assert!(matches!(answer, Answer::Done(Ok(Reply::Appended(_)))), "{answer:?}");
     }
 
@@ -112,10 +117,14 @@ impl Old {
 
     /// Uploads a snapshot of a stream with retention from it, and publishes it at the tail.
     fn publish(&mut self, name: &str, upload: u64, body: &str) {
-        let group = self.slots.group_of(&key(name));
+        self.begin_upload(name, upload, body);
+        self.publish_upload(name, upload, body);
+    }
+
+    fn begin_upload(&mut self, name: &str, upload: u64, body: &str) {
         let create = Create {
             key: key(name).companion(upload),
-            content_type: None,
+            content_type: Some(ContentType::parse("text/plain")),
             lifetime: Lifetime::Ttl(60),
             retention: Retention::default(),
             closed: false,
@@ -124,7 +133,12 @@ impl Old {
             numbered: true,
             attributes: None,
         };
-        self.apply(group, Op::Create(create));
+        self.apply(self.slots.group_of(&key(name)), Op::Create(create));
+    }
+
+    /// `body` is all that was uploaded.
+    fn publish_upload(&mut self, name: &str, upload: u64, body: &str) {
+        let group = self.slots.group_of(&key(name));
         let publish = PublishSnapshot {
             key: key(name),
             at: self.groups[&group].info(&key(name), NOW).expect("it is there").tail,
@@ -352,25 +366,31 @@ async fn leaves_out_forks_without_their_source() {
 /// After each pack a restore finds the newest complete snapshot, and the stream begins no later than that.
 #[tokio::test]
 async fn restores_the_newest_complete_snapshot() {
+    const NAMES: [&str; 3] = ["kept", "plain", "half"];
     let mut old = Old::new();
-    for name in ["kept", "plain"] {
+    for name in NAMES {
         old.create(name, None);
         old.append(name, "one.");
         old.publish(name, 1, "1");
     }
+    // Packs have half of this upload, and nothing of the others.
+    old.begin_upload("half", 2, "one.");
     old.pack(1 << 20).await;
     for name in ["kept", "plain"] {
         old.append(name, "two.");
         old.publish(name, 2, "one.two.");
     }
+    old.append("half", "two.");
+    old.append_to(key("half").companion(2), "two.");
+    old.publish_upload("half", 2, "one.two.");
     let mut seen: BTreeSet<(String, u64, u64)> = BTreeSet::new();
     loop {
         let backup = Backup::read(&old.store, OLD, None).await.expect("it is whole");
         let (store, group, plan) = restored(&old, &backup).await;
-        assert_eq!((plan.skipped.len(), plan.streams()), (0, 4), "each stream and its snapshot: {plan:?}");
+        assert_eq!((plan.skipped.len(), plan.streams()), (0, 6), "each stream and its snapshot: {plan:?}");
         let again = Backup::read(&store, NEW, None).await.expect("it is whole");
         let found = texts(&store, &again).await;
-        for name in ["kept", "plain"] {
+        for name in NAMES {
             let info = group.info(&key(name), NOW).expect("it is there");
             let newest = info.snapshot.expect("it has one");
             let companion = key(name).companion(newest.upload);
@@ -391,5 +411,5 @@ async fn restores_the_newest_complete_snapshot() {
         }
     }
     let both = |name: &str| [(name.to_owned(), 1, 4), (name.to_owned(), 2, 8)];
-    assert_eq!(seen, ["kept", "plain"].map(both).concat().into_iter().collect());
+    assert_eq!(seen, NAMES.map(both).concat().into_iter().collect());
 }
