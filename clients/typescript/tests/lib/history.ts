@@ -93,6 +93,11 @@ export class History {
     assert.ok(isRight, `the wrong offset: ${what}`)
   }
 
+  /** The place of the message before an offset, or -1. Numbers of incarnations wrap around, so their offsets have no order. */
+  #rank(offset: string | undefined): number {
+    return this.#lives.flat().findIndex(({ next }) => next === offset)
+  }
+
   /** The reader has read the messages with a text up to the end of the closed stream. A snapshot has its own offset as data. */
   checkReader(trace: Trace, text = ""): void {
     let position: string | undefined
@@ -103,7 +108,7 @@ export class History {
         continue
       }
       if (event.kind === "snapshot") {
-        assert.ok(event.data === event.next && event.next > (position ?? ""), `a wrong snapshot: ${what}`)
+        assert.ok(event.data === event.next && this.#rank(event.next) > this.#rank(position), `a wrong snapshot: ${what}`)
       } else {
         const isIt = ({ offset, next, data }: Stored) => offset === event.offset && next === event.next && data === event.data
         const matches = ({ data }: Stored) => `${data}`.includes(text)
