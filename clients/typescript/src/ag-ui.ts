@@ -1,4 +1,4 @@
-// What programs import from `ursula-client/ag-ui`. docs/guides/ag-ui.md is the reference.
+// What programs import from `ursula-client/ag-ui`. See docs/reference/ag-ui.md.
 
 export { UrsulaAgent } from "./ag-ui/agent.js"
 export type { UrsulaAgentOptions } from "./ag-ui/agent.js"

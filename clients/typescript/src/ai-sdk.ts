@@ -1,4 +1,4 @@
-// What programs import from `ursula-client/ai-sdk`. docs/guides/ai-sdk.md is its reference.
+// What programs import from `ursula-client/ai-sdk`. See docs/reference/ai-sdk.md.
 
 export type { Generate, GenerateOptions } from "./ai-sdk/answer.js"
 export { UrsulaChats } from "./ai-sdk/chats.js"

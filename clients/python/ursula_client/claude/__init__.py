@@ -1,6 +1,6 @@
 """A session store for the Claude Agent SDK: `ClaudeAgentOptions(session_store=UrsulaSessionStore(url))`.
 
-docs/guides/claude-agent-sdk.md is the reference. `ursula-client/claude` stores the same format from TypeScript.
+See docs/reference/claude-agent-sdk.md. `ursula-client/claude` stores the same format from TypeScript.
 """
 
 from .. import runs

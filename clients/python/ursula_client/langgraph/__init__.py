@@ -1,4 +1,4 @@
-"""LangGraph: a checkpointer, and a graph that records its runs as AG-UI events. docs/guides/langgraph.md is the reference."""
+"""LangGraph: a checkpointer, and a graph that records its runs as AG-UI events. See docs/reference/langgraph.md."""
 
 from .. import runs
 
