@@ -85,11 +85,28 @@ consists_of() {
   ids=$(node_ids) && echo "nodes: $ids" && [ "$ids" = "$*" ] && cluster_status --check
 }
 
-# documented HEADING: runs the commands in that section of docs/compose.md. docker-compose 1.29 has no --wait.
+# documented HEADING: runs the commands in that section of docs/compose.md. docker-compose 1.29 has no --wait, and its exec needs -T
+# without a terminal.
 documented() {
   local commands
-  commands=$(sed -n "/^## $1/,/^## /p" docs/compose.md | grep '^docker ' | sed 's/docker compose/docker-compose/; s/ --wait//') &&
-    bash -ex -c "$commands"
+  commands=$(sed -n "/^## $1/,/^## /p" docs/compose.md | awk '/^```/ { inside = !inside; next } inside' |
+    sed -E 's/docker compose/docker-compose/; s/ exec / exec -T /; s/ --wait ([^ ]+)/ \1 \&\& eventually 120 healthy \1/')
+  [ -n "$commands" ] && bash -ex -c "$(declare -f eventually healthy container containers); $commands"
+}
+
+narrow_token() {
+  local token
+  token=$(documented "Tokens and certificates") && grep -q 'PRIVATE KEY' tokens.pem || return 1
+  local with_token=(curl -q -sf --cacert ca.pem -H "Authorization: Bearer $token")
+  curl -sf -X PUT "$url/v1/stream/orders" -d first && [ "$("${with_token[@]}" "$url/v1/stream/orders")" = first ] &&
+    ! "${with_token[@]}" "$url/v1/stream/orders" -d second
+}
+
+# A further byte in each program makes new images. gateway-2 is the last container of the loop.
+update() {
+  local before
+  before=$(container gateway-2)
+  truncate --size +1 prebuilt/* && documented Update && [ "$(container gateway-2)" != "$before" ] && all_healthy
 }
 
 lost_volume() {
@@ -166,6 +183,7 @@ quick() {
 short() {
   quick
   check "repeating up changes nothing" again
+  check "the token of its document can only read" narrow_token
   start_load
   start_suite
   check "a storage node stops and starts" stops storage-node-2
@@ -175,6 +193,7 @@ short() {
   check "the other gateway restarts" restarts gateway-2
   check "the official suite passes meanwhile" end_suite
   echo "official suite: $(tail -n 1 "$LOGS/official.log")"
+  check "new images replace the containers, as documented" update
   check "no append failed or was lost, and the reader missed nothing" end_load
   tail -n 1 "$LOGS/load.log"
   check "all targets of Prometheus are up again" eventually 30 tests/compose/ask targets 7

@@ -13,3 +13,14 @@ pub fn blocks(document: &str, language: &str) -> Vec<String> {
     let blocks = text.split("```").skip(1).step_by(2);
     blocks.filter_map(|block| Some(block.strip_prefix(language)?.strip_prefix('\n')?.to_owned())).collect()
 }
+
+/// The only `text` block of a document that has these words, without its last newline.
+///
+/// # Panics
+/// If there is no such block, or more than one.
+pub fn example(document: &str, words: &str) -> String {
+    let mut found = blocks(document, "text");
+    found.retain(|block| block.contains(words));
+    assert_eq!(found.len(), 1, "blocks of {document} with {words:?}");
+    found[0].trim_end().to_owned()
+}

@@ -27,7 +27,7 @@ mod wall_clock;
 pub use authority::{Authority, CertificateFiles};
 pub use cluster::{Cluster, Leaders, Member, Options, Release};
 pub use disk::{Disk, Hang};
-pub use document::blocks;
+pub use document::{blocks, example};
 pub use garage::Garage;
 pub use http::{Decoder, Head, Http, Response, address_of};
 pub use metrics::Metrics;

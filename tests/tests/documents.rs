@@ -14,7 +14,10 @@
 //! Documents name ports that other servers may use. So `127.0.0.1` is replaced by another loopback address, in the text and
 //! in the default settings of the programs.
 
+mod clusters;
+mod hosts;
 mod servers;
+mod single_server;
 
 use std::fs;
 use std::path::{Path, PathBuf};

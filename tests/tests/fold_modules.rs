@@ -9,7 +9,7 @@ use std::process::{Command, Output};
 use std::time::Duration;
 
 use tempfile::TempDir;
-use ursula_tests::{Server, eventually, program, run};
+use ursula_tests::{Server, blocks, eventually, example, program, run};
 
 use super::browser::{browse, chromium};
 
@@ -220,6 +220,19 @@ fn nightly_online_a_fold_in_javascript_works() {
     let output = run(&format!("{odd}\nconsole.log(JSON.stringify(odd))\nconst reduce = () => odd"));
     assert!(output.starts_with("{\"1\":\"1970") && output.lines().next() == output.lines().last(), "{output}");
     ordinary_scripts_have_enough_fuel(&folder, &cache);
+    the_commands_of_the_guide_push_a_script(&folder, &cache);
+}
+
+/// `cache` has the engine.
+fn the_commands_of_the_guide_push_a_script(folder: &Path, cache: &Path) {
+    let server = Server::dev();
+    let mut output = String::new();
+    for line in blocks("docs/writing-folds.md", "text").concat().lines() {
+        let mut ursula = Command::new(program("ursula"));
+        ursula.args(line.split(' ').skip(1)).current_dir(folder).env("URSULA_URL", &server.base_url);
+        output += &succeed(ursula.env_remove("URSULA_JAVASCRIPT").env("XDG_CACHE_HOME", cache));
+    }
+    assert!(TOTALS.iter().all(|total| output.contains(total)) && output.contains("pushed totals"), "{output}");
 }
 
 /// Each event is one call with the default fuel. `cache` has the engine.
@@ -289,21 +302,11 @@ fn the_same_module_runs_in_a_page() {
     let page = fs::read_to_string(root().join("gateway/folds/examples/browser/index.html")).expect("a page");
     // Tells what the page shows.
     let page = page.replace("textContent = text(save())", "textContent = text(save())\n  fetch(\"seen\", { method: \"POST\", body: text(save()), headers: { \"Content-Type\": \"text/plain\" } })");
-    let create = |name: &str, content_type: &str, body: &[u8]| {
-        let url = format!("{}/v1/stream/orders/{name}", server.base_url);
-        let file = folder.join("body");
-        fs::write(&file, body).expect("a file");
-        let header = format!("Content-Type: {content_type}");
-        succeed(
-            Command::new("curl")
-                .args(["-sSf", "-X", "PUT", "-H", &header, &url, "--data-binary"])
-                .arg(format!("@{}", file.display())),
-        );
-    };
-    create("index.html", "text/html", page.as_bytes());
-    create("fold.wasm", "application/wasm", &fs::read(folder.join("fold.wasm")).expect("a module"));
-    create("seen", "text/plain", b"");
-    create("events", "application/json", &fs::read(folder.join("events.json")).expect("events"));
+    fs::write(folder.join("index.html"), page).expect("a page");
+    let upload = example("docs/reference/fold-programs.md", "@index.html");
+    let upload = upload.replace("http://127.0.0.1:4437", &server.base_url);
+    succeed(Command::new("bash").args(["-ec", &upload]).current_dir(&folder));
+    assert_eq!(server.request("PUT", "/v1/stream/orders/seen", &[("Content-Type", "text/plain")], "").status, 201);
     let (_profile, browser) = browse(&chromium, &[], &format!("{}/v1/stream/orders/index.html", server.base_url));
     eventually("the page to show the state", || {
         assert!(browser.try_wait().is_none(), "{}", browser.output());

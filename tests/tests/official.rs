@@ -17,7 +17,7 @@ use ursula_tests::{Cluster, Member, Options, Proxy, Server, program};
 /// Tests of each suite, without the optional ones of subscriptions. A suite that grows or shrinks must be looked at.
 const CONFORMANCE: usize = 332;
 const CLIENT: usize = 26;
-const YJS: usize = 7;
+const YJS: usize = 8;
 
 /// Matches every test name.
 const ALL: &str = "";

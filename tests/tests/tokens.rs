@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 
 use tempfile::TempDir;
-use ursula_tests::{Server, eventually, python, run};
+use ursula_tests::{Server, blocks, eventually, python, run};
 
 const TEXT: (&str, &str) = ("Content-Type", "text/plain");
 
@@ -56,6 +56,20 @@ fn tokens_of_other_libraries_are_accepted() {
     // A token cannot choose the key that is used for it.
     let swapped = Server::dev_with(&["--token-keys", flags[1].as_str()]);
     assert_eq!(status(&swapped, "PUT", "/v1/stream/mine/0", &tokens["HS256.json"]), 401);
+}
+
+#[test]
+fn the_token_of_the_guide_permits_only_the_streams_of_its_user() {
+    let folder = TempDir::new().expect("a folder");
+    let keys = format!("{}.json", key(folder.path(), "backend").display());
+    let script = format!("{}print(token_for('ada'), end='')", blocks("docs/security.md", "python")[0]);
+    let output = Command::new(python().join("bin/python3")).args(["-c", &script]).current_dir(&folder).output();
+    let output = output.expect("python");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let (server, token) = (Server::dev_with(&["--token-keys", &keys]), String::from_utf8_lossy(&output.stdout));
+    assert_eq!(status(&server, "PUT", "/v1/stream/user/ada/chat", &token), 201);
+    assert_eq!(status(&server, "GET", "/v1/stream/user/ada/chat", &token), 200);
+    assert_eq!(status(&server, "PUT", "/v1/stream/user/adam/chat", &token), 404);
 }
 
 /// An identity provider: serves the key set that is set, or nothing.

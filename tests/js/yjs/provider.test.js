@@ -1,5 +1,6 @@
 // Yjs documents that synchronize through the server: provider -> the Yjs layer of the package -> streams.
 import { randomUUID } from "node:crypto"
+import { readFileSync } from "node:fs"
 
 import { YjsProvider } from "@durable-streams/y-durable-streams"
 import { YjsServer } from "@durable-streams/y-durable-streams/server"
@@ -92,6 +93,19 @@ test("edits arrive after a reconnect", async () => {
   await b.provider.connect()
   await converged(a, b)
   expect(b.doc.getArray("log").toArray()).toEqual([0, 1, 2, 3, 4, 5, 6, 7, 8, 9])
+})
+
+test("with the listener of the manual, edits are sent after a reconnect", async () => {
+  const page = readFileSync(new URL("../../../docs/reference/official-clients.md", import.meta.url), "utf8")
+  const [a, b] = [await join(), await join()]
+  new Function("provider", "doc", page.split("```js\n")[1].split("```")[0])(a.provider, a.doc)
+  a.doc.getArray("log").push(["before"])
+  await converged(a, b)
+  await a.provider.disconnect()
+  await a.provider.connect()
+  a.doc.getArray("log").push(["after"])
+  await converged(a, b)
+  expect(b.doc.getArray("log").toArray()).toEqual(["before", "after"])
 })
 
 test("a compacted document opens from its snapshot and accepts edits", async () => {

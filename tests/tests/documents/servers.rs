@@ -12,16 +12,11 @@ use tempfile::TempDir;
 use ursula_test_s3::S3;
 use ursula_tests::{Process, blocks, eventually, program};
 
+use super::hosts::{address, shell, succeed};
 use super::root;
 
 const PAGE: &str = "docs/servers.md";
 const UNIT: &str = "ursula@.service";
-
-/// An address that other tests do not use, also not those of other processes.
-fn address(machine: usize) -> String {
-    let id = std::process::id();
-    format!("127.{}.{}.{machine}", 200 + id % 50, id / 50 % 256)
-}
 
 /// Replaces the names of the hosts. Clients use the gateway of the last machine.
 fn with_addresses(text: &str) -> String {
@@ -29,22 +24,8 @@ fn with_addresses(text: &str) -> String {
     (1..=3).fold(text, |text, machine| text.replace(&format!("node-{machine}.internal"), &address(machine)))
 }
 
-/// A shell with the programs on its `PATH`, and without other variables.
-fn shell(folder: &Path, script: &str) -> Command {
-    let ursula = program("ursula");
-    let programs = ursula.parent().expect("a folder").display();
-    let mut command = Command::new("timeout");
-    command.args(["120", "bash", "-euo", "pipefail", "-c", script]).current_dir(folder).env_clear();
-    command.env("PATH", format!("{programs}:{}", std::env::var("PATH").expect("a PATH")));
-    command
-}
-
-/// Runs a script to its end, and returns its output.
 fn run(folder: &Path, script: &str) -> String {
-    let output = shell(folder, &with_addresses(script)).output().expect("bash runs");
-    let text = String::from_utf8_lossy(&[&output.stderr[..], &output.stdout[..]].concat()).into_owned();
-    assert!(output.status.success(), "{script} fails: {}\n{text}", output.status);
-    text
+    succeed(&mut shell(folder, &with_addresses(script)))
 }
 
 struct Machine {

@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::json;
 use tempfile::TempDir;
 use ursula_tests::tree::{self, Tree};
-use ursula_tests::{Response, blocks, program};
+use ursula_tests::{Response, example, program};
 
 use super::*;
 
@@ -116,14 +116,8 @@ impl Machine {
     }
 }
 
-/// The command of the manual with these words.
-fn documented(words: &str) -> String {
-    let found = blocks(PAGE, "text").into_iter().find(|block| block.contains(words));
-    found.unwrap_or_else(|| panic!("{PAGE} has no command with {words:?}")).trim_end().to_owned()
-}
-
 fn the_move() -> String {
-    documented("--from-data-dir data --store")
+    example(PAGE, "--from-data-dir data --store")
 }
 
 #[track_caller]
@@ -289,7 +283,7 @@ fn a_server_moves_after_a_clean_stop_and_refuses_writes_until_they_are_resumed()
     dev.process.line_with("Writes are stopped");
     assert!(append(&dev).has_code("writes_stopped"));
     dev.stop();
-    let dev = machine.serve(&documented("--resume-writes"));
+    let dev = machine.serve(&example(PAGE, "--resume-writes"));
     assert_eq!((append(&dev).status, read(&mut dev.connect(), "/shop/live")), (204, "live!".to_owned()));
 }
 
@@ -318,7 +312,7 @@ fn a_killed_server_without_a_store_moves() {
 fn a_killed_server_with_a_store_elsewhere_moves_once_that_is_named() {
     let machine = Machine::new();
     let cluster = machine.cluster(1);
-    let line = documented("--from-data-dir data --from");
+    let line = example(PAGE, "--from-data-dir data --from");
     let end = |dev: Dev| {
         dev.process.kill();
         machine.assert_refused(&the_move(), &cluster, "name the `store` that it ran with");

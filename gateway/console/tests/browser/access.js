@@ -6,10 +6,7 @@ import { test } from "node:test"
 
 import { startRelay } from "../lib/relay.js"
 import { ORDER, writeSamples } from "../lib/samples.js"
-import { Dev, createKey, numbered } from "../lib/server.js"
-
-/** How long the server accepts a token after its end, for clocks that differ. */
-const LEEWAY_S = 90
+import { Dev, LEEWAY_S, createKey, numbered } from "../lib/server.js"
 
 export function accessTests(stage) {
   async function withTokens(t) {

@@ -13,6 +13,8 @@ import { DEV, PATIENCE_MS, logsOfAll, program, start } from "../../../../clients
 
 export { PATIENCE_MS }
 export const BUCKET = "default"
+/** How long the server accepts a token after its end, for clocks that differ. */
+export const LEEWAY_S = 90
 
 /** Adds the logs of the servers to an error, once. */
 function withLogs(error) {

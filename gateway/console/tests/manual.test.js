@@ -1,0 +1,68 @@
+// Runs the scripts for web pages that the manual shows.
+
+import assert from "node:assert/strict"
+import { readFileSync } from "node:fs"
+import { describe, test } from "node:test"
+
+import { CHROMIUM, launch } from "./lib/browser.js"
+import { startRelay } from "./lib/relay.js"
+import { Dev, LEEWAY_S, Owner, createKey, eventually } from "./lib/server.js"
+
+/** Runs the `js` block of a document in a page of the server. Returns a function that waits for its next calls of the page's functions. */
+async function runScript(owner, dev, document, fetchToken) {
+  const { url } = await startRelay(owner, dev)
+  const page = await (await launch(owner)).newPage()
+  const [calls, expected] = [[], []]
+  for (const name of ["show", "showError", "remove"]) await page.exposeFunction(name, (...values) => calls.push([name, ...values]))
+  if (fetchToken) await page.exposeFunction("fetchToken", fetchToken)
+  await page.route(`${url}/page`, (route) => route.fulfill({ contentType: "text/html", body: "<!doctype html>" }))
+  await page.goto(`${url}/page`)
+  const [, script] = /^```js\n([^]*?)^```$/m.exec(readFileSync(new URL(`../../../docs/${document}`, import.meta.url), "utf8"))
+  const connected = page.waitForResponse(/live=sse/)
+  await page.addScriptTag({ content: script.replace("https://streams.example.com", url) })
+  await connected
+  return (call) => (expected.push(call), eventually(() => assert.deepEqual(calls, expected)))
+}
+
+describe("scripts of the manual", { skip: !CHROMIUM && "there is no Chromium on PATH" }, () => {
+  test("a reader of one stream continues after a restart, and says why the stream has ended", async (t) => {
+    const owner = Owner.of(t)
+    const dev = await Dev.start(owner, ["--data-dir", owner.folder()])
+    await dev.create("run", [1])
+    const calls = await runScript(owner, dev, "reading.md")
+    await calls(["show", [1]])
+    await dev.restart()
+    await dev.append("run", [2])
+    await calls(["show", [2]])
+    await dev.delete("run")
+    await calls(["show", "the stream does not exist: create it with PUT"])
+  })
+
+  test("a reader of many streams shows each event once, also if a name is used again", async (t) => {
+    const owner = Owner.of(t)
+    const dev = await Dev.start(owner, ["--data-dir", owner.folder()])
+    await dev.create("agent/a")
+    const calls = await runScript(owner, dev, "reference/live.md")
+    await dev.append("agent/a", [1])
+    await calls(["show", "agent/a", 1])
+    await dev.delete("agent/a")
+    await calls(["remove", "agent/a"])
+    await dev.create("agent/a", [2])
+    await calls(["show", "agent/a", 2])
+  })
+
+  test("a reader continues with a new token when its first one expires", async (t) => {
+    const owner = Owner.of(t)
+    const key = await createKey(owner)
+    const dev = await Dev.start(owner, key.flags)
+    dev.token = await key.token("--allow", "create,append,read")
+    await dev.create("orders", [1])
+    let tokens = 0
+    const fetchToken = () => (tokens++ === 0 ? key.expiring(dev.token, Math.ceil(Date.now() / 1000) - LEEWAY_S + 3) : dev.token)
+    const calls = await runScript(owner, dev, "reference/security.md", fetchToken)
+    await calls(["show", "[1]"])
+    await eventually(() => assert.equal(tokens, 2))
+    await dev.append("orders", [2])
+    await calls(["show", "[2]"])
+  })
+})

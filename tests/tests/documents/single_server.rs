@@ -1,0 +1,80 @@
+//! Runs the examples that need a server with settings or streams, or a home folder.
+
+use std::fs;
+
+use tempfile::TempDir;
+use ursula_tests::{Server, blocks, example, raise_open_files};
+
+use super::hosts::{shell, succeed};
+
+fn serve(settings: &str) -> Server {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    fs::write(&file, settings).expect("settings");
+    Server::dev_with(&["--config", file.path().to_str().expect("text")])
+}
+
+fn run(server: &Server, script: &str) -> String {
+    let folder = TempDir::new().expect("a folder");
+    let script = script.replace("http://127.0.0.1:4437", &server.base_url);
+    let script = script.replace("http://127.0.0.1:4436", server.gateway_metrics_url.trim_end_matches("/metrics"));
+    succeed(shell(folder.path(), &script).env("URSULA_URL", &server.base_url))
+}
+
+/// No stream matches the pattern, so the receiver is never called.
+#[test]
+fn a_webhook_is_created_and_its_key_is_replaced() {
+    const GUIDE: &str = "docs/subscriptions.md";
+    // The server looks up the host of a new webhook.
+    let localize = |text: &str| text.replace("hooks.example.com", "localhost");
+    let server = serve(&format!("[gateway]\nwebhook_loopback = true\n{}", localize(&blocks(GUIDE, "toml")[0])));
+    assert!(run(&server, &localize(&example(GUIDE, "--webhook"))).starts_with("created"));
+    let keys = || server.request("GET", "/v1/stream/__ds/jwks.json", &[], "").text().matches("\"kid\"").count();
+    assert_eq!(keys(), 1);
+    run(&server, &example("docs/reference/subscriptions.md", "webhook-keys"));
+    assert_eq!(keys(), 2);
+}
+
+#[test]
+fn the_listed_origins_are_allowed() {
+    let server = serve(&blocks("docs/reference/requests.md", "toml")[0]);
+    let origins = [("https://app.example.com", true), ("http://localhost:8000", true), ("https://example.org", false)];
+    for (origin, is_allowed) in origins {
+        let response = server.request("PUT", "/v1/stream/orders", &[("Origin", origin)], "");
+        assert_eq!(response.status < 300, is_allowed, "{origin}");
+    }
+}
+
+#[test]
+fn the_file_of_settings_is_accepted() {
+    let server = serve(&blocks("docs/configuration.md", "toml")[0]);
+    assert_eq!(server.request("PUT", "/v1/stream/orders", &[], "").status, 201);
+}
+
+#[test]
+fn only_failed_runs_are_listed() {
+    let server = Server::dev();
+    for status in ["done", "failed"] {
+        run(&server, &format!(r#"ursula stream create runs/{status} --attributes '{{"status":"{status}"}}'"#));
+    }
+    let listed = run(&server, &example("docs/guides/frameworks.md", "stream ls"));
+    assert!(listed.contains("runs/failed") && !listed.contains("runs/done"), "{listed}");
+}
+
+#[test]
+fn completions_are_installed_in_an_empty_home() {
+    let home = TempDir::new().expect("a folder");
+    // zsh defines `fpath`.
+    let script = format!("fpath[1]=~\n{}\nfind ~ -type f -size +1", example("docs/cli.md", "ursula completions"));
+    assert_eq!(succeed(shell(home.path(), &script).env("HOME", home.path())).lines().count(), 3);
+}
+
+/// The example for Redis is left out: `bench/peers` installs and measures that server.
+#[test]
+fn nightly_the_benchmarks_report_latencies() {
+    raise_open_files();
+    let server = Server::dev();
+    for line in example("docs/cli.md", "ursula bench").lines().filter(|line| !line.contains("redis://")) {
+        let report = run(&server, line);
+        assert!(report.contains("p99"), "{line}: {report}");
+    }
+}
