@@ -14,7 +14,7 @@ export interface Message<T> {
   next: string
   /** When the message was stored, if the server knows. */
   time: Date | undefined
-  /** Set on the first message of a read from the start, if earlier messages were trimmed and no snapshot replaces them. */
+  /** Set on the first message after trimmed ones that the reader or worker did not get, if no snapshot replaces them. */
   afterTrim?: true
 }
 

@@ -122,16 +122,22 @@ export class Lease {
   /** The pending messages of a stream. When all are done, the stream is done up to the tail. */
   async *#pending<T, S>({ path, acked_offset, tail_offset }: Link): AsyncGenerator<Task<T, S>, void> {
     const source = sourceOf(this.#http, path)
+    let afterTrim = false
     for (let from = acked_offset; from < tail_offset;) {
       try {
         const options = { from, to: tail_offset, signal: this.#lost.signal }
-        for await (const event of read<T, S>(source, options)) yield { ...event, stream: path }
+        for await (const event of read<T, S>(source, options)) {
+          if (afterTrim && event.kind === "data") event.afterTrim = true
+          afterTrim = false
+          yield { ...event, stream: path }
+        }
         break
       } catch (error) {
         if (!isOneOf(error, GONE)) throw error
         const earliest = error.headers.get("stream-earliest-offset")
         if (earliest === null || earliest <= from) return
         from = earliest
+        afterTrim = true
       }
     }
     this.#done.set(path, tail_offset)

@@ -70,6 +70,16 @@ suite("subscriptions", () => {
     })
   }
 
+  test("the first message after trimmed ones says so", async () => {
+    const { folder, subscription } = await prepare()
+    const stream = u.stream<number>(`${folder}/1`)
+    for (const n of [1, 2, 3]) await stream.append(n)
+    await stream.trim((await stream.read())[1]!.offset)
+    const seen: unknown[] = []
+    await subscription.work((task) => seen.push(task.data, task.kind === "data" && task.afterTrim), { untilIdle: true })
+    assert.deepEqual(seen, [2, true, 3, undefined])
+  })
+
   test("a handler that hangs on one stream delays no other", async () => {
     const { folder, subscription } = await prepare({ leases: "stream" })
     const [stop, seen] = [new AbortController(), [] as unknown[]]
