@@ -53,7 +53,9 @@ impl StateHead<'_> {
     /// Why the state is not that of the whole stream up to the requested position. It also reports a missing beginning, for clients
     /// that do not know `Stream-Fold-Start`.
     pub(crate) fn error(&self) -> Option<Cow<'_, str>> {
-        let incomplete = |start| format!("incomplete: the events before {start} were trimmed before they were folded");
+        let incomplete = |start| {
+            format!("incomplete: the events before {start} were trimmed, and no saved state up to here has them")
+        };
         self.problem.map(Cow::from).or_else(|| self.start.map(incomplete).map(Cow::from))
     }
 

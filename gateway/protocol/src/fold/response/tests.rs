@@ -59,7 +59,7 @@ fn a_state_names_what_it_lacks_in_headers_and_in_events() {
     let info = info(false);
     let lacking = StateHead { start: Some(Offset(4)), skipped: 2, ..head(&info, 9, None) };
     let (start, at) = (Offset(4).to_string(), Offset(9));
-    let error = format!("incomplete: the events before {start} were trimmed before they were folded");
+    let error = format!("incomplete: the events before {start} were trimmed, and no saved state up to here has them");
     let response = state(&lacking, &IfNoneMatch::default());
     let names = [STREAM_FOLD_START, STREAM_FOLD_SKIPPED, STREAM_FOLD_ERROR, STREAM_UP_TO_DATE];
     assert_eq!(names.map(|name| response.headers()[name].to_str().expect("ASCII")), [&*start, "2", &*error, "true"]);
