@@ -44,7 +44,7 @@ pub(super) async fn events(gateway: &Arc<App>, parts: FollowParts, caller: &Call
             Start::Now
         }
         Ok(None) => {
-            let problem = "must be start, or the id of an event of this bucket";
+            let problem = "must be start, or the id of an event of this bucket since its last move or restore";
             return Err(ProtocolError::InvalidQuery { name: "after", problem }.into());
         }
     };
