@@ -48,6 +48,25 @@ class Workers(ServerTest):
             subscription.work(seen.append, until_idle=True)
             self.assertEqual([event.data for event in seen], [number])
 
+    def test_nothing_comes_again_after_a_snapshot_that_is_newer_than_the_claim(self) -> None:
+        subscription = self.prepare()
+        self.client.stream(f"{subscription.name}/a").append("first")
+        stream = self.client.stream(f"{subscription.name}/b")
+        stream.append(1)
+        seen: list[Any] = []
+
+        def handle(event: Event) -> None:
+            seen.append(event.data)
+            if event.data == "first":
+                stream.append(2)
+                second = stream.last(1)[0]
+                stream.publish("up to 2", second)
+                stream.trim(second.offset)
+                stream.append(3)
+
+        subscription.work(handle, until_idle=True)
+        self.assertEqual(seen, ["first", "up to 2", 3])
+
     def test_a_worker_handles_as_many_streams_at_a_time_as_it_may(self) -> None:
         for leases in ("stream", "subscription"):
             self.check_three_at_a_time(self.prepare(leases=leases))

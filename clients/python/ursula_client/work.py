@@ -249,6 +249,8 @@ class Lease:
                     async for batch in batches:
                         batch[0].after_trim |= after_trim and batch[0].kind == "data"
                         after_trim = False
+                        # A snapshot can be newer than the claim.
+                        end = max(end, batch[-1].next)
                         yield batch
                 break
             except TrimmedError as trimmed:

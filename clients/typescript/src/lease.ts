@@ -120,27 +120,27 @@ export class Lease {
   }
 
   /** The pending messages of a stream. When all are done, the stream is done up to the tail. */
-  async *#pending<T, S>({ path, acked_offset, tail_offset }: Link): AsyncGenerator<Task<T, S>, void> {
-    const source = sourceOf(this.#http, path)
+  async *#pending<T, S>({ path, acked_offset: from, tail_offset: to }: Link): AsyncGenerator<Task<T, S>, void> {
     let afterTrim = false
-    for (let from = acked_offset; from < tail_offset;) {
+    while (from < to) {
       try {
-        const options = { from, to: tail_offset, signal: this.#lost.signal }
-        for await (const event of read<T, S>(source, options)) {
+        for await (const event of read<T, S>(sourceOf(this.#http, path), { from, to, signal: this.#lost.signal })) {
           if (afterTrim && event.kind === "data") event.afterTrim = true
           afterTrim = false
+          // A snapshot can be newer than the claim.
+          if (event.next > to) to = event.next
           yield { ...event, stream: path }
         }
         break
       } catch (error) {
         if (!isOneOf(error, GONE)) throw error
         const earliest = error.headers.get("stream-earliest-offset")
-        if (earliest === null || earliest <= from) return
+        if (!earliest || earliest <= from) return
         from = earliest
         afterTrim = true
       }
     }
-    this.#done.set(path, tail_offset)
+    this.#done.set(path, to)
   }
 
   async #renew(): Promise<void> {

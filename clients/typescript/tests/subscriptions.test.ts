@@ -80,6 +80,24 @@ suite("subscriptions", () => {
     assert.deepEqual(seen, [2, true, 3, undefined])
   })
 
+  test("nothing comes again after a snapshot that is newer than the claim", async () => {
+    const { folder, subscription } = await prepare()
+    await u.stream<number>(`${folder}/a`).append(0)
+    const stream = u.stream<number, string>(`${folder}/b`)
+    await stream.append(1)
+    const seen: unknown[] = []
+    const handle = async ({ data }: Task<number>) => {
+      if (seen.push(data) > 1) return
+      await stream.append(2)
+      const second = (await stream.read())[1]!
+      await stream.publish(second.next, "up to 2")
+      await stream.trim(second.offset)
+      await stream.append(3)
+    }
+    await subscription.work(handle, { untilIdle: true })
+    assert.deepEqual(seen, [0, "up to 2", 3])
+  })
+
   test("a handler that hangs on one stream delays no other", async () => {
     const { folder, subscription } = await prepare({ leases: "stream" })
     const [stop, seen] = [new AbortController(), [] as unknown[]]
