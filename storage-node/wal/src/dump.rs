@@ -212,7 +212,7 @@ fn show(
                 return Ok(());
             }
             None => {
-                if len < size && !end.sealed {
+                if end.is_cut_off(len, size) {
                     visit(&Line::CutOff { len, size });
                 }
                 visit(&Line::End { at: end.at, sealed: end.sealed });

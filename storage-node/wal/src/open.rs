@@ -317,7 +317,7 @@ impl Opening {
             let scan =
                 |file: Arc<dyn File>| Scan::new(&*file, header, len, complete).run(&mut |item| replay.item(item));
             let end = self.with_segment(*id, scan)?;
-            if len < header.size && !end.sealed {
+            if end.is_cut_off(len, header.size) {
                 let path = self.path.join(segment::file_name(*id));
                 return Err(OpenError::Truncated { path, len: len.into(), expected: header.size.into() });
             }

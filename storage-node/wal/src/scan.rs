@@ -36,6 +36,15 @@ pub(crate) struct End {
     /// Where the batch of the last record begins: everything before it was synced.
     pub(crate) batch: u32,
     pub(crate) sealed: bool,
+    /// The last item is a damaged header, so the seal may be among the lost records.
+    pub(crate) damaged: bool,
+}
+
+impl End {
+    /// Whether a file of `len` bytes lacks a part of its segment of `size` bytes. A sealed one may be shorter.
+    pub(crate) fn is_cut_off(self, len: u32, size: u32) -> bool {
+        len < size && !self.sealed && !self.damaged
+    }
 }
 
 /// A scan of a segment.
@@ -77,14 +86,14 @@ impl<'a> Scan<'a> {
                     visit(Item::Record { at, header, payload });
                     batch = header.batch;
                     if header.kind == Kind::Seal {
-                        return Ok(End { at: next, batch, sealed: true });
+                        return Ok(End { at: next, batch, sealed: true, damaged: false });
                     }
                     at = next;
                     continue;
                 }
             }
             if !self.was_synced(at)? {
-                return Ok(End { at, batch, sealed: false });
+                return Ok(End { at, batch, sealed: false, damaged: false });
             }
             match header {
                 Some(header) => {
@@ -94,7 +103,7 @@ impl<'a> Scan<'a> {
                 None => {
                     visit(Item::Lost { at });
                     let Some((next, _)) = self.next_header(at + record::ALIGN)? else {
-                        return Ok(End { at: self.size, batch, sealed: false });
+                        return Ok(End { at: self.size, batch, sealed: false, damaged: self.is_damaged_header(at)? });
                     };
                     at = next;
                 }
@@ -154,6 +163,12 @@ impl<'a> Scan<'a> {
         let header = Header::decode(self.window.get(at, record::HEADER_BYTES)?, self.seed, at);
         let room = self.size - at - record::HEADER_BYTES;
         Ok(header.filter(|header| header.len <= room && header.record_bytes() <= self.size - at))
+    }
+
+    /// Whether the bytes of a header are all here, and invalid. If the end of the file cuts a record, they are missing or valid.
+    fn is_damaged_header(&mut self, at: u32) -> io::Result<bool> {
+        Ok(at + record::HEADER_BYTES <= self.size
+            && Header::decode(self.window.get(at, record::HEADER_BYTES)?, self.seed, at).is_none())
     }
 
     fn payload_crc(&mut self, at: u32, len: u32) -> io::Result<u32> {

@@ -43,7 +43,7 @@ impl Summary {
         if !whole || !ours || of != (header.id, header.salt) {
             return None;
         }
-        let end = End { at: u32_at(&bytes, 28), batch: u32_at(&bytes, 32), sealed: true };
+        let end = End { at: u32_at(&bytes, 28), batch: u32_at(&bytes, 32), sealed: true, damaged: false };
         bytes.truncate(len);
         bytes.drain(..HEADER_BYTES);
         let summary = Summary { end, records: bytes, seed: record::seed(header.salt, header.id) };

@@ -77,6 +77,36 @@ fn lost_records_do_not_affect_a_group_that_was_restated() {
 }
 
 #[test]
+fn a_damaged_seal_of_a_shortened_segment_is_not_taken_for_a_cut() {
+    let (io, places) = written();
+    // The next process seals and shortens the last segments. Its own segment proves that they are complete.
+    let (log, found) = open(&io, 2).unwrap();
+    let (segment, seal) = found.torn.into_iter().find(|(segment, _)| *segment == places[14].segment).unwrap();
+    let (mut appender, mut writer) = log.writer(0);
+    appender.append(OTHER, 14, b"other");
+    writer.write(appender.take().unwrap()).unwrap();
+    drop((log, appender, writer));
+    io.kill();
+    let file = Path::new(DIR).join(segment::file_name(segment));
+    let bytes = io.contents(&file).unwrap();
+    assert!(bytes.len() < options(3).segment_bytes as usize);
+
+    for at in seal..seal + 40 {
+        let io = io.copy();
+        flip(&io, segment, at);
+        let (_, found) = open(&io, 3).unwrap();
+        assert_eq!(found.damage, [Damage { segment, at: seal, group: None }]);
+        assert_eq!(damaged(&found), [G, H]);
+        assert_eq!(found.groups[&OTHER].entries.len(), 15);
+    }
+    for len in segment::HEADER_BYTES..seal + 40 {
+        let io = io.copy();
+        io.plant(&file, &bytes[..len as usize]);
+        assert!(matches!(open(&io, 3), Err(OpenError::Truncated { .. })), "{len} bytes");
+    }
+}
+
+#[test]
 fn damage_to_purged_entries_is_only_listed() {
     let (io, places) = written();
     let (log, _) = open(&io, 2).unwrap();
