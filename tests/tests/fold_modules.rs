@@ -304,7 +304,7 @@ fn the_same_module_runs_in_a_page() {
     let page = page.replace("textContent = text(save())", "textContent = text(save())\n  fetch(\"seen\", { method: \"POST\", body: text(save()), headers: { \"Content-Type\": \"text/plain\" } })");
     fs::write(folder.join("index.html"), page).expect("a page");
     let upload = example("docs/reference/fold-programs.md", "@index.html");
-    let upload = upload.replace("http://127.0.0.1:4437", &server.base_url);
+    let upload = upload.replace("http://127.0.0.1:4437", &server.base_url).replace("curl ", "curl -sSf ");
     succeed(Command::new("bash").args(["-ec", &upload]).current_dir(&folder));
     assert_eq!(server.request("PUT", "/v1/stream/orders/seen", &[("Content-Type", "text/plain")], "").status, 201);
     let (_profile, browser) = browse(&chromium, &[], &format!("{}/v1/stream/orders/index.html", server.base_url));

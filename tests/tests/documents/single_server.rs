@@ -16,7 +16,7 @@ fn serve(settings: &str) -> Server {
 fn run(server: &Server, script: &str) -> String {
     let folder = TempDir::new().expect("a folder");
     let script = script.replace("http://127.0.0.1:4437", &server.base_url);
-    let script = script.replace("http://127.0.0.1:4436", server.gateway_metrics_url.trim_end_matches("/metrics"));
+    let script = script.replace("http://127.0.0.1:4436/", server.gateway_metrics_url.trim_end_matches("metrics"));
     succeed(shell(folder.path(), &script).env("URSULA_URL", &server.base_url))
 }
 
