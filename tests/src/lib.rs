@@ -32,7 +32,7 @@ pub use garage::Garage;
 pub use http::{Decoder, Head, Http, Response, address_of};
 pub use metrics::Metrics;
 pub use moto::Moto;
-pub use process::{Process, program, raise_open_files, run};
+pub use process::{Process, attempt, program, raise_open_files, run, succeed};
 pub use proxy::{Flow, Identify, Link, Proxy};
 pub use python::python;
 pub use server::Server;

@@ -70,6 +70,31 @@ pub fn run<A: AsRef<OsStr>>(name: &str, args: &[A], env: &[(&str, &str)]) -> Out
     output
 }
 
+/// Runs any command to its end, and returns its standard output and then its standard error.
+///
+/// # Errors
+/// If the command fails: its status and output.
+///
+/// # Panics
+/// If the command cannot be started.
+pub fn attempt(command: &mut Command) -> Result<String, String> {
+    let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    if output.status.success() { Ok(text) } else { Err(format!("{command:?} failed: {}\n{text}", output.status)) }
+}
+
+/// The same for a command that must succeed.
+///
+/// # Panics
+/// If it does not.
+#[track_caller]
+pub fn succeed(command: &mut Command) -> String {
+    match attempt(command) {
+        Ok(text) => text,
+        Err(error) => panic!("{error}"),
+    }
+}
+
 /// A command that runs a program of this workspace without settings from the environment. The kernel kills the
 /// program when the thread that spawned it ends, whatever the reason.
 pub(crate) fn tied_program(program: &Path) -> Command {

@@ -43,7 +43,17 @@ impl Server {
         Server::start_dev(flags).wait_until_ready()
     }
 
-    /// The same without waiting until it is ready.
+    /// A single process with these settings in TOML.
+    ///
+    /// # Panics
+    /// If their file cannot be written.
+    pub fn dev_with_settings(settings: &str) -> Server {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, settings).expect("settings");
+        Server::dev_with(&["--config", file.path().to_str().expect("text")])
+    }
+
+    /// Like [`Server::dev_with`], without waiting until it is ready.
     pub fn start_dev(flags: &[&str]) -> Server {
         let listen = ["--listen", "--operations-listen", "--node-operations-listen"];
         let mut args = vec!["dev"];

@@ -15,7 +15,7 @@ use std::process::{Command, Stdio};
 use instance::Instance;
 use module::Module;
 use serde_json::{Value, json};
-use ursula_tests::{eventually, python};
+use ursula_tests::{eventually, python, succeed};
 
 /// Contains the provider's schema as type declarations, for release 6.x of the provider.
 const PROVIDER: &str = "@cdktf/provider-aws@21.22.1";
@@ -23,24 +23,16 @@ const PROVIDER_FILE: &str = "cdktf-provider-aws-21.22.1.tgz";
 
 const REGISTRY: &str = "123456789012.dkr.ecr.eu-west-1.amazonaws.com";
 
-fn run(command: &mut Command) -> String {
-    let name = format!("{command:?}");
-    let output = command.output().unwrap_or_else(|error| panic!("{name}: {error}"));
-    let text = String::from_utf8_lossy(&[&output.stdout[..], &output.stderr[..]].concat()).into_owned();
-    assert!(output.status.success(), "{name} failed:\n{text}");
-    text
-}
-
 #[test]
 fn nightly_online_the_module_fits_the_schema_of_its_provider() {
     let provider = Path::new(env!("CARGO_TARGET_TMPDIR")).join(PROVIDER_FILE);
     if !provider.exists() {
         let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder");
-        run(Command::new("npm").args(["pack", "--silent", PROVIDER]).current_dir(&folder));
+        succeed(Command::new("npm").args(["pack", "--silent", PROVIDER]).current_dir(&folder));
         fs::rename(folder.path().join(PROVIDER_FILE), &provider).expect("the package");
     }
     let check = module::folder().join("../../tests/terraform/check.py");
-    let said = run(Command::new(python().join("bin/python")).args([&check, &provider, &module::folder()]));
+    let said = succeed(Command::new(python().join("bin/python")).args([&check, &provider, &module::folder()]));
     assert!(said.trim_end().ends_with(" 0 problems"), "{said}");
 }
 
@@ -181,7 +173,7 @@ impl Client {
         let headers = [format!("Authorization: Bearer {}", self.token), "Content-Type: text/plain".to_owned()];
         let mut curl = Command::new("curl");
         curl.args(["-q", "-sS", "--insecure", "--fail-with-body", "-X", method, "-d", body, &self.url]);
-        run(curl.args(headers.iter().flat_map(|header| ["-H", header])))
+        succeed(curl.args(headers.iter().flat_map(|header| ["-H", header])))
     }
 }
 

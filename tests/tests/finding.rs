@@ -6,7 +6,6 @@ mod lists;
 mod work;
 
 use serde_json::{Value, json};
-use tempfile::NamedTempFile;
 use ursula_tests::{Events, Http, Response, Server, eventually};
 
 const JSON: (&str, &str) = ("Content-Type", "application/json");
@@ -39,9 +38,7 @@ fn has_more(response: &Response) -> bool {
 }
 
 fn with_settings(gateway: &str) -> Server {
-    let file = NamedTempFile::new().expect("a file");
-    std::fs::write(&file, format!("[gateway]\n{gateway}")).expect("written");
-    Server::dev_with(&["--config", file.path().to_str().expect("text")])
+    Server::dev_with_settings(&format!("[gateway]\n{gateway}"))
 }
 
 /// The data of the next event of a type.

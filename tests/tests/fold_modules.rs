@@ -9,7 +9,7 @@ use std::process::{Command, Output};
 use std::time::Duration;
 
 use tempfile::TempDir;
-use ursula_tests::{Server, blocks, eventually, example, program, run};
+use ursula_tests::{Server, blocks, eventually, example, program, run, succeed};
 
 use super::browser::{browse, chromium};
 
@@ -24,13 +24,6 @@ fn root() -> &'static Path {
 
 fn text(output: &Output) -> String {
     String::from_utf8_lossy(&[&output.stdout[..], &output.stderr[..]].concat()).into_owned()
-}
-
-#[track_caller]
-fn succeed(command: &mut Command) -> String {
-    let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
-    assert!(output.status.success(), "{command:?} failed:\n{}", text(&output));
-    text(&output)
 }
 
 /// Runs `ursula fold` and returns its output.

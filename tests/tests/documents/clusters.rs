@@ -4,9 +4,9 @@ use std::process::Command;
 
 use tempfile::TempDir;
 use ursula_test_s3::S3;
-use ursula_tests::{Process, eventually, example, program};
+use ursula_tests::{Process, attempt, eventually, example, program, succeed};
 
-use super::hosts::{address, attempt, shell, succeed};
+use super::hosts::{address, shell};
 
 const CLUSTER: &str = "docs/cluster.md";
 const REFERENCE: &str = "docs/reference/cluster.md";
@@ -81,6 +81,13 @@ impl Site {
         eventually(script, || attempt(&mut self.shell(machine, script)));
     }
 
+    /// Stops and resumes the writes, because a stop offloads everything.
+    fn offload(&self, machine: usize) {
+        for command in ["stop-writes", "resume-writes"] {
+            self.run(machine, &format!("ursula cluster {command} --address node-{machine}:4438"));
+        }
+    }
+
     /// Starts a cluster of one node with this prefix in the store, and its gateway.
     fn cluster_with_store(&self, machine: usize, prefix: &str) -> [Process; 2] {
         let node = example(STORE, "ursula storage-node").replace("/main", &format!("/{prefix}"));
@@ -134,12 +141,10 @@ fn streams_come_back_from_the_store() {
     let _cluster = site.cluster_with_store(1, "main");
     site.run(1, WRITE);
     site.run(1, "curl -sSf -X PUT $URSULA_URL/shop; curl -sSf -X PUT $URSULA_URL/shop/runs/1 -d step");
-    // A stop offloads everything.
-    let offload =
-        "ursula cluster stop-writes --address node-1:4438; ursula cluster resume-writes --address node-1:4438";
-    site.run(1, offload);
+    site.offload(1);
     let before = site.run(1, "date -u +%FT%T.%3NZ");
-    site.run(1, &format!("ursula stream delete orders; {offload}"));
+    site.run(1, "ursula stream delete orders");
+    site.offload(1);
 
     site.run(1, &example(STORE, "stream restore").replace("14:32", before.trim_end()));
     assert_eq!(site.run(1, "ursula stream read orders-restored 2> /dev/null"), "kept");
@@ -152,7 +157,7 @@ fn a_new_cluster_restores_a_lost_one() {
     let site = Site::new(40);
     let old = site.cluster_with_store(2, "old");
     site.run(2, WRITE);
-    site.run(2, "ursula cluster stop-writes --address node-2:4438; ursula cluster resume-writes --address node-2:4438");
+    site.offload(2);
     drop(old);
 
     let _new = site.cluster_with_store(1, "new");

@@ -20,15 +20,3 @@ pub(super) fn shell(folder: &Path, script: &str) -> Command {
     command.env("PATH", format!("{programs}:{}", std::env::var("PATH").expect("a PATH")));
     command
 }
-
-/// Runs a command to its end. Returns its output, which is an error if the command fails.
-pub(super) fn attempt(command: &mut Command) -> Result<String, String> {
-    let output = command.output().expect("it runs");
-    let text = String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).into_owned();
-    if output.status.success() { Ok(text) } else { Err(format!("{command:?} fails: {}\n{text}", output.status)) }
-}
-
-/// The output of a command that must succeed.
-pub(super) fn succeed(command: &mut Command) -> String {
-    attempt(command).unwrap_or_else(|error| panic!("{error}"))
-}

@@ -10,9 +10,9 @@ use std::process::Command;
 
 use tempfile::TempDir;
 use ursula_test_s3::S3;
-use ursula_tests::{Process, blocks, eventually, program};
+use ursula_tests::{Process, blocks, eventually, program, succeed};
 
-use super::hosts::{address, shell, succeed};
+use super::hosts::{address, shell};
 use super::root;
 
 const PAGE: &str = "docs/servers.md";

@@ -1,17 +1,9 @@
 //! Runs the examples that need a server with settings or streams, or a home folder.
 
-use std::fs;
-
 use tempfile::TempDir;
-use ursula_tests::{Server, blocks, example, raise_open_files};
+use ursula_tests::{Server, blocks, example, raise_open_files, succeed};
 
-use super::hosts::{shell, succeed};
-
-fn serve(settings: &str) -> Server {
-    let file = tempfile::NamedTempFile::new().expect("a file");
-    fs::write(&file, settings).expect("settings");
-    Server::dev_with(&["--config", file.path().to_str().expect("text")])
-}
+use super::hosts::shell;
 
 fn run(server: &Server, script: &str) -> String {
     let folder = TempDir::new().expect("a folder");
@@ -26,7 +18,10 @@ fn a_webhook_is_created_and_its_key_is_replaced() {
     const GUIDE: &str = "docs/subscriptions.md";
     // The server looks up the host of a new webhook.
     let localize = |text: &str| text.replace("hooks.example.com", "localhost");
-    let server = serve(&format!("[gateway]\nwebhook_loopback = true\n{}", localize(&blocks(GUIDE, "toml")[0])));
+    let server = Server::dev_with_settings(&format!(
+        "[gateway]\nwebhook_loopback = true\n{}",
+        localize(&blocks(GUIDE, "toml")[0])
+    ));
     assert!(run(&server, &localize(&example(GUIDE, "--webhook"))).starts_with("created"));
     let keys = || server.request("GET", "/v1/stream/__ds/jwks.json", &[], "").text().matches("\"kid\"").count();
     assert_eq!(keys(), 1);
@@ -36,7 +31,7 @@ fn a_webhook_is_created_and_its_key_is_replaced() {
 
 #[test]
 fn the_listed_origins_are_allowed() {
-    let server = serve(&blocks("docs/reference/requests.md", "toml")[0]);
+    let server = Server::dev_with_settings(&blocks("docs/reference/requests.md", "toml")[0]);
     let origins = [("https://app.example.com", true), ("http://localhost:8000", true), ("https://example.org", false)];
     for (origin, is_allowed) in origins {
         let response = server.request("PUT", "/v1/stream/orders", &[("Origin", origin)], "");
@@ -46,7 +41,7 @@ fn the_listed_origins_are_allowed() {
 
 #[test]
 fn the_file_of_settings_is_accepted() {
-    let server = serve(&blocks("docs/configuration.md", "toml")[0]);
+    let server = Server::dev_with_settings(&blocks("docs/configuration.md", "toml")[0]);
     assert_eq!(server.request("PUT", "/v1/stream/orders", &[], "").status, 201);
 }
 

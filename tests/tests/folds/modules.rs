@@ -1,7 +1,6 @@
 //! Folds that are WASM modules: they are stored in the bucket, and harm nobody but their own streams.
 
 use serde_json::json;
-use tempfile::NamedTempFile;
 use ursula_tests::{Server, eventually};
 
 use super::{FOLDS, JSON, add, push, state, value};
@@ -17,10 +16,8 @@ fn adder(at_nine: &str) -> Vec<u8> {
 
 /// A server with one thread for folds, whose calls have any time and fuel.
 fn patient_server() -> Server {
-    let file = NamedTempFile::new().expect("a file");
     let settings = "[gateway]\nfold_threads = 1\nfold_time_ms_max = 3600000\nfold_fuel_max = 1000000000000000\n";
-    std::fs::write(&file, settings).expect("settings");
-    Server::dev_with(&["--config", file.path().to_str().expect("text")])
+    Server::dev_with_settings(settings)
 }
 
 #[test]

@@ -31,9 +31,7 @@ fn each_recipe_works_beside_the_others() {
         *provider.keys.lock().expect("no panic") = Some(issued["keys"].to_string());
         settings += &recipe(name, provider.address);
     }
-    let file = tempfile::NamedTempFile::new().expect("a file");
-    std::fs::write(&file, settings).expect("a file");
-    let server = Server::dev_with(&["--config", file.path().to_str().expect("text")]);
+    let server = Server::dev_with_settings(&settings);
     eventually("all keys", || (server.gateway_metrics().value("ursula_gateway_token_keys") == 6.0).then_some(()));
     for (index, (name, issued)) in issued.iter().enumerate() {
         let accepted = issued["accepted"].as_str().expect("a token");
