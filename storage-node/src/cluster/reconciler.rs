@@ -7,7 +7,7 @@ use tracing::{info, warn};
 use ursula_common::cluster::{ClusterChange, ClusterOp};
 use ursula_common::{GroupId, NodeId};
 
-use super::step::{Goal, SILENT_MAX, Step, next, transfer_candidates};
+use super::step::{Goal, SILENT_MAX, Step, has_fit_quorum, next, successors, transfer_candidates};
 use super::{ClusterController, Task, retire};
 use crate::replicas::ReplicaCommand;
 
@@ -94,21 +94,30 @@ impl Reconciler {
                 Err(error) => Step::Wait(format!("the meta group must record that the group exists: {error}")),
             };
         }
+        let is_unfit = |node| self.is_unfit(node);
+        // An exclusion can begin while other nodes are asked below.
+        let goal = || {
+            goal.clone().excluding(self.controller.excluded(self.group, status.lead.term)).with_fit_leaders(is_unfit)
+        };
         // A leader with lost data must go first: other members may need that data from it.
         let has_lost = hosting.refused().contains_key(&self.group);
         if has_lost || !hosting.fitness().is_fit() {
-            let (unfit, fit): (Vec<_>, Vec<_>) =
-                transfer_candidates(me, &status).into_iter().partition(|node| self.is_unfit(*node));
+            let candidates = if has_lost { transfer_candidates(me, &status) } else { successors(&goal(), me, &status) };
+            let (unfit, fit): (Vec<_>, Vec<_>) = candidates.into_iter().partition(|node| is_unfit(*node));
             for candidate in fit.into_iter().chain(unfit.into_iter().filter(|_| has_lost)) {
                 if !self.has_lost(candidate).await {
                     return Step::Do(ReplicaCommand::TransferLeader(candidate));
                 }
             }
         }
-        let goal = goal.excluding(self.controller.excluded(self.group, status.lead.term));
-        match next(&goal.with_fit_leaders(|node| self.is_unfit(node)), me, &status) {
+        match next(&goal(), me, &status) {
             Step::Do(ReplicaCommand::TransferLeader(candidate)) if self.has_lost(candidate).await => {
                 Step::Stuck(format!("node {candidate} should lead, but has lost data: repair it"))
+            }
+            Step::Do(ReplicaCommand::TransferLeader(node))
+                if is_unfit(node) && has_fit_quorum(me, &status, is_unfit) =>
+            {
+                Step::Stuck(format!("node {node} should lead, but is unfit: its `/ready` says why"))
             }
             step => step,
         }

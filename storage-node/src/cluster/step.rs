@@ -102,6 +102,22 @@ pub(super) fn transfer_candidates(me: NodeId, status: &ReplicaStatus) -> Vec<Nod
     voters.iter().copied().filter(|node| *node != me && view.is_caught_up(*node)).collect()
 }
 
+/// The candidates of an unfit leader. If only this leader can remove a voter, that voter is not among them: it would
+/// hand the leadership back.
+pub(super) fn successors(goal: &Goal, me: NodeId, status: &ReplicaStatus) -> Vec<NodeId> {
+    let view = View { me, status };
+    let must_finish = !goal.leaders.iter().any(|node| view.is_caught_up(*node))
+        && next(goal, me, status) == Step::Do(ReplicaCommand::ChangeVoters(goal.voters.clone()));
+    transfer_candidates(me, status).into_iter().filter(|node| !must_finish || goal.voters.contains(node)).collect()
+}
+
+/// Whether the fit voters are a quorum. The others refuse to lead then, and a transfer to them only costs an election.
+pub(super) fn has_fit_quorum(me: NodeId, status: &ReplicaStatus, is_unfit: impl Fn(NodeId) -> bool) -> bool {
+    let view = View { me, status };
+    let is_fit = |node: &&NodeId| !is_unfit(**node) && view.answers(**node);
+    status.voters.iter().all(|voters| voters.iter().filter(is_fit).count() > voters.len() / 2)
+}
+
 /// The step from the current voters to those of the goal, all of which are members.
 fn towards_voters(goal: &Goal, view: &View<'_>, now: &BTreeSet<NodeId>) -> Step {
     if let Some(node) = goal.voters.difference(now).find(|node| !view.is_within(**node, NEW_VOTER_LAG_MAX)) {
@@ -115,14 +131,16 @@ fn towards_voters(goal: &Goal, view: &View<'_>, now: &BTreeSet<NodeId>) -> Step 
     if goal.voters.contains(&view.me) {
         return Step::Do(ReplicaCommand::ChangeVoters(goal.voters.clone()));
     }
-    // The leader leaves the group: a voter that stays must lead the change. If none of the preferred leaders has a
-    // vote yet, they get it first, because the others may refuse to lead.
+    // The leader leaves the group: a voter that stays must lead the change. If that would be none of the preferred
+    // leaders, the new voters get their votes first, because the others may refuse to lead.
     let candidates = || goal.leaders.iter().chain(&goal.voters).filter(|node| now.contains(node));
     let lack_votes = !goal.leaders.is_empty() && goal.leaders.iter().all(|node| !now.contains(node));
-    if lack_votes || candidates().next().is_none() {
+    let ready = candidates().find(|node| view.is_caught_up(**node));
+    let may_refuse = ready.is_some_and(|node| !goal.leaders.contains(node));
+    if lack_votes || candidates().next().is_none() || may_refuse && !goal.voters.is_subset(now) {
         return Step::Do(ReplicaCommand::ChangeVoters(now.union(&goal.voters).copied().collect()));
     }
-    match candidates().find(|node| view.is_caught_up(**node)) {
+    match ready {
         Some(candidate) => Step::Do(ReplicaCommand::TransferLeader(*candidate)),
         None => Step::Stuck("no remaining voter has caught up: leadership cannot be transferred".to_owned()),
     }

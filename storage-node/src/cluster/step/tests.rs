@@ -119,6 +119,17 @@ fn adds_a_fit_voter_before_an_unfit_one_leads() {
 }
 
 #[test]
+fn an_unfit_leader_keeps_the_leadership_only_to_finish_a_move() {
+    let of = |goal: &Goal, status: &ReplicaStatus| BTreeSet::from_iter(successors(goal, NodeId(1), status));
+    let ready = status(&[1, 2, 3], &[4]);
+    let all_unfit = goal(&[1, 2, 4]).with_fit_leaders(|_| true);
+    assert_eq!(of(&all_unfit, &ready), set(&[2]));
+    assert_eq!(of(&all_unfit, &with(ready.clone(), 4, 0, Some(1))), set(&[2, 3]), "node 3 leads while 4 catches up");
+    let new_one_fit = goal(&[1, 2, 4]).with_fit_leaders(|node| node != NodeId(4));
+    assert_eq!(of(&new_one_fit, &ready), set(&[2, 3]), "node 3 passes the leadership on to 4");
+}
+
+#[test]
 fn prefers_the_first_ready_leader() {
     let better = goal(&[2, 1, 3]);
     assert_eq!(step(&better, &status(&[1, 2, 3], &[])), Step::Balance(NodeId(2)));
@@ -217,4 +228,59 @@ fn reaches_every_goal() {
             assert!(group.learners.is_empty());
         }
     }
+}
+
+/// Moves a group from the nodes 1 to 3, and returns whether it arrives. Otherwise it waits for an operator.
+fn moves_among_unfit_nodes(to: &[u64], leader: u64, unfit: &BTreeSet<NodeId>, dead: Option<u64>) -> bool {
+    let case = format!("to {to:?}, leader {leader}, unfit {unfit:?}, dead {dead:?}");
+    let is_unfit = |node| unfit.contains(&node);
+    let goal = goal(to).with_fit_leaders(is_unfit);
+    let mut group = SimulatedGroup { leader: NodeId(leader), voters: set(&[1, 2, 3]), learners: BTreeMap::new() };
+    for _ in 0..20 {
+        let (me, status) =
+            (group.leader, dead.iter().fold(group.status(), |status, node| with(status, *node, 0, None)));
+        let successor = successors(&goal, me, &status).into_iter().find(|node| is_unfit(me) && !is_unfit(*node));
+        match successor.map_or_else(|| next(&goal, me, &status), |node| Step::Do(ReplicaCommand::TransferLeader(node)))
+        {
+            Step::Settled => {
+                assert_eq!(group.voters, goal.voters, "{case}");
+                assert!(!is_unfit(me) || goal.leaders.iter().all(|node| Some(node.0) == dead), "{case}");
+                return true;
+            }
+            // The only fit voter is dead.
+            Step::Stuck(_) if group.voters == goal.voters && goal.leaders.iter().map(|node| node.0).eq(dead) => {
+                return true;
+            }
+            Step::Stuck(_) => return false,
+            Step::Wait(_) => group.learners.values_mut().for_each(|matched| *matched = LAST),
+            Step::Do(ReplicaCommand::TransferLeader(node))
+                if is_unfit(node) && has_fit_quorum(me, &status, is_unfit) =>
+            {
+                return false;
+            }
+            Step::Do(command) => group.run(command),
+            Step::Balance(node) => group.leader = node,
+        }
+    }
+    panic!("{case} does not end");
+}
+
+#[test]
+fn three_replicas_move_whichever_nodes_are_unfit() {
+    let sets: Vec<Vec<u64>> = (0..64u64).map(|bits| (1..=6).filter(|id| bits >> (id - 1) & 1 == 1).collect()).collect();
+    for to in sets.iter().filter(|ids| ids.len() == 3) {
+        for unfit in &sets {
+            for (leader, dead) in [(1, None), (2, None), (3, None), (1, Some(3)), (2, Some(3)), (3, Some(1))] {
+                let arrives = moves_among_unfit_nodes(to, leader, &set(unfit), dead);
+                let only_the_dead_stays = dead.is_some() && to.iter().copied().filter(|id| *id <= 3).eq(dead);
+                assert!(arrives || only_the_dead_stays, "to {to:?}, leader {leader}, unfit {unfit:?}, dead {dead:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_move_to_one_unfit_node_waits_while_that_would_refuse_to_lead() {
+    assert!(!moves_among_unfit_nodes(&[3], 1, &set(&[3]), None));
+    assert!(moves_among_unfit_nodes(&[3], 1, &set(&[2, 3]), None));
 }
