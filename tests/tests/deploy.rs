@@ -215,7 +215,7 @@ fn documented_commands_create_update_and_repair_a_cluster() {
     follow(&mut nodes[0], &text(&module_with(&json!({})).output("init")));
     gateway.is_set_up();
     assert!(gateway.calls().contains("--lifecycle-action-result CONTINUE"), "{}", gateway.calls());
-    let token = nodes[2].output(&text(&before.output("token")));
+    let token = nodes[2].output(&documented(&text(&before.output("token")))[0]);
     let client = Client { url: format!("https://{gateway_address}:4437/v1/stream/kept"), token };
     client.ask("PUT", "made");
     assert!(!gateway.has("etc/ursula/secrets/tokens.pem") && !gateway.has("etc/ursula/secrets/ca.key"));

@@ -1,7 +1,9 @@
 //! Runs the examples that need a server with settings or streams, or a home folder.
 
+use std::process::Command;
+
 use tempfile::TempDir;
-use ursula_tests::{Server, blocks, example, raise_open_files, succeed};
+use ursula_tests::{Server, blocks, example, program, raise_open_files, succeed};
 
 use super::hosts::shell;
 
@@ -63,7 +65,6 @@ fn completions_are_installed_in_an_empty_home() {
     assert_eq!(succeed(shell(home.path(), &script).env("HOME", home.path())).lines().count(), 3);
 }
 
-/// The example for Redis is left out: `bench/peers` installs and measures that server.
 #[test]
 fn nightly_the_benchmarks_report_latencies() {
     raise_open_files();
@@ -72,4 +73,26 @@ fn nightly_the_benchmarks_report_latencies() {
         let report = run(&server, line);
         assert!(report.contains("p99"), "{line}: {report}");
     }
+}
+
+#[test]
+fn nightly_online_the_benchmark_of_redis_reports_latencies() {
+    const WITH_REDIS: &str = r#"
+import install, servers, shlex, subprocess, sys
+install.install("redis-server")
+with servers.scratch() as folder, servers.Running(servers.SERVERS["redis-memory"], folder) as redis:
+    command = shlex.split(sys.argv[2], comments=True)
+    command[command.index("--url") + 1] = redis.url
+    subprocess.run(command, executable=sys.argv[1], check=True, timeout=120)
+"#;
+    if Command::new("micromamba").arg("--version").output().is_err() {
+        eprintln!("skipped: micromamba is needed to install Redis");
+        return;
+    }
+    let examples = example("docs/cli.md", "ursula bench");
+    let line = examples.lines().find(|line| line.contains("redis://")).expect("an example for Redis");
+    let mut python = Command::new("python3");
+    python.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../bench/peers"));
+    let report = succeed(python.args(["-B", "-c", WITH_REDIS]).arg(program("ursula")).arg(line));
+    assert!(report.contains("p99"), "{report}");
 }
