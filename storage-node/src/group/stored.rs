@@ -217,7 +217,7 @@ impl Group {
         Ok((found.start, found.records))
     }
 
-    /// Asks for something in packs, again if compaction replaces an object meanwhile.
+    /// Asks for something in packs, again if compaction replaces an object meanwhile. Only the leader reports damage.
     pub(super) async fn ask_packs<T>(
         &self,
         key: &StreamKey,
@@ -239,6 +239,11 @@ impl Group {
                 }
                 Err(error) => error,
             };
+            let is_lost = matches!(error, StoreError::NotFound(_) | StoreError::Damaged { .. });
+            // A replica that lags lists objects that the leader has replaced. Readers must not skip bytes on its word.
+            if is_lost && self.replica.confirm_leadership().await.is_err() {
+                return Err(Error::Unavailable);
+            }
             // Compaction may have replaced the object since the list of packs was read.
             let now = self.state.borrow().streams().catalogue().cloned();
             if matches!(error, StoreError::NotFound(_)) && now != packs {
@@ -249,7 +254,7 @@ impl Group {
             self.still_needed(key, stream, from).await?.ok_or(Error::Unavailable)?;
             self.pack_health.suspect(&error);
             // Readers must not skip the bytes of an object that is only archived or refused.
-            if !matches!(error, StoreError::NotFound(_) | StoreError::Damaged { .. }) {
+            if !is_lost {
                 store.log_read(Some(&error));
                 return Err(Error::StoreUnavailable);
             }

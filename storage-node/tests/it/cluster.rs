@@ -1,6 +1,7 @@
-//! Three nodes on loopback with logs on disk: cluster formation, and sagas between groups with different leaders.
+//! Three nodes on loopback with logs on disk: cluster formation, sagas between groups with different leaders, and reads at followers.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -10,13 +11,14 @@ use ursula_cold::store::Store;
 use ursula_common::clock::SystemClock;
 use ursula_common::cluster::{ClusterChange, ClusterOp, Form, NewNode, NodeState, Placement};
 use ursula_common::placement::{SlotTable, plan::plan};
-use ursula_common::verb::{Ack, Create, Op, Reply};
+use ursula_common::verb::{Ack, Create, Op, Reply, StreamInfo};
 use ursula_common::{BucketName, ClusterId, Error, GroupId, NodeId, Offset, StreamKey, Zones};
 use ursula_proto::admin::v1::{DescribeRequest, JoinRequest, NodeStatus, Peer};
-use ursula_proto::{AdminClient, NodeClient, admin_client, cluster_id_bytes, node_client, v1};
-use ursula_storage_node::{Formation, Node, NodeConfig, Platform, serve};
+use ursula_proto::{AdminClient, NodeClient, TargetRef, admin_client, cluster_id_bytes, node_client, v1};
+use ursula_storage_node::{Formation, Node, NodeConfig, Platform, Sizes, serve};
 
-use super::world::{Lane, OpResult, TEXT, append, appended, create, created, eventually, fork, metric, within};
+use super::gate::{Gate, Mood};
+use super::world::{Lane, OpResult, TEXT, Tail, append, appended, create, created, eventually, fork, metric, within};
 
 const GROUPS: u32 = 3;
 const ID: ClusterId = ClusterId(0xc1);
@@ -25,7 +27,7 @@ struct Member {
     node: Node,
     address: String,
     lane: Option<Lane>,
-    _dir: TempDir,
+    dir: TempDir,
 }
 
 pub(crate) struct Cluster {
@@ -35,7 +37,7 @@ pub(crate) struct Cluster {
 }
 
 impl Member {
-    async fn start(id: u64, store: Option<Arc<dyn Store>>) -> Member {
+    async fn start(id: u64, store: Option<Arc<dyn Store>>, config: NodeConfig, sizes: Sizes) -> Member {
         let dir = TempDir::new().expect("a directory");
         let config = NodeConfig {
             node_id: id,
@@ -43,15 +45,20 @@ impl Member {
             disk_reserve_bytes: 0,
             cores: 1,
             groups: Some(GROUPS),
-            ..NodeConfig::default()
+            ..config
         };
-        let platform = Platform { store, ..Platform::system(Arc::new(SystemClock)) };
+        let platform = Platform { store, sizes, ..Platform::system(Arc::new(SystemClock)) };
         let node = within(Node::start_on(&config, Formation::Member, platform)).await.expect("a node");
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let operations = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address").to_string();
         tokio::spawn(serve(node.clone(), listener, operations, std::future::pending()));
-        Member { node, address, lane: None, _dir: dir }
+        Member { node, address, lane: None, dir }
+    }
+
+    fn first_segment(&self) -> Option<PathBuf> {
+        let files = self.dir.path().join("log").read_dir().expect("a log").flatten().map(|file| file.path());
+        files.filter(|file| file.extension() == Some("log".as_ref())).min()
     }
 
     fn admin(&self) -> AdminClient {
@@ -70,10 +77,14 @@ impl Member {
 impl Cluster {
     /// All nodes use the same store, if there is one.
     pub(crate) async fn three(store: Option<Arc<dyn Store>>) -> Cluster {
+        Cluster::configured(store, NodeConfig::default(), Sizes::default()).await
+    }
+
+    async fn configured(store: Option<Arc<dyn Store>>, config: NodeConfig, sizes: Sizes) -> Cluster {
         let mut members = BTreeMap::new();
         let (mut voters, mut nodes) = (Vec::new(), Vec::new());
         for id in 1..=3 {
-            let member = Member::start(id, store.clone()).await;
+            let member = Member::start(id, store.clone(), config.clone(), sizes).await;
             let incarnation = member.status().await.incarnation;
             voters.push(Peer { node: id, address: member.address.clone(), incarnation });
             nodes.push(NewNode { id: NodeId(id), address: member.address.as_str().into(), incarnation });
@@ -267,5 +278,45 @@ async fn a_new_leader_continues_sagas() {
             result => break assert!(created(result).new),
         }
     }
+    cluster.stop().await;
+}
+
+/// A follower cannot tell a lost pack from one that the leader has replaced.
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_leader_reports_a_missing_pack_as_damage() {
+    let config = NodeConfig {
+        hot_bytes: Some(128 << 10),
+        segment_bytes: 256 << 10,
+        log_retain_bytes: Some(0),
+        log_retain_entries: 1,
+        offload_interval_ms: 20,
+        ..NodeConfig::default()
+    };
+    let (gate, sizes) = (Gate::new(), Sizes { section_bytes: 64 << 10, ..Sizes::default() });
+    let mut cluster = Cluster::configured(Some(gate.clone()), config, sizes).await;
+    let first: Vec<_> = cluster.members.values().map(Member::first_segment).collect();
+    let [old, filler] = ["old", "filler"].map(|name| cluster.key_in("default", 1, name));
+    created(cluster.submit(create(&old, TEXT)).await);
+    appended(cluster.submit(append(&old, TEXT, "only in a pack")).await);
+    created(cluster.submit(create(&filler, TEXT)).await);
+    eventually("logs without the old record", async || {
+        appended(cluster.submit(append(&filler, TEXT, vec![b'x'; 40 << 10])).await);
+        cluster.members.values().zip(&first).all(|(member, first)| member.first_segment() != *first)
+    })
+    .await;
+
+    gate.set(Mood::Lost);
+    let leader = cluster.led_by(GroupId(1)).await;
+    let target = || Some(TargetRef { group: GroupId(1), key: old.clone(), inherited: None }.into());
+    let described =
+        within(cluster.client(leader).describe(v1::DescribeRequest { target: target(), touch: false })).await;
+    let stream = StreamInfo::try_from(described.expect("a stream").into_inner()).expect("a description");
+    for node in 1..=3 {
+        let request =
+            v1::TailRequest { target: target(), from: stream.earliest.0, stream_id: stream.id.0, ..Default::default() };
+        let error = Tail(within(cluster.client(node).tail(request)).await.expect("a tail").into_inner()).error().await;
+        assert_eq!(error.code(), if node == leader { "history_damaged" } else { Error::Unavailable.code() });
+    }
+    gate.set(Mood::Open);
     cluster.stop().await;
 }

@@ -22,6 +22,8 @@ pub(crate) enum Mood {
     Away,
     /// Listings are stale: they show no object.
     Stale,
+    /// Reads find no object.
+    Lost,
 }
 
 /// A store in memory with a switchable [`Mood`].
@@ -68,6 +70,9 @@ impl Store for Gate {
     }
 
     fn get<'a>(&'a self, name: &'a Name, range: Range<u64>) -> Answer<'a, Bytes> {
+        if *self.mood.borrow() == Mood::Lost {
+            return Box::pin(async { Err(StoreError::NotFound(name.clone())) });
+        }
         self.ask(self.inner.get(name, range))
     }
 

@@ -279,7 +279,7 @@ impl Got {
 }
 
 /// The events of one tail.
-pub(crate) struct Tail(Streaming<v1::TailEvent>);
+pub(crate) struct Tail(pub(crate) Streaming<v1::TailEvent>);
 
 impl Tail {
     /// The next event; `None` after the last one.
