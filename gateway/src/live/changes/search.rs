@@ -105,12 +105,12 @@ impl StreamSearch {
             since => ReadFrom::Time(since),
         };
         // The client learns of a trim at first, and before it would get records after a gap.
-        let trimmed = |info: &StreamInfo| (info.earliest > info.tail.first().max(offset)).then_some(info.earliest);
+        let trimmed = |earliest: Offset| (earliest > info.tail.first().max(offset)).then_some(earliest);
         let mut change = StreamChange {
             stream: key.name.to_string(),
             created: None,
             attributes: info.attributes.clone().filter(|_| is_first),
-            trimmed: trimmed(info),
+            trimmed: trimmed(info.earliest),
             records: None,
             closed: info.closed.then_some(info.tail),
             deleted: None,
@@ -131,7 +131,7 @@ impl StreamSearch {
                 // The feed reports what has happened to the stream since it was found.
                 Err(Error::StreamNotFound | Error::StreamGone) => return Ok((events, None)),
                 Err(Error::OffsetGone { earliest, .. }) if from != ReadFrom::At(earliest) => {
-                    from = ReadFrom::At(earliest)
+                    (from, change.trimmed) = (ReadFrom::At(earliest), change.trimmed.max(trimmed(earliest)));
                 }
                 Err(Error::HistoryDamaged { until, .. }) if until > offset => {
                     events.skip_damaged(key.name.as_str());
@@ -140,7 +140,8 @@ impl StreamSearch {
                 Err(error) => return Err(error),
             }
         };
-        change.trimmed = trimmed(&page.info);
+        // The page can come from a replica that has not applied the trim.
+        change.trimmed = change.trimmed.max(trimmed(page.info.earliest));
         change.created = (is_first && page.start == own && change.trimmed.is_none()).then_some(own);
         let next = page.next;
         let is_cut = add_records(&mut change, page, until);

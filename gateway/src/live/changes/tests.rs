@@ -435,3 +435,23 @@ async fn damaged_records_are_not_left_out_silently() {
         search.next(hub, &selection(&all()), &Default::default(), until).await.expect("a search").expect("events");
     assert_eq!(live.read(&events.finish(None)), ["old:skipped"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_search_reports_a_trim_that_the_replica_of_its_page_has_not_applied() {
+    let world = World::new();
+    let replicas: Vec<_> = world.nodes.iter().map(|node| node.store("old", "text/plain")).collect();
+    for replica in &replicas {
+        replica.append(b"gone");
+        replica.append(b"kept");
+    }
+    world.nodes[1..].iter().for_each(|node| node.play(Role::Follows { leader: Some(1), term: 1 }));
+    replicas[0].trim(4);
+    replicas[0].damage(Error::Unavailable);
+    let mut client = world.follow(&all(), Start::Now).await;
+
+    let (hub, until) = (&world.hub, ursula_common::CommitPosition::at(ursula_common::Millis(9000)));
+    let mut search = search::StreamSearch::new(ursula_protocol::follow::Search::default());
+    let events =
+        search.next(hub, &selection(&all()), &Default::default(), until).await.expect("a search").expect("events");
+    assert_eq!(client.read(&events.finish(None)), ["old:trimmed", "old:kept"]);
+}
