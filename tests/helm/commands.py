@@ -4,6 +4,7 @@ import functools
 import os
 import re
 import subprocess
+import tempfile
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -59,7 +60,8 @@ def page_scripts() -> dict[str, str]:
 @functools.cache
 def package(version: str | None = None) -> Path:
     """The chart as an archive, which has copies in place of its links."""
-    folder = WORK / f"chart-{version}"
+    # The cache can miss while another thread reads an archive of this version.
+    folder = Path(tempfile.mkdtemp(prefix="chart-", dir=WORK))
     run("helm", "package", SOURCE, "--destination", folder, *(["--version", version] if version else []))
     return next(folder.iterdir())
 
