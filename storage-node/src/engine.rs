@@ -10,7 +10,7 @@ use tokio::sync::{oneshot, watch};
 use tracing::warn;
 use ursula_common::cluster::{Cluster, ClusterOp};
 use ursula_common::verb::{Op, OpResult};
-use ursula_common::{ClusterId, Error, GroupId, NodeId};
+use ursula_common::{ClusterId, Error, FeatureLevel, GroupId, NodeId};
 use ursula_proto::NodeChannel;
 
 use crate::cluster::{Hosting, Identity};
@@ -173,6 +173,10 @@ impl Hosting for Engine {
             }
             is_newer
         });
+    }
+
+    fn learn_level(&self, level: FeatureLevel) {
+        self.signals.reported_level.send_modify(|known| *known = level.max(*known));
     }
 
     fn leads(&self) -> watch::Receiver<Leads> {

@@ -28,7 +28,7 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::Instant;
 use ursula_common::cluster::Cluster;
 use ursula_common::verb::{Lifetime, Op, StreamInfo};
-use ursula_common::{Clock, Error, GroupId, Millis, SagaId, StreamKey};
+use ursula_common::{Clock, Error, FeatureLevel, GroupId, Millis, SagaId, StreamKey};
 use ursula_stream_core::{Answer, Command, Proposed, State};
 
 use crate::data_dir::DataDir;
@@ -91,6 +91,8 @@ pub(crate) struct Group {
     exemption_wanted: Notify,
     /// The cluster as the meta group of this node has it.
     cluster: watch::Receiver<Option<Arc<Cluster>>>,
+    /// The feature level that other nodes reported.
+    reported_level: watch::Receiver<FeatureLevel>,
     /// The data directory, if there is one.
     dir: Option<DataDir>,
     /// The object store, if there is one.
@@ -138,6 +140,7 @@ impl Group {
             settings_wanted: Cell::new(false),
             max_snapshots_wanted: Cell::new(false),
             cluster: watch::channel(None).1,
+            reported_level: watch::channel(FeatureLevel::NONE).1,
             dir,
             object_store,
             clock,
@@ -147,8 +150,12 @@ impl Group {
 
     /// Lets the group know its cluster. Without one it has no feature level.
     #[must_use]
-    pub(crate) fn with_cluster(self, cluster: watch::Receiver<Option<Arc<Cluster>>>) -> Group {
-        Group { cluster, ..self }
+    pub(crate) fn with_cluster(
+        self,
+        cluster: watch::Receiver<Option<Arc<Cluster>>>,
+        reported_level: watch::Receiver<FeatureLevel>,
+    ) -> Group {
+        Group { cluster, reported_level, ..self }
     }
 
     /// The time that stamps ops.

@@ -108,6 +108,29 @@ fn damage_at_runtime_is_reported_and_repaired() {
     world.assert_all_there();
 }
 
+#[test]
+fn a_leader_without_the_meta_group_knows_the_feature_level() {
+    let mut world = World::new();
+    // Attributes need a feature level.
+    let set_attributes = |world: &World| {
+        for index in 0..STREAMS {
+            let target = format!("/v1/stream/__ds/attributes/members/{index}");
+            let patch =
+                || world.connect().request("PATCH", &target, &[("Content-Type", "application/json")], r#"{"a":"b"}"#);
+            eventually("new attributes", || (patch().status == 204).then_some(()));
+        }
+    };
+    set_attributes(&world);
+    world.spoil(3, |records| {
+        let Record { segment, at, .. } = entry_of(records, |group| group == 0);
+        tree::flip(&segment, at + RECORD_HEADER_BYTES, 2);
+    });
+    assert_eq!(world.refused(3, 1), [0]);
+    set_attributes(&world);
+    eventually("node 3 to lead something", || world.cluster.leaders().into_values().find(|leader| *leader == 3));
+    set_attributes(&world);
+}
+
 /// The header of a record is damaged: the lost entry may belong to any group, even the meta group.
 #[test]
 fn a_node_whose_groups_are_all_damaged_is_repaired() {

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{error, info, warn};
 use ursula_common::backoff::Backoff;
 use ursula_common::cluster::{Cluster, GroupRecord, NodeState};
-use ursula_common::{ClusterId, GroupId, NodeId};
+use ursula_common::{ClusterId, FeatureLevel, GroupId, NodeId};
 
 use super::{ClusterController, feature_level, neighbours, reconciler, retire, zone};
 use crate::data_dir::{Peer, Standing};
@@ -108,6 +108,7 @@ impl Agent {
             }
         }
         if !hosting.hosted().contains(&GroupId::META) {
+            hosting.learn_level(newest.as_ref().map_or(FeatureLevel::NONE, |cluster| cluster.feature_level));
             self.controller.set_reported_cluster(newest.clone());
             return newest;
         }

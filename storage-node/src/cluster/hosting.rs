@@ -66,6 +66,9 @@ pub(crate) trait Hosting: Send + Sync + 'static {
     /// group.
     fn learn(&self, _cluster: Arc<Cluster>) {}
 
+    /// Adopts the feature level that another node reports. A node without the meta group still leads other groups.
+    fn learn_level(&self, _level: FeatureLevel) {}
+
     /// The leaders of the groups that are hosted here.
     fn leads(&self) -> watch::Receiver<Leads>;
 

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use tracing::{error, warn};
 use ursula_common::cluster::Cluster;
 use ursula_common::verb::Op;
-use ursula_common::{ClusterId, Error, GroupId};
+use ursula_common::{ClusterId, Error, FeatureLevel, GroupId};
 
 use super::outbox::OutboxDispatcher;
 use super::{Core, Hosted, Log};
@@ -42,6 +42,8 @@ pub(crate) struct NodeSignals {
     pub(crate) belongs_to: watch::Sender<Option<ClusterId>>,
     /// The cluster configuration as the local replica of the meta group applied it.
     pub(crate) cluster: watch::Sender<Option<Arc<Cluster>>>,
+    /// The highest feature level that other nodes reported while the meta group had no replica here.
+    pub(crate) reported_level: watch::Sender<FeatureLevel>,
     /// Leaders of the groups with a replica here.
     pub(crate) leads: watch::Sender<Leads>,
     /// Groups whose replica cannot start here or has lost data.
@@ -64,6 +66,7 @@ impl NodeSignals {
         NodeSignals {
             belongs_to: watch::channel(belongs_to).0,
             cluster: watch::channel(None).0,
+            reported_level: watch::channel(FeatureLevel::NONE).0,
             leads: watch::channel(Leads::new()).0,
             refused: watch::channel(Refusals::new()).0,
             catching_up: watch::channel(BTreeSet::new()).0,
@@ -216,7 +219,8 @@ impl Core {
         let object_store = self.object_store.clone().filter(|_| dir.is_some());
         let (clock, metrics) = (self.clock.clone(), self.metrics.clone());
         let group = Group::new(id, state, replica, dir, object_store.clone(), clock, metrics);
-        let group = Rc::new(group.with_cluster(self.signals.cluster.subscribe()));
+        let group =
+            Rc::new(group.with_cluster(self.signals.cluster.subscribe(), self.signals.reported_level.subscribe()));
         let outbox = OutboxDispatcher::new(group.clone(), self.directory.clone());
         let proposes = {
             let (group, outbox) = (group.clone(), outbox.clone());

@@ -24,7 +24,8 @@ const EXEMPTION_PAUSE: Duration = Duration::from_millis(500);
 impl Group {
     /// The level of the cluster, as far as this node knows. It may be higher already.
     pub(crate) fn feature_level(&self) -> FeatureLevel {
-        self.cluster.borrow().as_ref().map_or(FeatureLevel::NONE, |cluster| cluster.feature_level)
+        let applied = self.cluster.borrow().as_ref().map_or(FeatureLevel::NONE, |cluster| cluster.feature_level);
+        applied.max(*self.reported_level.borrow())
     }
 
     /// Whether the meta group accepts settings of buckets. If not, the leader finds out soon whether all nodes know them.
