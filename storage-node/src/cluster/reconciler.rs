@@ -24,7 +24,7 @@ const BALANCE_AFTER: Duration = Duration::from_secs(10);
 pub(super) async fn run(controller: ClusterController, group: GroupId) {
     let (mut cluster, mut leads) = (controller.hosting().cluster(), controller.hosting().leads());
     let mut fitness = controller.hosting().fitness().subscribe();
-    let mut reconciler = Reconciler { controller, group, preferred: None, learner_added: None };
+    let mut reconciler = Reconciler { controller, group, preferred: None, learner_added: None, failed_transfers: 0 };
     loop {
         let pause = if reconciler.step().await { SETTLED_PAUSE } else { BUSY_PAUSE };
         let running = tokio::select! {
@@ -46,6 +46,8 @@ struct Reconciler {
     preferred: Option<(NodeId, Instant)>,
     /// When this node last added a learner, which needs time for its first reply.
     learner_added: Option<Instant>,
+    /// Transfers of leadership that failed in a row.
+    failed_transfers: usize,
 }
 
 impl Reconciler {
@@ -104,7 +106,9 @@ impl Reconciler {
         if has_lost || !hosting.fitness().is_fit() {
             let candidates = if has_lost { transfer_candidates(me, &status) } else { successors(&goal(), me, &status) };
             let (unfit, fit): (Vec<_>, Vec<_>) = candidates.into_iter().partition(|node| is_unfit(*node));
-            for candidate in fit.into_iter().chain(unfit.into_iter().filter(|_| has_lost)) {
+            let candidates: Vec<_> = fit.into_iter().chain(unfit.into_iter().filter(|_| has_lost)).collect();
+            // They take turns: one that lags by a few entries may need a snapshot that this replica cannot send.
+            for candidate in candidates.iter().copied().cycle().skip(self.failed_transfers).take(candidates.len()) {
                 if !self.has_lost(candidate).await {
                     return Step::Do(ReplicaCommand::TransferLeader(candidate));
                 }
@@ -150,9 +154,13 @@ impl Reconciler {
         }
     }
 
-    async fn command(&self, command: ReplicaCommand) {
-        let text = text_of(&command);
-        match timeout(COMMAND_TIMEOUT, self.controller.hosting().command(self.group, command)).await {
+    async fn command(&mut self, command: ReplicaCommand) {
+        let (text, transfers) = (text_of(&command), matches!(command, ReplicaCommand::TransferLeader(_)));
+        let result = timeout(COMMAND_TIMEOUT, self.controller.hosting().command(self.group, command)).await;
+        if transfers {
+            self.failed_transfers = if matches!(result, Ok(Ok(()))) { 0 } else { self.failed_transfers + 1 };
+        }
+        match result {
             Ok(Ok(())) => info!(group = %self.group, "{text}: done"),
             Ok(Err(error)) => warn!(group = %self.group, %error, "{text}: failed, retried later"),
             Err(_) => warn!(group = %self.group, "{text}: not finished yet"),

@@ -277,6 +277,19 @@ async fn a_replica_with_lost_data_stops_leading() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_leader_with_lost_data_tries_every_other_voter() {
+    for refusing in [0, 1] {
+        let world = formed(&[1, 2, 3]).await;
+        let leader = world.group(1).1.expect("it is led");
+        let others: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
+        world.refuse_transfers(others[refusing]);
+        world.lose(leader, 1);
+        world.pass(5).await;
+        assert_eq!(world.group(1).1, Some(others[1 - refusing]));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_unfit_node_leads_only_if_no_other_can() {
     let world = formed(&[1, 2, 3]).await;
     let led = |id| (0..=GROUPS).filter(|group| world.group(*group).1 == Some(id)).count();

@@ -49,6 +49,7 @@ struct Member {
     standing: Standing,
     asked_to_host: u32,
     up: bool,
+    refuses_transfers: bool,
     controller: Option<ClusterController>,
     clock: Arc<ManualClock>,
     cluster: watch::Sender<Option<Arc<Cluster>>>,
@@ -92,6 +93,7 @@ impl World {
             standing: Standing::Unclaimed,
             asked_to_host: 0,
             up: false,
+            refuses_transfers: false,
             controller: None,
             clock: Arc::new(ManualClock::at(Millis(NOW))),
             cluster: watch::channel(None).0,
@@ -199,6 +201,11 @@ impl World {
         let mut inner = self.lock();
         let member = inner.nodes.get_mut(&NodeId(id)).expect("a node");
         member.refused.insert(GroupId(group), "it has lost something".into());
+    }
+
+    /// Makes transfers of leadership to a node fail, although it seems to have caught up.
+    pub(super) fn refuse_transfers(&self, id: u64) {
+        self.lock().nodes.get_mut(&NodeId(id)).expect("a node").refuses_transfers = true;
     }
 
     /// Makes the disk of a node hang, or work again.
@@ -420,6 +427,9 @@ impl Hosting for Engine {
             group.has.insert(self.node, 1);
             group.voters = voters;
             return Ok(());
+        }
+        if matches!(command, ReplicaCommand::TransferLeader(node) if inner.nodes[&node].refuses_transfers) {
+            return Err(Error::Unavailable);
         }
         let group = inner.led(id, self.node)?;
         match command {
