@@ -92,8 +92,13 @@ impl Round {
                 let is_last = |state: &State| {
                     state.has_stopped() || last.is_none_or(|last| state.version.as_deref() == Some(last.text))
                 };
-                while !self.read_state(&mut client, &name, Wanted::Tail).await?.is_some_and(|state| is_last(&state)) {
-                    self.retry(|| format!("gateway {gateway} has no state of {name} by {last:?}")).await?;
+                loop {
+                    let state = self.read_state(&mut client, &name, Wanted::Tail).await?;
+                    if state.as_ref().is_some_and(is_last) {
+                        break;
+                    }
+                    let pushed = || self.models().folds[usize::from(has_versions(&name))].clone();
+                    self.retry(|| format!("gateway {gateway} has {state:?} of {name} after {:?}", pushed())).await?;
                 }
             }
         }
