@@ -31,7 +31,8 @@ impl Folds {
             module: None,
             skip_refused: *skip_refused,
         };
-        let table = self.newest_table(bucket).await?;
+        // Never the cache: another gateway may have replaced this version.
+        let table = self.0.tables.read(bucket).await?;
         if let Some(same) = table.get(name.as_str()).filter(|old| FoldEntry { module: None, ..(*old).clone() } == entry)
             && self.has_module(bucket, same).await?
         {

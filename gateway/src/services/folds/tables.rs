@@ -43,7 +43,7 @@ impl Tables {
         self.of_age(bucket, AGE_MAX).await
     }
 
-    /// The current folds of a bucket.
+    /// The current folds of a bucket, or the cached ones while its group is unavailable.
     pub(super) async fn newest(&self, bucket: &BucketName) -> Result<Arc<FoldTable>, Error> {
         self.of_age(bucket, Duration::ZERO).await
     }
@@ -55,7 +55,7 @@ impl Tables {
             return Ok(table.clone());
         }
         match self.read(bucket).await {
-            // Without the storage nodes it cannot change either.
+            // Reads go on with a table that may be outdated. Changes must use `read`.
             Err(error) if error.is_temporary() => cached.map(|(table, _)| table).ok_or(error),
             read => read,
         }

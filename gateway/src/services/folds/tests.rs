@@ -8,7 +8,7 @@ use ursula_common::Offset;
 use ursula_common::clock::ManualClock;
 use ursula_common::verb::ReadFrom;
 use ursula_proto::v1;
-use ursula_protocol::fold::FoldEntry;
+use ursula_protocol::fold::{FoldEntry, FoldName, PushFoldParts};
 
 use super::states::{State, StateKey};
 use super::*;
@@ -177,4 +177,16 @@ async fn a_large_state_is_not_loaded_again_after_an_append() {
     world.stream.append(b"[\"y\"],");
     let (state, _) = world.read(ReadFrom::Now).await.expect("a state");
     assert!(state.len() > 40_000 && state.ends_with(r#""y":["y"]}"#), "{}", state.len());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_push_is_not_acknowledged_from_the_cache() {
+    let world = World::new("count");
+    let (bucket, name) = (world.key.bucket.clone(), FoldName::parse("fold").expect("a name"));
+    let parts = PushFoldParts { bucket, name, prefix: Some(String::new()), skip_refused: false };
+    let push = async || world.gateway.app().folds.push(&parts, Bytes::from("count")).await;
+    assert_eq!(push().await, Ok((entry("count"), false)));
+    let table = tables::KIND.name(tables::ID).expect("a name");
+    world.node.store(table.as_str(), "application/json").damage(Error::Unavailable);
+    assert_eq!(push().await, Err(Error::Unavailable.into()));
 }
