@@ -6,10 +6,12 @@ const SILENCE_MS = 45_000
 /** One attempt, which ends with its caller, in time, or when `abort` is called. */
 export class Connection {
   token: Promise<string | undefined> | undefined
+  readonly #caller: AbortSignal | undefined
   #controller = new AbortController()
-  #abort = () => this.abort(this.caller?.reason)
+  #abort = () => this.abort(this.#caller?.reason)
 
-  constructor(readonly caller?: AbortSignal) {
+  constructor(caller?: AbortSignal) {
+    this.#caller = caller
     caller?.throwIfAborted()
     caller?.addEventListener("abort", this.#abort)
   }
@@ -68,7 +70,7 @@ export class Connection {
   }
 
   end(): void {
-    this.caller?.removeEventListener("abort", this.#abort)
+    this.#caller?.removeEventListener("abort", this.#abort)
     // Without a reason, each connection would create an exception with a stack.
     this.abort(null)
   }

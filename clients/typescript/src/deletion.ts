@@ -4,6 +4,7 @@ import { malformed } from "./errors.js"
 import { nextOffset, pause } from "./http.js"
 import type { Http, Request } from "./http.js"
 import { parseObject } from "./json.js"
+import { POLL_MAX_MS, POLL_MIN_MS } from "./limits.js"
 import { encodeName } from "./names.js"
 import { pages, query } from "./pages.js"
 
@@ -45,10 +46,6 @@ export interface Erasure {
   /** Only from `erase`: how many streams its last attempt has removed. */
   streams: number | undefined
 }
-
-/** The first pause between two requests for the status of an erasure, which doubles each time, and the longest one. */
-const POLL_MIN_MS = 100
-const POLL_MAX_MS = 5000
 
 export async function* listDeleted(http: Http, prefix: string, signal: AbortSignal): AsyncGenerator<DeletedStream, void> {
   for await (const page of pages(http, "/__ds/deleted?", prefix, signal)) {

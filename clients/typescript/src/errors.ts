@@ -1,5 +1,7 @@
 // Errors of the library, and what they say about a retry. Knows no connection and no clock.
 
+import { PAUSE_MAX_MS, PAUSE_MIN_MS } from "./limits.js"
+
 /** The advice of an error response: see docs/errors.md of the server. */
 export type Retry = "no" | "later" | "if_idempotent"
 
@@ -135,9 +137,6 @@ export function decide(error: UrsulaError, isRepeatable: boolean, isRenewable: b
   if (isRenewable && (error.status === 401 || error.code === "token_expired")) return "renew"
   return error.retry === "later" || (error.retry === "if_idempotent" && isRepeatable) ? "retry" : "fail"
 }
-
-const PAUSE_MIN_MS = 100
-const PAUSE_MAX_MS = 5000
 
 /** The time before a retry, by the number of retries before it. Clients that fail together return at different times. */
 export function pauseMs(retries: number, error: UrsulaError): number {

@@ -6,6 +6,7 @@ import { Address } from "./address.js"
 import type { Paths } from "./address.js"
 import { Connection } from "./connection.js"
 import { UrsulaError, amended, decide, foreign, lost, pauseMs, refusal } from "./errors.js"
+import { BYTES_PER_MS, FIRST_PATIENCE_MS, KEEP_ALIVE_LENGTH, PATIENCE_MS, RESPONSE_MS } from "./limits.js"
 import { PREEMPTED, PREEMPTED_MS, watch } from "./sharing.js"
 import { Tokens } from "./tokens.js"
 
@@ -60,16 +61,6 @@ export interface Answer {
   headers: Headers
   body: Uint8Array
 }
-
-const PATIENCE_MS = 300_000
-/** The patience before a server has ever responded: its address may be wrong. */
-const FIRST_PATIENCE_MS = 5000
-/** The time until the head of a response, longer than that of a long poll at the server. */
-const RESPONSE_MS = 60_000
-/** Uploads may take longer: this is the least speed, in bytes. */
-const BYTES_PER_MS = 16
-/** Browsers send small bodies even if the page is closed, up to 64 KiB at a time. */
-const KEEP_ALIVE_LENGTH = 8 << 10
 
 /** A client for one bucket. Paths of requests are relative to it. */
 export class Http {

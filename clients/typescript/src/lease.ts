@@ -4,6 +4,7 @@ import { UrsulaError, isOneOf } from "./errors.js"
 import type { Event } from "./events.js"
 import type { Answer, Http, Request } from "./http.js"
 import { parseObject } from "./json.js"
+import { RENEWALS } from "./limits.js"
 import { sourceOf } from "./names.js"
 import { read } from "./reader.js"
 
@@ -39,8 +40,6 @@ interface Link {
   has_pending: boolean
 }
 
-/** A lease is renewed so often during its time. */
-const RENEWALS = 3
 /** The lease has ended, or a stream was deleted and is another one now. A new claim helps. */
 const ENDED = ["FENCED", "TOKEN_EXPIRED", "TOKEN_INVALID", "INVALID_OFFSET"]
 /** The lease was not renewed in time. */

@@ -7,6 +7,7 @@ import type { Encoder, Part } from "./encode.js"
 import { UrsulaError, amended, malformed, withOutcome } from "./errors.js"
 import { nextOffset } from "./http.js"
 import type { Http, Source } from "./http.js"
+import { ATTEMPTS_MAX, BATCH_LENGTH, CLOCK, EPOCHS, EPOCHS_OF_CLOCK, IN_FLIGHT_MAX, LINGER_MS, NUMBER_MAX } from "./limits.js"
 import { Watched, hold, release, report } from "./unstored.js"
 
 export interface WriterOptions {
@@ -29,20 +30,7 @@ export interface Target extends Source<Http> {
 }
 
 export const BUFFER_BYTES = 64 << 20
-/** Proxies often limit requests to 1 MB. */
-const BATCH_LENGTH = 512 << 10
-const IN_FLIGHT_MAX = 4
-/** How long a message waits for others while a batch is in flight. */
-const LINGER_MS = 5
 
-const NUMBER_MAX = 2 ** 53 - 1
-/** A writer draws its epoch from so many, so that two that start together have different ones. */
-const EPOCHS = 2 ** 24
-/** Other programs use the time in milliseconds as epoch. They can take over again after a minute. */
-const CLOCK = 2 ** 40
-const EPOCHS_OF_CLOCK = 60_000
-/** How often a writer that has stored nothing yet draws another epoch because it was fenced. */
-const ATTEMPTS_MAX = 10
 /** The refusals of the next batch which show that the stream has lost the earlier ones. */
 const REPLACED = ["stream_not_found", "producer_gap", "producer_epoch_start"]
 const NEW_WRITER = "the stream of this writer was deleted, has expired or was replaced: use a new writer"
@@ -106,15 +94,14 @@ export class Producer {
   #isOutOfOrder = false
   #waiting = 0
   #room: Deferred<void> | undefined
+  readonly #options: WriterOptions
+  /** Whether it continues in a new stream, if its stream has disappeared or was replaced. */
+  readonly #recreates: boolean
 
-  constructor(
-    target: Target,
-    name: string | undefined,
-    private readonly options: WriterOptions,
-    /** Whether it continues in a new stream, if its stream has disappeared or was replaced. */
-    private readonly recreates = false,
-  ) {
+  constructor(target: Target, name: string | undefined, options: WriterOptions, recreates = false) {
     this.#target = target
+    this.#options = options
+    this.#recreates = recreates
     this.name = name ?? randomName()
     // No other writer has a random name, so it can begin with epoch 0.
     if (name === undefined) this.#starting = READY
@@ -132,7 +119,7 @@ export class Producer {
     this.throwIfStopped()
     const { length } = content
     if (length === 0) return this.#last?.promise ?? Promise.resolve(this.#tail)
-    const { bufferBytes = BUFFER_BYTES } = this.options
+    const { bufferBytes = BUFFER_BYTES } = this.#options
     if (this.#waiting > 0 && this.#waiting + length > bufferBytes) throw writerFull()
     const batch = this.#batchFor(length)
     batch.parts.push(content)
@@ -199,7 +186,7 @@ export class Producer {
   }
 
   #isHalfFull(): boolean {
-    return !this.#failure && this.#waiting > (this.options.bufferBytes ?? BUFFER_BYTES) / 2
+    return !this.#failure && this.#waiting > (this.#options.bufferBytes ?? BUFFER_BYTES) / 2
   }
 
   /** The batch for a message of this length. Streams of other types keep each message as a record of its own. */
@@ -236,7 +223,7 @@ export class Producer {
       if (this.#inFlight === 0) this.#isOutOfOrder = false
       // The first append of an epoch decides whether another writer has taken over, and a closed stream refuses also the
       // copy of an earlier batch. In a new stream, the late copy of a batch could overtake those after it.
-      const isAlone = !this.#isConfirmed || this.#isOutOfOrder || batch.closes || this.recreates
+      const isAlone = !this.#isConfirmed || this.#isOutOfOrder || batch.closes || this.#recreates
       if (this.#inFlight >= (isAlone ? 1 : IN_FLIGHT_MAX)) return
       if (this.#inFlight > 0 && !batch.isDue) {
         if (this.#target.http.isBatching?.(this.#target.path)) return
@@ -326,7 +313,7 @@ export class Producer {
           this.#restart()
         } else if (code === "stream_not_found" && !this.#isConfirmed && batch.index === 0 && attempts === 1) {
           await this.#create(error).catch(withOutcome(isUncertain))
-        } else if (isReplaced && this.recreates && attempts < ATTEMPTS_MAX) {
+        } else if (isReplaced && this.#recreates && attempts < ATTEMPTS_MAX) {
           this.#restart()
         } else if (code === "stream_closed" && body === undefined) {
           // There was nothing left to store.
@@ -339,8 +326,8 @@ export class Producer {
   }
 
   async #create(missing: UrsulaError): Promise<void> {
-    if (this.options.creates === false) throw missing
-    await this.#target.create(this.options.signal)
+    if (this.#options.creates === false) throw missing
+    await this.#target.create(this.#options.signal)
   }
 
   /** Begins a new epoch with the first batch that is not stored. */
@@ -369,7 +356,7 @@ export class Producer {
     }
     if (body !== undefined) headers["content-type"] = encoder.type
     if (closes) headers["stream-closed"] = "true"
-    const { signal, patienceMs } = this.options
+    const { signal, patienceMs } = this.#options
     return nextOffset(await http.send(path, { method: "POST", headers, body, signal, patienceMs }))
   }
 

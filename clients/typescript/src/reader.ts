@@ -7,6 +7,7 @@ import type { Event, RecordJson } from "./events.js"
 import { nextOffset, pause } from "./http.js"
 import type { Answer, Requests, Retries, Source } from "./http.js"
 import { parseObject } from "./json.js"
+import { PAGE, RECONNECT_MAX_MS, RECONNECT_MS } from "./limits.js"
 import { EventParser, Lines } from "./lines.js"
 import { START, begin, end, place, plus, query, text } from "./position.js"
 import type { Place, Position } from "./position.js"
@@ -31,12 +32,6 @@ interface End {
   next: string
   isClosed: boolean
 }
-
-/** Messages of one response. A server without `format=records` takes this for a number of bytes. */
-const PAGE = 1_000_000
-/** The longest pause after a planned end, unless the server names another. */
-const RECONNECT_MS = 150
-const RECONNECT_MAX_MS = 30_000
 
 /** Where a reader is. */
 class Cursor {

@@ -9,6 +9,7 @@ import type { UrsulaError } from "./errors.js"
 import { isJson } from "./events.js"
 import { Http } from "./http.js"
 import type { Answer, Request, Retries } from "./http.js"
+import { LINES_MAX, LINE_LENGTH, LINE_LINGER_MS, REFUSED_MS, REQUEST_LENGTH } from "./limits.js"
 
 /** An append that waits for its answer, which is nothing if the server was not finished in time. */
 interface Line {
@@ -28,15 +29,6 @@ interface Result {
   [member: string]: unknown
 }
 
-/** How long a line waits for the end of the request before it. */
-const LINGER_MS = 5
-const LINES_MAX = 1000
-/** A character has up to three bytes, and proxies often limit requests to 1 MB. */
-const REQUEST_LENGTH = 256 << 10
-/** A longer append gains nothing from sharing a request. */
-const LINE_LENGTH = 64 << 10
-/** The time until the next try, after an earlier server or a proxy has refused such a request. */
-const REFUSED_MS = 60_000
 /** The server advises a request for a missing stream that this library sends by itself. */
 const ADVICE = ': create it with PUT"'
 const MISSING = new Error("a result is missing")
@@ -114,7 +106,7 @@ class Queue {
   #pump(): void {
     if (this.#lines.length === 0 || this.#inFlight === this.inFlightMax) return
     if (this.#inFlight === 0) void this.#send()
-    else this.#timer ??= setTimeout(() => this.#send(), LINGER_MS)
+    else this.#timer ??= setTimeout(() => this.#send(), LINE_LINGER_MS)
   }
 
   async #send(): Promise<void> {

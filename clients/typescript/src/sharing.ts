@@ -6,8 +6,6 @@
 
 import type { Connection } from "./connection.js"
 
-/** The reason with which a live reader loses its connection. It reconnects after `PREEMPTED_MS`. */
-export const PREEMPTED = new Error("another request needs the connection")
 /** Time for a preflight request and the request itself. */
 export const PREEMPTED_MS = 500
 
@@ -24,6 +22,9 @@ const CENSUS_MS = 100
  * this time.
  */
 const GUESS_MS = 30_000
+
+/** The reason with which a live reader loses its connection to another request. It reconnects after `PREEMPTED_MS`. */
+export const PREEMPTED = new Error("preempted")
 
 /** A live reader that has a connection. */
 interface Holder {

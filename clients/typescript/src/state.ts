@@ -4,6 +4,7 @@ import { UrsulaError, isOneOf } from "./errors.js"
 import type { Event, Message } from "./events.js"
 import type { Source } from "./http.js"
 import { parseJson, toJson } from "./json.js"
+import { CHECKPOINT_EVERY } from "./limits.js"
 import { START, begin, text } from "./position.js"
 import type { Place, Position } from "./position.js"
 import { read } from "./reader.js"
@@ -32,8 +33,6 @@ export interface Change {
   after?: unknown
 }
 
-const CHECKPOINT_EVERY = 1000
-
 /** A state and the position up to which it contains the stream. */
 interface Known<S> {
   state: S
@@ -45,16 +44,19 @@ interface Known<S> {
 
 /** The state of a stream. Messages are read once and remembered as state. */
 export class State<S, T> {
+  readonly #source: Source
+  readonly #reduce: Fold<S, T>
+  readonly #initialState: S
+  readonly #options: StateOptions
   #known: Known<S> | undefined
   #turn: Promise<unknown> = Promise.resolve()
   #type: string | undefined
 
-  constructor(
-    private readonly source: Source,
-    private readonly fold: Fold<S, T>,
-    private readonly initial: S,
-    private readonly options: StateOptions,
-  ) {
+  constructor(source: Source, fold: Fold<S, T>, initial: S, options: StateOptions) {
+    this.#source = source
+    this.#reduce = fold
+    this.#initialState = initial
+    this.#options = options
     const { checkpoint } = options
     if (checkpoint === undefined) return
     if (!/^[\w .:/-]+$/.test(checkpoint)) throw new RangeError(`${JSON.stringify(checkpoint)} cannot name a checkpoint`)
@@ -95,7 +97,7 @@ export class State<S, T> {
   /** The first message after which `holds` is true for the state. */
   async first(holds: (state: S) => boolean): Promise<Message<T> | undefined> {
     const known = this.#initial()
-    for await (const event of read<T, S>(this.source, { from: START })) {
+    for await (const event of read<T, S>(this.#source, { from: START })) {
       const message = this.#take(known, event)
       if (!holds(known.state)) continue
       if (!message) throw trimmed("it became true before what is left")
@@ -116,7 +118,7 @@ export class State<S, T> {
       if (earlier && isOneOf(error, ["offset_gone"])) return this.#advance()
       throw error
     }
-    if (this.#type && known.fresh >= (this.options.checkpointEvery ?? CHECKPOINT_EVERY)) {
+    if (this.#type && known.fresh >= (this.#options.checkpointEvery ?? CHECKPOINT_EVERY)) {
       known.fresh = 0
       await this.#store(this.#type, known)
     }
@@ -125,7 +127,7 @@ export class State<S, T> {
 
   /** Folds the messages up to a position. */
   async #fold(known: Known<S>, to?: Place): Promise<void> {
-    const events = read<T, S>(this.source, { from: known.next, to: to && text(to) })
+    const events = read<T, S>(this.#source, { from: known.next, to: to && text(to) })
     for (;;) {
       const { value, done } = await events.next()
       if (done) {
@@ -148,21 +150,21 @@ export class State<S, T> {
       return undefined
     }
     const message = event as Message<T>
-    known.state = this.fold(known.state, message.data, message)
+    known.state = this.#reduce(known.state, message.data, message)
     known.time = message.time?.getTime() ?? known.time
     known.fresh += 1
     return message
   }
 
   #initial(): Known<S> {
-    return { state: structuredClone(this.initial), next: START, time: -Infinity, fresh: 0 }
+    return { state: structuredClone(this.#initialState), next: START, time: -Infinity, fresh: 0 }
   }
 
   /** The last checkpoint before a position, or the initial state. */
   async #start(to?: Place): Promise<Known<S>> {
     const start = this.#initial()
     if (!this.#type) return start
-    const snapshot = await readSnapshot<S>(this.source, to)
+    const snapshot = await readSnapshot<S>(this.#source, to)
     if (snapshot?.type !== this.#type) return start
     const known = { ...start, state: snapshot.data, next: snapshot.next }
     return to && !isWithin(known, to) ? start : known
@@ -170,7 +172,7 @@ export class State<S, T> {
 
   /** Publishes a checkpoint. The stream may have a newer one, and not every reader may publish. */
   async #store(type: string, { state, next }: Known<S>): Promise<void> {
-    const { http, path } = this.source
+    const { http, path } = this.#source
     checkJson(state, http.options.bigInts)
     const body = toJson(state, http.options.bigInts)
     try {

@@ -6,6 +6,7 @@ import type { Http, Source } from "./http.js"
 import { parseObject } from "./json.js"
 import { Lease, post } from "./lease.js"
 import type { Claim, Handler } from "./lease.js"
+import { WAIT_MS } from "./limits.js"
 import { sourceOf } from "./names.js"
 import { randomName } from "./producer.js"
 import { follow } from "./reader.js"
@@ -21,8 +22,6 @@ export interface WorkOptions {
   signal?: AbortSignal
 }
 
-/** How long a worker waits for a wake-up before it asks for work without one. */
-const WAIT_MS = 60_000
 /** Another worker has the lease, or there is nothing to do. */
 const IDLE = ["ALREADY_CLAIMED", "NO_PENDING_WORK"]
 

@@ -2,14 +2,12 @@
 
 import { Connection } from "./connection.js"
 import { UrsulaError } from "./errors.js"
+import { CALL_MAX_MS, CALL_MIN_MS } from "./limits.js"
 
 export type TokenSource = string | (() => string | Promise<string>)
 
 /** RFC 6750, section 2.1. The empty string means an anonymous request. */
 const TOKEN = /^([\w.~+/-]+=*)?$/
-/** The time that a token function may take: the patience of the client, within these limits. */
-const CALL_MIN_MS = 1000
-const CALL_MAX_MS = 30_000
 
 export class Tokens {
   #current: Promise<string | undefined> | undefined
