@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import json
-from itertools import takewhile
+from itertools import starmap, takewhile
 from pathlib import Path
 
 from ursula_client import AsyncUrsula
 
-from .support import ServerTest, data_of, in_background, take
+from .support import ServerTest, data_of, in_background, numbers, take
 
 
 class ManyStreams(ServerTest):
@@ -67,6 +67,27 @@ class ManyStreams(ServerTest):
                 follow = self.connect(proxy.url).follow("", "A" + json.dumps(case["resume"]), changes=True)
                 returned = [event.data or event.kind for event in takewhile(lambda event: event.kind != "closed", follow)]
                 self.assertEqual(returned, case["returned"])
+
+    def test_continues_between_any_two_events(self) -> None:
+        def text(kind: str, data: object, id: str = "") -> str:
+            return f"event: {kind}\ndata: {json.dumps(data)}\n" + (f"id: {id}\n\n" if id else "\n")
+
+        proxy = self.proxy()
+        live = {"fault": "status", "status": 200, "headers": {"Content-Type": "text/event-stream"}}
+        for case in json.loads((Path(__file__).parents[2] / "testing/vectors/reconnects.json").read_text())["cases"]:
+            for readers in ([case["connections"]], [[connection] for connection in case["connections"]]):
+                with self.subTest(case["name"], readers=len(readers)):
+                    token = "A"
+                    for connections in readers:
+                        # An earlier reader may have connected again, so each has a path of its own.
+                        prefix = f"p{next(numbers)}"
+                        bodies = ("".join(starmap(text, connection["events"])) for connection in connections)
+                        proxy.script(*({**live, "path": f"={prefix}&", "body": body} for body in bodies))
+                        expected = [returned for connection in connections for returned in connection["returned"]]
+                        events = take(self.connect(proxy.url).follow(prefix, token, changes=True), len(expected))
+                        self.assertEqual([event.data or event.kind for event in events], expected)
+                        token = events[-1].token
+                    self.assertEqual(token, case["connections"][-1]["events"][-1][2])
 
     def test_does_not_wait_for_an_upgrade_of_the_cluster(self) -> None:
         prefix = self.name("many")

@@ -103,7 +103,7 @@ class AsyncUrsula:
         `skipped` if the reader was away for so long that some are unknown. With `attributes`, events of that kind have all attributes
         of a stream after a change. A filter selects among the messages only.
         """
-        return flatten(self._follow(Selection(prefix, streams, self._filter(filter), attributes), start, changes))
+        return flatten(self._follow(Selection(prefix, streams, self._filter(filter), changes, attributes), start))
 
     def list(self, prefix: str = "") -> AsyncGenerator[str, None]:
         """The names of the streams that begin with `prefix`, in order."""
@@ -235,11 +235,11 @@ class AsyncUrsula:
         name = self._other_bucket if name is None else name
         return OWN_BUCKET if name is None else bucket_path(name)
 
-    async def _follow(self, selection: Selection, start: Position, changes: bool) -> AsyncGenerator[builtins.list[Event], None]:
+    async def _follow(self, selection: Selection, start: Position) -> AsyncGenerator[builtins.list[Event], None]:
         position = start.token if isinstance(start, Event) else start
         async with aclosing(many.follow(self._session, self._bucket_path(), selection, position, self._names)) as batches:
             async for batch in batches:
-                if found := [event for event in batch if changes or event.kind in ("data", "snapshot", "attributes")]:
+                if found := [event for event in batch if selection.has_changes or event.kind in ("data", "snapshot", "attributes")]:
                     yield found
 
     def _filter(self, options: Mapping[str, Any]) -> str:

@@ -87,14 +87,14 @@ class Event(Generic[T]):
 
 @dataclass(slots=True)
 class Place:
-    """A position in several streams: what the server calls it, and the ends of the first `count` events after it."""
+    """A position in several streams: what the server calls it, and the first `count` marks of the events after it."""
 
     after: str
-    ends: list[tuple[str, str]] = field(default_factory=list)
+    marks: list[tuple[str, str]] = field(default_factory=list)
     count: int = 0
 
     def token(self) -> str:
-        return f"{self.after}{json.dumps(dict(self.ends[: self.count]))}" if self.count else self.after
+        return f"{self.after}{json.dumps(dict(self.marks[: self.count]))}" if self.count else self.after
 
 
 Position = str | datetime | Event

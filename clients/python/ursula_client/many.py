@@ -15,14 +15,13 @@ from .errors import NotFoundError, TrimmedError, UnsupportedError, UrsulaError, 
 from .events import NOW, START, ZERO, Event, Place
 from .live import connections
 from .reader import Reader
+from .received import Received
 from .retries import Failure
 from .session import Attempts, Session
 from .sse import ServerEvent
 
 # Servers that follow only single streams are asked for new ones this often, and need a connection for each.
 LIST_SECONDS = 1.0
-# Streams whose last event is remembered, because the server may repeat events after a reconnect.
-RECEIVED_MAX = 100_000
 CHANGES = {"created", "closed", "trimmed", "deleted"}
 # What the query of one request can have.
 PARAMETERS_MAX = 4096
@@ -34,14 +33,14 @@ Names = Callable[[str], AsyncGenerator[list[str], None]]
 class Selection:
     """The streams to follow, and which of their events. Beside a list of names, an empty prefix selects nothing more."""
 
-    def __init__(self, prefix: str, streams: Iterable[str] | None, filter: str, attributes: bool) -> None:
+    def __init__(self, prefix: str, streams: Iterable[str] | None, filter: str, changes: bool, attributes: bool) -> None:
         if not isinstance(prefix, str):
             raise TypeError(f"a prefix is a text, not {type(prefix).__name__}: pass a list of names as streams=")
         if isinstance(streams, str):
             raise TypeError("streams is a list of names, not one name")
         self.names = frozenset(streams or ())
         self.prefix = prefix if prefix or streams is None else None
-        self.is_filtered = bool(filter)
+        self.is_filtered, self.has_changes = bool(filter), changes
         self.options = filter + ("&attributes=true" if attributes else "")
         """The parameters that earlier servers ignore."""
 
@@ -74,9 +73,9 @@ async def follow(
     if selection.prefix is None and not selection.names:
         return
     if not (isinstance(start, str) and start.startswith("{")):
-        after, brace, ends = start.partition("{") if isinstance(start, str) else (start, "", "")
+        after, brace, marks = start.partition("{") if isinstance(start, str) else (start, "", "")
         start = events.parse_position(after)
-        feed = Feed(session, bucket, selection, start, json.loads(brace + ends) if brace else {})
+        feed = Feed(session, bucket, selection, start, json.loads(brace + marks) if brace else {})
         try:
             async with aclosing(feed.follow()) as batches:
                 async for batch in batches:
@@ -94,25 +93,20 @@ async def follow(
 class Feed:
     """One event stream of the server for all streams, and the position to continue it."""
 
-    def __init__(self, session: Session, bucket: str, selection: Selection, start: str | datetime, received: dict[str, str]) -> None:
+    def __init__(self, session: Session, bucket: str, selection: Selection, start: str | datetime, marks: dict[str, str]) -> None:
         self.session, self._selection, self._start = session, selection, start
         self._target = f"{bucket}?live=sse&{selection.query()}"
         self.is_open = False
-        # The end and the time of the last event of each stream. Those from a token have no time.
-        self._received: dict[str, tuple[str, datetime | None]] = {stream: (end, None) for stream, end in received.items()}
-        # The stream and the end of each event since the last position.
-        self._ends = list(received.items())
-        # Where streams begin that were trimmed beyond their last event.
-        self._trimmed: dict[str, str] = {}
+        self._received = Received(marks)
 
     async def follow(self) -> AsyncGenerator[list[Event], None]:
-        async with aclosing(connections(self.session, FeedAttempts(self), self._next, bool(self._selection.options))) as arriving:
+        async with aclosing(connections(self.session, FeedAttempts(self), self._reconnect, bool(self._selection.options))) as arriving:
             async for received in arriving:
                 self.is_open = True
                 batch: list[Event] = []
                 try:
                     with parsing("event"):
-                        batch.extend(found for event in received if (found := self._parse(event)))
+                        batch.extend(found for event in received if (found := self._accept(event)))
                 except UrsulaError:
                     # The events before the error are valid.
                     yield batch
@@ -125,69 +119,53 @@ class Feed:
         """Whether only this event stream can continue."""
         return self.is_open or self._start not in (START, NOW) or bool(self._selection.options)
 
-    def _next(self) -> str:
+    def _reconnect(self) -> str:
+        """The target of the next connection."""
+        self._received.reconnect()
         if isinstance(self._start, datetime):
             return f"{self._target}&at={events.to_ms(self._start)}"
         if self._start == NOW:
             return self._target
         return f"{self._target}&after={'start' if self._start == START else quote(self._start, safe='')}"
 
+    def _accept(self, event: ServerEvent) -> Event | None:
+        found = self._parse(event)
+        # Events that are sent together have one id, at the last of them. An event without an id arrives with the previous one.
+        if event.id not in ("", self._start):
+            self._start = event.id
+            self._received.pass_id()
+        if found:
+            found._place = self._received.place(self._start if isinstance(self._start, str) else self._start.isoformat())
+        return found
+
     def _parse(self, event: ServerEvent) -> Event | None:
-        # Events that were stored together have one id, at the last of them. After a reconnect the server repeats all after the last id.
-        # An event without an id arrives with the previous one.
-        has_id = event.id not in ("", self._start)
-        if has_id:
-            self._start, self._ends = event.id, []
+        """The event, if it is selected and new."""
+        selection, received = self._selection, self._received
         if event.event == "data":
             found = events.from_record(json.loads(event.data), "")
-            if not self._selection.has(found.stream) or self._is_repeated(found):
+            if not (selection.has(found.stream) and received.add_message(found)):
                 return None
-            earliest = self._trimmed.pop(found.stream, None)
-            found.after_trim = earliest is not None and (earliest == found.offset or self._selection.is_filtered)
-            if not has_id:
-                self._ends.append((found.stream, found.next))
-        elif event.event in CHANGES:
+            found.after_trim = received.ends_gap(found, selection.is_filtered)
+            return found
+        if event.event in CHANGES:
             found = change(event.event, **json.loads(event.data))
-            if not self._selection.has(found.stream):
-                return None
-            if event.event == "deleted":
-                self._received.pop(found.stream, None)
-                self._trimmed.pop(found.stream, None)
-            elif event.event == "trimmed" and found.offset > self._received.get(found.stream, ("", None))[0]:
-                self._trimmed[found.stream] = found.offset
-                if len(self._trimmed) > RECEIVED_MAX:
-                    del self._trimmed[next(iter(self._trimmed))]
-        elif event.event == "attributes":
+            return found if selection.has(found.stream) and received.add_change(found, selection.has_changes) else None
+        if event.event == "attributes":
             changed = json.loads(event.data)
             found = Event(changed["attributes"], "", "", None, changed["stream"], "attributes")
-            if not self._selection.has(found.stream):
-                return None
-        elif event.event == "skipped":
+            return found if selection.has(found.stream) else None
+        if event.event == "skipped":
             skipped = json.loads(event.data)
-            if "stream" in skipped and not self._selection.has(skipped["stream"]):
+            if "stream" in skipped and not selection.has(skipped["stream"]):
                 return None
             if skipped["code"] != "old_position":
                 raise TrimmedError(skipped["message"], code=skipped["code"])
             log.warning("%s", skipped["message"])
-            # Deletions are unknown, so an offset without a time proves nothing.
-            self._received = {stream: last for stream, last in self._received.items() if last[1]}
-            found = change("skipped", "")
-        else:
-            return None
-        after = self._start if isinstance(self._start, str) else self._start.isoformat()
-        found._place = Place(after, self._ends, len(self._ends))
-        return found
-
-    def _is_repeated(self, event: Event) -> bool:
-        """An event with an old offset and a later time is not repeated: it belongs to a new stream with the same name."""
-        end, time = self._received.get(event.stream, ("", None))
-        if event.next <= end and not (time and event.time and event.time > time):
-            return True
-        self._received.pop(event.stream, None)
-        self._received[event.stream] = (event.next, event.time)
-        if len(self._received) > RECEIVED_MAX:
-            del self._received[next(iter(self._received))]
-        return False
+            received.skip()
+            return change("skipped", "")
+        if event.event == "control":
+            received.end_repeats()
+        return None
 
 
 class FeedAttempts(Attempts):

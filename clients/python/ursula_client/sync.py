@@ -104,7 +104,7 @@ class Ursula:
         `skipped` if the reader was away for so long that some are unknown. With `attributes`, events of that kind have all attributes
         of a stream after a change. A filter selects among the messages only.
         """
-        return portal.iterate(self._client._follow(Selection(prefix, streams, self._client._filter(filter), attributes), start, changes))
+        return portal.iterate(self._client._follow(Selection(prefix, streams, self._client._filter(filter), changes, attributes), start))
 
     def list(self, prefix: str = "") -> Generator[str, None, None]:
         """The names of the streams that begin with `prefix`, in order."""

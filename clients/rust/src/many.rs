@@ -5,7 +5,7 @@ mod received;
 mod resume;
 mod separate;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt::{self, Debug, Formatter};
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -15,7 +15,7 @@ use serde::Deserialize;
 use tokio::time::sleep;
 
 use self::received::Received;
-use self::resume::Resume;
+use self::resume::{Marks, Resume};
 use self::separate::Separate;
 use crate::event::record;
 use crate::reader::{Batches, Live, LiveEvent, PAUSE, parsed};
@@ -123,8 +123,7 @@ impl Follow {
 
     /// Whether the caller wants an event that is no message.
     fn wants(&self, change: &Event) -> bool {
-        let is_attributes = matches!(change.data, EventData::Attributes(_));
-        self.streams.contains(change) && if is_attributes { self.with_attributes } else { self.with_changes }
+        if matches!(change.data, EventData::Attributes(_)) { self.with_attributes } else { self.with_changes }
     }
 }
 
@@ -136,11 +135,14 @@ pub struct ManyEvents {
 
 /// Where an event is among those of all streams.
 enum Place {
-    /// The server can continue after this event.
-    Id(String),
-    /// The server can continue after an earlier event, which the caller may not have received. Events that are stored together have
-    /// one id, at the last of them.
-    AfterId(Option<String>),
+    /// All streams have one connection. Events that are sent together have one id, at the last of them.
+    Together {
+        /// The last id, or the beginning.
+        after: Option<String>,
+        /// Whether `marks` replace those of the previous event, instead of adding to them.
+        has_new_id: bool,
+        marks: Marks,
+    },
     /// Each stream has a connection of its own. Contains positions of other streams that became known.
     Separate(Vec<(String, Offset)>),
 }
@@ -210,7 +212,7 @@ struct ChangeBody {
 
 impl Reader {
     fn new(client: Client, mut streams: Follow) -> Reader {
-        let mut received = BTreeMap::new();
+        let mut received = Marks::new();
         if let Begin::After(text) = &streams.from
             && let Resume { after: Some(after), streams: passed, .. } = Resume::parse(text)
         {
@@ -254,12 +256,14 @@ impl Reader {
                     (self.streams.streams.contains(&event) && self.received.add(&event))
                         .then(|| self.received.marked(event, !self.streams.filter.is_empty()))
                 }
-                LiveEvent::Other(kind, data) => {
-                    let change = change(&kind, &data)?;
-                    change.iter().for_each(|change| self.received.change(change));
-                    change.filter(|change| self.streams.wants(change))
+                LiveEvent::Other(kind, data) => change(&kind, &data)?.filter(|change| {
+                    let is_wanted = self.streams.wants(change);
+                    self.streams.streams.contains(change) && self.received.change(change, is_wanted) && is_wanted
+                }),
+                LiveEvent::Control(_) => {
+                    self.received.end_repeats();
+                    None
                 }
-                LiveEvent::Control(_) => None,
                 // The response to the next request has the reason.
                 LiveEvent::Error => {
                     (self.connection, self.attempts) = (None, 1);
@@ -268,12 +272,11 @@ impl Reader {
             };
             self.attempts = 0;
             let is_new = !id.is_empty() && !matches!(&self.streams.from, Begin::After(last) if *last == id);
-            events.extend(event.map(|event| {
-                (event, if is_new { Place::Id(id.clone()) } else { Place::AfterId(self.streams.from.text()) })
-            }));
             if is_new {
                 self.streams.from = Begin::After(id);
+                self.received.pass_id();
             }
+            events.extend(event.map(|event| (event, self.received.place(self.streams.from.text()))));
         }
         Ok(events)
     }
@@ -312,6 +315,7 @@ impl Reader {
         let live = Live::open(transport, path).await?.confirming(!choice.is_empty())?;
         if live.is_event_stream() {
             self.client = self.client.patient();
+            self.received.reconnect();
             return Ok(Connection::Live(live));
         }
         Separate::new(self.client.clone(), &self.streams).await.map(Connection::Separate)

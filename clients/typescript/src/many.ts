@@ -3,15 +3,17 @@
 import { Connection } from "./connection.js"
 import { UrsulaError, isOneOf } from "./errors.js"
 import { message, recordOf } from "./events.js"
-import type { Message, RecordJson } from "./events.js"
+import type { Message } from "./events.js"
 import { pause } from "./http.js"
 import type { Requests } from "./http.js"
 import { parseObject } from "./json.js"
+import { POLL_MS, SELECTED_MAX, SELECTION_BYTES_MAX } from "./limits.js"
 import { EventParser } from "./lines.js"
 import { sourceOf } from "./names.js"
 import { pages } from "./pages.js"
 import { place } from "./position.js"
 import { isEventStream, read, reconnectMs, reported } from "./reader.js"
+import { Received } from "./received.js"
 
 export interface FollowManyOptions {
   /** Only streams whose names begin with this text, also among `streams`. */
@@ -50,25 +52,44 @@ export interface StreamChange {
 
 export type StreamEvent<T> = StreamMessage<T> | StreamChange
 
-/** Streams whose last message is remembered, because the server may repeat messages after a reconnect. */
-const SEEN_MAX = 100_000
-/** The most names and prefixes of a request, and their size. A server takes 64 KiB for the URL and the headers together. */
-const SELECTED_MAX = 4096
-const SELECTION_BYTES_MAX = 60 << 10
-/** How often streams are read on a server that cannot follow many of them. */
-const POLL_MS = 1000
-
 export async function* followMany<T>(http: Requests, options: FollowManyOptions): AsyncGenerator<StreamEvent<T>, void> {
   const { signal, prefix = "", from = "now" } = options
   const streams = options.streams?.filter((name) => name.startsWith(prefix))
   const selection = streams ? select(streams) : `&prefix=${encodeURIComponent(prefix)}`
   const wanted = streams && new Set(streams)
   const start = typeof from === "object" && "resume" in from ? from.resume : from
-  // After a reconnect, the server repeats the events after its last id. These are their streams and ends.
-  let [last, passed] = split(start)
+  // A `resume` is an id of the server, and perhaps marks.
+  let [, last = start, marks = "{}"] = (!isList(start) && /^([^{]*)({.*)$/s.exec(String(start))) || []
   let after = isList(last) ? "" : begin(last)
-  let hasId = /^&after=(?!start$)/.test(after)
-  const received = new Received(passed)
+  const received = new Received(Object.entries(JSON.parse(marks)))
+  /** The event, if it is wanted and new. */
+  const parse = (kind: string, data: string): Omit<StreamMessage<T>, "resume"> | Omit<StreamChange, "resume"> | undefined => {
+    if (kind === "data") {
+      const record = recordOf(data, http.options.bigInts)
+      const stream = record.stream ?? ""
+      if (wanted?.has(stream) === false || !received.add(stream, record)) return
+      const found = { ...message<T>(record), stream }
+      if (received.afterTrim(stream, record.offset)) found.afterTrim = true
+      return found
+    }
+    if (kind === "control") {
+      received.clear()
+      options.onUpToDate?.()
+    } else if (kind === "skipped") {
+      // No program may miss messages without knowing.
+      const { code, message } = parseObject(data)
+      if (code !== "old_position") throw new UrsulaError(code, message)
+      received.skip()
+      if (options.changes) return { kind, stream: "", offset: "" }
+    } else if (["created", "closed", "trimmed", "deleted", "attributes"].includes(kind)) {
+      // The server sends `attributes` only to readers of `ursula-client/find` that ask for them.
+      const change = parseObject(data, http.options.bigInts)
+      if (wanted?.has(change.stream) === false) return
+      const isNew = kind === "attributes" || received.change(kind, change.stream, change.offset, options.changes)
+      if (isNew && options.changes) return { kind, ...change }
+    }
+    return undefined
+  }
   const retries = http.retries(signal)
   for (let isSupported = !isList(start); isSupported;) {
     const connection = new Connection(signal)
@@ -78,42 +99,27 @@ export async function* followMany<T>(http: Requests, options: FollowManyOptions)
       isSupported = isEventStream(response)
       if (!isSupported) continue
       retries.patienceMs = Infinity
+      received.open()
       const parser = new EventParser()
       for await (const chunk of connection.body(response)) {
         for (const { event, data, id } of parser.push(chunk)) {
           retries.reset()
           if (event === "error") throw reported(http, connection, data)
-          // The last of several events that were stored together has a new id.
-          const isLast = id !== "" && id !== last
-          if (isLast) {
-            ;[last, passed, hasId] = [id, [], true]
+          const found = parse(event, data)
+          // The last of several events that are sent together has a new id.
+          if (id && id !== last) {
+            last = id
             after = begin(id)
+            received.pass()
           }
-          if (event === "data") {
-            const record = recordOf(data, http.options.bigInts)
-            const stream = record.stream ?? ""
-            if (wanted?.has(stream) === false || !received.add(stream, record)) continue
-            if (!isLast) passed.push([stream, record.next])
-            const found = { ...message<T>(record), stream }
-            if (received.endsGap(stream, record.offset)) found.afterTrim = true
-            yield resumable(found, last, passed)
-          } else if (event === "control") {
-            if (parseObject(data).upToDate) options.onUpToDate?.()
-          } else if (isChange(event)) {
-            if (event === "skipped") checkSkipped(data)
-            const change = event === "skipped" ? { stream: "", offset: "" } : parseObject(data, http.options.bigInts)
-            if (event === "deleted") received.delete(change.stream)
-            if (event === "trimmed") received.trim(change.stream, change.offset)
-            if (event === "skipped") received.skip()
-            const isWanted = event === "skipped" || wanted?.has(change.stream) !== false
-            if (options.changes && isWanted) yield resumable({ kind: event, ...change }, last, passed)
-          }
+          if (found) yield received.resume(found, last)
         }
       }
       waitMs = reconnectMs(parser)
     } catch (error) {
       // Some nodes of the cluster have an earlier version.
       const isUpgrade = isOneOf(error, ["upgrade_pending"])
+      const hasId = /^&after=(?!start$)/.test(after)
       isSupported = !isUpgrade || hasId
       if (isSupported) await retries.after(error)
     } finally {
@@ -143,93 +149,11 @@ function select(streams: string[]): string {
   return cutAfter(fits) ?? ""
 }
 
-/** The streams and ends of events. */
-type Ends = [string, string][]
-
-/** Adds where to continue, which is computed only if it is needed. */
-function resumable<E extends object>(event: E, last: string | Date, passed: Ends): E & { resume: string } {
-  const count = passed.length
-  return {
-    ...event,
-    get resume() {
-      const ends = count ? JSON.stringify(Object.fromEntries(passed.slice(0, count))) : ""
-      return (last instanceof Date ? last.toISOString() : last) + ends
-    },
-  }
-}
-
-/** The parts of a `resume`. */
-function split(start: string | Date): [string | Date, Ends] {
-  const [, last, ends] = (!isList(start) && /^([^{]*)({.*)$/s.exec(String(start))) || []
-  return last === undefined ? [start, []] : [last, Object.entries(JSON.parse(ends!))]
-}
-
 function begin(from: string | Date): string {
   const at = place(from)
   if ("at" in at) return `&at=${at.at}`
   if (at.offset === "now") return ""
   return `&after=${at.offset === "-1" ? "start" : encodeURIComponent(at.offset)}`
-}
-
-/** The last message of each stream, by which repeated ones are recognised. */
-class Received {
-  /** Those from a `resume` have no time. */
-  readonly #last = new Map<string, { next: string; time?: string }>()
-  /** Where streams begin that were trimmed beyond their last message. */
-  readonly #gaps = new Map<string, string>()
-
-  constructor(ends: Ends) {
-    for (const [stream, next] of ends) this.#last.set(stream, { next })
-  }
-
-  /** Adds a message, unless it is repeated. One with an old offset and a later time is of a new stream with the same name. */
-  add(stream: string, { next, time = "" }: RecordJson): boolean {
-    const last = this.#last.get(stream)
-    if (last && next <= last.next && time <= (last.time ?? time)) return false
-    remember(this.#last, stream, { next, time })
-    return true
-  }
-
-  trim(stream: string, offset: string): void {
-    if (offset > (this.#last.get(stream)?.next ?? "")) remember(this.#gaps, stream, offset)
-  }
-
-  /** Whether this message is the first one after messages that were trimmed before they arrived. */
-  endsGap(stream: string, offset: string): boolean {
-    const gap = this.#gaps.get(stream)
-    return this.#gaps.delete(stream) && gap === offset
-  }
-
-  delete(stream: string): void {
-    this.#last.delete(stream)
-    this.#gaps.delete(stream)
-  }
-
-  /** Deletions are unknown, so an offset without a time proves nothing. */
-  skip(): void {
-    for (const [stream, { time }] of this.#last) if (time === undefined) this.#last.delete(stream)
-  }
-}
-
-/** Stores a value as the newest, and forgets the oldest beyond the limit. */
-function remember<V>(streams: Map<string, V>, stream: string, value: V): void {
-  streams.delete(stream)
-  streams.set(stream, value)
-  for (const [oldest] of streams) {
-    if (streams.size <= SEEN_MAX) break
-    streams.delete(oldest)
-  }
-}
-
-/** Throws unless only deletions and trims were skipped: no program may miss messages without knowing. */
-function checkSkipped(data: string): void {
-  const { code, message } = parseObject(data)
-  if (code !== "old_position") throw new UrsulaError(code, message)
-}
-
-/** The server sends `attributes` only to readers of `ursula-client/find` that ask for them. */
-function isChange(event: string): event is StreamChange["kind"] {
-  return ["created", "closed", "trimmed", "deleted", "skipped", "attributes"].includes(event)
 }
 
 /** The names of streams, in order. */

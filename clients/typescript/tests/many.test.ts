@@ -115,7 +115,7 @@ suite("many streams", () => {
       'a data 1 B{"a":"0_2"}',
       "a data 2 C",
       "a deleted  D",
-      "a created  D",
+      'a created  D{"\\na":"created 0_0;"}',
       "a data 0 E",
     ])
     const query = "?live=sse&stream=a&stream=b"
@@ -152,6 +152,30 @@ suite("many streams", () => {
         seen.push(event.data ?? event.kind)
       }
       assert.deepEqual(seen, returned)
+    })
+  }
+
+  type Sent = [event: string, data: object, id?: string]
+  const reconnects: { name: string; connections: { events: Sent[]; returned: string[] }[] }[] = JSON.parse(
+    readFileSync(new URL("../../testing/vectors/reconnects.json", import.meta.url), "utf8"),
+  ).cases
+  for (const { name, connections } of reconnects) {
+    test(`continues between any two events: ${name}`, async (t) => {
+      const text = ([event, data, id]: Sent) => `event: ${event}\ndata: ${JSON.stringify(data)}\n${id ? `id: ${id}\n` : ""}\n`
+      const returned = connections.map((connection) => connection.returned)
+      for (const readers of [[returned.flat()], returned]) {
+        const { u } = await scripted(t, connections.map(({ events }) => events.map(text).join("")))
+        let from = "A"
+        for (const expected of readers) {
+          const seen: string[] = []
+          for await (const event of u.follow<string>({ from, changes: true })) {
+            from = event.resume
+            if (seen.push(event.data ?? event.kind) === expected.length) break
+          }
+          assert.deepEqual(seen, expected)
+        }
+        assert.equal(from, connections.at(-1)?.events.at(-1)?.[2])
+      }
     })
   }
 

@@ -5,7 +5,11 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::Place;
-use crate::{Event, EventData, Offset};
+use crate::{Event, Offset};
+
+/// What a reader has of the events that the server repeats. The mark of a stream is the end of its last message. That of a line
+/// feed and the stream lists its changes.
+pub(super) type Marks = BTreeMap<String, String>;
 
 /// Where to continue.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -13,8 +17,8 @@ pub(super) struct Resume {
     /// The last id of the server, or the beginning before the first id; `None` if each stream has a connection of its own.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) after: Option<String>,
-    /// The ends of the events after that id, or of all events.
-    pub(super) streams: BTreeMap<String, Offset>,
+    /// The marks of the events after that id, or of all events.
+    pub(super) streams: Marks,
     #[serde(skip)]
     is_separate: bool,
 }
@@ -35,27 +39,24 @@ impl Resume {
     /// Continues after an event.
     pub(super) fn pass(&mut self, event: &Event, place: Place) {
         match place {
-            Place::Id(id) => {
-                self.after = Some(id);
-                self.streams.clear();
-                return;
-            }
-            Place::AfterId(id) => {
-                if id.is_some() && id != self.after {
-                    self.after = id;
+            Place::Together { after, has_new_id, marks } => {
+                if has_new_id {
                     self.streams.clear();
                 }
-                // The offset of a change, such as a trim, can lie before messages that were received.
-                if !matches!(event.data, EventData::Json(_) | EventData::Binary(_)) {
-                    return;
-                }
+                self.after = after;
+                self.streams.extend(marks);
             }
             Place::Separate(positions) => {
                 self.is_separate = true;
-                self.streams.extend(positions);
+                self.streams.extend(positions.into_iter().map(|(stream, end)| (stream, end.to_string())));
+                self.streams.insert(event.stream.to_string(), event.next.to_string());
             }
         }
-        self.streams.insert(event.stream.to_string(), event.next.clone());
+    }
+
+    /// The position of each stream that has a connection of its own.
+    pub(super) fn positions(self) -> BTreeMap<String, Offset> {
+        self.streams.into_iter().map(|(stream, end)| (stream, Offset::from(&*end))).collect()
     }
 
     /// `None` if nothing was received.

@@ -41,7 +41,7 @@ impl Separate {
         }
         let (from, positions) = match &follow.from {
             Begin::At(from) => (from.clone(), BTreeMap::new()),
-            Begin::After(resume) if Resume::is_separate(resume) => (Position::Start, Resume::parse(resume).streams),
+            Begin::After(resume) if Resume::is_separate(resume) => (Position::Start, Resume::parse(resume).positions()),
             Begin::After(_) => {
                 return Err(Error::malformed("the server does not support following many streams from this position"));
             }

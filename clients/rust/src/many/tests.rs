@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::scripted::{Scripted, error, events, record, response};
+use crate::scripted::{Scripted, error, events, record, response, vectors};
 
 fn of(stream: &str, record: &str) -> String {
     record.replacen('{', &format!(r#"{{"stream":"{stream}","#), 1)
@@ -71,7 +71,7 @@ async fn a_change_does_not_move_the_position_back() {
     let mut events = server.client.follow(Follow::prefix("a").after("70").with_changes());
     next(&mut events).await;
     assert_eq!(next(&mut events).await, "a 1 Trimmed");
-    assert_eq!(events.resume().as_deref(), Some(r#"{"after":"70","streams":{"a":"4"}}"#));
+    assert_eq!(events.resume().as_deref(), Some(r#"{"after":"70","streams":{"\na":"trimmed 1;","a":"4"}}"#));
 }
 
 #[tokio::test]
@@ -154,6 +154,41 @@ async fn recognises_repeats() {
             });
         }
         assert_eq!(Value::from(returned), case["returned"], "{}", case["name"]);
+    }
+}
+
+#[tokio::test]
+async fn continues_between_any_two_events() {
+    let list = |value: &Value| value.as_array().expect("a list").clone();
+    let text = |event: &Value| {
+        let id = event[2].as_str().map(|id| format!("id: {id}\n")).unwrap_or_default();
+        format!("event: {}\ndata: {}\n{id}\n", event[0].as_str().expect("a type"), event[1])
+    };
+    let live = |connection: &Value| {
+        let body: String = list(&connection["events"]).iter().map(text).collect();
+        response(200, &["content-type: text/event-stream"], &body)
+    };
+    for case in list(&vectors("reconnects")["cases"]) {
+        let connections = list(&case["connections"]);
+        for restarts in [false, true] {
+            let server = Scripted::start(connections.iter().map(live)).await;
+            let follow = |resume: &str| server.client.follow(Follow::prefix("").after(resume).with_changes());
+            let mut events = follow("A");
+            for connection in &connections {
+                for expected in list(&connection["returned"]) {
+                    let returned = match events.next().await.expect("an event").expect("no error").data {
+                        EventData::Json(text) => serde_json::from_slice(&text).expect("JSON"),
+                        change => Value::from(format!("{change:?}").to_lowercase()),
+                    };
+                    assert_eq!(returned, expected, "{}, restarts: {restarts}", case["name"]);
+                }
+                if restarts {
+                    events = follow(&events.resume().expect("a position"));
+                }
+            }
+            let last = connections.last().and_then(|last| list(&last["events"]).pop()).expect("an event");
+            assert_eq!(events.resume().as_deref(), last[2].as_str(), "{}", case["name"]);
+        }
     }
 }
 
