@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tracing::warn;
 use ursula_common::backoff::{Backoff, Temporary};
 use ursula_common::verb::{Create, ReadFrom, StreamInfo};
@@ -21,6 +21,8 @@ use crate::budget::shares::{Place, Places};
 pub(super) const FORK_COPIES: Places = Places { part: 12, bucket: 12, all: 16 };
 /// How long the copy is repeated after the fork was created.
 const FORK_COPY_TIME: Duration = Duration::from_secs(60);
+/// How long a trim waits for room for its state. A leader with a full disk hands over in less time.
+const ROOM_WAIT: Duration = Duration::from_secs(4);
 
 /// What a new fork needs of its source to have a complete state.
 pub(crate) struct ForkCopy {
@@ -40,11 +42,20 @@ impl Folds {
     /// # Errors
     /// Temporary ones, after which the trim must not happen. No lasting problem of a fold keeps a client from trimming.
     pub(crate) async fn before_trim(&self, key: &StreamKey, to: Offset) -> Result<(), FoldRequestError> {
-        match self.publish_for_trim(key, to).await {
-            // A trim is how clients make room.
-            Err(FoldRequestError::Stored(Error::MemoryFull | Error::DiskFull)) => Ok(()),
-            Err(error) if error.is_temporary() => Err(error),
-            Ok(()) | Err(_) => Ok(()),
+        let (mut deadline, mut backoff) = (None, Backoff::NODES);
+        loop {
+            match self.publish_for_trim(key, to).await {
+                Err(FoldRequestError::Stored(error @ (Error::MemoryFull | Error::DiskFull))) => {
+                    // A trim is how clients make room, so it must happen in the end.
+                    if Instant::now() >= *deadline.get_or_insert(Instant::now() + ROOM_WAIT) {
+                        warn!(stream = %key, %error, "a stream is trimmed without a snapshot of its state");
+                        return Ok(());
+                    }
+                }
+                Err(error) if error.is_temporary() => return Err(error),
+                Ok(()) | Err(_) => return Ok(()),
+            }
+            backoff.wait().await;
         }
     }
 

@@ -4,9 +4,9 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use ursula_common::Offset;
 use ursula_common::clock::ManualClock;
-use ursula_common::verb::ReadFrom;
+use ursula_common::verb::{Created, Op, ReadFrom, Reply};
+use ursula_common::{ContentType, Offset, wire};
 use ursula_proto::v1;
 use ursula_protocol::fold::{FoldEntry, FoldName, PushFoldParts};
 
@@ -100,6 +100,37 @@ async fn begins_with_a_snapshot_of_the_same_program() {
         let world = World::new("sum");
         world.publish(2, 2, other, "100");
         assert_eq!(world.read(ReadFrom::Now).await, Ok(("6".to_owned(), 6)), "not the state of another program");
+    }
+}
+
+#[tokio::test]
+async fn a_trim_waits_a_while_for_room_for_its_state() {
+    for (refusals, is_published) in [(1, true), (usize::MAX, false)] {
+        let World { gateway, mut node, key, .. } = World::new("sum");
+        let publication = async {
+            let (mut lane, mut uploads) = (node.lane(1000).await, 0);
+            loop {
+                for sent in lane.frame().await.expect("a frame") {
+                    let result = match wire::decode_op(sent.op.clone()).expect("an op") {
+                        Op::PublishSnapshot(publish) => return publish.at,
+                        Op::Create(_) if uploads < refusals => {
+                            uploads += 1;
+                            Err(Error::DiskFull)
+                        }
+                        Op::Create(_) => {
+                            let content_type = ContentType::default();
+                            Ok(Reply::Created(Created { new: true, tail: Offset(1), closed: false, content_type }))
+                        }
+                        _ => Err(Error::StreamNotFound),
+                    };
+                    lane.answer_op(&sent, result);
+                }
+            }
+        };
+        tokio::select! {
+            at = publication => assert_eq!((at, is_published), (Offset(2), true)),
+            allowed = gateway.app().folds.before_trim(&key, Offset(2)) => assert_eq!((allowed, is_published), (Ok(()), false)),
+        }
     }
 }
 
