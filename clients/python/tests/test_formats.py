@@ -87,7 +87,8 @@ class Formats(ServerTest):
         script = [events(created, ("data", first, "t1"), control), {**events(("data", second, None), closed), "path": "after=t1$"}]
         self.scripted.script(*script)
         found = take(self.client.follow("a b/", "start", changes=True), 4)
-        self.assertEqual([(event.kind, event.token) for event in found[:2]], [("created", "-1"), ("data", "t1")])
+        after_created = f'-1{{"\\ns": "created {PLACES[0]};"}}'
+        self.assertEqual([(event.kind, event.token) for event in found[:2]], [("created", after_created), ("data", "t1")])
         # The last two were stored together, so the server repeats both for a reader that stops between them.
         between = f't1{{"s": "{PLACES[2]}"}}'
         self.assertEqual([(event.kind, event.token) for event in found[2:]], [("data", between), ("closed", "t2")])
