@@ -14,7 +14,7 @@ use ursula_common::verb::ReadFrom;
 use ursula_common::{Error, GroupId, NodeId};
 
 use crate::cluster::jitter::Jitter;
-use crate::cluster::link::{NodeLink, RangeRequest, ReadRange};
+use crate::cluster::link::{NodeLink, RangeRequest, ReadRange, ReportedInfo};
 use crate::cluster::view::{SharedView, View};
 use crate::metrics::Metrics;
 
@@ -57,7 +57,9 @@ impl ReadCandidate {
         // The replica may still have bytes that were trimmed.
         request.from = ReadFrom::At(info.start_of(request.from)?);
         request.target.inherited = Some(info.id);
-        self.link.read(request).await.map(|range| ReadRange { info, ..range })
+        let range = self.link.read(request).await?;
+        let is_confirmed = range.info.confirmed().is_some();
+        Ok(ReadRange { info: ReportedInfo::new(info, is_confirmed), ..range })
     }
 }
 

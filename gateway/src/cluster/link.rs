@@ -1,5 +1,7 @@
 //! The gRPC link to one storage node, and the calls that only read.
 
+mod reported;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -16,6 +18,7 @@ use ursula_proto::in_process::{self, Messages};
 use ursula_proto::{NodeChannel, NodeClient, TargetRef, admin_client, from_status, is_unknown_call, node_client, v1};
 
 use crate::cluster::traced;
+pub(crate) use reported::ReportedInfo;
 
 /// A link to one node. Cheap to clone; the connection closes with the last clone.
 #[derive(Debug, Clone)]
@@ -28,17 +31,15 @@ struct Inner {
     client: NodeClient,
 }
 
-/// A range of stored bytes, with the stream at that moment.
+/// A range of stored bytes, with the stream as the replica knew it.
 #[derive(Debug)]
 pub(crate) struct ReadRange {
-    pub(crate) info: StreamInfo,
+    pub(crate) info: ReportedInfo,
     pub(crate) start: Offset,
     pub(crate) next: Offset,
     pub(crate) pieces: Vec<Bytes>,
     /// The records that end in the range, if the request asks for them.
     pub(crate) records: Vec<RecordEnd>,
-    /// Whether the leader confirmed `info`. If not, the stream may have more than its tail says.
-    pub(crate) proven: bool,
 }
 
 /// A part of the streams that changed.
@@ -140,12 +141,11 @@ impl NodeLink {
             check_records(&info.content_type, &records)?;
         }
         Ok(ReadRange {
-            info,
+            info: ReportedInfo::new(info, head.proven),
             start: Offset(head.start),
             next: Offset(head.next),
             pieces,
             records: record_ends(records),
-            proven: head.proven,
         })
     }
 

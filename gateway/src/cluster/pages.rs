@@ -10,7 +10,7 @@ use bytes::Bytes;
 use metrics::Counter;
 use tokio::time::timeout;
 use ursula_common::limits::PAGE_BYTES_MAX;
-use ursula_common::verb::{ForkLink, ReadFrom, StreamInfo};
+use ursula_common::verb::{ForkLink, ReadFrom};
 use ursula_common::{Error, GroupId, Millis, Offset, RecordEnd, StreamKey, pieces};
 use ursula_protocol::Format;
 use ursula_protocol::records::{Items, Lines};
@@ -19,7 +19,7 @@ use ursula_protocol::sse::DataKind;
 
 use crate::budget::{Budget, Reservation};
 use crate::cluster::Cluster;
-use crate::cluster::link::{RangeRequest, ReadRange};
+use crate::cluster::link::{RangeRequest, ReadRange, ReportedInfo};
 pub(crate) use body::{body, lazy_body};
 pub(crate) use span::{Span, SpanError};
 
@@ -30,7 +30,7 @@ pub(crate) const LISTED_BYTES_MAX: usize = 256 << 10;
 #[derive(Debug)]
 pub(crate) struct Page {
     pub(crate) group: GroupId,
-    pub(crate) info: StreamInfo,
+    pub(crate) info: ReportedInfo,
     pub(crate) start: Offset,
     pub(crate) next: Offset,
     pub(crate) pieces: Vec<Bytes>,
@@ -39,43 +39,41 @@ pub(crate) struct Page {
     pub(crate) records: Vec<RecordEnd>,
     /// How much of the limit the page has used.
     pub(crate) used: u64,
-    /// See [`Page::is_proven`].
-    proven: bool,
     /// Its share of the memory for pages, kept until the client has received the bytes.
     pub(crate) reserved: Reservation,
 }
 
 impl Page {
-    /// Whether the leader confirmed `info`. If not, the stream may go on after the page.
-    pub(crate) fn is_proven(&self) -> bool {
-        self.proven
+    /// A lower bound of the tail. The stream may go on after it.
+    pub(crate) fn tail_at_least(&self) -> Offset {
+        self.info.tail_at_least()
     }
 
     /// Whether the page reaches the tail.
     pub(crate) fn up_to_date(&self) -> bool {
-        self.proven && self.next >= self.info.tail
+        self.info.confirmed().is_some_and(|info| self.next >= info.tail)
     }
 
     /// Whether the page reaches the end of a closed stream.
     pub(crate) fn closed(&self) -> bool {
-        self.up_to_date() && self.info.closed
+        self.info.confirmed().is_some_and(|info| info.closed && self.next >= info.tail)
     }
 
     /// The response head for this page.
     pub(crate) fn head(&self, from: ReadFrom, cursor: Option<u64>) -> PageHead {
         PageHead {
             group: self.group,
-            stream: self.info.id,
-            content_type: self.info.content_type.clone(),
+            stream: self.info.id(),
+            content_type: self.info.content_type().clone(),
             format: self.format,
             from,
             start: self.start,
             next: self.next,
             up_to_date: self.up_to_date(),
             closed: self.closed(),
-            earliest: self.info.earliest,
-            lifetime: self.info.lifetime.clone(),
-            retention: self.info.retention,
+            earliest: self.info.earliest_at_least(),
+            lifetime: self.info.lifetime().clone(),
+            retention: self.info.retention(),
             is_continued: false,
             cursor,
         }
@@ -83,8 +81,9 @@ impl Page {
 
     /// The response head for everything from the start of this page to `end`.
     pub(crate) fn whole_head(&self, from: ReadFrom, end: Offset) -> PageHead {
-        let up_to_date = self.proven && end >= self.info.tail;
-        PageHead { next: end, up_to_date, closed: up_to_date && self.info.closed, ..self.head(from, None) }
+        let reached = self.info.confirmed().filter(|info| end >= info.tail);
+        let closed = reached.is_some_and(|info| info.closed);
+        PageHead { next: end, up_to_date: reached.is_some(), closed, ..self.head(from, None) }
     }
 
     /// The same page with other content, which begins at its start.
@@ -94,7 +93,7 @@ impl Page {
 
     /// How its events present the data.
     pub(crate) fn kind(&self) -> DataKind {
-        DataKind::of(&self.info.content_type)
+        DataKind::of(self.info.content_type())
     }
 
     /// Takes its messages or records.
@@ -249,10 +248,9 @@ async fn assemble_records(
     // Without an offset the page begins where the stream does, also if a trim comes between the calls for a fork.
     let (follows_trims, mut gone_before) = (matches!(from, ReadFrom::Start | ReadFrom::Time(_)), None);
     loop {
-        let (group, ReadRange { info, start, next, pieces, records, proven }) =
+        let (group, ReadRange { info, start, next, pieces, records }) =
             first_range(cluster, key, from, touch, extent).await?;
-        let mut page =
-            Page { group, info, start, next, pieces, format: extent.format, records, used: 0, proven, reserved };
+        let mut page = Page { group, info, start, next, pieces, format: extent.format, records, used: 0, reserved };
         match continue_fork(cluster, key, &mut page, extent).await {
             Err(Error::OffsetGone { earliest, .. }) if follows_trims && gone_before < Some(earliest) => {
                 (gone_before, reserved) = (Some(earliest), page.reserved);
@@ -298,12 +296,12 @@ async fn first_range(
     let ReadFrom::Time(time) = from else { return own(from, touch).await };
     let (group, found) = own(from, touch).await.map_err(|error| upgrade_pending(&error))?;
     // Inherited records may be of this time, too.
-    let Some(fork) = found.info.fork.as_ref().filter(|fork| found.start < fork.at) else { return Ok((group, found)) };
-    let start = inherited_start(cluster, fork, time).await?.max(found.info.earliest);
+    let Some(fork) = found.info.fork().filter(|fork| found.start < fork.at) else { return Ok((group, found)) };
+    let start = inherited_start(cluster, fork, time).await?.max(found.info.earliest_at_least());
     match own(ReadFrom::At(start), false).await {
         // It was trimmed meanwhile, so all that is left is of this time or later.
         Err(Error::OffsetGone { .. }) => match own(ReadFrom::Start, false).await? {
-            (group, range) if range.info.id == found.info.id => Ok((group, range)),
+            (group, range) if range.info.id() == found.info.id() => Ok((group, range)),
             _ => Err(Error::Unavailable),
         },
         range => range,
@@ -313,7 +311,7 @@ async fn first_range(
 /// Fills a page that begins before the own records of a fork.
 async fn continue_fork(cluster: &Cluster, key: &StreamKey, page: &mut Page, extent: Extent) -> Result<(), Error> {
     let Extent { until, format, .. } = extent;
-    let Some(mut fork) = page.info.fork.clone().filter(|fork| page.next < fork.at) else { return Ok(()) };
+    let Some(mut fork) = page.info.fork().filter(|fork| page.next < fork.at).cloned() else { return Ok(()) };
     fork.at = until.map_or(fork.at, |until| until.min(fork.at));
     while page.next < fork.at {
         let Some(room) = Room::after(page, &extent) else { return Ok(()) };
@@ -341,8 +339,8 @@ async fn continue_fork(cluster: &Cluster, key: &StreamKey, page: &mut Page, exte
             Err(Error::HistoryDamaged { .. }) if !page.pieces.is_empty() => return Ok(()),
             range => range?,
         };
-        if range.info.id == page.info.id {
-            (page.info, page.proven) = (range.info.clone(), range.proven);
+        if range.info.id() == page.info.id() {
+            page.info = range.info.clone();
             if page.pieces.is_empty() || room.has(&range) {
                 page.extend(range);
             }
@@ -369,7 +367,7 @@ impl Room {
     fn after(page: &Page, extent: &Extent) -> Option<Room> {
         let Room { bytes_max, within_bytes } = Room::new(extent);
         let bytes = page.bytes();
-        let within_bytes = within_bytes.filter(|_| !page.info.content_type.is_json());
+        let within_bytes = within_bytes.filter(|_| !page.info.content_type().is_json());
         let within_bytes = within_bytes.map(|most| most.saturating_sub(bytes as u64));
         (bytes < bytes_max && within_bytes != Some(0)).then(|| Room { bytes_max: bytes_max - bytes, within_bytes })
     }
@@ -397,8 +395,8 @@ async fn inherited_start(cluster: &Cluster, fork: &ForkLink, time: Millis) -> Re
         };
         let read = cluster.read(&link.source, Some(link.source_id), request).await;
         let (_, range) = read.map_err(|error| upgrade_pending(&error))?;
-        match range.info.fork.filter(|further| range.start < further.at) {
-            Some(further) => link = ForkLink { at: further.at.min(link.at), ..further },
+        match range.info.fork().filter(|further| range.start < further.at) {
+            Some(further) => link = ForkLink { at: further.at.min(link.at), ..further.clone() },
             None => return Ok(range.start.min(link.at)),
         }
     }
@@ -431,8 +429,8 @@ async fn inherited(
             applied_is_enough: true,
         };
         let (_, range) = cluster.read(&link.source, Some(link.source_id), request).await?;
-        match range.info.fork.clone().filter(|further| from < further.at) {
-            Some(further) => link = ForkLink { at: further.at.min(link.at), ..further },
+        match range.info.fork().filter(|further| from < further.at) {
+            Some(further) => link = ForkLink { at: further.at.min(link.at), ..further.clone() },
             None => return Ok(range),
         }
     }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use ursula_common::verb::StreamInfo;
-use ursula_common::{Clock, Offset, StreamId, StreamKey};
+use ursula_common::{Clock, ContentType, Offset, StreamId, StreamKey};
 use ursula_protocol::{Filter, Format};
 
 use crate::budget::Budget;
@@ -63,23 +63,24 @@ impl Hub {
 
     /// Follows a stream from `from`, a position at or near its tail. The first reader opens the feed.
     pub(crate) fn follow(&self, key: &StreamKey, info: &StreamInfo, format: Format, from: Offset) -> Reader {
-        self.follow_matches(key, info, format, &Filter::default(), from)
+        self.follow_matches(key, info.id, &info.content_type, format, &Filter::default(), from)
     }
 
     /// Like [`Hub::follow`], with events only for what matches. A frame without a match has none, unless it ends the stream.
     pub(crate) fn follow_matches(
         &self,
         key: &StreamKey,
-        info: &StreamInfo,
+        stream: StreamId,
+        content_type: &ContentType,
         format: Format,
         filter: &Filter,
         from: Offset,
     ) -> Reader {
-        let feed_key = (key.clone(), info.id, format, filter.clone());
+        let feed_key = (key.clone(), stream, format, filter.clone());
         let mut feeds = self.0.feeds.lock();
         let feed = feeds.entry(feed_key.clone()).or_insert_with(|| {
             let (budget, metrics) = (self.0.budget.clone(), self.0.metrics.clone());
-            let feed = Arc::new(Feed::new(&info.content_type, format, from, budget, metrics).with_filter(filter));
+            let feed = Arc::new(Feed::new(content_type, format, from, budget, metrics).with_filter(filter));
             tokio::spawn(run(self.clone(), feed_key, feed.clone()));
             feed
         });

@@ -85,8 +85,9 @@ impl InternalLog {
                 applied_is_enough: false,
             };
             let (_, range) = self.cluster.read(&self.key, None, request).await?;
+            let info = range.info.confirmed().ok_or(Error::Unavailable)?;
             range.pieces.iter().for_each(|piece| stored.extend_from_slice(piece));
-            if range.next >= range.info.tail {
+            if range.next >= info.tail {
                 return Ok(LogPart { stored, next: range.next });
             }
             from = ReadFrom::At(range.next);

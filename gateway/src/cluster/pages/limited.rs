@@ -35,12 +35,12 @@ impl PageReader {
         let sized = |bytes_max: usize| Extent { bytes_max: bytes_max.min(range_max), ..extent };
         let first = sized(bytes_of(limit, ITEM_BYTES).min(extent.bytes_max));
         let mut page = assemble(&self.cluster, key, from, touch, first, reserved).await?;
-        if extent.format == Format::Content && !page.info.content_type.is_json() {
+        if extent.format == Format::Content && !page.info.content_type().is_json() {
             page.used = page.bytes() as u64;
             return Ok(page);
         }
         page.used = page.keep(limit);
-        let is_open = |page: &Page| page.next < page.info.tail && extent.until != Some(page.next);
+        let is_open = |page: &Page| page.next < page.tail_at_least() && extent.until != Some(page.next);
         while page.used < limit && is_open(&page) && page.bytes() < extent.bytes_max {
             let average = page.bytes() as u64 / page.used.max(1) + 1;
             let rest = sized(bytes_of(limit - page.used, average).min(extent.bytes_max - page.bytes()));
@@ -49,7 +49,7 @@ impl PageReader {
             let more = assemble(&self.cluster, key, ReadFrom::At(page.next), false, rest, reserved).await;
             // If it failed, the next page reports the error.
             let Ok(mut more) = more else { break };
-            if more.info.id != page.info.id || more.start != page.next || more.next == more.start {
+            if more.info.id() != page.info.id() || more.start != page.next || more.next == more.start {
                 break;
             }
             page.used += more.keep(limit - page.used);
@@ -68,7 +68,7 @@ fn bytes_of(items: u64, average: u64) -> usize {
 impl Page {
     /// Removes the messages before the one that contains `at`. Records of other streams stay whole.
     pub(super) fn skip_messages(&mut self, at: Offset) {
-        if at <= self.start || self.pieces.is_empty() || !self.info.content_type.is_json() {
+        if at <= self.start || self.pieces.is_empty() || !self.info.content_type().is_json() {
             return;
         }
         let stored = pieces::join(&self.pieces);
@@ -85,7 +85,7 @@ impl Page {
             return 0;
         }
         let stored = pieces::join(&self.pieces);
-        let (bytes, kept) = if self.info.content_type.is_json() {
+        let (bytes, kept) = if self.info.content_type().is_json() {
             json::message_ends(&stored).zip(1..=limit).last().unwrap_or((stored.len(), 1))
         } else {
             self.records.truncate(usize::try_from(limit).unwrap_or(usize::MAX));
@@ -102,7 +102,7 @@ impl Page {
         self.next = more.next;
         self.pieces.extend(more.pieces);
         self.records.extend(more.records);
-        (self.info, self.proven) = (more.info, more.proven);
+        self.info = more.info;
     }
 }
 

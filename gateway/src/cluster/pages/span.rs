@@ -2,12 +2,13 @@
 
 use ursula_common::limits::PAGE_BYTES_MAX;
 use ursula_common::verb::{ReadFrom, StreamInfo};
-use ursula_common::{Error, GroupId, Offset, StreamKey};
+use ursula_common::{Error, GroupId, Offset, StreamId, StreamKey};
 use ursula_protocol::sse::DataKind;
 use ursula_protocol::{Format, ProtocolError, Until};
 
 use super::{Extent, Page, PageReader, assemble, assemble_records};
 use crate::budget::Reservation;
+use crate::cluster::link::ReportedInfo;
 
 /// A part of one incarnation of a stream. It ends between messages, records of binary streams, or bytes of text.
 #[derive(Debug, Clone)]
@@ -76,7 +77,7 @@ impl PageReader {
         }
         // Afterwards, so that the tail is not before these positions.
         let info = self.cluster.describe_with_touch(key, touch).await?;
-        if found.iter().flatten().any(|(stream, _)| stream.id != info.id) {
+        if found.iter().flatten().any(|(stream, _)| *stream != info.id) {
             return Err(Error::Unavailable.into());
         }
         let [start, end] = found.map(|found| found.map(|(_, at)| at.max(info.earliest)));
@@ -113,15 +114,10 @@ impl PageReader {
     }
 
     /// The start of the message or record at a position.
-    async fn locate(
-        &self,
-        key: &StreamKey,
-        at: ReadFrom,
-        until: Option<Offset>,
-    ) -> Result<(StreamInfo, Offset), Error> {
+    async fn locate(&self, key: &StreamKey, at: ReadFrom, until: Option<Offset>) -> Result<(StreamId, Offset), Error> {
         let extent = Extent { bytes_max: 1, until, ..Extent::of(Format::Content) };
         let page = assemble(&self.cluster, key, at, false, extent, self.reserve().await?).await?;
-        Ok((page.info, page.start))
+        Ok((page.info.id(), page.start))
     }
 
     /// The first page of a span.
@@ -177,14 +173,13 @@ impl PageReader {
     fn empty_page(&self, group: GroupId, span: &Span, format: Format) -> Page {
         Page {
             group,
-            info: span.info.clone(),
+            info: ReportedInfo::new(span.info.clone(), true),
             start: span.start,
             next: span.start,
             pieces: Vec::new(),
             format,
             records: Vec::new(),
             used: 0,
-            proven: true,
             reserved: self.reservation(),
         }
     }
@@ -192,5 +187,5 @@ impl PageReader {
 
 /// The name may belong to another incarnation by now.
 fn same_stream(span: &Span, page: Page) -> Result<Page, Error> {
-    if page.info.id == span.info.id { Ok(page) } else { Err(Error::StreamNotFound) }
+    if page.info.id() == span.info.id { Ok(page) } else { Err(Error::StreamNotFound) }
 }

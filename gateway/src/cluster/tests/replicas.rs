@@ -247,7 +247,7 @@ async fn a_leader_without_its_bytes_directs_reads_to_a_replica() {
     // The replicas still have the trimmed bytes.
     stored.trim(3);
     let page = nodes.page(ReadFrom::Start).await.expect("a page");
-    assert_eq!((page.pieces.concat(), page.info.earliest), (b"34".to_vec(), Offset(3)));
+    assert_eq!((page.pieces.concat(), page.info.earliest_at_least()), (b"34".to_vec(), Offset(3)));
     let gone = nodes.page(ReadFrom::At(Offset::ZERO)).await.expect_err("no page");
     assert_eq!(gone, Error::OffsetGone { earliest: Offset(3), snapshot: None });
     // The replicas still have the previous incarnation.

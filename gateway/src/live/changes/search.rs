@@ -125,7 +125,7 @@ impl StreamSearch {
         }
         let page = loop {
             match hub.0.pages.read_within(key, from, false, Extent::of(Format::Records)).await {
-                Ok(page) if page.info.id != info.id => return Ok((events, None)),
+                Ok(page) if page.info.id() != info.id => return Ok((events, None)),
                 Ok(page) if page.start < own => from = ReadFrom::At(own),
                 Ok(page) => break page,
                 // The feed reports what has happened to the stream since it was found.
@@ -141,7 +141,7 @@ impl StreamSearch {
             }
         };
         // The page can come from a replica that has not applied the trim.
-        change.trimmed = change.trimmed.max(trimmed(page.info.earliest));
+        change.trimmed = change.trimmed.max(trimmed(page.info.earliest_at_least()));
         change.created = (is_first && page.start == own && change.trimmed.is_none()).then_some(own);
         let next = page.next;
         let is_cut = add_records(&mut change, page, until);

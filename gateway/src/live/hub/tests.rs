@@ -93,7 +93,8 @@ impl World {
                     assert_eq!(page.start, from);
                     bytes.extend(page.pieces.concat());
                     meanwhile();
-                    *reader = self.hub.follow(&key(), &page.info, Format::Content, page.next);
+                    let info = page.info.confirmed().expect("a page of the leader");
+                    *reader = self.hub.follow(&key(), info, Format::Content, page.next);
                 }
                 Step::Ended(error) => panic!("ended: {error}"),
             }

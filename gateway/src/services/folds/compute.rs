@@ -382,7 +382,7 @@ impl Computer {
     async fn try_range(&self, job: &Job, at: Offset) -> Result<Range, Error> {
         let extent = Extent { bytes_max: PAGE_BYTES, ..Extent::of(Format::Content) };
         let page = self.pages.read_within(&job.key.stream, ReadFrom::At(at), false, extent).await?;
-        if page.info.id != job.info.id {
+        if page.info.id() != job.info.id {
             return Err(Error::StreamNotFound);
         }
         if page.start > at || page.next <= at {

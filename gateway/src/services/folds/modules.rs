@@ -59,7 +59,8 @@ impl Modules {
         loop {
             let page = self.pages.read(&key, from, false).await?;
             page.pieces.iter().for_each(|piece| whole.extend_from_slice(piece));
-            if page.next >= page.info.tail || page.next == page.start {
+            // A module is created whole and closed, so every replica that has it knows its end.
+            if page.next >= page.tail_at_least() || page.next == page.start {
                 return Ok(whole.freeze());
             }
             from = ReadFrom::At(page.next);

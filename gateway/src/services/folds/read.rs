@@ -15,7 +15,7 @@ use ursula_protocol::respond::StateHead;
 use ursula_protocol::{Format, ProtocolError};
 
 use super::compute::Job;
-use super::snapshots::{Published, is_trimmed};
+use super::snapshots::Published;
 use super::states::{State, StateKey};
 use super::{FoldRequestError, Folds, mark};
 use crate::cluster::pages::Extent;
@@ -141,10 +141,12 @@ impl Folds {
         let later = ReadFrom::Time(Millis(time.0.saturating_add(1)));
         let extent = Extent { bytes_max: 1, ..Extent::of(Format::Content) };
         let page = self.0.pages.read_within(key, later, false, extent).await?;
-        if page.info.id != info.id {
+        if page.info.id() != info.id {
             return Err(Error::StreamNotFound);
         }
-        if is_trimmed(&page.info) && page.start <= page.info.earliest {
+        // Only a leader searches for a time, so this bound includes every trim before the search.
+        let earliest = page.info.earliest_at_least();
+        if earliest > info.tail.first() && page.start <= earliest {
             // Trimmed records may be later, too, unless a snapshot that covers them is old enough.
             let listed = self.0.cluster.list_snapshots(key, false).await?;
             let covers =

@@ -97,10 +97,11 @@ impl Deliverer {
         let source = StreamKey::parse(key.bucket.as_str(), &letter.stream).map_err(|_| Error::Malformed)?;
         let at = letter.cursor.offset();
         let (_, range) = self.cluster.read(&source, None, record_at(at)).await?;
-        if !letter.cursor.is_of(&Tail::from(&range.info)) || range.next <= at {
+        let info = range.info.confirmed().ok_or(Error::Unavailable)?;
+        if !letter.cursor.is_of(&Tail::from(info)) || range.next <= at {
             return Err(Error::StreamNotFound);
         }
-        let (record, is_json) = (pieces::join(&range.pieces), range.info.content_type.is_json());
+        let (record, is_json) = (pieces::join(&range.pieces), info.content_type.is_json());
         let place = message_at(&record, at.0.saturating_sub(range.start.0) as usize, is_json);
         let (next, stored) = (Offset(range.start.0 + place.end as u64), &record[place]);
         let event = || DeadLetterEvent {
@@ -109,7 +110,7 @@ impl Deliverer {
             offset: at.to_string(),
             next: next.to_string(),
             attempts: letter.attempts,
-            content_type: range.info.content_type.to_string(),
+            content_type: info.content_type.to_string(),
             data: None,
             base64: None,
         };

@@ -258,7 +258,7 @@ impl Lister<'_> {
     async fn written(&self, name: &str, tail: &Tail) -> Result<Option<Millis>, Error> {
         let key = StreamKey::parse(self.bucket.as_str(), name).map_err(|_| Error::Malformed)?;
         match self.cluster.read(&key, None, record_at(Offset(tail.tail.0 - 1))).await {
-            Ok((_, range)) => Ok(range.records.last().filter(|_| range.info.id == tail.id).map(|record| record.time)),
+            Ok((_, range)) => Ok(range.records.last().filter(|_| range.info.id() == tail.id).map(|record| record.time)),
             // Such a stream keeps its cursor, and without one counts as new.
             Err(Error::HistoryDamaged { .. }) => Ok(Some(Millis(u64::MAX))),
             Err(Error::StreamNotFound | Error::StreamGone | Error::OffsetGone { .. }) => Ok(None),

@@ -121,7 +121,7 @@ impl StreamSource {
             }
         }
         self.end_after(next, closed)?;
-        Ok((next >= span.end).then(|| self.session.join(&span.info, next)))
+        Ok((next >= span.end).then(|| self.session.join(span.info.id, &span.info.content_type, next)))
     }
 
     /// Sends a page, whose memory stays reserved until the connection has taken it. A page without data or the end is sent only
@@ -137,7 +137,8 @@ impl StreamSource {
         };
         self.session.left = self.session.left.map(|left| left.saturating_sub(last.used));
         let goes_on = self.end_after(page.next, page.closed());
-        let reader = (goes_on.is_ok() && page.up_to_date()).then(|| self.session.join(&page.info, last.feed_from));
+        let joins = goes_on.is_ok() && page.up_to_date();
+        let reader = joins.then(|| self.session.join(page.info.id(), page.info.content_type(), last.feed_from));
         if is_first || last.has_data || page.closed() {
             self.sink.send(last.events).await?;
         }

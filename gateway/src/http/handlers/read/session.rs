@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use ursula_common::limits::PAGE_BYTES_MAX;
-use ursula_common::verb::{ReadFrom, StreamInfo};
-use ursula_common::{Error, Offset, StreamId};
+use ursula_common::verb::ReadFrom;
+use ursula_common::{ContentType, Error, Offset, StreamId};
 use ursula_protocol::respond::Coverage;
 use ursula_protocol::sse::{self, DataKind};
 use ursula_protocol::{Live, ProtocolError, ReadParts, Until, cursor};
@@ -47,10 +47,17 @@ pub(super) enum Batch {
 }
 
 impl Batch {
-    pub(super) fn info(&self) -> &StreamInfo {
+    pub(super) fn stream(&self) -> StreamId {
         match self {
-            Batch::Page(page, _) => &page.info,
-            Batch::Matches(span, _) => &span.info,
+            Batch::Page(page, _) => page.info.id(),
+            Batch::Matches(span, _) => span.info.id,
+        }
+    }
+
+    pub(super) fn content_type(&self) -> &ContentType {
+        match self {
+            Batch::Page(page, _) => page.info.content_type(),
+            Batch::Matches(span, _) => &span.info.content_type,
         }
     }
 }
@@ -85,10 +92,10 @@ impl ReadSession {
             let from = self.stream.map_or(*from, |_| ReadFrom::At(self.position));
             Batch::Page(self.gateway.pages.read_within(key, from, self.stream.is_none(), self.extent()).await?, None)
         };
-        if *self.stream.get_or_insert(batch.info().id) != batch.info().id {
+        if *self.stream.get_or_insert(batch.stream()) != batch.stream() {
             return Err(Error::StreamNotFound.into());
         }
-        self.form.kind = DataKind::of(&batch.info().content_type);
+        self.form.kind = DataKind::of(batch.content_type());
         self.position = match &batch {
             Batch::Page(page, _) => page.next,
             Batch::Matches(_, matches) => matches.coverage.next,
@@ -148,8 +155,9 @@ impl ReadSession {
     }
 
     /// Joins the feed at the end of a batch that has reached the tail.
-    pub(super) fn join(&self, info: &StreamInfo, from: Offset) -> Reader {
-        self.gateway.hub.follow_matches(&self.parts.key, info, self.parts.format, &self.parts.filter, from)
+    pub(super) fn join(&self, stream: StreamId, content_type: &ContentType, from: Offset) -> Reader {
+        let ReadParts { key, format, filter, .. } = &self.parts;
+        self.gateway.hub.follow_matches(key, stream, content_type, *format, filter, from)
     }
 
     /// The frame of a step. `None` if the read must fall back to a stored batch. `was_ahead` says that the reader of the feed

@@ -44,7 +44,8 @@ async fn long_poll(session: &mut ReadSession, caller: &Caller) -> Answer<Body> {
             Batch::Matches(span, _) if span.info.closed => return Ok(no_new_data(session, true)),
             batch => batch,
         };
-        let (mut reader, mut draining) = (session.join(batch.info(), session.position), gateway.draining.subscribe());
+        let mut reader = session.join(batch.stream(), batch.content_type(), session.position);
+        let mut draining = gateway.draining.subscribe();
         let frame = loop {
             let step = tokio::select! {
                 biased;
@@ -94,7 +95,7 @@ fn polled(session: &ReadSession, up_to_date: bool, closed: bool, page: Page) -> 
 /// The response that begins with a page. Without a limit it continues to the end of the read.
 fn pages_to_end(session: &ReadSession, page: Page) -> Response<Body> {
     let ReadSession { gateway, parts, end: until, .. } = session;
-    let end = until.unwrap_or(page.info.tail);
+    let end = until.unwrap_or(page.tail_at_least());
     let (is_limited, is_short) = (parts.limit.is_some(), page.next < end);
     let mut response = if is_short && !is_limited {
         let head = page.whole_head(parts.from, end);

@@ -43,7 +43,7 @@ struct RemainingPages {
 
 /// A body that begins with `page` and ends at the tail that `page` reports.
 pub(in crate::http::handlers) fn body(gateway: Arc<App>, key: StreamKey, page: Page) -> Body {
-    let end = page.info.tail;
+    let end = page.tail_at_least();
     body_until(gateway, key, page, end)
 }
 
@@ -52,7 +52,7 @@ pub(super) fn body_until(gateway: Arc<App>, key: StreamKey, page: Page, end: Off
     if page.format == Format::Records {
         return lines(gateway, key, page, end);
     }
-    let left = respond::response_bytes(&page.info.content_type, end.0 - page.start.0);
+    let left = respond::response_bytes(page.info.content_type(), end.0 - page.start.0);
     let mut rest = RemainingPages::new(gateway, key, &page, end);
     rest.take(page, true);
     Body::new(SizedBody { pieces: rest.pieces(), left })
@@ -77,8 +77,8 @@ impl RemainingPages {
         RemainingPages {
             gateway,
             key,
-            stream: page.info.id,
-            content_type: page.info.content_type.clone(),
+            stream: page.info.id(),
+            content_type: page.info.content_type().clone(),
             format: page.format,
             page: Box::new(iter::empty()),
             reserved: None,
@@ -128,7 +128,7 @@ impl RemainingPages {
         let (pages, key, stream, next) = (&self.gateway.pages, &self.key, self.stream, self.next);
         let read = || async move {
             match pages.read_within(key, ReadFrom::At(next), true, extent).await? {
-                page if page.info.id != stream => Err(Error::StreamNotFound),
+                page if page.info.id() != stream => Err(Error::StreamNotFound),
                 page if page.start == next && page.next > next => Ok(page),
                 _ => Err(Error::Unavailable),
             }

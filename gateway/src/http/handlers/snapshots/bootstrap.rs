@@ -73,10 +73,10 @@ impl Bootstrap {
     async fn read_stream(&mut self, from: ReadFrom) -> Result<(), Error> {
         self.from = None;
         let page = self.gateway.pages.read(&self.key, from, true).await?;
-        if page.info.id != self.stream {
+        if page.info.id() != self.stream {
             return Err(Error::StreamNotFound);
         }
-        self.ready.push_back(self.writer.stream(&page.whole_head(from, page.info.tail)));
+        self.ready.push_back(self.writer.stream(&page.whole_head(from, page.tail_at_least())));
         self.rest = Some(whole::body(self.gateway.clone(), self.key.clone(), page));
         Ok(())
     }

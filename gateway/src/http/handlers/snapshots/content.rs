@@ -119,9 +119,9 @@ impl Content {
             return Ok(());
         }
         let page = self.gateway.pages.read(&self.companion, self.from, false).await?;
-        if page.info.tail.bytes() != self.bytes {
+        if page.tail_at_least().bytes() != self.bytes {
             // A replica that lags may not have all bytes yet.
-            return Err(if page.is_proven() { Error::SnapshotIncomplete } else { Error::Unavailable });
+            return Err(if page.info.confirmed().is_some() { Error::SnapshotIncomplete } else { Error::Unavailable });
         }
         let bytes = page.pieces.iter().map(|piece| piece.len() as u64).sum();
         self.left = self.left.checked_sub(bytes).filter(|_| bytes > 0).ok_or(Error::SnapshotIncomplete)?;
