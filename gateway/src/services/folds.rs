@@ -30,7 +30,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ursula_common::{BucketName, Clock, Error, StreamKey};
-use ursula_protocol::fold::{FoldName, FoldTable, chosen};
+use ursula_protocol::fold::{FoldName, chosen};
 
 use crate::budget::shares::Shares;
 use crate::cluster::Cluster;
@@ -48,7 +48,7 @@ use programs::Programs;
 pub(crate) use read::StreamState;
 use snapshots::Snapshots;
 use states::States;
-use tables::Tables;
+use tables::{CachedTable, Tables};
 
 /// The folds of all buckets. Cheap to clone.
 #[derive(Clone)]
@@ -137,14 +137,15 @@ impl Folds {
         metrics.fold_fork_copies.set(fork_copies.in_flight() as f64);
     }
 
-    /// The current folds of a bucket.
-    pub(crate) async fn newest_table(&self, bucket: &BucketName) -> Result<Arc<FoldTable>, Error> {
+    /// The current folds of a bucket, or the cached ones while its group is unavailable.
+    pub(crate) async fn newest_table(&self, bucket: &BucketName) -> Result<CachedTable, Error> {
         self.0.tables.newest(bucket).await
     }
 
     /// Whether a fold of the bucket belongs to a stream of this name. False if that cannot be found out.
     pub(crate) async fn has_fold(&self, key: &StreamKey) -> bool {
-        let Ok(table) = self.0.tables.recent(&key.bucket).await else { return false };
+        let Ok(cached) = self.0.tables.recent(&key.bucket).await else { return false };
+        let table = cached.possibly_outdated();
         table.select(key.name.as_str(), None).is_some()
             || table.folds.iter().any(|fold| fold.prefix.is_none())
                 && self.0.cluster.describe(key).await.is_ok_and(|info| chosen(&info.content_type).is_some())
@@ -152,9 +153,11 @@ impl Folds {
 
     /// Checks that a new stream may choose this fold, which another gateway may have stored a moment ago.
     pub(crate) async fn check_choice(&self, key: &StreamKey, fold: &FoldName) -> Result<(), FoldRequestError> {
-        if self.0.tables.recent(&key.bucket).await?.check_choice(key.name.as_str(), fold).is_err() {
+        let recent = self.0.tables.recent(&key.bucket).await?;
+        if recent.possibly_outdated().check_choice(key.name.as_str(), fold).is_err() {
             self.0.cluster.describe_bucket(&key.bucket).await?;
-            self.newest_table(&key.bucket).await?.check_choice(key.name.as_str(), fold)?;
+            let newest = self.newest_table(&key.bucket).await?;
+            newest.possibly_outdated().check_choice(key.name.as_str(), fold)?;
         }
         Ok(())
     }

@@ -37,13 +37,15 @@ pub(super) async fn push(gateway: &Arc<App>, parts: PushFoldParts, head: &Parts,
 
 pub(super) async fn list(gateway: &App, bucket: &BucketName, caller: &Caller) -> Answer {
     gateway.cluster.describe_bucket(bucket).await?;
-    let table = gateway.folds.newest_table(bucket).await?;
+    let cached = gateway.folds.newest_table(bucket).await?;
+    let table = cached.possibly_outdated();
     let folds = table.folds.iter().filter(|fold| caller.sees_fold(bucket, fold)).cloned().collect();
     Ok(respond::folds(&FoldTable { folds }))
 }
 
 pub(super) async fn describe(gateway: &App, bucket: &BucketName, name: &FoldName, caller: &Caller) -> Answer {
-    let table = gateway.folds.newest_table(bucket).await?;
+    let cached = gateway.folds.newest_table(bucket).await?;
+    let table = cached.possibly_outdated();
     let entry =
         table.get(name.as_str()).filter(|fold| caller.sees_fold(bucket, fold)).ok_or(ProtocolError::FoldNotFound)?;
     Ok(respond::fold(entry, false))

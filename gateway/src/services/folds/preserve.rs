@@ -61,12 +61,13 @@ impl Folds {
 
     async fn publish_for_trim(&self, key: &StreamKey, to: Offset) -> Result<(), FoldRequestError> {
         // A trim cannot be undone, so a fold that another gateway has stored just now counts.
-        let table = self.0.tables.read(&key.bucket).await?;
+        let confirmed = self.0.tables.read(&key.bucket).await?;
+        let table = confirmed.current();
         if table.folds.is_empty() {
             return Ok(());
         }
         let info = self.0.cluster.describe(key).await?;
-        let Some(fold) = fold_of(&table, key, &info) else { return Ok(()) };
+        let Some(fold) = fold_of(table, key, &info) else { return Ok(()) };
         let to = info.resolve(to);
         let later = Published::newest(&info).filter(|newest| newest.info.at >= to);
         let is_safe = later.as_ref().is_some_and(|later| later.mark.digest == mark::digest(&fold.version));
@@ -110,15 +111,16 @@ impl Folds {
 
     async fn prepare_fork(&self, create: &Create) -> Result<Option<ForkCopy>, Error> {
         let Some(from) = &create.fork else { return Ok(None) };
-        let table = self.0.tables.recent(&create.key.bucket).await?;
+        let cached = self.0.tables.recent(&create.key.bucket).await?;
+        // A fold that the cache lacks gets no copy, with the same effect as a failed copy: see `after_fork`.
+        let table = cached.possibly_outdated();
         if table.folds.is_empty() {
             return Ok(None);
         }
         let info = self.0.cluster.describe(&from.source).await?;
         let choice = chosen(create.content_type.as_ref().unwrap_or(&info.content_type));
         let Some(fold) = table.select(create.key.name.as_str(), choice) else { return Ok(None) };
-        let is_same_fold =
-            from.source.bucket == create.key.bucket && fold_of(&table, &from.source, &info) == Some(fold);
+        let is_same_fold = from.source.bucket == create.key.bucket && fold_of(table, &from.source, &info) == Some(fold);
         let (fork, source, fold) = (create.key.clone(), from.source.clone(), fold.clone());
         let mut copy = ForkCopy { fork, source, fold, is_same_fold, before: None, permit: None };
         if is_trimmed(&info) {

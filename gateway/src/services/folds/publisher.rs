@@ -17,10 +17,10 @@ use ursula_common::backoff::Temporary;
 use ursula_common::selection::Part;
 use ursula_common::verb::{ReadFrom, Sieve, StreamInfo};
 use ursula_common::{BucketName, Error, GroupId, Millis, Selection, StreamKey, StreamName};
-use ursula_protocol::fold::FoldTable;
 
 use super::due::{Due, due};
 use super::read::{bytes_after_snapshot, fold_of};
+use super::tables::CachedTable;
 use super::{FoldRequestError, Folds, Inner, mark};
 use crate::services::internal_log::InternalLog;
 use crate::services::lease::{Held, Lease};
@@ -50,7 +50,7 @@ const LEASE_PERIOD: Duration = Duration::from_secs(4);
 struct PublisherState {
     lease: Lease,
     /// The folds of the last search. After a change all streams are searched.
-    table: Arc<FoldTable>,
+    table: CachedTable,
     /// Streams that did not change since then have no due snapshot, except the deferred ones. Zero before the first search.
     searched: Millis,
     /// Streams whose snapshot is due at a time.
@@ -98,7 +98,7 @@ impl Folds {
         let is_idle = known.as_ref().is_some_and(|state| state.changed_at.elapsed() >= IDLE_AFTER);
         let interval = if is_idle { IDLE_INTERVAL } else { INTERVAL };
         let table = self.0.tables.of_age(bucket, if known.is_some() { interval } else { EMPTY_TABLE_AGE_MAX }).await?;
-        if table.folds.is_empty() {
+        if table.possibly_outdated().folds.is_empty() {
             *known = None;
             return Ok(());
         }
@@ -118,7 +118,7 @@ impl Folds {
         Ok(())
     }
 
-    fn publisher_state(&self, bucket: &BucketName, table: Arc<FoldTable>) -> Result<PublisherState, Error> {
+    fn publisher_state(&self, bucket: &BucketName, table: CachedTable) -> Result<PublisherState, Error> {
         let (lease, now) = (Lease::new(self.lease_log(bucket)?, None, LEASE_PERIOD), Instant::now());
         Ok(PublisherState {
             lease,
@@ -137,8 +137,9 @@ impl Folds {
     /// The streams whose snapshots are due. Notes those whose snapshots will be due.
     async fn search(&self, bucket: &BucketName, state: &mut PublisherState) -> Result<BTreeSet<StreamName>, Error> {
         let (cluster, table, now) = (&self.0.cluster, state.table.clone(), Instant::now());
+        let folds = &table.possibly_outdated().folds;
         // Any stream may have chosen an opt-in fold.
-        let parts = table.folds.iter().map(|fold| Part::prefix(fold.prefix.clone().unwrap_or_default()));
+        let parts = folds.iter().map(|fold| Part::prefix(fold.prefix.clone().unwrap_or_default()));
         let selection = Selection::new(bucket.clone(), parts.collect());
         // The first search meets all streams, and most of them are too small for a snapshot. Later ones also tell whether the bucket is idle.
         let sieve = if state.searched == Millis(0) { Sieve::Large(self.0.snapshot_after_bytes) } else { Sieve::All };
@@ -194,7 +195,7 @@ impl Folds {
     }
 
     /// Returns whether the stream is done until it changes.
-    async fn publish_or_report(&self, table: &FoldTable, key: StreamKey) -> bool {
+    async fn publish_or_report(&self, table: &CachedTable, key: StreamKey) -> bool {
         match Box::pin(self.publish_if_due(table, &key)).await {
             Ok(()) | Err(FoldRequestError::Stored(Error::StreamNotFound | Error::StreamGone)) => true,
             Err(error) => {
@@ -205,7 +206,7 @@ impl Folds {
     }
 
     /// Publishes the newest state of a stream, unless another gateway has done that since the search.
-    async fn publish_if_due(&self, table: &FoldTable, key: &StreamKey) -> Result<(), FoldRequestError> {
+    async fn publish_if_due(&self, table: &CachedTable, key: &StreamKey) -> Result<(), FoldRequestError> {
         let due = self.due(table, key, &self.0.cluster.describe(key).await?);
         if due == Due::No {
             return Ok(());
@@ -219,8 +220,8 @@ impl Folds {
     }
 
     /// When a stream needs a snapshot. Counts its bytes as lag if that is now.
-    fn due(&self, table: &FoldTable, key: &StreamKey, info: &StreamInfo) -> Due {
-        let Some(fold) = fold_of(table, key, info) else { return Due::No };
+    fn due(&self, table: &CachedTable, key: &StreamKey, info: &StreamInfo) -> Due {
+        let Some(fold) = fold_of(table.possibly_outdated(), key, info) else { return Due::No };
         let due = due(info, &mark::digest(&fold.version), self.0.snapshot_after_bytes);
         match due {
             Due::Now => self.0.activity.waits(key, fold, bytes_after_snapshot(info)),

@@ -31,9 +31,8 @@ impl Folds {
             module: None,
             skip_refused: *skip_refused,
         };
-        // Never the cache: another gateway may have replaced this version.
         let table = self.0.tables.read(bucket).await?;
-        if let Some(same) = table.get(name.as_str()).filter(|old| FoldEntry { module: None, ..(*old).clone() } == entry)
+        if let Some(same) = table.same_fold(&entry)
             && self.has_module(bucket, same).await?
         {
             return Ok((same.clone(), false));
@@ -98,7 +97,7 @@ impl Folds {
             }
             let old = folds.modules.list_old(&bucket).await?;
             let table = folds.tables.read(&bucket).await?;
-            for module in old.iter().filter(|old| !table.folds.iter().any(|fold| fold.module.as_ref() == Some(old))) {
+            for module in old.iter().filter(|old| !table.uses_module(old)) {
                 folds.modules.delete(&bucket, module).await?;
             }
             Ok::<_, Error>(())

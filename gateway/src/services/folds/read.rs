@@ -71,7 +71,7 @@ impl Folds {
         loop {
             let table = self.0.tables.recent(&key.bucket).await?;
             let info = self.0.cluster.describe_with_touch(key, touch).await?;
-            let fold = fold_of(&table, key, &info).ok_or(ProtocolError::StateNotFound)?.clone();
+            let fold = fold_of(table.possibly_outdated(), key, &info).ok_or(ProtocolError::StateNotFound)?.clone();
             let until = self.position(key, &info, from).await?;
             match self.try_read(key, &info, &fold, (from, until), deadline).await {
                 Ok(Some(state)) => return Ok(StreamState { info, fold, state }),
@@ -101,7 +101,8 @@ impl Folds {
         match self.0.programs.get(&key.bucket, fold).await.map(drop) {
             Ok(()) => {}
             Err(FoldRequestError::Refused(reason)) => {
-                if fold_of(&*self.0.tables.newest(&key.bucket).await?, key, info) != Some(fold) {
+                let table = self.0.tables.newest(&key.bucket).await?;
+                if fold_of(table.possibly_outdated(), key, info) != Some(fold) {
                     return Ok(None);
                 }
                 self.0.activity.failed(key, info.id, fold, bytes_after_snapshot(info), &reason.to_string());

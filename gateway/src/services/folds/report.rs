@@ -32,7 +32,7 @@ pub(super) async fn run(folds: Weak<Inner>) {
         }
         for bucket in buckets {
             match folds.0.tables.recent(&bucket).await {
-                Ok(table) => activity.retain(&bucket, &table),
+                Ok(table) => activity.retain(&bucket, table.possibly_outdated()),
                 Err(Error::BucketNotFound) => activity.retain(&bucket, &FoldTable::default()),
                 Err(_) => {}
             }

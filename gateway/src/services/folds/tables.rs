@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use ursula_common::backoff::Temporary;
 use ursula_common::{BucketName, Error, InternalKind};
 use ursula_protocol::ProtocolError;
-use ursula_protocol::fold::FoldTable;
+use ursula_protocol::fold::{FoldEntry, FoldTable};
 
 use super::FoldRequestError;
 use crate::cluster::Cluster;
@@ -30,7 +30,7 @@ pub(super) const ID: &str = "table";
 pub(super) struct Tables {
     cluster: Cluster,
     /// Each table with the time at which its read began.
-    cache: Cache<BucketName, (Arc<FoldTable>, Instant)>,
+    cache: Cache<BucketName, (CachedTable, Instant)>,
 }
 
 impl Tables {
@@ -39,33 +39,33 @@ impl Tables {
     }
 
     /// The folds of a bucket, as they were at most a few seconds ago.
-    pub(super) async fn recent(&self, bucket: &BucketName) -> Result<Arc<FoldTable>, Error> {
+    pub(super) async fn recent(&self, bucket: &BucketName) -> Result<CachedTable, Error> {
         self.of_age(bucket, AGE_MAX).await
     }
 
     /// The current folds of a bucket, or the cached ones while its group is unavailable.
-    pub(super) async fn newest(&self, bucket: &BucketName) -> Result<Arc<FoldTable>, Error> {
+    pub(super) async fn newest(&self, bucket: &BucketName) -> Result<CachedTable, Error> {
         self.of_age(bucket, Duration::ZERO).await
     }
 
     /// The folds of a bucket, as they were less than `age_max` ago.
-    pub(super) async fn of_age(&self, bucket: &BucketName, age_max: Duration) -> Result<Arc<FoldTable>, Error> {
+    pub(super) async fn of_age(&self, bucket: &BucketName, age_max: Duration) -> Result<CachedTable, Error> {
         let cached = self.cache.get(bucket);
         if let Some((table, _)) = cached.as_ref().filter(|(_, since)| since.elapsed() < age_max) {
             return Ok(table.clone());
         }
         match self.read(bucket).await {
-            // Reads go on with a table that may be outdated. Changes must use `read`.
+            Ok(ConfirmedTable(table)) => Ok(CachedTable(table)),
             Err(error) if error.is_temporary() => cached.map(|(table, _)| table).ok_or(error),
-            read => read,
+            Err(error) => Err(error),
         }
     }
 
     /// Reads the folds of a bucket, whatever the cache has.
-    pub(super) async fn read(&self, bucket: &BucketName) -> Result<Arc<FoldTable>, Error> {
+    pub(super) async fn read(&self, bucket: &BucketName) -> Result<ConfirmedTable, Error> {
         let since = Instant::now();
         let table = self.register(bucket)?.read().await?.map(|table| table.value).unwrap_or_default();
-        Ok(self.keep(bucket, table, since))
+        Ok(ConfirmedTable(self.keep(bucket, table, since)))
     }
 
     /// Changes the table of a bucket. Calls `change` again if another gateway has changed it meanwhile.
@@ -102,9 +102,41 @@ impl Tables {
     fn keep(&self, bucket: &BucketName, table: FoldTable, since: Instant) -> Arc<FoldTable> {
         let table = Arc::new(table);
         if self.cache.peek(bucket).is_none_or(|(_, cached_since)| cached_since <= since) {
-            self.cache.insert(bucket.clone(), (table.clone(), since));
+            self.cache.insert(bucket.clone(), (CachedTable(table.clone()), since));
         }
         table
+    }
+}
+
+/// A table that another gateway may have replaced, even long ago if its group is unavailable.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct CachedTable(Arc<FoldTable>);
+
+impl CachedTable {
+    /// The folds, for reads and for states, which name the version that computed them.
+    pub(crate) fn possibly_outdated(&self) -> &FoldTable {
+        &self.0
+    }
+}
+
+/// A table that the leader has confirmed for this caller. Only [`Tables::read`] makes one, and only this type answers
+/// the questions that decide a push, a trim or the deletion of a module.
+pub(super) struct ConfirmedTable(Arc<FoldTable>);
+
+impl ConfirmedTable {
+    pub(super) fn current(&self) -> &FoldTable {
+        &self.0
+    }
+
+    /// The stored fold that equals a pushed one, whose module is not uploaded yet.
+    pub(super) fn same_fold(&self, pushed: &FoldEntry) -> Option<&FoldEntry> {
+        let stored = self.0.get(&pushed.name)?;
+        let without_module = FoldEntry { module: None, ..stored.clone() };
+        (without_module == *pushed).then_some(stored)
+    }
+
+    pub(super) fn uses_module(&self, module: &str) -> bool {
+        self.0.folds.iter().any(|fold| fold.module.as_deref() == Some(module))
     }
 }
 

@@ -8,7 +8,7 @@ use ursula_common::clock::ManualClock;
 use ursula_common::verb::{Created, Op, ReadFrom, Reply};
 use ursula_common::{ContentType, Offset, wire};
 use ursula_proto::v1;
-use ursula_protocol::fold::{FoldEntry, FoldName, PushFoldParts};
+use ursula_protocol::fold::{FoldEntry, FoldName, FoldTable, PushFoldParts};
 
 use super::states::{State, StateKey};
 use super::*;
