@@ -46,7 +46,8 @@ pub(crate) struct Page {
 impl Page {
     /// A lower bound of the tail. The stream may go on after it.
     pub(crate) fn tail_at_least(&self) -> Offset {
-        self.info.tail_at_least()
+        // The bytes of a follower can be newer than the description that the leader gave for them.
+        self.info.tail_at_least().max(self.next)
     }
 
     /// Whether the page reaches the tail.
