@@ -34,6 +34,11 @@ impl ReportedInfo {
         self.info.earliest
     }
 
+    /// Raises that bound to a trim of this incarnation that an earlier answer has shown.
+    pub(in crate::cluster) fn keep_trim(&mut self, earliest: Offset) {
+        self.info.earliest = self.info.earliest.max(earliest);
+    }
+
     /// The error for a position before [`ReportedInfo::earliest_at_least`].
     pub(crate) fn offset_gone(&self) -> Error {
         self.info.offset_gone()

@@ -102,7 +102,9 @@ impl Page {
         self.next = more.next;
         self.pieces.extend(more.pieces);
         self.records.extend(more.records);
+        let earliest = self.info.earliest_at_least();
         self.info = more.info;
+        self.info.keep_trim(earliest);
     }
 }
 

@@ -126,10 +126,17 @@ impl PageReader {
     /// Those of [`PageReader::read`].
     pub(crate) async fn read_span(&self, span: &mut Span, extent: Extent) -> Result<Page, Error> {
         let extent = Extent { until: Some(span.end), ..extent };
+        let mut trimmed = span.info.earliest;
         while !span.is_empty() {
             match self.read_within(&span.key, ReadFrom::At(span.start), false, extent).await {
-                Err(Error::OffsetGone { earliest, .. }) if span.follows_trims && span.trim(earliest) => {}
-                page => return same_stream(span, page?),
+                Err(Error::OffsetGone { earliest, .. }) if span.follows_trims && span.trim(earliest) => {
+                    trimmed = earliest
+                }
+                page => {
+                    let mut page = same_stream(span, page?)?;
+                    page.info.keep_trim(trimmed);
+                    return Ok(page);
+                }
             }
         }
         Ok(self.empty_page(self.cluster.group_of(&span.key).await?, span, extent.format))

@@ -232,3 +232,29 @@ async fn a_read_without_an_offset_follows_a_trim_between_its_calls() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_page_keeps_a_known_trim_that_a_follower_has_not_applied() {
+    let world = World::new();
+    let stored = world.node.store("stream", TEXT);
+    stored.append(b"gone");
+    stored.append(b"kept");
+    stored.trim(4);
+    let mut span = world.pages.span(&key("stream"), ReadFrom::Start, None, false).await.expect("a span");
+    let mut continued = world.read("stream", at(4)).await.expect("a page");
+    stored.append(b"more");
+    let answer_as_follower = |start: u64, record: &'static str| {
+        let info = v1::StreamInfo { earliest: 0, ..stored.info() };
+        let head = v1::ReadHead { info: Some(info), start, next: start + 4, proven: false };
+        let chunk = v1::ReadChunk { head: Some(head), pieces: vec![record.into()], records: Vec::new() };
+        *stored.scripted.lock() = Some(vec![chunk]);
+    };
+
+    answer_as_follower(4, "kept");
+    let first = world.pages.read_span(&mut span, Extent::of(Format::Content)).await.expect("a page");
+    assert_eq!(first.head(ReadFrom::Start, None).earliest, Offset(4));
+
+    answer_as_follower(8, "more");
+    continued.append(world.read("stream", at(8)).await.expect("a page"));
+    assert_eq!(continued.head(ReadFrom::Start, None).earliest, Offset(4));
+}
