@@ -86,11 +86,18 @@ pub(crate) enum AccidentKind {
     UnfitSurvivor,
     /// Bits flip in records that a follower has applied, and has no reason to read again.
     DamagedRecords,
+    /// A follower misses trims and compaction while a gateway reads from it.
+    LaggingFollower,
 }
 
 impl Choice {
     /// The loads and the accident of a seed.
     pub(crate) fn of(&self, seed: u64) -> (Vec<Load>, Option<AccidentKind>) {
+        if self.accident == Some(AccidentKind::LaggingFollower) {
+            let mut loads = self.loads.clone();
+            loads.extend([Load::Features, Load::Store]);
+            return (loads, self.accident);
+        }
         if !self.loads.is_empty() || self.accident.is_some() {
             return (self.loads.clone(), self.accident);
         }

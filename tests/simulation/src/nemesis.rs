@@ -4,6 +4,7 @@ mod accident;
 mod disk;
 mod election;
 mod failover;
+mod follower;
 mod island;
 mod kind;
 mod laggard;

@@ -32,6 +32,8 @@ pub(crate) struct Objects {
     names: Mutex<BTreeSet<Name>>,
     /// How often each object was returned with a flipped bit.
     flips: Mutex<BTreeMap<Name, u32>>,
+    /// GETs that found no object.
+    misses: AtomicU64,
 }
 
 /// A PUT in flight.
@@ -87,6 +89,11 @@ impl Objects {
         flips.iter().filter(|(_, times)| **times > 1).map(|(name, _)| name.clone()).collect()
     }
 
+    /// How many GETs have found no object.
+    pub(crate) fn misses(&self) -> u64 {
+        self.misses.load(Ordering::Relaxed)
+    }
+
     /// The objects as they are, without latency and faults.
     pub(crate) fn without_faults(&self) -> &dyn Store {
         &self.inner
@@ -140,7 +147,14 @@ impl Store for Objects {
             bytes[at] ^= 1 << rand::random_range(0..8);
             bytes.into()
         };
-        Box::pin(self.call(self.inner.get(name, range), flip))
+        let call = self.call(self.inner.get(name, range), flip);
+        Box::pin(async move {
+            let answer = call.await;
+            if matches!(answer, Err(StoreError::NotFound(_))) {
+                self.misses.fetch_add(1, Ordering::Relaxed);
+            }
+            answer
+        })
     }
 
     fn size<'a>(&'a self, name: &'a Name) -> Answer<'a, u64> {

@@ -111,6 +111,8 @@ pub enum Accident {
     UnfitSurvivor,
     /// Bits flip in records that a follower has applied, and has no reason to read again.
     DamagedRecords,
+    /// A follower misses trims and compaction while a gateway reads from it.
+    LaggingFollower,
 }
 
 /// A selection of disks.
@@ -268,6 +270,7 @@ impl Plan {
                 AccidentKind::Failovers => Accident::Failovers,
                 AccidentKind::UnfitSurvivor => Accident::UnfitSurvivor,
                 AccidentKind::DamagedRecords => Accident::DamagedRecords,
+                AccidentKind::LaggingFollower => Accident::LaggingFollower,
             });
             plan.loss = None;
             plan.time = TIME_AFTER_ACCIDENT;
@@ -311,7 +314,38 @@ impl Plan {
             let (rate, followers) = (plan.load.rate.map(|rate| rate.min(30.0)), plan.load.followers.min(1));
             plan.load = LoadOptions { seekers: 2, rate, followers, probes: 0, ..plan.load };
         }
-        if loads.contains(&Load::Times) { plan.with_times() } else { plan }
+        if loads.contains(&Load::Times) {
+            plan = plan.with_times();
+        }
+        if accident == Some(AccidentKind::LaggingFollower) {
+            plan = plan.with_lagging_follower();
+        }
+        plan
+    }
+
+    /// Prepares [`Accident::LaggingFollower`]: one group on three nodes, and a second gateway for the faults.
+    fn with_lagging_follower(mut self) -> Plan {
+        self.nodes = 3;
+        self.groups = 1;
+        self.gateways = 2;
+        self.time = TIME_AFTER_ACCIDENT;
+        // Writers soon leave a gateway that reaches no leader.
+        self.op_timeout_ms = 2000;
+        // Offloaded records soon leave the log, if the load fills its segments.
+        self.checkpoint_log_bytes = 32 << 10;
+        self.entries_kept = 4;
+        self.load.lifetimes = 0;
+        self.load.offloaded = false;
+        if let Some(features) = &mut self.load.features {
+            // The accident does not wait for a longer calm time.
+            features.calm = Duration::from_secs(1);
+        }
+        if let Some(packs) = &mut self.packs {
+            // Replaced objects are deleted after 20 intervals, and the cache must not hide that.
+            packs.interval = Duration::from_millis(100);
+            packs.cache_bytes = 64 << 10;
+        }
+        self
     }
 
     /// Adds [`Load::Times`]. Records stay only in the log for seconds, and leave it soon after their offload, within one slow call.

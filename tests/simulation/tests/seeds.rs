@@ -101,6 +101,16 @@ fn passes_when_a_reader_catches_up_at_a_replica_that_lags() {
 }
 
 #[test]
+fn passes_when_a_search_reads_from_a_follower_that_has_missed_a_trim() {
+    pinned("--accident lagging-follower", 1, &["pages_before_trims"]);
+}
+
+#[test]
+fn passes_when_a_feed_resumes_at_a_follower_that_has_missed_a_compaction() {
+    pinned("--accident lagging-follower --load times", 1, &["reads_of_deleted_packs"]);
+}
+
+#[test]
 fn passes_when_a_group_needs_an_unfit_node_as_its_leader() {
     pinned("--accident unfit-survivor", 1, &["unfit_candidates"]);
 }

@@ -6,6 +6,7 @@
 
 use std::collections::VecDeque;
 
+use tracing::debug;
 use ursula_common::verb::{ReadFrom, Sieve, StreamInfo};
 use ursula_common::{CommitPosition, Error, Millis, Offset, Selection, StreamKey, StreamName, pieces};
 use ursula_protocol::Format;
@@ -140,6 +141,9 @@ impl StreamSearch {
                 Err(error) => return Err(error),
             }
         };
+        if page.info.earliest_at_least() < info.earliest {
+            debug!(situation = "pages_before_trims", "a search reads from a replica that lacks a trim");
+        }
         // The page can come from a replica that has not applied the trim.
         change.trimmed = change.trimmed.max(trimmed(page.info.earliest_at_least()));
         change.created = (is_first && page.start == own && change.trimmed.is_none()).then_some(own);

@@ -42,6 +42,7 @@ impl Nemesis {
             Accident::Clocks => self.jump_clocks(world),
             Accident::Failovers => self.kill_leaders(world, desk),
             Accident::UnfitSurvivor => self.leave_unfit_survivor(world, desk),
+            Accident::LaggingFollower => self.leave_followers_behind(world, desk),
             // The cluster cannot lose another node until the replica is repaired.
             Accident::DamagedRecords => return self.damage_records(world),
         };
@@ -184,7 +185,7 @@ impl Nemesis {
         *self.wrong_clock.get_or_insert(index)
     }
 
-    fn voters(&self) -> Vec<usize> {
+    pub(super) fn voters(&self) -> Vec<usize> {
         self.members.iter().map(|member| *member as usize - 1).collect()
     }
 
