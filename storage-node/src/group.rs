@@ -29,7 +29,7 @@ use tokio::time::Instant;
 use ursula_common::cluster::Cluster;
 use ursula_common::verb::{Lifetime, Op, StreamInfo};
 use ursula_common::{Clock, Error, FeatureLevel, GroupId, Millis, SagaId, StreamKey};
-use ursula_stream_core::{Answer, Command, Proposed, State};
+use ursula_stream_core::{Answer, Command, Proposed, View};
 
 use crate::data_dir::DataDir;
 use crate::metrics::Metrics;
@@ -248,20 +248,20 @@ impl Group {
     /// Renews the sliding time to live of a stream, unless it was renewed recently.
     pub(crate) fn touch(&self, key: &StreamKey, info: &StreamInfo) {
         if matches!(info.lifetime, Lifetime::Ttl(_)) {
-            self.touch_if(key, State::needs_touch);
+            self.touch_if(key, |streams, now| streams.needs_touch(key, now));
         }
     }
 
     /// Renews the time to live of tailed streams, and of those whose last reader has `left`: a live reader keeps a stream alive.
     pub(crate) fn touch_tailed(&self, left: &[StreamKey]) {
         let keys = self.state.borrow().tailed_sliding();
-        keys.iter().for_each(|key| self.touch_if(key, State::needs_touch_while_tailed));
-        left.iter().for_each(|key| self.touch_if(key, State::needs_touch));
+        keys.iter().for_each(|key| self.touch_if(key, |streams, now| streams.needs_touch_while_tailed(key, now)));
+        left.iter().for_each(|key| self.touch_if(key, |streams, now| streams.needs_touch(key, now)));
     }
 
     /// If the stream is not in memory, the op loads it.
-    fn touch_if(&self, key: &StreamKey, is_due: fn(&State, &StreamKey, Millis) -> bool) {
-        if self.state.borrow().streams().attempt(|streams| is_due(streams, key, self.clock.now())).unwrap_or(true) {
+    fn touch_if(&self, key: &StreamKey, is_due: impl FnOnce(&View<'_>, Millis) -> bool) {
+        if self.state.borrow().streams().attempt(|streams| is_due(streams, self.clock.now())).unwrap_or(true) {
             self.enqueue_own(Op::Touch(key.clone()));
         }
     }

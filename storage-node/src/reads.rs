@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ursula_common::limits::LIST_ITEMS_MAX;
 use ursula_common::verb::{BucketSettings, ListPart, ReadFrom, SnapshotInfo, StreamInfo};
 use ursula_common::{BucketName, CommitPosition, Error, Millis, Offset, Selection, StreamId, StreamKey, StreamName};
-use ursula_stream_core::{ChangedQuery, ChangedStreams, FindQuery, Purges, State, StoredPage, StoredQuery};
+use ursula_stream_core::{ChangedQuery, ChangedStreams, FindQuery, Purges, StoredPage, StoredQuery, View};
 
 use crate::group::Group;
 use crate::group::state::GroupState;
@@ -53,8 +53,8 @@ pub(crate) async fn describe(
     Ok(info)
 }
 
-/// Describes a stream, its [snapshots](ursula_stream_core::State::snapshots), and its
-/// [retired base](ursula_stream_core::State::retired_base).
+/// Describes a stream, its [snapshots](ursula_stream_core::View::snapshots), and its
+/// [retired base](ursula_stream_core::View::retired_base).
 pub(crate) async fn snapshots(
     group: &Group,
     key: &StreamKey,
@@ -62,8 +62,9 @@ pub(crate) async fn snapshots(
 ) -> Result<(StreamInfo, Vec<(SnapshotInfo, Millis)>, Option<SnapshotInfo>), Error> {
     let now = group.now();
     group.replica.confirm_leadership().await?;
-    let list =
-        |streams: &State| Ok((streams.info(key, now)?, streams.snapshots(key, now)?, streams.retired_base(key, now)));
+    let list = |streams: &View<'_>| {
+        Ok((streams.info(key, now)?, streams.snapshots(key, now)?, streams.retired_base(key, now)))
+    };
     let listed = group.ask(list).await.flatten()?;
     if touch {
         group.touch(key, &listed.0);

@@ -18,9 +18,9 @@ use crate::saga::{Phase, Saga};
 use crate::state::Bucket;
 use crate::stream::{ForkStart, Life, Presence, RareState, Stream};
 use crate::stream_snapshots::RETIRED_MAX;
-use crate::{Answer, SharedMap, State};
+use crate::{Answer, SharedMap, State, View};
 
-impl State {
+impl View<'_> {
     /// Asserts every invariant.
     ///
     /// # Panics
@@ -37,7 +37,9 @@ impl State {
         assert!(self.dropped_buckets.len() <= DROPPED_MAX, "too many dropped buckets are remembered");
         assert!(self.released_forks.len() <= RELEASED_MAX, "too many released forks are remembered");
     }
+}
 
+impl State {
     fn check_streams(&self) {
         let (mut ids, mut indexed) = (BTreeSet::new(), SharedMap::default());
         let mut kept = KeptIndex::default();

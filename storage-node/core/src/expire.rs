@@ -34,8 +34,7 @@ pub(crate) fn touch(state: &mut State, key: &StreamKey, effects: &mut Vec<Effect
 
 /// Removes expired streams, expired records of other streams, and idle sessions.
 pub(crate) fn expire(state: &mut State, effects: &mut Vec<Effect>) -> Result<Reply, Error> {
-    let reader = state.streams.reader.clone();
-    let mut stored = stored_deadlines(&reader, state.stored.first_deadline);
+    let mut stored = stored_deadlines(&state.streams.reader, state.stored.first_deadline);
     for _ in 0..EXPIRE_STREAMS_MAX {
         state.pull_due(&mut stored);
         let Some((&(at, id), _)) = state.deadlines.first().filter(|((at, _), _)| *at <= state.now) else { break };
@@ -56,7 +55,6 @@ pub(crate) fn expire(state: &mut State, effects: &mut Vec<Effect>) -> Result<Rep
         }
     }
     state.pull_due(&mut stored);
-    state.streams.reader.checked(reader.failure.take().map_or(Ok(()), Err));
     state.sessions.expire(state.now);
     Ok(Reply::Done)
 }

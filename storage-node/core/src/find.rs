@@ -10,7 +10,7 @@ use ursula_common::verb::{ListEntry, ListOrder, ListPart, ListPosition};
 use ursula_common::work::{self, Meter};
 use ursula_common::{Attributes, Condition, Error, Millis, Selection, Stamp, StreamName};
 
-use crate::State;
+use crate::View;
 use crate::recency::Latest;
 use crate::stream::{Presence, Stream};
 use crate::streams::{Streams, Walk, later};
@@ -38,7 +38,7 @@ pub struct FindQuery {
     pub limit: usize,
 }
 
-impl State {
+impl View<'_> {
     /// Lists streams that clients can see.
     ///
     /// # Errors

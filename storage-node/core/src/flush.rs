@@ -131,14 +131,19 @@ impl State {
         self.is_flush_due() && self.streams.changed.bytes / BUDGETS_MAX > self.streams.budget_bytes
     }
 
-    /// Flushes at once if the changed streams are far beyond their budget. Blocks; see [`State::check_reads`].
-    pub fn spill(&mut self) {
-        let Some(tables) = self.tables().filter(|_| self.is_overfull()) else { return };
-        let flushed = self.changes().and_then(|changes| tables.with(changes));
-        if let Some(tables) = self.streams.reader.checked(flushed) {
-            let copy = State { streams: self.streams.clone(), ..State::new(self.group, self.data_groups) };
-            self.settle(&copy, tables);
+    /// Flushes at once if the changed streams are far beyond their budget. Blocks.
+    ///
+    /// # Errors
+    /// If a table cannot be read or written. See [`State::read`].
+    pub fn spill(&mut self) -> io::Result<()> {
+        if let Some(tables) = self.tables().filter(|_| self.is_overfull()) {
+            let flushed = self.changes().and_then(|changes| tables.with(changes));
+            if let Some(tables) = self.streams.reader.failure.record(flushed) {
+                let copy = State { streams: self.streams.clone(), ..State::new(self.group, self.data_groups) };
+                self.settle(&copy, tables);
+            }
         }
+        self.check_reads()
     }
 
     /// Changes any number of streams of a bucket in the order of their names, in bounded memory. `walk` begins at a name.
@@ -149,7 +154,7 @@ impl State {
         mut change: impl FnMut(&mut State, &StreamKey),
     ) {
         let mut last: Option<StreamName> = None;
-        while self.streams.reader.failure.borrow().is_none() {
+        while self.check_reads().is_ok() {
             let from = last.as_ref().map_or(Bound::Unbounded, |last| Bound::Excluded(last.as_str()));
             let names: Vec<StreamName> = walk(&self.streams, from).take(PIECE_STREAMS).map(|(name, _)| name).collect();
             last = names.last().cloned();
@@ -158,8 +163,8 @@ impl State {
             if is_last {
                 return;
             }
-            if self.streams.reader.reading.get() == Reading::Allowed {
-                self.spill();
+            if self.streams.reader.reading.get() == Reading::Allowed && self.spill().is_err() {
+                return;
             }
         }
     }
@@ -168,9 +173,10 @@ impl State {
     pub(crate) fn forget_streams(&mut self) {
         let mut streams = Streams::default();
         streams.budget_bytes = self.streams.budget_bytes;
-        streams.reader.reading.set(self.streams.reader.reading.get());
-        self.tables().into_iter().for_each(|tables| streams.reader.renew(tables.emptied()));
-        streams.reader.failure = self.streams.reader.failure.take().into();
+        streams.reader = std::mem::take(&mut self.streams.reader);
+        if let Some(emptied) = streams.reader.attached().map(|tables| tables.emptied()) {
+            streams.reader.renew(emptied);
+        }
         (self.streams, self.deadlines, self.kept, self.stored) =
             (streams, SharedMap::default(), Default::default(), Default::default());
     }

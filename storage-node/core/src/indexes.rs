@@ -25,8 +25,7 @@ pub(crate) struct StoredOrders {
 }
 
 /// The streams in tables with a deadline, in its order.
-pub(crate) type StoredDeadlines<'a> =
-    std::iter::Peekable<Box<dyn Iterator<Item = ((Millis, StreamId), StreamKey)> + 'a>>;
+pub(crate) type StoredDeadlines = std::iter::Peekable<Box<dyn Iterator<Item = ((Millis, StreamId), StreamKey)>>>;
 
 impl State {
     /// Makes a stream one of the changed ones, which changes no counter. Returns whether it exists and was not among them.
@@ -51,7 +50,7 @@ impl State {
     }
 
     /// Pulls the next stream that is due at `now`, unless a changed one comes before it. `stored` is from [`stored_deadlines`].
-    pub(crate) fn pull_due(&mut self, stored: &mut StoredDeadlines<'_>) {
+    pub(crate) fn pull_due(&mut self, stored: &mut StoredDeadlines) {
         while let Some((entry, key)) = stored.peek() {
             let is_next = entry.0 <= self.now && self.deadlines.first().is_none_or(|(first, _)| entry < first);
             if !is_next && self.streams.changed.get(key).is_none() {
@@ -112,8 +111,8 @@ impl State {
     }
 }
 
-/// The deadlines in the tables of `reader`, which is a copy: commands change the state while they go through these.
-pub(crate) fn stored_deadlines(reader: &Reader, first: Option<Millis>) -> StoredDeadlines<'_> {
+/// The deadlines in the tables of `reader`. Commands may change the state while they go through these.
+pub(crate) fn stored_deadlines(reader: &Reader, first: Option<Millis>) -> StoredDeadlines {
     let decode = |entry: &[u8], key: &[u8]| Some((entries::decode_deadline(entry)?, entries::decode_key(key)?));
     let scan = first.map(|first| reader.scan(&[DEADLINE], &entries::number_key(DEADLINE, first.0), Millis(0), decode));
     (Box::new(scan.into_iter().flatten()) as Box<dyn Iterator<Item = _>>).peekable()

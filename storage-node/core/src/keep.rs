@@ -14,7 +14,7 @@ use ursula_common::verb::{Created, Incarnation, Reply, StreamInfo};
 use ursula_common::{BucketName, Error, Millis, StreamId, StreamKey, StreamKind, StreamName};
 
 use crate::stream::{ForkId, Presence, Stream};
-use crate::{Effect, SharedMap, State, StreamEvent, publish};
+use crate::{Effect, SharedMap, State, StreamEvent, View, publish};
 
 /// The deletion of a kept stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -188,7 +188,9 @@ impl State {
         let undeleted = || Some(named.owner()).filter(|key| self.stream(key).is_some_and(|it| it.has_fork(fork)));
         self.kept_source(fork).or_else(undeleted).unwrap_or_else(|| named.clone())
     }
+}
 
+impl View<'_> {
     /// Lists streams of clients, including those that only forks need. Looks at a limited number of them.
     ///
     /// # Errors

@@ -3,6 +3,7 @@
 //! Pure: the same commands give the same state, answers and effects on every replica. Time comes with each
 //! command. The state holds the metadata of streams; their bytes leave as effects. There is no clock,
 //! randomness, file, network or unordered map. The host may keep streams that are not in use in [`Tables`].
+//! Queries that may read them belong to the [`View`] of [`State::read`].
 
 mod append;
 mod attributes;
@@ -43,6 +44,7 @@ mod stream_snapshots;
 mod streams;
 mod tables;
 mod trim;
+mod view;
 mod writes;
 
 pub use batch::{Proposed, decode_batch, encode_batch, encode_proposed};
@@ -66,6 +68,7 @@ pub use snapshot::snapshot_time;
 pub use state::State;
 pub use streams::Evicted;
 pub use tables::{Change, Changes, Cursor, Tables};
+pub use view::View;
 
 #[cfg(test)]
 mod tests;

@@ -8,7 +8,7 @@ use ursula_common::verb::{Lifetime, Op};
 use ursula_common::{BucketName, Millis, StreamKey};
 
 use crate::streams::{Evicted, Reader, Reading, Slot};
-use crate::{Command, State, entries};
+use crate::{Command, State, View, entries};
 
 /// What commands need before they are applied on a thread that must not block.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,7 +43,8 @@ impl Loader {
             .map(|key| (self.0.stream(&key).map(Arc::new), key))
             .map(|(slot, key)| (key, slot))
             .collect();
-        self.0.failure.take().map_or(Ok(Loaded { version: self.0.version, slots }), Err)
+        self.0.failure.check()?;
+        Ok(Loaded { version: self.0.version, slots })
     }
 }
 
@@ -56,15 +57,6 @@ impl State {
     /// Whether any stream may be in tables.
     pub fn needs_tables(&self) -> bool {
         self.streams.reader.tables().is_some()
-    }
-
-    /// Must be called before any result of a state that reads tables is used.
-    ///
-    /// # Errors
-    /// If a table could not be read or written since the last call. All results since then are wrong, and so is the state if it was
-    /// changed.
-    pub fn check_reads(&self) -> io::Result<()> {
-        self.streams.reader.failure.take().map_or(Ok(()), Err)
     }
 
     /// What the commands of an entry need. The answer holds until the state is changed in another way.
@@ -95,10 +87,10 @@ impl State {
     ///
     /// # Errors
     /// Some streams that must be [loaded](State::loader) first.
-    pub fn attempt<T>(&self, query: impl FnOnce(&State) -> T) -> Result<T, Vec<StreamKey>> {
+    pub fn attempt<T>(&self, query: impl FnOnce(&View<'_>) -> T) -> Result<T, Vec<StreamKey>> {
         let reader = &self.streams.reader;
         let before = reader.reading.replace(Reading::Noted);
-        let result = query(self);
+        let result = query(&View(self));
         reader.reading.set(before);
         Some(reader.missed.take()).filter(|missed| !missed.is_empty()).map_or(Ok(result), Err)
     }
@@ -115,7 +107,7 @@ impl State {
     }
 
     /// A copy for lists of one bucket. It is cheaper than a clone.
-    pub fn view(&self, bucket: &BucketName) -> State {
+    pub fn of_bucket(&self, bucket: &BucketName) -> State {
         let buckets = self.buckets.get_key_value(bucket).map(|(name, known)| (name.clone(), known.clone()));
         State {
             now: self.now,

@@ -7,12 +7,12 @@ use ursula_common::selection::Part;
 use ursula_common::verb::{Ack, BucketSettings, Lifetime, Sieve, SnapshotInfo, StreamInfo};
 use ursula_common::{BucketName, Error, Millis, Offset, Selection, StreamId, StreamKey, StreamName};
 
-use crate::State;
 use crate::entries::{LARGE_BYTES, Term};
 use crate::retained::Retained;
 use crate::state::Bucket;
 use crate::stream::{Presence, Stream};
 use crate::streams::Streams;
+use crate::{State, View};
 
 /// A read renews a sliding time to live only after 1/16 of it, or after [`TOUCH_MS_MAX`] if that is shorter.
 const TOUCH_PART: u64 = 16;
@@ -68,7 +68,7 @@ pub struct Stats {
     pub sagas: usize,
 }
 
-impl State {
+impl View<'_> {
     /// Everything about a stream but its bytes.
     ///
     /// # Errors
@@ -101,7 +101,7 @@ impl State {
     /// complete: it covers nothing that was appended later.
     ///
     /// # Errors
-    /// Those of [`State::info`].
+    /// Those of [`View::info`].
     pub fn snapshots(&self, key: &StreamKey, now: Millis) -> Result<Vec<(SnapshotInfo, Millis)>, Error> {
         let earliest = self.info(key, now)?.earliest;
         let stream = self.stream(key);
@@ -147,41 +147,6 @@ impl State {
         let step = (seconds * 1000 / TOUCH_PART).min(step_ms_max);
         let age = now.0.saturating_sub(stream.touched.0);
         stream.presence == Presence::Live && !stream.due(self.now.max(now)) && age >= step
-    }
-
-    /// The settings of a bucket. Groups other than the meta group know only the acknowledgement and `keep_deleted`.
-    ///
-    /// # Errors
-    /// [`Error::BucketNotFound`]; [`Error::BucketBusy`] while a saga creates or removes the bucket, which only
-    /// the meta group knows.
-    pub fn bucket(&self, name: &BucketName) -> Result<BucketSettings, Error> {
-        match self.buckets.get(name) {
-            None => Err(Error::BucketNotFound),
-            Some(bucket) if bucket.busy => Err(Error::BucketBusy),
-            Some(bucket) => Ok(bucket.settings),
-        }
-    }
-
-    /// The buckets in the order of their names, without those that a saga creates or removes.
-    pub fn settled_buckets(&self) -> impl Iterator<Item = (&BucketName, BucketSettings)> {
-        self.buckets.iter().filter(|(_, bucket)| !bucket.busy).map(|(name, bucket)| (name, bucket.settings))
-    }
-
-    /// When ops in a bucket are acknowledged, and whether this group has an allotment of its quotas.
-    pub fn bucket_rules(&self, name: &BucketName) -> (Ack, bool) {
-        let Some(Bucket { settings, shares, .. }) = self.buckets.get(name) else { return Default::default() };
-        (settings.ack, shares.streams.is_some() || shares.bytes.is_some())
-    }
-
-    /// Whether the meta group accepts [`Op::ConfigureBucket`](ursula_common::verb::Op::ConfigureBucket).
-    pub fn bucket_settings_enabled(&self) -> bool {
-        self.bucket_settings_enabled
-    }
-
-    /// Whether every node knows [`Retention::max_snapshots`](ursula_common::verb::Retention::max_snapshots). Only the
-    /// meta group can tell.
-    pub fn max_snapshots_enabled(&self) -> bool {
-        self.max_snapshots_enabled
     }
 
     /// The live streams of clients and gateways in a bucket, in the order of their names: those after `after` that start with
@@ -235,6 +200,43 @@ impl State {
             }
         }
         Ok(found)
+    }
+}
+
+impl State {
+    /// The settings of a bucket. Groups other than the meta group know only the acknowledgement and `keep_deleted`.
+    ///
+    /// # Errors
+    /// [`Error::BucketNotFound`]; [`Error::BucketBusy`] while a saga creates or removes the bucket, which only
+    /// the meta group knows.
+    pub fn bucket(&self, name: &BucketName) -> Result<BucketSettings, Error> {
+        match self.buckets.get(name) {
+            None => Err(Error::BucketNotFound),
+            Some(bucket) if bucket.busy => Err(Error::BucketBusy),
+            Some(bucket) => Ok(bucket.settings),
+        }
+    }
+
+    /// The buckets in the order of their names, without those that a saga creates or removes.
+    pub fn settled_buckets(&self) -> impl Iterator<Item = (&BucketName, BucketSettings)> {
+        self.buckets.iter().filter(|(_, bucket)| !bucket.busy).map(|(name, bucket)| (name, bucket.settings))
+    }
+
+    /// When ops in a bucket are acknowledged, and whether this group has an allotment of its quotas.
+    pub fn bucket_rules(&self, name: &BucketName) -> (Ack, bool) {
+        let Some(Bucket { settings, shares, .. }) = self.buckets.get(name) else { return Default::default() };
+        (settings.ack, shares.streams.is_some() || shares.bytes.is_some())
+    }
+
+    /// Whether the meta group accepts [`Op::ConfigureBucket`](ursula_common::verb::Op::ConfigureBucket).
+    pub fn bucket_settings_enabled(&self) -> bool {
+        self.bucket_settings_enabled
+    }
+
+    /// Whether every node knows [`Retention::max_snapshots`](ursula_common::verb::Retention::max_snapshots). Only the
+    /// meta group can tell.
+    pub fn max_snapshots_enabled(&self) -> bool {
+        self.max_snapshots_enabled
     }
 
     /// The streams, if a bucket exists.

@@ -25,14 +25,14 @@ use ursula_common::{GroupId, Millis, StreamId, StreamKey};
 
 use self::record::{Kind, Record};
 use crate::stream::Stream;
-use crate::{CodecError, PackPlan, State, Tables};
+use crate::{CodecError, PackPlan, State, Tables, View};
 
 /// Persisted: the first byte of every snapshot.
 const VERSION: u8 = 1;
 /// A chunk ends with the record that reaches this size.
 const CHUNK_BYTES: usize = 256 << 10;
 
-impl State {
+impl View<'_> {
     /// The whole state as bytes.
     pub fn encode(&self) -> Vec<u8> {
         self.encode_chunks().collect::<Vec<_>>().concat()
@@ -42,7 +42,9 @@ impl State {
     pub fn encode_chunks(&self) -> impl Iterator<Item = Vec<u8>> {
         chunks(encode::records(self))
     }
+}
 
+impl State {
     /// The state without its streams, for [`State::decode_onto`] with the same tables.
     ///
     /// # Panics
@@ -52,7 +54,7 @@ impl State {
         chunks(encode::head_records(self))
     }
 
-    /// Decodes what [`State::encode`] wrote.
+    /// Decodes what [`View::encode`] wrote.
     ///
     /// # Errors
     /// A [`CodecError`] for anything else, also if the end is missing.
@@ -60,7 +62,7 @@ impl State {
         decode(bytes, |state| state, &mut None)
     }
 
-    /// Decodes what [`State::encode_head`] wrote for these tables, or what [`State::encode`] wrote into empty ones. See
+    /// Decodes what [`State::encode_head`] wrote for these tables, or what [`View::encode`] wrote into empty ones. See
     /// [`State::with_tables`]. Blocks.
     ///
     /// # Errors

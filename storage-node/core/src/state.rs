@@ -3,6 +3,7 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
+use std::io;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -152,7 +153,17 @@ impl State {
     }
 
     /// Decides a command. The result depends on the state and the command alone.
-    pub fn apply(&mut self, command: Command, effects: &mut Vec<Effect>) -> Answer {
+    ///
+    /// # Errors
+    /// If a table cannot be read or written. The state and the effects are then wrong, and must be discarded.
+    pub fn apply(&mut self, command: Command, effects: &mut Vec<Effect>) -> io::Result<Answer> {
+        let answer = self.decide_once(command, effects);
+        self.check_reads()?;
+        Ok(answer)
+    }
+
+    /// Decides a command, unless its session already has an answer.
+    fn decide_once(&mut self, command: Command, effects: &mut Vec<Effect>) -> Answer {
         self.sessions.advance(command.at.since(self.now));
         self.now = self.now.max(command.at);
         let Some(origin) = command.origin else { return self.decide(command.op, None, effects) };

@@ -25,3 +25,12 @@ mod tables;
 mod trim;
 mod world;
 mod writes;
+
+use crate::{State, View};
+
+impl State {
+    /// The queries of a state whose tables do not fail.
+    pub(crate) fn view(&self) -> View<'_> {
+        View(self)
+    }
+}

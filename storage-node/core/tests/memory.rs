@@ -82,7 +82,7 @@ fn per_stream_after(ops: impl Fn(usize) -> Vec<Op>, after: impl Fn(&mut State)) 
     let mut state = State::new(GroupId(1), 1);
     let before = IN_USE.load(Ordering::Relaxed);
     for op in (0..STREAMS).flat_map(ops) {
-        state.apply(Command { at: Millis(1), origin: None, op }, &mut effects);
+        state.apply(Command { at: Millis(1), origin: None, op }, &mut effects).expect("applied");
         effects = Vec::new();
     }
     drop(effects);
@@ -93,9 +93,11 @@ fn per_stream_after(ops: impl Fn(usize) -> Vec<Op>, after: impl Fn(&mut State)) 
 
 /// Offloads all streams.
 fn pack(state: &mut State) {
-    let apply = |state: &mut State, op| state.apply(Command { at: Millis(1), origin: None, op }, &mut Vec::new());
+    let apply = |state: &mut State, op| {
+        state.apply(Command { at: Millis(1), origin: None, op }, &mut Vec::new()).expect("applied")
+    };
     apply(state, Op::EnableOffload);
-    while let Some(plan) = state.plan_pack(u64::MAX, usize::MAX) {
+    while let Some(plan) = state.read(|state| state.plan_pack(u64::MAX, usize::MAX)).expect("read") {
         let ends: Vec<_> = plan.streams.iter().map(|planned| planned.end).collect();
         let pack = PackRef { first: plan.pack, last: plan.pack, nonce: 1, bytes: 1, hash: [0; 32] };
         apply(state, Op::CommitPack(Box::new(plan.commit(pack, &ends))));

@@ -11,7 +11,7 @@ use ursula_cold::pack::{Builder, Head, Link, Pack, PackId, Packed, Row, Version,
 use ursula_cold::store::{Store, StoreError};
 use ursula_common::packs::{Catalogue, PackRef};
 use ursula_common::{ClusterId, GroupId, Millis, Offset, Record, StreamId, StreamKey};
-use ursula_stream_core::{OffloadedStream, PackInventory, State};
+use ursula_stream_core::{OffloadedStream, PackInventory, View};
 
 use crate::restore::{BufferedObject, Piece, Scan};
 
@@ -148,7 +148,7 @@ impl Rebuild {
     ///
     /// # Errors
     /// See [`RebuildError`].
-    pub(crate) fn layout(&self, state: &State, survey: &Survey) -> Result<Layout, RebuildError> {
+    pub(crate) fn layout(&self, state: &View<'_>, survey: &Survey) -> Result<Layout, RebuildError> {
         let next = survey.next.ok_or(RebuildError::NotYet)?;
         let mut gaps: Vec<Gap> = Vec::new();
         let (mut inventory, mut removed) = (PackInventory::default(), survey.earlier.clone());

@@ -74,10 +74,9 @@ impl ReadOnlyDir {
         for (_, at) in found.entries.iter().filter(|(index, _)| Some(*index) > applied) {
             let entry: Entry = decode("Raft entry", self.log.read(*at).map_err(io::Error::other)?)?;
             for command in entry.batch.map(decode_batch).transpose().map_err(io::Error::other)?.unwrap_or_default() {
-                drop(state.apply(command, &mut Vec::new()));
+                state.apply(command, &mut Vec::new())?;
             }
-            state.spill();
-            state.check_reads()?;
+            state.spill()?;
         }
         Ok(state)
     }

@@ -6,7 +6,7 @@ use tokio::sync::Semaphore;
 use tracing::{debug, warn};
 use ursula_common::verb::StreamInfo;
 use ursula_common::{BucketName, Error, Millis, StreamId, StreamKey};
-use ursula_stream_core::State;
+use ursula_stream_core::{State, View};
 
 use super::Group;
 
@@ -32,7 +32,7 @@ impl Group {
     /// Describes a stream as it is when this returns; `inherited` is the incarnation that a fork refers to.
     ///
     /// # Errors
-    /// Those of [`State::info`] and [`Group::ask`].
+    /// Those of [`View::info`] and [`Group::ask`].
     pub(crate) async fn info(
         &self,
         key: &StreamKey,
@@ -47,7 +47,7 @@ impl Group {
     ///
     /// # Errors
     /// [`Error::Unavailable`] if a table cannot be read.
-    pub(crate) async fn ask<T>(&self, query: impl Fn(&State) -> T) -> Result<T, Error> {
+    pub(crate) async fn ask<T>(&self, query: impl Fn(&View<'_>) -> T) -> Result<T, Error> {
         // All are loaded each time, because the cache may be too small to keep the earlier ones.
         let mut wanted: Vec<StreamKey> = Vec::new();
         loop {
@@ -77,10 +77,10 @@ impl Group {
     pub(crate) async fn list<T: Send + 'static>(
         &self,
         bucket: &BucketName,
-        query: impl FnOnce(&State) -> Result<T, Error> + Send + 'static,
+        query: impl FnOnce(&View<'_>) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
         let _turn = self.turns.lists.acquire().await;
-        self.on_copy(|streams| streams.view(bucket), query).await.map_err(|error| self.unreadable(&error))?
+        self.on_copy(|streams| streams.of_bucket(bucket), query).await.map_err(|error| self.unreadable(&error))?
     }
 
     /// Runs work of the group itself that looks at any streams, on the state as it is at the first poll.
@@ -89,7 +89,7 @@ impl Group {
     /// If a table cannot be read.
     pub(crate) async fn inspect<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&State) -> T + Send + 'static,
+        work: impl FnOnce(&View<'_>) -> T + Send + 'static,
     ) -> io::Result<T> {
         self.on_copy(State::clone, work).await
     }
@@ -97,20 +97,16 @@ impl Group {
     async fn on_copy<T: Send + 'static>(
         &self,
         copy: impl FnOnce(&State) -> State,
-        query: impl FnOnce(&State) -> T + Send + 'static,
+        query: impl FnOnce(&View<'_>) -> T + Send + 'static,
     ) -> io::Result<T> {
         let (streams, background) = {
             let state = self.state.borrow();
             if !state.streams().needs_tables() && state.streams().memory().changed <= ON_CORE_BYTES_MAX {
-                return Ok(query(state.streams()));
+                return state.streams().read(query);
             }
             (copy(state.streams()), state.background())
         };
-        let run = move || {
-            let answer = query(&streams);
-            streams.check_reads().map(|()| answer)
-        };
-        background.read(run).await
+        background.read(move || streams.read(query)).await
     }
 
     fn unreadable(&self, error: &io::Error) -> Error {

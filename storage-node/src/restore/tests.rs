@@ -56,7 +56,7 @@ impl Old {
         let state = self.groups.get_mut(&group).expect("a group");
         let now = Millis(self.now.0 + 100);
         self.now = now;
-        let answer = state.apply(Command { at: now, origin: None, op }, &mut effects);
+        let answer = state.apply(Command { at: now, origin: None, op }, &mut effects).expect("applied");
         for effect in effects {
             match effect {
                 Effect::Appended { stream, at, bytes } => {
@@ -141,7 +141,7 @@ impl Old {
         let group = self.slots.group_of(&key(name));
         let publish = PublishSnapshot {
             key: key(name),
-            at: self.groups[&group].info(&key(name), NOW).expect("it is there").tail,
+            at: self.groups[&group].read(|state| state.info(&key(name), NOW)).expect("read").expect("it is there").tail,
             cut: None,
             upload,
             content_type: ContentType::parse("text/plain"),
@@ -163,7 +163,10 @@ impl Old {
     /// Stores the next pack of a group, if it is due.
     async fn pack_next(&mut self, group: GroupId, bytes_max: u64, streams_max: usize) -> bool {
         self.apply(group, Op::EnableOffload);
-        let Some(plan) = self.groups[&group].plan_pack(bytes_max, streams_max) else { return false };
+        let Some(plan) = self.groups[&group].read(|state| state.plan_pack(bytes_max, streams_max)).expect("read")
+        else {
+            return false;
+        };
         let id = PackId { group, first: plan.pack, last: plan.pack, nonce: plan.pack * 7 };
         let prev = plan.prev.map(|prev| Link { id: PackId::of(group, &prev), hash: prev.hash });
         let made = Millis(1000 * plan.pack);
@@ -249,7 +252,7 @@ async fn restored(old: &Old, backup: &Backup) -> (Arc<dyn Store>, State, Plan) {
 
 async fn restored_by(old: &Old, backup: &Backup, plan: Plan) -> (Arc<dyn Store>, State, Plan) {
     let mut group = State::new(GroupId(1), 1);
-    let mut apply = |op| group.apply(Command { at: NOW, origin: None, op }, &mut Vec::new());
+    let mut apply = |op| group.apply(Command { at: NOW, origin: None, op }, &mut Vec::new()).expect("applied");
     let run = ImportRun { import: plan.import().expect("read"), attempt: 1 };
     assert_eq!(apply(Op::BeginImport(run)), Answer::Done(Ok(Reply::ImportBegun { newest: None, pack_times: false })));
     let store: Arc<dyn Store> = Arc::new(MemoryStore::default());
@@ -271,7 +274,7 @@ async fn restored_by(old: &Old, backup: &Backup, plan: Plan) -> (Arc<dyn Store>,
     }
     let end = EndImport { run, streams: plan.streams() as u64, next_stream: plan.next_stream };
     assert_eq!(apply(Op::EndImport(end)), Answer::Done(Ok(Reply::Done)));
-    group.check();
+    group.read(|state| state.check()).expect("read");
     (store, group, plan)
 }
 
@@ -287,8 +290,9 @@ async fn a_restored_place_can_be_restored() {
 
     let (store, group, plan) = restored(&old, &backup).await;
     assert!(plan.skipped.is_empty() && plan.groups[&GroupId(1)] == 6, "{plan:?}");
-    let source = group.info(&key("a"), NOW).expect("it is there");
-    let fork = group.info(&key("fork-a"), NOW).expect("it is there").fork.expect("a fork");
+    let source = group.read(|state| state.info(&key("a"), NOW)).expect("read").expect("it is there");
+    let fork =
+        group.read(|state| state.info(&key("fork-a"), NOW)).expect("read").expect("it is there").fork.expect("a fork");
     assert_eq!((fork.source_id, fork.at), (source.id, source.tail));
     assert!(source.id >= backup.next_stream, "clients cannot remember its id");
     let apart = (plan.next_stream.0 - backup.next_stream.0) % (Offset::NUMBERS - 1);
@@ -391,10 +395,10 @@ async fn restores_the_newest_complete_snapshot() {
         let again = Backup::read(&store, NEW, None).await.expect("it is whole");
         let found = texts(&store, &again).await;
         for name in NAMES {
-            let info = group.info(&key(name), NOW).expect("it is there");
+            let info = group.read(|state| state.info(&key(name), NOW)).expect("read").expect("it is there");
             let newest = info.snapshot.expect("it has one");
             let companion = key(name).companion(newest.upload);
-            let stored = group.info(&companion, NOW).expect("its bytes are there");
+            let stored = group.read(|state| state.info(&companion, NOW)).expect("read").expect("its bytes are there");
             assert_eq!((stored.lifetime, stored.closed), (Lifetime::Forever, true));
             assert_eq!(found[&companion], text(if newest.upload == 1 { "1" } else { "one.two." }));
             let begins = if name == "kept" { newest.at } else { Offset::ZERO };

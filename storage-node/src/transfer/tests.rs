@@ -67,7 +67,7 @@ fn state(node: &Node, streams: &[Vec<Record>]) -> State {
             attributes: None,
             retention: Retention::default(),
         };
-        state.apply(Command { at: Millis(1), origin: None, op: Op::Create(create) }, &mut effects);
+        state.apply(Command { at: Millis(1), origin: None, op: Op::Create(create) }, &mut effects).expect("applied");
         for Record { time, data } in records {
             let append = Append {
                 key: key.clone(),
@@ -79,7 +79,7 @@ fn state(node: &Node, streams: &[Vec<Record>]) -> State {
                 expected_offset: None,
             };
             let mut appended = Vec::new();
-            state.apply(Command { at: *time, origin: None, op: Op::Append(append) }, &mut appended);
+            state.apply(Command { at: *time, origin: None, op: Op::Append(append) }, &mut appended).expect("applied");
             for effect in appended {
                 if let Effect::Appended { stream, at, bytes } = effect {
                     node.record_index.copy(GROUP, stream, at, &[Record { time: *time, data: bytes }]);
@@ -95,8 +95,11 @@ fn record(data: &'static [u8]) -> Record {
 }
 
 fn outgoing(from: &Node, state: &State) -> Outgoing {
-    let source =
-        Source { state: state.encode().into(), tables: None, ranges: Box::new(state.by_id().unoffloaded_ranges()) };
+    let source = Source {
+        state: state.read(|state| state.encode()).expect("read").into(),
+        tables: None,
+        ranges: Box::new(state.by_id().unoffloaded_ranges()),
+    };
     Outgoing::new(GROUP, move || Ok(source), from.record_index.clone(), from.record_index.hold(GROUP), 1 << 20)
 }
 
@@ -142,7 +145,7 @@ async fn transfers_every_record() {
             install(GROUP, &to.record_index, &Tables::default(), receive(&to, outgoing).await)
                 .await
                 .expect("installed");
-        assert_eq!(arrived, state.encode());
+        assert_eq!(arrived, state.read(|state| state.encode()).expect("read"));
         to.record_index.restore(GROUP, Some(places.places(GROUP)));
         for range in state.by_id().unoffloaded_ranges().flatten() {
             let number = range.stream.0 as usize - 1;
@@ -180,7 +183,10 @@ async fn transfers_a_group_without_stream_bytes() {
             install(GROUP, &to.record_index, &Tables::default(), receive(&to, outgoing).await)
                 .await
                 .expect("installed");
-        assert_eq!((arrived, places.oldest()), (Bytes::from(state.encode()), [].into()));
+        assert_eq!(
+            (arrived, places.oldest()),
+            (Bytes::from(state.read(|state| state.encode()).expect("read")), [].into())
+        );
     })
     .await;
 }

@@ -21,7 +21,7 @@ fn meta() -> State {
 /// Not at time zero, so that a change does not move the time.
 fn at_one(groups: u32) -> State {
     let mut state = State::new(GroupId::META, groups);
-    state.apply(Command { at: Millis(1), origin: None, op: Op::Expire }, &mut Vec::new());
+    state.apply(Command { at: Millis(1), origin: None, op: Op::Expire }, &mut Vec::new()).expect("applied");
     state
 }
 
@@ -46,8 +46,10 @@ fn form() -> Form {
 
 fn apply_op(state: &mut State, op: ClusterOp) -> Result<(), Error> {
     let mut effects = Vec::new();
-    let answer = state.apply(Command { at: Millis(1), origin: None, op: Op::Cluster(Box::new(op)) }, &mut effects);
-    state.check();
+    let answer = state
+        .apply(Command { at: Millis(1), origin: None, op: Op::Cluster(Box::new(op)) }, &mut effects)
+        .expect("applied");
+    state.view().check();
     assert!(effects.is_empty());
     match answer {
         Answer::Done(outcome) => outcome.map(drop),
@@ -73,10 +75,10 @@ fn cluster(state: &State) -> &Cluster {
 
 #[track_caller]
 fn refused(state: &mut State, op: ClusterChange, words: &str) {
-    let before = state.encode();
+    let before = state.view().encode();
     let Err(Error::ClusterRefused { reason }) = change(state, op) else { panic!("it was not refused: {words}") };
     assert!(reason.contains(words), "{reason}");
-    assert!(state.encode() == before, "a refusal changes nothing");
+    assert!(state.view().encode() == before, "a refusal changes nothing");
 }
 
 fn set(node: u64, state: NodeState) -> ClusterChange {
@@ -93,9 +95,9 @@ fn a_cluster_is_formed_once() {
     refused(&mut state, ClusterChange::AddNode(node(4)), "not formed");
     assert_eq!(change(&mut state, ClusterChange::Form(form())), Ok(()));
     assert_eq!((cluster(&state).id, cluster(&state).version), (ID, 1));
-    let before = state.encode();
+    let before = state.view().encode();
     assert_eq!(change(&mut state, ClusterChange::Form(form())), Ok(()), "the same again");
-    assert!(state.encode() == before);
+    assert!(state.view().encode() == before);
     refused(&mut state, ClusterChange::Form(Form { cluster: ClusterId(1), ..form() }), "already formed");
     refused(&mut state, ClusterChange::Form(Form { slots: SlotTable::spread(1), ..form() }), "already formed");
 }
@@ -105,14 +107,18 @@ fn forming_sets_the_number_of_groups() {
     let mut state = at_one(7);
     assert_eq!(change(&mut state, ClusterChange::Form(form())), Ok(()));
     assert_eq!(state.data_groups, 2);
-    assert!(State::decode(state.encode().into()).is_ok_and(|read| read.encode() == state.encode()));
+    assert!(
+        State::decode(state.view().encode().into()).is_ok_and(|read| read.view().encode() == state.view().encode())
+    );
 }
 
 #[test]
 fn a_meta_group_in_use_keeps_its_number_of_groups() {
     let mut state = at_one(7);
     let name = BucketName::parse("bucket").expect("a name");
-    state.apply(Command { at: Millis(1), origin: None, op: Op::CreateBucket(name, Ack::Quorum) }, &mut Vec::new());
+    state
+        .apply(Command { at: Millis(1), origin: None, op: Op::CreateBucket(name, Ack::Quorum) }, &mut Vec::new())
+        .expect("applied");
     refused(&mut state, ClusterChange::Form(form()), "has served 7 groups");
 }
 

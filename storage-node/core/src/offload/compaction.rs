@@ -14,7 +14,7 @@ use ursula_common::{Error, FeatureLevel, Millis, StreamId, StreamKey};
 
 use super::Queued;
 use crate::stream::Stream;
-use crate::{CodecError, SharedMap, State};
+use crate::{CodecError, SharedMap, State, View};
 
 /// Largest number of replaced objects that may still be in the store. Beyond it, no more are replaced.
 pub(crate) const REPLACED_MAX: usize = 16 << 10;
@@ -127,7 +127,8 @@ pub fn merge_metadata(
         merged.insert_unchanged(&key, Arc::unwrap_or_clone(stream));
     }
     merged.drop_fork_names();
-    Ok(merged.encode())
+    // A decoded state has no tables, so no read can fail.
+    Ok(View(&merged).encode())
 }
 
 /// Whether a restore wrote this metadata. It has no time, and names only the buckets of its own streams.

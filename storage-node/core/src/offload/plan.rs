@@ -7,7 +7,7 @@ use ursula_common::verb::{CommitPack, PackedStream};
 use ursula_common::{Offset, StreamId, StreamKey};
 
 use super::{Packs, Queued};
-use crate::{State, snapshot};
+use crate::{State, View, snapshot};
 
 /// The content of the next pack.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -81,7 +81,7 @@ impl Packs {
     }
 }
 
-impl State {
+impl View<'_> {
     /// Plans the next pack: about `bytes_max` bytes, exceeded by no more than the largest append, of at most
     /// `streams_max` streams. Metadata does not count: otherwise many streams would need more packs than few
     /// for the same bytes. `None` if everything is offloaded. If some of the bytes cannot be read any more,
@@ -89,13 +89,15 @@ impl State {
     pub fn plan_pack(&self, bytes_max: u64, streams_max: usize) -> Option<PackPlan> {
         self.plan_pack_of(bytes_max, streams_max.min(PACK_STREAMS_MAX), APPEND_BYTES_MAX as u64)
     }
+}
 
-    /// Whether [`State::plan_pack`] has a plan.
+impl State {
+    /// Whether [`View::plan_pack`] has a plan.
     pub fn can_plan_pack(&self) -> bool {
         !self.is_importing() && self.offload_lag().is_some_and(|lag| lag.due)
     }
 
-    /// Like [`State::plan_pack`], where records have at most `append_bytes_max` bytes.
+    /// Like [`View::plan_pack`], where records have at most `append_bytes_max` bytes.
     pub(crate) fn plan_pack_of(&self, bytes_max: u64, streams_max: usize, append_bytes_max: u64) -> Option<PackPlan> {
         let mut plan = self.packs.as_ref().filter(|_| self.can_plan_pack())?.empty_plan();
         self.choose(&mut plan, bytes_max, streams_max, append_bytes_max);

@@ -7,7 +7,7 @@ use ursula_common::verb::Ack;
 use ursula_common::{BucketName, Offset, StreamId, StreamKey};
 
 use super::PackPlan;
-use crate::State;
+use crate::{State, View};
 
 /// What committed packs must have before a reply may be sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,12 +34,7 @@ pub struct OffloadProgress {
     is_complete: bool,
 }
 
-impl State {
-    /// When ops on streams of a bucket are acknowledged; `None` if the group does not have the bucket.
-    pub fn ack(&self, bucket: &BucketName) -> Option<Ack> {
-        self.buckets.get(bucket).map(|bucket| bucket.settings.ack)
-    }
-
+impl View<'_> {
     /// What packs still lack of the current state of a stream, or of its removal; `None` if they lack nothing.
     pub fn offload_target(&self, key: &StreamKey) -> Option<OffloadTarget> {
         let packs = self.packs.as_ref()?;
@@ -53,6 +48,13 @@ impl State {
             None if self.stored.turns > 0 => Some(OffloadTarget::QueueUpTo(packs.changes)),
             None => packs.queue.iter().next_back().map(|(turn, _)| OffloadTarget::QueueUpTo(*turn)),
         }
+    }
+}
+
+impl State {
+    /// When ops on streams of a bucket are acknowledged; `None` if the group does not have the bucket.
+    pub fn ack(&self, bucket: &BucketName) -> Option<Ack> {
+        self.buckets.get(bucket).map(|bucket| bucket.settings.ack)
     }
 
     /// What packs still lack of any stream; `None` if they lack nothing.

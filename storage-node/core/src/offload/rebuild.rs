@@ -10,7 +10,7 @@ use ursula_common::{Offset, StreamId, StreamKey};
 
 use super::{PackPlan, PlannedStream, Queued};
 use crate::stream::Stream;
-use crate::{CodecError, State, snapshot};
+use crate::{CodecError, State, View, snapshot};
 
 /// The streams that the metadata of an object mentions.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -56,7 +56,7 @@ impl PackInventory {
     }
 }
 
-impl State {
+impl View<'_> {
     /// The streams that packs know.
     pub fn offloaded_streams(&self) -> impl Iterator<Item = OffloadedStream> {
         self.all_streams().filter_map(|(key, stream)| {
@@ -65,23 +65,6 @@ impl State {
             let floor = if is_current { stream.floor() } else { stream.bounds().packed_floor.max(stream.own_start()) };
             Some(OffloadedStream { key, id: stream.id, floor, watermark: offload.end(), is_current })
         })
-    }
-
-    /// The number of the last change, and of the last turn in the queue.
-    pub fn last_turn(&self) -> u64 {
-        self.packs.as_ref().map_or(0, |packs| packs.changes)
-    }
-
-    /// Whether packs have taken every turn up to this one.
-    pub fn has_offloaded_turns(&self, last: u64) -> bool {
-        self.first_turn().is_none_or(|turn| turn > last)
-    }
-
-    /// Plans a pack without streams, which gives the newest object a successor. `None` if no pack may be made.
-    pub fn plan_empty_pack(&self) -> Option<PackPlan> {
-        let mut plan = self.packs.as_ref().filter(|_| !self.is_importing())?.empty_plan();
-        plan.metadata = snapshot::encode_pack(self, &plan);
-        Some(plan)
     }
 
     /// The metadata of an object with this inventory. Its streams must be [current](OffloadedStream::is_current).
@@ -104,5 +87,24 @@ impl State {
         plan.streams = self.all_streams().filter(|(_, stream)| wanted.contains(&stream.id)).map(planned).collect();
         plan.removed = inventory.removed.iter().map(|(turn, stream)| PackedStream::removed(*turn, *stream)).collect();
         Some(snapshot::encode_pack(self, &plan))
+    }
+}
+
+impl State {
+    /// The number of the last change, and of the last turn in the queue.
+    pub fn last_turn(&self) -> u64 {
+        self.packs.as_ref().map_or(0, |packs| packs.changes)
+    }
+
+    /// Whether packs have taken every turn up to this one.
+    pub fn has_offloaded_turns(&self, last: u64) -> bool {
+        self.first_turn().is_none_or(|turn| turn > last)
+    }
+
+    /// Plans a pack without streams, which gives the newest object a successor. `None` if no pack may be made.
+    pub fn plan_empty_pack(&self) -> Option<PackPlan> {
+        let mut plan = self.packs.as_ref().filter(|_| !self.is_importing())?.empty_plan();
+        plan.metadata = snapshot::encode_pack(self, &plan);
+        Some(plan)
     }
 }

@@ -9,7 +9,7 @@ use ursula_common::{BucketName, Error, InternalKind, StreamName};
 use super::PerQuota;
 use crate::stream::Stream;
 use crate::streams::Streams;
-use crate::{Effect, State, append, expire};
+use crate::{Effect, State, View, append, expire};
 
 /// The shares of a group in the quotas of a bucket; `None` without the quota.
 pub(crate) type Shares = PerQuota<Option<Share>>;
@@ -171,7 +171,7 @@ impl Shares {
     }
 }
 
-impl State {
+impl View<'_> {
     /// What an op lacks of a quota, if it would be accepted otherwise. The leader then asks for a larger allotment
     /// instead of proposing the op.
     pub fn missing_allotment(&self, op: &Op) -> Option<MissingAllotment> {
@@ -193,7 +193,9 @@ impl State {
         };
         Some(MissingAllotment { bucket: key.bucket.clone(), quota, amount })
     }
+}
 
+impl State {
     /// The request for an allotment with room for this; `None` without the quota.
     pub fn ask_allotment(&self, missing: &MissingAllotment) -> Option<AskAllotment> {
         let MissingAllotment { bucket, quota, amount } = missing.clone();

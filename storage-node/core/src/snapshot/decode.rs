@@ -100,8 +100,7 @@ impl Decoder {
 
     /// See [`State::spill`].
     pub(super) fn spill(&mut self) -> io::Result<()> {
-        self.state.spill();
-        self.state.check_reads()
+        self.state.spill()
     }
 
     pub(super) fn finish(self, end: record::End) -> Result<State, CodecError> {

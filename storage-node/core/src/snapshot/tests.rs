@@ -54,9 +54,9 @@ fn apply(state: &mut State, ops: impl IntoIterator<Item = Op>) -> Vec<crate::Eff
     let mut effects = Vec::new();
     for (seq, op) in ops.into_iter().enumerate() {
         let origin = Some(Origin { session: SessionId(7), seq: seq as u64, acked: 0 });
-        state.apply(Command { at: NOW, origin, op }, &mut effects);
+        state.apply(Command { at: NOW, origin, op }, &mut effects).expect("applied");
     }
-    state.check();
+    state.view().check();
     effects
 }
 
@@ -85,14 +85,16 @@ fn rich() -> State {
     let Some(Sent { saga, message, op, .. }) = state.outbox().next() else { panic!("a question to the source") };
     let mut effects = Vec::new();
     let command = |op| Command { at: NOW, origin: None, op };
-    let crate::Answer::Done(outcome) = state.apply(command(op), &mut effects) else { panic!("granted at once") };
+    let crate::Answer::Done(outcome) = state.apply(command(op), &mut effects).expect("applied") else {
+        panic!("granted at once")
+    };
     let step = ursula_common::verb::SagaStep { saga, message, outcome };
-    state.apply(command(Op::SagaStep(step)), &mut effects);
-    state.apply(command(Op::Delete(key("a"))), &mut effects);
+    state.apply(command(Op::SagaStep(step)), &mut effects).expect("applied");
+    state.apply(command(Op::Delete(key("a"))), &mut effects).expect("applied");
     let fork_ref =
         ursula_common::verb::ForkRef { source: key("b"), fork: key("gone"), fork_id: ursula_common::StreamId(9) };
-    state.apply(command(Op::ReleaseFork(fork_ref)), &mut effects);
-    state.check();
+    state.apply(command(Op::ReleaseFork(fork_ref)), &mut effects).expect("applied");
+    state.view().check();
     state
 }
 
@@ -100,10 +102,11 @@ fn rich() -> State {
 fn packed() -> State {
     let mut state = rich();
     let mut effects = Vec::new();
-    let mut apply = |state: &mut State, op| state.apply(Command { at: NOW, origin: None, op }, &mut effects);
+    let mut apply =
+        |state: &mut State, op| state.apply(Command { at: NOW, origin: None, op }, &mut effects).expect("applied");
     apply(&mut state, Op::EnableOffload);
     for (number, after) in [(1, Op::Append(append("c"))), (2, Op::Delete(key("b")))] {
-        let plan = state.plan_pack(1 << 20, 100).expect("something to pack");
+        let plan = state.view().plan_pack(1 << 20, 100).expect("something to pack");
         let ends: Vec<_> = plan.streams.iter().map(|planned| planned.end).collect();
         let pack = PackRef { first: number, last: number, nonce: 5, bytes: 77, hash: [0xcd; 32] };
         apply(&mut state, Op::CommitPack(Box::new(plan.commit(pack, &ends))));
@@ -111,7 +114,7 @@ fn packed() -> State {
     }
     apply(&mut state, Op::Create(create("e")));
     apply(&mut state, Op::Append(append("e")));
-    state.check();
+    state.view().check();
     state
 }
 
@@ -125,7 +128,8 @@ fn published() -> State {
         [Op::Create(Create { lifetime: Lifetime::Forever, retention, ..create("a") }), Op::EnableOffload],
     );
     let mut effects = Vec::new();
-    let mut apply = |state: &mut State, op| state.apply(Command { at: NOW, origin: None, op }, &mut effects);
+    let mut apply =
+        |state: &mut State, op| state.apply(Command { at: NOW, origin: None, op }, &mut effects).expect("applied");
     for (number, at) in [(1u64, 0), (0xfedc, 5), (3, 5)] {
         apply(&mut state, Op::Create(Create { key: key("a").companion(number), ..create("a") }));
         let published = PublishSnapshot {
@@ -140,14 +144,14 @@ fn published() -> State {
         };
         apply(&mut state, Op::PublishSnapshot(published));
         for _ in 0..2 {
-            let plan = state.plan_pack(1 << 20, if number == 1 { 100 } else { 0 });
+            let plan = state.view().plan_pack(1 << 20, if number == 1 { 100 } else { 0 });
             let Some(plan) = plan.filter(|plan| !plan.streams.is_empty()) else { continue };
             let ends: Vec<_> = plan.streams.iter().map(|planned| planned.end).collect();
             let pack = PackRef { first: plan.pack, last: plan.pack, nonce: 5, bytes: 77, hash: [0xcd; 32] };
             apply(&mut state, Op::CommitPack(Box::new(plan.commit(pack, &ends))));
         }
     }
-    state.check();
+    state.view().check();
     state
 }
 
@@ -164,18 +168,18 @@ fn hex(bytes: &[u8]) -> String {
 fn golden_bytes() {
     let mut small = State::new(GroupId(1), 2);
     apply(&mut small, [Op::Create(create("a"))]);
-    assert_eq!(hex_without_stamps(small.encode()), SMALL.concat());
-    assert_eq!(hex_without_stamps(rich().encode()), RICH.concat());
-    assert_eq!(hex_without_stamps(packed().encode()), PACKED.concat());
-    let plan = packed().plan_pack(1 << 20, 100).expect("something to pack");
+    assert_eq!(hex_without_stamps(small.view().encode()), SMALL.concat());
+    assert_eq!(hex_without_stamps(rich().view().encode()), RICH.concat());
+    assert_eq!(hex_without_stamps(packed().view().encode()), PACKED.concat());
+    let plan = packed().view().plan_pack(1 << 20, 100).expect("something to pack");
     // Earlier versions wrote the names of forks into packs.
     let text = PACK.concat();
     let bytes = (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).expect("hex"));
     let mut earlier = State::decode(bytes.collect::<Vec<_>>().into()).expect("it stays readable");
-    assert!(earlier.has_fork_names() && hex_without_stamps(earlier.encode()) == text);
+    assert!(earlier.has_fork_names() && hex_without_stamps(earlier.view().encode()) == text);
     earlier.drop_fork_names();
-    assert_eq!(hex_without_stamps(plan.metadata.to_vec()), hex_without_stamps(earlier.encode()));
-    assert_eq!(hex_without_stamps(published().encode()), PUBLISHED.concat());
+    assert_eq!(hex_without_stamps(plan.metadata.to_vec()), hex_without_stamps(earlier.view().encode()));
+    assert_eq!(hex_without_stamps(published().view().encode()), PUBLISHED.concat());
 }
 
 fn meta_group() -> State {
@@ -184,8 +188,8 @@ fn meta_group() -> State {
     let form = Form { cluster: ClusterId(0xab), nodes, slots: SlotTable::spread(2), placement };
     let mut state = State::new(GroupId::META, 2);
     let op = Op::Cluster(Box::new(ClusterOp { version: None, change: ClusterChange::Form(form) }));
-    state.apply(Command { at: NOW, origin: None, op }, &mut Vec::new());
-    state.check();
+    state.apply(Command { at: NOW, origin: None, op }, &mut Vec::new()).expect("applied");
+    state.view().check();
     state
 }
 
@@ -201,9 +205,9 @@ fn golden_bytes_of_an_import() {
                   20221e0907000000000000001880d095ffbc31220412023a002206080112022a00\
                   477245090700000000000000110201000000000000\
                   223108011001190500000000000000204d2a20cdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcd027a00";
-    assert_eq!(hex(&state.encode()), golden);
-    state.apply(Command { at: NOW, origin: None, op: Op::EnablePackTimes }, &mut Vec::new());
-    assert_eq!(hex(&state.encode()), golden.replace("024a00", "044a021801"));
+    assert_eq!(hex(&state.view().encode()), golden);
+    state.apply(Command { at: NOW, origin: None, op: Op::EnablePackTimes }, &mut Vec::new()).expect("applied");
+    assert_eq!(hex(&state.view().encode()), golden.replace("024a00", "044a021801"));
 }
 
 /// The default bucket with settings. These bytes must never change either.
@@ -219,20 +223,21 @@ fn golden_bytes_of_bucket_settings() {
     let settings = BucketSettings { is_public: true, limits, ..BucketSettings::default() };
     let configure = ConfigureBucket { bucket: bucket("default"), create: None, change: settings.into() };
     for op in [Op::EnableBucketSettings, Op::ConfigureBucket(configure)] {
-        state.apply(Command { at: NOW, origin: None, op }, &mut Vec::new());
+        state.apply(Command { at: NOW, origin: None, op }, &mut Vec::new()).expect("applied");
     }
     let golden = "010f0a0d10021880d095ffbc3120013801\
                   1512130a0764656661756c7428013206180520062807\
                   027a00";
-    assert_eq!(hex(&state.encode()), golden);
-    let read = State::decode(state.encode().into()).expect("read");
+    assert_eq!(hex(&state.view().encode()), golden);
+    let read = State::decode(state.view().encode().into()).expect("read");
     assert_eq!((read.bucket(&bucket("default")), read.bucket_settings_enabled()), (Ok(settings), true));
 }
 
 /// The quota of a bucket in the meta group and in a group with streams. These bytes must never change either.
 #[test]
 fn golden_bytes_of_quotas() {
-    let apply = |state: &mut State, op| state.apply(Command { at: NOW, origin: None, op }, &mut Vec::new());
+    let apply =
+        |state: &mut State, op| state.apply(Command { at: NOW, origin: None, op }, &mut Vec::new()).expect("applied");
     let (mut meta, mut group) = (State::new(GroupId::META, 2), State::new(GroupId(1), 2));
     let change = BucketChange { bytes: Some(Some(300)), ..BucketChange::default() };
     apply(&mut meta, Op::EnableBucketSettings);
@@ -247,10 +252,10 @@ fn golden_bytes_of_quotas() {
         "010f0a0d080110021880d095ffbc3120021312110a0764656661756c743a060801100118051c1a1a0a0161100118052080d095ffbc31320a\
          746578742f706c61696e047a020801",
     ];
-    assert_eq!([&meta, &group].map(|state| hex_without_stamps(state.encode())), golden);
+    assert_eq!([&meta, &group].map(|state| hex_without_stamps(state.view().encode())), golden);
     for state in [meta, group] {
-        let read = State::decode(state.encode().into()).expect("read");
-        assert!(read.encode() == state.encode() && read.outbox().eq(state.outbox()));
+        let read = State::decode(state.view().encode().into()).expect("read");
+        assert!(read.view().encode() == state.view().encode() && read.outbox().eq(state.outbox()));
     }
 }
 
@@ -258,25 +263,28 @@ fn golden_bytes_of_quotas() {
 #[test]
 fn golden_bytes_of_a_cluster() {
     let slots: Vec<u8> = SlotTable::spread(2).groups().iter().map(|group| group.0 as u8).collect();
-    let bytes = hex(&meta_group().encode()).replace(&hex(&slots), "SLOTS");
+    let bytes = hex(&meta_group().view().encode()).replace(&hex(&slots), "SLOTS");
     assert_eq!(bytes, META.concat());
 }
 
 #[test]
 fn decodes_what_it_encoded() {
     for state in [State::new(GroupId::META, 3), meta_group(), rich(), packed(), published()] {
-        let read = State::decode(state.encode().into()).expect("read");
-        read.check();
-        assert!(read.encode() == state.encode());
+        let read = State::decode(state.view().encode().into()).expect("read");
+        read.view().check();
+        assert!(read.view().encode() == state.view().encode());
         assert_eq!(read.next_expiry(), state.next_expiry());
         assert!(read.outbox().eq(state.outbox()));
         assert_eq!(read.stats(), state.stats());
         assert_eq!(read.cluster(), state.cluster());
         assert_eq!((read.offload_lag(), read.catalogue()), (state.offload_lag(), state.catalogue()));
-        assert_eq!(read.plan_pack(1 << 20, 100), state.plan_pack(1 << 20, 100));
-        assert_eq!(read.info(&key("a"), NOW), state.info(&key("a"), NOW));
-        assert_eq!(read.info(&key("b"), NOW), state.info(&key("b"), NOW));
-        assert_eq!(read.info(&key("c"), NOW).map(|info| info.tail), state.info(&key("c"), NOW).map(|info| info.tail));
+        assert_eq!(read.view().plan_pack(1 << 20, 100), state.view().plan_pack(1 << 20, 100));
+        assert_eq!(read.view().info(&key("a"), NOW), state.view().info(&key("a"), NOW));
+        assert_eq!(read.view().info(&key("b"), NOW), state.view().info(&key("b"), NOW));
+        assert_eq!(
+            read.view().info(&key("c"), NOW).map(|info| info.tail),
+            state.view().info(&key("c"), NOW).map(|info| info.tail)
+        );
     }
     let named: Vec<_> = {
         let state = published();
@@ -284,7 +292,7 @@ fn decodes_what_it_encoded() {
         all.iter().map(|known| (known.info.upload, known.since > 0)).collect()
     };
     assert_eq!(named, [(1, false), (0xfedc, true), (3, true)]);
-    assert_eq!(rich().info(&key("c"), NOW).map(|info| info.tail), Ok(Offset(11)));
+    assert_eq!(rich().view().info(&key("c"), NOW).map(|info| info.tail), Ok(Offset(11)));
 }
 
 /// The amount of work in a sweep depends on the index, so the index must be the same on every replica.
@@ -293,8 +301,8 @@ fn preserves_the_deadline_index() {
     let mut state = State::new(GroupId(1), 2);
     apply(&mut state, [Op::Create(create("a"))]);
     let later = Millis(NOW.0 + 30_000);
-    state.apply(Command { at: later, origin: None, op: Op::Touch(key("a")) }, &mut Vec::new());
-    let read = State::decode(state.encode().into()).expect("read");
+    state.apply(Command { at: later, origin: None, op: Op::Touch(key("a")) }, &mut Vec::new()).expect("applied");
+    let read = State::decode(state.view().encode().into()).expect("read");
     assert_eq!(read.deadlines, state.deadlines);
     assert_eq!(read.next_expiry(), Some(Millis(NOW.0 + 60_000)));
 }
@@ -305,16 +313,16 @@ fn chunks_make_up_the_snapshot() {
     let mut effects = Vec::new();
     for n in 0..10_000 {
         let op = Op::Create(create(&format!("a-stream-with-some-name/{n}")));
-        state.apply(Command { at: NOW, origin: None, op }, &mut effects);
+        state.apply(Command { at: NOW, origin: None, op }, &mut effects).expect("applied");
     }
-    let chunks: Vec<_> = state.encode_chunks().collect();
+    let chunks: Vec<_> = state.view().encode_chunks().collect();
     assert!(chunks.len() > 1 && chunks.iter().all(|chunk| chunk.len() < CHUNK_BYTES + 1000));
-    assert!(chunks.concat() == state.encode());
+    assert!(chunks.concat() == state.view().encode());
 }
 
 #[test]
 fn rejects_other_versions_and_truncation() {
-    let bytes = Bytes::from(packed().encode());
+    let bytes = Bytes::from(packed().view().encode());
     let decode = |bytes: Bytes| State::decode(bytes).map(|_| ());
     assert_eq!(decode(Bytes::new()), Err(CodecError::Damaged));
     assert_eq!(decode(Bytes::from_static(&[9])), Err(CodecError::UnknownVersion(9)));
@@ -333,20 +341,20 @@ proptest! {
     /// What is accepted in spite of the damage must not break anything.
     #[test]
     fn damage_never_panics(at in 0..10_000usize, flip in 1..=255u8) {
-        let mut bytes = packed().encode();
+        let mut bytes = packed().view().encode();
         let at = at % bytes.len();
         bytes[at] ^= flip;
         if let Ok(mut state) = State::decode(bytes.into()) {
-            let _ = state.encode();
+            let _ = state.view().encode();
             let later = Millis(NOW.0 + 100_000);
-            let commit = state.plan_pack(1 << 20, 100).map(|plan| {
+            let commit = state.view().plan_pack(1 << 20, 100).map(|plan| {
                 let ends: Vec<_> = plan.streams.iter().map(|planned| planned.end).collect();
                 let pack = PackRef { first: plan.pack, last: plan.pack, nonce: 5, bytes: 77, hash: [0; 32] };
                 Op::CommitPack(Box::new(plan.commit(pack, &ends)))
             });
             let ops = [Op::EnableOffload, Op::Append(append("c")), Op::Delete(key("c")), Op::Create(create("f")), Op::Expire];
             for op in ops.into_iter().chain(commit) {
-                state.apply(Command { at: later, origin: None, op }, &mut Vec::new());
+                state.apply(Command { at: later, origin: None, op }, &mut Vec::new()).expect("applied");
             }
         }
     }
@@ -441,7 +449,7 @@ const PACK: &[&str] = &[
 #[test]
 fn a_frozen_state_never_changes() {
     let mut state = packed();
-    let before = state.encode();
+    let before = state.view().encode();
     let frozen = state.clone();
     let mut untouched = State::decode(before.clone().into()).expect("read");
     let later = [
@@ -451,14 +459,16 @@ fn a_frozen_state_never_changes() {
     ];
     for op in later {
         let after = [&mut state, &mut untouched].map(|state| {
-            let before = state.encode();
-            state.apply(Command { at: Millis(NOW.0 + 60_000), origin: None, op: op.clone() }, &mut Vec::new());
-            assert!(state.encode() != before, "{op:?}");
-            state.encode()
+            let before = state.view().encode();
+            state
+                .apply(Command { at: Millis(NOW.0 + 60_000), origin: None, op: op.clone() }, &mut Vec::new())
+                .expect("applied");
+            assert!(state.view().encode() != before, "{op:?}");
+            state.view().encode()
         });
         assert!(after[0] == after[1], "{op:?}");
     }
-    assert!(frozen.encode_chunks().collect::<Vec<_>>().concat() == before);
+    assert!(frozen.view().encode_chunks().collect::<Vec<_>>().concat() == before);
 }
 
 /// A stream with snapshots, and their companions.

@@ -1,9 +1,9 @@
-//! Reads tables for one copy of the state. A lookup that has no answer must never count as "absent": it is recorded here, and the host
-//! discards the result.
+//! Reads tables for one copy of the state. A lookup that has no answer must never count as "absent": the failure is
+//! recorded here, and the host gets it instead of the result. See `view.rs`.
 
 use std::cell::{Cell, RefCell};
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use ursula_common::{Millis, StreamKey};
 
@@ -31,14 +31,20 @@ pub(crate) struct Reader {
     pub(crate) version: Arc<()>,
     pub(crate) reading: Cell<Reading>,
     pub(crate) missed: RefCell<Vec<StreamKey>>,
-    /// The first read or write that has failed.
-    pub(crate) failure: RefCell<Option<io::Error>>,
+    /// Shared with the scans of this reader.
+    pub(crate) failure: Arc<Failure>,
 }
 
-/// A copy is for another thread, which may block.
+/// The first read or write of a table that has failed. It is never cleared, because the state may be wrong since then.
+#[derive(Debug, Default)]
+pub(crate) struct Failure(OnceLock<io::Error>);
+
+/// A copy is for another thread, which may block. It inherits a failure, but its later failures are its own.
 impl Clone for Reader {
     fn clone(&self) -> Reader {
-        Reader { tables: self.tables.clone(), version: self.version.clone(), ..Reader::default() }
+        let copy = Reader { tables: self.tables.clone(), version: self.version.clone(), ..Reader::default() };
+        copy.failure.record(self.failure.check());
+        copy
     }
 }
 
@@ -76,41 +82,56 @@ impl Reader {
     }
 
     pub(crate) fn get<T>(&self, key: &[u8], decode: impl FnOnce(&[u8]) -> Option<T>) -> Option<T> {
-        let value = self.checked(self.readable()?.get(key))??;
-        self.checked(decode(&value).ok_or_else(damaged))
+        let value = self.failure.record(self.readable()?.get(key))??;
+        self.failure.record(decode(&value).ok_or_else(damaged))
     }
 
     /// The entries with a prefix from a key on. `decode` gets the rest of each key, and the value. See [`Tables::cursor`] for `since`.
-    pub(crate) fn scan<'a, T, D: FnMut(&[u8], &[u8]) -> Option<T>>(
-        &'a self,
+    pub(crate) fn scan<T, D: FnMut(&[u8], &[u8]) -> Option<T>>(
+        &self,
         prefix: &[u8],
         from: &[u8],
         since: Millis,
         mut decode: D,
-    ) -> impl Iterator<Item = T> + use<'a, T, D> {
+    ) -> impl Iterator<Item = T> + use<T, D> {
         let mut cursor: Option<Box<dyn Cursor>> = self.readable().map(|tables| tables.cursor(prefix, since));
         let (mut from, skipped) = (Some(from.max(prefix).to_vec()), prefix.len());
+        let failure = self.failure.clone();
         let next = move || {
             let cursor = cursor.as_mut()?;
-            self.checked(match from.take() {
+            failure.record(match from.take() {
                 Some(from) => cursor.seek(&from),
                 None => cursor.advance(),
             })?;
             let (key, value) = cursor.entry()?;
-            self.checked(decode(&key[skipped..], value).ok_or_else(damaged))
+            failure.record(decode(&key[skipped..], value).ok_or_else(damaged))
         };
         std::iter::from_fn(next).fuse()
-    }
-
-    /// Records a failure.
-    pub(crate) fn checked<T>(&self, result: io::Result<T>) -> Option<T> {
-        result.map_err(|error| _ = self.failure.borrow_mut().get_or_insert(error)).ok()
     }
 
     fn readable(&self) -> Option<&Arc<dyn Tables>> {
         let tables = self.tables()?;
         assert_eq!(self.reading.get(), Reading::Allowed, "invariant: a core has loaded the streams that it needs");
         Some(tables)
+    }
+}
+
+impl Failure {
+    /// The value of a result; `None` after recording its error.
+    pub(crate) fn record<T>(&self, result: io::Result<T>) -> Option<T> {
+        match result {
+            Ok(value) => Some(value),
+            Err(error) => {
+                self.0.get_or_init(|| error);
+                None
+            }
+        }
+    }
+
+    /// Returns a copy of the recorded error. The copy keeps the kind, by which the host recognises damage.
+    pub(crate) fn check(&self) -> io::Result<()> {
+        let Some(error) = self.0.get() else { return Ok(()) };
+        Err(io::Error::new(error.kind(), error.to_string()))
     }
 }
 

@@ -208,7 +208,8 @@ fn rejects_an_append_past_the_largest_offset() {
     far.tail = Offset(Offset::MAX.0 - 1);
     let op = Append { producer: by("p", 0, 0), ..append("a", "xx") };
     let answer = world.groups[1]
-        .apply(crate::Command { at: START, origin: None, op: ursula_common::verb::Op::Append(op) }, &mut Vec::new());
+        .apply(crate::Command { at: START, origin: None, op: ursula_common::verb::Op::Append(op) }, &mut Vec::new())
+        .expect("applied");
     assert_eq!(answer, crate::Answer::Done(Err(Error::StreamFull)));
     let rare = &world.groups[1].stream(&key("a")).expect("the stream exists").rare;
     assert!(rare.is_none(), "the producer was not recorded");

@@ -220,7 +220,9 @@ fn a_change_keeps_the_settings_that_it_does_not_name() {
 fn rejects_ops_in_the_wrong_group() {
     let mut meta = State::new(GroupId::META, 1);
     let mut data = State::new(GroupId(1), 1);
-    let apply = |state: &mut State, op| state.apply(crate::Command { at: START, origin: None, op }, &mut Vec::new());
+    let apply = |state: &mut State, op| {
+        state.apply(crate::Command { at: START, origin: None, op }, &mut Vec::new()).expect("applied")
+    };
     let malformed = Answer::Done(Err(Error::Malformed));
     for op in [new(), gone(), configure(None, BucketChange::default()), Op::EnableBucketSettings] {
         assert_eq!(apply(&mut data, op), malformed);

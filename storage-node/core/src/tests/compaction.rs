@@ -20,7 +20,7 @@ fn object(first: u64, last: u64) -> PackRef {
 
 /// Packs everything that waits. Returns the metadata of the pack.
 fn pack(world: &mut World) -> Bytes {
-    let plan = world.state(GROUP).plan_pack(1 << 20, 100).expect("something to pack");
+    let plan = world.state(GROUP).view().plan_pack(1 << 20, 100).expect("something to pack");
     let ends: Vec<Offset> = plan.streams.iter().map(|planned| planned.end).collect();
     let commit = plan.commit(object(plan.pack, plan.pack), &ends);
     assert_eq!(world.apply(GROUP, Op::CommitPack(Box::new(commit)), None), DONE);
@@ -55,7 +55,7 @@ fn replaced(world: &World) -> Vec<(u64, u64)> {
 }
 
 fn again(world: &World) -> State {
-    State::decode(world.state(GROUP).encode().into()).expect("a snapshot")
+    State::decode(world.state(GROUP).view().encode().into()).expect("a snapshot")
 }
 
 #[test]
@@ -65,10 +65,10 @@ fn lists_replaced_objects_until_they_are_deleted() {
     assert_eq!(merge(&mut world, &two, object(1, 2)), DONE);
     assert_eq!((objects(&world), replaced(&world)), (vec![(1, 2), (3, 3), (4, 4)], vec![(1, 4), (2, 4)]));
     assert!(world.state(GROUP).offload_lag().expect("enabled").due, "a pack follows");
-    let before = world.state(GROUP).encode();
+    let before = world.state(GROUP).view().encode();
     assert_eq!(merge(&mut world, &two, object(1, 2)), REFUSED);
     assert_eq!(merge(&mut world, &[object(3, 3), object(4, 4)], object(3, 4)), REFUSED, "the newest stays");
-    assert!(world.state(GROUP).encode() == before && again(&world).encode() == before);
+    assert!(world.state(GROUP).view().encode() == before && again(&world).view().encode() == before);
     pack(&mut world);
     world.pass(1.0);
     assert_eq!(merge(&mut world, &[object(1, 2), object(3, 3)], object(1, 3)), DONE);
@@ -108,7 +108,7 @@ fn packs_keep_what_their_metadata_needs() {
     world.run(append("a2", "more")).expect("appended");
     pack(&mut world);
     assert_eq!(retained(&world)[1], (2, 5));
-    assert_eq!(again(&world).encode(), world.state(GROUP).encode());
+    assert_eq!(again(&world).view().encode(), world.state(GROUP).view().encode());
     world.run(Op::Delete(key("a3"))).expect("deleted");
     assert_eq!(retained(&world).iter().map(|(stream, _)| *stream).collect::<Vec<_>>(), [1, 2, 4, 5]);
     assert_eq!(world.state(GROUP).removed_streams().collect::<Vec<_>>(), [StreamId(3)], "packs have its metadata");
@@ -151,8 +151,9 @@ fn keeps_the_newest_metadata_of_each_stream() {
 #[test]
 fn a_cluster_with_a_level_keeps_replaced_objects_for_days() {
     let mut state = packed(&["a-0", "a-1"]).0.state(GROUP).clone();
-    let apply =
-        |state: &mut State, op| state.apply(crate::Command { at: state.now(), origin: None, op }, &mut Vec::new());
+    let apply = |state: &mut State, op| {
+        state.apply(crate::Command { at: state.now(), origin: None, op }, &mut Vec::new()).expect("applied")
+    };
     let mut current = object(1, 1);
     let rewrite = |old: PackRef| MergePacks { replaced: vec![old], object: PackRef { nonce: old.nonce + 1, ..old } };
     for (level, limit) in [(FeatureLevel::NONE, 16_384), (FeatureLevel::FIRST, 262_144)] {
@@ -166,6 +167,6 @@ fn a_cluster_with_a_level_keeps_replaced_objects_for_days() {
         assert_eq!(apply(&mut state, Op::MergePacks(Box::new(rewrite(current)))), REFUSED, "as in old logs");
     }
     assert_eq!(apply(&mut state, Op::MergePacksKeepingMore(Box::new(rewrite(current)))), REFUSED);
-    let decoded = State::decode(state.encode().into()).expect("a checkpoint");
+    let decoded = State::decode(state.view().encode().into()).expect("a checkpoint");
     assert_eq!(decoded.replaced_objects().len(), 262_144);
 }

@@ -37,7 +37,7 @@ impl Walk {
         // The clock of a new leader can be behind.
         self.now = self.now + self.dice.below(3) - 1;
         let (command, mut effects) = (Command { at: Millis(self.now), origin: None, op }, Vec::new());
-        let answer = self.state.apply(command.clone(), &mut effects);
+        let answer = self.state.apply(command.clone(), &mut effects).expect("applied");
         self.replica.follow(command, &self.state, (&answer, &effects));
         let Answer::Done(outcome) = answer else { panic!("no saga") };
         outcome
@@ -126,11 +126,12 @@ impl Walk {
         let mut expected: Vec<String> = expected.into_iter().map(|(name, _)| shown(name)).collect();
         expected.dedup();
         assert_eq!(all_pages(&self.state, query.clone()), expected, "{query:?}");
-        let view = self.replica.state.view(&bucket("default"));
+        let copy = self.replica.state.of_bucket(&bucket("default"));
+        let view = copy.view();
         assert_eq!(all_pages(&view, query.clone()), expected, "with tables: {query:?}");
         let sieve = self.dice.pick(&[Sieve::All, Sieve::Open, Sieve::Large(1), Sieve::Large(8)]);
         let changed = ChangedQuery { selection: query.selection, since: query.since, from: self.text(length), sieve };
-        assert_eq!(view.changed(&changed, Millis(0)), self.state.changed(&changed, Millis(0)), "{changed:?}");
+        assert_eq!(view.changed(&changed, Millis(0)), self.state.view().changed(&changed, Millis(0)), "{changed:?}");
     }
 }
 
@@ -142,7 +143,7 @@ fn value(colour: u64) -> &'static str {
 fn all_pages(state: &State, mut query: FindQuery) -> Vec<String> {
     let mut names = Vec::new();
     loop {
-        let part = state.find(&query, Millis(0)).expect("a list");
+        let part = state.view().find(&query, Millis(0)).expect("a list");
         assert!(part.entries.len() <= query.limit && (part.next.is_none() || part.next != query.after));
         assert!(part.entries.iter().all(|entry| entry.info.is_none() == entry.position.name.ends_with('/')));
         names.extend(part.entries.into_iter().map(|entry| entry.position.name));
@@ -176,8 +177,8 @@ fn lists_match_the_model() {
             walk.change();
             walk.compare_a_list();
             if step % 50 == 0 {
-                walk.state.check();
-                walk.state = State::decode(walk.state.encode().into()).expect("a checkpoint");
+                walk.state.view().check();
+                walk.state = State::decode(walk.state.view().encode().into()).expect("a checkpoint");
                 walk.mark = (walk.state.last_stamp, walk.changes);
             }
         }
@@ -189,14 +190,18 @@ fn streams_with_equal_stamps_are_listed_by_name() {
     let (mut state, mut earlier) = (State::new(GroupId(1), 1), State::new(GroupId(1), 1));
     let names: Vec<String> = (10..50).map(|number| number.to_string()).collect();
     for name in &names {
-        earlier.apply(Command { at: Millis(5), origin: None, op: Op::Create(create(name)) }, &mut Vec::new());
+        earlier
+            .apply(Command { at: Millis(5), origin: None, op: Op::Create(create(name)) }, &mut Vec::new())
+            .expect("applied");
         let mut stream = earlier.stream(&key(name)).expect("created").into_owned();
         stream.appended = Stamp::at(Millis(5));
         state.insert_unchanged(&key(name), stream);
     }
     state.next_stream = earlier.next_stream;
-    state.apply(Command { at: Millis(5), origin: None, op: Op::Append(append("31", "x")) }, &mut Vec::new());
-    state.check();
+    state
+        .apply(Command { at: Millis(5), origin: None, op: Op::Append(append("31", "x")) }, &mut Vec::new())
+        .expect("applied");
+    state.view().check();
     let query = recent("", 3);
     assert_eq!(all_pages(&state, query), [&names[21..22], &names[..21], &names[22..]].concat());
 }
@@ -205,10 +210,10 @@ fn streams_with_equal_stamps_are_listed_by_name() {
 fn a_list_has_only_the_stamps_of_its_selection() {
     let mut state = State::new(GroupId(1), 1);
     let mut stamps_after = |at: u64, op: Op| {
-        state.apply(Command { at: Millis(at), origin: None, op }, &mut Vec::new());
+        state.apply(Command { at: Millis(at), origin: None, op }, &mut Vec::new()).expect("applied");
         ["own/", "none/"].map(|prefix| {
             let query = recent(prefix, 1);
-            state.find(&query, Millis(at)).expect("a list").last_stamp.time().0
+            state.view().find(&query, Millis(at)).expect("a list").last_stamp.time().0
         })
     };
     assert_eq!(stamps_after(5, Op::Create(create("own/1"))), [5, 0]);
@@ -234,7 +239,8 @@ fn a_list_since_a_time_has_older_forks() {
         limit: 1,
     };
     let memory = world.state(GroupId(1));
-    let stored = State::decode_onto(memory.encode().into(), Arc::new(ModelTables::default()), 0).expect("decoded");
+    let stored =
+        State::decode_onto(memory.view().encode().into(), Arc::new(ModelTables::default()), 0).expect("decoded");
     for state in [memory, &stored] {
         assert_eq!(all_pages(state, query.clone()), ["a-new", "a-fork"]);
     }

@@ -172,8 +172,8 @@ fn a_deleted_source_is_hidden_until_its_last_fork_ends() {
     assert_eq!(world.run(create("a")), Err(Error::StreamExists { tail: Offset(10), closed: false }));
     assert_eq!(world.run(fork("b3", "a")), Err(Error::ForkSourceGone));
     assert_eq!(world.read("b1").as_deref(), Ok("0123456789"));
-    assert!(world.state(GroupId(1)).info_for_fork(&key("a"), id).is_ok());
-    assert!(world.state(GroupId(1)).info_for_fork(&key("a"), StreamId(id.0 + 1)).is_err());
+    assert!(world.state(GroupId(1)).view().info_for_fork(&key("a"), id).is_ok());
+    assert!(world.state(GroupId(1)).view().info_for_fork(&key("a"), StreamId(id.0 + 1)).is_err());
     world.run(delete("b1")).expect("deleted");
     world.settle();
     assert_eq!(world.info("a"), Err(Error::StreamGone));
@@ -337,7 +337,7 @@ fn limits_the_number_of_pending_forks() {
     let mut state = State::new(GroupId(2), 2);
     let mut ask = |name: String, body: Vec<u8>| {
         let op = Op::Create(Create { body: body.into(), ..fork(&name, "a") });
-        state.apply(Command { at: START, origin: None, op }, &mut Vec::new())
+        state.apply(Command { at: START, origin: None, op }, &mut Vec::new()).expect("applied")
     };
     let big = || vec![0; 16 << 20];
     assert!(matches!(ask("b1".into(), big()), Answer::Pending(_)));

@@ -38,7 +38,7 @@ fn images() -> Vec<StreamMetadata> {
     world.run(Append { close: true, ..append("a-closed", "end") }).expect("closed");
     let ttl = Create { lifetime: Lifetime::Ttl(60), ..create("a-ttl") };
     world.run(ttl).expect("created");
-    let plan = world.state(GROUP).plan_pack(1 << 20, 100).expect("something to pack");
+    let plan = world.state(GROUP).view().plan_pack(1 << 20, 100).expect("something to pack");
     PackMetadata::decode(plan.metadata.into()).expect("records").streams
 }
 
@@ -68,9 +68,9 @@ fn apply(world: &mut World, op: Op) -> Answer {
 }
 
 fn assert_round_trip(state: &State) {
-    let bytes = state.encode();
+    let bytes = state.view().encode();
     let back = State::decode(bytes.clone().into()).expect("a snapshot");
-    assert_eq!(back.encode(), bytes, "it comes back as it was");
+    assert_eq!(back.view().encode(), bytes, "it comes back as it was");
 }
 
 /// A world whose group 1 is importing two packs.
@@ -91,7 +91,7 @@ fn restored_from_the_future(retention: Retention) -> State {
     old.pass(86_400.0);
     old.run(Create { retention, ..create("a") }).expect("created");
     old.run(append("a", "old")).expect("appended");
-    let plan = old.state(GROUP).plan_pack(1 << 20, 100).expect("something to pack");
+    let plan = old.state(GROUP).view().plan_pack(1 << 20, 100).expect("something to pack");
     let mut images = PackMetadata::decode(plan.metadata.into()).expect("records").streams;
     images[0].relocate(StreamId(100), 1);
     apply(&mut world, Op::BeginImport(RUN));
@@ -100,7 +100,10 @@ fn restored_from_the_future(retention: Retention) -> State {
     let mut state = world.state(GROUP).clone();
     for second in 0..200 {
         let (at, op) = (Millis(world.now.0 + 1000 * second), Op::Append(append("a", "new")));
-        assert!(matches!(state.apply(Command { at, origin: None, op }, &mut Vec::new()), Answer::Done(Ok(_))));
+        assert!(matches!(
+            state.apply(Command { at, origin: None, op }, &mut Vec::new()).expect("applied"),
+            Answer::Done(Ok(_))
+        ));
         assert_round_trip(&state);
     }
     state
@@ -110,7 +113,7 @@ fn restored_from_the_future(retention: Retention) -> State {
 fn snapshots_stay_readable_after_a_restore_from_a_clock_that_was_ahead() {
     for (max_age, max_bytes) in [(None, Some(1000)), (Some(32), None), (Some(32), Some(1000))] {
         let state = restored_from_the_future(Retention { max_age, max_bytes, ..Retention::default() });
-        let info = state.info(&key("a"), state.now()).expect("the stream exists");
+        let info = state.view().info(&key("a"), state.now()).expect("the stream exists");
         assert_eq!((info.earliest.bytes(), info.tail.bytes()), (0, 603));
     }
 }
@@ -118,9 +121,9 @@ fn snapshots_stay_readable_after_a_restore_from_a_clock_that_was_ahead() {
 #[test]
 fn reads_a_snapshot_whose_marks_go_back_in_time() {
     let mut state = restored_from_the_future(Retention { max_bytes: Some(1000), ..Retention::default() });
-    let sorted = state.encode();
+    let sorted = state.view().encode();
     state.stream_mut(&key("a")).expect("the stream exists").retained_mut().expect("marks").marks[1].time = Millis(1);
-    assert_eq!(State::decode(state.encode().into()).expect("a snapshot").encode(), sorted);
+    assert_eq!(State::decode(state.view().encode().into()).expect("a snapshot").view().encode(), sorted);
 }
 
 #[test]
@@ -140,7 +143,7 @@ fn imports_streams_unchanged() {
     let count = images().len() as u64;
     assert_eq!(apply(&mut world, end(count)), DONE);
     for image in images() {
-        let info = world.state(GROUP).info(image.key(), world.now).expect("the stream exists");
+        let info = world.state(GROUP).view().info(image.key(), world.now).expect("the stream exists");
         assert!(info.id.0 >= 100 && info.tail == image.tail() && info.earliest == image.start());
         assert_eq!(
             info.offloaded.map(|offloaded| (offloaded.end, offloaded.pack)),
@@ -154,7 +157,7 @@ fn imports_streams_unchanged() {
     assert!(matches!(world.run(append("a-closed", "x")), Err(Error::StreamClosed { tail: Offset(3) })));
     assert_eq!(world.state(GROUP).offload_lag().map(|packing| packing.next), Some(3), "its packs go on");
     world.run(Create { numbered: true, ..create("a-new") }).expect("created");
-    let new = world.state(GROUP).info(&key("a-new"), world.now).expect("the stream exists");
+    let new = world.state(GROUP).view().info(&key("a-new"), world.now).expect("the stream exists");
     assert!(new.id.0 >= 500 && new.tail.first() > Offset::ZERO, "clients have no offset of it from before");
 }
 
@@ -170,9 +173,9 @@ fn an_import_restarts_sliding_lifetimes() {
     assert_eq!(apply(&mut world, more(&placed, vec![object(1)], RUN)), DONE);
     assert_eq!(apply(&mut world, end(placed.len() as u64)), DONE);
     world.pass(59.0);
-    assert!(world.state(GROUP).info(&key("a-ttl"), world.now).is_ok());
+    assert!(world.state(GROUP).view().info(&key("a-ttl"), world.now).is_ok());
     world.pass(2.0);
-    assert_eq!(world.state(GROUP).info(&key("a-ttl"), world.now), Err(Error::StreamNotFound));
+    assert_eq!(world.state(GROUP).view().info(&key("a-ttl"), world.now), Err(Error::StreamNotFound));
 }
 
 #[test]
@@ -183,11 +186,11 @@ fn serves_no_clients_during_an_import() {
     assert_eq!(world.run(Op::Delete(key("a-long"))), Err(Error::Restoring));
     assert_eq!(apply(&mut world, Op::Expire), Answer::Done(Err(Error::Restoring)));
     let state = world.state(GROUP);
-    assert_eq!(state.info(&key("a-long"), world.now), Err(Error::Restoring));
-    assert_eq!(state.info_for_fork(&key("a-long"), StreamId(100)), Err(Error::Restoring));
+    assert_eq!(state.view().info(&key("a-long"), world.now), Err(Error::Restoring));
+    assert_eq!(state.view().info_for_fork(&key("a-long"), StreamId(100)), Err(Error::Restoring));
     let bucket = key("a-long").bucket;
-    assert_eq!(state.list(&bucket, "", "", 10, world.now), Err(Error::Restoring));
-    assert_eq!(state.plan_pack(1 << 20, 100), None, "nor is a pack made of half of it");
+    assert_eq!(state.view().list(&bucket, "", "", 10, world.now), Err(Error::Restoring));
+    assert_eq!(state.view().plan_pack(1 << 20, 100), None, "nor is a pack made of half of it");
     assert_eq!(state.catalogue().map(|packs| packs.next()), Some(1), "packs count from the end on");
 }
 
@@ -214,15 +217,15 @@ fn counts_streams_during_an_import() {
 #[test]
 fn a_repeated_import_changes_nothing() {
     let mut world = importing();
-    let before = world.state(GROUP).encode();
+    let before = world.state(GROUP).view().encode();
     assert_eq!(apply(&mut world, more(&placed(2), vec![object(1), object(2)], RUN)), DONE);
-    assert_eq!(world.state(GROUP).encode(), before);
+    assert_eq!(world.state(GROUP).view().encode(), before);
     let count = images().len() as u64;
     assert_eq!(apply(&mut world, end(count)), DONE);
-    let before = world.state(GROUP).encode();
+    let before = world.state(GROUP).view().encode();
     for op in [end(count), Op::BeginImport(RUN), Op::BeginImport(ImportRun { attempt: 2, ..RUN })] {
         assert_eq!(apply(&mut world, op), DONE);
-        assert_eq!(world.state(GROUP).encode(), before);
+        assert_eq!(world.state(GROUP).view().encode(), before);
     }
 }
 
@@ -249,10 +252,10 @@ fn rejects_an_import_into_a_group_that_had_streams() {
     let mut world = World::new();
     world.run(create("a")).expect("created");
     world.run(Op::Delete(key("a"))).expect("deleted");
-    let before = world.state(GROUP).encode();
+    let before = world.state(GROUP).view().encode();
     assert!(matches!(apply(&mut world, Op::BeginImport(RUN)), Answer::Done(Err(Error::ClusterRefused { .. }))));
     assert!(matches!(apply(&mut world, end(0)), Answer::Done(Err(Error::ClusterRefused { .. }))));
-    assert_eq!(world.state(GROUP).encode(), before);
+    assert_eq!(world.state(GROUP).view().encode(), before);
     let meta = world.apply(GroupId::META, Op::BeginImport(RUN), None);
     assert_eq!(meta, MALFORMED, "the meta group has no streams");
 }
@@ -260,7 +263,7 @@ fn rejects_an_import_into_a_group_that_had_streams() {
 #[test]
 fn an_invalid_import_changes_nothing() {
     let mut world = importing();
-    let before = world.state(GROUP).encode();
+    let before = world.state(GROUP).view().encode();
     let mut taken = placed(2);
     taken[0].relocate(StreamId(102), 0);
     let beyond = placed(3);
@@ -276,7 +279,7 @@ fn an_invalid_import_changes_nothing() {
     ];
     for (place, op) in wrong.into_iter().enumerate() {
         assert_eq!(apply(&mut world, op), MALFORMED, "{place}");
-        assert_eq!(world.state(GROUP).encode(), before, "{place}");
+        assert_eq!(world.state(GROUP).view().encode(), before, "{place}");
     }
 }
 
@@ -284,7 +287,7 @@ fn an_invalid_import_changes_nothing() {
 fn imported_packs_follow_existing_ones() {
     let mut world = World::new();
     world.apply(GROUP, Op::EnableOffload, None);
-    let plan = world.state(GROUP).plan_pack(1 << 20, 100).expect("the group itself");
+    let plan = world.state(GROUP).view().plan_pack(1 << 20, 100).expect("the group itself");
     assert_eq!(world.apply(GROUP, Op::CommitPack(Box::new(plan.commit(object(1), &[]))), None), DONE);
     let begun = apply(&mut world, Op::BeginImport(RUN));
     assert_eq!(begun, Answer::Done(Ok(Reply::ImportBegun { newest: Some(object(1)), pack_times: false })));
@@ -302,7 +305,7 @@ fn imports_the_source_of_a_trimmed_fork() {
     world.run(fork("a-fork", "a")).expect("forked");
     world.run(append("a-fork", "own")).expect("appended");
     world.run(trim("a-fork", 11)).expect("trimmed");
-    let plan = world.state(GROUP).plan_pack(1 << 20, 100).expect("something to pack");
+    let plan = world.state(GROUP).view().plan_pack(1 << 20, 100).expect("something to pack");
     let old = PackMetadata::decode(plan.metadata.into()).expect("records").streams;
     let mut new = old.clone();
     for (number, image) in new.iter_mut().enumerate() {

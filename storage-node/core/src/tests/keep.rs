@@ -188,7 +188,7 @@ impl Walk {
     /// Commits a pack with some streams. Returns whether anything was waiting.
     fn pack(&mut self, group: GroupId) -> bool {
         let streams_max = 1 + self.dice.below(4) as usize;
-        let Some(plan) = self.world.state(group).plan_pack(1 << 20, streams_max) else { return false };
+        let Some(plan) = self.world.state(group).view().plan_pack(1 << 20, streams_max) else { return false };
         // Streams are renamed while the pack is stored.
         if self.dice.chance(30) && !self.streams.is_empty() {
             self.rename();
@@ -263,7 +263,7 @@ impl Walk {
             }
             (82..85, ..) => {
                 let state = &mut self.world.groups[group.0 as usize];
-                *state = State::decode(state.encode().into()).expect("a snapshot is read");
+                *state = State::decode(state.view().encode().into()).expect("a snapshot is read");
             }
             (85..93, ..) => drop(self.pack(group)),
             (93..98, ..) => self.merge(group),
@@ -278,13 +278,13 @@ impl Walk {
             let (state, live) = (self.world.state(home(&key(name))), self.live(name).map(|index| &self.streams[index]));
             let missing = if self.is_taken(name) { Error::StreamGone } else { Error::StreamNotFound };
             assert_eq!(self.world.read(name), live.map(|stream| stream.text.clone()).ok_or(missing), "{name}");
-            let newest = state.snapshots(&key(name), now).unwrap_or_default().pop().map(|(info, _)| info.upload);
+            let newest = state.view().snapshots(&key(name), now).unwrap_or_default().pop().map(|(info, _)| info.upload);
             assert_eq!(newest, live.and_then(|stream| stream.snapshot), "{name}");
             assert!(newest.is_none_or(|upload| state.stream(&key(name).companion(upload)).is_some()));
 
             let (bucket, part, after) = (bucket("default"), Part::name(name), String::new());
             let query = StoredQuery { bucket, part, kept: true, after, id: None, limit: 1000 };
-            let listed = state.list_stored(&query, now).expect("a list").streams.into_iter();
+            let listed = state.view().list_stored(&query, now).expect("a list").streams.into_iter();
             let listed: Vec<_> = listed.filter_map(|it| Some((it.info.id, Life::Kept(it.deletion?.at)))).collect();
             let kept = self.streams.iter().filter(|it| it.name == name && matches!(it.life, Life::Kept(_)));
             assert_eq!(listed, kept.map(|stream| (stream.id, stream.life)).collect::<Vec<_>>(), "{name}");
@@ -302,7 +302,7 @@ impl Walk {
             self.world.apply(group, Op::Purge(PurgeStep::Mark(START)), None);
             self.compare_objects(group);
             let merged = merge_metadata(self.objects[&group].clone(), |_| true, false).expect("metadata");
-            for bytes in [self.world.state(group).encode(), merged] {
+            for bytes in [self.world.state(group).view().encode(), merged] {
                 assert!(!String::from_utf8_lossy(&bytes).contains("-name"));
             }
         }

@@ -53,7 +53,7 @@ fn an_absolute_lifetime_is_not_renewed() {
     world.pass(4.0);
     world.run(append("a", "x")).expect("appended");
     world.run(touch("a")).expect("touched");
-    assert!(!world.state(GroupId(1)).needs_touch(&key("a"), world.now));
+    assert!(!world.state(GroupId(1)).view().needs_touch(&key("a"), world.now));
     world.pass(1.0);
     assert_eq!(world.run(append("a", "x")), Err(Error::StreamNotFound));
 }
@@ -145,7 +145,7 @@ fn a_waiting_reader_renews_a_long_lifetime_once_a_minute() {
     let mut world = World::new();
     world.run(ttl("a-minute", 64)).expect("created");
     world.run(ttl("a-day", 86_400)).expect("created");
-    let due = |world: &World, name| world.state(GroupId(1)).needs_touch_while_tailed(&key(name), world.now);
+    let due = |world: &World, name| world.state(GroupId(1)).view().needs_touch_while_tailed(&key(name), world.now);
     world.pass(3.0);
     assert!(!due(&world, "a-minute"));
     world.pass(1.0);
@@ -162,7 +162,7 @@ fn reads_renew_a_lifetime_at_intervals() {
     world.run(ttl("a", 2)).expect("created");
     world.run(ttl("a-long", 86_400)).expect("created");
     world.run(create("a-forever")).expect("created");
-    let due = |world: &World, name| world.state(GroupId(1)).needs_touch(&key(name), world.now);
+    let due = |world: &World, name| world.state(GroupId(1)).view().needs_touch(&key(name), world.now);
     assert!(!due(&world, "a") && !due(&world, "a-long"));
     world.pass(0.124);
     assert!(!due(&world, "a"));

@@ -27,7 +27,7 @@ fn with_offload() -> World {
 }
 
 fn plan(world: &World) -> PackPlan {
-    world.state(GROUP).plan_pack(1 << 20, 100).expect("something to pack")
+    world.state(GROUP).view().plan_pack(1 << 20, 100).expect("something to pack")
 }
 
 fn object(number: u64) -> PackRef {
@@ -75,7 +75,7 @@ fn packs_have_commit_times_once_that_is_enabled() {
     let mut world = with_offload();
     assert!(!world.state(GROUP).pack_times_enabled());
     assert_eq!(world.apply(GROUP, Op::EnablePackTimes, None), DONE);
-    let read = State::decode(world.state(GROUP).encode().into()).expect("a snapshot");
+    let read = State::decode(world.state(GROUP).view().encode().into()).expect("a snapshot");
     assert!(world.state(GROUP).pack_times_enabled() && read.pack_times_enabled());
 }
 
@@ -84,7 +84,7 @@ fn keeps_no_account_before_offload_is_enabled() {
     let mut world = World::new();
     world.run(create("a1")).expect("created");
     let state = world.state(GROUP);
-    assert_eq!((state.offload_lag(), state.catalogue(), state.plan_pack(1 << 20, 100)), (None, None, None));
+    assert_eq!((state.offload_lag(), state.catalogue(), state.view().plan_pack(1 << 20, 100)), (None, None, None));
     let nothing = CommitPack { pack: object(1), as_of: 0, streams: vec![] };
     assert_eq!(apply(&mut world, nothing), REFUSED);
     assert_eq!(offloaded(&world, "a1"), None);
@@ -98,7 +98,7 @@ fn a_committed_pack_empties_the_queue() {
     assert_eq!((first.pack, first.prev), (1, None));
     assert_eq!((planned(&first), recorded(&first)), (vec![("a1", 0, 5), ("a2", 0, 3)], vec!["a1".into(), "a2".into()]));
     assert_eq!(packing(&world), OffloadLag { streams: 0, bytes: 0, next: 2, due: false });
-    assert_eq!(world.state(GROUP).plan_pack(1 << 20, 100), None);
+    assert_eq!(world.state(GROUP).view().plan_pack(1 << 20, 100), None);
     assert_eq!(world.state(GROUP).catalogue().and_then(|catalogue| catalogue.newest()), Some(&object(1)));
     assert_eq!(world.state(GROUP).by_id().unoffloaded_ranges().flatten().count(), 0);
     assert_eq!(offloaded(&world, "a1"), Some((5, 1)));
@@ -147,18 +147,18 @@ fn rejects_the_second_pack_with_a_number() {
     let mut world = with_offload();
     let late = commit(&plan(&world));
     pack(&mut world);
-    let before = world.state(GROUP).encode();
+    let before = world.state(GROUP).view().encode();
     for pack in [object(1), object(3)] {
         assert_eq!(apply(&mut world, CommitPack { pack, ..late.clone() }), REFUSED);
     }
-    assert!(world.state(GROUP).encode() == before);
+    assert!(world.state(GROUP).view().encode() == before);
 }
 
 #[test]
 fn rejects_a_commit_that_was_not_planned() {
     let mut world = with_offload();
     let good = commit(&plan(&world));
-    let before = world.state(GROUP).encode();
+    let before = world.state(GROUP).view().encode();
     let wrong: [&dyn Fn(&mut CommitPack); 9] = [
         &|commit| commit.pack = object(2),
         &|commit| commit.pack = object(0),
@@ -175,7 +175,7 @@ fn rejects_a_commit_that_was_not_planned() {
         wrong(&mut commit);
         assert_eq!(apply(&mut world, commit), REFUSED, "{place}");
     }
-    assert!(world.state(GROUP).encode() == before);
+    assert!(world.state(GROUP).view().encode() == before);
     assert_eq!(apply(&mut world, good), DONE);
 }
 
@@ -259,7 +259,7 @@ fn an_offload_target_needs_the_whole_stream() {
         world.run(append("a1", "x")).expect("appended");
     }
     world.apply(GROUP, Op::EnableOffload, None);
-    let wanted = |world: &World| world.state(GROUP).offload_target(&key("a1")).expect("no pack has it");
+    let wanted = |world: &World| world.state(GROUP).view().offload_target(&key("a1")).expect("no pack has it");
     let progress = |world: &World, plan: &PackPlan, end| world.state(GROUP).offload_progress(plan, &[Offset(end)]);
     let plan = |world: &World| world.state(GROUP).plan_pack_of(4, 100, 5).expect("something to pack");
     let (early, first) = (wanted(&world), plan(&world));
@@ -281,13 +281,13 @@ fn a_plan_is_bounded_and_makes_progress() {
     let mut world = with_offload();
     world.run(create("a3")).expect("created");
     let streams = |bytes_max, streams_max| {
-        world.state(GROUP).plan_pack(bytes_max, streams_max).map_or(0, |plan| plan.streams.len())
+        world.state(GROUP).view().plan_pack(bytes_max, streams_max).map_or(0, |plan| plan.streams.len())
     };
     assert_eq!((streams(1 << 20, 2), streams(1 << 20, usize::MAX)), (2, 3));
     // The first stream has 5 bytes; metadata does not count.
     assert_eq!((streams(0, 100), streams(5, 100), streams(6, 100), streams(u64::MAX, 100)), (1, 1, 2, 3));
     assert_eq!(streams(9, 100), 3);
-    assert!(world.state(GROUP).plan_pack(0, 100).expect("something to pack").streams[0].whole);
+    assert!(world.state(GROUP).view().plan_pack(0, 100).expect("something to pack").streams[0].whole);
 }
 
 /// A fork has only its own bytes in packs. The inherited ones belong to its source, also after the end of the
@@ -302,7 +302,7 @@ fn forks_and_their_sources_are_packed() {
     world.run(delete("a1")).expect("deleted");
     let second = pack(&mut world);
     assert_eq!(planned(&second), [("a1", 5, 5), ("a3", 5, 8)]);
-    let source = world.state(GROUP).info_for_fork(&key("a1"), StreamId(1)).expect("it is retained");
+    let source = world.state(GROUP).view().info_for_fork(&key("a1"), StreamId(1)).expect("it is retained");
     assert_eq!(
         (source.offloaded, offloaded(&world, "a3")),
         (Some(OffloadWatermark { end: Offset(5), pack: 1 }), Some((8, 2)))
@@ -373,7 +373,7 @@ fn the_meta_group_has_packs_of_its_own() {
     ];
     for op in ops {
         assert_eq!(due(&world), Some(true));
-        let plan = world.state(GroupId::META).plan_pack(1 << 20, 100).expect("something to pack");
+        let plan = world.state(GroupId::META).view().plan_pack(1 << 20, 100).expect("something to pack");
         assert_eq!(world.apply(GroupId::META, Op::CommitPack(Box::new(commit(&plan))), None), DONE);
         assert_eq!(due(&world), Some(false));
         world.apply(GroupId::META, op, None);
@@ -423,7 +423,7 @@ fn records_every_removal_in_buckets_with_offloaded_acks() {
         world.run(create(name)).expect("created");
         let made = plan(&world);
         world.run(delete(name)).expect("deleted");
-        let wanted = world.state(GROUP).offload_target(&key(name));
+        let wanted = world.state(GROUP).view().offload_target(&key(name));
         assert_eq!((wanted.is_some(), packing(&world).streams), (waits, usize::from(waits)), "{name}");
         // The pack that was made meanwhile has the stream as if it existed.
         assert_eq!(apply(&mut world, commit(&made)), DONE);
@@ -433,6 +433,6 @@ fn records_every_removal_in_buckets_with_offloaded_acks() {
         let last = pack(&mut world);
         let progress = world.state(GROUP).offload_progress(&last, &[]);
         assert!(wanted.is_none_or(|wanted| progress.reaches(&wanted)), "{name}");
-        assert_eq!(world.state(GROUP).offload_target(&key(name)), None);
+        assert_eq!(world.state(GROUP).view().offload_target(&key(name)), None);
     }
 }

@@ -23,7 +23,9 @@ impl Group {
 
     fn apply(&mut self, op: Op) -> Result<Reply, Error> {
         let command = Command { at: self.now, origin: None, op };
-        let Answer::Done(outcome) = self.state.apply(command, &mut Vec::new()) else { panic!("it is decided at once") };
+        let Answer::Done(outcome) = self.state.apply(command, &mut Vec::new()).expect("applied") else {
+            panic!("it is decided at once")
+        };
         outcome
     }
 
@@ -51,7 +53,7 @@ fn refuses_producers_until_eviction_is_enabled() {
     group.apply(Op::EvictProducers).expect("enabled");
     group.send(PRODUCERS_MAX, 0, 0).expect("accepted");
     assert!(!group.state.take_eviction_request());
-    let read = State::decode(group.state.encode().into()).expect("a snapshot");
+    let read = State::decode(group.state.view().encode().into()).expect("a snapshot");
     assert!(read.eviction.is_enabled);
 }
 
@@ -73,7 +75,7 @@ fn evicts_only_silent_producers() {
     // After a gap error, the client would wait for its earlier appends, which were accepted long ago.
     assert_eq!(group.send(1, 3, 1), Err(Error::StaleEpoch { current: 3 }));
     group.send(1, 4, 0).expect("a new epoch goes on");
-    group.state.check();
+    group.state.view().check();
 }
 
 #[test]
@@ -86,5 +88,5 @@ fn a_flood_of_producers_takes_bounded_memory() {
         assert!(group.known() <= PRODUCERS_ACTIVE_MAX + PRODUCERS_EVICTED);
     }
     assert!(group.known() >= PRODUCERS_ACTIVE_MAX);
-    group.state.check();
+    group.state.view().check();
 }

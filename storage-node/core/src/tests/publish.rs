@@ -53,7 +53,7 @@ fn readers_get_the_newest_snapshot() {
     assert_eq!(world.read("a").as_deref(), Ok("one.two.six."), "all of it is retained");
     // The upload lives for ever, and never changes.
     let companion = key("a").companion(7);
-    let stored = world.state(GROUP).info(&companion, world.now).expect("the stream exists");
+    let stored = world.state(GROUP).view().info(&companion, world.now).expect("the stream exists");
     assert_eq!((stored.lifetime, stored.closed, stored.tail), (Lifetime::Forever, true, Offset(8)));
     assert_eq!(world.run(append("a//0000000000000007", "x")), Err(Error::StreamClosed { tail: Offset(8) }));
     assert_eq!(world.run(Op::Delete(companion.clone())), Ok(Reply::Done));
@@ -237,7 +237,7 @@ fn forks_inherit_no_snapshot_and_a_hidden_stream_has_none() {
     let source = world.info("a").expect("the stream exists").id;
     world.run(delete("a")).expect("deleted");
     assert_eq!(uploads(&world, "a"), [0; 0]);
-    let hidden = world.state(GROUP).info_for_fork(&key("a"), source).expect("the fork needs it");
+    let hidden = world.state(GROUP).view().info_for_fork(&key("a"), source).expect("the fork needs it");
     assert_eq!((hidden.snapshot, newest(&world, "b")), (None, Some((4, 1))));
     assert_eq!(world.run(upload("a", 2, "x")), Err(Error::StreamGone));
     assert_eq!(world.run(publish("a", 8, 2, 1)), Err(Error::StreamGone));
@@ -256,7 +256,8 @@ fn uploads_do_not_count_as_streams_of_a_bucket() {
         world.run(publish(name, 0, 1, 1)).expect("published");
     }
     let listed = |world: &World, prefix: &str, after: &str| -> Vec<String> {
-        let listed = world.state(GROUP).list(&bucket("bucket-1"), prefix, after, 10, world.now).expect("a bucket");
+        let listed =
+            world.state(GROUP).view().list(&bucket("bucket-1"), prefix, after, 10, world.now).expect("a bucket");
         listed.into_iter().map(|(name, _)| name.to_string()).collect()
     };
     assert_eq!((listed(&world, "", ""), listed(&world, "a1", "")), (vec!["a1".into(), "a2".into()], vec!["a1".into()]));

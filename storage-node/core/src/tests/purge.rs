@@ -10,7 +10,7 @@ use crate::{Answer, GroupPurge, Requests, State, StorePurge};
 fn apply(world: &mut World, group: GroupId, op: Op) -> Answer {
     let answer = world.apply(group, op, None);
     let state = &mut world.groups[group.0 as usize];
-    *state = State::decode(state.encode().into()).expect("a snapshot is read");
+    *state = State::decode(state.view().encode().into()).expect("a snapshot is read");
     answer
 }
 
@@ -73,7 +73,7 @@ fn a_delayed_request_of_a_fork_is_refused_after_its_name_was_dropped() {
     world.run(delete("b-fork")).expect("deleted");
     world.settle();
     apply(&mut world, GroupId(1), Op::Purge(PurgeStep::Mark(START)));
-    assert!(!String::from_utf8_lossy(&world.state(GroupId(1)).encode()).contains("b-fork"));
+    assert!(!String::from_utf8_lossy(&world.state(GroupId(1)).view().encode()).contains("b-fork"));
     world.deliver(delayed);
-    assert_eq!(world.state(GroupId(1)).forks(&key("a"), 9), []);
+    assert_eq!(world.state(GroupId(1)).view().forks(&key("a"), 9), []);
 }

@@ -18,7 +18,7 @@ fn a_listing_is_ordered_and_comes_in_pages() {
     world.run(delete("a-gone")).expect("deleted");
     world.pass(1.0);
     let list = |prefix, after, limit| {
-        let names = world.state(GroupId(1)).list(&bucket("default"), prefix, after, limit, world.now);
+        let names = world.state(GroupId(1)).view().list(&bucket("default"), prefix, after, limit, world.now);
         names.expect("listed").into_iter().map(|(name, _)| name.to_string()).collect::<Vec<_>>()
     };
     assert_eq!(list("", "", 100), ["a/1", "a/10", "a/2", "a/3", "aa", "c"]);
@@ -30,7 +30,7 @@ fn a_listing_is_ordered_and_comes_in_pages() {
     assert_eq!(list("aa", "a/", 2), ["aa"]);
     assert_eq!(list("z", "", 2), [""; 0]);
     assert_eq!(list("", "", 0), [""; 0]);
-    let unknown = world.state(GroupId(1)).list(&bucket("unknown"), "", "", 1, world.now);
+    let unknown = world.state(GroupId(1)).view().list(&bucket("unknown"), "", "", 1, world.now);
     assert_eq!(unknown, Err(Error::BucketNotFound));
 }
 
@@ -40,7 +40,7 @@ fn counts_hidden_streams_but_does_not_list_them() {
     world.run(create("a")).expect("created");
     world.run(fork("b", "a")).expect("forked");
     world.run(delete("a")).expect("deleted");
-    let list = world.state(GroupId(1)).list(&bucket("default"), "", "", 9, world.now).expect("listed");
+    let list = world.state(GroupId(1)).view().list(&bucket("default"), "", "", 9, world.now).expect("listed");
     assert!(list.is_empty());
     let stats = world.state(GroupId(1)).stats();
     assert_eq!((stats.streams, stats.buckets, stats.sagas, stats.sessions), (1, 1, 0, 0));
@@ -50,6 +50,7 @@ fn counts_hidden_streams_but_does_not_list_them() {
 fn changed(state: &State, parts: &[Part], since: Millis, from: &str) -> (Vec<String>, Option<String>) {
     let selection = Selection::new(bucket("default"), parts.to_vec());
     let found = state
+        .view()
         .changed(&ChangedQuery { selection, since, from: from.to_owned(), sieve: Default::default() }, state.now())
         .expect("a bucket");
     (found.streams.iter().map(|(name, _)| name.to_string()).collect(), found.next.map(|name| name.to_string()))
@@ -81,7 +82,7 @@ fn finds_selected_streams_that_changed() {
     assert_eq!(changed(state, &all, Millis(since.0 + 1), "").0, [""; 0]);
     let unknown = Selection::new(bucket("unknown"), all.to_vec());
     assert_eq!(
-        state.changed(
+        state.view().changed(
             &ChangedQuery { selection: unknown, since, from: String::new(), sieve: Default::default() },
             since
         ),
@@ -92,7 +93,7 @@ fn finds_selected_streams_that_changed() {
 #[test]
 fn a_search_looks_at_a_limited_number_of_streams() {
     let mut state = State::new(GroupId(1), 2);
-    let mut apply = |at, op| state.apply(Command { at, origin: None, op }, &mut Vec::new());
+    let mut apply = |at, op| state.apply(Command { at, origin: None, op }, &mut Vec::new()).expect("applied");
     for number in 0..SEARCHED_STREAMS_MAX + 10 {
         apply(START, create(&format!("a/{number:05}")).op());
     }

@@ -23,7 +23,7 @@ impl World {
     fn submit(&mut self, verb: impl Verb) -> Result<Reply, Error> {
         let op = verb.op();
         let group = group_of(&op);
-        while let Some(missing) = self.state(group).missing_allotment(&op) {
+        while let Some(missing) = self.state(group).view().missing_allotment(&op) {
             let ask = self.state(group).ask_allotment(&missing).expect("there is a quota");
             match self.run_meta(Op::AskAllotment(ask)) {
                 Ok(Reply::Allotment(allotment)) => self.allot(group, missing.quota, allotment),
@@ -200,7 +200,7 @@ fn a_new_bucket_is_limited_from_its_first_moment() {
     let first = world.in_flight.remove(0);
     world.deliver(first);
     // The bucket exists in one group only.
-    assert!(world.state(GroupId(1)).missing_allotment(&create("bucket:a1").op()).is_some());
+    assert!(world.state(GroupId(1)).view().missing_allotment(&create("bucket:a1").op()).is_some());
     assert_eq!(world.run(create("bucket:a1")), Err(Error::QuotaPending));
     world.settle();
     let settings = world.state(GroupId::META).bucket(&bucket("bucket")).expect("a bucket");

@@ -90,11 +90,11 @@ impl Walk {
     fn apply(&mut self, group: GroupId, op: Op, origin: Option<Origin>) -> Answer {
         let command = Command { at: self.world.now, origin, op: op.clone() };
         let twin = self.dice.chance(5).then(|| {
-            let mut twin = State::decode(self.world.state(group).encode().into()).expect("a snapshot is read");
+            let mut twin = State::decode(self.world.state(group).view().encode().into()).expect("a snapshot is read");
             let decoded = decode_batch(encode_batch(std::slice::from_ref(&command)).into());
             assert_eq!(decoded.as_deref(), Ok(&[command.clone()][..]));
             let mut effects = Vec::new();
-            (twin.apply(command, &mut effects), effects, twin)
+            (twin.apply(command, &mut effects).expect("applied"), effects, twin)
         });
         let had_packs = self.world.state(group).offload_lag().is_some();
         let answer = self.world.apply(group, op, origin);
@@ -106,7 +106,7 @@ impl Walk {
             // The world keeps events apart.
             effects.retain(|effect| !matches!(effect, Effect::Event { .. }));
             assert_eq!((&twin_answer, &effects), (&answer, &self.world.effects));
-            assert!(twin.encode() == self.world.state(group).encode(), "a snapshot holds everything");
+            assert!(twin.view().encode() == self.world.state(group).view().encode(), "a snapshot holds everything");
         }
         for effect in &self.world.effects {
             if let Effect::Send(Message { op: Op::ReleaseFork(fork_ref), .. }) = effect {
@@ -393,7 +393,7 @@ impl Walk {
 
     fn restart(&mut self) {
         let group = self.dice.below(3) as usize;
-        let bytes = self.world.groups[group].encode();
+        let bytes = self.world.groups[group].view().encode();
         self.world.groups[group] = State::decode(bytes.into()).expect("a snapshot is read");
         self.compare_all();
     }

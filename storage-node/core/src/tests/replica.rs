@@ -126,7 +126,7 @@ impl Replica {
         if let Some(key) = command.op.stream_key()
             && let Ok(info) = self.state.attempt(|state| state.info(key, command.at))
         {
-            assert_eq!(info, twin.info(key, command.at));
+            assert_eq!(info, twin.view().info(key, command.at));
         }
         match self.dice.below(100) {
             0..20 => self.flush(),
@@ -144,12 +144,11 @@ impl Replica {
             self.state.remember(loaded);
         }
         if self.state.needs(commands) == Needs::Nothing {
-            return self.state.apply(command, effects);
+            return self.state.apply(command, effects).expect("applied");
         }
         let mut copy = self.state.clone();
-        copy.spill();
-        let answer = copy.apply(command, effects);
-        copy.check_reads().expect("read");
+        copy.spill().expect("flushed");
+        let answer = copy.apply(command, effects).expect("applied");
         copy.forbid_reads();
         self.state = copy;
         answer
@@ -168,7 +167,7 @@ impl Replica {
         let stored = flushed(&self.state.clone());
         let (bytes, tables) = match self.dice.chance(70) {
             true => (stored.encode_head().collect::<Vec<_>>().concat(), entries(&stored)),
-            false => (twin.encode(), ModelTables::default()),
+            false => (twin.view().encode(), ModelTables::default()),
         };
         self.state = State::decode_onto(bytes.into(), Arc::new(tables), self.budget_bytes).expect("decoded");
         self.state.forbid_reads();
@@ -176,9 +175,9 @@ impl Replica {
 
     fn compare(&self, twin: &State) {
         let state = self.state.clone();
-        state.check();
-        assert!(state.encode() == twin.encode(), "the same state");
-        assert_eq!(state.plan_pack(10, 3), twin.plan_pack(10, 3));
+        state.view().check();
+        assert!(state.view().encode() == twin.view().encode(), "the same state");
+        assert_eq!(state.view().plan_pack(10, 3), twin.view().plan_pack(10, 3));
         let ranges = |state: &State| state.by_id().unoffloaded_ranges().collect::<io::Result<Vec<_>>>().expect("read");
         assert_eq!(ranges(&state), ranges(twin));
         let (mut own, mut all) = (state.by_id(), twin.by_id());
@@ -186,8 +185,8 @@ impl Replica {
             assert_eq!(own.get(id).expect("read"), all.get(id).expect("read"));
         }
         // Nothing is left of removed streams.
-        let fresh =
-            State::decode_onto(twin.encode().into(), Arc::new(ModelTables::default()), usize::MAX).expect("decoded");
+        let fresh = State::decode_onto(twin.view().encode().into(), Arc::new(ModelTables::default()), usize::MAX)
+            .expect("decoded");
         let [own, fresh] = [state, fresh].map(|state| entries(&flushed(&state)).entries);
         assert!(
             own.iter().map(|(key, (value, _))| (key, value)).eq(fresh.iter().map(|(key, (value, _))| (key, value)))

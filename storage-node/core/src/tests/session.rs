@@ -85,17 +85,17 @@ fn limits_the_answers_of_a_session() {
         // Checking all invariants each time would make this slow.
         let op = append("a", "x").op();
         let command = crate::Command { at: START, origin: origin(7, seq, 0), op };
-        world.groups[1].apply(command, &mut Vec::new());
+        world.groups[1].apply(command, &mut Vec::new()).expect("applied");
     }
     let full = SESSION_RESULTS_MAX as u64;
     let state = |world: &mut World, seq, acked| {
         let command = crate::Command { at: START, origin: origin(7, seq, acked), op: append("a", "x").op() };
-        world.groups[1].apply(command, &mut Vec::new())
+        world.groups[1].apply(command, &mut Vec::new()).expect("applied")
     };
     assert_eq!(state(&mut world, full, 0), Answer::Done(Err(Error::Overloaded)));
     assert_eq!(state(&mut world, 0, 0), Answer::Done(appended(1)), "known ones are answered");
     assert_eq!(state(&mut world, full, 1), Answer::Done(appended(full + 1)), "the refusal was not retained");
-    world.groups[1].check();
+    world.groups[1].view().check();
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn forgets_the_session_that_was_idle_for_longest() {
     for session in 0..SESSIONS_MAX as u64 {
         world.pass(0.001);
         let command = crate::Command { at: world.now, origin: origin(session, 0, 0), op: append("a", "x").op() };
-        world.groups[1].apply(command, &mut Vec::new());
+        world.groups[1].apply(command, &mut Vec::new()).expect("applied");
     }
     world.pass(0.001);
     send(&mut world, 0, 1, 0);

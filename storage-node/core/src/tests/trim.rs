@@ -163,7 +163,7 @@ fn packs_leave_out_trimmed_bytes() {
     let mut world = world_with("a");
     world.run(Op::EnableOffload).expect("enabled");
     let commit = |world: &mut World| {
-        let plan = world.state(GROUP).plan_pack(1 << 20, 100).expect("something to pack");
+        let plan = world.state(GROUP).view().plan_pack(1 << 20, 100).expect("something to pack");
         let pack = PackRef { first: plan.pack, last: plan.pack, nonce: 1, bytes: 1, hash: [0; 32] };
         let ends: Vec<_> = plan.streams.iter().map(|planned| planned.end).collect();
         world.run(Op::CommitPack(Box::new(plan.commit(pack, &ends)))).expect("committed");

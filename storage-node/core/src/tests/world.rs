@@ -73,8 +73,8 @@ impl World {
         let command = Command { at: self.now, origin, op };
         self.effects.clear();
         let state = &mut self.groups[group.0 as usize];
-        let answer = state.apply(command.clone(), &mut self.effects);
-        state.check();
+        let answer = state.apply(command.clone(), &mut self.effects).expect("applied");
+        state.view().check();
         if let Some(replica) = self.replicas.get_mut(group.0 as usize) {
             replica.follow(command, state, (&answer, &self.effects));
         }
@@ -125,16 +125,16 @@ impl World {
     /// Computes the cut like a leader. Here every offset is the end of a record, so this only adds.
     pub(super) fn look_for_cut(&self, mut op: Op) -> Op {
         if let Op::Trim(Trim { key, to, cut }) = &mut op {
-            let info = self.state(home(key)).info(key, self.now);
+            let info = self.state(home(key)).view().info(key, self.now);
             *cut = info.ok().map(|info| ForkCut { stream: info.id, at: to.within(info.tail) });
         }
         if let Op::PublishSnapshot(PublishSnapshot { key, at, cut, .. }) = &mut op {
-            let info = self.state(home(key)).info(key, self.now);
+            let info = self.state(home(key)).view().info(key, self.now);
             *cut = info.ok().map(|info| ForkCut { stream: info.id, at: at.within(info.tail) });
         }
         if let Op::AcquireFork(acquire) = &mut op
             && let Some(offset) = acquire.offset
-            && let Ok(info) = self.state(home(&acquire.fork_ref.source)).info(&acquire.fork_ref.source, self.now)
+            && let Ok(info) = self.state(home(&acquire.fork_ref.source)).view().info(&acquire.fork_ref.source, self.now)
             && let at = Offset(offset.within(info.tail).0 + acquire.sub_offset)
             && (info.earliest..=info.tail).contains(&at)
         {
@@ -166,7 +166,7 @@ impl World {
 
     pub(super) fn info(&self, name: &str) -> Result<StreamInfo, Error> {
         let key = key(name);
-        self.state(home(&key)).info(&key, self.now)
+        self.state(home(&key)).view().info(&key, self.now)
     }
 
     /// All bytes of a stream, as a reader assembles them.
@@ -182,7 +182,7 @@ impl World {
         let start = info.fork.as_ref().map_or(info.tail.first(), |link| link.at.min(until));
         let mut bytes = match &info.fork {
             Some(link) if from < start => {
-                let source = self.state(home(&link.source)).info_for_fork(&link.source, link.source_id);
+                let source = self.state(home(&link.source)).view().info_for_fork(&link.source, link.source_id);
                 self.bytes(&link.source, &source.expect("the source is retained"), from, start)
             }
             _ => Vec::new(),

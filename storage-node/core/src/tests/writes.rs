@@ -18,7 +18,7 @@ fn a_stopped_group_refuses_writes_until_it_resumes() {
         assert_eq!(world.run(op), Err(Error::WritesStopped));
     }
     assert!(world.info("a").is_ok());
-    assert!(State::decode(world.state(group).encode().into()).expect("a checkpoint").are_writes_stopped());
+    assert!(State::decode(world.state(group).view().encode().into()).expect("a checkpoint").are_writes_stopped());
     assert_eq!(world.apply(group, Op::ResumeWrites, None), DONE);
     assert!(world.run(append("a", "x")).is_ok());
     assert!(matches!(world.apply(group, Op::OffloadAll, None), Answer::Done(Err(Error::ClusterRefused { .. }))));
@@ -31,7 +31,7 @@ fn a_fork_in_flight_is_refused_after_the_stop() {
     world.apply(group, Op::StopWrites, None);
     world.settle();
     assert_eq!(world.finished[&(group, saga)], Err(Error::WritesStopped));
-    assert_eq!(world.state(home(&key("a"))).forks(&key("a"), 9), []);
+    assert_eq!(world.state(home(&key("a"))).view().forks(&key("a"), 9), []);
 }
 
 #[test]
@@ -51,7 +51,7 @@ fn only_public_access_can_end_while_writes_are_stopped() {
 
 /// Commits the next pack, with at most so many streams.
 fn pack(world: &mut World, group: GroupId, streams_max: usize) -> Option<OffloadProgress> {
-    let plan = world.state(group).plan_pack(1 << 20, streams_max)?;
+    let plan = world.state(group).view().plan_pack(1 << 20, streams_max)?;
     let ends: Vec<Offset> = plan.streams.iter().map(|planned| planned.end).collect();
     let object = PackRef { first: plan.pack, last: plan.pack, nonce: plan.pack, bytes: 1, hash: [0; 32] };
     assert_eq!(world.apply(group, Op::CommitPack(Box::new(plan.commit(object, &ends))), None), DONE);

@@ -459,7 +459,9 @@ impl Hosting for Engine {
         inner.led(GroupId::META, self.node)?;
         let meta = inner.meta.get_or_insert_with(|| State::new(GroupId::META, GROUPS));
         let command = Command { at: Millis(1), origin: None, op: Op::Cluster(Box::new(op)) };
-        let Answer::Done(outcome) = meta.apply(command, &mut Vec::new()) else { panic!("decided at once") };
+        let Answer::Done(outcome) = meta.apply(command, &mut Vec::new()).expect("applied") else {
+            panic!("decided at once")
+        };
         inner.tick();
         outcome
     }

@@ -49,10 +49,7 @@ impl Compactor {
             .object_store
             .ask(|store| async move { rebuild.survey(&*store).await.map(|survey| (survey, rebuild)) })
             .await?;
-        let lay_out = move || {
-            let layout = rebuild.layout(&state, &survey);
-            state.check_reads().map(|()| layout)
-        };
+        let lay_out = move || state.read(|state| rebuild.layout(state, &survey));
         let background = self.group.state.borrow().background();
         let layout = background.read(lay_out).await.map_err(RebuildError::Table)??;
         let one = self.object_store.compaction_permit().await;

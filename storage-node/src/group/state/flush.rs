@@ -21,9 +21,9 @@ impl GroupState {
             let mut flushed = copy.clone();
             flushed.settle(&copy, Arc::new(Tables::of(&copy).pushed(table.clone())));
             if let Some(twin) = twin {
-                let all = flushed.encode();
-                flushed.check_reads()?;
-                assert!(all == twin.encode(), "invariant: tables have all streams as they are");
+                let all = flushed.read(|state| state.encode())?;
+                let expected = twin.read(|state| state.encode())?;
+                assert!(all == expected, "invariant: tables have all streams as they are");
             }
             Ok((copy, flushed, table))
         };

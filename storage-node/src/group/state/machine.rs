@@ -78,11 +78,15 @@ impl StateMachine for GroupState {
             if let (Op::Erase(stream), Some(changes)) = (&command.op, &mut self.changes) {
                 changes.note_erasure(&stream.key);
             }
-            let expected = self.twin.as_mut().map(|twin| decide(twin, command.clone()));
+            let expected =
+                self.twin.as_mut().map(|twin| decide(twin, command.clone()).expect("invariant: a twin has no tables"));
             let (answer, time);
             match results.as_mut().and_then(Iterator::next) {
                 Some(result) => (answer, effects, time) = result,
-                None => (answer, time) = (self.streams.apply(command, &mut effects), self.streams.now()),
+                None => {
+                    answer = self.streams.apply(command, &mut effects).expect("invariant: a core reads no table");
+                    time = self.streams.now();
+                }
             }
             if let Some(expected) = expected {
                 assert_eq!((answer.clone(), effects.clone(), time), expected, "invariant: tables change no result");
@@ -104,10 +108,8 @@ impl StateMachine for GroupState {
     fn freeze(this: &Rc<RefCell<Self>>) -> LocalBoxFuture<'static, io::Result<(StateParts, Option<Tables>)>> {
         if !this.borrow().tables().store().uses_files() {
             let streams = this.borrow().streams.clone();
-            let parts: StateParts = Box::new(move |put| {
-                let mut parts = streams.encode_chunks();
-                parts.try_for_each(|part| put(&part)).and(streams.check_reads())
-            });
+            let parts: StateParts =
+                Box::new(move |put| streams.read(|streams| streams.encode_chunks().try_for_each(|part| put(&part)))?);
             return Box::pin(async { Ok((parts, None)) });
         }
         let flushed = GroupState::flush(this);
@@ -122,8 +124,7 @@ impl StateMachine for GroupState {
     fn decode(state: Bytes, tables: Tables) -> io::Result<Decoded> {
         let shared = tables.store().shared.clone();
         let streams = State::decode_onto(state, Arc::new(tables), shared.group_budget_bytes)?;
-        let all = shared.sizes.has_twin.then(|| streams.encode());
-        streams.check_reads()?;
+        let all = shared.sizes.has_twin.then(|| streams.read(|streams| streams.encode())).transpose()?;
         Ok(Decoded { streams, twin: all.map(|all| State::decode(all.into())).transpose().map_err(io::Error::other)? })
     }
 
@@ -222,14 +223,18 @@ async fn try_tables(this: &RefCell<GroupState>, commands: &[Command]) -> io::Res
     let _deciding = deciding.lock().await;
     let (mut streams, commands) = (this.borrow().streams.clone(), commands.to_vec());
     let decide_all = move || {
-        streams.spill();
-        let results: Vec<_> = commands.into_iter().map(|command| decide(&mut streams, command)).collect();
-        streams.check_reads().map(|()| Some(Decided { streams, results: results.into_iter() }))
+        streams.spill()?;
+        let mut results = Vec::with_capacity(commands.len());
+        for command in commands {
+            results.push(decide(&mut streams, command)?);
+        }
+        Ok(Some(Decided { streams, results: results.into_iter() }))
     };
     background.read(decide_all).await
 }
 
-fn decide(streams: &mut State, command: Command) -> (Answer, Vec<Effect>, Millis) {
+fn decide(streams: &mut State, command: Command) -> io::Result<(Answer, Vec<Effect>, Millis)> {
     let mut effects = Vec::new();
-    (streams.apply(command, &mut effects), effects, streams.now())
+    let answer = streams.apply(command, &mut effects)?;
+    Ok((answer, effects, streams.now()))
 }

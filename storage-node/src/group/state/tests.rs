@@ -72,10 +72,11 @@ impl World {
 
     fn wait(&mut self, name: &str, from: u64, tell_up_to_date: bool) -> Receiver<Answered> {
         let (reply, answer) = oneshot::channel();
-        let known = self.state.streams.info(&key("stream"), Millis(1)).expect("a stream");
+        let known =
+            self.state.streams.read(|state| state.info(&key("stream"), Millis(1))).expect("read").expect("a stream");
         let (stream, from, ends) = (known.id, Offset(from), Ends::All);
         let waiter = TailWaiter { stream, from, bytes_max: 1000, tell_up_to_date, ends, reply };
-        let info = self.state.streams.info(&key(name), Millis(1));
+        let info = self.state.streams.read(|state| state.info(&key(name), Millis(1))).expect("read");
         assert!(self.state.wait(&key(name), info, waiter).is_none(), "everything is in memory");
         answer
     }
@@ -111,7 +112,8 @@ fn only_a_leader_reports_up_to_date() {
     for (leads, rest) in [(true, "tes"), (false, "tesmore")] {
         world.leads.set(leads);
         assert_eq!(world.ask("stream", 2, false), Ok((rest.into(), leads, false)));
-        let from = world.state.streams.info(&key("stream"), Millis(1)).expect("a stream").tail;
+        let info = world.state.streams.read(|state| state.info(&key("stream"), Millis(1))).expect("read");
+        let from = info.expect("a stream").tail;
         let waiting = world.wait("stream", from.0, false);
         world.append("more", false);
         assert_eq!(answer(waiting), Ok((b"more".to_vec(), leads, false)));
@@ -138,7 +140,8 @@ fn a_leader_reports_up_to_date_at_once_on_request() {
 async fn installing_a_snapshot_ends_tails() {
     let mut world = World::new();
     let waiting = world.wait("stream", 5, false);
-    let snapshot = GroupState::decode(world.state.streams.encode().into(), Tables::default()).expect("a snapshot");
+    let encoded = world.state.streams.read(|state| state.encode()).expect("read");
+    let snapshot = GroupState::decode(encoded.into(), Tables::default()).expect("a snapshot");
     world.state.restore(snapshot, GroupIndex::default());
     assert_eq!(answer(waiting), Err(Error::Unavailable));
     assert_eq!(world.state.waiting_tails(), 0);

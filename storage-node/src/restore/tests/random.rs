@@ -38,7 +38,7 @@ impl Walk {
     }
 
     fn info(&self, name: &str) -> StreamInfo {
-        self.state(name).info(&key(name), self.old.now).expect("the stream exists")
+        self.state(name).read(|state| state.info(&key(name), self.old.now)).expect("read").expect("the stream exists")
     }
 
     async fn step(&mut self, turn: u64) {
@@ -78,7 +78,7 @@ impl Walk {
         let mut plan = Plan::new(&backup, &BTreeSet::new(), &Cluster { id: cluster, ..target() }).expect("a plan");
         plan.renumber();
         let (store, state, _) = restored_by(&self.old, &backup, plan).await;
-        let state = State::decode(state.encode().into()).expect("a checkpoint");
+        let state = State::decode(state.read(|state| state.encode()).expect("read").into()).expect("a checkpoint");
         let (groups, slots) = ([(GroupId(1), state)].into(), SlotTable::spread(1));
         self.old = Old { cluster, store, groups, records: BTreeMap::new(), slots, now: self.old.now };
         for (name, mut stream) in std::mem::take(&mut self.streams) {
@@ -103,7 +103,9 @@ impl Walk {
                 assert_eq!(info.start_of(ReadFrom::At(offset)).ok(), readable, "read; {what}");
                 let [append, trim, fork] = requests(name, offset, &info).map(|op| {
                     let command = Command { at: self.old.now, origin: None, op };
-                    let Answer::Done(outcome) = self.state(name).clone().apply(command, &mut Vec::new()) else {
+                    let Answer::Done(outcome) =
+                        self.state(name).clone().apply(command, &mut Vec::new()).expect("applied")
+                    else {
                         panic!("it is decided at once")
                     };
                     outcome.ok()

@@ -156,7 +156,7 @@ fn walk(seed: u64) -> [u32; 2] {
         }
         counts[usize::from(outcome.is_ok())] += 1;
     }
-    let read = State::decode(state.encode().into()).expect("a snapshot is read");
+    let read = State::decode(state.view().encode().into()).expect("a snapshot is read");
     assert_eq!(read.cluster(), state.cluster(), "seed {seed}: a snapshot holds everything");
     counts
 }

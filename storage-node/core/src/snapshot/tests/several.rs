@@ -23,18 +23,19 @@ fn several() -> State {
             condition: SnapshotCondition::Any,
         }));
     }
-    ops.into_iter().for_each(|op| drop(state.apply(Command { at: NOW, origin: None, op }, &mut Vec::new())));
-    state.check();
+    ops.into_iter()
+        .for_each(|op| drop(state.apply(Command { at: NOW, origin: None, op }, &mut Vec::new()).expect("applied")));
+    state.view().check();
     state
 }
 
 #[test]
 fn several_snapshots_are_golden() {
     let state = several();
-    assert_eq!(hex_without_stamps(state.encode()), SEVERAL.concat());
-    let read = State::decode(state.encode().into()).expect("read");
-    assert!(read.encode() == state.encode());
-    assert_eq!(read.snapshots(&key("a"), NOW), state.snapshots(&key("a"), NOW));
+    assert_eq!(hex_without_stamps(state.view().encode()), SEVERAL.concat());
+    let read = State::decode(state.view().encode().into()).expect("read");
+    assert!(read.view().encode() == state.view().encode());
+    assert_eq!(read.view().snapshots(&key("a"), NOW), state.view().snapshots(&key("a"), NOW));
     let retired: Vec<_> = {
         let all = read.stream(&key("a")).and_then(|stream| stream.snapshots().cloned()).expect("it has some");
         all.iter().map(|known| known.is_retired).collect()
@@ -45,9 +46,9 @@ fn several_snapshots_are_golden() {
 #[test]
 fn the_meta_group_notes_that_all_nodes_know_them() {
     let mut state = State::new(GroupId::META, 2);
-    state.apply(Command { at: NOW, origin: None, op: Op::EnableMaxSnapshots }, &mut Vec::new());
-    assert_eq!(hex(&state.encode()), "010f0a0d10021880d095ffbc31200148010b12090a0764656661756c74027a00");
-    assert!(State::decode(state.encode().into()).expect("read").max_snapshots_enabled());
+    state.apply(Command { at: NOW, origin: None, op: Op::EnableMaxSnapshots }, &mut Vec::new()).expect("applied");
+    assert_eq!(hex(&state.view().encode()), "010f0a0d10021880d095ffbc31200148010b12090a0764656661756c74027a00");
+    assert!(State::decode(state.view().encode().into()).expect("read").max_snapshots_enabled());
 }
 
 /// Version, head, packs, bucket, the stream, its uploads, end.

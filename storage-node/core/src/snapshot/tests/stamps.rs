@@ -23,13 +23,16 @@ fn golden_bytes_of_stamps_and_attributes() {
     let mut state = State::new(GroupId(1), 2);
     let attributes = Attributes::from_stored(r#"{"a":1}"#).ok();
     for op in [Op::Create(Create { attributes, ..create("a") }), Op::Append(Append { producer: None, ..append("a") })] {
-        state.apply(Command { at: NOW, origin: None, op }, &mut Vec::new());
+        state.apply(Command { at: NOW, origin: None, op }, &mut Vec::new()).expect("applied");
     }
     let golden = "01190a17080110021880d095ffbc31200260818080c0d6fcf3c5010b12090a0764656661756c744a1a480a0161100118\
                   062080d095ffbc3128e0a499ffbc31320a746578742f706c61696e3a02083c520173a801808080c0d6fcf3c501b00181\
                   8080c0d6fcf3c501ba01077b2261223a317d047a020801";
-    assert_eq!(hex(&state.encode()), golden);
-    assert_eq!(State::decode(state.encode().into()).expect("read").info(&key("a"), NOW), state.info(&key("a"), NOW));
+    assert_eq!(hex(&state.view().encode()), golden);
+    assert_eq!(
+        State::decode(state.view().encode().into()).expect("read").view().info(&key("a"), NOW),
+        state.view().info(&key("a"), NOW)
+    );
 }
 
 #[test]
@@ -37,9 +40,9 @@ fn a_stream_of_an_earlier_version_has_the_time_of_its_last_access() {
     let text = SMALL.concat();
     let bytes = (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).expect("hex"));
     let mut state = State::decode(bytes.collect::<Vec<_>>().into()).expect("it stays readable");
-    let stamps = |state: &State| state.info(&key("a"), NOW).map(|info| (info.created, info.appended));
+    let stamps = |state: &State| state.view().info(&key("a"), NOW).map(|info| (info.created, info.appended));
     assert_eq!(stamps(&state), Ok((Stamp(0), Stamp::at(NOW))));
-    state.apply(Command { at: NOW, origin: None, op: Op::Append(append("a")) }, &mut Vec::new());
-    state.check();
+    state.apply(Command { at: NOW, origin: None, op: Op::Append(append("a")) }, &mut Vec::new()).expect("applied");
+    state.view().check();
     assert_eq!(stamps(&state), Ok((Stamp(0), Stamp(Stamp::at(NOW).0 + 1))));
 }

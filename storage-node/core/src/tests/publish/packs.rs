@@ -21,7 +21,7 @@ fn with_offload() -> World {
 }
 
 fn plan(world: &World, streams: usize) -> PackPlan {
-    world.state(GROUP).plan_pack(1 << 20, streams).expect("something to pack")
+    world.state(GROUP).view().plan_pack(1 << 20, streams).expect("something to pack")
 }
 
 fn commit(world: &mut World, plan: &PackPlan) {
@@ -91,7 +91,8 @@ fn keeps_the_last_restorable_snapshot() {
     assert_eq!((newest(&world, "a"), uploads(&world, "a")), (Some((8, 2)), vec![1, 2]));
     assert_eq!(pack(&mut world, 1), ["a//0000000000000002"]);
     assert_eq!((uploads(&world, "a"), earliest(&world)), (vec![1, 2], 4));
-    let retired_base = |world: &World| world.state(GROUP).retired_base(&key("a"), world.now).map(|base| base.upload);
+    let retired_base =
+        |world: &World| world.state(GROUP).view().retired_base(&key("a"), world.now).map(|base| base.upload);
     assert_eq!(retired_base(&world), Some(1));
     let late = plan(&world, 1);
     world.run(append("a", "more")).expect("appended");

@@ -18,7 +18,7 @@ fn retaining(max_snapshots: u8, snapshot: bool) -> World {
 
 /// The offsets and the times of all snapshots.
 fn listed(world: &World) -> Vec<(u64, Millis)> {
-    let all = world.state(GROUP).snapshots(&key("a"), world.now).expect("the stream exists");
+    let all = world.state(GROUP).view().snapshots(&key("a"), world.now).expect("the stream exists");
     all.into_iter().map(|(known, time)| (known.at.0, time)).collect()
 }
 
@@ -175,7 +175,7 @@ fn a_restore_keeps_all_complete_snapshots() {
         published_at(&mut world, at, number);
     }
     world.run(Op::EnableOffload).expect("enabled");
-    let plan = world.state(GROUP).plan_pack(1 << 20, 100).expect("something to pack");
+    let plan = world.state(GROUP).view().plan_pack(1 << 20, 100).expect("something to pack");
     let packed = crate::PackMetadata::decode(plan.metadata.into()).expect("metadata");
     let stream = || packed.streams.iter().find(|image| *image.key() == key("a")).expect("it is there").clone();
     for (whole, begins) in [(&[1, 2, 3][..], 4), (&[2, 3], 8), (&[1], 4), (&[], 4)] {

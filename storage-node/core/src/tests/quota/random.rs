@@ -123,7 +123,7 @@ impl Walk {
     /// Applies an op, or lets it wait for a larger allotment.
     fn submit(&mut self, op: Op) {
         let group = group_of(&op);
-        match self.world.state(group).missing_allotment(&op) {
+        match self.world.state(group).view().missing_allotment(&op) {
             None => {
                 let op = self.world.look_for_cut(op);
                 self.world.apply(group, op, None);
@@ -235,9 +235,9 @@ impl Walk {
 
     fn restart(&mut self) {
         let group = self.dice.below(3) as usize;
-        let bytes = self.world.groups[group].encode();
+        let bytes = self.world.groups[group].view().encode();
         self.world.groups[group] = State::decode(bytes.clone().into()).expect("a snapshot is read");
-        assert!(self.world.groups[group].encode() == bytes, "a snapshot holds everything");
+        assert!(self.world.groups[group].view().encode() == bytes, "a snapshot holds everything");
     }
 
     fn change(&mut self) {

@@ -17,7 +17,7 @@ impl Walk {
 
     /// Informs the model of the first readable offset of a stream, if readers can see it.
     pub(super) fn observe(&mut self, key: &StreamKey) {
-        if let Ok(info) = self.world.state(home(key)).info(key, self.world.now) {
+        if let Ok(info) = self.world.state(home(key)).view().info(key, self.world.now) {
             self.model.observe(key, info.earliest);
         }
     }

@@ -32,7 +32,7 @@ impl Walk {
         let gone = self.held.seen.remove(key).filter(|_| stream.is_none());
         self.held.seen.extend(stream.map(|(id, _)| (key.clone(), id)));
         let reported = Reported { group, key: key.clone(), stream, gone };
-        match state.offload_target(key) {
+        match state.view().offload_target(key) {
             Some(wanted) => self.held.answers.push((wanted, reported)),
             None => self.store.assert_offloaded(state, &reported),
         }

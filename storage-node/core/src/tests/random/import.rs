@@ -173,12 +173,12 @@ impl Target {
         let mut state = State::new(group, groups);
         state.now = now;
         if had > 0 {
-            let mut apply = |op| state.apply(Command { at: now, origin: None, op }, &mut Vec::new());
+            let mut apply = |op| state.apply(Command { at: now, origin: None, op }, &mut Vec::new()).expect("applied");
             assert_eq!(apply(Op::EnableOffload), DONE);
-            let plan = state.plan_pack(1, 1).expect("the group itself");
+            let plan = state.view().plan_pack(1, 1).expect("the group itself");
             let own = PackRef { first: 1, last: 1, nonce: 1, bytes: 1, hash: [7; 32] };
             let op = Op::CommitPack(Box::new(plan.commit(own, &[])));
-            assert_eq!(state.apply(Command { at: now, origin: None, op }, &mut Vec::new()), DONE);
+            assert_eq!(state.apply(Command { at: now, origin: None, op }, &mut Vec::new()).expect("applied"), DONE);
         }
         let run = ImportRun { import: 5, attempt: u64::MAX };
         Target { state, run, had, packs: 0, known: BTreeSet::new(), next: 1 }
@@ -186,18 +186,18 @@ impl Target {
 
     fn apply(&mut self, op: Op) -> Answer {
         let command = Command { at: self.state.now, origin: None, op };
-        let answer = self.state.apply(command, &mut Vec::new());
-        self.state.check();
-        let bytes = self.state.encode();
+        let answer = self.state.apply(command, &mut Vec::new()).expect("applied");
+        self.state.view().check();
+        let bytes = self.state.view().encode();
         self.state = State::decode(bytes.clone().into()).expect("a snapshot is read");
-        assert!(self.state.encode() == bytes, "a snapshot holds everything");
+        assert!(self.state.view().encode() == bytes, "a snapshot holds everything");
         answer
     }
 
     fn unchanged(&mut self, op: Op) -> Answer {
-        let before = self.state.encode();
+        let before = self.state.view().encode();
         let answer = self.apply(op);
-        assert!(self.state.encode() == before, "{answer:?} changes nothing");
+        assert!(self.state.view().encode() == before, "{answer:?} changes nothing");
         answer
     }
 

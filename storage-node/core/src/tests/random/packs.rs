@@ -54,7 +54,7 @@ impl Walk {
             _ => {
                 let before = self.once_time_has_passed(group);
                 assert_eq!(self.apply(group, Op::EnableOffload, None), Answer::Done(Ok(Reply::Done)));
-                assert!(self.world.state(group).encode() == before, "offload is enabled once");
+                assert!(self.world.state(group).view().encode() == before, "offload is enabled once");
             }
         }
     }
@@ -64,7 +64,7 @@ impl Walk {
         let mut state = self.world.state(group).clone();
         state.sessions.advance(self.world.now.since(state.now));
         state.now = self.world.now;
-        state.encode()
+        state.view().encode()
     }
 
     /// Plans and stores the next pack.
@@ -105,7 +105,7 @@ impl Walk {
         if self.world.state(group).offload_lag().is_some_and(|packing| packing.next != number) {
             let before = self.once_time_has_passed(group);
             assert_eq!(self.apply(group, op, None), Answer::Done(Err(Error::Malformed)));
-            assert!(self.world.state(group).encode() == before, "a pack that came too late changes nothing");
+            assert!(self.world.state(group).view().encode() == before, "a pack that came too late changes nothing");
             return;
         }
         assert_eq!(self.apply(group, op, None), Answer::Done(Ok(Reply::Done)));
@@ -134,7 +134,7 @@ impl Walk {
 
     fn compare_packs(&self, group: GroupId) {
         let (state, committed) = (self.world.state(group), &self.store.committed[&group]);
-        let mut unnamed = State::decode(state.encode().into()).expect("a snapshot");
+        let mut unnamed = State::decode(state.view().encode().into()).expect("a snapshot");
         unnamed.drop_fork_names();
         let known: BTreeMap<_, _> = by_id(&unnamed).collect();
         for (id, (key, stream)) in &known {

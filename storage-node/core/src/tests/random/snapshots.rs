@@ -76,7 +76,8 @@ impl Walk {
 
     pub(super) fn compare_snapshots(&self, key: &StreamKey) {
         let state = self.world.state(home(key));
-        let (Ok(info), Ok(all)) = (state.info(key, self.world.now), state.snapshots(key, self.world.now)) else {
+        let (Ok(info), Ok(all)) = (state.view().info(key, self.world.now), state.view().snapshots(key, self.world.now))
+        else {
             return;
         };
         let expected = &self.model.streams[key].snapshots;
