@@ -4,7 +4,7 @@
 mod answer;
 mod attributes;
 mod buckets;
-mod console;
+pub(crate) mod console;
 mod deletions;
 mod dispatch;
 mod encoding;
@@ -15,6 +15,7 @@ mod follow;
 mod limited;
 mod multi_append;
 mod otlp;
+pub(crate) mod probes;
 mod producers;
 mod read;
 mod snapshots;
@@ -46,11 +47,10 @@ use crate::http::failures::RequestInfo;
 use crate::http::origin::Peer;
 use crate::http::quotas::RequestQuotas;
 use crate::http::requests::Operation;
-use answer::{HandlerError, respond_with};
-use dispatch::{handle, ready};
+use answer::{HandlerError, closing, respond_with};
+use dispatch::{handle, skip_body};
 
-/// Serves one client request. `peer` is where the request came from. `ursula_protocol` interprets the path, so there
-/// is no router.
+/// Serves one request of the protocol. `peer` is where the request came from.
 pub(crate) async fn serve(gateway: &Arc<App>, peer: Option<Peer>, request: HttpRequest) -> Response<Body> {
     let _in_flight = OpenGauge::new(gateway.metrics.requests_under_way.clone());
     let (mut head, body) = request.into_parts();
@@ -61,8 +61,7 @@ pub(crate) async fn serve(gateway: &Arc<App>, peer: Option<Peer>, request: HttpR
     };
     let audited = parsed.as_ref().ok().filter(|_| gateway.config.has_audit_log());
     let line = audited.and_then(|request| AuditLine::of(request, &head.headers, &caller, &exchange.info));
-    let traceparent = gateway.config.otlp_endpoint.as_ref().and_then(|_| head.headers.get(TRACEPARENT)?.to_str().ok());
-    let response = match (gateway.traces.request(exchange.operation.name(), traceparent), line) {
+    let response = match (start_span(gateway, exchange.operation, &head.headers), line) {
         (None, None) => dispatch(gateway, parsed, quotas, peer, &caller, head, body).await,
         (span, line) => {
             let app = gateway.clone();
@@ -74,6 +73,31 @@ pub(crate) async fn serve(gateway: &Arc<App>, peer: Option<Peer>, request: HttpR
         Some(encoding) => Box::pin(otlp::refusal(encoding, response)).await,
         None => response,
     };
+    finish(gateway, exchange, response)
+}
+
+/// The handler of a fixed path, which needs neither a body nor a storage node.
+pub(crate) type FixedHandler = fn(&App, &Request) -> Result<Response<Bytes>, ProtocolError>;
+
+/// Serves a `GET` or `HEAD` of a fixed path. It is checked, traced and counted like a request of the protocol, but has
+/// no quota and no line in the audit log.
+pub(crate) async fn serve_fixed(
+    gateway: &App,
+    peer: Option<Peer>,
+    request: HttpRequest,
+    handler: FixedHandler,
+) -> Response<Body> {
+    let _in_flight = OpenGauge::new(gateway.metrics.requests_under_way.clone());
+    let (mut head, body) = request.into_parts();
+    let (parsed, caller, exchange) = admit(gateway, peer, &mut head).await;
+    let span = start_span(gateway, exchange.operation, &head.headers);
+    let answer = async {
+        let is_reusable = skip_body(gateway, &caller, &head.headers, body).await;
+        let answer = parsed.and_then(|request| handler(gateway, &request));
+        let response = respond_with(answer.map_err(HandlerError::from));
+        if is_reusable { response } else { closing(response) }
+    };
+    let response = trace(span, answer).await;
     finish(gateway, exchange, response)
 }
 
@@ -174,6 +198,12 @@ async fn authenticate(
     checked.inspect_err(|refusal| gateway.metrics.access_refused(refusal.code()))
 }
 
+/// The span of a request, if it is traced.
+fn start_span(gateway: &App, operation: Operation, headers: &HeaderMap) -> Option<Span> {
+    let traceparent = gateway.config.otlp_endpoint.as_ref().and_then(|_| headers.get(TRACEPARENT)?.to_str().ok());
+    gateway.traces.request(operation.name(), traceparent)
+}
+
 /// Handles a request as a part of a trace, if it has a span.
 async fn trace(span: Option<Span>, answer: impl Future<Output = Response<Body>>) -> Response<Body> {
     let Some(mut span) = span else { return answer.await };
@@ -212,12 +242,12 @@ pub(crate) fn require_https() -> Response<Body> {
 /// Serves `/health` and `/ready` on the operations listener.
 pub(crate) async fn serve_probe(State(gateway): State<Arc<App>>, request: HttpRequest) -> Response<Body> {
     let (head, _) = request.into_parts();
-    respond_with(match protocol::parse(&head.method, &head.uri, &head.headers) {
-        Ok(Request::Health) => Ok(respond::health()),
-        Ok(Request::Ready) => Ok(ready(&gateway)),
-        Ok(_) => Err(ProtocolError::NotFound.into()),
-        Err(rejection) => Err(rejection.into()),
-    })
+    let answer = protocol::parse(&head.method, &head.uri, &head.headers).and_then(|request| match request {
+        Request::Health => probes::health(&gateway, &request),
+        Request::Ready => probes::ready(&gateway, &request),
+        _ => Err(ProtocolError::NotFound),
+    });
+    respond_with(answer.map_err(HandlerError::from))
 }
 
 #[cfg(test)]

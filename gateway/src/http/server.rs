@@ -5,6 +5,7 @@ pub(crate) mod lingering;
 mod operations;
 mod oversized;
 mod proxy;
+mod public;
 mod response_body;
 mod tls;
 mod watchdog;
@@ -40,6 +41,7 @@ use crate::live::outlet::SharedSocket;
 use lingering::LingeringSocket;
 use operations::Operations;
 use oversized::ExplainedRefusals;
+use public::Public;
 use response_body::ResponseBody;
 use tls::Opened;
 use watchdog::{Limits, Watchdog, WatchedRequests, WatchedWrites};
@@ -58,7 +60,7 @@ type Open = watch::Sender<bool>;
 /// What a connection gives access to.
 #[derive(Clone)]
 enum Access {
-    Clients(Arc<App>),
+    Clients(Public),
     Operators(Operations),
     /// Each request is refused, because the client did not use TLS.
     Nothing,
@@ -67,7 +69,7 @@ enum Access {
 impl Access {
     async fn answer(&self, peer: Option<Peer>, request: Request<Body>) -> Response<Body> {
         match self {
-            Access::Clients(gateway) => handlers::serve(gateway, peer, request).await,
+            Access::Clients(public) => public.answer(peer, request).await,
             Access::Operators(operations) => Box::pin(operations.clone().answer(request)).await,
             Access::Nothing => handlers::require_https(),
         }
@@ -90,6 +92,7 @@ pub async fn serve(
     gateway.subscriptions.start();
     let operators = Access::Operators(Operations::new(gateway));
     let operations = tokio::spawn(accept_all(gateway.clone(), operations, Workers::here(), operators, None));
+    let clients = Access::Clients(Public::new(gateway));
     let open = Open::new(false);
     let shutdown = async {
         shutdown.await;
@@ -98,7 +101,7 @@ pub async fn serve(
         tokio::time::sleep(gateway.config.drain_delay()).await;
     };
     tokio::select! {
-        () = accept_all(gateway.clone(), listener, workers, Access::Clients(gateway.clone()), Some(open.clone())) => {}
+        () = accept_all(gateway.clone(), listener, workers, clients, Some(open.clone())) => {}
         () = shutdown => {}
     }
     gateway.draining.send_replace(true);
@@ -188,7 +191,7 @@ where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let gateway = gateway.app().clone();
-    let access = Access::Clients(gateway.clone());
+    let access = Access::Clients(Public::new(&gateway));
     Connection { gateway, server: Arc::new(server()), peer: None, access, drain: None }.serve(socket).await;
 }
 

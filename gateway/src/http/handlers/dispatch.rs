@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use bytes::Bytes;
-use http::Response;
+use http::{HeaderMap, Response};
 use ursula_common::limits::APPEND_BYTES_MAX;
-use ursula_protocol::{self as protocol, ProtocolError, Request, respond};
+use ursula_protocol::{self as protocol, ProtocolError, Request};
 
 use super::answer::{Answer, closing, respond_with};
 use super::{
-    attributes, buckets, console, deletions, find, folds, follow, multi_append, otlp, read, snapshots, state, streams,
+    attributes, buckets, deletions, find, folds, follow, multi_append, otlp, read, snapshots, state, streams,
     subscriptions, upload,
 };
 use crate::app::App;
@@ -46,24 +46,19 @@ async fn handle_any(
     head: http::request::Parts,
     mut body: Body,
 ) -> Response<Body> {
-    let skipped_bytes_max = match &parsed {
-        Ok(Request::Append(_) | Request::Create(_) | Request::PublishSnapshot(_) | Request::PushFold(_)) => None,
-        Ok(Request::PatchAttributes(_) | Request::MultiAppend(_) | Request::Otlp(_)) => None,
-        Ok(Request::Control(parts)) if parts.takes_body() => None,
-        _ if gateway.access.is_open() || caller.token().is_some() => Some(APPEND_BYTES_MAX),
-        _ => Some(upload::SKIPPED_BYTES_MAX),
-    };
-    let time = gateway.config.body_timeout();
-    let is_reusable = match skipped_bytes_max {
-        Some(bytes_max) => upload::skip_at_most(bytes_max, &head.headers, std::mem::take(&mut body), time).await,
-        None => true,
+    let is_reusable = match &parsed {
+        Ok(Request::Append(_) | Request::Create(_) | Request::PublishSnapshot(_) | Request::PushFold(_)) => true,
+        Ok(Request::PatchAttributes(_) | Request::MultiAppend(_) | Request::Otlp(_)) => true,
+        Ok(Request::Control(parts)) if parts.takes_body() => true,
+        _ => skip_body(gateway, caller, &head.headers, std::mem::take(&mut body)).await,
     };
     let response = match parsed {
         Err(rejection) => respond_with::<Bytes>(Err(rejection.into())),
-        Ok(Request::Health) => respond::health().map(Body::from),
-        Ok(Request::Ready) => ready(gateway).map(Body::from),
+        // These have routes in front of the protocol.
+        Ok(Request::Health | Request::Ready | Request::Console(_)) => {
+            respond_with::<Bytes>(Err(ProtocolError::NotFound.into()))
+        }
         Ok(Request::Preflight) => protocol::preflight(&head.headers).map(Body::from),
-        Ok(Request::Console(parts)) => respond_with(console::serve(&parts).map_err(Into::into)),
         Ok(Request::DescribeCluster) => respond_with(describe_cluster(gateway).await),
         Ok(Request::ListBuckets(parts)) => respond_with(buckets::list_buckets(gateway, &parts, caller).await),
         Ok(Request::CreateBucket(parts)) => respond_with(buckets::create(gateway, parts, &head).await),
@@ -108,16 +103,11 @@ async fn handle_any(
     if is_reusable { response } else { closing(response) }
 }
 
-pub(super) fn ready(gateway: &App) -> Response<Bytes> {
-    respond::ready(if gateway.is_leaving() {
-        respond::Readiness::Stopping
-    } else if gateway.cluster.is_ready() && gateway.access.is_ready() {
-        respond::Readiness::Ready
-    } else if gateway.cluster.is_disconnected() {
-        respond::Readiness::Disconnected
-    } else {
-        respond::Readiness::Starting
-    })
+/// Discards the body of a request that takes none. Returns whether the connection can serve another request.
+pub(super) async fn skip_body(gateway: &App, caller: &Caller, headers: &HeaderMap, body: Body) -> bool {
+    let is_trusted = gateway.access.is_open() || caller.token().is_some();
+    let bytes_max = if is_trusted { APPEND_BYTES_MAX } else { upload::SKIPPED_BYTES_MAX };
+    upload::skip_at_most(bytes_max, headers, body, gateway.config.body_timeout()).await
 }
 
 async fn describe_cluster(gateway: &App) -> Answer {

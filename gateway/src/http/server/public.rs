@@ -1,0 +1,79 @@
+//! The router of the public listener: fixed paths are routes, and the protocol is one service behind them.
+//!
+//! Routes are services instead of `get(handler)`. A method router of axum adds `Content-Length: 0` to each empty
+//! response, which is wrong for a 304, and for the `HEAD` of a stream.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Body;
+use futures_util::future::BoxFuture;
+use http::{Method, Request, Response};
+use tower::{ServiceExt, service_fn};
+
+use crate::app::App;
+use crate::http::handlers::{self, FixedHandler, console, probes};
+use crate::http::origin::Peer;
+
+/// What the clients of a gateway can reach.
+#[derive(Clone)]
+pub(super) struct Public {
+    routes: Router,
+    gateway: Arc<App>,
+}
+
+impl Public {
+    pub(super) fn new(gateway: &Arc<App>) -> Public {
+        Public { routes: routes(gateway), gateway: gateway.clone() }
+    }
+
+    pub(super) async fn answer(&self, peer: Option<Peer>, mut request: Request<Body>) -> Response<Body> {
+        // No fixed path takes a `POST`, so appends need not pay for the router (ADR 0061).
+        if request.method() == Method::POST {
+            return handlers::serve(&self.gateway, peer, request).await;
+        }
+        if let Some(peer) = peer {
+            request.extensions_mut().insert(peer);
+        }
+        let Ok(response) = self.routes.clone().oneshot(request).await;
+        response
+    }
+}
+
+fn routes(gateway: &Arc<App>) -> Router {
+    let service = |handler: Option<FixedHandler>| {
+        let gateway = gateway.clone();
+        service_fn(move |request| call(gateway.clone(), handler, request))
+    };
+    let get = |handler: FixedHandler| service(Some(handler));
+    let protocol = service(None);
+    Router::new()
+        .route_service("/health", get(probes::health))
+        .route_service("/ready", get(probes::ready))
+        .route_service("/", get(console::entrance))
+        .route_service("/console", get(console::entrance))
+        .route_service("/console/", get(console::file))
+        .route_service("/console/{*file}", get(console::file))
+        .fallback_service(protocol)
+}
+
+/// Calls the handler of a fixed path for `GET` and `HEAD`, and otherwise the protocol, which also answers preflights
+/// and refuses wrong methods.
+fn call(
+    gateway: Arc<App>,
+    handler: Option<FixedHandler>,
+    request: Request<Body>,
+) -> BoxFuture<'static, Result<Response<Body>, Infallible>> {
+    let peer = request.extensions().get().copied();
+    let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
+    match handler {
+        Some(handler) if is_read => {
+            Box::pin(async move { Ok(handlers::serve_fixed(&gateway, peer, request, handler).await) })
+        }
+        _ => Box::pin(async move { Ok(handlers::serve(&gateway, peer, request).await) }),
+    }
+}
+
+#[cfg(test)]
+mod tests;
