@@ -111,9 +111,8 @@ impl Folds {
 
     async fn prepare_fork(&self, create: &Create) -> Result<Option<ForkCopy>, Error> {
         let Some(from) = &create.fork else { return Ok(None) };
-        let cached = self.0.tables.recent(&create.key.bucket).await?;
-        // A fold that the cache lacks gets no copy, with the same effect as a failed copy: see `after_fork`.
-        let table = cached.possibly_outdated();
+        let confirmed = self.0.tables.read(&create.key.bucket).await?;
+        let table = confirmed.current();
         if table.folds.is_empty() {
             return Ok(None);
         }

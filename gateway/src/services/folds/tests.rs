@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use ursula_common::clock::ManualClock;
-use ursula_common::verb::{Created, Op, ReadFrom, Reply};
+use ursula_common::verb::{Create, Created, ForkFrom, Lifetime, Op, ReadFrom, Reply, Retention};
 use ursula_common::{ContentType, Offset, wire};
 use ursula_proto::v1;
 use ursula_protocol::fold::{FoldEntry, FoldName, FoldTable, PushFoldParts};
@@ -220,4 +220,28 @@ async fn a_push_is_not_acknowledged_from_the_cache() {
     let table = tables::KIND.name(tables::ID).expect("a name");
     world.node.store(table.as_str(), "application/json").damage(Error::Unavailable);
     assert_eq!(push().await, Err(Error::Unavailable.into()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fork_gets_a_fold_that_the_cache_lacks() {
+    let world = World::new("sum");
+    let folds = &world.gateway.app().folds;
+    let name = tables::KIND.name(tables::ID).expect("a name");
+    let log = world.node.store(name.as_str(), "application/json");
+    let store = |table: FoldTable| log.append(&[&table.message()[..], b","].concat());
+    store(FoldTable::default());
+    assert!(!folds.has_fold(&world.key).await);
+    store(FoldTable { folds: vec![entry("sum")] });
+    let create = Create {
+        key: StreamKey::parse("default", "fork").expect("a name"),
+        content_type: None,
+        lifetime: Lifetime::Forever,
+        retention: Retention::default(),
+        closed: false,
+        body: Bytes::new(),
+        fork: Some(ForkFrom { source: world.key.clone(), offset: None, sub_offset: 0 }),
+        numbered: true,
+        attributes: None,
+    };
+    assert!(folds.before_fork(&create).await.expect("a table").is_some());
 }
