@@ -7,6 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 use tonic::service::Routes;
@@ -74,9 +75,20 @@ const LEAD_TIMEOUT: Duration = Duration::from_secs(600);
 impl Node {
     /// Starts a node on this machine; see [`Node::start_on`].
     ///
+    /// Boxed, because each crate that awaits an `async fn` compiles it again, here with all of Raft.
+    ///
     /// # Errors
     /// If the data directory or the certificate cannot be used, or a thread or a group cannot be started.
-    pub async fn start(config: &NodeConfig, formation: Formation, clock: Arc<dyn Clock>) -> io::Result<Node> {
+    #[inline(never)]
+    pub fn start(
+        config: &NodeConfig,
+        formation: Formation,
+        clock: Arc<dyn Clock>,
+    ) -> LocalBoxFuture<'_, io::Result<Node>> {
+        Box::pin(Node::start_on_system(config, formation, clock))
+    }
+
+    async fn start_on_system(config: &NodeConfig, formation: Formation, clock: Arc<dyn Clock>) -> io::Result<Node> {
         let mut platform = Platform::system(clock);
         let tls = ClusterTls::load(&config.cluster_tls()).map_err(io::Error::other)?;
         let dialer = Dialer::new(tls.clone());

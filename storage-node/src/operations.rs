@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, ORIGIN, WWW_AUTHENTICATE};
 use http::{HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::Full;
@@ -22,8 +23,13 @@ use crate::node::Node;
 /// Time for a client to send its request.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Serves operators on `listener` until it is dropped.
-pub async fn serve(node: Node, listener: TcpListener) {
+/// Serves operators on `listener` until it is dropped. Boxed, so that only this crate compiles the server.
+#[inline(never)]
+pub fn serve(node: Node, listener: TcpListener) -> BoxFuture<'static, ()> {
+    Box::pin(accept_loop(node, listener))
+}
+
+async fn accept_loop(node: Node, listener: TcpListener) {
     loop {
         let (socket, _) = accept(&listener).await;
         let node = node.clone();

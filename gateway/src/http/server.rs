@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use http::header::CONNECTION;
 use http::{HeaderValue, Method, Version};
 use hyper::body::Incoming;
@@ -125,7 +126,19 @@ async fn drain(gateway: &App, open: Open) {
     }
 }
 
-async fn accept_all(gateway: Arc<App>, listener: TcpListener, workers: Workers, access: Access, open: Option<Open>) {
+/// Boxed, so that the handlers are compiled only in this crate, and not again in each that awaits [`serve`].
+#[inline(never)]
+fn accept_all(
+    gateway: Arc<App>,
+    listener: TcpListener,
+    workers: Workers,
+    access: Access,
+    open: Option<Open>,
+) -> BoxFuture<'static, ()> {
+    Box::pin(accept_loop(gateway, listener, workers, access, open))
+}
+
+async fn accept_loop(gateway: Arc<App>, listener: TcpListener, workers: Workers, access: Access, open: Option<Open>) {
     let places = Arc::new(Semaphore::new(gateway.config.connections_max.min(Semaphore::MAX_PERMITS)));
     let server = Arc::new(server());
     let is_for_clients = open.is_some();
