@@ -40,6 +40,8 @@ pub mod process;
 pub mod record;
 pub mod selection;
 mod stamp;
+#[cfg(feature = "cli")]
+pub mod task;
 pub mod times;
 #[cfg(feature = "traces")]
 pub mod traces;

@@ -28,6 +28,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 use ursula_common::limits::QUOTA_WAIT;
+use ursula_common::task::spawn;
 use ursula_common::verb::{BucketSettings, Op, OpResult, StreamInfo};
 use ursula_common::{BucketName, Error, FeatureLevel, GroupId, NodeId, Offset, StreamId, StreamKey, StreamName};
 use ursula_proto::admin::v1::FoldReport;
@@ -115,7 +116,7 @@ impl Cluster {
             is_following: is_following.clone(),
             leaderless: leaderless.clone(),
         };
-        let follower = tokio::spawn(follower.run());
+        let follower = spawn(follower.run());
         let lanes = Lanes::start(views.clone(), op_bytes_max, leaderless, jitter.clone(), metrics.clone());
         let settings = SettingsCache::new();
         let had_all_leaders = AtomicBool::new(false);

@@ -26,6 +26,7 @@ use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 use ursula_common::cluster::{Cluster, ClusterOp};
+use ursula_common::task::spawn;
 use ursula_common::verb::OpResult;
 use ursula_common::{Error, GroupId, NodeId};
 use ursula_proto::admin_client;
@@ -94,7 +95,7 @@ impl ClusterController {
             joining: tokio::sync::Mutex::default(),
             reported_cluster: Mutex::default(),
         }));
-        let agent = tokio::spawn(agent::run(controller.clone())).abort_handle();
+        let agent = spawn(agent::run(controller.clone())).abort_handle();
         *controller.0.agent.lock() = Some(agent);
         controller
     }

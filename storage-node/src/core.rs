@@ -16,8 +16,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{Notify, mpsc, watch};
-use tokio::task::{AbortHandle, spawn_local};
+use tokio::task::AbortHandle;
 use tokio::time::Instant;
+use ursula_common::task::spawn_local;
 use ursula_common::verb::Op;
 use ursula_common::{Clock, Error, GroupId};
 use ursula_proto::peer::v1::refused::Reason;

@@ -5,8 +5,8 @@ use std::rc::Rc;
 use std::sync::{Arc, OnceLock};
 
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::spawn_local;
 use ursula_common::placement::SlotTable;
+use ursula_common::task::spawn_local;
 use ursula_common::verb::{Op, OpResult, StreamInfo};
 use ursula_common::{Error, GroupId, Offset, StreamId, StreamKey};
 use ursula_wal::SegmentId;
@@ -98,7 +98,7 @@ impl Directory {
         work: impl AsyncFnOnce(Rc<Group>) -> T + Send + 'static,
     ) -> Result<Option<T>, Error> {
         let (reply, result) = oneshot::channel();
-        let work = |group| drop(spawn_local(async move { reply.send(work(group).await) }));
+        let work = |group| drop(spawn_local(async move { drop(reply.send(work(group).await)) }));
         self.send(group, Request::Run(group, Box::new(work))).await?;
         Ok(result.await.ok())
     }

@@ -19,6 +19,7 @@ use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
 use tracing::info;
 use ursula_common::cluster::{Cluster, ClusterChange, ClusterOp, NewNode};
+use ursula_common::task::spawn;
 use ursula_common::{ClusterId, GroupId, NodeId};
 use ursula_proto::admin::v1::NodeStatus;
 use ursula_proto::admin_client;
@@ -83,7 +84,7 @@ impl SelfFormation {
         let peers: Arc<[String]> = peers.into();
         let (report, waits_for) = watch::channel(Some("looking for its peers".to_owned()));
         let rounds = Rounds { peers: peers.clone(), engine, controller, connect, predecessor, waits_for: report };
-        SelfFormation { peers, waits_for, task: tokio::spawn(rounds.run()).abort_handle() }
+        SelfFormation { peers, waits_for, task: spawn(rounds.run()).abort_handle() }
     }
 
     pub(crate) fn peers(&self) -> Arc<[String]> {

@@ -11,9 +11,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use metrics::Histogram;
 use tokio::sync::{Notify, oneshot, watch};
-use tokio::task::{spawn_local, yield_now};
+use tokio::task::yield_now;
 use tokio::time::Instant;
 use tracing::error;
+use ursula_common::task::spawn_local;
 use ursula_common::{GroupId, Offset, StreamId};
 use ursula_wal::{Appender, Location, LogDir, Metadata, ReadError, SegmentId};
 

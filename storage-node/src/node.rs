@@ -7,7 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 use tonic::service::Routes;
@@ -80,11 +80,7 @@ impl Node {
     /// # Errors
     /// If the data directory or the certificate cannot be used, or a thread or a group cannot be started.
     #[inline(never)]
-    pub fn start(
-        config: &NodeConfig,
-        formation: Formation,
-        clock: Arc<dyn Clock>,
-    ) -> LocalBoxFuture<'_, io::Result<Node>> {
+    pub fn start(config: &NodeConfig, formation: Formation, clock: Arc<dyn Clock>) -> BoxFuture<'_, io::Result<Node>> {
         Box::pin(Node::start_on_system(config, formation, clock))
     }
 
@@ -104,9 +100,12 @@ impl Node {
     ///
     /// # Errors
     /// If the data directory cannot be used, or a thread or a group cannot be started.
-    pub async fn start_on(config: &NodeConfig, formation: Formation, platform: Platform) -> io::Result<Node> {
-        let opened = open(config, formation, &platform).await?;
-        Node::start_in(config, formation, platform, opened, None).await
+    #[inline(never)]
+    pub fn start_on(config: &NodeConfig, formation: Formation, platform: Platform) -> BoxFuture<'_, io::Result<Node>> {
+        Box::pin(async move {
+            let opened = open(config, formation, &platform).await?;
+            Node::start_in(config, formation, platform, opened, None).await
+        })
     }
 
     async fn start_in(

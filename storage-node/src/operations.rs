@@ -15,6 +15,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::TcpListener;
 use tracing::debug;
 use ursula_common::metrics::CONTENT_TYPE as METRICS;
+use ursula_common::task::spawn;
 use ursula_common::workers::accept;
 use ursula_common::{logs, process};
 
@@ -33,7 +34,7 @@ async fn accept_loop(node: Node, listener: TcpListener) {
     loop {
         let (socket, _) = accept(&listener).await;
         let node = node.clone();
-        tokio::spawn(async move {
+        spawn(async move {
             let service = service_fn(move |request| answer(node.clone(), request));
             let mut server = http1::Builder::new();
             server.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT).keep_alive(false);

@@ -13,6 +13,7 @@ use futures_util::future::join_all;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
+use ursula_common::task::spawn;
 use ursula_common::{Clock, GroupId, Millis};
 use ursula_proto::admin::v1::{PendingErasures, PurgeReply, PurgeRequest, PurgeStage};
 use ursula_stream_core::{Purges, StorePurge};
@@ -79,7 +80,7 @@ impl Purger {
     /// Leads purges whenever this node leads the meta group. Needs a runtime.
     pub(crate) fn start(parts: PurgerParts) -> Purger {
         let purger = Purger(Arc::new(Inner { parts, progress: Mutex::default() }));
-        let rounds = tokio::spawn(rounds::run(purger.clone())).abort_handle();
+        let rounds = spawn(rounds::run(purger.clone())).abort_handle();
         purger.progress().rounds = Some(rounds);
         purger
     }
@@ -141,7 +142,7 @@ impl Purger {
         }
         if !is_running && !progress.is_stopped {
             "it begins to clean its disk".clone_into(&mut progress.disk_status);
-            progress.disk = Some(tokio::spawn(disk::clean(self.clone(), dir, purge)).abort_handle());
+            progress.disk = Some(spawn(disk::clean(self.clone(), dir, purge)).abort_handle());
         }
         Some(progress.disk_status.clone())
     }

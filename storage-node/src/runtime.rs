@@ -3,15 +3,17 @@
 
 mod slice;
 
+use std::any::Any;
 use std::fmt;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{RwLock, oneshot};
-use tokio::task::{LocalSet, spawn_local};
+use tokio::task::LocalSet;
 use tokio::time::sleep;
 use ursula_common::GroupId;
+use ursula_common::task::spawn_local;
 use ursula_wal::{Batch, Poisoned, Writer};
 
 /// How a node runs its work. Cheap to clone.
@@ -56,6 +58,8 @@ impl fmt::Debug for Runtime {
         })
     }
 }
+
+type BlockingCall = Box<dyn FnOnce() -> io::Result<Box<dyn Any + Send>> + Send>;
 
 /// Resolves when a core has ended, even by a panic.
 pub(crate) type Ended = oneshot::Receiver<()>;
@@ -136,6 +140,12 @@ impl Runtime {
         kind: Work,
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
+        let output = self.run_blocking(kind, Box::new(move || Ok(Box::new(work()?)))).await?;
+        Ok(*output.downcast().expect("invariant: a call returns the type of its work"))
+    }
+
+    /// Not generic, so that tokio's code for a task is compiled once instead of for each caller.
+    async fn run_blocking(&self, kind: Work, work: BlockingCall) -> io::Result<Box<dyn Any + Send>> {
         match self {
             Runtime::Threads(blocking) => {
                 let busy = blocking.0.clone().read_owned().await;

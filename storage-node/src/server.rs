@@ -15,6 +15,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tonic::transport::Server;
 use tonic::transport::server::{Connected, Router};
+use ursula_common::task::spawn;
 use ursula_common::workers::accept;
 
 use crate::node::Node;
@@ -42,7 +43,7 @@ pub async fn serve(
     operations: TcpListener,
     shutdown: impl Future<Output = ()>,
 ) -> io::Result<()> {
-    let operations = tokio::spawn(crate::operations::serve(node.clone(), operations));
+    let operations = spawn(crate::operations::serve(node.clone(), operations));
     let (drain, drained) = oneshot::channel();
     let ended = until_stopped(&node, serve_on_workers(&node, &listener, drained), drain, shutdown).await;
     operations.abort();

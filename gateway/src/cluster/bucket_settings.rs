@@ -10,6 +10,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, timeout};
 use ursula_common::name::DEFAULT_BUCKET;
+use ursula_common::task::spawn;
 use ursula_common::verb::{Ack, BucketLimits, BucketSettings, ConfigureBucket, Op, OpResult};
 use ursula_common::{BucketName, Error};
 
@@ -185,7 +186,7 @@ impl Cluster {
         };
         if self.0.settings.begin(bucket, settings.is_some()) {
             let (cluster, bucket) = (self.clone(), bucket.clone());
-            tokio::spawn(async move {
+            spawn(async move {
                 // The cache has the result.
                 drop(cluster.look_up(&bucket).await);
                 cluster.0.settings.buckets().fetching.remove(&bucket);

@@ -19,6 +19,7 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_stream::wrappers::WatchStream;
 use ursula_common::limits::{FRAME_OPS_MAX, SESSION_RESULTS_MAX};
+use ursula_common::task::spawn;
 use ursula_common::verb::{Op, OpResult};
 use ursula_common::wire::{self, reply};
 use ursula_common::{Error, GroupId, NodeId};
@@ -87,7 +88,7 @@ impl Lanes {
     ) -> Lanes {
         let (queue, ops) = mpsc::unbounded_channel();
         let budget = Budget::new(bytes_max);
-        tokio::spawn(Dispatcher::new(views, budget.clone(), leaderless, jitter, metrics).run(ops));
+        spawn(Dispatcher::new(views, budget.clone(), leaderless, jitter, metrics).run(ops));
         Lanes { queue, budget }
     }
 

@@ -33,6 +33,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tracing::{debug, info, warn};
 use ursula_common::metrics::OpenGauge;
+use ursula_common::task::spawn;
 use ursula_common::workers::{Workers, accept};
 
 use crate::app::{App, Gateway};
@@ -92,7 +93,7 @@ pub async fn serve(
     let gateway = gateway.app();
     gateway.subscriptions.start();
     let operators = Access::Operators(Operations::new(gateway));
-    let operations = tokio::spawn(accept_all(gateway.clone(), operations, Workers::here(), operators, None));
+    let operations = spawn(accept_all(gateway.clone(), operations, Workers::here(), operators, None));
     let clients = Access::Clients(Public::new(gateway));
     let open = Open::new(false);
     let shutdown = async {

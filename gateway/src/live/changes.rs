@@ -24,6 +24,7 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
+use ursula_common::task::spawn;
 use ursula_common::{Clock, Error, Selection};
 use ursula_protocol::follow::events::EventChoice;
 
@@ -95,7 +96,7 @@ impl ChangeHub {
             (Reader::new(self.clone(), joined, start), started)
         };
         if let Some(run) = started {
-            tokio::spawn(feeds::run(self.clone(), groups, run));
+            spawn(feeds::run(self.clone(), groups, run));
         }
         self.notify();
         Ok(reader)

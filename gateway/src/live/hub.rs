@@ -11,6 +11,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use ursula_common::task::spawn;
 use ursula_common::verb::StreamInfo;
 use ursula_common::{Clock, ContentType, Offset, StreamId, StreamKey};
 use ursula_protocol::{Filter, Format};
@@ -81,7 +82,7 @@ impl Hub {
         let feed = feeds.entry(feed_key.clone()).or_insert_with(|| {
             let (budget, metrics) = (self.0.budget.clone(), self.0.metrics.clone());
             let feed = Arc::new(Feed::new(content_type, format, from, budget, metrics).with_filter(filter));
-            tokio::spawn(run(self.clone(), feed_key, feed.clone()));
+            spawn(run(self.clone(), feed_key, feed.clone()));
             feed
         });
         // Under the lock, since a feed without readers may be removed.

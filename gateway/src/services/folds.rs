@@ -29,6 +29,7 @@ mod turns;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ursula_common::task::spawn;
 use ursula_common::{BucketName, Clock, Error, StreamKey};
 use ursula_protocol::fold::{FoldName, chosen};
 
@@ -119,8 +120,8 @@ impl Folds {
             timeout: config.op_timeout(),
             snapshot_after_bytes: config.fold_snapshot_after_bytes,
         }));
-        tokio::spawn(publisher::run(Arc::downgrade(&folds.0)));
-        tokio::spawn(report::run(Arc::downgrade(&folds.0)));
+        spawn(publisher::run(Arc::downgrade(&folds.0)));
+        spawn(report::run(Arc::downgrade(&folds.0)));
         folds
     }
 

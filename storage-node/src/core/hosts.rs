@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
-use tokio::task::spawn_local;
 use tokio::time::Instant;
 use tracing::{error, warn};
 use ursula_common::cluster::Cluster;
+use ursula_common::task::spawn_local;
 use ursula_common::verb::Op;
 use ursula_common::{ClusterId, Error, FeatureLevel, GroupId};
 

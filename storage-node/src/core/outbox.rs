@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use tokio::task::spawn_local;
+use ursula_common::task::spawn_local;
 use ursula_common::verb::{Op, SagaStep};
 use ursula_common::{SagaId, error::Retry};
 use ursula_stream_core::{Destination, Message};

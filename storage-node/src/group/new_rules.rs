@@ -9,9 +9,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio::task::spawn_local;
 use tokio::time::sleep;
 use ursula_cold::pack::Version;
+use ursula_common::task::spawn_local;
 use ursula_common::verb::Op;
 use ursula_common::{Error, FeatureLevel, NodeId};
 

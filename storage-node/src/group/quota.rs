@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep, timeout};
 use ursula_common::limits::QUOTA_WAIT;
+use ursula_common::task::spawn_local;
 use ursula_common::verb::{AskAllotment, ClusterQuota, Op, OpResult, Reply, SetAllotment};
 use ursula_common::{BucketName, Error};
 use ursula_stream_core::{MissingAllotment, Origin};

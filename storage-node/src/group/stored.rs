@@ -5,11 +5,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tokio::task::spawn_local;
 use tracing::error;
 use ursula_cold::reader::{ReadError as PackError, Wanted};
 use ursula_cold::store::StoreError;
 use ursula_common::packs::{Catalogue, OffloadWatermark};
+use ursula_common::task::spawn_local;
 use ursula_common::verb::StreamInfo;
 use ursula_common::{Error, Offset, Record, RecordEnd, StreamId, StreamKey, pieces};
 use ursula_wal::ReadError;

@@ -6,9 +6,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
+use ursula_common::task::spawn_local;
 use ursula_common::{FeatureLevel, GroupId};
 
 use super::Group;

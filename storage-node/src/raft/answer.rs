@@ -6,8 +6,8 @@ use std::task::{Context, Waker};
 
 use openraft::Snapshot;
 use openraft::alias::VoteOf;
-use tokio::task::spawn_local;
 use tokio::time::Instant;
+use ursula_common::task::spawn_local;
 use ursula_proto::peer::v1::message::Body;
 use ursula_proto::peer::v1::refused::Reason;
 use ursula_proto::peer::v1::{Append, Ballot, Transfer, Transferred};

@@ -8,6 +8,7 @@ use futures_util::{StreamExt, stream};
 use tokio::sync::{Semaphore, mpsc};
 use tonic::{Status, Streaming};
 use tracing::debug;
+use ursula_common::task::spawn;
 use ursula_common::{GroupId, NodeId};
 use ursula_proto::in_process::Messages;
 use ursula_proto::peer::v1::{Frame, Message};
@@ -27,7 +28,7 @@ pub(super) fn open(frames: Streaming<Frame>, caller: Handshake, peers: Peers, di
     let (replies, ready) = mpsc::unbounded_channel();
     let (probe, probes) = mpsc::channel(1);
     let (failed, failure) = mpsc::channel(1);
-    tokio::spawn(async move {
+    spawn(async move {
         let in_flight = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
         let requests = Receiver { caller, peers, directory, replies, in_flight, probe };
         if let Err(status) = requests.run(frames).await {

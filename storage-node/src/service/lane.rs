@@ -12,6 +12,7 @@ use tonic::Status;
 use tracing::debug;
 use ursula_common::limits::{FRAME_OPS_MAX, SESSION_RESULTS_MAX};
 use ursula_common::metrics::OpenGauge;
+use ursula_common::task::spawn;
 use ursula_common::traces::Traces;
 use ursula_common::verb::{Op, OpResult};
 use ursula_common::wire::{self, reply};
@@ -65,7 +66,7 @@ pub(super) fn open(
     let in_flight = Arc::new(InFlight::default());
     let open = OpenGauge::new(metrics.lanes.clone());
     let outgoing = Outgoing { ready, failure, in_flight: in_flight.clone(), _open: open };
-    tokio::spawn(async move {
+    spawn(async move {
         if let Err(status) = take_frames(frames, directory, metrics, traces, answers, &in_flight).await {
             // The gateway may be gone already.
             drop(failed.send(status).await);

@@ -8,6 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
+use ursula_common::task::spawn;
 use ursula_common::{BucketName, Millis};
 use ursula_protocol::ProtocolError;
 use ursula_tokens::{Token, TokenError};
@@ -112,7 +113,7 @@ impl PublicBuckets {
     fn watch(&self, cluster: &Cluster, bucket: &BucketName) -> watch::Receiver<()> {
         let mut watched = self.0.lock();
         let begin = || {
-            tokio::spawn(self.clone().run(cluster.clone(), bucket.clone()));
+            spawn(self.clone().run(cluster.clone(), bucket.clone()));
             watch::Sender::default()
         };
         watched.entry(bucket.clone()).or_insert_with(begin).subscribe()

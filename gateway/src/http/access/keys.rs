@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
 use ursula_common::Millis;
+use ursula_common::task::spawn;
 use ursula_common::watched::Watched;
 use ursula_tokens::{Fingerprint, Keys, Origin, Rules, Token, TokenError, Verifier};
 
@@ -73,7 +74,7 @@ impl KeyRing {
                 warn!(%address, "tokens of every issuer that uses these keys are accepted: name the issuers in token_providers");
             }
             let provider = Provider { address, rules, index, known: None, failed: metrics.key_requests_failed.clone() };
-            tokio::spawn(provider.follow(Arc::downgrade(&ring), ring.wanted.subscribe()));
+            spawn(provider.follow(Arc::downgrade(&ring), ring.wanted.subscribe()));
         }
         Ok(ring)
     }

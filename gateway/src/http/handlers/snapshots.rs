@@ -12,6 +12,7 @@ use http::HeaderValue;
 use http::request::Parts;
 use sha2::{Digest, Sha256};
 use ursula_common::limits::PAGE_BYTES_MAX;
+use ursula_common::task::spawn;
 use ursula_common::verb::{Op, RemoveSnapshot, Reply};
 use ursula_common::{Error, StreamKey};
 use ursula_protocol::{ProtocolError, PublishParts, SnapshotParts, WantedSnapshot, respond};
@@ -35,7 +36,7 @@ pub(super) async fn publish(gateway: &Arc<App>, parts: PublishParts, head: &Part
     if published.is_err() {
         // The upload would expire by itself. If the snapshot was published after all, the deletion does nothing.
         let gateway = gateway.clone();
-        tokio::spawn(async move { drop(gateway.cluster.submit(&Op::Delete(companion)).await) });
+        spawn(async move { drop(gateway.cluster.submit(&Op::Delete(companion)).await) });
     }
     published
 }

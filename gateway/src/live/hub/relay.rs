@@ -13,6 +13,7 @@ use tokio::task::coop::unconstrained;
 use tokio::task::{AbortHandle, yield_now};
 use tokio::time::Instant;
 use ursula_common::Offset;
+use ursula_common::task::spawn;
 
 use super::feed::Feed;
 use crate::live::outlet::{EncodedChunk, Outlet, Sent};
@@ -70,7 +71,7 @@ impl Relays {
             || {
                 let members = Arc::<Mutex<Members>>::default();
                 // With tokio's budget, writes to a ready socket would be pending after a while.
-                let task = tokio::spawn(unconstrained(run(feed.clone(), feed.subscribe(), members.clone())));
+                let task = spawn(unconstrained(run(feed.clone(), feed.subscribe(), members.clone())));
                 let relay = Arc::new(Relay { members, task: task.abort_handle() });
                 relays.push((here, Arc::downgrade(&relay)));
                 relay

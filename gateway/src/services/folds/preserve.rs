@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 use ursula_common::backoff::{Backoff, Temporary};
+use ursula_common::task::spawn;
 use ursula_common::verb::{Create, ReadFrom, StreamInfo};
 use ursula_common::{Error, Offset, StreamId, StreamKey};
 use ursula_protocol::fold::{FoldEntry, chosen};
@@ -134,7 +135,7 @@ impl Folds {
     /// succeeded, the fork uses the snapshot of the source, or has a state that says what it lacks.
     pub(crate) async fn after_fork(&self, copy: ForkCopy) {
         let folds = self.clone();
-        let copying = tokio::spawn(async move {
+        let copying = spawn(async move {
             match retry_replaced(FORK_COPY_TIME, || folds.copy_to_fork(&copy)).await {
                 Ok(()) | Err(Error::StreamNotFound | Error::StreamGone) => {}
                 Err(error) => warn!(fork = %copy.fork, %error, "a fork did not get the state of its source"),

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use ursula_common::limits::LIST_ITEMS_MAX;
+use ursula_common::task::spawn;
 use ursula_common::verb::Op;
 use ursula_common::{BucketName, Error, StreamKey, StreamName};
 use ursula_folds::Fold;
@@ -91,7 +92,7 @@ impl Folds {
     /// change of the table makes up for a failure.
     fn collect_garbage(&self, bucket: &BucketName, unused: Option<FoldEntry>) {
         let (folds, bucket) = (self.0.clone(), bucket.clone());
-        tokio::spawn(async move {
+        spawn(async move {
             if let Some(module) = unused.and_then(|entry| entry.module) {
                 drop(folds.modules.delete(&bucket, &module).await);
             }

@@ -9,6 +9,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tracing::{debug, info};
+use ursula_common::task::spawn;
 use ursula_common::{BucketName, Error, InternalKind};
 
 use super::waker::Waker;
@@ -42,7 +43,7 @@ impl Election {
 
     /// Runs the waker whenever no other gateway does. Needs a tokio runtime.
     pub(super) fn join(self: &Arc<Election>, waker: Arc<Waker>) {
-        let task = tokio::spawn(self.clone().run(waker));
+        let task = spawn(self.clone().run(waker));
         *self.task.lock() = Some(task);
     }
 

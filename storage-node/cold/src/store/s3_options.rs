@@ -34,13 +34,17 @@ pub enum Encryption {
 }
 
 impl S3Options {
-    /// Prepares the store; sends no request yet.
+    /// Prepares the store; sends no request yet. Boxed, so that only this crate compiles the futures of the SDK.
     ///
     /// # Errors
     /// A sentence about what is wrong with the environment, or that this program was built without S3.
     #[cfg(feature = "s3")]
-    pub async fn open(self) -> Result<Arc<dyn Store>, String> {
-        Ok(Arc::new(Box::pin(super::s3::S3Store::new(self)).await?))
+    #[inline(never)]
+    pub fn open(self) -> futures_util::future::BoxFuture<'static, Result<Arc<dyn Store>, String>> {
+        Box::pin(async {
+            let store: Arc<dyn Store> = Arc::new(super::s3::S3Store::new(self).await?);
+            Ok(store)
+        })
     }
 
     /// Refuses: this program was built without S3.
