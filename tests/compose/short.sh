@@ -130,13 +130,13 @@ restarts() {
   docker-compose restart "$1" && eventually 30 in_service "$1"
 }
 
-# The official suite, through the load balancer. Tests may time out during a leader election, so each is retried once.
+# The official suite, through the load balancer.
 # Tests that let streams expire within a second or two are skipped.
 start_suite() {
   (
     cd "$SUITE"
     export BASE_URL=$url LONG_POLL_TIMEOUT_MS=5000 REPORT=$LOGS/official.json NO_COLOR=1
-    exec node_modules/.bin/vitest run --project conformance --retry.count 1 --retry.delay 5000 \
+    exec node_modules/.bin/vitest run --project conformance \
       --testNamePattern '^(?!.*(TTL Expiration Behavior|Fork - TTL and Expiry))'
   ) >"$LOGS/official.log" 2>&1 &
   suite=$!
