@@ -324,6 +324,20 @@ async fn asks(one: &World, two: &mut World) -> Result<Body, PeerError> {
     tokio::select! { answer = ask => answer, () = respond => unreachable!("it never ends") }
 }
 
+/// Not with `cp`: until its `exec`, a child process holds the locks that other tests have on their directories.
+fn copy_folder(from: &std::path::Path, to: &std::path::Path) {
+    std::fs::create_dir(to).expect("a folder");
+    for entry in std::fs::read_dir(from).expect("a folder") {
+        let entry = entry.expect("an entry");
+        let copy = to.join(entry.file_name());
+        if entry.path().is_dir() {
+            copy_folder(&entry.path(), &copy);
+        } else {
+            std::fs::copy(entry.path(), copy).expect("a copy");
+        }
+    }
+}
+
 #[tokio::test]
 async fn refuses_an_outdated_copy_until_it_recovers() {
     let folder = tempfile::tempdir().expect("a folder");
@@ -335,8 +349,7 @@ async fn refuses_an_outdated_copy_until_it_recovers() {
         assert_eq!(asks(&one, &mut two).await, Ok(granted()), "life {life}");
         end(one, dir).await;
         if life == 0 {
-            let copied = std::process::Command::new("cp").arg("-a").args([&path, &old]).status().expect("cp runs");
-            assert!(copied.success());
+            copy_folder(&path, &old);
         }
     }
     // A restart does not help.
