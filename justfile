@@ -25,15 +25,14 @@ fix:
 build:
     cargo build --workspace --bins
 
-# Rust tests but slow ones, of the crate in a folder or of all, and with a word in their names: `just test gateway/protocol cursor`
+# Rust tests, also the slow ones, of a crate or of all, and with a word in their names: `just test gateway cursor`
 [positional-arguments]
 test *arguments:
     #!/usr/bin/env bash
     set -euo pipefail
-    crate=tests scope=(--workspace)
-    [ ! -f "${1:-none}/Cargo.toml" ] || { crate=$1 scope=(--manifest-path "$1/Cargo.toml") && shift; }
-    [[ $crate != tests* ]] || cargo build --workspace --bins
-    cargo test "${scope[@]}" --tests -- --skip nightly_ "$@"
+    scope=(--workspace)
+    [ ! -f "${1:-none}/Cargo.toml" ] || { scope=(--manifest-path "$1/Cargo.toml") && shift; }
+    cargo test "${scope[@]}" -- --include-ignored --skip nightly_ --skip manual_ "$@"
 
 # The tests of `python`, `typescript` or `console`
 test-suite name: build
@@ -48,12 +47,12 @@ test-upstream: build
     .ci/upstream "${CARGO_TARGET_DIR:-target}/debug/ursula"
 
 # A rolling upgrade from the last release under load, and the way back
-test-upgrade: build
-    cargo test --workspace --test cluster -- --nocapture nightly_upgrades
+test-upgrade:
+    cargo test --workspace --test cluster -- --ignored --nocapture nightly_upgrades
 
 # The official suites against every deployment
-conformance: build
-    cargo test --workspace --test official
+conformance:
+    cargo test --workspace --test official -- --ignored
 
 # Programs for production in target/deploy, with profile-guided optimisation: takes two builds
 deploy:
@@ -127,7 +126,7 @@ _install-garage:
         --root target/garage --target-dir target/garage-build
 
 # Install Garage, an independent S3 server, and run the tests of offloading against it
-garage: _install-garage build
+garage: _install-garage
     cargo test -p ursula-cold -p ursula-tests -- --ignored garage
 
 # Read speed of an offloaded stream of 1 GiB, compared with plain GETs of the same objects from Garage
@@ -156,8 +155,7 @@ bench-folds *modules:
 
 # Time from an append to one of 1,000 workers while leaders and gateways are killed. Goal: at most 5 s after service resumes
 bench-workers:
-    cargo build --release -p ursula -p ursula-gateway -p ursula-storage-node
-    cargo test --release -p ursula-tests --test it -- --nocapture nightly_a_thousand_workers
+    cargo test --release --test it -- --ignored --nocapture nightly_a_thousand_workers
 
 # Check licences, versions and origins of dependencies; needs cargo-deny
 deny:

@@ -2,7 +2,7 @@
 
 use std::ffi::OsStr;
 use std::io::{self, BufRead, BufReader, PipeWriter, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, ChildStdin, Command, ExitStatus, Output, Stdio};
 use std::sync::mpsc::{self, Receiver};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -13,7 +13,7 @@ use rustix::process::{
 };
 
 use crate::wait::{excerpt, observe};
-use crate::{PATIENCE, eventually};
+use crate::{PATIENCE, eventually, program};
 
 /// Lines of output that are kept; the oldest are dropped first.
 const LINES_MAX: usize = 20_000;
@@ -29,20 +29,6 @@ pub struct Process {
     output: Arc<Mutex<Vec<String>>>,
     /// Empty once the process has exited and `output` is complete.
     pipes: Mutex<Vec<Pipe>>,
-}
-
-/// The path of a program of this workspace. The test command builds it before.
-///
-/// # Panics
-/// If the program was not built.
-pub fn program(name: &str) -> PathBuf {
-    let this = std::env::current_exe().expect("a program knows where it is");
-    // Programs are in target/<profile>, tests in target/<profile>/deps.
-    let folder = this.parent().expect("a program lies in a folder");
-    let profile = if folder.ends_with("deps") { folder.parent().expect("the profile") } else { folder };
-    let program = profile.join(name);
-    assert!(program.exists(), "{} is not there: build it with `cargo build --workspace --bins`", program.display());
-    program
 }
 
 /// Raises the limit of open files to the hard one, for this process and the servers that it starts.

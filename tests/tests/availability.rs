@@ -25,6 +25,7 @@ fn assert_unavailable(response: &Response) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_gateway_without_storage_node_reports_that_nothing_was_applied() {
     let server = server(&OP_TIMEOUT);
     server.node().kill();
@@ -72,6 +73,7 @@ fn reports_an_unknown_outcome_and_applies_the_append_at_most_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn conditional_appends_may_be_retried_after_a_timeout() {
     let server = server(&OP_TIMEOUT);
     let mut http = server.connect();
@@ -95,6 +97,7 @@ fn conditional_appends_may_be_retried_after_a_timeout() {
 /// A gateway drops the connection to a silent node after a while, and sends unanswered ops again on the next one. The
 /// node must recognize them.
 #[test]
+#[ignore = "slow"]
 fn an_append_that_the_gateway_sends_twice_is_applied_once() {
     let server = server(&["--op-timeout-ms", "60000"]);
     server.node().pause();

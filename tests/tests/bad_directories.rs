@@ -150,6 +150,7 @@ fn crc32c(bytes: &[u8]) -> u32 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn rejects_a_truncated_segment() {
     let (_folder, dir) = spoiled();
     for segment in segments(&dir) {
@@ -166,6 +167,7 @@ fn rejects_a_truncated_segment() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn rejects_a_missing_segment() {
     let (_folder, dir) = spoiled();
     fs::remove_file(&segments(&dir)[0]).expect("it was there");
@@ -179,6 +181,7 @@ fn rejects_a_missing_segment() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn rejects_a_renamed_segment() {
     let (_folder, dir) = spoiled();
     let last = segments(&dir).pop().expect("a segment");
@@ -187,6 +190,7 @@ fn rejects_a_renamed_segment() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn rejects_a_flipped_bit_in_an_entry() {
     let (_folder, dir) = spoiled();
     let Record { segment, at, group, bytes, .. } = entry(&dir);
@@ -205,6 +209,7 @@ fn rejects_a_flipped_bit_in_an_entry() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn rejects_a_flipped_bit_in_the_header_of_a_segment() {
     let (_folder, dir) = spoiled();
     let segment = &segments(&dir)[0];
@@ -218,6 +223,7 @@ fn rejects_a_flipped_bit_in_the_header_of_a_segment() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn rejects_a_damaged_identity() {
     let (_folder, dir) = spoiled();
     let identity = dir.join("identity.toml");
@@ -234,6 +240,7 @@ fn rejects_a_damaged_identity() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn rejects_a_damaged_or_missing_checkpoint() {
     let folder = TempDir::new().expect("a folder");
     let dir = folder.path().join("node");
@@ -265,6 +272,7 @@ fn rejects_a_damaged_or_missing_checkpoint() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn rejects_a_newer_format() {
     let (_folder, dir) = spoiled();
     let segment = &segments(&dir)[0];
@@ -280,6 +288,7 @@ fn rejects_a_newer_format() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn rejects_a_foreign_directory() {
     let folder = TempDir::new().expect("a folder");
     let dir = folder.path().join("photos");
@@ -304,6 +313,7 @@ fn rejects_a_foreign_directory() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn rejects_settings_that_contradict_the_directory() {
     let (_folder, dir) = spoiled();
     assert_refused_with(&dir, "node_id = 7\n", &["belongs to node 1, but node_id is 7", "correct one"]);
@@ -318,6 +328,7 @@ fn rejects_settings_that_contradict_the_directory() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn rejects_a_second_process() {
     let (_folder, dir) = spoiled();
     let server = serve(&dir, "");
@@ -337,6 +348,7 @@ fn rejects_a_second_process() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn opens_with_another_number_of_cores() {
     let (_folder, dir) = spoiled();
     let mut lines = 2;
@@ -352,6 +364,7 @@ fn opens_with_another_number_of_cores() {
 
 /// Other sizes are accepted too: they hide nothing.
 #[test]
+#[ignore = "slow"]
 fn opens_with_other_sizes() {
     let (folder, dir) = spoiled();
     let settings = "segment_bytes = 33554432\nring_bytes = 268435456\ndisk_reserve_bytes = 0\n";

@@ -18,6 +18,7 @@ fn entry_of(records: &[Record], wanted: impl Fn(u64) -> bool) -> Record {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_damaged_replica_is_refused_and_repaired() {
     let mut world = World::new();
     let mut group = 0;
@@ -68,6 +69,7 @@ fn a_damaged_replica_is_refused_and_repaired() {
 
 /// Damage is found only when the bytes are read.
 #[test]
+#[ignore = "slow"]
 fn damage_at_runtime_is_reported_and_repaired() {
     let mut world = World::with(&["--cores", "1", "--ring-bytes", "33554432"]);
     let mut http = world.connect();
@@ -109,6 +111,7 @@ fn damage_at_runtime_is_reported_and_repaired() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_without_the_meta_group_knows_the_feature_level() {
     let mut world = World::new();
     // Attributes need a feature level.
@@ -133,6 +136,7 @@ fn a_leader_without_the_meta_group_knows_the_feature_level() {
 
 /// The header of a record is damaged: the lost entry may belong to any group, even the meta group.
 #[test]
+#[ignore = "slow"]
 fn a_node_whose_groups_are_all_damaged_is_repaired() {
     let mut world = World::new();
     world.spoil(2, |records| {
@@ -155,6 +159,7 @@ fn a_node_whose_groups_are_all_damaged_is_repaired() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_is_not_repaired_without_a_majority() {
     let mut world = World::new();
     world.spoil(3, |records| {
@@ -176,6 +181,7 @@ fn a_node_is_not_repaired_without_a_majority() {
 /// As after a rollback of a virtual machine, or a restored file backup. Affects two nodes in turn, so that in the end
 /// no replica with the original files is left.
 #[test]
+#[ignore = "slow"]
 fn nodes_with_outdated_directories_catch_up_before_they_vote() {
     let mut world = World::new();
     let copies = tempfile::tempdir().expect("a folder");
@@ -205,6 +211,7 @@ fn nodes_with_outdated_directories_catch_up_before_they_vote() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_emptied_node_is_refused_and_stays_unclaimed() {
     let mut world = World::new();
     world.cluster.kill(Member::Node(3));
@@ -237,6 +244,7 @@ fn an_emptied_node_is_refused_and_stays_unclaimed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_with_the_directory_of_another_cluster_is_refused() {
     let mut world = World::new();
     let other = tempfile::tempdir().expect("a folder");
@@ -326,6 +334,7 @@ fn message(bytes: &[u8]) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn malformed_messages_change_nothing() {
     let mut world = World::new();
     let address = world.cluster.node_address(1);
@@ -392,6 +401,7 @@ fn malformed_messages_change_nothing() {
 
 /// Nodes use the latest version that both support: see `docs/upgrades.md`.
 #[test]
+#[ignore = "slow"]
 fn nodes_without_a_common_version_of_the_protocol_refuse_each_other() {
     let mut world = World::new();
     let address = world.cluster.node_address(1);
@@ -434,6 +444,7 @@ const DAY: i64 = 86_400_000;
 
 /// Leaders stamp times that never decrease, and timers of consensus do not use the wall clock.
 #[test]
+#[ignore = "slow"]
 fn wall_clocks_that_jump_lose_nothing() {
     let mut world = World::new();
     for (round, [one, two, three]) in

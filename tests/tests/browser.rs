@@ -180,6 +180,7 @@ fn follow(pace: &Pace) -> Vec<(u64, u64)> {
 }
 
 #[test]
+#[ignore = "needs a browser"]
 fn a_page_receives_every_token_across_connections() {
     // Delays are only meaningful on an idle machine: see below.
     let second = Duration::from_secs(1);
@@ -188,7 +189,7 @@ fn a_page_receives_every_token_across_connections() {
 
 #[test]
 #[ignore = "takes five minutes of a machine that has nothing else to do"]
-fn a_page_receives_late_tokens_only_while_a_process_is_down() {
+fn manual_a_page_receives_late_tokens_only_while_a_process_is_down() {
     let late = follow(&Pace {
         nodes: 3,
         gateways: 2,

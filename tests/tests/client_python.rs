@@ -23,6 +23,7 @@ fn run(folder: &Path, command: &mut Command) -> String {
 /// From the repository, as users do, into a wheel, and from there into an environment without anything else, where a guide
 /// works.
 #[test]
+#[ignore = "downloads packages"]
 fn online_the_python_client_installs_from_the_repository() {
     let folder = tempfile::tempdir().expect("a folder");
     let folder = folder.path();

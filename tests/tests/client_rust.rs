@@ -57,7 +57,7 @@ fn code<T: std::fmt::Debug>(result: Result<T, Error>) -> String {
 fn child(url: &str) -> Process {
     let test = std::thread::current().name().expect("the name of the test").to_owned();
     let mut command = Command::new(std::env::current_exe().expect("this program"));
-    command.args(["--exact", &test, "--nocapture"]).env("URSULA_CHILD_URL", url);
+    command.args(["--exact", &test, "--include-ignored", "--nocapture"]).env("URSULA_CHILD_URL", url);
     Process::spawn("a child", command)
 }
 
@@ -104,6 +104,7 @@ impl FaultyProxy {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn each_message_is_stored_once_despite_faults() {
     let server = Server::dev();
     let proxy = FaultyProxy::start(&server);
@@ -169,6 +170,7 @@ impl Restarted {
 }
 
 #[test]
+#[ignore = "slow"]
 fn writers_and_readers_survive_restarts() {
     const COUNT: u32 = 60_000;
     let mut world = Restarted::start();
@@ -293,6 +295,7 @@ fn text_and_bytes_arrive_unchanged() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn readers_continue_after_planned_disconnects() {
     let folder = TempDir::new().expect("a folder");
     let config = folder.path().join("config.toml");

@@ -55,6 +55,7 @@ fn clients_of_a_gateway_get_no_error_when_leaders_are_killed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nothing_is_acknowledged_without_a_majority() {
     let mut cluster = cluster(&OP_TIMEOUT);
     let mut http = connect(&cluster, 1);
@@ -77,6 +78,7 @@ fn nothing_is_acknowledged_without_a_majority() {
 
 /// The node has forgotten what it had acknowledged, so its vote must not count.
 #[test]
+#[ignore = "slow"]
 fn an_emptied_node_does_not_count_for_the_majority() {
     let mut cluster = cluster(&OP_TIMEOUT);
     let mut http = connect(&cluster, 1);
@@ -99,6 +101,7 @@ fn an_emptied_node_does_not_count_for_the_majority() {
 
 /// A leader that cannot send or cannot receive messages is replaced.
 #[test]
+#[ignore = "slow"]
 fn writes_continue_when_a_leader_is_isolated_in_any_direction() {
     let cluster = cluster(&[]);
     let mut http = connect(&cluster, 1);

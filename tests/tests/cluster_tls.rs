@@ -41,6 +41,7 @@ fn assert_refused(server: &Server, output: &Output, said: &str, logged: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_processes_with_a_certificate_of_the_cluster_are_served() {
     let (ours, theirs) = (Authority::new(), Authority::new());
     let server = server(&ours, "required");
@@ -94,6 +95,7 @@ fn init_without_a_certificate_does_not_advise_to_start_the_node() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_unfinished_handshake_delays_no_other_connection() {
     let authority = Authority::new();
     let server = server(&authority, "required");
@@ -107,6 +109,7 @@ fn an_unfinished_handshake_delays_no_other_connection() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_certificate_is_replaced_without_a_restart() {
     let authority = Authority::new();
     let server = server(&authority, "required");
@@ -125,6 +128,7 @@ fn a_certificate_is_replaced_without_a_restart() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_status_and_the_logs_warn_before_a_certificate_expires() {
     let authority = Authority::new();
     authority.sign("ursula-cluster", "ursula-cluster", -350..13);

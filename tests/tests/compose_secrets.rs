@@ -30,6 +30,7 @@ fn start(folder: &Path, day: i64, url: &str) -> [String; 3] {
 }
 
 #[test]
+#[ignore = "slow"]
 fn renews_certificates_for_as_long_as_the_authority_is_valid() {
     let folder = tempfile::tempdir().expect("a folder");
     let mut before = start(folder.path(), 0, "https://127.0.0.1:4437");

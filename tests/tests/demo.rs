@@ -112,6 +112,7 @@ fn continues_without_the_permission_for_folds() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn continues_through_a_restart_of_the_server() {
     let folder = TempDir::new().expect("a folder");
     let proxy = Proxy::start(|_| Some(std::sync::Arc::default()));

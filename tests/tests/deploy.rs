@@ -24,6 +24,7 @@ const PROVIDER_FILE: &str = "cdktf-provider-aws-21.22.1.tgz";
 const REGISTRY: &str = "123456789012.dkr.ecr.eu-west-1.amazonaws.com";
 
 #[test]
+#[ignore = "nightly"]
 fn nightly_online_the_module_fits_the_schema_of_its_provider() {
     let provider = Path::new(env!("CARGO_TARGET_TMPDIR")).join(PROVIDER_FILE);
     if !provider.exists() {
@@ -187,6 +188,7 @@ fn documented(first: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn documented_commands_create_update_and_repair_a_cluster() {
     // Loopback addresses that no other test uses.
     let network = format!("127.{}.", 20 + std::process::id() % 80);

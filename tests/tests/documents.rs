@@ -28,7 +28,7 @@ use ursula_tests::{Process, eventually, program};
 
 /// Blocks that are not run: document, first line, reason.
 const NOT_RUN: [(&str, &str, &str); 3] = [
-    ("README.md", "./.ci/run", "it runs this test"),
+    ("README.md", "cargo test", "`.ci/run` runs it"),
     ("bench/README.md", "cargo build --release -p ursula-bench", "a release build, and minutes on an idle machine"),
     ("tests/js/README.md", "npm ci", "run by the test of the official suites"),
 ];
@@ -281,6 +281,7 @@ fn matches(shown: &str, actual: &str) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn commands_of_the_documents_work() {
     // Commands of documents have a deadline, and `cargo run` may have to compile first.
     let built = Shell::new().command("cargo build").output().expect("bash runs");

@@ -160,6 +160,7 @@ fn wait_for_report(cluster: &Cluster, reason: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn nothing_stays_on_a_node_that_was_down_in_the_store_or_after_a_restore() {
     let s3 = S3::start();
@@ -200,6 +201,7 @@ fn nothing_stays_on_a_node_that_was_down_in_the_store_or_after_a_restore() {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn an_erasure_outlasts_a_store_that_is_away_or_refuses_deletions_and_a_crash() {
     let s3 = S3::start();
@@ -252,6 +254,7 @@ fn bundle(cluster: &Cluster) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nothing_stays_in_responses_reports_or_bundles_of_any_gateway() {
     let node_flags = ["--cores", "1", "--groups", "2", "--segment-bytes", "25165824", "--disk-reserve-bytes", "0"];
     let node_flags = node_flags.into_iter().chain(["--erase-deadline-ms", "4000"]).map(str::to_owned).collect();
@@ -288,6 +291,7 @@ fn nothing_stays_in_responses_reports_or_bundles_of_any_gateway() {
 
 /// Here the log is the only copy of the streams that stay.
 #[test]
+#[ignore = "slow"]
 fn nothing_stays_on_nodes_without_a_store() {
     let flags = ["--cores", "1", "--groups", "2", "--segment-bytes", "25165824", "--disk-reserve-bytes", "0"];
     let flags = flags.into_iter().chain(["--erase-deadline-ms", "4000"]).map(str::to_owned).collect();

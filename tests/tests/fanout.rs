@@ -14,6 +14,7 @@ const STREAM: &str = "/v1/stream/fanout/news";
 const TEXT: (&str, &str) = ("Content-Type", "text/plain");
 
 #[test]
+#[ignore = "needs the machine for itself"]
 fn a_thousand_readers_share_one_tail_and_every_frame() {
     let _turn = super::turn();
     raise_open_files();

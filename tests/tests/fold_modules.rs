@@ -81,6 +81,7 @@ fn assemblyscript() -> (TempDir, PathBuf) {
 }
 
 #[test]
+#[ignore = "needs Node"]
 fn a_fold_in_assemblyscript_works() {
     let (_guard, folder) = assemblyscript();
     let module = folder.join("fold.wasm");
@@ -117,6 +118,7 @@ fn a_test_of_a_module_has_the_time_that_its_flag_names() {
 }
 
 #[test]
+#[ignore = "nightly"]
 fn nightly_online_a_fold_in_rust_works() {
     let (_guard, folder) = new("rust");
     let target = "wasm32-unknown-unknown";
@@ -152,6 +154,7 @@ fn a_script_names_the_missing_compilers_of_its_engine() {
 }
 
 #[test]
+#[ignore = "nightly"]
 fn nightly_online_a_fold_in_javascript_works() {
     let (_guard, folder) = new("javascript");
     let cache = folder.join("cache");
@@ -310,6 +313,7 @@ fn the_same_module_runs_in_a_page() {
 }
 
 #[test]
+#[ignore = "needs Node"]
 fn documents_equal_those_of_yjs() {
     let packages = packages();
     let folder = tempfile::tempdir().expect("a folder");

@@ -187,6 +187,7 @@ fn refuses_positions_of_others() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn follows_a_thousand_streams_on_one_connection() {
     const STREAMS: usize = 1000;
     let server = Server::dev();

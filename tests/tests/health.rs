@@ -55,6 +55,7 @@ fn wait_for_problem(cluster: &Cluster, words: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restarted_node_is_not_ready_before_it_has_heard_its_leaders() {
     let mut cluster = cluster(&[]);
     cluster.kill(THIRD);
@@ -71,6 +72,7 @@ fn a_restarted_node_is_not_ready_before_it_has_heard_its_leaders() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn metrics_show_a_damaged_checkpoint_until_it_is_repaired() {
     let mut cluster = cluster(&["--checkpoint-bytes", "65536"]);
     assert_eq!(gauges(&cluster), [1.0, 0.0]);
@@ -100,6 +102,7 @@ fn damage_log(cluster: &mut Cluster) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn damage_in_the_log_is_found_without_a_read_and_not_again_after_the_repair() {
     let mut cluster = cluster(&["--log-scrub-bytes-per-second", "1000000000"]);
     damage_log(&mut cluster);
@@ -119,6 +122,7 @@ fn damage_in_the_log_is_found_without_a_read_and_not_again_after_the_repair() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_dump_of_a_repaired_log_advises_no_further_repair() {
     let mut cluster = cluster(&["--log-scrub-bytes-per-second", "1000000000"]);
     damage_log(&mut cluster);
@@ -136,6 +140,7 @@ fn the_dump_of_a_repaired_log_advises_no_further_repair() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_learns_late_of_its_rollback_says_to_start_it_again() {
     let mut cluster = cluster(&[]);
     cluster.stop(THIRD);

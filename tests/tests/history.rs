@@ -90,6 +90,7 @@ fn log_files(cluster: &Cluster, node: u32) -> usize {
 }
 
 #[test]
+#[ignore = "nightly"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn nightly_offloaded_streams_stay_readable() {
     let s3 = S3::start();
@@ -134,6 +135,7 @@ fn nightly_offloaded_streams_stay_readable() {
 
 /// Failed requests are retried, and readers never receive damaged bytes.
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn clients_do_not_notice_faults_of_the_store() {
     let s3 = S3::start();
@@ -168,6 +170,7 @@ fn clients_do_not_notice_faults_of_the_store() {
 
 /// Garbage collection deletes an orphan once the store allows it, although the listing starts with an empty page.
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn garbage_collection_deletes_orphans() {
     let s3 = S3::start();
@@ -203,6 +206,7 @@ fn garbage_collection_deletes_orphans() {
 
 /// The same with an independent S3 server.
 #[test]
+#[ignore = "nightly"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn nightly_offloads_to_an_independent_s3_server() {
     let moto = Moto::start();
@@ -211,7 +215,7 @@ fn nightly_offloads_to_an_independent_s3_server() {
 
 #[test]
 #[ignore = "Garage takes long to install; `just garage` does, and runs this"]
-fn offloads_to_garage() {
+fn manual_offloads_to_garage() {
     let garage = Garage::start();
     offloads_and_restarts([garage.endpoint(), Garage::BUCKET, Garage::REGION], Garage::CREDENTIALS);
 }

@@ -86,6 +86,7 @@ fn curl(ca: &str, version: &str, url: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn serves_both_versions_of_http_and_nothing_else() {
     let folder = Folder::new();
     let server = folder.serve("");
@@ -147,6 +148,7 @@ fn unusable_certificates_are_refused_at_the_start() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_replaced_certificate_interrupts_no_request() {
     let (folder, new) = (Folder::new(), Folder::new());
     let server = folder.serve("");
@@ -343,6 +345,7 @@ fn commands_trust_a_given_authority_and_explain_refusals() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_process_for_development_keeps_its_certificate() {
     let folder = Folder::empty();
     let dir = folder.path("data");

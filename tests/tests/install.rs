@@ -30,6 +30,7 @@ fn documented(document: &str) -> String {
 }
 
 #[test]
+#[ignore = "nightly"]
 fn nightly_online_the_server_and_the_rust_client_install_from_the_repository() {
     let folder = tempfile::tempdir().expect("a folder");
     let folder = folder.path();

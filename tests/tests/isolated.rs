@@ -29,12 +29,13 @@ fn has_only_loopback(test: &str) -> bool {
     let memory = TempDir::new().expect("a folder");
     let prepare = r#"ip link set lo up && mount -t tmpfs tmpfs "$TMPDIR" && exec "$@""#;
     command.args(["--map-root-user", "--net", "--mount", "sh", "-c", prepare, "sh"]).env("TMPDIR", memory.path());
-    let output = run(command.arg(program).args(["--exact", test, "--nocapture"]).env(MARK, "1"));
+    let output = run(command.arg(program).args(["--exact", test, "--include-ignored", "--nocapture"]).env(MARK, "1"));
     assert!(output.status.success() && text(&output).contains("1 passed"), "{}", text(&output));
     false
 }
 
 #[test]
+#[ignore = "needs Node"]
 fn conformance_of_one_process() {
     if !has_only_loopback("isolated::conformance_of_one_process") {
         return;
@@ -48,6 +49,7 @@ fn conformance_of_one_process() {
 }
 
 #[test]
+#[ignore = "needs Node"]
 fn conformance_of_a_cluster_with_tokens() {
     if !has_only_loopback("isolated::conformance_of_a_cluster_with_tokens") {
         return;

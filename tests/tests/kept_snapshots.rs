@@ -70,6 +70,7 @@ fn check(http: &mut Http, kept: &[(&String, u32)]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stream_keeps_several_snapshots_after_a_restart() {
     let mut cluster = Cluster::start(Options { nodes: 0, gateways: 1, ..Options::default() });
     let connect = |cluster: &Cluster| {
@@ -123,6 +124,7 @@ fn a_reader_learns_which_snapshot_to_continue_from() {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn a_restore_keeps_all_snapshots_and_their_times() {
     let s3 = S3::start();

@@ -63,6 +63,7 @@ fn a_full_hot_buffer_rejects_appends_until_streams_are_deleted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn memory_of_deleted_streams_is_always_freed() {
     let server = Server::dev_with(&SMALL_RING);
     let mut http = server.connect();

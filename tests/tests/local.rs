@@ -12,6 +12,7 @@ fn lives(process: &str) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn all_processes_end_when_the_parent_is_killed() {
     let folder = tempfile::tempdir().expect("a folder");
     // The ports are fixed, so the cluster gets an address that no other test uses.

@@ -46,6 +46,7 @@ fn written() -> (TempDir, PathBuf) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn dumps_an_intact_log() {
     let (_folder, dir) = written();
     let before = Tree::of(&dir);
@@ -69,6 +70,7 @@ fn dumps_an_intact_log() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn reports_damage() {
     let (_folder, dir) = written();
     let records = tree::records(&dir);
@@ -112,6 +114,7 @@ fn rejects_other_directories() {
 
 /// Incomplete records at the end are no damage, nor are reused segments.
 #[test]
+#[ignore = "slow"]
 fn dumps_a_log_during_writes() {
     let folder = TempDir::new().expect("a folder");
     let dir = folder.path().join("node");

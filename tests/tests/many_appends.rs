@@ -135,6 +135,7 @@ asyncio.run(main())
 ";
 
 #[test]
+#[ignore = "slow"]
 fn writers_of_other_groups_go_on_while_a_group_has_no_leader() {
     const GROUPS: u32 = 4;
     let flags = format!("--segment-bytes 25165824 --disk-reserve-bytes 0 --cores 1 --groups {GROUPS}");

@@ -83,6 +83,7 @@ fn crash(cluster: &mut Cluster) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn runs_that_are_not_in_memory_work_like_all_others() {
     let mut cluster = start(1, &[]);
     let mut http = connect(&cluster, 0);
@@ -116,6 +117,7 @@ fn runs_that_are_not_in_memory_work_like_all_others() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn below_feature_level_2_the_directory_has_only_the_earlier_formats() {
     let mut cluster = start(1, &["--feature-level-max", "1"]);
     let mut http = connect(&cluster, 0);
@@ -127,6 +129,7 @@ fn below_feature_level_2_the_directory_has_only_the_earlier_formats() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_replica_with_a_damaged_or_missing_table_gets_the_tables_of_another_one() {
     let mut cluster = start(3, &["--log-retain-entries", "1", "--log-scrub-bytes-per-second", "100000000"]);
     let mut http = connect(&cluster, 0);

@@ -147,6 +147,7 @@ impl World {
 }
 
 #[test]
+#[ignore = "slow"]
 fn membership_changes_survive_killed_leaders() {
     let mut world = World::new(Options { nodes: 4, unclaimed: 1, ..Options::default() }, &[]);
     world.append("before ", 100);
@@ -172,6 +173,7 @@ fn membership_changes_survive_killed_leaders() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lagging_node_catches_up_by_snapshot_while_a_leader_is_killed() {
     let flags = ["--groups", "2", "--checkpoint-bytes", "65536", "--entries-kept", "16"];
     let mut world = World::new(Options::default(), &flags);
@@ -221,6 +223,7 @@ fn a_lagging_node_catches_up_by_snapshot_while_a_leader_is_killed() {
 
 /// As documented in `docs/cluster.md`.
 #[test]
+#[ignore = "slow"]
 fn clients_do_not_notice_a_rolling_restart() {
     let mut world = World::new(Options::default(), &[]);
     for node in 1..=3 {
@@ -270,6 +273,7 @@ impl Node {
 }
 
 #[test]
+#[ignore = "slow"]
 fn machines_can_be_replaced_added_and_removed() {
     let folder = tempfile::tempdir().expect("a folder");
     let start = |id: u32, listen: &str| {
@@ -326,6 +330,7 @@ fn machines_can_be_replaced_added_and_removed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_keeps_its_data_at_another_address() {
     let mut world = World::new(Options::default(), &["--groups", "2"]);
     world.append("before", 0);
@@ -355,6 +360,7 @@ fn a_node_keeps_its_data_at_another_address() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_emptied_node_gets_no_other_address() {
     let mut world = World::new(Options::default(), &["--groups", "1"]);
     world.cluster.kill(Member::Node(3));

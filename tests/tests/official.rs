@@ -110,6 +110,7 @@ fn run_suite(name: &str, target: Target<'_>, project: &str, root: &str, pattern:
 const ROOT: &str = "/v1/stream";
 
 #[test]
+#[ignore = "nightly"]
 fn nightly_conformance_of_two_processes() {
     let _turn = turn();
     suite("tiers", &Server::tiers().base_url, "conformance", ROOT, CONFORMANCE);
@@ -117,30 +118,35 @@ fn nightly_conformance_of_two_processes() {
 
 /// A copy of the suite with another root: the suite itself knows no buckets.
 #[test]
+#[ignore = "nightly"]
 fn nightly_conformance_of_a_bucket() {
     let _turn = turn();
     suite("tiers", &Server::tiers().base_url, "conformance", "/bkt1", CONFORMANCE);
 }
 
 #[test]
+#[ignore = "needs Node"]
 fn client_with_one_process() {
     let _turn = turn();
     suite("dev", &Server::dev().base_url, "client", ROOT, CLIENT);
 }
 
 #[test]
+#[ignore = "nightly"]
 fn nightly_client_with_a_bucket_of_two_processes() {
     let _turn = turn();
     suite("tiers", &Server::tiers().base_url, "client", "/bkt1", CLIENT);
 }
 
 #[test]
+#[ignore = "needs Node"]
 fn yjs_with_one_process() {
     let _turn = turn();
     suite("dev", &Server::dev().base_url, "yjs", ROOT, YJS);
 }
 
 #[test]
+#[ignore = "nightly"]
 fn nightly_yjs_with_two_processes() {
     let _turn = turn();
     suite("tiers", &Server::tiers().base_url, "yjs", ROOT, YJS);
@@ -201,6 +207,7 @@ const KILL_EVERY: Duration = Duration::from_secs(10);
 const DOWN: Duration = Duration::from_secs(2);
 
 #[test]
+#[ignore = "nightly"]
 fn nightly_conformance_of_a_cluster_whose_leaders_are_killed() {
     let _turn = turn();
     let access = Access::new();

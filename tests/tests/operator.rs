@@ -26,6 +26,7 @@ fn prints_shell_completions() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn benchmarks_a_server() {
     let server = Server::dev();
     // Ends by a count: a busy machine may complete no append within a short duration.
@@ -91,6 +92,7 @@ fn a_debug_report_contains_no_stream_content() {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn status_shows_disks_and_an_unavailable_store() {
     let folder = tempfile::tempdir().expect("a folder");
@@ -118,6 +120,7 @@ fn status_shows_disks_and_an_unavailable_store() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn repeats_the_status() {
     let server = Server::tiers();
     let node = server.node_address.clone().expect("a node");

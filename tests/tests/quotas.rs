@@ -32,6 +32,7 @@ fn assert_refused(response: &Response, quota: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_bucket_at_its_quota_does_not_affect_another_one() {
     const PER_SECOND: u64 = 20;
     let server = Server::dev();

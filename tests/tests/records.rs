@@ -127,6 +127,7 @@ fn assert_content(world: &World<'_>, response: &Response, expected: &[Value]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_position_continues_every_kind_of_read() {
     let server = Server::tiers();
     for (number, sample) in SAMPLES.iter().enumerate() {
@@ -240,6 +241,7 @@ fn each_position_forks_and_trims() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn positions_and_times_survive_a_restart() {
     let folder = TempDir::new().expect("a folder");
     let start = || Server::dev_with(&["--data-dir", folder.path().to_str().expect("text")]);
@@ -261,6 +263,7 @@ fn positions_and_times_survive_a_restart() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn large_records_are_returned_whole() {
     let server = Server::tiers();
     let mut http = server.connect();

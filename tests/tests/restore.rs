@@ -311,12 +311,14 @@ fn create_all(cluster: &Cluster, numbers: std::ops::Range<usize>) {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn a_new_cluster_restores_everything_from_the_object_store() {
     restores_everything(400);
 }
 
 #[test]
+#[ignore = "nightly"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn nightly_a_new_cluster_restores_thousands_of_streams() {
     restores_everything(2_500);
@@ -399,6 +401,7 @@ fn restores_everything(streams: usize) {
 
 /// Every acknowledged append to a bucket with `ack=offloaded` is restored.
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn acknowledged_offloads_survive_the_loss_of_all_nodes() {
     let s3 = S3::start();
@@ -445,6 +448,7 @@ fn acknowledged_offloads_survive_the_loss_of_all_nodes() {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn a_killed_restore_can_be_repeated() {
     let s3 = S3::start();

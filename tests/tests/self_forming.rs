@@ -41,11 +41,13 @@ fn replace(world: &mut World, place: usize, ids: &[u64]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_form_a_cluster_when_all_have_started() {
     form_in_order([3, 1, 2]);
 }
 
 #[test]
+#[ignore = "nightly"]
 fn nightly_nodes_form_a_cluster_in_every_other_order() {
     for order in [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 2, 1]] {
         form_in_order(order);
@@ -53,6 +55,7 @@ fn nightly_nodes_form_a_cluster_in_every_other_order() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_with_an_empty_directory_replaces_itself() {
     let mut world = World::new(3).form();
     replace(&mut world, 3, &[1, 2, 103]);
@@ -70,6 +73,7 @@ fn a_node_with_an_empty_directory_replaces_itself() {
 }
 
 #[test]
+#[ignore = "nightly"]
 fn nightly_every_disk_can_be_lost_in_turn_and_again() {
     let mut world = World::new(3).form();
     for (place, ids) in [(1, [101, 2, 3]), (2, [101, 102, 3]), (3, [101, 102, 103]), (1, [201, 102, 103])] {
@@ -86,6 +90,7 @@ fn nightly_every_disk_can_be_lost_in_turn_and_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_empty_nodes_wait_until_a_directory_is_back() {
     let mut world = World::new(3).form();
     for place in [1, 2] {
@@ -105,6 +110,7 @@ fn two_empty_nodes_wait_until_a_directory_is_back() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_with_a_longer_list_join_and_get_their_share() {
     let five = [1, 2, 3, 4, 5];
     let mut world = World::new(5);
@@ -125,6 +131,7 @@ fn nodes_with_a_longer_list_join_and_get_their_share() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_with_an_outdated_list_founds_no_second_cluster() {
     let mut world = World::new(3);
     world.start(1, &[1], &[]);
@@ -144,6 +151,7 @@ fn a_node_with_an_outdated_list_founds_no_second_cluster() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_emptied_node_founds_no_second_cluster_with_new_machines() {
     let mut world = World::new(5).form();
     let wrong = [2, 4, 5];
@@ -163,6 +171,7 @@ fn an_emptied_node_founds_no_second_cluster_with_new_machines() {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn empty_nodes_found_no_cluster_on_the_store_of_a_lost_one() {
     let (s3, mut world) = (S3::start(), World::new(3));
@@ -205,6 +214,7 @@ fn init_refuses_a_node_without_its_peers() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_from_init_keeps_its_ids_and_replaces_a_lost_node() {
     let mut world = World::new(3);
     let ids = ["7", "1", "2"];
@@ -226,12 +236,14 @@ fn a_cluster_from_init_keeps_its_ids_and_replaces_a_lost_node() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_form_and_replace_themselves_with_tls() {
     let mut world = World::new(3).with_tls().form();
     replace(&mut world, 1, &[101, 2, 3]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_with_different_settings_say_so_and_form_once_they_agree() {
     let mut world = World::new(3);
     for place in [1, 2] {

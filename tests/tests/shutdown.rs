@@ -80,6 +80,7 @@ fn a_stopping_gateway_rejects_connections() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_storage_node_stops_cleanly() {
     let server = Server::tiers();
     assert_eq!(server.request("PUT", STREAM, &[TEXT], "").status, 201);

@@ -215,6 +215,7 @@ fn most_memory(process: u32) -> usize {
 }
 
 #[test]
+#[ignore = "nightly"]
 fn nightly_a_large_snapshot_needs_little_memory() {
     let budgets = tempfile::NamedTempFile::new().expect("a file");
     // The smallest budgets that a gateway accepts, each smaller than the snapshot.
@@ -247,6 +248,7 @@ fn nightly_a_large_snapshot_needs_little_memory() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_read_fails_when_its_snapshot_is_replaced() {
     let server = Server::dev();
     let mut http = server.connect();
@@ -298,6 +300,7 @@ fn connect(cluster: &Cluster, gateway: usize) -> Http {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_snapshot_survives_a_killed_process() {
     let one_process = Options { nodes: 0, gateways: 1, ..Options::default() };
     let mut cluster = Cluster::start(one_process);
@@ -316,6 +319,7 @@ fn a_snapshot_survives_a_killed_process() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_gateway_of_a_cluster_serves_snapshots() {
     let mut cluster = Cluster::start(Options::default());
     let (mut here, mut there) = (connect(&cluster, 0), connect(&cluster, 1));
@@ -335,6 +339,7 @@ fn every_gateway_of_a_cluster_serves_snapshots() {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn a_restore_needs_only_the_snapshot() {
     let s3 = S3::start();

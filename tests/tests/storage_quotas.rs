@@ -115,6 +115,7 @@ fn create_patiently(http: &mut Http, prefix: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_quota_is_exact_while_leaders_are_killed() {
     let mut cluster = Cluster::start(Options::default());
     let gateways: Vec<String> = cluster.gateways().into_iter().flatten().map(|at| format!("http://{at}")).collect();
@@ -138,6 +139,7 @@ fn a_quota_is_exact_while_leaders_are_killed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn without_a_feature_level_settings_wait_for_a_node_that_is_away_only_once() {
     let node_flags = ["--feature-level-max", "0"].map(str::to_owned).to_vec();
     let mut cluster = Cluster::start(Options { gateways: 1, node_flags, ..Options::default() });
@@ -158,6 +160,7 @@ fn without_a_feature_level_settings_wait_for_a_node_that_is_away_only_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn with_a_feature_level_settings_wait_for_no_node() {
     let mut cluster = Cluster::start(Options { gateways: 1, ..Options::default() });
     let gateway = cluster.gateways()[0].clone().expect("it runs");

@@ -347,6 +347,7 @@ fn an_interrupted_tail_completes_its_output_up_to_the_reported_offset() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_interrupted_tail_reports_a_blocked_output() {
     let server = Server::dev();
     let (mut tail, [before, _]) = blocked_tail(&server);
@@ -358,6 +359,7 @@ fn an_interrupted_tail_reports_a_blocked_output() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn interrupted_input_reports_stored_lines() {
     let server = Server::dev();
     done(&server.base_url, &["create", "halfway", "--content-type", "text/plain"]);
@@ -384,6 +386,7 @@ fn interrupted_input_reports_stored_lines() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn lines_are_stored_in_order_despite_broken_connections() {
     let server = Server::dev();
     let (_proxy, link, url) = fragile(&server);

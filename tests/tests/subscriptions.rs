@@ -82,6 +82,7 @@ fn append(http: &mut Http, name: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_claim_has_every_acknowledged_append_whatever_the_gateway() {
     let server = Server::tiers();
     let other = server.another_gateway();
@@ -140,6 +141,7 @@ fn a_busy_stream_causes_one_event_for_each_wake() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn another_gateway_wakes_workers_after_the_first_was_killed() {
     let server = Server::tiers();
     let other = server.another_gateway();
@@ -156,6 +158,7 @@ fn another_gateway_wakes_workers_after_the_first_was_killed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn leases_and_cursors_survive_a_restart() {
     let folder = tempfile::tempdir().expect("a folder");
     let flags = ["--data-dir", folder.path().to_str().expect("text")];

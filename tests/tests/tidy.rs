@@ -336,7 +336,7 @@ fn sources_are_short_and_start_with_a_summary() {
     assert_none("untidy sources", &wrong);
 }
 
-/// `.ci/run` runs no doc tests, because they would link each crate once more.
+/// Doc tests are switched off, because they would link each crate once more.
 #[test]
 fn documentation_has_no_examples_that_are_not_run() {
     let mut wrong = Vec::new();
@@ -364,6 +364,23 @@ fn every_test_file_is_part_of_a_test_program() {
     };
     let missing = files(&[".rs"]).into_iter().filter(|file| file.parent() == Some(folder) && !listed(file));
     assert_none("test files without a `mod` line", &missing.map(|file| file.display().to_string()).collect::<Vec<_>>());
+}
+
+/// `.ci/run` selects these tests by their names, but `cargo test` knows only the attribute.
+#[test]
+fn tests_outside_of_the_short_loop_are_ignored() {
+    let mut wrong = Vec::new();
+    for file in files(&[".rs"]) {
+        for item in read(&file).split("\n\n") {
+            let Some((attributes, function)) = item.split_once("fn ") else { continue };
+            let name = function.split('(').next().unwrap_or_default();
+            let is_outside = ["nightly_", "online_", "manual_"].iter().any(|prefix| name.starts_with(prefix));
+            if is_outside && !attributes.contains("#[ignore = ") {
+                wrong.push(format!("{}: {name}", file.display()));
+            }
+        }
+    }
+    assert_none("tests without `#[ignore]` and a reason", &wrong);
 }
 
 /// Maximum number of lines with a vague subject. The count may only decrease.

@@ -129,6 +129,7 @@ fn a_trimmed_stream_begins_later() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn times_survive_a_restart() {
     let dir = TempDir::new().expect("a directory");
     let flags = ["--data-dir", dir.path().to_str().expect("a path of text")];
@@ -153,6 +154,7 @@ fn times_survive_a_restart() {
 
 /// A restart writes the body of a fork to the log again, in a later segment than the entries of its next records.
 #[test]
+#[ignore = "slow"]
 fn a_fork_with_a_body_is_read_from_the_log_after_a_restart() {
     let dir = TempDir::new().expect("a directory");
     let [data, config] = ["data", "config.toml"].map(|name| dir.path().join(name).display().to_string());

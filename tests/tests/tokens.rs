@@ -37,6 +37,7 @@ fn status(server: &Server, method: &str, path: &str, token: &str) -> u16 {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn tokens_of_other_libraries_are_accepted() {
     let folder = TempDir::new().expect("a folder");
     key(folder.path(), "backend");
@@ -59,6 +60,7 @@ fn tokens_of_other_libraries_are_accepted() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn the_token_of_the_guide_permits_only_the_streams_of_its_user() {
     let folder = TempDir::new().expect("a folder");
     let keys = format!("{}.json", key(folder.path(), "backend").display());
@@ -102,6 +104,7 @@ impl Provider {
 }
 
 #[test]
+#[ignore = "slow"]
 fn keys_of_an_identity_provider_are_followed() {
     let folder = TempDir::new().expect("a folder");
     let (old, new) = (key(folder.path(), "old"), key(folder.path(), "new"));

@@ -188,6 +188,7 @@ fn a_subscription_keeps_its_place_in_a_kept_stream_when_another_is_erased() {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn a_restore_has_the_kept_streams_and_their_forks() {
     let s3 = S3::start();

@@ -254,6 +254,7 @@ fn tar(args: &[&str]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn opens_directories_of_earlier_builds() {
     for (name, check) in RECORDED {
         let (began, folder) = (now_ms(), TempDir::new().expect("a folder"));
@@ -273,7 +274,7 @@ fn opens_directories_of_earlier_builds() {
 /// Records the newest directory of the test above: see `tests/data/README.md`.
 #[test]
 #[ignore = "makes a new file of the tree"]
-fn record_a_directory() {
+fn manual_record_a_directory() {
     let (name, check) = RECORDED.last().expect("one at least");
     let folder = TempDir::new().expect("a folder");
     let dir = folder.path().join("node");

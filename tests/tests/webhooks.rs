@@ -26,7 +26,7 @@ fn with_only_loopback(name: &str, test: fn()) {
     let mut command = Command::new("unshare");
     command.args(["-n", "--", "bash", "-c", "ip link set lo up && exec \"$@\"", "lo"]);
     command.arg(std::env::current_exe().expect("a program knows where it is"));
-    command.args(["--exact", &format!("webhooks::{name}"), "--nocapture"]).env(INSIDE, "1");
+    command.args(["--exact", &format!("webhooks::{name}"), "--include-ignored", "--nocapture"]).env(INSIDE, "1");
     let output = command.output().expect("unshare runs");
     let text = String::from_utf8_lossy(&[&output.stdout[..], &output.stderr[..]].concat()).into_owned();
     assert!(output.status.success() && text.contains("1 passed"), "{text}");
@@ -137,6 +137,7 @@ fn append(server: &Server, stream: &str) {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_webhook_that_is_too_large_is_repeated_with_the_short_list() {
     with_only_loopback("a_webhook_that_is_too_large_is_repeated_with_the_short_list", || {
         let folder = TempDir::new().expect("a folder");
@@ -154,6 +155,7 @@ fn a_webhook_that_is_too_large_is_repeated_with_the_short_list() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn with_leases_for_streams_a_webhook_that_hangs_delays_no_other() {
     with_only_loopback("with_leases_for_streams_a_webhook_that_hangs_delays_no_other", || {
         let folder = TempDir::new().expect("a folder");
@@ -172,6 +174,7 @@ fn with_leases_for_streams_a_webhook_that_hangs_delays_no_other() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn deliveries_continue_after_a_restart() {
     with_only_loopback("deliveries_continue_after_a_restart", || {
         let folder = TempDir::new().expect("a folder");
@@ -209,6 +212,7 @@ fn deliveries_continue_after_a_restart() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn receivers_report_to_the_callback_url() {
     with_only_loopback("receivers_report_to_the_callback_url", || {
         let folder = TempDir::new().expect("a folder");
@@ -233,6 +237,7 @@ fn receivers_report_to_the_callback_url() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn receivers_that_are_not_allowed_are_refused() {
     with_only_loopback("receivers_that_are_not_allowed_are_refused", || {
         let folder = TempDir::new().expect("a folder");
@@ -260,6 +265,7 @@ fn receivers_that_are_not_allowed_are_refused() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn redirects_are_not_followed() {
     with_only_loopback("redirects_are_not_followed", || {
         let folder = TempDir::new().expect("a folder");
@@ -277,6 +283,7 @@ fn redirects_are_not_followed() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn keys_can_be_replaced() {
     with_only_loopback("keys_can_be_replaced", || {
         let folder = TempDir::new().expect("a folder");

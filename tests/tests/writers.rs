@@ -27,6 +27,7 @@ fn produce(http: &mut Http, producers: std::ops::Range<usize>) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stream_accepts_any_number_of_producers() {
     let server = Server::dev();
     let mut http = server.connect();

@@ -55,6 +55,7 @@ fn for_each_stream(cluster: &Cluster, method: &str, body: &str, status: u16) -> 
 }
 
 #[test]
+#[ignore = "slow"]
 fn six_nodes_in_three_zones_survive_the_loss_of_each_zone() {
     let mut cluster = start("abcabc", "8");
     for_each_stream(&cluster, "PUT", "-", 201);
@@ -76,6 +77,7 @@ fn six_nodes_in_three_zones_survive_the_loss_of_each_zone() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_changed_zone_is_reported_until_a_rebalance() {
     let mut cluster = start("abcd", "4");
     add(&cluster, 4);
@@ -96,6 +98,7 @@ fn a_changed_zone_is_reported_until_a_rebalance() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_replacement_keeps_the_groups_in_three_zones() {
     let mut cluster = start("abcab", "4");
     add(&cluster, 4);
@@ -109,6 +112,7 @@ fn a_replacement_keeps_the_groups_in_three_zones() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn too_few_groups_are_named_when_a_node_is_added() {
     let cluster = start("aaaa", "2");
     wait_until_healthy(&cluster);

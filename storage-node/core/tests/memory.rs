@@ -105,6 +105,7 @@ fn pack(state: &mut State) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn limits_the_memory_for_each_stream() {
     let idle = per_stream(|n| vec![create(n, Lifetime::Forever), append(n, None)]);
     let expiring = per_stream(|n| vec![create(n, Lifetime::Ttl(60))]);

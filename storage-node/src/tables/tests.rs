@@ -84,6 +84,7 @@ fn compare(tables: &Tables, model: &Model, random: &mut StdRng) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn tables_match_the_model() {
     for seed in 0..40 {
         let (mut random, disk) = (StdRng::seed_from_u64(seed), FaultIo::new(1 << 30));

@@ -191,6 +191,7 @@ fn config(dir: &Path) -> NodeConfig {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_restarted_node_knows_the_changes_in_its_log() {
     let dir = TempDir::new().expect("a directory");
     let mut world = World::configured(config(dir.path()), Arc::new(SystemClock)).await;

@@ -208,6 +208,7 @@ fn bucket() -> BucketName {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn sagas_reach_leaders_on_other_nodes() {
     let mut cluster = Cluster::three(None).await;
     let leaders =
@@ -248,6 +249,7 @@ async fn sagas_reach_leaders_on_other_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_new_leader_continues_sagas() {
     let mut cluster = Cluster::three(None).await;
     let source = cluster.key_in("default", 1, "s");
@@ -283,6 +285,7 @@ async fn a_new_leader_continues_sagas() {
 
 /// A follower cannot tell a lost pack from one that the leader has replaced.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn only_the_leader_reports_a_missing_pack_as_damage() {
     let config = NodeConfig {
         hot_bytes: Some(128 << 10),

@@ -177,6 +177,7 @@ impl Cluster {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn another_node_leads_while_the_disk_of_the_leader_hangs() {
     let test = async {
         let mut cluster = Cluster::three().await;
@@ -197,6 +198,7 @@ async fn another_node_leads_while_the_disk_of_the_leader_hangs() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_cluster_recovers_after_all_disks_hung() {
     let test = async {
         let mut cluster = Cluster::three().await;

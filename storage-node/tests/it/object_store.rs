@@ -77,6 +77,7 @@ async fn packed(world: &World) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_small_disk_retains_less_of_the_log_and_accepts_more_than_its_size() {
     let dir = TempDir::new().expect("a directory");
     // Two segments are reserved, and three and a half remain.
@@ -104,6 +105,7 @@ async fn a_small_disk_retains_less_of_the_log_and_accepts_more_than_its_size() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn reads_offloaded_bytes_after_they_leave_the_log() {
     let dir = TempDir::new().expect("a directory");
     let keys: Vec<StreamKey> = (0..6).map(|i| key(&format!("stream-{i}"))).collect();
@@ -171,6 +173,7 @@ async fn reads_offloaded_bytes_after_they_leave_the_log() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn keeps_bytes_in_the_log_until_they_are_offloaded() {
     let (dir, gate) = (TempDir::new().expect("a directory"), Gate::new());
     let start = async |log_bytes: u64| {
@@ -230,6 +233,7 @@ fn disk_bytes(dir: &Path) -> u64 {
 
 /// As in `ursula dev`: the store is a folder of the data directory, and offloaded bytes leave the log.
 #[tokio::test]
+#[ignore = "slow"]
 async fn offloads_to_a_folder_of_the_data_directory() {
     let dir = TempDir::new().expect("a directory");
     // A directory that had no store before.
@@ -278,6 +282,7 @@ fn objects(dir: &Path) -> Vec<u64> {
 
 /// Small objects are merged, deleted streams leave the store, and the rest reads the same, also after a restart.
 #[tokio::test]
+#[ignore = "slow"]
 async fn compaction_merges_objects_and_drops_deleted_records() {
     let dir = TempDir::new().expect("a directory");
     let config = NodeConfig { gc_grace_ms: Some(100), gc_interval_ms: 300, ..config(dir.path()) };
@@ -308,6 +313,7 @@ async fn compaction_merges_objects_and_drops_deleted_records() {
 
 /// Orphans are deleted, but nothing in a prefix that belongs to another cluster.
 #[tokio::test]
+#[ignore = "slow"]
 async fn collects_orphans_but_not_in_a_prefix_of_another_cluster() {
     let dir = TempDir::new().expect("a directory");
     let config = NodeConfig { gc_grace_ms: Some(100), gc_interval_ms: 300, ..config(dir.path()) };

@@ -111,6 +111,7 @@ async fn acknowledges_an_append_only_after_its_offload() {
 
 /// Includes repeated replies, refusals, and replies about missing streams.
 #[tokio::test]
+#[ignore = "slow"]
 async fn all_replies_about_a_stream_wait_for_its_offload() {
     let dir = TempDir::new().expect("a directory");
     let (mut world, gate) = start(dir.path()).await;
@@ -173,6 +174,7 @@ async fn a_fork_waits_for_the_offload_of_its_source() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn refuses_ops_while_the_store_is_unreachable() {
     let dir = TempDir::new().expect("a directory");
     let (mut world, gate) = start(dir.path()).await;
@@ -209,6 +211,7 @@ async fn refuses_ops_while_the_store_is_unreachable() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_bucket_keeps_its_acknowledgement_mode() {
     let dir = TempDir::new().expect("a directory");
     let (mut world, gate) = start(dir.path()).await;
@@ -229,6 +232,7 @@ async fn a_bucket_keeps_its_acknowledgement_mode() {
 
 /// The leader changes while replies wait: clients retry, and wait at the next leader.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_new_leader_holds_replies_until_the_offload() {
     let gate = Gate::new();
     let mut cluster = Cluster::three(Some(gate.clone())).await;

@@ -13,6 +13,7 @@ use crate::repair::{Streams, await_backup, config, objects};
 use crate::world::{BINARY, World, eventually, within};
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn removes_deleted_bytes_and_names_by_the_deadline() {
     let dir = TempDir::new().expect("a directory");
     let start = async |config: NodeConfig| World::configured(config, Arc::new(SystemClock)).await;

@@ -138,11 +138,13 @@ async fn random_damage(seed: u64) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_restore_equals_the_model_after_random_damage() {
     futures_util::future::join_all((0..3).map(random_damage)).await;
 }
 
 #[tokio::test]
+#[ignore = "nightly"]
 async fn nightly_a_restore_equals_the_model_for_more_seeds() {
     for first in (3..43).step_by(4) {
         futures_util::future::join_all((first..first + 4).map(random_damage)).await;
@@ -151,6 +153,7 @@ async fn nightly_a_restore_equals_the_model_for_more_seeds() {
 
 /// The newest object has a whole stream and the deletion of another one, and no further pack is due.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_listing_reveals_the_missing_newest_object_of_an_idle_group() {
     let dir = TempDir::new().expect("a directory");
     let mut world = World::configured(config(dir.path()), Arc::new(SystemClock)).await;
@@ -174,6 +177,7 @@ async fn a_listing_reveals_the_missing_newest_object_of_an_idle_group() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn stale_and_failing_listings_cause_no_report_and_no_deletion() {
     let (dir, gate) = (TempDir::new().expect("a directory"), Gate::new());
     let mut world = gate.start_node(NodeConfig { store: None, scrub_interval_ms: 1, ..config(dir.path()) }).await;

@@ -151,6 +151,7 @@ fn config(dir: &Path) -> NodeConfig {
 
 /// Retention by snapshot, across restarts: packs receive everything that is needed first.
 #[tokio::test]
+#[ignore = "slow"]
 async fn snapshot_retention_trims_up_to_the_snapshot() {
     let dir = TempDir::new().expect("a directory");
     let start = || World::configured(config(dir.path()), Arc::new(SystemClock));

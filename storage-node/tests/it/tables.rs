@@ -60,6 +60,7 @@ async fn crowd_out(world: &mut World) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_slow_read_of_a_table_holds_up_no_other_group() {
     let test = async {
         let (node, next_is_slow) = start(Arc::new(ManualClock::at(Millis(1000))), None).await;
@@ -104,6 +105,7 @@ async fn a_stream_that_only_a_table_has_expires() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn creations_wait_for_an_offload_that_is_behind_but_not_for_a_store_that_hangs() {
     let test = async {
         let gate = Gate::new();

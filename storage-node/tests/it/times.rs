@@ -198,6 +198,7 @@ fn config(dir: &Path) -> NodeConfig {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn finds_records_in_the_log() {
     let dir = TempDir::new().expect("a directory");
     let clock = TestClock::new();
@@ -216,6 +217,7 @@ async fn finds_records_in_the_log() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn finds_records_in_packs() {
     let dir = TempDir::new().expect("a directory");
     let clock = TestClock::new();
@@ -261,6 +263,7 @@ async fn offload_group_of(world: &mut World, key: &StreamKey) {
 
 /// A search also fails if an offloaded segment is removed meanwhile.
 #[tokio::test]
+#[ignore = "slow"]
 async fn finds_a_record_that_only_the_log_has_after_a_failed_search_of_older_segments() {
     let dir = TempDir::new().expect("a directory");
     let clock = TestClock::new();

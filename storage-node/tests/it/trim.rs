@@ -92,6 +92,7 @@ async fn trimming_frees_memory() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn neither_packs_nor_log_retain_trimmed_bytes() {
     const SEGMENT_BYTES: u64 = 24 << 20;
     let dir = TempDir::new().expect("a directory");

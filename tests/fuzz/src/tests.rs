@@ -73,11 +73,13 @@ fn memory_is_measured() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_mutation_panics_or_takes_too_much_memory() {
     run(0..2000);
 }
 
 #[test]
+#[ignore = "nightly"]
 fn nightly_no_mutation_panics_or_takes_too_much_memory() {
     run(2000..200_000);
 }

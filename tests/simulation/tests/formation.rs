@@ -48,6 +48,7 @@ fn simulate(seed: u64, flags: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn seeds_pass_and_reach_every_situation() {
     let mut missed = BTreeSet::from(SITUATIONS);
     for (number, seed) in SEEDS.into_iter().chain(SPARE_SEEDS).enumerate() {
@@ -63,6 +64,7 @@ fn seeds_pass_and_reach_every_situation() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_seed_determines_the_formation() {
     let first = simulate(70, &["--trace"]);
     assert!(first.contains("fingerprint"), "{first}");

@@ -40,7 +40,7 @@ fn pass(part: u64) {
 }
 
 macro_rules! parts {
-    ($($name:ident = $part:literal;)*) => { $(#[test] fn $name() { pass($part); })* };
+    ($($name:ident = $part:literal;)*) => { $(#[test] #[ignore = "slow"] fn $name() { pass($part); })* };
 }
 
 parts! {
@@ -54,6 +54,16 @@ parts! {
     seeds_of_part_8_pass = 7;
     seeds_of_part_9_pass = 8;
     seeds_of_part_10_pass = 9;
+}
+
+/// The part of the simulation that `cargo test` runs.
+#[test]
+fn a_few_seeds_pass() {
+    std::thread::scope(|scope| {
+        for seed in 1..=3 {
+            scope.spawn(move || simulate("", seed));
+        }
+    });
 }
 
 /// The output of a seed that passes.
@@ -84,6 +94,7 @@ fn pinned(flags: &str, seed: u64, counters: &[&str]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn hides_a_killed_leader_from_clients_and_serves_them_within_four_seconds() {
     for seed in 1..=2 {
         pinned("--accident failovers", seed, &["failovers"]);
@@ -91,82 +102,98 @@ fn hides_a_killed_leader_from_clients_and_serves_them_within_four_seconds() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn passes_when_the_disk_of_a_follower_hangs() {
     pinned("--accident follower-disk-hangs", 300, &["service_beside_a_hanging_disk"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn passes_when_a_reader_catches_up_at_a_replica_that_lags() {
     pinned("--load features", 349, &["lagging_feeds"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn passes_when_a_search_reads_from_a_follower_that_has_missed_a_trim() {
     pinned("--accident lagging-follower", 1, &["pages_before_trims"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn passes_when_a_feed_resumes_at_a_follower_that_has_missed_a_compaction() {
     pinned("--accident lagging-follower --load times", 1, &["reads_of_deleted_packs"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn passes_when_a_group_needs_an_unfit_node_as_its_leader() {
     pinned("--accident unfit-survivor", 1, &["unfit_candidates"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn passes_when_a_purge_is_the_first_to_read_damaged_bytes() {
     pinned("--load erasures --accident damaged-records", 1, &["damage_in_purges"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn passes_when_an_erasure_follows_a_leader_whose_clock_was_ahead() {
     pinned("--load erasures,store --faults clock", 372, &["purges_ahead_of_the_clock"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn passes_when_a_state_is_read_between_a_replaced_snapshot_and_the_next() {
     pinned("--load features,store", 412, &["retired_bases"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn passes_when_records_leave_the_log_during_a_slow_read_by_time() {
     pinned("--load times --faults slow-calls", 19, &["offloads_during_searches"]);
 }
 
 #[test]
+#[ignore = "nightly"]
 fn nightly_passes_when_all_disks_hang_for_two_minutes() {
     pinned("--accident all-disks-hang", 1_798_257_900, &["recoveries_after_two_minutes"]);
 }
 
 #[test]
+#[ignore = "nightly"]
 fn nightly_passes_when_power_losses_delay_the_start_of_the_load() {
     pinned("--load plain --faults power-loss-of-most", 1, &["late_starts"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn reports_what_the_models_have_checked() {
     pinned("--load features", 24, &["selection_events", "states", "claims", "webhooks", "quota_decisions"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn checks_lines_and_the_leases_of_single_streams() {
     pinned("--load features,parallel", 1, &["lines", "late_lines", "stream_leases"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn compares_each_way_to_find_things_with_a_full_scan() {
     let ways = ["attributes", "pages_backwards", "ranges", "live_filters", "searches", "lists", "folders"];
     pinned("--load finding", 36, &ways);
 }
 
 #[test]
+#[ignore = "slow"]
 fn checks_erasures_and_subscriptions_through_a_restore() {
     pinned("--load erasures", 78, &["erasures", "undeletes", "former_offsets", "restored_subscriptions"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn passes_when_zones_lose_their_power_and_their_network() {
     pinned("--load zones", 5, &["zones_without_power", "zones_without_network"]);
 }
@@ -190,6 +217,7 @@ fn trace(seed: u64) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_seed_determines_the_simulation() {
     // Seed 10 includes the loss of all nodes, and a restore. Seed 14 has folds, subscriptions and webhooks. Seed 88 has erasures.
     let traces = [1, 2, 10, 14, 88].map(|seed| {

@@ -51,22 +51,26 @@ fn good(options: RunOptions) {
 }
 
 #[test]
+#[ignore = "nightly"]
 fn nightly_keeps_everything_after_all_processes_are_killed() {
     good(options(&[Kind::KillAll], 5, 5000));
 }
 
 #[test]
+#[ignore = "nightly"]
 fn nightly_keeps_everything_after_leaders_are_killed() {
     good(options(&[Kind::KillLeader], 10, 5000));
 }
 
 #[test]
+#[ignore = "nightly"]
 fn nightly_switches_to_tls_between_processes_and_back_without_a_failed_append() {
     good(options(&[Kind::SwitchTls], 1, 5000));
 }
 
 /// Twice, so that each release also opens the directories, checkpoints and packs of the other.
 #[test]
+#[ignore = "nightly"]
 fn nightly_upgrades_from_the_last_release_and_back_without_a_failed_append() {
     let mut build = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../.ci/last-release"));
     let built = build.stderr(Stdio::inherit()).output().expect("the script runs");
@@ -86,6 +90,7 @@ fn nightly_upgrades_from_the_last_release_and_back_without_a_failed_append() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn survives_each_kind_of_fault() {
     // These are for `just soak`, or have a test of their own.
     let long = [Kind::DiskHang, Kind::DisksHang, Kind::OlderCopies, Kind::SwitchTls, Kind::Upgrade];
@@ -97,6 +102,7 @@ fn survives_each_kind_of_fault() {
 }
 
 #[test]
+#[ignore = "nightly"]
 fn nightly_one_durable_process_keeps_everything() {
     let options = options(&[Kind::KillGateway, Kind::RollingRestart], 10, 5000);
     good(RunOptions { cluster: Options { nodes: 0, gateways: 1, ..options.cluster.clone() }, ..options });
@@ -126,16 +132,19 @@ fn serves(command: String) {
 }
 
 #[test]
+#[ignore = "nightly"]
 fn nightly_the_rust_client_loses_nothing() {
     serves(program("examples/soak").display().to_string());
 }
 
 #[test]
+#[ignore = "nightly"]
 fn nightly_the_python_client_loses_nothing() {
     serves(format!("python3 -B {}/../../clients/python/soak.py", env!("CARGO_MANIFEST_DIR")));
 }
 
 #[test]
+#[ignore = "nightly"]
 fn nightly_the_typescript_client_loses_nothing_in_node_and_a_browser() {
     let client = TypeScriptClient::install();
     client.npm(&["run", "build:tests"]);

@@ -32,6 +32,7 @@ fn options(nodes: u32, kinds: &[Kind]) -> RunOptions {
 }
 
 #[test]
+#[ignore = "slow"]
 fn reports_nothing_for_one_process() {
     let mut told = String::new();
     let report = run(options(0, &[]), &mut |line| told += &format!("{line}\n")).expect("it runs");
@@ -41,6 +42,7 @@ fn reports_nothing_for_one_process() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn reports_nothing_for_one_process_whose_clock_jumps() {
     let mut told = String::new();
     let mut options = options(0, &[Kind::ClockJump]);
@@ -52,6 +54,7 @@ fn reports_nothing_for_one_process_whose_clock_jumps() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn reports_nothing_for_two_tiers_with_faults() {
     let kinds = [Kind::PartitionOut, Kind::CutGateway, Kind::ResetConnections, Kind::FreezeNode];
     let mut told = String::new();
@@ -63,6 +66,7 @@ fn reports_nothing_for_two_tiers_with_faults() {
 }
 
 #[test]
+#[ignore = "nightly"]
 fn nightly_reports_a_server_that_loses_its_memory() {
     let kinds = [Kind::KillNode];
     // Writers can be stopped by the loss, so their appends may never be enough.

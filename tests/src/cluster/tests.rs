@@ -20,6 +20,7 @@ fn append(cluster: &Cluster, gateway: usize) -> u16 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_link_affects_only_its_gateway() {
     let cluster = cluster();
     cluster.link(Member::Gateway(1), 1).set(Flow::Stall, Flow::Stall);
@@ -44,6 +45,7 @@ fn members_can_be_restarted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn frozen_members_and_wrong_clocks_can_be_restored() {
     let cluster = cluster();
     cluster.freeze(Member::Node(1));

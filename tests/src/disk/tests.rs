@@ -18,6 +18,7 @@ fn disk() -> Option<Disk> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_full_disk_rejects_writes_until_there_is_room() {
     let Some(disk) = disk() else { return };
     let file = disk.path().join("file");
@@ -29,6 +30,7 @@ fn a_full_disk_rejects_writes_until_there_is_room() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn writes_to_a_hanging_disk_wait_for_its_recovery() {
     const HANGS: Duration = Duration::from_millis(300);
     let Some(disk) = disk() else { return };
@@ -40,6 +42,7 @@ fn writes_to_a_hanging_disk_wait_for_its_recovery() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_failing_disk_rejects_syncs_and_keeps_synced_data() {
     let Some(disk) = disk() else { return };
     let path = disk.path().join("log");

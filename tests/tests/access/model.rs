@@ -33,11 +33,13 @@ const VOLATILE: [&str; 17] = [
 ];
 
 #[test]
+#[ignore = "slow"]
 fn tenants_neither_see_nor_change_each_other() {
     run(0..9);
 }
 
 #[test]
+#[ignore = "nightly"]
 fn nightly_tenants_neither_see_nor_change_each_other() {
     run(9..300);
 }

@@ -22,6 +22,7 @@ fn full_buckets_stop_neither_their_workers_nor_other_buckets() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lease_ends_with_the_access_token() {
     let server = Guarded::start("");
     let subscription = server.subscribe("default", "mail", "mail/*");
@@ -64,6 +65,7 @@ fn a_public_bucket_can_be_forked_but_keeps_its_names() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn subscriptions_keep_nothing_of_public_access() {
     let server = Guarded::start("");
     server.must("PUT", "/open", &[("Bucket-Public", "true")], "");
@@ -108,6 +110,7 @@ fn a_stream_that_the_token_cannot_read_does_not_hide_a_state() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_audit_log_says_what_changed_also_if_the_client_leaves() {
     let server = Guarded::start("");
     server.must("DELETE", "/default/__ds/subscriptions/missing", &[], "");

@@ -47,6 +47,7 @@ fn token(key: &Path, stream: Option<&str>, permissions: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs a browser"]
 fn a_page_follows_many_streams_and_sends_other_requests() {
     let Some(chromium) = chromium() else {
         println!("left out: there is no Chromium on PATH");

@@ -36,6 +36,7 @@ source.addEventListener("deleted", () => {
 </script>"#;
 
 #[test]
+#[ignore = "needs a browser"]
 fn a_page_shows_every_event_of_many_streams_once() {
     let Some(chromium) = chromium() else {
         println!("left out: there is no Chromium on PATH");

@@ -101,6 +101,7 @@ fn a_deleted_stream_that_forks_need_is_not_created_again() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_server_that_is_no_gateway_is_an_error() {
     let server = Server::dev();
     let proxy = FaultyProxy::start(&server);

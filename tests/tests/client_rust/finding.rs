@@ -23,6 +23,7 @@ async fn next(events: &mut ManyEvents) -> Event {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn each_question_takes_one_call_and_one_request() {
     let server = Server::dev();
     let proxy = FaultyProxy::start(&server);
@@ -49,6 +50,7 @@ fn each_question_takes_one_call_and_one_request() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_follower_of_the_last_matches_continues_at_its_position() {
     let server = Server::dev();
     let proxy = FaultyProxy::start(&server);
@@ -68,6 +70,7 @@ fn a_follower_of_the_last_matches_continues_at_its_position() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_follower_of_the_last_events_waits_for_its_stream() {
     let server = Server::dev();
     let proxy = FaultyProxy::start(&server);
@@ -135,6 +138,7 @@ fn follows_matches_and_attributes_of_many_streams() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn attributes_keep_their_text_and_change_under_a_condition() {
     let server = Server::dev();
     let proxy = FaultyProxy::start(&server);

@@ -31,6 +31,7 @@ fn below(random: &mut u64, end: usize) -> usize {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn nothing_is_lost_repeated_or_reordered_silently() {
     let server = Server::dev();
     block(async {

@@ -7,6 +7,7 @@ use ursula_client::{Ack, BucketOptions, CreateOptions};
 use super::*;
 
 #[test]
+#[ignore = "needs Python"]
 fn concurrent_appends_keep_their_order() {
     let server = Server::dev();
     let proxy = FaultyProxy::start(&server);
@@ -41,6 +42,7 @@ fn a_conditional_append_is_stored_only_at_its_offset() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_repeated_conditional_append_returns_its_own_end() {
     let server = Server::dev();
     let proxy = FaultyProxy::start(&server);

@@ -27,6 +27,7 @@ async fn append(client: &Client, stream: &str, number: u32) {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn workers_get_every_message_despite_faults() {
     const COUNT: u32 = 40;
     let server = Server::dev();
@@ -126,6 +127,7 @@ fn a_handler_that_hangs_on_one_stream_delays_no_other() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_slow_worker_keeps_its_lease() {
     let server = Server::dev();
     let proxy = FaultyProxy::start(&server);

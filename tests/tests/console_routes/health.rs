@@ -21,6 +21,7 @@ fn health(cluster: &Cluster, what: &str, is_wanted: impl Fn(&Value) -> bool) -> 
 }
 
 #[test]
+#[ignore = "slow"]
 fn health_follows_the_loss_of_nodes() {
     let flags = ["--groups", "1", "--cores", "1", "--segment-bytes", "25165824", "--disk-reserve-bytes", "0"];
     let zones = [(1, "a"), (2, "b"), (3, "c")].map(|(node, zone)| (node, zone.to_owned())).into();

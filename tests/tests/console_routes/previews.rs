@@ -74,6 +74,7 @@ fn a_preview_follows_forks_and_says_what_a_trim_removed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_step_forward_folds_only_its_event() {
     let server = Server::dev();
     let offsets = write(&server, "s", &["1"; 200]);
@@ -91,6 +92,7 @@ fn a_step_forward_folds_only_its_event() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_long_preview_is_continued_without_folding_anything_twice() {
     let server = Server::tiers_with(&[], &[]);
     let batch = format!("[{}1]", "1,".repeat(499_999));

@@ -47,6 +47,7 @@ impl World {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_further_node_shares_the_groups_of_its_zone() {
     let mut world = World::start(0);
     world.boot("4");
@@ -59,6 +60,7 @@ fn a_further_node_shares_the_groups_of_its_zone() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn commands_on_a_node_see_its_files_and_the_other_machines() {
     let mut world = World::start(1);
     world.follow(0, "sudo ursula debug bundle --out report.tar.gz");
@@ -77,6 +79,7 @@ fn commands_on_a_node_see_its_files_and_the_other_machines() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn leaked_secrets_are_replaced_on_all_machines() {
     let mut world = World::start(2);
     let files = ["operations-token", "tokens.json", "ca.pem", "cluster.key", "server.key"];

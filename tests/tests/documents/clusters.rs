@@ -102,6 +102,7 @@ impl Site {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_with_peers_form_a_cluster() {
     let site = Site::new(10);
     let commands = example(CLUSTER, "--peer");
@@ -117,6 +118,7 @@ fn nodes_with_peers_form_a_cluster() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_without_peers_is_created_and_a_node_moves() {
     let site = Site::new(20);
     let node = |machine, id| site.serve(machine, &format!("ursula storage-node --data-dir data-{id} --node-id {id}"));
@@ -135,6 +137,7 @@ fn a_cluster_without_peers_is_created_and_a_node_moves() {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn streams_come_back_from_the_store() {
     let site = Site::new(30);
@@ -152,6 +155,7 @@ fn streams_come_back_from_the_store() {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn a_new_cluster_restores_a_lost_one() {
     let site = Site::new(40);
@@ -166,6 +170,7 @@ fn a_new_cluster_restores_a_lost_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn a_planned_move_keeps_offsets_and_times() {
     let site = Site::new(50);

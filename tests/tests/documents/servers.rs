@@ -95,6 +95,7 @@ impl Machine {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn the_secure_cluster_serves_and_survives_the_restart_of_a_node() {
     let [keys, services, first_stream] = <[String; 3]>::try_from(blocks(PAGE, "text")).expect("three blocks");
     let [node, gateway] = <[String; 2]>::try_from(blocks(PAGE, "toml")).expect("two files");

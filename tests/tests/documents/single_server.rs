@@ -16,6 +16,7 @@ fn run(server: &Server, script: &str) -> String {
 
 /// No stream matches the pattern, so the receiver is never called.
 #[test]
+#[ignore = "needs curl"]
 fn a_webhook_is_created_and_its_key_is_replaced() {
     const GUIDE: &str = "docs/subscriptions.md";
     // The server looks up the host of a new webhook.
@@ -66,6 +67,7 @@ fn completions_are_installed_in_an_empty_home() {
 }
 
 #[test]
+#[ignore = "nightly"]
 fn nightly_the_benchmarks_report_latencies() {
     raise_open_files();
     let server = Server::dev();
@@ -76,6 +78,7 @@ fn nightly_the_benchmarks_report_latencies() {
 }
 
 #[test]
+#[ignore = "nightly"]
 fn nightly_online_the_benchmark_of_redis_reports_latencies() {
     const WITH_REDIS: &str = r#"
 import install, servers, shlex, subprocess, sys

@@ -113,6 +113,7 @@ fn compare_all(http: &mut Http) -> Vec<Value> {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn scans_attributes_and_times_agree_with_a_full_read_before_and_after_a_restore() {
     let s3 = S3::start();

@@ -18,6 +18,7 @@ fn create(server: &Server, name: &str, headers: &[(&str, &str)], body: &str) -> 
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stream_chooses_its_fold() {
     let (_folder, file) = eager();
     let server = Server::tiers_with(&["--config", &file], &[]);

@@ -39,6 +39,7 @@ fn every_gateway_finds_a_pushed_module() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn harmful_modules_stop_without_effect_on_others() {
     let harms = [
         ("loops", "(loop $forever (br $forever))", "out_of_fuel"),
@@ -173,6 +174,7 @@ fn buckets_take_turns_with_endless_calls_and_long_streams() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn states_are_the_same_in_slices() {
     let server = patient_server();
     let mut http = server.connect();
@@ -198,6 +200,7 @@ fn states_are_the_same_in_slices() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn large_programs_leave_the_cache_with_their_instances() {
     const PROGRAMS: usize = 8;
     let server = Server::dev();

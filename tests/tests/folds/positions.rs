@@ -76,6 +76,7 @@ fn compare(cluster: &Cluster, field: &str, events: usize, seed: u64) {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn states_survive_takeover_restart_compaction_restore_and_a_new_version() {
     let (s3, (_folder, config)) = (S3::start(), eager());

@@ -25,6 +25,7 @@ pub(super) fn eager() -> (TempDir, String) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn another_gateway_continues_to_publish() {
     let (_folder, file) = eager();
     let first = Server::tiers_with(&["--config", &file], &[]);
@@ -52,6 +53,7 @@ fn another_gateway_continues_to_publish() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn snapshots_of_clients_stay() {
     let (_folder, file) = eager();
     let server = Server::tiers_with(&["--config", &file], &[]);
@@ -72,6 +74,7 @@ fn snapshots_of_clients_stay() {
 
 /// A version that cannot load the state of the old one keeps that, if the beginning of the stream is gone.
 #[test]
+#[ignore = "slow"]
 fn a_new_version_needs_the_history_or_the_old_state() {
     let (_folder, file) = eager();
     let server = Server::tiers_with(&["--config", &file], &[]);

@@ -6,6 +6,7 @@ use ursula_tests::{Server, eventually, run};
 use super::{FOLDS, add, push, state};
 
 #[test]
+#[ignore = "slow"]
 fn metrics_and_the_status_of_the_cluster_name_a_failing_fold() {
     let server = Server::tiers();
     let folds = || {

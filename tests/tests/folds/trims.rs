@@ -99,6 +99,7 @@ fn a_state_that_lacks_events_says_so_for_good() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_state_is_published_before_a_retention_removes_its_events() {
     let server = Server::tiers();
     push(&server, "count", "", "count");
@@ -117,6 +118,7 @@ fn a_state_is_published_before_a_retention_removes_its_events() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_state_before_the_newest_snapshot_begins_with_the_replaced_one() {
     let (folder, path) = (tempfile::tempdir().expect("a folder"), "/default/a");
     let start = |offload_ms: u64| {

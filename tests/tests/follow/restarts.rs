@@ -100,6 +100,7 @@ fn missing(seen: &BTreeMap<String, Seen>, counts: &[u64]) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_event_is_missing_while_every_process_is_restarted() {
     let mut cluster = Cluster::start(Options::default());
     let link = Arc::default();

@@ -54,12 +54,14 @@ fn is_reported_and_replaced(fault: Fault, says: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn a_refused_object_is_reported_and_replaced() {
     is_reported_and_replaced(Fault::Forbidden, "cannot be read");
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn an_archived_object_is_reported_and_replaced() {
     is_reported_and_replaced(Fault::Archived, "was archived");

@@ -10,6 +10,7 @@ fn append(http: &mut Http, body: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn offsets_of_restored_records_work_and_those_of_lost_ones_are_refused() {
     let s3 = S3::start();

@@ -24,6 +24,7 @@ fn tail(http: &mut Http, stream: usize) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn a_move_under_load_loses_nothing() {
     let s3 = S3::start();
@@ -55,6 +56,7 @@ fn a_move_under_load_loses_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn a_stop_needs_the_store_survives_a_restart_and_can_be_undone() {
     let s3 = S3::start();
@@ -83,6 +85,7 @@ fn a_stop_needs_the_store_survives_a_restart_and_can_be_undone() {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn a_cluster_with_a_stream_is_refused_and_serves_in_all_groups() {
     let s3 = S3::start();

@@ -28,6 +28,7 @@ fn restored(s3: &S3, old: Cluster, bucket: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn the_settings_of_an_offloaded_bucket_survive() {
     let s3 = S3::start();
@@ -37,6 +38,7 @@ fn the_settings_of_an_offloaded_bucket_survive() {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn a_deleted_public_bucket_does_not_return() {
     let s3 = S3::start();
@@ -46,6 +48,7 @@ fn a_deleted_public_bucket_does_not_return() {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn public_access_ends_at_once_and_is_acknowledged_when_the_store_has_that() {
     let s3 = S3::start();

@@ -260,6 +260,7 @@ fn assert_moves(machine: &Machine, cluster: &Cluster, flags: &str, end: impl FnO
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn a_server_moves_after_a_clean_stop_and_refuses_writes_until_they_are_resumed() {
     let machine = Machine::new();
@@ -288,6 +289,7 @@ fn a_server_moves_after_a_clean_stop_and_refuses_writes_until_they_are_resumed()
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn a_killed_server_moves_but_its_store_alone_is_refused() {
     let machine = Machine::new();
@@ -301,6 +303,7 @@ fn a_killed_server_moves_but_its_store_alone_is_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn a_killed_server_without_a_store_moves() {
     let machine = Machine::new();
@@ -308,6 +311,7 @@ fn a_killed_server_without_a_store_moves() {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn a_killed_server_with_a_store_elsewhere_moves_once_that_is_named() {
     let machine = Machine::new();
@@ -322,6 +326,7 @@ fn a_killed_server_with_a_store_elsewhere_moves_once_that_is_named() {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn a_store_is_restored_alone_only_while_it_has_everything() {
     let machine = Machine::new();
@@ -351,6 +356,7 @@ fn a_store_is_restored_alone_only_while_it_has_everything() {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn a_refused_move_leaves_the_server_as_it_is() {
     let machine = Machine::new();
@@ -378,6 +384,7 @@ fn a_refused_move_leaves_the_server_as_it_is() {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn a_second_move_into_one_cluster_leaves_its_server_as_it_is() {
     let machine = Machine::new();
@@ -404,6 +411,7 @@ fn assert_names_the_restore(server: &Process) {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn a_server_that_has_lost_its_directory_but_not_its_store_does_not_start() {
     let machine = Machine::new();

@@ -22,6 +22,7 @@ fn restore(s3: &S3, cluster: &Cluster, args: &[&str]) -> (bool, Value) {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn deleted_streams_return_under_new_names() {
     let s3 = S3::start();
@@ -72,6 +73,7 @@ fn deleted_streams_return_under_new_names() {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn copies_keep_snapshots_trims_states_and_their_order() {
     let s3 = S3::start();
@@ -118,6 +120,7 @@ fn copies_keep_snapshots_trims_states_and_their_order() {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn a_stream_does_not_return_while_an_erasure_is_pending() {
     let s3 = S3::start();

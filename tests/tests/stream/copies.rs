@@ -153,6 +153,7 @@ fn an_export_names_a_fork_whose_history_only_its_source_has() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn an_import_of_trimmed_streams_can_be_repeated_after_any_change() {
     let server = with_folds();
     trimmed_streams(&server);

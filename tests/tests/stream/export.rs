@@ -62,6 +62,7 @@ fn assert_copied(server: &Server, prefix: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_import_has_the_bytes_of_the_exported_streams() {
     let server = Server::dev();
     let (url, export) = (&server.base_url, exported(&server));
@@ -108,6 +109,7 @@ fn an_import_has_the_bytes_of_the_exported_streams() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn invalid_input_names_its_line_and_changes_nothing() {
     let server = Server::dev();
     let (url, export) = (&server.base_url, exported(&server));
@@ -217,6 +219,7 @@ pub(super) fn script(proxy: &str, faults: &Value) {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn an_import_that_fails_at_any_request_can_be_repeated() {
     let server = Server::dev();
     let export = exported(&server);
@@ -239,6 +242,7 @@ fn an_import_that_fails_at_any_request_can_be_repeated() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_failed_export_has_no_last_line() {
     let server = Server::dev();
     let numbers = format!("{:?}", (0..25_000).collect::<Vec<u32>>());
@@ -273,6 +277,7 @@ fn an_export_does_not_join_two_forks_of_one_name() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_server_that_ignores_the_request_is_an_error() {
     let server = Server::dev();
     fill(&server, "a", &[JSON], &["1"]);
@@ -291,6 +296,7 @@ fn a_server_that_ignores_the_request_is_an_error() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn an_export_shows_progress_on_a_terminal() {
     let server = Server::dev();
     fill(&server, "a", &[JSON], &["1"]);
@@ -324,6 +330,7 @@ fn the_example_of_the_format_can_be_imported() {
 }
 
 #[test]
+#[ignore = "downloads packages"]
 fn online_the_guide_queries_an_export_with_duckdb() {
     const GUIDE: &str = "docs/guides/duckdb.md";
     let (server, folder) = (Server::dev(), tempfile::tempdir().expect("a folder"));

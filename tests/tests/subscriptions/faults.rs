@@ -243,11 +243,13 @@ fn report(shared: &Shared) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn workers_share_streams_while_processes_are_killed() {
     run(&Plan { workers: 12, subscriptions: 6, streams: 5, appends: 600, kills: 2 });
 }
 
 #[test]
+#[ignore = "nightly"]
 fn nightly_a_thousand_workers_share_ten_thousand_streams_while_processes_are_killed() {
     run(&Plan { workers: 1000, subscriptions: 500, streams: 20, appends: 30_000, kills: 10 });
 }

@@ -40,6 +40,7 @@ impl Subscription {
 }
 
 #[test]
+#[ignore = "slow"]
 fn finished_streams_stay_away_from_another_gateway_and_their_names_can_be_used_again() {
     let server = Server::tiers();
     let mut subscription = Subscription::create(&server, "s", json!({ "pattern": "run/*" }));

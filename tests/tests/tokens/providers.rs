@@ -18,6 +18,7 @@ fn recipe(name: &str, keys: SocketAddr) -> String {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn each_recipe_works_beside_the_others() {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("py/providers.py");
     let output = Command::new(python().join("bin/python3")).arg(script).output().expect("python");

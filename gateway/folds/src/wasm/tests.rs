@@ -81,6 +81,7 @@ fn run(module: &[u8], input: i32) -> (i32, u64, u64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn random_functions_compute_the_same_with_less_fuel() {
     let (mut before, mut after) = (0, 0);
     for seed in 0..150 {

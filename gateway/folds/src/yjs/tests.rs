@@ -131,6 +131,7 @@ fn cuts_between_the_halves_of_a_character() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn refuses_invalid_updates() {
     let valid = typed(300, 0, &["Hello"]);
     for len in 0..valid.len() {

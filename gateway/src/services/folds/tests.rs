@@ -104,6 +104,7 @@ async fn begins_with_a_snapshot_of_the_same_program() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_trim_waits_a_while_for_room_for_its_state() {
     for (refusals, is_published) in [(1, true), (usize::MAX, false)] {
         let World { gateway, mut node, key, .. } = World::new("sum");

@@ -259,11 +259,13 @@ impl Model {
 
 proptest! {
     #[test]
+    #[ignore = "slow"]
     fn exactly_the_unprocessed_messages_are_handed_out_to_one_worker(steps in prop::collection::vec(step(), 1..120)) {
         run("subscription", steps);
     }
 
     #[test]
+    #[ignore = "slow"]
     fn each_stream_with_a_lease_of_its_own_has_one_worker(steps in prop::collection::vec(step(), 1..120)) {
         run("stream", steps);
     }

@@ -244,6 +244,7 @@ fn names_identify_packs() {
 
 proptest! {
     #[test]
+    #[ignore = "slow"]
     fn returns_any_streams(
         lengths in proptest::collection::btree_map(0u64..50, proptest::collection::vec(1usize..3000, 1..60), 0..20),
         records in proptest::collection::vec(any::<u8>(), 0..500),

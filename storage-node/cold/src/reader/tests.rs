@@ -182,6 +182,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(16))]
     /// Streams by the hundreds in packs by the dozens, some of them put together, read from anywhere in pages of any size.
     #[test]
+    #[ignore = "slow"]
     fn returns_any_streams_from_any_packs(
         seed in any::<u64>(),
         packs in 1usize..120,

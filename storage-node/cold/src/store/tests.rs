@@ -94,6 +94,7 @@ async fn memory_passes_the_suite() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_directory_passes_the_suite() {
     let dir = tempfile::tempdir().expect("a directory");
     let store = DirectoryStore::open(dir.path()).expect("a store");

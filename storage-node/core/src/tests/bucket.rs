@@ -100,6 +100,7 @@ fn hidden_streams_keep_a_bucket_and_expired_ones_do_not() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn many_expired_streams_take_more_than_one_command() {
     let mut world = World::new();
     world.run(new()).expect("created");

@@ -161,6 +161,7 @@ fn recent(prefix: &str, limit: usize) -> FindQuery {
 }
 
 #[test]
+#[ignore = "slow"]
 fn lists_match_the_model() {
     run_walks(10_000, |seed| {
         let (state, streams) = (State::new(GroupId(1), 1), BTreeMap::new());

@@ -310,6 +310,7 @@ impl Walk {
 }
 
 #[test]
+#[ignore = "slow"]
 fn kept_streams_match_the_model() {
     const COMMANDS_EACH: u64 = 2000;
     run_walks(COMMANDS_EACH, |seed| {

@@ -127,6 +127,7 @@ fn a_deleted_stream_leaves_no_deadline() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_sweep_does_a_bounded_amount_of_work() {
     let mut world = World::new();
     for n in 0..EXPIRE_STREAMS_MAX + 1 {

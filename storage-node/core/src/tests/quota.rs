@@ -261,6 +261,7 @@ fn a_fork_without_room_can_be_repeated() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_group_counts_when_everything_has_expired() {
     let mut world = World::new();
     for number in 0..=EXPIRE_STREAMS_MAX {

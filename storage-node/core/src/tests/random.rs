@@ -440,6 +440,7 @@ impl Walk {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_state_machine_matches_the_model() {
     const COMMANDS_EACH: u64 = 2000;
     run_walks(COMMANDS_EACH, |seed| {

@@ -65,6 +65,7 @@ impl World {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_idle_core_does_not_block_log_removal() {
     let mut world = World::new();
     world.put(H);
@@ -80,6 +81,7 @@ async fn an_idle_core_does_not_block_log_removal() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn keeps_new_segments_and_those_of_unstarted_groups() {
     let mut world = World::new();
     (0..3).for_each(|_| world.fill(G));
@@ -95,6 +97,7 @@ async fn keeps_new_segments_and_those_of_unstarted_groups() {
 
 /// When the log is opened again, it reads only segments that no checkpoint covers.
 #[tokio::test]
+#[ignore = "slow"]
 async fn summarizes_full_segments() {
     let mut world = World::new();
     (0..3).for_each(|_| world.fill(G));

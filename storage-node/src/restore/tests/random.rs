@@ -142,6 +142,7 @@ fn requests(name: &str, offset: Offset, info: &StreamInfo) -> [Op; 3] {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_offset_addresses_its_own_bytes_or_nothing_after_any_restores() {
     let mut met = (0, 0);
     for seed in 0..20 {

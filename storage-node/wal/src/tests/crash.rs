@@ -96,7 +96,7 @@ fn matrix(seed: u64) {
 }
 
 macro_rules! matrices {
-    ($($name:ident: $seed:expr),*) => { $(#[test] fn $name() { matrix($seed) })* };
+    ($($name:ident: $seed:expr),*) => { $(#[test] #[ignore = "slow"] fn $name() { matrix($seed) })* };
 }
 
 // Each has more than 3,000 points, so together they have more than 24,000.
@@ -105,6 +105,6 @@ matrices!(seed_1: 1, seed_2: 2, seed_3: 3, seed_4: 4, seed_5: 5, seed_6: 6, seed
 /// For long runs: `cargo test --release -p ursula-wal -- --ignored --nocapture more_seeds`
 #[test]
 #[ignore = "takes minutes"]
-fn more_seeds() {
+fn manual_more_seeds() {
     (1000..1040).for_each(matrix);
 }

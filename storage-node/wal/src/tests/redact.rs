@@ -124,6 +124,7 @@ fn only_needed_bytes_stay_and_late_readers_see_no_damage() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_crash_or_a_failure_at_any_call_loses_nothing() {
     let start = FaultIo::new(1 << 30);
     let written = write(&start, &mut Rng(1));

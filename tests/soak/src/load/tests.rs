@@ -43,6 +43,7 @@ fn assert_found(falsification: Falsification, kinds: &[ViolationKind]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn reports_nothing_for_a_correct_server() {
     assert_eq!(found(Falsification::Never), None);
 }

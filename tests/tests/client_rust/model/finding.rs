@@ -11,6 +11,7 @@ const ROUNDS: u32 = 25;
 const WORDS: [&str; 4] = ["bear", "Bear", "wolf", "Über"];
 
 #[test]
+#[ignore = "slow"]
 fn finding_returns_what_a_full_scan_has() {
     let folder = TempDir::new().expect("a folder");
     let config = folder.path().join("config.toml");

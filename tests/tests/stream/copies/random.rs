@@ -175,11 +175,13 @@ fn check(seeds: Range<u64>) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn copies_of_random_streams_equal_their_sources() {
     check(1..4);
 }
 
 #[test]
+#[ignore = "nightly"]
 fn nightly_copies_of_many_random_streams_equal_their_sources() {
     check(4..60);
 }

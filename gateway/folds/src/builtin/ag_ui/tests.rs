@@ -125,6 +125,7 @@ fn random_event(random: &mut Random) -> Json {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_loaded_state_continues_like_the_original_and_a_refused_event_changes_nothing() {
     let thread = || Thread::new(Pointer::parse("").expect("a pointer"), 1 << 20);
     let mut refused = 0;

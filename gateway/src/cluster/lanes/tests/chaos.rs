@@ -219,6 +219,7 @@ impl Chaos {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn applies_every_op_at_most_once_and_reports_the_true_outcome() {
     let mut outcomes = [0; 3];
     for seed in 0..40 {

@@ -59,6 +59,7 @@ async fn decodes_every_coding_completely_or_refuses() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn limits_apply_to_decompressed_bytes() {
     let zeros = vec![0; APPEND_BYTES_MAX + 1];
     for (name, how) in ENCODINGS {
@@ -87,6 +88,7 @@ async fn refuses_layers_without_content() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn accepts_large_content_that_cannot_be_compressed() {
     let plain: Vec<u8> = (0..100_000_u32).flat_map(|number| Sha256::digest(number.to_le_bytes())).collect();
     for (name, how) in ENCODINGS {

@@ -20,11 +20,13 @@ const CLIENTS: u64 = 6;
 const STEPS: usize = 150;
 
 #[test]
+#[ignore = "slow"]
 fn every_reader_gets_every_event_once_and_in_order() {
     (0..40).for_each(run);
 }
 
 #[test]
+#[ignore = "nightly"]
 fn nightly_every_reader_gets_every_event_once_and_in_order() {
     (40..1000).for_each(run);
 }

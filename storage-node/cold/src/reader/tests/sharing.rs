@@ -252,6 +252,7 @@ async fn read_ahead_stays_cached_until_it_is_used() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn sequential_readers_share_the_space() {
     let mut world = World::new();
     let streams: Vec<u64> = (1..=20).collect();

@@ -65,12 +65,14 @@ async fn store_of(options: S3Options, [key, secret]: [&str; 2]) -> S3Store {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_s3_server_passes_the_suite() {
     let server = S3::start();
     suite(&store(server.endpoint(), S3::BUCKET, "secret", None).await).await;
 }
 
 #[tokio::test]
+#[ignore = "nightly"]
 async fn nightly_an_independent_server_passes_the_suite() {
     let moto = Moto::start();
     suite(&store(moto.endpoint(), Moto::BUCKET, "any", None).await).await;
@@ -78,7 +80,7 @@ async fn nightly_an_independent_server_passes_the_suite() {
 
 #[tokio::test]
 #[ignore = "Garage takes long to install; `just garage` does, and runs this"]
-async fn garage_passes_the_suite() {
+async fn manual_garage_passes_the_suite() {
     let garage = Garage::start();
     let options = options(garage.endpoint(), Garage::BUCKET, Garage::REGION);
     // It ignores the condition and overwrites.
@@ -86,6 +88,7 @@ async fn garage_passes_the_suite() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn prefixes_are_separate_stores() {
     let server = S3::start();
     suite(&store(server.endpoint(), S3::BUCKET, "secret", Some("of/one")).await).await;

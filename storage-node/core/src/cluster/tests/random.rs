@@ -162,6 +162,7 @@ fn walk(seed: u64) -> [u32; 2] {
 }
 
 #[test]
+#[ignore = "slow"]
 fn random_changes_match_the_model() {
     let mut sums = [0; 2];
     for seed in 0..100 {

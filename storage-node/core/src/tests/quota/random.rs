@@ -281,6 +281,7 @@ impl Walk {
 }
 
 #[test]
+#[ignore = "slow"]
 fn quotas_are_exact_whatever_happens_to_messages() {
     const COMMANDS_EACH: u64 = 1000;
     run_walks(COMMANDS_EACH, |seed| {

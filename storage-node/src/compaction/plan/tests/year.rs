@@ -95,6 +95,7 @@ fn bounds_writes_and_objects_over_a_year() {
 }
 
 #[test]
+#[ignore = "nightly"]
 fn nightly_bounds_writes_and_objects_with_a_pack_each_minute() {
     year(2, 60);
 }

@@ -44,6 +44,7 @@ async fn at_last<T, F: Future<Output = Result<T, StoreError>>>(call: impl Fn() -
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn confirmed_writes_exist() {
     let server = S3::start();
     let store = steady(&server).await;
