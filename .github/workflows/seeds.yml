@@ -24,7 +24,7 @@ jobs:
         flags:
           - --count 1000
           - --count 300 --scenario formation
-          - --count 50 --accident lagging-follower
+          - --count 50 --accident lagging-follower --load features,times
     runs-on: ubuntu-24.04
     timeout-minutes: 150
     steps:

@@ -93,11 +93,6 @@ pub(crate) enum AccidentKind {
 impl Choice {
     /// The loads and the accident of a seed.
     pub(crate) fn of(&self, seed: u64) -> (Vec<Load>, Option<AccidentKind>) {
-        if self.accident == Some(AccidentKind::LaggingFollower) {
-            let mut loads = self.loads.clone();
-            loads.extend([Load::Features, Load::Store]);
-            return (loads, self.accident);
-        }
         if !self.loads.is_empty() || self.accident.is_some() {
             return (self.loads.clone(), self.accident);
         }

@@ -46,7 +46,9 @@ pub(crate) async fn difference(
         }
     }
     let whole = damaged.is_none();
-    let Some(streams) = streams else { return whole.then(|| format!("no node lists group {group}")) };
+    let Some(mut streams) = streams else { return whole.then(|| format!("no node lists group {group}")) };
+    // Gateways keep trimming their internal streams, so these come first, while the list is still true.
+    streams.sort_by_key(|listed| listed.key.name.kind().is_visible());
     // Not every cluster has this bucket.
     for listed in streams.into_iter().chain(offloaded.into_iter().flatten()) {
         let key = &listed.key;

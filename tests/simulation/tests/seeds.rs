@@ -122,7 +122,7 @@ fn passes_when_a_search_reads_from_a_follower_that_has_missed_a_trim() {
 #[test]
 #[ignore = "slow"]
 fn passes_when_a_feed_resumes_at_a_follower_that_has_missed_a_compaction() {
-    pinned("--accident lagging-follower --load times", 1, &["reads_of_deleted_packs"]);
+    pinned("--accident lagging-follower --load features,times", 2, &["reads_of_deleted_packs"]);
 }
 
 #[test]
