@@ -288,6 +288,7 @@ fn an_engine_of_another_version_is_reported() {
 }
 
 #[test]
+#[ignore = "needs a browser"]
 fn the_same_module_runs_in_a_page() {
     let Some(chromium) = chromium() else {
         println!("left out: there is no Chromium on PATH");

@@ -200,6 +200,7 @@ first.addEventListener("data", () => {
 </script>"#;
 
 #[test]
+#[ignore = "needs a browser"]
 fn a_page_gets_its_place_when_another_reader_leaves() {
     let Some(chromium) = chromium() else {
         println!("left out: there is no Chromium on PATH");
