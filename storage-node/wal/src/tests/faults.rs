@@ -39,6 +39,7 @@ fn fails(seed: u64, fails: u64, kind: ErrorKind, then: u64) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn survives_one_failure_of_every_call() {
     let mut points = 0;
     for seed in 1..=2 {

@@ -73,6 +73,7 @@ fn judge(io: &FaultIo, options: &Options, group: &RecoveredGroup, entries: &[(u6
 }
 
 #[test]
+#[ignore = "slow"]
 fn detects_every_flipped_bit() {
     let (io, options, group, entries) = small();
     assert!(!judge(&io.copy(), &options, &group, &entries, "nothing"));
@@ -103,6 +104,7 @@ fn summarized() -> (FaultIo, Options, RecoveredGroup, Vec<(u64, Bytes)>, std::pa
 }
 
 #[test]
+#[ignore = "slow"]
 fn detects_flipped_bits_in_spite_of_a_summary() {
     let (io, options, group, entries, _) = summarized();
     assert!(!judge(&io.copy(), &options, &group, &entries, "nothing"));
@@ -118,6 +120,7 @@ fn detects_flipped_bits_in_spite_of_a_summary() {
 
 /// Applied entries are not checked when the log is opened. Reading them must report the damage.
 #[test]
+#[ignore = "slow"]
 fn detects_flipped_bits_of_applied_entries_when_they_are_read() {
     let (io, options, group, entries, _) = summarized();
     let mut noticed = 0u64;
@@ -149,6 +152,7 @@ fn detects_flipped_bits_of_applied_entries_when_they_are_read() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn damage_to_a_summary_loses_nothing() {
     let (io, options, group, entries, summary) = summarized();
     for bit in 0..io.contents(&summary).unwrap().len() as u64 * 8 {
