@@ -18,10 +18,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use axum::body::Body;
+use axum::body::{Body, HttpBody as _};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use http::header::CONNECTION;
+use http::header::{CONNECTION, CONTENT_LENGTH};
 use http::{HeaderValue, Method, Version};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
@@ -277,7 +277,11 @@ impl Connection {
             Box::pin(async move {
                 let (gateway, access) = &*shared;
                 let is_http1 = request.version() < Version::HTTP_2;
+                let is_head = request.method() == Method::HEAD;
                 let mut response = access.answer(peer, request.map(Body::new)).await;
+                if is_head && !is_http1 {
+                    remove_body(&mut response);
+                }
                 if is_http1 && gateway.is_leaving() {
                     response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
                 }
@@ -300,3 +304,14 @@ impl Connection {
         }
     }
 }
+
+/// Keeps only the length of the body, for a `HEAD`. hyper does that for HTTP/1, but not for HTTP/2.
+fn remove_body(response: &mut Response<Body>) {
+    let body = std::mem::take(response.body_mut());
+    if let Some(bytes) = body.size_hint().exact().filter(|bytes| *bytes > 0) {
+        response.headers_mut().entry(CONTENT_LENGTH).or_insert(HeaderValue::from(bytes));
+    }
+}
+
+#[cfg(test)]
+mod tests;
