@@ -101,6 +101,8 @@ fn tail_follows_a_prefix() {
     fill(&server, "other", &[JSON], &["3"]);
     fill(&server, "run/b", &[JSON], &["4"]);
     assert!(matches!(next(), line if line.starts_with("run/b  ") && line.ends_with("Z  4\n")));
+    tail.child.kill().expect("it runs");
+    tail.end();
     fails(&server.base_url, &["tail", "--prefix", "run/", "--offset", "7"], 1, &["its own offsets"]);
 }
 
