@@ -1,0 +1,1 @@
+"""Scenarios for the workers of all client libraries: see README.md."""

@@ -1,0 +1,1 @@
+"""The scenarios, by topic. The runner imports every module of this package."""

@@ -1,0 +1,132 @@
+"""The writer of a lease stores the output of its events, and is fenced with the lease."""
+
+import json
+
+from ..relay import ALWAYS
+from ..waiting import same, until
+from ..world import SHORT_LEASE_MS, World, scenario
+
+APPENDS = "/(out|__ds/append)"
+
+
+def producers(world: World) -> list[tuple[str, int, int]]:
+    """The id, epoch and sequence number of each append that workers have sent."""
+    found = []
+    for exchange in world.relay.seen(f"POST .*{APPENDS}"):
+        if "__ds/append" in exchange.line:
+            sent = [json.loads(line)["producer"] for line in exchange.request.body.splitlines() if line]
+        else:
+            sent = [{name: exchange.request.get(f"producer-{name}") for name in ("id", "epoch", "seq")}]
+        found += [(each["id"], int(each["epoch"]), int(each["seq"])) for each in sent]
+    return found
+
+
+@scenario("stream", "whole")
+async def the_events_of_a_lease_share_a_writer(world: World) -> None:
+    await world.subscribe()
+    await world.append("jobs/a", 0, 1, 2)
+    worker = await world.worker()
+    for number in range(3):
+        call = await worker.expect(number)
+        same("the error of a write", await call.write("out", number, finish=number == 1), None)
+        call.succeed()
+    await world.drained()
+    same("output", await world.read("out"), [0, 1, 2])
+    claim = world.relay.claim_of("jobs/a")
+    expected = {(claim["streams"][0]["producer_id"], claim["generation"], sequence) for sequence in range(3)}
+    same("producers", set(producers(world)), expected)
+
+
+@scenario("stream", "whole")
+async def sources_and_later_leases_lose_no_output(world: World) -> None:
+    await world.subscribe()
+    await world.backlog(2)
+    worker = await world.worker(concurrency=2)
+    for call in await worker.take(2):
+        await call.write("out", call.data)
+        await call.write("copy", call.data)
+        call.succeed()
+    await world.drained()
+    world.relay.inject("drop-after", APPENDS, method="POST")
+    await world.append("jobs/0", 2)
+    call = await worker.expect(2)
+    await call.write("out", 2)
+    call.succeed()
+    await world.drained()
+    same("output", sorted(await world.read("out")), [0, 1, 2])
+    same("the second target", sorted(await world.read("copy")), [0, 1])
+
+
+@scenario()
+async def an_event_is_done_only_when_its_output_is_stored(world: World) -> None:
+    await world.subscribe(SHORT_LEASE_MS)
+    await world.backlog(1)
+    gate = world.relay.hold(f"POST .*{APPENDS}")
+    worker = await world.worker()
+    call = await worker.next()
+    await call.write("out", "answer")
+    call.succeed()
+    await gate.reached()
+    await world.renewals(1)
+    assert await world.link("jobs/0", "has_pending"), "the event is acknowledged"
+    gate.open()
+    await world.drained()
+    same("output", await world.read("out"), ["answer"])
+
+
+@scenario()
+async def a_failed_flush_fails_the_event(world: World) -> None:
+    await world.subscribe()
+    await world.backlog(1)
+    refusal = {"error": {"code": "forbidden", "message": "scripted", "retry": "no"}}
+    world.relay.inject("status", APPENDS, ALWAYS, status=403, body=refusal)
+    worker = await world.worker(retry=True)
+    call = await worker.next()
+    await call.write("out", "answer")
+    call.succeed()
+    await world.drained(0)
+    await worker.stop()
+
+
+@scenario()
+async def the_next_holder_fences_the_writer(world: World) -> None:
+    await world.subscribe()
+    await world.backlog(1)
+    first = await world.worker()
+    stale = await first.next()
+    await stale.write("out", "first", finish=True)
+    await world.revoke("jobs/0")
+    second = await world.worker(via=world.server)
+    holder = await second.next()
+    await holder.write("out", "second", finish=True)
+    assert await stale.write("out", "stale", finish=True), "the stale write has succeeded"
+    await stale.lost()
+    stale.succeed()
+    await holder.write("out", "third")
+    holder.succeed()
+    await world.drained()
+    await first.stop()
+    same("output", await world.read("out"), ["first", "second", "third"])
+    same("epochs of the first holder", len({epoch for _, epoch, _ in producers(world)}), 1)
+
+
+@scenario()
+async def a_writer_sends_nothing_after_the_loss(world: World) -> None:
+    await world.subscribe(SHORT_LEASE_MS)
+    await world.backlog(1)
+    await world.request("PUT", "/out")
+    world.relay.inject("status", APPENDS, ALWAYS, status=503)
+    worker = await world.worker()
+    call = await worker.next()
+    await call.write("out", "retried")
+    await until("an append", lambda: world.relay.seen(APPENDS))
+    await world.revoke("jobs/0")
+    await call.lost()
+    assert await call.write("out", "late", finish=True), "the late write has succeeded"
+    call.succeed()
+    again = await worker.expect(0)
+    world.relay.heal()
+    await world.renewals(1)
+    again.succeed()
+    await worker.stop()
+    same("output", await world.read("out"), [])
