@@ -15,7 +15,11 @@ class SingleFlight(Generic[R]):
 
     async def run(self, work: Callable[[], Coroutine[Any, Any, R]]) -> R:
         """The result of the run that is in flight in this event loop, or of a new one. A cancelled caller does not end the run."""
+        return await asyncio.shield(self.start(work))
+
+    def start(self, work: Callable[[], Coroutine[Any, Any, R]]) -> asyncio.Task[R]:
+        """The same without waiting."""
         task, loop = self._task, asyncio.get_running_loop()
         if task is None or task.done() or task.get_loop() is not loop:
             task = self._task = loop.create_task(work())
-        return await asyncio.shield(task)
+        return task

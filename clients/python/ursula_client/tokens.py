@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import inspect
+import json
+import math
 import re
 import threading
+import time
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 
@@ -16,6 +20,12 @@ Token = str | Callable[[], str] | Callable[[], Awaitable[str]] | None
 
 # RFC 6750, section 2.1.
 FORM = re.compile(r"[A-Za-z0-9\-._~+/]+=*")
+# A JWT is replaced when this part of its time is left, but not earlier than this before its end.
+EARLY_FRACTION = 0.5
+EARLY_SECONDS_MAX = 120.0
+# The pause after an early fetch that has brought no token with time left. It doubles up to the maximum.
+PAUSE_SECONDS_MIN = 2.0
+PAUSE_SECONDS_MAX = 300.0
 
 
 class Tokens:
@@ -26,6 +36,8 @@ class Tokens:
         self._timeout = timeout
         self._token = None if callable(source) else trim(source or "")
         self._fetching: SingleFlight[str | Failure] = SingleFlight()
+        self._refresh_at = math.inf
+        self._pause_seconds = PAUSE_SECONDS_MIN
         if self._token and not (self._token.isascii() and self._token.isprintable()):
             raise ValueError("the token cannot be sent: it has a line break, or another character that is not printable ASCII")
 
@@ -38,7 +50,26 @@ class Tokens:
 
     async def current(self) -> str | Failure:
         token = self._token
-        return await self._fetching.run(self._fetch) if token is None else token
+        if token is None:
+            return await self._fetching.run(self._fetch)
+        if time.monotonic() >= self._refresh_at:
+            # Requests go on with the old token, so a function that hangs or fails delays none.
+            self._postpone_refresh()
+            self._fetching.start(self._fetch)
+        return token
+
+    def _plan_refresh(self, token: str) -> None:
+        left = seconds_left(token, time.time())
+        if left < PAUSE_SECONDS_MIN:
+            # The local clock may be wrong, and then no token looks better.
+            self._postpone_refresh()
+            return
+        self._pause_seconds = PAUSE_SECONDS_MIN
+        self._refresh_at = time.monotonic() + left - min(left * EARLY_FRACTION, EARLY_SECONDS_MAX)
+
+    def _postpone_refresh(self) -> None:
+        self._refresh_at = time.monotonic() + self._pause_seconds
+        self._pause_seconds = min(self._pause_seconds * 2, PAUSE_SECONDS_MAX)
 
     async def _fetch(self) -> str | Failure:
         assert self._function, "a fixed token is never forgotten"
@@ -57,7 +88,19 @@ class Tokens:
             # The result stays out of the message, because it may contain a secret.
             return unavailable("has returned something that is not a token, such as an error page")
         self._token = token
+        self._plan_refresh(token)
         return token
+
+
+def seconds_left(token: str, now: float) -> float:
+    """The time until the `exp` of a JWT. Infinite for any other token."""
+    try:
+        _, payload, _ = token.split(".")
+        claims = json.loads(base64.urlsafe_b64decode(payload + "=="))
+        # A token that is issued in the future shows that the local clock is behind.
+        return float(claims["exp"] - max(now, claims.get("iat", now)))
+    except (ValueError, LookupError, TypeError, OverflowError):
+        return math.inf
 
 
 def trim(token: str) -> str:
