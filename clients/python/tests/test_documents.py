@@ -21,11 +21,11 @@ BLOCK = re.compile(r"^```([^\n]*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
 
 class Documents(unittest.TestCase):
-    def run_examples(self, document: str, times: int) -> None:
+    def run_examples(self, document: str, times: int, needs_subscription: bool = False) -> None:
         server = Server()
         self.addCleanup(server.stop)
-        # What the commands of the documents do.
-        subscribe(server, "mail", pattern="mail/*")
+        if needs_subscription:
+            subscribe(server, "mail", pattern="mail/*")
         for _ in range(times):
             names: dict[str, object] = {}
             output = ""
@@ -53,7 +53,7 @@ class Documents(unittest.TestCase):
             self.run_examples(document, 2)
 
     def test_earlier_programs_keep_working(self) -> None:
-        self.run_examples("clients/python/tests/compatibility.md", 1)
+        self.run_examples("clients/python/tests/compatibility.md", 1, needs_subscription=True)
 
 
 class Reference(unittest.TestCase):
@@ -75,7 +75,8 @@ class Reference(unittest.TestCase):
                 self.assertEqual(members(kind) - code_words(section), set())
 
     def test_has_every_error_code_of_the_library(self) -> None:
-        sources = "".join(file.read_text(encoding="utf-8") for file in Path(ursula_client.__file__).parent.glob("*.py"))
+        package = Path(ursula_client.__file__).parent
+        sources = "".join(file.read_text(encoding="utf-8") for file in (*package.glob("*.py"), *package.glob("work/*.py")))
         codes = re.findall(r'(?:\bcode=|"(?:no|later)", (?:True|False), )"(\w+)"', sources)
         self.assertIn("invalid_address", codes)
         self.assertEqual({*codes, *KINDS} - code_words(self.text), set())

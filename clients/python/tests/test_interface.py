@@ -13,11 +13,13 @@ from ursula_client import (
     AsyncStream,
     AsyncSubscription,
     AsyncUrsula,
+    AsyncWorkEvent,
     AsyncWriter,
     State,
     Stream,
     Subscription,
     Ursula,
+    WorkEvent,
     Writer,
 )
 
@@ -45,6 +47,7 @@ class Interface(unittest.TestCase):
             (Writer, AsyncWriter),
             (State, AsyncState),
             (Subscription, AsyncSubscription),
+            (WorkEvent, AsyncWorkEvent),
         ]
         for threads, asyncio in pairs:
             found, expected = interface(threads), interface(asyncio)

@@ -1,4 +1,4 @@
-"""Workers that share subscriptions."""
+"""Workers that share subscriptions. clients/testing/workers has the scenarios that all libraries pass."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from typing import Any
 from unittest import mock
 
 from ursula_client import AsyncUrsula, Event, Subscription, UrsulaError
-from ursula_client.work import Lease, Worker
+from ursula_client.work.lease import Lease, Report
 
 from .support import PATIENCE_SECONDS, Proxy, ServerTest, eventually, in_background, subscribe
 
@@ -152,9 +152,9 @@ class Workers(ServerTest):
         subscription = self.prepare(proxy, lease_ms=1000)
         proxy.script(
             {"method": "POST", "path": "/claim$", "fault": "drop-after", "skip": 2},
-            {"method": "POST", "path": "/ack$", "fault": "drop-before"},
-            {"method": "POST", "path": "/ack$", "fault": "drop-after", "skip": 1},
-            {"method": "POST", "path": "/ack$", "fault": "status", "status": 503, "body": "<html>"},
+            {"method": "POST", "path": "/renew$", "fault": "drop-before"},
+            {"method": "POST", "path": "/renew$", "fault": "drop-after", "skip": 1},
+            {"method": "POST", "path": "/renew$", "fault": "status", "status": 503, "body": "<html>"},
         )
         seen: set[int] = set()
 
@@ -207,11 +207,12 @@ class Workers(ServerTest):
         self.client.stream(f"{subscription.name}/a").append(0)
         seen: list[str] = []
         ends: set[float] = set()
-        renewed, acknowledge = threading.Event(), Lease._acknowledge
+        renewed = threading.Event()
+        note_accepted = Lease.note_accepted
 
-        async def renew(lease: Lease) -> None:
-            await acknowledge(lease)
-            ends.add(lease._end)
+        def renew(lease: Lease, report: Report) -> None:
+            note_accepted(lease, report)
+            ends.add(lease.loss.deadline)
 
         def handle(event: Event) -> None:
             seen.append("slow")
@@ -222,7 +223,7 @@ class Workers(ServerTest):
             return len(ends)
 
         # A renewal each second, of a lease that no delay can end. Only one that the server has accepted moves the end.
-        with mock.patch("ursula_client.work.RENEWALS", 600), mock.patch.object(Lease, "_acknowledge", renew):
+        with mock.patch("ursula_client.work.lease.RENEWALS", 600), mock.patch.object(Lease, "note_accepted", renew):
             slow = in_background(lambda: subscription.work(handle, until_idle=True))
             eventually(lambda: seen)
             eventually(lambda: renewals() >= 3)
@@ -232,12 +233,17 @@ class Workers(ServerTest):
 
     def test_a_worker_without_its_lease_acknowledges_nothing(self) -> None:
         proxy = self.proxy()
-        subscription = self.prepare(proxy)
+        subscription = self.prepare(proxy, lease_ms=3000)
         self.client.stream(f"{subscription.name}/a").append(0)
-        fenced = {"error": {"code": "FENCED", "message": "the wake has ended", "retry": "no"}}
-        proxy.script({"path": "/ack$", "fault": "status", "status": 409, "body": fenced})
+        fenced = {"leases": [{"error": {"code": "FENCED", "message": "the wake has ended"}}], "next_wake": False}
+        proxy.script({"path": "/renew$", "fault": "status", "status": 200, "body": fenced})
         seen: list[int] = []
-        subscription.work(lambda event: seen.append(event.data), until_idle=True)
+
+        def is_repeated() -> bool:
+            subscription.work(lambda event: seen.append(event.data), until_idle=True)
+            return len(seen) > 1
+
+        eventually(is_repeated)
         self.assertEqual(seen, [0, 0])
 
     def test_a_message_that_always_fails_does_not_hold_up_other_streams(self) -> None:
@@ -258,12 +264,22 @@ class Workers(ServerTest):
 
         eventually(is_done)
 
-    def test_a_wake_up_of_a_recreated_subscription_is_new(self) -> None:
-        worker = Worker(None, "/default", "mail", None, False, 1)  # type: ignore[arg-type]
-        worker._generation, worker._claimed_at = 7, 1000
-        wakes = [("mail", 7, 1000), ("mail", 6, 900), ("other", 8, 1100), ("mail", 8, 1000), ("mail", 1, 1100)]
-        found = [worker._is_new({"subscription_id": name, "generation": number, "ts": at}) for name, number, at in wakes]
-        self.assertEqual(found, [False, False, False, True, True])
+    def test_a_worker_goes_on_with_a_recreated_subscription(self) -> None:
+        subscription = self.prepare()
+        stream = self.client.stream(f"{subscription.name}/a")
+        stream.append("old")
+        seen: list[str] = []
+
+        def handle(event: Event) -> None:
+            seen.append(event.data)
+            if event.data == "new":
+                raise Bad
+            subscription.delete()
+            subscription.create(pattern=f"{subscription.name}/*")
+            stream.append("new")
+
+        self.assertRaises(Bad, in_background(lambda: subscription.work(handle)))
+        self.assertEqual(seen, ["old", "new"])
 
     def test_serves_asyncio(self) -> None:
         subscription = self.prepare()

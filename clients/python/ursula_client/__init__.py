@@ -24,7 +24,10 @@ from .filters import Filter
 from .finding import Folder
 from .settings import BucketOptions, StreamOptions
 from .state import MISSING, Change
+from .subscriptions import LinkedStream, SubscriptionInfo, SubscriptionOptions
 from .sync import State, Stream, Subscription, Ursula, Writer
+from .work.event import AsyncWorkEvent, WorkEvent
+from .work.options import Retry
 
 __all__ = [
     "MISSING",
@@ -32,6 +35,7 @@ __all__ = [
     "AsyncStream",
     "AsyncSubscription",
     "AsyncUrsula",
+    "AsyncWorkEvent",
     "AsyncWriter",
     "Attributes",
     "BucketOptions",
@@ -47,8 +51,10 @@ __all__ = [
     "Folded",
     "Folder",
     "HasForksError",
+    "LinkedStream",
     "NotFoundError",
     "Position",
+    "Retry",
     "SnapshotInfo",
     "State",
     "Stream",
@@ -56,11 +62,14 @@ __all__ = [
     "StreamInfo",
     "StreamOptions",
     "Subscription",
+    "SubscriptionInfo",
+    "SubscriptionOptions",
     "TooLargeError",
     "TrimmedError",
     "UnavailableError",
     "UnsupportedError",
     "Ursula",
     "UrsulaError",
+    "WorkEvent",
     "Writer",
 ]

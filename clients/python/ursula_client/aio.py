@@ -10,8 +10,9 @@ from contextlib import aclosing
 from datetime import datetime
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, overload
+from urllib.parse import quote
 
-from . import deletion, descriptions, ending, finding, many
+from . import deletion, descriptions, ending, finding, many, subscriptions
 from .address import OWN_BUCKET, bucket_path
 from .aio_state import AsyncState
 from .aio_stream import AsyncStream, AsyncWriter, Shared, checked_limit, flatten
@@ -26,8 +27,12 @@ from .many import Selection
 from .producer import Target
 from .session import Session
 from .settings import Ack, BucketOptions, StreamOptions, bucket_headers, header_text, stream_headers
+from .subscriptions import WAKE_STREAM, Start, SubscriptionInfo, SubscriptionOptions
 from .tokens import Token
-from .work import Worker, call_handler, check_handler, handling
+from .work import tasks
+from .work.event import AsyncWorkEvent
+from .work.job import Source
+from .work.options import Flag, Options, Selector, checked_selector
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -40,7 +45,7 @@ class AsyncUrsula:
 
     Args:
         url: where the server is, such as `https://streams.example.com`. A path is a bucket, or the prefix of a proxy.
-        token: an access token, or a function that returns one. It is called again when the token has expired.
+        token: an access token, or a function that returns one. It is called again before the token expires.
         bucket: the bucket of the streams: that of `url`, or else `default`.
         tls: a file with the certificate of a private authority, or a context for anything else.
         retry_seconds: how long a request, a writer or a reader tries again without success.
@@ -150,7 +155,7 @@ class AsyncUrsula:
         return flatten(finding.search(self._session, self._bucket_path(), query, checked_limit(limit)))
 
     def subscription(self, name: str) -> AsyncSubscription:
-        """A subscription that exists, for its workers."""
+        """A subscription, to create it or to work for it."""
         return AsyncSubscription(self, name)
 
     # Buckets
@@ -256,43 +261,86 @@ class AsyncUrsula:
 
 
 class AsyncSubscription:
-    """A subscription of the type `pull-wake`. Made by `AsyncUrsula.subscription`."""
+    """A subscription. Made by `AsyncUrsula.subscription`. Nothing is sent before a method is called."""
 
     def __init__(self, client: AsyncUrsula, name: str) -> None:
         self.name = name
         self._client = client
+        self._session = client._session
+
+    async def create(
+        self,
+        *,
+        pattern: str | None = None,
+        streams: Iterable[str] | None = None,
+        wake_stream: str = WAKE_STREAM,
+        start: Start = "now",
+        **settings: Unpack[SubscriptionOptions],
+    ) -> bool:
+        """Creates the subscription, and its wake stream and dead-letter stream if they are missing.
+
+        Returns False if it exists with the same settings, so a program can call this at each start.
+
+        Args:
+            pattern: links all streams that match, such as `chats/*`.
+            streams: links these streams.
+            wake_stream: receives an event for each wake-up, unless there is a `webhook`.
+            start: with `start`, the events that the streams have already are delivered, too.
+        """
+        fields = subscriptions.definition_of(pattern, streams, wake_stream, start, settings)
+        return await subscriptions.create(self._session, self._client._bucket_path(), self._path, fields)
+
+    async def update(self, **settings: Unpack[SubscriptionOptions]) -> None:
+        """Changes these settings, and keeps the others and all pending work. Creates a missing dead-letter stream."""
+        await subscriptions.update(self._session, self._client._bucket_path(), self._path, subscriptions.fields_of(settings))
+
+    async def info(self, *, pending_only: bool = False) -> SubscriptionInfo:
+        """The settings, the status and the streams of the subscription. With `pending_only`, only those with work."""
+        query = "?pending_only=true" if pending_only else ""
+        return subscriptions.info_of(await self._session.ask("GET", self._path + query))
+
+    async def delete(self) -> None:
+        """Deletes the subscription, if it exists. Its streams stay, but their pending events are not delivered."""
+        await self._session.delete(self._path)
 
     async def work(
-        self, handler: Callable[[Event], Any], *, worker: str | None = None, until_idle: bool = False, concurrency: int = 1
+        self,
+        handler: Callable[[AsyncWorkEvent], Any],
+        *,
+        worker: str | None = None,
+        until_idle: bool = False,
+        concurrency: int = 1,
+        retry: bool = False,
+        where: Selector = None,
+        stop: Flag | None = None,
     ) -> None:
-        """Calls `handler` for each new message of the linked streams, in the order of each stream, until an exception ends it.
+        """Calls `handler` for each new message of the linked streams, in the order of each stream.
 
-        Any number of workers can share a subscription. With `"leases":"stream"` they work on different streams; otherwise one of them
-        works at a time. Another one continues if a worker is lost. A message is done when the handler has returned, and an awaitable
-        result has completed. A message can come twice, also after an exception.
+        Any number of workers can share a subscription. With `leases="stream"` they work on different streams; otherwise
+        one of them works at a time. A message is done when the handler has returned, and an awaitable result has
+        completed. It comes again after an exception, a `Retry`, a crash or the loss of the lease.
 
         Args:
             handler: takes an event, whose `stream` is the name of its stream. It may be `async`, but not a generator.
-            worker: the name of this worker, which others see while it holds the lease. Random by default.
-            until_idle: returns when nothing is left to do, instead of waiting for more.
+            worker: the name of this worker, which others see while it holds a lease. Random by default.
+            until_idle: returns when nothing can be claimed, instead of waiting for more.
             concurrency: how many streams it handles at a time: in tasks with asyncio, and otherwise in threads.
+            retry: an exception of the handler or an outage of the server is logged, and does not end the worker.
+            where: selects the messages for the handler: a function of the event, or fields that the data must have.
+            stop: a `threading.Event` or an `asyncio.Event`. Once it is set, the worker ends after its current messages.
         """
-        check_handler(handler)
-        shared = self._worker(worker, until_idle, concurrency)
+        where = checked_selector(where, self._client._shared.encoder)
+        options = Options(
+            handler=handler, worker=worker, until_idle=until_idle, concurrency=concurrency, retry=retry, where=where, stop=stop
+        )
+        await tasks.work(self._source(), options)
 
-        async def consume() -> None:
-            async with aclosing(shared.events()) as arriving:
-                async for event in arriving:
-                    with handling(shared, event):
-                        if (result := call_handler(handler, event)) is not None:
-                            await result
+    @property
+    def _path(self) -> str:
+        # A proxy would resolve these to the path of something else.
+        if self.name in ("", ".", ".."):
+            raise ValueError(f"{self.name!r} is not the name of a subscription")
+        return f"{self._client._bucket_path()}/__ds/subscriptions/{quote(self.name, safe='')}"
 
-        if concurrency == 1:
-            await consume()
-            return
-        for error in await asyncio.gather(*(consume() for _ in range(concurrency)), return_exceptions=True):
-            if error is not None:
-                raise error
-
-    def _worker(self, name: str | None, until_idle: bool, concurrency: int) -> Worker:
-        return Worker(self._client._session, self._client._bucket_path(), self.name, name, until_idle, concurrency)
+    def _source(self) -> Source:
+        return Source(self._session, self._client._bucket_path(), self._path, self._client.stream)

@@ -54,7 +54,7 @@ class UnavailableError(UrsulaError):
 
 
 class NotFoundError(UrsulaError):
-    """The stream, bucket, snapshot or erasure does not exist."""
+    """The stream, bucket, snapshot, subscription or erasure does not exist."""
 
 
 class TrimmedError(UrsulaError):
@@ -82,7 +82,7 @@ class ConflictError(UrsulaError):
 
 
 class FencedError(UrsulaError):
-    """Another writer with the same name has taken over."""
+    """Another writer with the same name has taken over, or the lease of the writer has ended."""
 
 
 class HasForksError(UrsulaError):
@@ -98,6 +98,7 @@ class UnsupportedError(UrsulaError):
 
 
 KINDS: dict[str, type[UrsulaError]] = {
+    "SUBSCRIPTION_NOT_FOUND": NotFoundError,
     "attributes_mismatch": ConflictError,
     "body_too_large": TooLargeError,
     "bucket_not_found": NotFoundError,
@@ -119,6 +120,10 @@ KINDS: dict[str, type[UrsulaError]] = {
 
 def foreign(status: int) -> UrsulaError:
     return UrsulaError(f"the response {status} does not come from an Ursula server: check the URL", code="foreign_response", status=status)
+
+
+def unsupported_by_gateway(what: str) -> UnsupportedError:
+    return UnsupportedError(f"{what} needs a gateway of a later version: upgrade the gateway")
 
 
 def malformed(reason: str) -> UrsulaError:

@@ -12,7 +12,7 @@ import os
 import sys
 import threading
 from collections import deque
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import Future
 from dataclasses import dataclass
 
@@ -20,7 +20,7 @@ from . import generation
 from .encoding import body_of
 from .errors import UnavailableError, UrsulaError, log
 from .events import is_json, is_text
-from .producer import Append, Producer, Target
+from .producer import Append, Fence, Producer, Target
 from .session import Attempts
 
 # Messages of one writer that are not stored yet. A full writer makes its caller wait.
@@ -71,10 +71,21 @@ class Waiter:
 class Outbox:
     """Messages that are not stored yet. That of a writer belongs to one stream; the others go on after a close or a deletion."""
 
-    def __init__(self, target: Target, name: str | None, buffer_bytes: int, *, is_writer: bool) -> None:
+    def __init__(
+        self,
+        target: Target,
+        name: str | None,
+        buffer_bytes: int,
+        *,
+        is_writer: bool,
+        fence: Fence | None = None,
+        on_write: Callable[[Outbox], None] | None = None,
+    ) -> None:
         self.session = target.session
         self._target, self._buffer_bytes, self._is_writer = target, buffer_bytes, is_writer
-        self._producer = Producer(target, name, outlives_stream=not is_writer)
+        self._producer = Producer(target, name, outlives_stream=not is_writer, fence=fence)
+        self._fence = fence
+        self._on_write = on_write
         self._is_json = is_json(target.content_type)
         self._joins = self._is_json or is_text(target.content_type)
         self._generation = generation.current
@@ -103,6 +114,10 @@ class Outbox:
 
     def write(self, entry: Entry) -> Future[str] | None:
         """Takes an entry. Returns what its caller must wait for. To cancel that withdraws an entry for which there was no room yet."""
+        if self._fence:
+            self._fence.check()
+        if self._on_write:
+            self._on_write(self)
         future = entry.stored
         with self._lock:
             if self._error or self._generation != generation.current:
@@ -158,9 +173,9 @@ class Outbox:
                 sender.get_loop().call_soon_threadsafe(sender.cancel)
 
     @reporting()
-    def abandon(self) -> None:
+    def abandon(self, reason: UrsulaError | None = None) -> None:
         """Gives up the messages that are not stored yet."""
-        self._fail(UnavailableError("the writer had to stop before the server took its messages", code="abandoned"))
+        self._fail(reason or UnavailableError("the writer had to stop before the server took its messages", code="abandoned"))
         # Ctrl-C can leave a waiter behind that takes the error and never raises it.
         self._log()
         self.hurry()
@@ -321,7 +336,8 @@ class Outbox:
             lost = sum(entry.count for entry in entries) - unknown
             self._unlogged = f"messages for {self._target.name}: {lost} not stored, {unknown} possibly stored: {error}"
             self._error = error
-            if self._is_writer:
+            # A worker reports the errors of the writers of its leases.
+            if self._is_writer and not self._fence:
                 self.session.remember_unnoticed(self)
             owners = [entry.stored for entry in entries if entry.stored]
             callers = [waiter.future for waiter in self._waiters if waiter.reports] + [future for _, future in self._blocked]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 import re
 import secrets
-from collections.abc import Awaitable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from json.encoder import encode_basestring_ascii as quoted
 from urllib.parse import quote
@@ -74,21 +74,36 @@ class Append:
     condition: str | None = None
 
 
+@dataclass(slots=True, frozen=True)
+class Fence:
+    """Binds a producer to a lease, whose epoch it never leaves."""
+
+    epoch: int
+    check: Callable[[], None]
+    """Raises if the lease has ended."""
+    note_fenced: Callable[[], None]
+
+
 class Producer:
     """The epoch and the sequence of one producer id. A cancelled `store` can be called again with the same append."""
 
-    def __init__(self, target: Target, name: str | None, *, outlives_stream: bool) -> None:
+    def __init__(self, target: Target, name: str | None, *, outlives_stream: bool, fence: Fence | None = None) -> None:
         if name is not None and not (name.isascii() and name.isprintable() and 0 < len(name) <= NAME_MAX):
             raise ValueError(f"the name of a writer has 1 to {NAME_MAX} printable ASCII characters")
         self._target, self._outlives_stream = target, outlives_stream
         self._is_shared = name is not None
         self._name = name or random_id()
         self._epoch: int | None = None if self._is_shared else 0
+        self._fence = fence
+        if fence:
+            self._epoch = fence.epoch
         self._number = 0
         self._has_stored = False
 
     async def store(self, append: Append) -> str:
         """Returns an offset after the append."""
+        if self._fence:
+            self._fence.check()
         claims = 0
         while True:
             # An append with a later number fails in a new stream, so it must not create one.
@@ -98,6 +113,9 @@ class Producer:
                     self._epoch = await self._claim(append, creates)
                 answer = await send(self._target, append, (self._name, self._epoch, self._number), creates)
             except FencedError as error:
+                if self._fence:
+                    self._fence.note_fenced()
+                    raise
                 current = int(error.headers.get("producer-epoch", NUMBER_MAX))
                 # The server forgets producers that are silent for long.
                 is_forgotten = current == self._epoch

@@ -264,9 +264,11 @@ class Session:
             if answer := await attempts.conclude(await self.exchange(method, target, headers or {}, body), expected):
                 return answer
 
-    async def exchange(self, method: str, target: str, headers: Mapping[str, str], body: bytes) -> Answer | Failure:
+    async def exchange(
+        self, method: str, target: str, headers: Mapping[str, str], body: bytes, seconds: float | None = None
+    ) -> Answer | Failure:
         """Sends a request once, and reads all of the response."""
-        response = await self.attempt(method, target, headers, body)
+        response = await self.attempt(method, target, headers, body, seconds)
         if isinstance(response, Failure):
             return response
         try:

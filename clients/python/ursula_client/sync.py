@@ -2,14 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
-import inspect
 import ssl
-from collections.abc import Awaitable, Callable, Generator, Iterable
-from contextlib import closing
-from contextvars import copy_context
+from collections.abc import Callable, Generator, Iterable
 from datetime import datetime
-from threading import Thread
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, overload
 
@@ -20,15 +15,18 @@ from .deletion import DeletedStream, Erasure, list_deleted
 from .descriptions import BucketSettings, StreamDetails
 from .encoding import JSON, JsonDefault
 from .events import Event, Position, T
-from .filters import Filter, Where
+from .filters import Filter, Where, texts
 from .finding import Folder, ListOptions
 from .many import Selection
 from .portal import portal
 from .settings import Ack, BucketOptions, StreamOptions
+from .subscriptions import WAKE_STREAM, Start, SubscriptionInfo, SubscriptionOptions
 from .sync_state import State
 from .sync_stream import Stream, Writer
 from .tokens import Token
-from .work import call_handler, check_handler, handling
+from .work import threads
+from .work.event import WorkEvent
+from .work.options import Flag, Options, Selector, checked_selector
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -41,7 +39,7 @@ class Ursula:
 
     Args:
         url: where the server is, such as `https://streams.example.com`. A path is a bucket, or the prefix of a proxy.
-        token: an access token, or a function that returns one. It is called again when the token has expired.
+        token: an access token, or a function that returns one. It is called again before the token expires.
         bucket: the bucket of the streams: that of `url`, or else `default`.
         tls: a file with the certificate of a private authority, or a context for anything else.
         retry_seconds: how long a request, a writer or a reader tries again without success.
@@ -151,7 +149,7 @@ class Ursula:
         return portal.iterate(finding.search(self._client._session, self._client._bucket_path(), query, checked_limit(limit)))
 
     def subscription(self, name: str) -> Subscription:
-        """A subscription that exists, for its workers."""
+        """A subscription, to create it or to work for it."""
         return Subscription(self._client.subscription(name))
 
     # Buckets
@@ -214,85 +212,74 @@ class Ursula:
 
 
 class Subscription:
-    """A subscription of the type `pull-wake`. Made by `Ursula.subscription`."""
+    """A subscription. Made by `Ursula.subscription`. Nothing is sent before a method is called."""
 
     def __init__(self, subscription: AsyncSubscription) -> None:
         self.name = subscription.name
         self._subscription = subscription
 
-    def work(self, handler: Callable[[Event], Any], *, worker: str | None = None, until_idle: bool = False, concurrency: int = 1) -> None:
-        """Calls `handler` for each new message of the linked streams, in the order of each stream, until an exception ends it.
+    def create(
+        self,
+        *,
+        pattern: str | None = None,
+        streams: Iterable[str] | None = None,
+        wake_stream: str = WAKE_STREAM,
+        start: Start = "now",
+        **settings: Unpack[SubscriptionOptions],
+    ) -> bool:
+        """Creates the subscription, and its wake stream and dead-letter stream if they are missing.
 
-        Any number of workers can share a subscription. With `"leases":"stream"` they work on different streams; otherwise one of them
-        works at a time. Another one continues if a worker is lost. A message is done when the handler has returned, and an awaitable
-        result has completed. A message can come twice, also after an exception.
+        Returns False if it exists with the same settings, so a program can call this at each start.
+
+        Args:
+            pattern: links all streams that match, such as `chats/*`.
+            streams: links these streams.
+            wake_stream: receives an event for each wake-up, unless there is a `webhook`.
+            start: with `start`, the events that the streams have already are delivered, too.
+        """
+        names = texts("streams", streams)
+        return portal.call(self._subscription.create(pattern=pattern, streams=names, wake_stream=wake_stream, start=start, **settings))
+
+    def update(self, **settings: Unpack[SubscriptionOptions]) -> None:
+        """Changes these settings, and keeps the others and all pending work. Creates a missing dead-letter stream."""
+        portal.call(self._subscription.update(**settings))
+
+    def info(self, *, pending_only: bool = False) -> SubscriptionInfo:
+        """The settings, the status and the streams of the subscription. With `pending_only`, only those with work."""
+        return portal.call(self._subscription.info(pending_only=pending_only))
+
+    def delete(self) -> None:
+        """Deletes the subscription, if it exists. Its streams stay, but their pending events are not delivered."""
+        portal.call(self._subscription.delete())
+
+    def work(
+        self,
+        handler: Callable[[WorkEvent], Any],
+        *,
+        worker: str | None = None,
+        until_idle: bool = False,
+        concurrency: int = 1,
+        retry: bool = False,
+        where: Selector = None,
+        stop: Flag | None = None,
+    ) -> None:
+        """Calls `handler` for each new message of the linked streams, in the order of each stream.
+
+        Any number of workers can share a subscription. With `leases="stream"` they work on different streams; otherwise
+        one of them works at a time. A message is done when the handler has returned, and an awaitable result has
+        completed. It comes again after an exception, a `Retry`, a crash or the loss of the lease.
 
         Args:
             handler: takes an event, whose `stream` is the name of its stream. It may be `async`, but not a generator.
-            worker: the name of this worker, which others see while it holds the lease. Random by default.
-            until_idle: returns when nothing is left to do, instead of waiting for more.
+            worker: the name of this worker, which others see while it holds a lease. Random by default.
+            until_idle: returns when nothing can be claimed, instead of waiting for more.
             concurrency: how many streams it handles at a time: in tasks with asyncio, and otherwise in threads.
+            retry: an exception of the handler or an outage of the server is logged, and does not end the worker.
+            where: selects the messages for the handler: a function of the event, or fields that the data must have.
+            stop: a `threading.Event` or an `asyncio.Event`. Once it is set, the worker ends after its current messages.
         """
-        check_handler(handler)
-        shared = self._subscription._worker(worker, until_idle, concurrency)
-        errors: list[BaseException] = []
-
-        def consume() -> None:
-            # After an exception, the lease must not last as long as the traceback.
-            with closing(HandlerLoop()) as loop, closing(portal.batches(shared.events(), wait_for_end=True)) as arriving:
-                for event in arriving:
-                    with handling(shared, event):
-                        if (result := call_handler(handler, event)) is not None:
-                            loop.complete(result)
-
-        def consume_aside() -> None:
-            try:
-                consume()
-            except BaseException as error:
-                errors.append(error)
-
-        # After a second Ctrl-C, a handler that hangs does not keep the program alive.
-        others = [Thread(target=copy_context().run, args=(consume_aside,), daemon=True) for _ in range(concurrency - 1)]
-        for thread in others:
-            thread.start()
-        try:
-            consume()
-        finally:
-            for thread in others:
-                thread.join()
-        if errors:
-            raise errors[0]
-
-
-class HandlerLoop:
-    """Runs `async` handlers in a thread of the worker. All of that thread share one event loop, so they can share connections and locks."""
-
-    def __init__(self) -> None:
-        self._loop: asyncio.AbstractEventLoop | None = None
-
-    def complete(self, result: Awaitable[Any]) -> None:
-        if has_running_loop():
-            if inspect.iscoroutine(result):
-                result.close()
-            raise TypeError("an async handler cannot run while work() blocks the event loop of this thread: use AsyncUrsula")
-        self._loop = self._loop or asyncio.new_event_loop()
-        self._loop.run_until_complete(result)
-
-    def close(self) -> None:
-        """Ends the tasks that handlers have left behind, as `asyncio.run` does."""
-        if (loop := self._loop) is None:
-            return
-        with closing(loop):
-            if tasks := asyncio.all_tasks(loop):
-                for task in tasks:
-                    task.cancel()
-                loop.run_until_complete(asyncio.wait(tasks))
-            loop.run_until_complete(loop.shutdown_asyncgens())
-
-
-def has_running_loop() -> bool:
-    try:
-        asyncio.get_running_loop()
-    except RuntimeError:
-        return False
-    return True
+        where = checked_selector(where, self._subscription._client._shared.encoder)
+        options = Options(
+            handler=handler, worker=worker, until_idle=until_idle, concurrency=concurrency, retry=retry, where=where, stop=stop
+        )
+        threads.work(self._subscription._source(), options)

@@ -1,0 +1,192 @@
+"""The worker that the shared scenarios drive. clients/testing/workers/README.md has its protocol."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import json
+import os
+import queue
+import sys
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from ursula_client import AsyncUrsula, AsyncWorkEvent, Retry, SubscriptionInfo, UnsupportedError, Ursula, WorkEvent
+
+Fields = dict[str, Any]
+
+# How often a thread looks at `event.lost`.
+POLL_SECONDS = 0.02
+
+output = threading.Lock()
+ids = itertools.count(1)
+inboxes: dict[int, Callable[[Fields], None]] = {}
+
+
+def report(kind: str, **fields: Any) -> None:
+    with output:
+        print(json.dumps({"report": kind, **fields}), flush=True)
+
+
+def client_options(options: Fields) -> Fields:
+    def token() -> str:
+        report("token")
+        return Path(options["token_file"]).read_text(encoding="utf-8")
+
+    found: Fields = {}
+    if "token_file" in options:
+        found["token"] = token
+    if "retry_for_ms" in options:
+        found["retry_seconds"] = options["retry_for_ms"] / 1000
+    return found
+
+
+def work_options(options: Fields) -> Fields:
+    return {name: options[name] for name in ("worker", "concurrency", "until_idle", "retry", "where") if name in options}
+
+
+def settings_of(options: Fields) -> Fields:
+    settings = dict(options.get("settings", {}))
+    if "lease_ttl_ms" in settings:
+        settings["lease_ttl"] = settings.pop("lease_ttl_ms") / 1000
+    if "from" in settings:
+        settings["start"] = settings.pop("from")
+    return settings
+
+
+def read_commands(obey: Callable[[Fields], object]) -> None:
+    def read() -> None:
+        # The end of the program would wait for the lock of `sys.stdin`.
+        with open(sys.stdin.fileno(), "rb", buffering=0, closefd=False) as lines:
+            for line in lines:
+                obey(json.loads(line))
+        os._exit(0)
+
+    threading.Thread(target=read, daemon=True).start()
+
+
+def dispatch(command: Fields, stops: dict[str, Callable[[], object]]) -> None:
+    if stop := stops.get(command["do"]):
+        stop()
+        report("stopping")
+    elif inbox := inboxes.get(command["id"]):
+        inbox(command)
+
+
+@contextmanager
+def handling(event: WorkEvent | AsyncWorkEvent, inbox: Callable[[Fields], None]) -> Iterator[int]:
+    id = next(ids)
+    inboxes[id] = inbox
+    try:
+        attempt: Fields = {"attempt": event.attempt}
+    except UnsupportedError as error:
+        attempt = {"attempt_error": str(error)}
+    report("start", id=id, stream=event.stream, data=event.data, after_trim=event.after_trim, **attempt)
+    try:
+        yield id
+    finally:
+        del inboxes[id]
+
+
+@contextmanager
+def writing(id: int) -> Iterator[None]:
+    try:
+        yield
+    except Exception as error:
+        report("wrote", id=id, error=str(error))
+    else:
+        report("wrote", id=id)
+
+
+def end_handler(command: Fields) -> None:
+    if command["do"] == "fail":
+        raise RuntimeError("scenario failure")
+    if command["do"] == "retry":
+        raise Retry(after=command["after_ms"] / 1000)
+
+
+def commands_of(inbox: queue.Queue[Fields], event: WorkEvent, id: int) -> Iterator[Fields]:
+    while not event.lost.is_set():
+        try:
+            yield inbox.get(timeout=POLL_SECONDS)
+        except queue.Empty:
+            continue
+    report("lost", id=id)
+    while True:
+        yield inbox.get()
+
+
+def handle_in_thread(event: WorkEvent) -> None:
+    inbox: queue.Queue[Fields] = queue.Queue()
+    with handling(event, inbox.put) as id:
+        commands = commands_of(inbox, event, id)
+        while (command := next(commands))["do"] == "write":
+            with writing(id):
+                writer = event.writer(command["target"])
+                if command.get("finish"):
+                    with writer:
+                        writer.append(command["data"])
+                else:
+                    writer.append(command["data"])
+        end_handler(command)
+
+
+async def handle_in_task(event: AsyncWorkEvent) -> None:
+    inbox: asyncio.Queue[Fields] = asyncio.Queue()
+    with handling(event, inbox.put_nowait) as id:
+        try:
+            while (command := await inbox.get())["do"] == "write":
+                with writing(id):
+                    writer = event.writer(command["target"])
+                    if command.get("finish"):
+                        async with writer:
+                            await writer.append(command["data"])
+                    else:
+                        await writer.append(command["data"])
+        except asyncio.CancelledError:
+            report("lost", id=id)
+            raise
+        end_handler(command)
+
+
+def run_threads(options: Fields) -> object:
+    with Ursula(options["url"], **client_options(options)) as client:
+        subscription = client.subscription(options["subscription"])
+        if "call" in options:
+            return getattr(subscription, options["call"])(**settings_of(options))
+        stop = threading.Event()
+        read_commands(lambda command: dispatch(command, {"stop": stop.set}))
+        subscription.work(handle_in_thread, stop=stop, **work_options(options))
+        return None
+
+
+async def run_asyncio(options: Fields) -> object:
+    async with AsyncUrsula(options["url"], **client_options(options)) as client:
+        subscription = client.subscription(options["subscription"])
+        if "call" in options:
+            return await getattr(subscription, options["call"])(**settings_of(options))
+        stop = asyncio.Event()
+        working = asyncio.create_task(subscription.work(handle_in_task, stop=stop, **work_options(options)))
+        stops: dict[str, Callable[[], object]] = {"stop": stop.set, "cancel": working.cancel}
+        read_commands(lambda command: working.get_loop().call_soon_threadsafe(dispatch, command, stops))
+        await asyncio.wait({working})
+        return None if working.cancelled() else working.result()
+
+
+def main() -> None:
+    options = json.loads(sys.argv[1])
+    try:
+        result = asyncio.run(run_asyncio(options)) if options.get("asyncio") else run_threads(options)
+    except Exception as error:
+        report("exit", error=str(error))
+        return
+    if isinstance(result, SubscriptionInfo):
+        result = {"lease_ttl_ms": round(result.lease_ttl * 1000)}
+    report("exit", result=result)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,76 @@
+"""The settings of subscriptions as options and in descriptions."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from pathlib import Path
+from uuid import uuid4
+
+from ursula_client import NotFoundError, UnsupportedError, UrsulaError
+
+from .support import ServerTest, refusal
+
+
+class Settings(ServerTest):
+    def setUp(self) -> None:
+        super().setUp()
+        self.jobs = self.client.subscription(uuid4().hex)
+
+    def test_an_update_keeps_the_other_settings_and_none_restores_a_default(self) -> None:
+        source = self.name()
+        dead = self.name()
+        self.assertTrue(self.jobs.create(streams=[source], start="start", lease_ttl=timedelta(minutes=1), description="mail"))
+        self.assertFalse(self.jobs.create(streams=[source], start="start", lease_ttl=60, description="mail", webhook=None))
+        self.jobs.update(dead_letter=dead, leases="stream")
+        self.jobs.update(max_attempts=7)
+        info = self.jobs.info()
+        self.assertEqual((info.start, info.lease_ttl, info.description), ("start", 60, "mail"))
+        self.assertEqual((info.leases, info.dead_letter, info.max_attempts), ("stream", dead, 7))
+        self.assertEqual([stream.name for stream in info.streams], [source])
+        self.assertEqual(self.client.stream(dead).info().content_type, "application/json")
+        self.jobs.update(leases=None, lease_ttl=None, dead_letter=None, description=None)
+        info = self.jobs.info()
+        self.assertEqual((info.leases, info.lease_ttl, info.dead_letter, info.description), ("subscription", 30, None, None))
+        self.jobs.delete()
+        self.jobs.delete()
+        self.assertRaises(NotFoundError, self.jobs.info)
+
+    def test_a_webhook_needs_no_wake_stream(self) -> None:
+        config = Path(self.folder()) / "ursula.toml"
+        config.write_text("[gateway]\nwebhook_loopback = true\n", encoding="utf-8")
+        server = self.own_server("--config", str(config))
+        receiver = self.proxy(server).url
+        client = self.connect(server.url)
+        hook = client.subscription("hook")
+        hook.create(pattern="mail/*", webhook=f"{receiver}/a", pending_only=True)
+        hook.update(webhook=f"{receiver}/b")
+        info = hook.info()
+        self.assertEqual((info.webhook, info.pending_only, info.wake_stream), (f"{receiver}/b", True, None))
+        self.assertEqual(list(client.list()), [])
+        self.assertRaisesRegex(UrsulaError, "webhook", hook.work, print, retry=True, until_idle=True)
+
+    def test_invalid_settings_create_nothing(self) -> None:
+        self.assertRaisesRegex(ValueError, "pattern or streams", self.jobs.create)
+        self.assertRaisesRegex(TypeError, "lease_ttl_ms", self.jobs.create, pattern="a/*", lease_ttl_ms=5)
+        self.assertRaisesRegex(ValueError, "dead_letter", self.jobs.create, pattern="a/*", max_attempts=3)
+        self.assertRaisesRegex(ValueError, "begins", self.jobs.create, pattern="a/*", start="14:32")
+        self.assertRaisesRegex(ValueError, "webhook", self.jobs.create, pattern="a/*", pending_only=True)
+        self.assertRaisesRegex(TypeError, "pattern", self.jobs.update, pattern="b/*")
+        dead = self.stream()
+        self.assertRaises(NotFoundError, self.jobs.update, dead_letter=dead.name)
+        self.assertRaises(NotFoundError, dead.info)
+
+    def test_an_existing_wake_stream_needs_no_permission_to_create(self) -> None:
+        wakes = self.stream()
+        proxy = self.proxy()
+        proxy.script({"method": "PUT", "path": wakes.name, "times": 2, **refusal(403, "forbidden")})
+        jobs = self.connect(proxy.url).subscription(self.jobs.name)
+        self.assertRaisesRegex(UrsulaError, "forbidden", jobs.create, pattern="a/*", wake_stream=wakes.name)
+        wakes.create()
+        self.assertTrue(jobs.create(pattern="a/*", wake_stream=wakes.name))
+
+    def test_a_setting_that_is_not_echoed_is_an_error(self) -> None:
+        proxy = self.proxy()
+        proxy.script({"method": "PUT", "path": "/subscriptions/", "fault": "status", "status": 201, "body": {"id": "a"}})
+        jobs = self.connect(proxy.url).subscription(self.jobs.name)
+        self.assertRaisesRegex(UnsupportedError, "leases", jobs.create, pattern="a/*", leases="stream")

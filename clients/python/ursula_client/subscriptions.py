@@ -1,0 +1,234 @@
+"""Creates, changes and describes subscriptions. The package `work` has their workers."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass
+from datetime import datetime, timedelta, timezone
+from typing import Any, Literal, TypedDict
+
+from . import events
+from .errors import NotFoundError, UnsupportedError, UrsulaError, parsing, unsupported_by_gateway
+from .filters import texts
+from .producer import stream_path
+from .session import Answer, Session
+from .work.options import seconds_of
+
+JSON_HEADERS = {"content-type": "application/json"}
+WAKE_STREAM = "wakes"
+WAKE_STREAM_HEADERS = {**JSON_HEADERS, "stream-retention-max-age": "3600"}
+# The settings that an older gateway may ignore, with the values that a description leaves out.
+ECHOED = {"from": "now", "leases": "subscription", "lease_ttl_ms": None, "dead_letter": None, "description": "", "pending_only": False}
+
+Leases = Literal["subscription", "stream"]
+Start = Literal["now", "start"]
+
+
+class SubscriptionOptions(TypedDict, total=False):
+    """The settings of a subscription that can be changed. None stands for the default."""
+
+    leases: Leases | None
+    """With `stream`, each stream has a lease of its own, so that workers share the streams."""
+    lease_ttl: float | timedelta | None
+    """For how many seconds a silent worker keeps a lease."""
+    dead_letter: str | None
+    """The stream that takes an event after `max_attempts`. Without one, the event is tried for ever."""
+    max_attempts: int | None
+    description: str | None
+    webhook: str | None
+    """The URL that the server calls instead of waking workers."""
+    pending_only: bool | None
+    """Requests to the webhook list only the streams with work."""
+
+
+@dataclass(slots=True)
+class LinkedStream:
+    """How far a subscription has processed a stream."""
+
+    name: str
+    acked_offset: str
+    holder: str | None
+    attempts: int
+    """How often its next event has failed."""
+    retry_at: datetime | None
+
+
+@dataclass(slots=True)
+class SubscriptionInfo:
+    """What the server knows about a subscription. The settings are those of `create`."""
+
+    name: str
+    pattern: str | None
+    wake_stream: str | None
+    start: Start
+    leases: Leases
+    lease_ttl: float
+    dead_letter: str | None
+    max_attempts: int | None
+    description: str | None
+    webhook: str | None
+    pending_only: bool
+    created_at: datetime | None
+    status: str
+    failure: str | None
+    holder: str | None
+    streams: list[LinkedStream]
+    has_backlog: bool
+    """Whether more streams may have work than `streams` lists."""
+    omits_idle: bool
+    leased_streams: int
+    retrying_streams: int
+    replaying: int
+
+
+def fields_of(settings: Mapping[str, Any]) -> dict[str, Any]:
+    """The settings as a merge patch. The server checks their ranges."""
+    known = SubscriptionOptions.__annotations__
+    for name in settings.keys() - known.keys():
+        raise TypeError(f"{name!r} is not a setting of a subscription that can be changed: those are {', '.join(known)}")
+    fields = {name: settings[name] for name in ("leases", "description", "pending_only") if name in settings}
+    if "lease_ttl" in settings:
+        ttl = settings["lease_ttl"]
+        fields["lease_ttl_ms"] = None if ttl is None else round(seconds_of("lease_ttl", ttl) * 1000)
+    if "webhook" in settings:
+        fields["webhook"] = {"url": settings["webhook"]}
+    if "max_attempts" in settings:
+        fields["dead_letter"] = {"max_attempts": settings["max_attempts"]}
+    if settings.get("dead_letter") is not None:
+        fields.setdefault("dead_letter", {})["stream"] = settings["dead_letter"]
+    elif "dead_letter" in settings:
+        if settings.get("max_attempts") is not None:
+            raise ValueError("max_attempts needs a dead_letter stream, which takes the event after its last attempt")
+        fields["dead_letter"] = None
+    return fields
+
+
+def definition_of(pattern: str | None, streams: object, wake_stream: str, start: Start, settings: Mapping[str, Any]) -> dict[str, Any]:
+    """The body that creates a subscription."""
+    names = texts("streams", streams)
+    if pattern is None and not names:
+        raise ValueError("a subscription needs a pattern or streams")
+    if start not in ("now", "start"):
+        raise ValueError(f'a subscription begins "now" or at the "start", not at {start!r}')
+    fields = without_none(fields_of({"dead_letter": None, **settings}))
+    if fields.get("webhook"):
+        if wake_stream != WAKE_STREAM:
+            raise ValueError("a subscription has a webhook or a wake_stream, not both")
+        fields["type"] = "webhook"
+    else:
+        if fields.get("pending_only"):
+            raise ValueError("pending_only needs a webhook: workers always ask for the streams with work")
+        fields.pop("webhook", None)
+        fields["type"] = "pull-wake"
+        fields["wake_stream"] = wake_stream
+    if pattern is not None:
+        fields["pattern"] = pattern
+    if names:
+        fields["streams"] = names
+    if start == "start":
+        fields["from"] = start
+    # Programs create their subscription at each start, which must not use up the attempts of failing events.
+    fields["keep_pauses"] = True
+    return fields
+
+
+def without_none(fields: Mapping[str, Any]) -> dict[str, Any]:
+    return {name: without_none(value) if isinstance(value, dict) else value for name, value in fields.items() if value is not None}
+
+
+async def create(session: Session, bucket: str, path: str, fields: Mapping[str, Any]) -> bool:
+    if "from" in fields:
+        # An older gateway would create a subscription that skips the existing events.
+        await patch(session, path, {}, 'start="start"', ("SUBSCRIPTION_NOT_FOUND",))
+    await create_streams(session, bucket, fields)
+    answer = await session.ask("PUT", path, JSON_HEADERS, json.dumps(fields).encode())
+    check_echo(fields, answer)
+    return answer.status == 201
+
+
+async def update(session: Session, bucket: str, path: str, fields: Mapping[str, Any]) -> None:
+    if fields.get("dead_letter"):
+        # No stream is created for a change that cannot be made.
+        await patch(session, path, {}, "update")
+        await create_streams(session, bucket, fields)
+    check_echo(fields, await patch(session, path, fields, "update"))
+
+
+async def patch(session: Session, path: str, fields: Mapping[str, Any], feature: str, expected: tuple[str, ...] = ()) -> Answer:
+    try:
+        return await session.ask("PATCH", path, JSON_HEADERS, json.dumps(fields).encode(), expected=expected)
+    except UrsulaError as error:
+        if error.status == 405:
+            raise unsupported_by_gateway(feature) from None
+        raise
+
+
+async def create_streams(session: Session, bucket: str, fields: Mapping[str, Any]) -> None:
+    dead_letter = fields.get("dead_letter") or {}
+    if "stream" in dead_letter:
+        await create_missing(session, stream_path(bucket, dead_letter["stream"]), JSON_HEADERS)
+    if "wake_stream" in fields:
+        await create_missing(session, stream_path(bucket, fields["wake_stream"]), WAKE_STREAM_HEADERS)
+
+
+async def create_missing(session: Session, path: str, headers: Mapping[str, str]) -> None:
+    try:
+        await session.ask("PUT", path, headers, expected=["stream_exists"])
+    except UrsulaError as error:
+        if error.code != "forbidden":
+            raise
+        # For a stream that exists, the token needs only `append`.
+        try:
+            await session.ask("HEAD", path, expected=["forbidden"])
+        except NotFoundError:
+            raise error from None
+
+
+def check_echo(fields: Mapping[str, Any], answer: Answer) -> None:
+    described = answer.json()
+    with parsing("subscription"):
+        for name, wanted in without_none(fields).items():
+            if name in ECHOED and not confirms(described.get(name, ECHOED[name]), wanted):
+                message = f"the subscription exists, but the gateway has not applied {name}: upgrade the gateway, or call update"
+                raise UnsupportedError(message, may_be_applied=True)
+
+
+def confirms(echoed: object, wanted: object) -> bool:
+    if isinstance(wanted, dict) and isinstance(echoed, dict):
+        return wanted.items() <= echoed.items()
+    return echoed == wanted
+
+
+def info_of(answer: Answer) -> SubscriptionInfo:
+    described = answer.json()
+    with parsing("subscription"):
+        dead_letter = described.get("dead_letter", {})
+        return SubscriptionInfo(
+            name=described["id"],
+            pattern=described.get("pattern"),
+            wake_stream=described.get("wake_stream"),
+            start=described.get("from", "now"),
+            leases=described.get("leases", "subscription"),
+            lease_ttl=described["lease_ttl_ms"] / 1000,
+            dead_letter=dead_letter.get("stream"),
+            max_attempts=dead_letter.get("max_attempts"),
+            description=described.get("description"),
+            webhook=described.get("webhook", {}).get("url"),
+            pending_only=described.get("pending_only", False),
+            created_at=events.from_text(described.get("created_at")),
+            status=described["status"],
+            failure=described.get("failure"),
+            holder=described.get("holder"),
+            streams=[linked_stream(link) for link in described.get("streams", ())],
+            has_backlog=described.get("has_backlog", False),
+            omits_idle=described.get("omits_idle", False),
+            leased_streams=described.get("leased_streams", 0),
+            retrying_streams=described.get("retrying_streams", 0),
+            replaying=described.get("replaying", 0),
+        )
+
+
+def linked_stream(link: Mapping[str, Any]) -> LinkedStream:
+    retry_at = datetime.fromtimestamp(link["retry_at"] / 1000, timezone.utc) if "retry_at" in link else None
+    return LinkedStream(link["path"], link["acked_offset"], link.get("holder"), link.get("attempts", 0), retry_at)

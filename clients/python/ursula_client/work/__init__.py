@@ -1,0 +1,5 @@
+"""The worker of a subscription. clients/testing/workers has the scenarios that it shares with the other libraries.
+
+`worker` fills its slots with what `claims` finds. A `job` hands the events of one stream to the handler, which runs
+in `tasks` or in `threads`. Jobs record their progress in a `lease`, and the `reporter` sends it to the server.
+"""

@@ -1,0 +1,266 @@
+"""Hands the pending events of one stream to the handler, and decides what each outcome means."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Callable
+from contextlib import aclosing
+from dataclasses import dataclass
+from functools import partial
+from typing import Protocol
+from urllib.parse import quote
+
+from ..aio_stream import AsyncStream
+from ..errors import NotFoundError, TrimmedError, UrsulaError, log, unsupported_by_gateway
+from ..events import Event
+from ..outbox import LAST_ATTEMPT_SECONDS
+from ..reader import Reader
+from ..session import Session
+from .event import Delivery, LeasedEvent
+from .lease import Lease, Link
+from .options import Options, Retry, UnusableFunctionError, call_handler, call_predicate, has_fields
+from .reporter import Reporter
+from .writers import Writers
+
+# How long a job keeps its stream after a failure for which the server makes no pause.
+PAUSE_SECONDS = 1.0
+LOST = (
+    "the lease ended while a message of %s was handled, so it may come again: "
+    "the server has withdrawn the lease, or an outage, a frozen process or a blocked event loop has prevented a renewal for %g s"
+)
+
+
+@dataclass(slots=True, frozen=True)
+class Source:
+    """A subscription, and the client that reaches it."""
+
+    session: Session
+    bucket: str
+    path: str
+    open_stream: Callable[..., AsyncStream]
+
+
+@dataclass(slots=True)
+class Outcome:
+    """How a function of the program has ended."""
+
+    result: object = None
+    error: BaseException | None = None
+
+
+class Runner(Protocol):
+    """Runs the functions of the program."""
+
+    event_type: type[LeasedEvent]
+
+    async def call(self, function: Callable[[], object]) -> Outcome:
+        """Also awaits the result. Passes a cancellation on, and returns only when the function has ended."""
+
+
+class Owner(Protocol):
+    """The worker, as far as its jobs need it."""
+
+    source: Source
+    options: Options
+    runner: Runner
+    reporter: Reporter
+
+    @property
+    def is_stopped(self) -> bool: ...
+
+    def fail(self, error: BaseException) -> None: ...
+
+    def fail_request(self, error: BaseException) -> None: ...
+
+
+class Job:
+    """Takes one slot of the worker until its `task` ends."""
+
+    def __init__(self, worker: Owner, lease: Lease, link: Link) -> None:
+        self.lease = lease
+        self._link = link
+        self._worker = worker
+        self._writers = Writers(lease, link, worker.reporter.wake)
+        self._attempt = link.attempt
+        """That of the current event."""
+        self._has_skipped = False
+        self._has_skipped_gap = False
+        self._is_handling = False
+        self._is_cancelled = False
+        self.task = asyncio.create_task(self._run())
+
+    def stop(self) -> None:
+        """Ends the job after its current event."""
+        if not self._is_handling:
+            self.cancel()
+
+    def cancel(self) -> None:
+        # A second cancellation would interrupt the cleanup of the handler.
+        if not self._is_cancelled:
+            self._is_cancelled = True
+            self.task.cancel()
+
+    def note_lost(self) -> None:
+        self._writers.close()
+        self.cancel()
+
+    @property
+    def _may_go_on(self) -> bool:
+        link = self._link
+        return not (self._worker.is_stopped or self.lease.loss.is_set() or link.has_failed or link.is_replaced)
+
+    async def _run(self) -> None:
+        try:
+            await self._serve_all()
+            # An older gateway makes no pause before a claim.
+            if self._link.has_failed and self._link.attempt is None and not self._worker.is_stopped:
+                await asyncio.sleep(PAUSE_SECONDS)
+        except NotFoundError:
+            # The stream was deleted.
+            return
+        except UrsulaError as error:
+            if not self._worker.options.retry:
+                self._worker.fail_request(error)
+                return
+            log.warning("cannot read %s, so its messages wait: %s", self._link.stream, error)
+            await asyncio.sleep(PAUSE_SECONDS)
+        finally:
+            self._writers.close()
+
+    async def _serve_all(self) -> None:
+        link = self._link
+        async with aclosing(pending(self._worker.source, link)) as events:
+            async for event in events:
+                if not await self._serve(event):
+                    return
+                link.done = event.next
+                if self._attempt is not None:
+                    self._attempt = 1
+                if link.done < link.tail and not self._may_go_on:
+                    return
+        # A snapshot can be newer than the claim.
+        link.done = max(link.done, link.tail)
+        link.is_finished = True
+
+    async def _serve(self, event: Event) -> bool:
+        """Returns whether the event is done."""
+        if not self._may_go_on:
+            return False
+        selection = await self._select(event)
+        if selection.error is not None:
+            await self._note_error(selection.error)
+            return False
+        if not selection.result:
+            self._has_skipped = True
+            self._has_skipped_gap |= event.after_trim
+            return True
+        if self._may_go_on:
+            await self._move_cursor()
+        if not self._may_go_on:
+            return False
+        event.after_trim |= self._has_skipped_gap
+        self._has_skipped = False
+        self._has_skipped_gap = False
+        self._is_handling = True
+        try:
+            return await self._handle(event)
+        finally:
+            self._is_handling = False
+
+    async def _select(self, event: Event) -> Outcome:
+        where = self._worker.options.where
+        # A snapshot stands for events that may have matched.
+        if where is None or event.kind == "snapshot":
+            return Outcome(True)
+        if callable(where):
+            return await self._worker.runner.call(partial(call_predicate, where, event))
+        return Outcome(has_fields(event.data, where))
+
+    async def _move_cursor(self) -> None:
+        """A crash counts against the event at the cursor, which must be neither skipped nor near its last attempt."""
+        link = self._link
+        is_repeated = link.attempt is not None and link.attempt > 1
+        if link.has_progress and (self._has_skipped or is_repeated):
+            link.acknowledged = asyncio.get_running_loop().create_future()
+            self._worker.reporter.wake()
+            await link.acknowledged
+        else:
+            # A handler that never awaits must leave time for renewals.
+            await asyncio.sleep(0)
+
+    async def _handle(self, event: Event) -> bool:
+        worker = self._worker
+        delivery = Delivery(self._attempt, self.lease.loss, self._writers, worker.source.open_stream)
+        leased = worker.runner.event_type._of(event, delivery)
+        outcome = await worker.runner.call(partial(call_handler, worker.options.handler, leased))
+        error = outcome.result if isinstance(outcome.result, Retry) else outcome.error
+        if error is None:
+            error = await self._flush()
+        is_lost = self.lease.loss.is_set()
+        if is_lost:
+            log.warning(LOST, event.stream, self.lease.seconds)
+        if error is None:
+            return not is_lost
+        await self._note_error(error)
+        await self._writers.settle(None if self._link.has_failed else LAST_ATTEMPT_SECONDS)
+        return False
+
+    async def _flush(self) -> BaseException | None:
+        try:
+            if self._is_cancelled:
+                await self._writers.settle(LAST_ATTEMPT_SECONDS)
+            await self._writers.flush()
+        except (UrsulaError, asyncio.CancelledError) as error:
+            return error
+        return None
+
+    async def _note_error(self, error: BaseException) -> None:
+        if isinstance(error, asyncio.CancelledError):
+            # If `asyncio.run` has cancelled all tasks, the worker learns that in this pass of the event loop.
+            await asyncio.sleep(0)
+            if self._may_go_on:
+                failure = RuntimeError("the handler was cancelled, but not by its worker")
+                failure.__cause__ = error
+                self._note_failure(failure)
+        elif isinstance(error, UnusableFunctionError) or not isinstance(error, Exception):
+            self._worker.fail(error)
+        elif self._is_cancelled or self.lease.loss.is_set():
+            log.warning("the interrupted handler of a message of %s has ended with %r", self._link.stream, error)
+        else:
+            self._note_failure(error)
+
+    def _note_failure(self, error: Exception) -> None:
+        link = self._link
+        link.has_failed = True
+        if isinstance(error, Retry) and error.after is not None and link.attempt is None:
+            error = unsupported_by_gateway("Retry(after=...)")
+        attempt = self._attempt or "unknown"
+        if isinstance(error, Retry):
+            link.retry_after = error.after
+            log.info("a message of %s is postponed (attempt %s): %s", link.stream, attempt, error)
+        elif self._worker.options.retry:
+            log.error("a message of %s has failed (attempt %s): %r", link.stream, attempt, error, exc_info=error)
+        else:
+            self._worker.fail(error)
+
+
+async def pending(source: Source, link: Link) -> AsyncGenerator[Event, None]:
+    """The claimed events of a stream. After a trim they continue with a snapshot, or else with the earliest one."""
+    path = f"{source.bucket}/{quote(link.stream)}"
+    start = link.acked
+    after_trim = False
+    while start < link.tail:
+        reader = Reader(source.session, path, link.stream, start, True)
+        try:
+            async with aclosing(reader.read(link.tail, None)) as batches:
+                async for batch in batches:
+                    batch[0].after_trim |= after_trim and batch[0].kind == "data"
+                    after_trim = False
+                    for event in batch:
+                        yield event
+            return
+        except TrimmedError as trimmed:
+            if not trimmed.earliest or trimmed.earliest <= start:
+                raise
+            start = trimmed.earliest
+            after_trim = True

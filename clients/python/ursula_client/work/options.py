@@ -1,0 +1,133 @@
+"""What a program passes to `work`, and what its handler can answer. Pure."""
+
+from __future__ import annotations
+
+import inspect
+import json
+import math
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import Any, Protocol
+
+from ..encoding import Encoder
+from ..events import Event
+
+RETRY_SECONDS_MAX = 86_400
+GENERATOR = "a handler cannot be a generator, because a call does not run its body: remove the yield"
+ASYNC_PREDICATE = "where must answer at once, so it cannot be async: decide in the handler instead"
+
+Selector = Callable[[Event], object] | Mapping[str, Any] | None
+
+
+class Flag(Protocol):
+    """Such as a `threading.Event` or an `asyncio.Event`."""
+
+    def is_set(self) -> bool: ...
+
+
+class Retry(Exception):
+    """A handler raises or returns this to get its event again, `after` so many seconds or the default pause.
+
+    It counts as an attempt, and does not end the worker.
+    """
+
+    def __init__(self, after: float | timedelta | None = None) -> None:
+        seconds = None if after is None else seconds_of("after", after)
+        if seconds is not None and not 0 <= seconds <= RETRY_SECONDS_MAX:
+            raise ValueError(f"after is from 0 to {RETRY_SECONDS_MAX} seconds, not {seconds:g}")
+        super().__init__(seconds)
+        self.after = seconds
+
+    def __str__(self) -> str:
+        return "retry after the default pause" if self.after is None else f"retry after {self.after:g} s"
+
+
+class UnusableFunctionError(TypeError):
+    """The handler or the predicate cannot work for any event. So the worker ends, and no event gets an attempt."""
+
+
+@dataclass(slots=True, frozen=True, kw_only=True)
+class Options:
+    """The arguments of `work`."""
+
+    handler: Callable[[Any], Any]
+    worker: str | None
+    until_idle: bool
+    concurrency: int
+    retry: bool
+    where: Selector
+    stop: Flag | None
+
+    def __post_init__(self) -> None:
+        if not callable(self.handler):
+            raise TypeError(f"a handler is a function, not {type(self.handler).__name__}")
+        if inspect.isgeneratorfunction(self.handler) or inspect.isasyncgenfunction(self.handler):
+            raise TypeError(GENERATOR)
+        if not isinstance(self.concurrency, int) or self.concurrency < 1:
+            raise ValueError(f"concurrency is a whole number from 1, not {self.concurrency!r}")
+        if not isinstance(self.retry, bool):
+            raise TypeError(f"retry is True or False, not {self.retry!r}: max_attempts of the subscription limits the attempts")
+        if self.stop is not None and not callable(getattr(self.stop, "is_set", None)):
+            raise TypeError(f"stop is a threading.Event or an asyncio.Event, not {type(self.stop).__name__}")
+
+
+def seconds_of(name: str, time: float | timedelta) -> float:
+    if isinstance(time, timedelta):
+        return time.total_seconds()
+    if isinstance(time, bool) or not isinstance(time, (int, float)):
+        raise TypeError(f"{name} is a number of seconds or a timedelta, not {type(time).__name__}")
+    if not math.isfinite(time):
+        raise ValueError(f"{name} cannot be {time}")
+    return time
+
+
+def checked_selector(where: Selector, encoder: Encoder) -> Selector:
+    """The option `where`. Fields get the values that an append would store."""
+    if inspect.iscoroutinefunction(where):
+        raise TypeError(ASYNC_PREDICATE)
+    if where is None or callable(where):
+        return where
+    if not isinstance(where, Mapping):
+        raise TypeError(f"where of a worker is a function, or fields such as {{'type': 'question'}}, not {type(where).__name__}")
+    for name in where:
+        if not isinstance(name, str) or name[:1] in ("", "/"):
+            raise ValueError(f"where of a worker has names of fields such as 'type', not {name!r}: use a function for nested ones")
+    return {name: json.loads(encoder.to_json(value)) for name, value in where.items()}
+
+
+def has_fields(data: object, fields: Mapping[str, Any]) -> bool:
+    return all(isinstance(data, dict) and name in data and is_same(data[name], value) for name, value in fields.items())
+
+
+def is_same(left: object, right: object) -> bool:
+    """Equality of JSON values, for which `true` is not 1."""
+    if isinstance(left, dict) and isinstance(right, dict):
+        return len(left) == len(right) and has_fields(left, right)
+    if isinstance(left, list) and isinstance(right, list):
+        return len(left) == len(right) and all(map(is_same, left, right))
+    return left == right and isinstance(left, bool) == isinstance(right, bool)
+
+
+def call_predicate(predicate: Callable[[Event], object], event: Event) -> bool:
+    result = predicate(event)
+    if inspect.isawaitable(result):
+        discard(result)
+        raise UnusableFunctionError(ASYNC_PREDICATE)
+    return bool(result)
+
+
+def call_handler(handler: Callable[[Any], Any], event: Event) -> object:
+    """Returns the result of the handler, which may have to be awaited."""
+    result = handler(event)
+    if inspect.isawaitable(result):
+        return result
+    if inspect.isgenerator(result) or inspect.isasyncgen(result):
+        raise UnusableFunctionError(GENERATOR)
+    return result
+
+
+def discard(result: Awaitable[Any]) -> None:
+    """Prevents the warning about a coroutine that was never awaited."""
+    if inspect.iscoroutine(result):
+        result.close()

@@ -1,0 +1,72 @@
+"""The writers of a lease. Their epoch is its generation, so the first append of a later holder fences them."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+
+from .. import ending
+from ..aio_stream import AsyncStream, AsyncWriter
+from ..errors import FencedError, unsupported_by_gateway
+from ..outbox import BUFFER_BYTES, Outbox
+from ..producer import Fence
+from .lease import Lease, Link
+
+
+class Writers:
+    """One writer for each target of a source stream: a second one would repeat sequence 0. Threads may call `get`."""
+
+    def __init__(self, lease: Lease, link: Link, on_loss: Callable[[], None]) -> None:
+        self._lease = lease
+        self._link = link
+        self._on_loss = on_loss
+        self._is_closed = False
+        self._lock = threading.Lock()
+        self._writers: dict[str, AsyncWriter] = {}
+        self._unflushed: set[Outbox] = set()
+
+    def get(self, stream: AsyncStream) -> AsyncWriter:
+        if self._link.producer_id is None:
+            raise unsupported_by_gateway("event.writer")
+        with self._lock:
+            if stream.name not in self._writers:
+                fence = Fence(self._lease.generation, self._check, self._note_fenced)
+                name = self._link.producer_id
+                outbox = Outbox(stream._target, name, BUFFER_BYTES, is_writer=True, fence=fence, on_write=self._unflushed.add)
+                self._writers[stream.name] = AsyncWriter(stream, outbox)
+            writer = self._writers[stream.name]
+        if writer.stream.content_type != stream.content_type:
+            raise ValueError(f"the writer of this lease for {stream.name} has the type {writer.stream.content_type}")
+        return writer
+
+    async def flush(self) -> None:
+        """Raises the error of a writer, also if the handler has caught it."""
+        while self._unflushed:
+            outbox = self._unflushed.pop()
+            if flushed := outbox.flushed():
+                await outbox.wait(flushed)
+
+    async def settle(self, seconds: float | None) -> None:
+        """Waits for the messages of a handler that has not succeeded."""
+        await ending.settle(self._outboxes(), seconds)
+
+    def close(self) -> None:
+        """Drops what is not stored yet, and refuses further messages."""
+        self._is_closed = True
+        for outbox in self._outboxes():
+            outbox.abandon(self._error())
+
+    def _outboxes(self) -> list[Outbox]:
+        with self._lock:
+            return [writer._outbox for writer in self._writers.values()]
+
+    def _check(self) -> None:
+        if self._is_closed or self._lease.loss.is_set():
+            raise self._error()
+
+    def _note_fenced(self) -> None:
+        self._lease.loss.set()
+        self._on_loss()
+
+    def _error(self) -> FencedError:
+        return FencedError(f"the lease of {self._link.stream} is lost or has ended (lease_lost)", code="lease_lost")
