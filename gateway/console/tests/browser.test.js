@@ -8,6 +8,7 @@ import { contentTests } from "./browser/content.js"
 import { liveTests } from "./browser/live.js"
 import { runTests } from "./browser/runs.js"
 import { transcriptTests } from "./browser/transcripts.js"
+import { workerTests } from "./browser/workers.js"
 import { workflowTests } from "./browser/workflow.js"
 import { CHROMIUM, launch, newPage } from "./lib/browser.js"
 import { Dev, Owner } from "./lib/server.js"
@@ -30,5 +31,6 @@ describe("in Chromium", { concurrency: 2, skip: !CHROMIUM && "there is no Chromi
     }
     return { owner, openTab, start }
   }
-  for (const define of [workflowTests, runTests, transcriptTests, liveTests, contentTests, accessTests, appearanceTests]) define(stage)
+  const groups = [workflowTests, runTests, transcriptTests, liveTests, workerTests, contentTests, accessTests, appearanceTests]
+  for (const define of groups) define(stage)
 })
