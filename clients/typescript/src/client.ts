@@ -44,7 +44,7 @@ export class Ursula {
     return new Events(options.signal, (signal) => followMany<T>(this.#http, checked(options, signal)))
   }
 
-  /** A subscription that exists, for its workers. */
+  /** A subscription: its settings and its workers. */
   subscription<T = unknown, S = never>(id: string): Subscription<T, S> {
     return new Subscription(this.#http, id)
   }

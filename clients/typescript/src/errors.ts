@@ -1,6 +1,6 @@
 // Errors of the library, and what they say about a retry. Knows no connection and no clock.
 
-import { PAUSE_MAX_MS, PAUSE_MIN_MS } from "./limits.js"
+import { PAUSE_MAX_MS, PAUSE_MIN_MS, RETRY_AFTER_MAX_MS } from "./limits.js"
 
 /** The advice of an error response: see docs/errors.md of the server. */
 export type Retry = "no" | "later" | "if_idempotent"
@@ -51,6 +51,27 @@ export class ConflictError extends UrsulaError {
   constructor(code: string, message: string, details: Details = {}) {
     super(code, message, details)
     this.tail = this.headers.get("stream-next-offset") ?? ""
+  }
+}
+
+/**
+ * A handler throws or returns this to get its message again. That counts as an attempt, and never ends the worker.
+ * It is a constant because the type `Retry` is the advice of an error.
+ */
+export const Retry = class extends Error {
+  override readonly name = "Retry"
+  /** The pause before the next attempt, up to a day. The server chooses it by default. */
+  readonly afterMs: number | undefined
+
+  constructor(options: { afterMs?: number } = {}) {
+    super("the handler asks for a retry")
+    const { afterMs, ...others } = options
+    if (typeof options !== "object" || Object.keys(others).length > 0) throw new TypeError("`Retry` takes { afterMs }")
+    if (afterMs === undefined) return
+    if (!Number.isFinite(afterMs) || afterMs < 0 || afterMs > RETRY_AFTER_MAX_MS) {
+      throw new RangeError(`afterMs of a retry is from 0 to ${RETRY_AFTER_MAX_MS}, not ${afterMs}`)
+    }
+    this.afterMs = Math.ceil(afterMs)
   }
 }
 

@@ -12,8 +12,8 @@ import { Tokens } from "./tokens.js"
 
 export interface ClientOptions {
   /**
-   * An access token, or a function that returns one. The function is called before the first request, and again when the
-   * server refuses its last token. If it fails or returns no token, it is called again after a pause.
+   * An access token, or a function that returns one. The function is called before the first request, shortly before a
+   * JWT ends, and when the server refuses its last token. If it fails or returns no token, it is called again later.
    */
   token?: string | (() => string | Promise<string>)
   /** How long a request is repeated while the server does not respond or cannot serve it. Five minutes by default. */
@@ -80,15 +80,22 @@ export class Http {
   async send(path: string, request: Request = {}): Promise<Answer> {
     const retries = this.retries(request.signal, request.patienceMs)
     for (;;) {
-      const connection = new Connection(request.signal)
       try {
-        const response = await this.open(path, request, connection)
-        return { status: response.status, headers: response.headers, body: await connection.bytes(response) }
+        return await this.attempt(path, request)
       } catch (error) {
         await retries.after(error, request)
-      } finally {
-        connection.end()
       }
+    }
+  }
+
+  /** Sends a request once, and reads the whole response. */
+  async attempt(path: string, request: Request): Promise<Answer> {
+    const connection = new Connection(request.signal)
+    try {
+      const response = await this.open(path, request, connection)
+      return { status: response.status, headers: response.headers, body: await connection.bytes(response) }
+    } finally {
+      connection.end()
     }
   }
 

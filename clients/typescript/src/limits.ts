@@ -17,6 +17,10 @@ export const PAUSE_MAX_MS = 5000
 /** The time that a token function may take: the patience of the client, within these limits. */
 export const CALL_MIN_MS = 1000
 export const CALL_MAX_MS = 30_000
+/** A token is replaced so long before its end, or after half of its time if that is later. */
+export const REFRESH_AHEAD_MS = 60_000
+/** The least time between such early calls of a token function. */
+export const REFRESH_GAP_MS = 1000
 
 // Writers
 
@@ -70,8 +74,25 @@ export const POLL_MAX_MS = 5000
 
 /** A lease is renewed so often during its time. */
 export const RENEWALS = 3
-/** How long a worker waits for a wake-up before it asks for work without one. */
-export const WAIT_MS = 60_000
+/** A report without an answer is sent again so often during the time of a lease, and at least after this time. */
+export const HEDGES = 4
+export const REPORT_MS = 5000
+/** The most leases that the server takes in one report, and gives in one claim. */
+export const REPORTS_MAX = 1024
+export const CLAIMS_MAX = 256
+/** A worker with a free slot claims after this time, whatever its waits say. */
+export const CLAIM_EVERY_MS = 60_000
+/** The time between claims at an older gateway, and after errors. */
+export const CLAIM_POLL_MS = 1000
+/** A worker outlasts so many claims while its subscription is deleted and created again. */
+export const MISSING_CLAIMS_MAX = 5
+/** The time limit of a wait, which the server ends after 20 seconds, and the least time between waits without work. */
+export const WAIT_MS = 30_000
+export const WAIT_GAP_MS = 250
+/** The time until a worker tries again what an older gateway lacks. */
+export const OLD_GATEWAY_MS = 10_000
+export const RETRY_AFTER_MAX_MS = 86_400_000
+export const WAKES_MAX_AGE_SECONDS = 3600
 
 // States
 

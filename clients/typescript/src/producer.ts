@@ -29,6 +29,15 @@ export interface Target extends Source<Http> {
   create(signal?: AbortSignal): Promise<unknown>
 }
 
+/** Ties a writer to a lease. It has this epoch, and never draws another. */
+export interface Fence {
+  epoch: number
+  /** Throws if the lease is lost. */
+  check(): void
+  /** The server has refused the epoch. */
+  onStale(error: UrsulaError): void
+}
+
 export const BUFFER_BYTES = 64 << 20
 
 /** The refusals of the next batch which show that the stream has lost the earlier ones. */
@@ -97,14 +106,17 @@ export class Producer {
   readonly #options: WriterOptions
   /** Whether it continues in a new stream, if its stream has disappeared or was replaced. */
   readonly #recreates: boolean
+  readonly #fence: Fence | undefined
 
-  constructor(target: Target, name: string | undefined, options: WriterOptions, recreates = false) {
+  constructor(target: Target, name: string | undefined, options: WriterOptions, recreates = false, fence?: Fence) {
     this.#target = target
     this.#options = options
     this.#recreates = recreates
+    this.#fence = fence
+    if (fence) this.#epoch = fence.epoch
     this.name = name ?? randomName()
     // No other writer has a random name, so it can begin with epoch 0.
-    if (name === undefined) this.#starting = READY
+    if (name === undefined || fence) this.#starting = READY
     const { signal } = options
     const stop = () => {
       this.#isReported = true
@@ -297,6 +309,10 @@ export class Producer {
         return next
       } catch (error) {
         if (!(error instanceof UrsulaError)) throw error
+        if (this.#fence && error.code === "producer_epoch_stale") {
+          this.#fence.onStale(error)
+          throw error
+        }
         // A later batch was stored, so this one was, too.
         if (this.#stored >= batch.index) return this.#tail
         isUncertain ||= error.mayBeApplied
@@ -348,6 +364,7 @@ export class Producer {
   }
 
   async #post(epoch: number, sequence: number, body?: string | Uint8Array, closes = false): Promise<string> {
+    this.#fence?.check()
     const { http, path, encoder } = this.#target
     const headers: Record<string, string> = {
       "producer-id": this.name,

@@ -125,14 +125,14 @@ class Queue {
   }
 
   #sendPlain({ path, request, resolve, reject }: Line): Promise<void> {
-    return attempt(this.http, path, request).then(resolve, reject)
+    return this.http.attempt(path, request).then(resolve, reject)
   }
 
   async #post(lines: Line[]): Promise<void> {
     const headers = { "content-type": "application/x-ndjson" }
     const body = lines.map(({ text }) => text).join("")
     try {
-      const answer = await attempt(this.http, `/__ds/append${this.query}`, { method: "POST", headers, body })
+      const answer = await this.http.attempt(`/__ds/append${this.query}`, { method: "POST", headers, body })
       const results: Result[] = JSON.parse(`[${new TextDecoder().decode(answer.body).trimEnd().replaceAll("\n", ",")}]`)
       for (const result of results) {
         const { path, resolve, reject } = lines[result.line - 1]!
@@ -153,17 +153,6 @@ class Queue {
         else line.reject(error)
       }
     }
-  }
-}
-
-/** Sends a request once. */
-async function attempt(http: Http, path: string, request: Request): Promise<Answer> {
-  const connection = new Connection(request.signal)
-  try {
-    const response = await http.open(path, request, connection)
-    return { status: response.status, headers: response.headers, body: await connection.bytes(response) }
-  } finally {
-    connection.end()
   }
 }
 

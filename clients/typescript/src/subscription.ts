@@ -1,49 +1,20 @@
-// The workers of a subscription: they wait for a wake-up, claim it, and handle its messages.
+// A handle of one subscription: its settings, and the start of its workers.
 
 import { UrsulaError, isOneOf } from "./errors.js"
-import { nextOffset, pause } from "./http.js"
-import type { Http, Source } from "./http.js"
+import type { Http } from "./http.js"
 import { parseObject } from "./json.js"
-import { Lease, post } from "./lease.js"
-import type { Claim, Handler } from "./lease.js"
-import { WAIT_MS } from "./limits.js"
-import { sourceOf } from "./names.js"
-import { randomName } from "./producer.js"
-import { follow } from "./reader.js"
+import { WAKES_MAX_AGE_SECONDS } from "./limits.js"
+import type { StreamOptions } from "./settings.js"
+import { Stream } from "./stream.js"
+import type { RequestOptions } from "./stream.js"
+import { Endpoint, NOT_FOUND, jsonRequest, needsUpgrade } from "./work/endpoint.js"
+import { checkEcho, creationOf, infoOf, patchOf } from "./work/settings.js"
+import type { SubscriptionChanges, SubscriptionInfo, SubscriptionOptions } from "./work/settings.js"
+import type { LeasedHandler } from "./work/task.js"
+import { Worker } from "./work/worker.js"
+import type { WorkOptions } from "./work/worker.js"
 
-export interface WorkOptions {
-  /** The name of this worker. Others see it while it holds the lease. Random by default. */
-  worker?: string
-  /** How many streams the worker handles at a time: 1 by default. The messages of one stream come one after the other. */
-  concurrency?: number
-  /** Ends the worker when nothing is left to do, instead of waiting for more. */
-  untilIdle?: boolean
-  /** Ends the worker after the current messages. */
-  signal?: AbortSignal
-}
-
-/** Another worker has the lease, or there is nothing to do. */
-const IDLE = ["ALREADY_CLAIMED", "NO_PENDING_WORK"]
-
-/** An event of the wake stream. */
-interface Wake {
-  subscription_id: string
-  generation: number
-  ts: number
-}
-
-type Claimed = Pick<Claim, "generation" | "ts">
-
-/** The wake stream, the position of a worker in it, and the last wake-up that it has claimed. */
-interface Wakes extends Source {
-  from: string
-  claimed: Claimed
-}
-
-/** Generations begin again when the subscription is deleted and created again. Then the time tells. */
-const isAfter = (wake: Wake, { generation, ts = Infinity }: Claimed) => wake.generation > generation || wake.ts > ts
-
-/** A subscription of the type `pull-wake`. */
+/** One subscription. `T` is the type of its messages, `S` that of snapshots. Creating a handle sends nothing. */
 export class Subscription<T = unknown, S = never> {
   readonly #http: Http
   readonly #path: string
@@ -52,99 +23,94 @@ export class Subscription<T = unknown, S = never> {
     http: Http,
     readonly id: string,
   ) {
+    // A URL loses such a segment, so the request would reach something else.
+    if (["", ".", ".."].includes(id)) throw new RangeError(`${JSON.stringify(id)} is no id of a subscription`)
     this.#http = http
     this.#path = `/__ds/subscriptions/${encodeURIComponent(id)}`
   }
 
   /**
-   * Calls `handler` for each new message of the linked streams, in the order of each stream. Any number of workers can share a
-   * subscription. With `"leases":"stream"` they work on different streams; otherwise one of them works at a time. Another one
-   * continues if a worker is lost. A message can come twice.
+   * Calls `handler` for each new message of the linked streams, in the order of each stream. Any number of workers can
+   * share a subscription. With `leases: "stream"` they work on different streams; otherwise one of them works at a
+   * time. Another one continues if a worker is lost. A message can come twice.
    *
-   * Resolves when `signal` is aborted. An error of the handler ends the worker; its message is handled again.
+   * Resolves when `signal` is aborted. A message whose handler fails comes again; without `retry`, the worker ends.
    */
-  async work(handler: Handler<T, S>, options: WorkOptions = {}): Promise<void> {
-    const { worker = randomName(), concurrency = 1, untilIdle, signal } = options
-    if (!Number.isInteger(concurrency) || concurrency < 1) throw new RangeError(`concurrency is a whole number from 1, not ${concurrency}`)
-    let free = concurrency
-    let isDue = true
-    // The reason is the first error.
-    const failure = new AbortController()
-    const fail = (error: unknown) => {
-      if (stop.aborted && error === stop.reason) return
-      // Other handlers can delay the end for long.
-      if (concurrency - free > 1) console.warn(error)
-      failure.abort(error)
-    }
-    const stop = signal ? AbortSignal.any([signal, failure.signal]) : failure.signal
-    // The tail before the first claim, so that no later wake-up is missed.
-    const wakes = untilIdle ? undefined : await this.#wakes(stop).catch(fail)
-    let waiting: unknown
-    let notify: (() => void) | undefined
-    /** Takes so many slots until `work` ends. Its result says whether there may be more to claim. */
-    const start = async (slots: number, work: Promise<boolean>) => {
-      free -= slots
-      if (await work.catch(fail)) isDue = true
-      free += slots
-      notify?.()
-    }
-    for (;;) {
-      const hasRoom = free > 0 && !stop.aborted
-      if (hasRoom && isDue) {
-        isDue = false
-        const since = Date.now()
-        for (const claim of (await this.#claim(worker, free, stop).catch(fail)) ?? []) {
-          const slots = claim.leases ? 1 : concurrency
-          if (wakes) wakes.claimed = claim
-          void start(slots, new Lease(this.#http, this.#path, claim, since).work(handler, slots, stop))
-        }
-        continue
-      }
-      if (hasRoom && wakes) waiting ??= start(0, this.#wait(wakes, stop).finally(() => (waiting = undefined)))
-      else if (free === concurrency) return failure.signal.throwIfAborted()
-      await new Promise<void>((resolve) => (notify = resolve))
-    }
-  }
-
-  /** The leases of up to so many streams; none if there is no work for this worker. */
-  async #claim(worker: string, streams: number, signal: AbortSignal): Promise<Claim[]> {
+  async work(handler: LeasedHandler<T, S>, options: WorkOptions<T, S> = {}): Promise<void> {
     try {
-      const content = { worker, pending_only: true, max_streams: streams }
-      const claim: Claim = parseObject((await post(this.#http, `${this.#path}/claim`, content, { signal })).body)
-      return [claim, ...(claim.further ?? [])]
+      await new Worker(new Endpoint(this.#http, this.#path), handler, options).run()
     } catch (error) {
-      if (!isOneOf(error, IDLE)) throw error
-      return []
+      if (!isOneOf(error, ["INVALID_REQUEST"])) throw error
+      const info = await this.info(options).catch(() => undefined)
+      if (info?.type === "webhook") throw new UrsulaError("wrong_type", `${this.id} is a webhook: it has no workers`)
+      throw error
     }
   }
 
-  /** The wake stream, and its tail. */
-  async #wakes(signal: AbortSignal): Promise<Wakes> {
-    const http = this.#http
-    const { body } = await http.send(`${this.#path}?pending_only=true`, { signal })
-    const { type, wake_stream: name } = parseObject(body)
-    if (type !== "pull-wake") throw new UrsulaError("wrong_type", `${this.id} is a ${type}: it has no workers`)
-    const source = sourceOf(http, name)
-    const from = nextOffset(await http.send(`${source.path}?offset=now`, { signal }))
-    return { ...source, from, claimed: { generation: 0 } }
+  /**
+   * Creates the subscription, unless it exists with these settings, and its missing wake and dead-letter streams.
+   * @returns false if it existed, which includes an earlier attempt of this call whose response was lost
+   */
+  async create(options: SubscriptionOptions): Promise<boolean> {
+    const creation = creationOf(options)
+    // An older gateway would create a subscription that has skipped the existing messages.
+    if (options.from === "start") {
+      await this.#patch({}, "`from`").catch((error) => {
+        if (!isOneOf(error, [NOT_FOUND])) throw error
+      })
+    }
+    if (creation.wake_stream) await this.#ensure(creation.wake_stream, { maxAgeSeconds: WAKES_MAX_AGE_SECONDS })
+    if (options.deadLetter) await this.#ensure(options.deadLetter)
+    const { status, body } = await this.#http.send(this.#path, jsonRequest("PUT", creation))
+    checkEcho(parseObject(body), options)
+    return status === 201
   }
 
-  /** Returns that a claim is due: after a wake-up that is later than the claimed one, or after a while. */
-  async #wait(wakes: Wakes, signal: AbortSignal): Promise<true> {
-    const late = AbortSignal.timeout(WAIT_MS)
-    const end = AbortSignal.any([signal, late])
+  /** Changes these settings, and keeps the others and all pending work. Creates a missing dead-letter stream. */
+  async update(changes: SubscriptionChanges): Promise<void> {
+    const patch = patchOf(changes)
+    if (changes.deadLetter) {
+      // Fails before the stream is created if the subscription is missing, or the gateway is older.
+      await this.#patch({}, "`update`")
+      await this.#ensure(changes.deadLetter)
+    }
+    checkEcho(await this.#patch(patch, "`update`"), changes)
+  }
+
+  /** The settings, the status, and streams with work. */
+  async info({ signal }: RequestOptions = {}): Promise<SubscriptionInfo> {
+    const { body } = await this.#http.send(`${this.#path}?pending_only=true`, { signal })
+    return infoOf(parseObject(body))
+  }
+
+  /** Deletes the subscription, if it exists, and so forgets its pending work. The streams stay. */
+  delete(): Promise<void> {
+    return this.#http.remove(this.#path)
+  }
+
+  async #patch(patch: object, feature: string): Promise<unknown> {
     try {
-      for await (const { data, next } of follow<Wake, never>(wakes, { from: wakes.from, signal: end })) {
-        wakes.from = next
-        if (data.subscription_id === this.id && isAfter(data, wakes.claimed)) return true
-      }
-      // The stream is closed.
-      await pause(WAIT_MS, end)
+      const { body } = await this.#http.send(this.#path, jsonRequest("PATCH", patch))
+      return parseObject(body)
     } catch (error) {
-      // Wake-ups were trimmed, so only a claim can tell.
-      if (isOneOf(error, ["offset_gone"])) wakes.from = error.headers.get("stream-earliest-offset") ?? "now"
-      else if (!late.aborted) throw error
+      throw hasStatus(error, 405) ? needsUpgrade(feature) : error
     }
-    return true
   }
+
+  async #ensure(name: string, options: StreamOptions = {}): Promise<void> {
+    const stream = new Stream(this.#http, name, options)
+    try {
+      await stream.create()
+    } catch (refusal) {
+      if (!hasStatus(refusal, 403)) throw refusal
+      // A token needs no permission to create a stream that exists, nor to read it.
+      await stream.info().catch((error) => {
+        if (!hasStatus(error, 403)) throw refusal
+      })
+    }
+  }
+}
+
+function hasStatus(error: unknown, status: number): boolean {
+  return error instanceof UrsulaError && error.status === status
 }

@@ -2,7 +2,7 @@
 
 import { Connection } from "./connection.js"
 import { UrsulaError } from "./errors.js"
-import { CALL_MAX_MS, CALL_MIN_MS } from "./limits.js"
+import { CALL_MAX_MS, CALL_MIN_MS, REFRESH_AHEAD_MS, REFRESH_GAP_MS } from "./limits.js"
 
 export type TokenSource = string | (() => string | Promise<string>)
 
@@ -11,6 +11,9 @@ const TOKEN = /^([\w.~+/-]+=*)?$/
 
 export class Tokens {
   #current: Promise<string | undefined> | undefined
+  /** When the current token ends, and from when a request fetches the next one. */
+  #endsAt = Infinity
+  #refreshAt = Infinity
 
   /** @throws RangeError for a fixed token that a header cannot contain */
   constructor(
@@ -24,6 +27,7 @@ export class Tokens {
 
   /** The token for a request. Concurrent requests share one call of the function. */
   get(): Promise<string | undefined> {
+    if (this.#current && Date.now() >= this.#refreshAt) void this.#refresh(this.#current)
     if (this.#current) return this.#current
     const token = this.#next()
     token.catch(() => this.forget(token))
@@ -35,17 +39,55 @@ export class Tokens {
     if (this.#current === token) this.#current = undefined
   }
 
+  /** Fetches the next token while requests use the old one. If that has ended, they wait for a moment. */
+  async #refresh(old: Promise<string | undefined>): Promise<void> {
+    const hasEnded = Date.now() >= this.#endsAt
+    const fresh = this.#next()
+    const meanwhile = hasEnded ? new Connection().within(CALL_MIN_MS, fresh).catch(() => old) : old
+    this.#current = meanwhile
+    try {
+      const isNew = (await fresh) !== (await meanwhile)
+      if (isNew && this.#current === meanwhile) this.#current = fresh
+    } catch {
+      if (this.#current === meanwhile) this.#plan(this.#endsAt - Date.now())
+    }
+  }
+
+  #plan(leftMs: number): void {
+    const now = Date.now()
+    this.#endsAt = now + leftMs
+    this.#refreshAt = now + Math.max(leftMs - REFRESH_AHEAD_MS, leftMs / 2, REFRESH_GAP_MS)
+  }
+
   async #next(): Promise<string | undefined> {
     const { source } = this
     if (typeof source !== "function") return source?.trim()
+    this.#refreshAt = Infinity
     const limitMs = Math.min(Math.max(this.patienceMs, CALL_MIN_MS), CALL_MAX_MS)
     try {
       const result: unknown = await new Connection().within(limitMs, Promise.resolve(source()))
-      if (typeof result === "string" && TOKEN.test(result.trim())) return result.trim()
+      if (typeof result === "string" && TOKEN.test(result.trim())) {
+        this.#plan(timeLeftMs(result))
+        return result.trim()
+      }
       // The result stays out of the message, because it may contain a secret.
       throw new Error("the function returned something else, such as an error page")
     } catch (cause) {
       throw new UrsulaError("token_unavailable", `there is no access token: ${cause}`, { cause, retry: "later" })
     }
+  }
+}
+
+/** How long a JWT lasts from now. Infinite if only a refusal of the server can tell. */
+function timeLeftMs(token: string): number {
+  try {
+    const [, claims = ""] = token.split(".")
+    const { exp, iat } = JSON.parse(atob(claims.replaceAll("-", "+").replaceAll("_", "/")))
+    const lifetimeMs = exp > iat ? (exp - iat) * 1000 : Infinity
+    const leftMs = exp * 1000 - Date.now()
+    // If a new token has ended, or has more than its lifetime left, the local clock is wrong.
+    return leftMs > 0 && leftMs < lifetimeMs ? leftMs : lifetimeMs
+  } catch {
+    return Infinity
   }
 }

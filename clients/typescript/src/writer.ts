@@ -2,7 +2,7 @@
 
 import type { Encoder } from "./encode.js"
 import { Producer } from "./producer.js"
-import type { Target, WriterOptions } from "./producer.js"
+import type { Fence, Target, WriterOptions } from "./producer.js"
 
 export type { WriterOptions }
 
@@ -12,8 +12,8 @@ export class Writer<T> {
   readonly #producer: Producer
   readonly #encoder: Encoder
 
-  constructor(target: Target, name: string | undefined, options: WriterOptions) {
-    this.#producer = new Producer(target, name, options)
+  constructor(target: Target, name: string | undefined, options: WriterOptions, fence?: Fence) {
+    this.#producer = new Producer(target, name, options, false, fence)
     this.#encoder = target.encoder
     this.name = this.#producer.name
   }

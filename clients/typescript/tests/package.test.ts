@@ -14,7 +14,7 @@ import { bundle, install } from "./lib/guides.js"
 import { Server, clientOf, freshName } from "./lib/processes.js"
 
 const folder = fileURLToPath(new URL("..", import.meta.url))
-const MAIN_BYTES_MAX = 18_000
+const MAIN_BYTES_MAX = 24_000
 /** What `ursula-client/batching` adds to that. */
 const BATCHING_ADDED_BYTES_MAX = 1500
 const BUNDLE_BYTES_MAX = 12_000

@@ -21,7 +21,7 @@ async function runExamples(t: TestContext, path: string, times: number): Promise
     Array.from(text.matchAll(new RegExp(`^\`\`\`${language}\\n([^]*?)^\`\`\`$`, "gm")), ([, block = ""]) => block).join(
       "",
     )
-  // What the commands of the README do.
+  // What the commands of the first README do.
   await clientOf(server).stream("wakes").create()
   const subscription = { type: "pull-wake", pattern: "mail/*", wake_stream: "wakes" }
   await subscribe(server, "mail", subscription)

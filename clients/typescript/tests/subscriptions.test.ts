@@ -1,12 +1,13 @@
-// Workers that share subscriptions.
+// Subscriptions and their workers, beyond the scenarios in `clients/testing/workers` that all libraries share.
 import assert from "node:assert/strict"
 import { spawn } from "node:child_process"
-import { once } from "node:events"
 import { readFileSync, writeFileSync } from "node:fs"
 import { before, suite, test } from "node:test"
+import { setTimeout as sleep } from "node:timers/promises"
 import { fileURLToPath } from "node:url"
 
-import type { Task, Ursula, WorkOptions } from "ursula-client"
+import { Retry } from "ursula-client"
+import type { Handler, LeasedTask, Task, Ursula, Where, WorkOptions, Writer } from "ursula-client"
 
 import { Clock } from "./lib/clock.js"
 import { Proxy, Server, clientOf, eventually, freshName, keepLog, subscribe, suiteOwner } from "./lib/processes.js"
@@ -98,19 +99,6 @@ suite("subscriptions", () => {
     assert.deepEqual(seen, [0, "up to 2", 3])
   })
 
-  test("a handler that hangs on one stream delays no other", async () => {
-    const { folder, subscription } = await prepare({ leases: "stream" })
-    const [stop, seen] = [new AbortController(), [] as unknown[]]
-    const handle = async ({ data }: Task<number>) => seen.push(data) === 1 && (await once(stop.signal, "abort"))
-    const working = subscription.work(handle, { concurrency: 2, signal: stop.signal })
-    for (let n = 0; n < 6; n += 1) {
-      await u.stream<number>(`${folder}/${Math.min(n, 2)}`).append(n)
-      await eventually(() => seen.includes(n), `message ${n}`)
-    }
-    stop.abort()
-    await working
-  })
-
   test("a stream that is replaced repeats no message of another", async () => {
     const { folder, subscription } = await prepare()
     for (const n of [1, 2, 3]) await u.stream<number>(`${folder}/${n}`).append(n)
@@ -131,9 +119,9 @@ suite("subscriptions", () => {
     const workers = ["a", "b", "c"].map((worker) => work({ worker }))
     await proxy.fail(
       { fault: "drop-after", method: "POST", path: "/claim$", skip: 2 },
-      { fault: "drop-before", method: "POST", path: "/ack$" },
-      { fault: "drop-after", method: "POST", path: "/ack$", skip: 1 },
-      { fault: "status", status: 503, method: "POST", path: "/ack$", body: "<html>" },
+      { fault: "drop-before", method: "POST", path: "/renew$" },
+      { fault: "drop-after", method: "POST", path: "/renew$", skip: 1 },
+      { fault: "status", status: 503, method: "POST", path: "/renew$", body: "<html>" },
     )
     const sent = new Set<string>()
     // A worker can acknowledge many messages at once, so the number of requests varies.
@@ -149,8 +137,8 @@ suite("subscriptions", () => {
   })
 
   test("a waiting worker is woken by a subscription that was created again", async (t) => {
-    // Without a wake-up, a worker would claim after a time.
-    t.mock.method(AbortSignal, "timeout", () => new AbortController().signal)
+    // Without a wake-up, a worker would claim after a minute.
+    void new Clock(t, 60_000)
     const { folder, subscription } = await prepare()
     const [seen, stop] = [new Set<number>(), new AbortController()]
     await u.stream<number>(`${folder}/a`).append(1)
@@ -184,50 +172,7 @@ suite("subscriptions", () => {
     assert.deepEqual(seen, [1, 2, 2, 3])
   })
 
-  const renewals = async ({ id }: { id: string }) => (await proxy.report()).requests.filter(({ path }) => path.endsWith(`${id}/ack`)).length
-
-  test("a slow worker keeps its lease", async (t) => {
-    const { folder, subscription } = await prepare()
-    await u.stream<number>(`${folder}/a`).append(1)
-    const clock = new Clock(t, LEASE_MS / 4)
-    const seen: string[] = []
-    const slow = subscription.work(
-      async (_, lost) => {
-        seen.push("slow")
-        for (let n = 1; n <= 5; n++) {
-          const timer = clock.last
-          clock.advance(LEASE_MS / 3)
-          await eventually(() => clock.last !== timer, "a later end of the lease")
-          assert.equal(await renewals(subscription), n)
-        }
-        assert.equal(lost.aborted, false)
-      },
-      { untilIdle: true },
-    )
-    await eventually(() => seen.length === 1, "a claim")
-    await subscription.work(() => seen.push("other"), { untilIdle: true })
-    await slow
-    await subscription.work(() => seen.push("late"), { untilIdle: true })
-    assert.deepEqual(seen, ["slow"])
-  })
-
-  test("a worker learns that its lease was lost, and the message comes again", async () => {
-    const { folder, subscription } = await prepare(EXPIRES)
-    await u.stream<number>(`${folder}/a`).append(1)
-    const body = { error: { code: "FENCED", message: "the wake has ended", retry: "no" } }
-    await proxy.fail({ fault: "status", status: 409, path: `${subscription.id}/ack$`, body })
-    const stop = new AbortController()
-    let count = 0
-    await subscription.work(
-      async (_, lost) => {
-        count += 1
-        if (count === 1) await new Promise((resolve) => lost.addEventListener("abort", resolve))
-        else stop.abort()
-      },
-      { signal: stop.signal },
-    )
-    assert.equal(count, 2)
-  })
+  const renewals = async ({ id }: { id: string }) => (await proxy.report()).requests.filter(({ path }) => path.endsWith(`${id}/renew`)).length
 
   /** Blocks the thread, as a handler does that computes. */
   const block = (ms: number) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms)
@@ -258,13 +203,157 @@ suite("subscriptions", () => {
     assert.ok((await renewals(subscription)) >= 5, "a renewal after each third of the lease, and the end")
   })
 
+  test("a copy of a task has only the event and its stream", async () => {
+    const { folder, subscription } = await prepare()
+    const stream = u.stream<number>(`${folder}/a`)
+    await stream.append(1)
+    const copies: Task<number>[] = []
+    const handle: Handler<number> = (task) => copies.push(structuredClone(task))
+    await subscription.work(handle, { untilIdle: true })
+    const [event] = await stream.read()
+    await handle({ ...event!, stream: stream.name }, new AbortController().signal)
+    assert.deepEqual(copies[0], copies[1])
+  })
+
+  test("`where` compares whole values, awaits a predicate, and refuses other forms", async () => {
+    const messages = [null, "a", { a: 1 }, { a: "1" }, { a: null }, { a: { b: [1] }, c: 2 }, { a: { b: [1], c: 2 } }]
+    const select = async (where: Where) => {
+      const { folder, subscription } = await prepare()
+      await u.stream(`${folder}/a`).appendMany(messages)
+      const seen: unknown[] = []
+      await subscription.work(({ data }) => seen.push(data), { where, untilIdle: true })
+      return seen
+    }
+    assert.deepEqual(await select({ a: 1 }), [{ a: 1 }])
+    assert.deepEqual(await select({ a: null }), [{ a: null }])
+    assert.deepEqual(await select({ a: { b: [1] } }), [{ a: { b: [1] }, c: 2 }])
+    assert.deepEqual(await select(async ({ data }) => data === "a"), ["a"])
+    for (const where of ["/a=1", ["/a=1"], { "/a": 1 }, { a: undefined }, { a: /b/ }, new Map(), null]) {
+      await assert.rejects(u.subscription("none").work(() => {}, { where: where as never }), /`where` of a worker/)
+    }
+  })
+
+  test("an error of `where` is an attempt on its message", async () => {
+    const { folder, subscription } = await prepare()
+    await u.stream<number>(`${folder}/a`).appendMany([1, 2, 3])
+    await assert.rejects(subscription.work(() => {}, { where: ({ data }) => data > 1 && assert.fail("bad") }), /bad/)
+    const seen: string[] = []
+    await subscription.work(({ data, attempt }) => seen.push(`${data} in ${attempt}`), { untilIdle: true })
+    assert.deepEqual(seen, ["2 in 2", "3 in 1"])
+  })
+
+  test("a handler can return a `Retry`, and `info` has its pause", async () => {
+    const { folder, subscription } = await prepare()
+    await u.stream<number>(`${folder}/a`).append(1)
+    await subscription.work(({ attempt }) => new Retry(attempt === 1 ? {} : { afterMs: 3_600_000.5 }), { untilIdle: true })
+    const { pending, retryingStreams } = await subscription.info()
+    assert.deepEqual([retryingStreams, pending[0]?.name, pending[0]?.attempts], [1, `${folder}/a`, 2])
+    assert.ok(Number(pending[0]?.retryAt) > Date.now() + 3_000_000)
+    for (const afterMs of [-1, NaN, 86_400_001]) assert.throws(() => new Retry({ afterMs }), RangeError)
+    for (const options of [5, { after: 5 }]) assert.throws(() => new Retry(options as never), TypeError)
+  })
+
+  test("after a stop, only an error with another cause is an attempt", async () => {
+    const { folder, subscription } = await prepare()
+    await u.stream<number>(`${folder}/a`).append(1)
+    const stopIn = (step: (signal: AbortSignal) => unknown) => {
+      const stop = new AbortController()
+      const handle = () => {
+        stop.abort("redeploy")
+        return step(stop.signal)
+      }
+      return subscription.work(handle, { signal: stop.signal })
+    }
+    await stopIn((signal) => sleep(LEASE_MS, undefined, { signal }))
+    await stopIn((signal) => Promise.reject(new Error("no answer", { cause: signal.reason })))
+    await assert.rejects(stopIn(() => assert.fail("bad")), /bad/)
+    assert.equal((await subscription.info()).pending[0]?.attempts, 1)
+  })
+
+  test("the writer of a lease takes settings, closes its stream, and ends with the lease", async () => {
+    const { folder, subscription } = await prepare()
+    await u.stream<number>(`${folder}/a`).append(1)
+    const name = freshName()
+    let kept: Writer<number> | undefined
+    const handle = ({ writer }: LeasedTask<number>) => {
+      kept = writer(freshName())
+      return writer(name, { type: "text/plain" }).finish("end")
+    }
+    await subscription.work(handle, { untilIdle: true })
+    const { type, isClosed } = await u.stream(name).info()
+    assert.deepEqual([type, isClosed], ["text/plain", true])
+    assert.throws(() => kept?.append(1), { code: "lease_lost" })
+  })
+
+  test("the writer of a handler that has blocked beyond its lease sends nothing", async (t) => {
+    const { folder, subscription } = await prepare()
+    await u.stream<number>(`${folder}/a`).append(1)
+    t.mock.method(console, "warn", () => {})
+    const clock = new Clock(t, LEASE_MS / 4)
+    const output = u.stream(freshName())
+    let calls = 0
+    const handle = ({ writer }: LeasedTask<number>) => {
+      calls += 1
+      if (calls === 1) clock.block(LEASE_MS)
+      return writer(output.name).append(calls)
+    }
+    await subscription.work(handle, { untilIdle: true })
+    assert.deepEqual((await output.read()).map(({ data }) => data), [2])
+  })
+
+  test("a worker fills more slots than one claim can, without a warning", async (t) => {
+    const { folder, subscription } = await prepare({ leases: "stream" })
+    const direct = clientOf(server)
+    const concurrency = 260
+    await Promise.all(Array.from({ length: concurrency }, (_, n) => direct.stream(`${folder}/${n}`).create({ messages: [n] })))
+    const warning = t.mock.method(process, "emitWarning")
+    const running: (() => void)[] = []
+    const handle = () => new Promise<void>((resolve) => running.push(resolve))
+    const working = direct.subscription(subscription.id).work(handle, { concurrency, untilIdle: true })
+    await eventually(() => running.length === concurrency)
+    for (const finish of running) finish()
+    await working
+    assert.equal(warning.mock.callCount(), 0)
+  })
+
+  test("an end that is refused for good ends the worker", async (t) => {
+    const { folder, subscription } = await prepare()
+    await u.stream<number>(`${folder}/a`).append(1)
+    t.mock.method(console, "warn", () => {})
+    await proxy.fail({ fault: "status", status: 403, path: "/renew$", body: "<html>" })
+    await assert.rejects(subscription.work(() => {}, { retry: true }), { status: 403 })
+  })
+
+  test("a webhook is created and updated, and has no workers", async (t) => {
+    const own = await Server.start(t, { URSULA_DEV_GATEWAY: "{ webhook_loopback = true }" })
+    const hook = clientOf(own).subscription("hook")
+    const settings = { streams: ["a"], webhook: `${own.url}/first`, deadLetter: "dead", description: "mail" }
+    assert.deepEqual([await hook.create(settings), await hook.create(settings)], [true, false])
+    await hook.update({ webhook: `${own.url}/second`, maxAttempts: 7, description: null })
+    const { webhook, deadLetter, maxAttempts, description } = await hook.info()
+    assert.deepEqual([webhook, deadLetter, maxAttempts, description], [`${own.url}/second`, "dead", 7, undefined])
+    await assert.rejects(hook.work(() => {}), { code: "wrong_type" })
+    await hook.delete()
+    await hook.delete()
+  })
+
+  test("invalid settings are refused before any request", async () => {
+    const send = () => assert.fail("a request")
+    const subscription = clientOf(server, { fetch: send, patienceMs: 0 }).subscription("a")
+    await assert.rejects(subscription.create({}), /needs `pattern` or `streams`/)
+    await assert.rejects(subscription.create({ pattern: "a", lease: 1 } as never), /`lease` is no setting/)
+    await assert.rejects(subscription.create({ pattern: "a", maxAttempts: 3 }), /needs `deadLetter`/)
+    await assert.rejects(subscription.create({ pattern: "a", from: "end" as never }), RangeError)
+    await assert.rejects(subscription.update({ pattern: "a" } as never), /cannot be changed in place/)
+    await assert.rejects(subscription.update({ leaseTtlMs: NaN }), /no whole number/)
+  })
+
   test("the worker of the documentation handles new messages", async (t) => {
     const document = readFileSync(new URL("../../../docs/subscriptions.md", import.meta.url), "utf8")
     const [, block = ""] = /^```js\n([^]*?)^```$/m.exec(document) ?? []
     const program = fileURLToPath(new URL("worker.mjs", import.meta.url))
     writeFileSync(program, block.replace("http://127.0.0.1:4437", server.url))
-    await u.stream("wakes/mail").create()
-    await subscribe(server, "mail", { type: "pull-wake", wake_stream: "wakes/mail", pattern: "mail/*" })
+    await u.subscription("mail").create({ pattern: "mail/*" })
     const child = spawn(process.execPath, [program], { stdio: ["ignore", "pipe", "pipe"] })
     keepLog(t, child)
     t.after(() => child.kill("SIGKILL"))

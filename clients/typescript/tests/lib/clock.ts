@@ -17,6 +17,8 @@ export class Clock {
   constructor(t: TestContext, minMs: number) {
     const [now, start, stop] = [Date.now, setTimeout, clearTimeout]
     t.mock.method(Date, "now", () => now() + this.#aheadMs)
+    const monotonic = performance.now.bind(performance)
+    t.mock.method(performance, "now", () => monotonic() + this.#aheadMs)
     for (const name of ["setTimeout", "setInterval"] as const) {
       const real = globalThis[name]
       t.mock.method(globalThis, name, (callback: () => void, ms = 0, ...more: []) => {
@@ -29,11 +31,6 @@ export class Clock {
     for (const name of ["clearTimeout", "clearInterval"] as const) {
       t.mock.method(globalThis, name, (handle: NodeJS.Timeout) => (this.#timers.delete(handle), stop(handle)))
     }
-  }
-
-  /** The timer that was started last. */
-  get last(): unknown {
-    return [...this.#timers.keys()].at(-1)
   }
 
   /** Time passes, and no timer gets a turn: as in a thread that computes. */

@@ -1,0 +1,204 @@
+// Calls the handler for the messages of one lease, and notes in the lease what has become of them.
+
+import { Connection } from "../connection.js"
+import { Retry, isOneOf } from "../errors.js"
+import { pause } from "../http.js"
+import { CLAIM_POLL_MS } from "../limits.js"
+import { sourceOf } from "../names.js"
+import { read } from "../reader.js"
+import { needsUpgrade } from "./endpoint.js"
+import type { Endpoint, Link } from "./endpoint.js"
+import type { Lease } from "./lease.js"
+import { Outputs } from "./outputs.js"
+import type { LeasedHandler, LeasedTask, Predicate, Task } from "./task.js"
+
+/** What the leases of a worker have in common. */
+export interface Assignment<T, S> {
+  endpoint: Endpoint
+  handler: LeasedHandler<T, S>
+  selects: Predicate<T, S>
+  retry: boolean
+  /** The signal with which the program stops the worker. */
+  signal: AbortSignal | undefined
+  /** Ends the worker with an error. */
+  fail(error: unknown): void
+}
+
+/** The messages were trimmed, or the stream was deleted. */
+const GONE = ["offset_gone", "stream_not_found", "stream_gone"]
+
+export class Runner<T, S> {
+  readonly #stop = new AbortController()
+  readonly #reads = new Set<Connection>()
+  #hasSkipped = false
+  #acknowledged: Promise<void> | undefined
+  /** Whether the server would hand out the same failing work again at once. */
+  #needsBackoff = false
+
+  constructor(
+    private readonly assignment: Assignment<T, S>,
+    private readonly lease: Lease,
+  ) {}
+
+  /** Handles so many streams at a time, and ends the lease. Resolves with whether there may be more to claim. */
+  async run(slots: number): Promise<boolean> {
+    const { signal } = this.#stop
+    const links = this.lease.claim.streams.filter((link) => link.has_pending)
+    const queue = links.values()
+    const fillSlot = async () => {
+      for (const link of queue) {
+        if (!signal.aborted && !this.lease.lost(link.path).aborted) await this.#runStream(link)
+      }
+    }
+    await Promise.all(links.slice(0, slots).map(fillSlot))
+    if (this.#needsBackoff) await pause(CLAIM_POLL_MS, signal).catch(() => {})
+    return this.lease.end()
+  }
+
+  /** Begins no further message. */
+  stop(): void {
+    this.#stop.abort()
+    for (const reading of this.#reads) reading.end()
+  }
+
+  async #runStream(link: Link): Promise<void> {
+    const { endpoint, retry, fail } = this.assignment
+    const lost = this.lease.lost(link.path)
+    const reading = new Connection(lost)
+    const outputs = new Outputs(endpoint.http, this.lease, link)
+    this.#reads.add(reading)
+    try {
+      await this.#handleAll(link, outputs, reading.signal)
+    } catch (error) {
+      if (reading.signal.aborted) return
+      this.#needsBackoff = true
+      if (retry) endpoint.warn(`${link.path} cannot be read, and comes again:`, error)
+      else fail(error)
+    } finally {
+      if (isOneOf(lost.reason, ["producer_epoch_stale"])) this.#needsBackoff = true
+      this.#reads.delete(reading)
+      reading.end()
+      outputs.close()
+    }
+  }
+
+  /** Returns at the first message that fails. Throws if the stream cannot be read, or `signal` is aborted. */
+  async #handleAll(link: Link, outputs: Outputs, signal: AbortSignal): Promise<void> {
+    const { lease } = this
+    const isRetried = (link.attempt ?? 1) > 1
+    let attempt = link.attempt
+    let hasGap = false
+    for await (const task of this.#pending(link, signal)) {
+      signal.throwIfAborted()
+      if (hasGap && task.kind === "data") task.afterTrim = true
+      const { next } = task
+      let isSelected: boolean
+      try {
+        isSelected = Boolean(await this.assignment.selects(task))
+        if (isSelected) {
+          await this.#acknowledgeEarlier(isRetried)
+          lease.check(link.path)
+          if (signal.aborted) return
+          await this.#call(leased(task, attempt, outputs), outputs)
+        }
+      } catch (error) {
+        return this.#blame(link.path, attempt, error)
+      }
+      lease.advance(link.path, next)
+      hasGap = !isSelected && (task.kind !== "data" || task.afterTrim === true)
+      if (!isSelected) this.#hasSkipped = true
+      if (attempt !== undefined) attempt = 1
+      // Handlers that never wait for I/O give the timer of the renewals no turn.
+      const isRenewalDue = performance.now() >= lease.renewAt
+      if (isRenewalDue || (isRetried && isSelected)) await lease.acknowledge()
+    }
+    lease.finish(link.path)
+  }
+
+  /** A crash is blamed on the message at the cursor, which must be the one that the handler has. */
+  async #acknowledgeEarlier(isRetried: boolean): Promise<void> {
+    if ((this.#hasSkipped || isRetried) && this.lease.hasProgress) this.#acknowledged = this.lease.acknowledge()
+    this.#hasSkipped = false
+    await this.#acknowledged
+  }
+
+  async #call(task: LeasedTask<T, S>, outputs: Outputs): Promise<void> {
+    const { handler } = this.assignment
+    try {
+      const result = await handler(task, this.lease.lost(task.stream))
+      if (result instanceof Retry) throw result
+    } catch (error) {
+      // The handler may have written why it fails. Its error is more important than that of a writer.
+      await outputs.flush().catch(() => {})
+      throw error
+    }
+    await outputs.flush()
+  }
+
+  /** Counts an attempt, unless a stop or the loss of the lease has ended the handler. */
+  #blame(stream: string, attempt: number | undefined, error: unknown): void {
+    const { endpoint, retry, signal, fail } = this.assignment
+    if (this.lease.lost(stream).aborted || isCausedBy(signal, error)) return
+    const isOldGateway = attempt === undefined
+    if (isOldGateway) this.#needsBackoff = true
+    if (error instanceof Retry) {
+      if (isOldGateway && error.afterMs !== undefined) fail(needsUpgrade("the pause of `Retry`"))
+      else this.lease.fail(stream, error.afterMs)
+      return
+    }
+    this.lease.fail(stream)
+    if (retry) endpoint.warn(`a message of ${stream} has failed${isOldGateway ? "" : ` in attempt ${attempt}`}:`, error)
+    else fail(error)
+  }
+
+  /** The pending messages of a stream. When all are done, the stream is done up to the tail. */
+  async *#pending(link: Link, signal: AbortSignal): AsyncGenerator<Task<T, S>, void> {
+    const source = sourceOf(this.assignment.endpoint.http, link.path)
+    let from = link.acked_offset
+    let to = link.tail_offset
+    let last: string | undefined
+    let afterTrim = false
+    while (from < to) {
+      try {
+        for await (const event of read<T, S>(source, { from, to, signal })) {
+          if (afterTrim && event.kind === "data") event.afterTrim = true
+          afterTrim = false
+          last = event.next
+          // A snapshot can be newer than the claim.
+          if (last > to) to = last
+          yield { ...event, stream: link.path }
+        }
+        break
+      } catch (error) {
+        if (!isOneOf(error, GONE)) throw error
+        const earliest = error.headers.get("stream-earliest-offset")
+        if (!earliest || earliest <= from) return
+        from = earliest
+        afterTrim = true
+      }
+    }
+    if (last !== to) this.lease.advance(link.path, to)
+  }
+}
+
+function leased<T, S>(task: Task<T, S>, attempt: number | undefined, outputs: Outputs): LeasedTask<T, S> {
+  const getAttempt = () => {
+    if (attempt === undefined) throw needsUpgrade("`attempt`")
+    return attempt
+  }
+  const members = { attempt: { get: getAttempt }, writer: { value: outputs.writer.bind(outputs) } }
+  return Object.defineProperties(task, members) as LeasedTask<T, S>
+}
+
+/** Functions that take a signal throw its reason, an error with that cause, or an `AbortError` of their own. */
+function isCausedBy(signal: AbortSignal | undefined, error: unknown): boolean {
+  if (!signal?.aborted) return false
+  const chain = new Set([error])
+  for (const link of chain) {
+    if (link === signal.reason) return true
+    if (!(link instanceof Error)) continue
+    if (link.name === "AbortError" || link.constructor.name.endsWith("AbortError")) return true
+    chain.add(link.cause)
+  }
+  return false
+}

@@ -1,0 +1,149 @@
+// The settings and the description of a subscription, and their JSON. Sends nothing.
+
+import { malformed } from "../errors.js"
+import { needsUpgrade } from "./endpoint.js"
+
+/** The settings that can change while a subscription exists. */
+export interface SubscriptionChanges {
+  /** With `stream`, each stream has a lease of its own, so that several workers work at a time. */
+  leases?: "subscription" | "stream"
+  /** How long a silent worker keeps its lease: 1,000 to 600,000, and 30,000 by default. */
+  leaseTtlMs?: number
+  /** The JSON stream for messages that have failed `maxAttempts` times. `null` is none: they are retried for ever. */
+  deadLetter?: string | null
+  /** 1 to 1,000, and 5 by default. */
+  maxAttempts?: number
+  description?: string | null
+  /** The URL that the server calls, instead of waking workers. */
+  webhook?: string
+  /** Whether a webhook lists only the streams with work: true by default. */
+  pendingOnly?: boolean
+}
+
+/** The settings of a new subscription. It needs `pattern`, `streams` or both. */
+export interface SubscriptionOptions extends SubscriptionChanges {
+  /** Links all streams that match, also later ones. `*` is one segment, `**` any number. */
+  pattern?: string
+  /** Links these streams, which need not exist. */
+  streams?: readonly string[]
+  /** The JSON stream that gets an event for each wake: `wakes` by default. */
+  wakeStream?: string
+  /** With `start`, the work includes what the streams hold already. */
+  from?: "start" | "now"
+}
+
+/** What the server says about a subscription. */
+export interface SubscriptionInfo {
+  id: string
+  type: "pull-wake" | "webhook"
+  pattern: string | undefined
+  wakeStream: string | undefined
+  webhook: string | undefined
+  from: "start" | "now"
+  leases: "subscription" | "stream"
+  leaseTtlMs: number
+  deadLetter: string | undefined
+  maxAttempts: number | undefined
+  description: string | undefined
+  status: string
+  /** Why the status is `failed`. */
+  failure: string | undefined
+  /** Streams with work. With `hasBacklog` there may be more. */
+  pending: PendingStream[]
+  hasBacklog: boolean
+  /** The number of streams whose next message has failed. */
+  retryingStreams: number
+  /** The number of dead letters that wait to be handled again. */
+  replaying: number
+}
+
+export interface PendingStream {
+  name: string
+  /** Where its work begins. */
+  offset: string
+  holder: string | undefined
+  /** The failed attempts on its next message. */
+  attempts: number
+  /** The end of its pause. */
+  retryAt: Date | undefined
+}
+
+const ECHOED = ["leases", "leaseTtlMs", "deadLetter", "maxAttempts", "description", "from"] as const
+
+/** The body that creates a subscription. @throws TypeError */
+export function creationOf(options: SubscriptionOptions): Record<string, unknown> & { wake_stream?: string } {
+  const { pattern, streams, wakeStream, from, ...changes } = options
+  const settings = Object.entries(patchOf(changes)).filter(([, value]) => value !== null)
+  if (pattern === undefined && streams === undefined) throw new TypeError("a subscription needs `pattern` or `streams`")
+  if (changes.maxAttempts !== undefined && !changes.deadLetter) throw new TypeError("`maxAttempts` needs `deadLetter`")
+  if (![undefined, "start", "now"].includes(from)) throw new RangeError(`\`from\` is "start" or "now", not ${from}`)
+  // Programs create their subscription at each start, which must not end the pauses of failed messages.
+  const body = { ...Object.fromEntries(settings), pattern, streams, from, keep_pauses: true }
+  if (changes.webhook === undefined) return { ...body, type: "pull-wake", wake_stream: wakeStream ?? "wakes" }
+  if (wakeStream !== undefined) throw new TypeError("a subscription has `webhook` or `wakeStream`, not both")
+  return { ...body, type: "webhook", pending_only: changes.pendingOnly ?? true }
+}
+
+/** A JSON merge patch. @throws TypeError */
+export function patchOf(changes: SubscriptionChanges): Record<string, unknown> {
+  const { leases, leaseTtlMs, deadLetter, maxAttempts, description, webhook, pendingOnly, ...others } = changes
+  for (const [name, value] of Object.entries(others)) {
+    if (value === undefined) continue
+    const isFixed = ["pattern", "streams", "wakeStream", "from"].includes(name)
+    throw new TypeError(`\`${name}\` ${isFixed ? "cannot be changed in place" : "is no setting of a subscription"}`)
+  }
+  // JSON has `null` for `NaN`, which would reset the setting.
+  for (const [name, value] of Object.entries({ leaseTtlMs, maxAttempts })) {
+    if (value !== undefined && !Number.isInteger(value)) throw new TypeError(`\`${name}\` is no whole number: ${value}`)
+  }
+  const patch: Record<string, unknown> = { leases, lease_ttl_ms: leaseTtlMs, description, pending_only: pendingOnly }
+  if (webhook !== undefined) patch["webhook"] = { url: webhook }
+  if (deadLetter === null) {
+    if (maxAttempts !== undefined) throw new TypeError("`maxAttempts` needs `deadLetter`")
+    patch["dead_letter"] = null
+  } else if (deadLetter !== undefined || maxAttempts !== undefined) {
+    patch["dead_letter"] = { stream: deadLetter, max_attempts: maxAttempts }
+  }
+  return patch
+}
+
+/** An older gateway ignores the settings that it does not know. */
+export function checkEcho(description: unknown, options: SubscriptionOptions): void {
+  const info = infoOf(description)
+  for (const name of ECHOED) {
+    const wanted = options[name]
+    if (wanted !== undefined && wanted !== (info[name] ?? null)) {
+      throw needsUpgrade(`\`${name}\`: the subscription exists without this setting`, true)
+    }
+  }
+}
+
+export function infoOf(json: any): SubscriptionInfo {
+  if (typeof json.id !== "string") throw malformed("no description of a subscription")
+  const pendingOf = (link: any): PendingStream => ({
+    name: link.path,
+    offset: link.acked_offset,
+    holder: link.holder ?? json.holder,
+    attempts: link.attempts ?? 0,
+    retryAt: link.retry_at === undefined ? undefined : new Date(link.retry_at),
+  })
+  return {
+    id: json.id,
+    type: json.type,
+    pattern: json.pattern ?? undefined,
+    wakeStream: json.wake_stream ?? undefined,
+    webhook: json.webhook?.url,
+    from: json.from ?? "now",
+    leases: json.leases ?? "subscription",
+    leaseTtlMs: json.lease_ttl_ms,
+    deadLetter: json.dead_letter?.stream,
+    maxAttempts: json.dead_letter?.max_attempts,
+    description: json.description,
+    status: json.status,
+    failure: json.failure,
+    pending: (json.streams ?? []).map(pendingOf),
+    hasBacklog: json.has_backlog ?? false,
+    retryingStreams: json.retrying_streams ?? 0,
+    replaying: json.replaying ?? 0,
+  }
+}

@@ -1,0 +1,69 @@
+// What a handler gets, and which messages it gets. Sends nothing.
+
+import type { Event } from "../events.js"
+import type { StreamOptions } from "../settings.js"
+import type { Writer } from "../writer.js"
+
+/** A message, or the snapshot that replaces trimmed messages, with the name of its stream. */
+export type Task<T = unknown, S = never> = Event<T, S> & { stream: string }
+
+/** A task as a worker passes it. The added members are not enumerable, so a copy is a plain `Task`. */
+export type LeasedTask<T = unknown, S = never> = Task<T, S> & {
+  /** Counts the attempts on this message, from 1. */
+  readonly attempt: number
+  /**
+   * The writer of this lease for the stream `name`, which is created with `options` if it is missing. The worker
+   * flushes it after the handler. It stops with the lease, and the writer of the next holder fences it.
+   */
+  readonly writer: <M = unknown>(name: string, options?: StreamOptions) => Writer<M>
+}
+
+/**
+ * Handles one message, which is done when the promise resolves. `lost` is aborted when the lease has ended: another
+ * worker may get the same message then.
+ */
+export type LeasedHandler<T = unknown, S = never> = (task: LeasedTask<T, S>, lost: AbortSignal) => unknown
+
+/** A handler that needs neither `attempt` nor `writer`. */
+export type Handler<T = unknown, S = never> = (task: Task<T, S>, lost: AbortSignal) => unknown
+
+export type Predicate<T, S> = (task: Task<T, S>) => unknown
+
+/** A predicate, or the values that fields of the data must have. */
+export type Where<T = unknown, S = never> = Predicate<T, S> | Readonly<Record<string, unknown>>
+
+/** @throws TypeError for other forms, such as the conditions of `ursula-client/find` */
+export function predicateOf<T, S>(where: Where<T, S> | undefined): Predicate<T, S> {
+  if (where === undefined) return () => true
+  if (typeof where === "function") return where
+  if (!isObject(where) || !isJsonValue(where) || Object.keys(where).some((key) => key.startsWith("/"))) {
+    throw new TypeError('`where` of a worker takes a function, or fields with JSON values: { type: "question" }')
+  }
+  return ({ data }) => hasFields(data, where)
+}
+
+function isObject(value: unknown): value is Record<string, unknown> {
+  return Object.prototype.toString.call(value) === "[object Object]"
+}
+
+/** Any other value would match no message, so the worker would acknowledge all of them unseen. */
+function isJsonValue(value: unknown): boolean {
+  if (Array.isArray(value) || isObject(value)) return Object.values(value).every(isJsonValue)
+  return value === null || Number.isFinite(value) || ["string", "boolean", "bigint"].includes(typeof value)
+}
+
+function hasFields(data: unknown, fields: object): boolean {
+  return Object.entries(fields).every(([key, value]) => isObject(data) && equals(data[key], value))
+}
+
+function equals(found: unknown, wanted: unknown): boolean {
+  if (Array.isArray(wanted)) {
+    return Array.isArray(found) && found.length === wanted.length && wanted.every((item, n) => equals(found[n], item))
+  }
+  if (isObject(wanted)) {
+    return isObject(found) && Object.keys(found).length === Object.keys(wanted).length && hasFields(found, wanted)
+  }
+  // Small integers are read as numbers, also with `bigInts`.
+  if (typeof wanted === "bigint" && typeof found === "number") return found === Number(wanted)
+  return found === wanted
+}

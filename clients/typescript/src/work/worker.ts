@@ -1,0 +1,194 @@
+// The slots of a worker: it claims work while one is free, and waits for work when there is none.
+
+import { Connection } from "../connection.js"
+import { UrsulaError, isOneOf } from "../errors.js"
+import { pause } from "../http.js"
+import { CLAIMS_MAX, CLAIM_EVERY_MS, CLAIM_POLL_MS, MISSING_CLAIMS_MAX, WAIT_GAP_MS, WAIT_MS } from "../limits.js"
+import { randomName } from "../producer.js"
+import { NOT_FOUND } from "./endpoint.js"
+import type { Claim, Endpoint } from "./endpoint.js"
+import { Reporter } from "./reporter.js"
+import { Runner } from "./runner.js"
+import type { Assignment } from "./runner.js"
+import { predicateOf } from "./task.js"
+import type { LeasedHandler, Where } from "./task.js"
+
+export interface WorkOptions<T = unknown, S = unknown> {
+  /** The name of this worker. Others see it while it holds a lease. Random by default. */
+  worker?: string
+  /** How many streams the worker handles at a time: 1 by default. The messages of a stream come one after the other. */
+  concurrency?: number
+  /** Selects the messages for the handler. The others are acknowledged. */
+  where?: Where<T, S>
+  /** The worker logs errors of the handler and goes on, and outlasts outages of the server. */
+  retry?: boolean
+  /** Ends the worker when nothing is left to do, instead of waiting for more. */
+  untilIdle?: boolean
+  /** Ends the worker after the current messages. */
+  signal?: AbortSignal
+}
+
+export class Worker<T, S> {
+  readonly #assignment: Assignment<T, S>
+  readonly #name: string
+  readonly #untilIdle: boolean
+  readonly #reporter: Reporter
+  readonly #runners = new Set<Runner<T, S>>()
+  readonly #stopped = new AbortController()
+  #failure: { error: unknown } | undefined
+  #freeSlots: number
+  #isClaimDue = true
+  #claimTimer: ReturnType<typeof setTimeout> | undefined
+  /** How many more claims may find no subscription. None before it has been seen. */
+  #missesLeft = 0
+  #waiting: AbortController | undefined
+  /** Keeps waits that bring no work from becoming a busy loop. */
+  #nextWaitAt = 0
+  /** Makes `run` look at the state again. */
+  #notify = () => {}
+
+  constructor(endpoint: Endpoint, handler: LeasedHandler<T, S>, options: WorkOptions<T, S>) {
+    const { worker = randomName(), concurrency = 1, where, retry = false, untilIdle = false, signal } = options
+    if (typeof handler !== "function") throw new TypeError("the handler is no function")
+    if (!Number.isInteger(concurrency) || concurrency < 1) {
+      throw new RangeError(`concurrency is a whole number from 1, not ${concurrency}`)
+    }
+    const fail = (error: unknown) => this.#fail(error)
+    this.#assignment = { endpoint, handler, selects: predicateOf(where), retry, signal, fail }
+    this.#reporter = new Reporter(endpoint, fail)
+    this.#name = worker
+    this.#untilIdle = untilIdle
+    this.#freeSlots = concurrency
+  }
+
+  async run(): Promise<void> {
+    const { signal } = this.#assignment
+    if (signal?.aborted) return
+    const stop = () => this.#stop()
+    signal?.addEventListener("abort", stop)
+    for (;;) {
+      const isStopped = this.#stopped.signal.aborted
+      const hasRoom = this.#freeSlots > 0 && !isStopped
+      if (hasRoom && this.#isClaimDue) {
+        await this.#claim().catch((error) => this.#recover(error))
+        continue
+      }
+      if (this.#runners.size === 0 && (isStopped || this.#untilIdle)) break
+      // The server tells one waiting worker at a time, so the wait of a full worker would delay the others.
+      if (hasRoom) this.#beginWait()
+      else this.#endWait()
+      await new Promise<void>((resolve) => (this.#notify = resolve))
+    }
+    signal?.removeEventListener("abort", stop)
+    clearTimeout(this.#claimTimer)
+    this.#endWait()
+    this.#reporter.close()
+    if (this.#failure) throw this.#failure.error
+  }
+
+  #stop(): void {
+    this.#stopped.abort()
+    for (const runner of this.#runners) runner.stop()
+    this.#notify()
+  }
+
+  #fail(error: unknown): void {
+    // The caller gets only the first error, and other handlers can delay that for long.
+    if (this.#failure || this.#runners.size > 1) console.warn(error)
+    this.#failure ??= { error }
+    this.#stop()
+  }
+
+  #claimSoon(): void {
+    this.#isClaimDue = true
+    this.#notify()
+  }
+
+  /** A stop ends the retries, but not a request in flight: its leases would expire, and count as attempts. */
+  async #claim(): Promise<void> {
+    const { endpoint } = this.#assignment
+    const retries = endpoint.http.retries(this.#stopped.signal)
+    for (;;) {
+      this.#isClaimDue = false
+      const since = performance.now()
+      const wanted = Math.min(this.#freeSlots, CLAIMS_MAX)
+      const claims = await endpoint.claim(this.#name, wanted).catch((error) => retries.after(error))
+      if (!claims) continue
+      for (const claim of claims) void this.#work(claim, since)
+      if (claims.length === CLAIMS_MAX) this.#isClaimDue = true
+      if (claims.length > 0) this.#nextWaitAt = 0
+      this.#missesLeft = MISSING_CLAIMS_MAX
+      clearTimeout(this.#claimTimer)
+      this.#claimTimer = setTimeout(() => this.#claimSoon(), CLAIM_EVERY_MS)
+      return
+    }
+  }
+
+  /** Ends the worker after a failed claim, or pauses before the next one. */
+  async #recover(error: unknown): Promise<void> {
+    const { endpoint, retry } = this.#assignment
+    const { signal } = this.#stopped
+    if (signal.aborted) return
+    if (retry && error instanceof UrsulaError && error.retry !== "no") {
+      endpoint.warn(`a claim has failed, and is repeated: ${error.message}`)
+    } else if (isOneOf(error, [NOT_FOUND]) && this.#missesLeft > 0) {
+      // The pattern changes only by deleting the subscription and creating it again.
+      this.#missesLeft -= 1
+    } else {
+      return this.#fail(error)
+    }
+    this.#isClaimDue = true
+    await pause(CLAIM_POLL_MS, signal).catch(() => {})
+  }
+
+  async #work(claim: Claim, since: number): Promise<void> {
+    const slots = claim.leases === "stream" ? 1 : this.#freeSlots
+    const runner = new Runner(this.#assignment, this.#reporter.hold(claim, since))
+    if (this.#stopped.signal.aborted) runner.stop()
+    this.#runners.add(runner)
+    this.#freeSlots -= slots
+    const hasMoreWork = await runner.run(slots)
+    this.#freeSlots += slots
+    this.#runners.delete(runner)
+    if (hasMoreWork || this.#untilIdle) this.#isClaimDue = true
+    this.#notify()
+  }
+
+  #beginWait(): void {
+    if (this.#waiting) return
+    const waiting = new AbortController()
+    this.#waiting = waiting
+    const onEnd = () => {
+      if (waiting.signal.aborted) return
+      this.#waiting = undefined
+      this.#claimSoon()
+    }
+    this.#wait(waiting.signal).then(onEnd, onEnd)
+  }
+
+  #endWait(): void {
+    this.#waiting?.abort()
+    this.#waiting = undefined
+  }
+
+  /** Resolves when a claim is due. */
+  async #wait(signal: AbortSignal): Promise<void> {
+    for (;;) {
+      await pauseUntil(this.#nextWaitAt, signal)
+      const since = performance.now()
+      this.#nextWaitAt = since + WAIT_GAP_MS
+      const connection = new Connection(signal)
+      const answer = this.#assignment.endpoint.wait(connection.signal)
+      const hasWork = await connection.within(WAIT_MS, answer).catch(() => undefined)
+      connection.end()
+      if (hasWork) return
+      // The gateway is older, or the request has failed. A claim finds the work, or reports the error.
+      if (hasWork === undefined) return pauseUntil(since + CLAIM_POLL_MS, signal)
+    }
+  }
+}
+
+async function pauseUntil(time: number, signal: AbortSignal): Promise<void> {
+  const ms = time - performance.now()
+  if (ms > 0) await pause(ms, signal)
+}

@@ -1,0 +1,106 @@
+// The worker that the shared scenarios drive. `clients/testing/workers/README.md` has its protocol.
+
+import { EventEmitter, on } from "node:events"
+import { readFileSync } from "node:fs"
+import { createInterface } from "node:readline"
+
+import { Retry, ursula } from "ursula-client"
+
+const options = JSON.parse(process.argv[2])
+const stop = new AbortController()
+/** Emits each command under the id of its handler. */
+const commands = new EventEmitter()
+let calls = 0
+
+function report(name, fields) {
+  console.log(JSON.stringify({ report: name, ...fields }))
+}
+
+function textOf(error) {
+  return error.code ? `${error.code}: ${error.message}` : error.message
+}
+
+function token() {
+  report("token")
+  return readFileSync(options.token_file, "utf8")
+}
+
+function attemptOf(task) {
+  try {
+    return { attempt: task.attempt }
+  } catch (error) {
+    return { attempt_error: textOf(error) }
+  }
+}
+
+async function write(task, { id, target, data, finish }) {
+  try {
+    const writer = task.writer(target)
+    void writer.append(data)
+    // The end of `with` in Python flushes, while `finish` would close the stream.
+    if (finish) await writer.flush()
+    report("wrote", { id })
+  } catch (error) {
+    report("wrote", { id, error: textOf(error) })
+  }
+}
+
+async function handle(task, lost) {
+  calls += 1
+  const id = calls
+  const onLoss = () => report("lost", { id })
+  lost.addEventListener("abort", onLoss)
+  report("start", { id, stream: task.stream, data: task.data, after_trim: task.afterTrim ?? false, ...attemptOf(task) })
+  try {
+    for await (const [command] of on(commands, String(id))) {
+      if (command.do === "succeed") return
+      if (command.do === "fail") throw new Error("scenario failure")
+      if (command.do === "retry") throw new Retry({ afterMs: command.after_ms ?? undefined })
+      if (command.do === "cancel") throw stop.signal.reason
+      await write(task, command)
+    }
+  } finally {
+    lost.removeEventListener("abort", onLoss)
+  }
+}
+
+function dispatch(command) {
+  if ("id" in command) {
+    commands.emit(String(command.id), command)
+    return
+  }
+  stop.abort()
+  report("stopping")
+  if (command.do !== "cancel") return
+  for (let id = 1; id <= calls; id += 1) commands.emit(String(id), command)
+}
+
+async function work(subscription) {
+  const input = createInterface({ input: process.stdin })
+  input.on("line", (line) => dispatch(JSON.parse(line)))
+  process.stdin.on("end", () => process.exit(0))
+  const { worker, concurrency, until_idle: untilIdle, retry, where } = options
+  try {
+    await subscription.work(handle, { worker, concurrency, untilIdle, retry, where, signal: stop.signal })
+  } finally {
+    // The process then ends by itself, unless the library has left a timer or a request behind.
+    process.stdin.destroy()
+  }
+}
+
+async function call(subscription) {
+  const camelCase = (name) => name.replace(/_(.)/g, (_, letter) => letter.toUpperCase())
+  const settings = Object.entries(options.settings ?? {}).map(([name, value]) => [camelCase(name), value])
+  const result = await subscription[options.call](Object.fromEntries(settings))
+  return options.call === "info" ? { lease_ttl_ms: result.leaseTtlMs } : undefined
+}
+
+commands.setMaxListeners(0)
+try {
+  const client = ursula(options.url, { token: options.token_file && token, patienceMs: options.retry_for_ms })
+  const subscription = client.subscription(options.subscription)
+  const result = options.call ? await call(subscription) : await work(subscription)
+  report("exit", { result })
+} catch (error) {
+  report("exit", { error: textOf(error) })
+}
