@@ -3,10 +3,12 @@
 use std::convert::Infallible;
 use std::future::{pending, ready};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
+use base64::Engine;
 use futures_util::FutureExt;
 
+use super::{Instant, Tokens, URL_SAFE_NO_PAD, refresh_delay};
 use crate::scripted::{Scripted, error, response, vectors};
 use crate::{Client, ErrorKind, Position};
 
@@ -55,4 +57,38 @@ async fn a_reader_that_is_not_polled_blocks_no_other_request() {
     let mut events = stream.follow(Position::Start);
     assert!(events.next().now_or_never().is_none());
     assert!(stream.delete().await.expect("an answer"));
+}
+
+#[test]
+fn a_jwt_is_refreshed_early_unless_it_looks_expired() {
+    let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1000);
+    let cases = [
+        ("1030", Some(20)),
+        ("4600", Some(3540)),
+        ("1000.1", Some(1)),
+        ("999", None),
+        ("-1", None),
+        ("1e300", None),
+        ("null", None),
+    ];
+    for (expiry, seconds) in cases {
+        let payload = URL_SAFE_NO_PAD.encode(format!(r#"{{"exp":{expiry}}}"#));
+        assert_eq!(refresh_delay(&format!("a.{payload}.b"), now), seconds.map(Duration::from_secs), "{expiry}");
+    }
+    assert_eq!(refresh_delay("opaque", now), None);
+}
+
+#[tokio::test]
+async fn a_refresh_that_fails_or_hangs_keeps_the_old_token() {
+    let cases = [
+        (Tokens::renewed(|| ready(Ok::<_, Infallible>("new".to_owned()))), "new"),
+        (Tokens::renewed(|| ready(Err("away"))), "old"),
+        (Tokens::renewed(pending::<Result<String, Infallible>>), "old"),
+    ];
+    for (tokens, expected) in cases {
+        let Tokens::Renewed(function) = &tokens else { panic!("no function") };
+        function.cache().token = Some("old".to_owned());
+        function.cache().refresh_at = Some(Instant::now());
+        assert_eq!(tokens.get(None, Duration::MAX).await, Ok(Some(expected.to_owned())));
+    }
 }
