@@ -95,7 +95,7 @@ impl Client {
         ManyEvents::new(self.clone(), streams)
     }
 
-    /// A subscription that exists, for its workers.
+    /// A subscription, which may not exist yet.
     pub fn subscription(&self, id: &str) -> Subscription {
         Subscription::new(self.clone(), id)
     }
@@ -180,6 +180,11 @@ impl Client {
         Client { transport: self.transport.patient(), ..self.clone() }
     }
 
+    /// A client whose caller retries.
+    pub(crate) fn without_retries(&self) -> Client {
+        Client { transport: self.transport.without_retries(), ..self.clone() }
+    }
+
     pub(crate) fn appends(&self) -> &Appends {
         &self.appends
     }
@@ -219,8 +224,9 @@ impl ClientBuilder {
         ClientBuilder { tokens: Tokens::Fixed(token::trimmed(token).to_owned()), ..self }
     }
 
-    /// A function that returns an access token. It is called at the first request, and again after the server has refused a token.
-    /// If it fails, hangs or returns something else, it is called again with pauses, within the patience.
+    /// A function that returns an access token. It is called at the first request, before a JWT expires, and after the
+    /// server has refused a token. If it fails, hangs or returns something else, it is called again with pauses, within
+    /// the patience.
     pub fn token_from<F, R, E>(self, fetch: F) -> ClientBuilder
     where
         F: Fn() -> R + Send + Sync + 'static,

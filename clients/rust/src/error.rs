@@ -31,6 +31,7 @@ pub(crate) mod code {
     pub(crate) const INVALID_ATTRIBUTES: &str = "invalid_attributes";
     pub(crate) const ATTRIBUTES_MISMATCH: &str = "attributes_mismatch";
     pub(crate) const OUTCOME_UNKNOWN: &str = "outcome_unknown";
+    pub(crate) const SUBSCRIPTION_NOT_FOUND: &str = "SUBSCRIPTION_NOT_FOUND";
 
     // The library itself reports these.
     pub(crate) const FOREIGN_RESPONSE: &str = "foreign_response";
@@ -38,6 +39,8 @@ pub(crate) mod code {
     pub(crate) const INVALID_ADDRESS: &str = "invalid_address";
     pub(crate) const TOKEN_UNAVAILABLE: &str = "token_unavailable";
     pub(crate) const UNSUPPORTED: &str = "unsupported";
+    pub(crate) const LEASE_LOST: &str = "lease_lost";
+    pub(crate) const RETRY_REQUESTED: &str = "retry_requested";
 }
 
 /// Why an operation failed. Cheap to clone.
@@ -108,6 +111,10 @@ impl Error {
     pub(crate) fn unsupported(what: &str) -> Error {
         let message = format!("the server is of an earlier version without {what}: upgrade it");
         Error::new(ErrorKind::Unsupported, message).with_code(code::UNSUPPORTED)
+    }
+
+    pub(crate) fn lease_lost() -> Error {
+        Error::invalid("the lease has ended, and another worker may have the event").with_code(code::LEASE_LOST)
     }
 
     /// A response that no gateway would send.
@@ -270,7 +277,7 @@ impl Display for ConflictError {
 
 impl std::error::Error for ConflictError {}
 
-/// Reports a loss for which no call is left to return an error.
+/// Reports a loss or a failure for which no call is left to return an error.
 pub(crate) fn warn(text: &str) {
     // There is no other place to report a failure of this write.
     let _ = writeln!(std::io::stderr(), "ursula-client: {text}");

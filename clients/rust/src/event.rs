@@ -11,6 +11,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
+use crate::subscription::Delivery;
 use crate::{Attributes, Error, Offset, Snapshot, time};
 
 /// An event of a stream.
@@ -32,6 +33,8 @@ pub struct Event {
     pub after_trim: bool,
     /// Of a match in a streamed text: its delta with those around it. See [`Filter::join`](crate::Filter::join).
     pub joined: Option<String>,
+    /// Present if a worker has passed the event to its handler.
+    pub(crate) delivery: Option<Arc<Delivery>>,
 }
 
 /// The content of an [`Event`].
@@ -148,6 +151,7 @@ pub(crate) fn record(json: &Bytes, stream: &Arc<str>) -> Option<Event> {
         data,
         after_trim: false,
         joined,
+        delivery: None,
     })
 }
 

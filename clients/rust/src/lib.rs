@@ -53,7 +53,10 @@ pub use reader::{Content, ContentKind, Contents, Events};
 pub use snapshot::{Snapshot, SnapshotInfo};
 pub use state::{Difference, PathPart, State};
 pub use stream::{CreateOptions, Created, Folded, Info, Properties, Settings, Stream};
-pub use subscription::Subscription;
+pub use subscription::{
+    DeadLetter, EndOnError, ErrorPolicy, Leases, LinkedStream, RetryOnError, Subscription, SubscriptionInfo,
+    SubscriptionOptions,
+};
 pub use tls::TlsProblem;
 pub use writer::{Progress, Writer, WriterOptions};
 

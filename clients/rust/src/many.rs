@@ -357,7 +357,16 @@ fn change(kind: &[u8], data: &[u8]) -> Result<Option<Event>, Error> {
 
 fn event_of(ChangeBody { stream, offset }: ChangeBody, data: EventData) -> Event {
     let offset = Offset::from(&*offset);
-    Event { stream: stream.into(), next: offset.clone(), offset, time: None, data, after_trim: false, joined: None }
+    Event {
+        stream: stream.into(),
+        next: offset.clone(),
+        offset,
+        time: None,
+        data,
+        after_trim: false,
+        joined: None,
+        delivery: None,
+    }
 }
 
 #[cfg(test)]

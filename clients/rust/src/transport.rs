@@ -53,6 +53,7 @@ pub(crate) struct Options {
 pub(crate) struct Transport {
     client: HttpClient,
     keeps_order: bool,
+    retries: bool,
     patience: Duration,
     shared: Arc<Shared>,
 }
@@ -107,12 +108,17 @@ impl Transport {
         let client = client(Client::builder(TokioExecutor::new()), &tls, false);
         let (has_responded, in_order) = (AtomicBool::new(false), Mutex::default());
         let shared = Shared { address, root: OnceLock::new(), tls, tokens, first_patience, has_responded, in_order };
-        Transport { client, keeps_order: false, patience, shared: Arc::new(shared) }
+        Transport { client, keeps_order: false, retries: true, patience, shared: Arc::new(shared) }
     }
 
     /// A transport that retries without a time limit.
     pub(crate) fn patient(&self) -> Transport {
         Transport { patience: Duration::MAX, ..self.clone() }
+    }
+
+    /// A transport whose caller retries. It still replaces a refused token.
+    pub(crate) fn without_retries(&self) -> Transport {
+        Transport { retries: false, ..self.clone() }
     }
 
     /// A transport that uses one HTTP/2 connection, on which requests arrive in the order in which they were sent. `None` if the
@@ -213,7 +219,7 @@ impl Transport {
                 Next::Renew => refused = Some(token.unwrap_or_default()),
                 Next::Retry(least) => {
                     let pause = backoff(retries, rand::random()).max(least);
-                    if begin.elapsed() + pause > self.patience_after(&error) {
+                    if !self.retries || begin.elapsed() + pause > self.patience_after(&error) {
                         return Err(self.error(error, uncertain));
                     }
                     sleep(pause).await;
@@ -225,8 +231,12 @@ impl Transport {
     }
 
     fn patience_after(&self, error: &AttemptError) -> Duration {
-        let may_be_wrong =
-            matches!(error, AttemptError::Unreachable(_)) && !self.shared.has_responded.load(Ordering::Relaxed);
+        self.patience(matches!(error, AttemptError::Unreachable(_)))
+    }
+
+    /// How long a request is retried. `is_unreachable`: its last attempt got no connection.
+    pub(crate) fn patience(&self, is_unreachable: bool) -> Duration {
+        let may_be_wrong = is_unreachable && !self.shared.has_responded.load(Ordering::Relaxed);
         if may_be_wrong { self.patience.min(self.shared.first_patience) } else { self.patience }
     }
 
@@ -338,7 +348,7 @@ impl AttemptError {
 
 /// The time before a retry: between half of a maximum and the maximum, so that clients do not come back all at once. `random` is
 /// at least 0 and less than 1.
-fn backoff(retries: u32, random: f64) -> Duration {
+pub(crate) fn backoff(retries: u32, random: f64) -> Duration {
     let most = BACKOFF_MIN.saturating_mul(1 << retries.min(16)).min(BACKOFF_MAX);
     most.mul_f64(0.5 + random / 2.0)
 }

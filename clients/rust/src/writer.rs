@@ -1,5 +1,6 @@
 //! Writers: each message is stored once and in order, or the writer reports an error.
 
+mod fence;
 mod pipeline;
 mod producer;
 mod queue;
@@ -10,6 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::Serialize;
 
+pub(crate) use self::fence::Fence;
 use self::producer::Producer;
 pub(crate) use self::producer::producer_request;
 use self::queue::{Form, Owner, Queue};
@@ -109,6 +111,11 @@ pub struct Writer {
 
 impl Writer {
     pub(crate) fn new(stream: Stream, options: WriterOptions) -> Writer {
+        Writer::with_fence(stream, options, None)
+    }
+
+    /// With a fence, the writer has its epoch, and lasts as long as its lease.
+    pub(crate) fn with_fence(stream: Stream, options: WriterOptions, fence: Option<Arc<dyn Fence>>) -> Writer {
         let WriterOptions { name, content_type, creates, joins, buffer_bytes, warns } = options;
         let content_type = content_type.unwrap_or_else(|| stream.content_type().to_owned());
         let kind = ContentKind::of(&content_type);
@@ -118,17 +125,25 @@ impl Writer {
             ContentKind::Text if joins => Form::Text,
             ContentKind::Text | ContentKind::Binary => Form::Records,
         };
+        let epoch = fence.as_ref().map(|fence| fence.epoch());
         let owner = Owner {
             stream: stream.name().to_owned(),
             identity: name.as_ref().map(|name| format!("{} {} {name}", stream.transport().base(), stream.path())),
             warns,
+            fence,
         };
         let invalid = name.as_deref().and_then(|name| producer::check_name(name).err());
-        let queue = Queue::new(form, buffer_bytes, owner, Producer::new(stream, content_type, name, creates));
+        let producer = Producer::new(stream, content_type, name, creates, epoch);
+        let queue = Queue::new(form, buffer_bytes, owner, producer);
         if let Some(error) = invalid {
             queue.fail(error);
         }
         Writer { queue, kind }
+    }
+
+    /// Another handle of a writer with a fence.
+    pub(crate) fn share(&self) -> Writer {
+        Writer { queue: self.queue.clone(), kind: self.kind }
     }
 
     /// Appends a message. Returns when the writer has taken it, and waits while the writer is full.
@@ -202,7 +217,9 @@ impl Writer {
 /// The messages that were appended are still sent while the runtime runs, and before those of a later writer with the same name.
 impl Drop for Writer {
     fn drop(&mut self) {
-        self.queue.end();
+        if self.queue.owner.fence.is_none() {
+            self.queue.end();
+        }
     }
 }
 

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use ursula_client::{Leases, SubscriptionOptions};
 
 use super::*;
 
@@ -35,9 +38,9 @@ fn workers_get_every_message_despite_faults() {
     let busy = json!({ "error": { "code": "unavailable", "message": "busy", "retry": "later" } });
     proxy.set(&json!([
         { "method": "POST", "path": "/claim$", "fault": "drop-after", "skip": 2 },
-        { "method": "POST", "path": "/ack$", "fault": "drop-before" },
-        { "method": "POST", "path": "/ack$", "fault": "drop-after", "skip": 1 },
-        { "method": "POST", "path": "/ack$", "fault": "status", "status": 503, "body": busy },
+        { "method": "POST", "path": "/renew$", "fault": "drop-before" },
+        { "method": "POST", "path": "/renew$", "fault": "drop-after", "skip": 1 },
+        { "method": "POST", "path": "/renew$", "fault": "status", "status": 503, "body": busy },
     ]));
     block(async {
         subscribe(&server, "work").await;
@@ -141,7 +144,7 @@ fn a_slow_worker_keeps_its_lease() {
             let requests = state["requests"].as_array().expect("a list").clone();
             requests
                 .iter()
-                .filter(|request| request["path"].as_str().is_some_and(|path| path.ends_with("/ack")))
+                .filter(|request| request["path"].as_str().is_some_and(|path| path.ends_with("/renew")))
                 .count()
         };
         let (mut count, others) = (0, AtomicU32::new(0));
@@ -188,14 +191,69 @@ fn handles_a_message(example: &str) {
 }
 
 #[test]
-fn a_missing_wake_stream_is_named() {
+fn a_worker_needs_no_wake_stream() {
     let server = Server::dev();
     block(async {
         subscribe(&server, "mail").await;
         let client = client(&server.base_url);
         client.stream("wakes").delete().await.expect("it is deleted");
-        let failed = client.subscription("mail").work(|_| ready(Ok::<_, Error>(()))).await.expect_err("no wake-ups");
-        assert!(failed.message().contains("the wake stream wakes of mail does not exist"), "{failed}");
+        append(&client, "mail/a", 1).await;
+        let handled = tokio::sync::Notify::new();
+        let handle = async |_| {
+            handled.notify_one();
+            Ok::<_, Error>(())
+        };
+        client.subscription("mail").run_until(handled.notified(), handle).await.expect("it is stopped");
+    });
+}
+
+#[test]
+fn a_subscription_is_created_changed_and_deleted() {
+    let server = Server::dev();
+    block(async {
+        let client = client(&server.base_url);
+        append(&client, "jobs/a", 1).await;
+        let jobs = client.subscription("jobs");
+        let options = SubscriptionOptions::default().pattern("jobs/*").from_start(true).dead_letter("dead");
+        for _ in 0..2 {
+            assert!(jobs.create(&options).await.expect("it exists").from_start);
+        }
+        let change = SubscriptionOptions::default().leases(Leases::Stream).max_attempts(7);
+        assert_eq!(jobs.update(&change).await.expect("it is changed").leases, Leases::Stream);
+        assert_eq!(code(jobs.create(&options).await), "SUBSCRIPTION_ALREADY_EXISTS");
+
+        let handle = async |event: Event| Err(event.retry_after(Duration::from_secs(3600)));
+        jobs.clone().until_idle().run(handle).await.expect("a pause is no error");
+        let info = jobs.info().await.expect("it exists");
+        assert_eq!(info.dead_letter.map(|dead| dead.max_attempts), Some(7));
+        assert_eq!(info.streams[0].attempts, 1);
+        assert!(info.streams[0].retry_at.is_some());
+
+        jobs.delete().await.expect("it is deleted");
+        assert_eq!(code(jobs.info().await), "SUBSCRIPTION_NOT_FOUND");
+    });
+}
+
+#[test]
+fn the_writer_of_a_lease_writes_text_and_closes_its_stream() {
+    let server = Server::dev();
+    block(async {
+        subscribe_with_lease(&server, "chat", 600_000, "stream").await;
+        let client = client(&server.base_url);
+        client.stream("chat/a").append_many(["first", "last"]).await.expect("they are stored");
+        let handle = async |event: Event| {
+            let settings = Settings { content_type: Some("text/plain".to_owned()), ..Settings::default() };
+            let writer = event.writer_with("out", settings)?;
+            writer.append_bytes(event.text()?).await?;
+            if event.text()? == "last" {
+                writer.finish().await?;
+            }
+            Ok::<_, Error>(())
+        };
+        client.subscription("chat").until_idle().run(handle).await.expect("it is done");
+        let out = client.stream("out");
+        assert_eq!(messages(&out, Position::Start).await, ["first", "last"]);
+        assert!(out.info().await.expect("it exists").is_closed);
     });
 }
 

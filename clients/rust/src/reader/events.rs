@@ -447,7 +447,7 @@ impl Reader {
         (self.position, self.skipped, self.connection) = ((&next).into(), 0, Connection::None);
         (self.attempts, self.gap, self.plan.limit) = (0, None, self.plan.limit.map(|limit| limit - 1));
         let (stream, data) = (self.plan.stream.clone(), EventData::Snapshot(snapshot));
-        Ok(Some(Event { stream, offset, next, time: None, data, after_trim: false, joined: None }))
+        Ok(Some(Event { stream, offset, next, time: None, data, after_trim: false, joined: None, delivery: None }))
     }
 }
 

@@ -1,317 +1,242 @@
-//! The lease of a worker: renewed while it works, and ended with what it has done.
+//! The state of one lease, which its handlers, its writers and the reporter share. Sends no request.
 
-use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
-use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
-use serde::Deserialize;
-use serde_json::{Value, json};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, timeout_at};
 
-use super::{Stop, parsed, post};
-use crate::error::{Refusal, code, warn};
-use crate::request::Request;
-use crate::{Client, Error, Event, Offset};
+use super::api::{Accepted, Ack, Claim, Failure, Link, Report};
+use crate::error::{code, warn};
+use crate::{Error, Offset};
 
-/// The lease is renewed this often during its time.
-const RENEWALS: u32 = 3;
-/// How often a worker whose lease is over looks whether a renewal in flight has succeeded.
-const RECHECK: Duration = Duration::from_millis(10);
-/// The lease has ended, or a stream was deleted and is another one now. A new claim helps.
-const ENDED: [&str; 4] = ["FENCED", "TOKEN_EXPIRED", "TOKEN_INVALID", "INVALID_OFFSET"];
-
-/// What a worker has claimed.
-#[derive(Deserialize)]
-pub(super) struct Claim {
-    wake_id: String,
-    generation: u64,
-    token: String,
-    streams: Vec<Link>,
-    lease_ttl_ms: u64,
-    /// When the wake-up began. Earlier servers do not tell.
-    ts: Option<u64>,
-    leases: Option<String>,
-    #[serde(default)]
-    further: Vec<Claim>,
-}
-
-impl Claim {
-    /// This claim, and those of further streams in the same response.
-    pub(super) fn with_further(mut self) -> Vec<Claim> {
-        let further = std::mem::take(&mut self.further);
-        [self].into_iter().chain(further).collect()
-    }
-
-    pub(super) fn is_of_one_stream(&self) -> bool {
-        self.leases.as_deref() == Some("stream")
-    }
-}
-
-/// A linked stream. Its messages between the offsets are pending.
-#[derive(Deserialize)]
-struct Link {
-    path: String,
-    acked_offset: Offset,
-    tail_offset: Offset,
-    has_pending: bool,
-}
-
-/// The answer to an acknowledgement.
-#[derive(Deserialize)]
-struct Acknowledged {
-    next_wake: bool,
-}
+/// A lease is renewed this often during its time.
+pub(super) const RENEWALS: u32 = 3;
+/// A stream of the lease was deleted, and is another one now.
+const INVALID_OFFSET: &str = "INVALID_OFFSET";
+/// Refusals after which only a new claim helps.
+const ENDED: [&str; 5] = ["FENCED", "TOKEN_EXPIRED", "TOKEN_INVALID", INVALID_OFFSET, code::SUBSCRIPTION_NOT_FOUND];
 
 /// A lease from the claim to its end.
-pub(super) struct Lease<'a> {
-    client: &'a Client,
-    path: &'a str,
-    claim: Claim,
-    progress: Mutex<Progress>,
+pub(super) struct Lease {
+    wake_id: String,
+    pub(super) generation: u64,
+    pub(super) ttl: Duration,
+    /// The streams with pending events.
+    pub(super) links: Vec<Link>,
+    state: watch::Sender<State>,
+    /// Wakes the reporter.
+    report_due: Arc<Notify>,
 }
 
-struct Progress {
-    /// The positions after the last messages that are done and not acknowledged yet, by stream.
+#[derive(Default)]
+struct State {
+    token: String,
+    /// When the server may end the lease. `None` once the worker has lost it or given it up.
+    deadline: Option<Instant>,
+    /// The positions after the last events that are done and not acknowledged yet, by stream.
     done: BTreeMap<String, Offset>,
-    /// When the server may end the lease.
-    end: Instant,
-    /// The offsets of the messages that the handler has, by stream.
-    handling: BTreeMap<String, Offset>,
+    /// Streams whose next event waits for that acknowledgement.
+    awaited: BTreeSet<String>,
+    /// The number of streams without pending events.
+    finished: usize,
+    failed: Vec<Failure>,
+    /// The streams of a report with an invalid offset. Each is acknowledged alone, so that the others keep their work.
+    suspects: Vec<String>,
+    /// Streams whose offsets the server refuses.
+    replaced: BTreeSet<String>,
+    is_ending: bool,
+    /// Set when nothing is left to report: whether there may be more to claim.
+    outcome: Option<Result<bool, Error>>,
 }
 
-impl<'a> Lease<'a> {
+impl State {
+    fn is_lost(&self) -> bool {
+        self.deadline.is_none_or(|deadline| deadline <= Instant::now())
+    }
+
+    fn close(&mut self, outcome: Result<bool, Error>) {
+        self.deadline = None;
+        self.outcome = Some(outcome);
+    }
+}
+
+impl Lease {
     /// `since` is a time before the claim.
-    pub(super) fn new(client: &'a Client, path: &'a str, claim: Claim, since: Instant) -> Lease<'a> {
-        let end = since + Duration::from_millis(claim.lease_ttl_ms);
-        let progress = Progress { done: BTreeMap::new(), end, handling: BTreeMap::new() };
-        Lease { client, path, claim, progress: Mutex::new(progress) }
+    pub(super) fn new(claim: Claim, since: Instant, report_due: Arc<Notify>) -> Lease {
+        let ttl = Duration::from_millis(claim.lease_ttl_ms.into());
+        let links = claim.streams.into_iter().filter(|link| link.has_pending).collect();
+        let state = watch::Sender::new(State { token: claim.token, deadline: Some(since + ttl), ..State::default() });
+        Lease { wake_id: claim.wake_id, generation: claim.generation, ttl, links, state, report_due }
     }
 
-    /// The generation and the time of the wake-up.
-    pub(super) fn wake(&self) -> (u64, Option<u64>) {
-        (self.claim.generation, self.claim.ts)
+    pub(super) fn is_from_older_gateway(&self) -> bool {
+        self.links.iter().all(|link| link.attempt.is_none())
     }
 
-    /// Handles the pending messages, and ends the lease. Returns whether there may be more to claim at once.
-    pub(super) async fn work<R, E>(
-        &self,
-        handler: &impl Fn(Event) -> R,
-        concurrency: usize,
-        stop: &Stop<impl Future<Output = ()>>,
-    ) -> Result<bool, E>
-    where
-        R: Future<Output = Result<(), E>>,
-        E: From<Error>,
-    {
-        let handled = tokio::select! {
-            handled = self.handle(handler, concurrency, stop) => handled,
-            () = self.renew() => {
-                let handling = std::mem::take(&mut self.progress().handling);
-                handling.iter().for_each(|(stream, offset)| self.warn_if_late(stream, offset));
-                // The server may still count the lease, for example if a stream was deleted.
-                self.progress().done.clear();
-                self.release().await;
-                return Ok(true);
+    /// Whether another worker may have the streams. Never becomes false again.
+    pub(super) fn is_lost(&self) -> bool {
+        self.state.borrow().is_lost()
+    }
+
+    /// Waits for [`Lease::is_lost`].
+    pub(super) async fn lost(&self) {
+        let mut changes = self.state.subscribe();
+        let mut waiting = pin!(async {
+            while let Some(deadline) = self.deadline() {
+                let _ = timeout_at(deadline, changes.changed()).await;
             }
-        };
-        if let Ok(true) = handled {
-            return Ok(self.finish().await?);
-        }
-        self.release().await;
-        handled
+        });
+        // After a blocked thread, other work can be ready before the timer fires.
+        poll_fn(|context| if self.is_lost() { Poll::Ready(()) } else { waiting.as_mut().poll(context) }).await;
     }
 
-    /// Handles the pending messages. Returns false if the worker was stopped before the last one.
-    async fn handle<R, E>(
-        &self,
-        handler: &impl Fn(Event) -> R,
-        concurrency: usize,
-        stop: &Stop<impl Future<Output = ()>>,
-    ) -> Result<bool, E>
-    where
-        R: Future<Output = Result<(), E>>,
-        E: From<Error>,
-    {
-        let mut links = self.claim.streams.iter();
-        let (mut running, mut failure) = (FuturesUnordered::new(), None);
-        loop {
-            while running.len() < concurrency
-                && !stop.is_complete()
-                && let Some(link) = links.find(|link| link.has_pending)
-            {
-                running.push(self.handle_stream(link, handler, stop));
+    fn deadline(&self) -> Option<Instant> {
+        self.state.borrow().deadline.filter(|deadline| *deadline > Instant::now())
+    }
+
+    /// Ends the handlers and the writers.
+    pub(super) fn give_up(&self) {
+        self.state.send_modify(|state| state.deadline = None);
+    }
+
+    /// Notes that the events of a stream before `next` are done.
+    pub(super) fn advance(&self, stream: &str, next: Offset) {
+        // No task waits for this change, which happens for each event.
+        self.state.send_if_modified(|state| {
+            if !state.replaced.contains(stream) {
+                state.done.insert(stream.to_owned(), next);
             }
-            match running.next().await {
-                None => return failure.map_or(Ok(!stop.is_complete()), Err),
-                Some(Ok(())) => {}
-                Some(Err(error)) => {
-                    stop.has_failed.store(true, Ordering::Relaxed);
-                    failure.get_or_insert(error);
-                }
+            false
+        });
+    }
+
+    /// Notes that one more stream has no pending event.
+    pub(super) fn finish_stream(&self) {
+        self.state.send_modify(|state| state.finished += 1);
+    }
+
+    /// Notes an attempt on the first event of a stream that is not done.
+    pub(super) fn fail(&self, stream: &str, retry_after: Option<Duration>) {
+        let retry_after_ms = retry_after.map(|pause| pause.as_millis() as u64);
+        self.state.send_modify(|state| {
+            if state.failed.iter().all(|failure| failure.stream != stream) {
+                state.failed.push(Failure { stream: stream.to_owned(), retry_after_ms });
             }
-        }
+        });
     }
 
-    async fn handle_stream<R, E>(
-        &self,
-        link: &Link,
-        handler: &impl Fn(Event) -> R,
-        stop: &Stop<impl Future<Output = ()>>,
-    ) -> Result<(), E>
-    where
-        R: Future<Output = Result<(), E>>,
-        E: From<Error>,
-    {
-        let (mut from, mut after_trim) = (link.acked_offset.clone(), false);
-        'reading: while from < link.tail_offset {
-            let mut events = self.client.stream(&link.path).read(&from).to(&link.tail_offset);
-            while let Some(event) = events.next().await {
-                if stop.is_complete() {
-                    return Ok(());
-                }
-                match event {
-                    Ok(event) => {
-                        // Another worker may have this message by now. The renewal ends this work, or the lease is extended.
-                        while self.is_over() {
-                            sleep(RECHECK).await;
-                        }
-                        from = event.next.clone();
-                        let offset = event.offset.clone();
-                        self.progress().handling.insert(link.path.clone(), offset.clone());
-                        handler(Event { after_trim: std::mem::take(&mut after_trim), ..event }).await?;
-                        self.progress().handling.remove(&link.path);
-                        self.warn_if_late(&link.path, &offset);
-                        self.progress().done.insert(link.path.clone(), from.clone());
-                    }
-                    // Without a snapshot, the rest of the stream is what there is.
-                    Err(error) if error.has_code(code::OFFSET_GONE) => match error.earliest_offset() {
-                        Some(earliest) if earliest > from => {
-                            (from, after_trim) = (earliest, true);
-                            continue 'reading;
-                        }
-                        _ => return Err(error.into()),
-                    },
-                    // The stream was deleted. The server removes it from the pending ones.
-                    Err(error) if error.has_code(code::STREAM_NOT_FOUND) || error.has_code(code::STREAM_GONE) => {
-                        break 'reading;
-                    }
-                    Err(error) => return Err(error.into()),
-                }
-            }
-            self.progress().done.insert(link.path.clone(), link.tail_offset.clone());
-            break;
-        }
-        Ok(())
+    pub(super) fn has_failed(&self) -> bool {
+        !self.state.borrow().failed.is_empty()
     }
 
-    fn is_over(&self) -> bool {
-        Instant::now() >= self.progress().end
+    /// Whether a handler may begin an event of this stream.
+    pub(super) fn holds(&self, stream: &str) -> bool {
+        let state = self.state.borrow();
+        !state.is_lost() && !state.replaced.contains(stream)
     }
 
-    /// Warns if the call of the handler for a message has outlasted the lease.
-    fn warn_if_late(&self, stream: &str, offset: &Offset) {
-        if self.is_over() {
-            warn(&format!(
-                "the handler of the message at {offset} of {stream} has outlasted the lease of {} ms, so the message may come \
-                 again: move blocking work to another thread, or lengthen the lease",
-                self.claim.lease_ttl_ms
-            ));
-        }
-    }
-
-    /// Renews the lease until it is lost.
-    async fn renew(&self) {
-        let interval = Duration::from_millis(self.claim.lease_ttl_ms) / RENEWALS;
-        let mut next = Instant::now() + interval;
-        loop {
-            let end = self.progress().end;
-            sleep_until(next.min(end)).await;
-            // A worker without a connection must not outlive its lease.
-            if Instant::now() >= end || self.acknowledge(interval).await.is_err() {
-                return;
-            }
-            next = Instant::now() + interval;
-        }
-    }
-
-    /// Stores what is done, and renews the lease. A failure does no harm while the lease lasts.
-    ///
-    /// # Errors
-    /// If the lease has ended.
-    async fn acknowledge(&self, patience: Duration) -> Result<(), Error> {
-        let (since, sent) = (Instant::now(), self.progress().done.clone());
-        let request = self.request("ack", &json!({ "acks": acks(&sent), "done": false }));
-        let Ok(response) = self.client.send_once(&request, patience).await else { return Ok(()) };
-        if response.status.is_success() {
-            let mut progress = self.progress();
-            progress.end = since + Duration::from_millis(self.claim.lease_ttl_ms);
-            progress.done.retain(|stream, offset| sent.get(stream) != Some(offset));
-            return Ok(());
-        }
-        let error = Error::refused(Refusal::parse(response.status, response.headers, &response.body));
-        self.acknowledge_each(&error).await;
-        if has_ended(&error) { Err(error) } else { Ok(()) }
-    }
-
-    /// Acknowledges the streams one by one if the offset of a replaced stream has refused a whole request, so that the others do
-    /// not come again.
-    async fn acknowledge_each(&self, refusal: &Error) {
-        let done = self.progress().done.clone();
-        if !refusal.has_code("INVALID_OFFSET") || done.len() < 2 {
+    /// Waits until the server knows what is done in a stream. Does not notice the loss of the lease.
+    pub(super) async fn acknowledge(&self, stream: &str) {
+        if !self.state.borrow().done.contains_key(stream) {
             return;
         }
-        let patience = Duration::from_millis(self.claim.lease_ttl_ms) / RENEWALS;
-        for one in done {
-            let request = self.request("ack", &json!({ "acks": acks(&BTreeMap::from([one])), "done": false }));
-            let _ = self.client.send_once(&request, patience).await;
-        }
+        self.state.send_modify(|state| _ = state.awaited.insert(stream.to_owned()));
+        self.report_due.notify_one();
+        let _ = self.state.subscribe().wait_for(|state| !state.awaited.contains(stream)).await;
     }
 
-    /// Stores what is done, and ends the lease. Returns whether there may be more to claim at once.
-    async fn finish(&self) -> Result<bool, Error> {
-        let content = json!({ "acks": acks(&self.progress().done), "done": true });
-        match self.client.send(&self.request("ack", &content)).await {
-            Ok(response) => Ok(parsed::<Acknowledged>(&response.body)?.next_wake),
-            Err(error) if has_ended(&error) => {
-                self.acknowledge_each(&error).await;
-                self.progress().done.clear();
-                self.release().await;
-                Ok(true)
+    /// Ends the lease with what is done and what has failed. Returns whether there may be more to claim.
+    pub(super) async fn end(&self) -> Result<bool, Error> {
+        self.state.send_modify(|state| state.is_ending = true);
+        self.report_due.notify_one();
+        let _ = self.state.subscribe().wait_for(|state| state.outcome.is_some()).await;
+        self.state.borrow().outcome.clone().unwrap_or(Ok(true))
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.state.borrow().outcome.is_some()
+    }
+
+    /// When the next renewal is due; `None` for a lost lease.
+    pub(super) fn renew_at(&self) -> Option<Instant> {
+        self.deadline().map(|deadline| deadline - self.ttl + self.ttl / RENEWALS)
+    }
+
+    /// Whether the next report must not wait for the renewal.
+    pub(super) fn is_urgent(&self) -> bool {
+        let state = self.state.borrow();
+        let has_urgent_acks = !state.awaited.is_empty() || !state.suspects.is_empty();
+        state.is_ending || has_urgent_acks && !state.is_lost()
+    }
+
+    /// What the server does not know yet.
+    pub(super) fn report(&self) -> Report {
+        let state = self.state.borrow();
+        let suspect = state.suspects.last();
+        let acks = state.done.iter().filter(|(stream, _)| suspect.is_none_or(|suspect| suspect == *stream));
+        let acks = acks.map(|(stream, offset)| Ack { stream: stream.clone(), offset: offset.clone() }).collect();
+        let done = state.is_ending && suspect.is_none();
+        let mut failed = if done { state.failed.clone() } else { Vec::new() };
+        failed.retain(|failure| !state.replaced.contains(&failure.stream));
+        let is_complete = state.finished == self.links.len() && state.replaced.is_empty();
+        // With a failure, the server blames no other stream anyway.
+        let stopped = done && failed.is_empty() && !is_complete;
+        let token = state.token.clone();
+        Report { token, wake_id: self.wake_id.clone(), generation: self.generation, acks, done, stopped, failed }
+    }
+
+    /// Applies the result of a report that was sent after `since`. Returns whether the report must be retried.
+    pub(super) fn apply(&self, report: &Report, since: Instant, result: Result<Accepted, Error>) -> bool {
+        let mut needs_retry = false;
+        self.state.send_modify(|state| match result {
+            Ok(accepted) if report.done => state.close(Ok(accepted.next_wake)),
+            Ok(accepted) => self.renewed(state, report, since, accepted),
+            Err(error) if error.has_code(INVALID_OFFSET) && !report.acks.is_empty() => self.isolate(state, report),
+            Err(error) if ENDED.iter().any(|code| error.has_code(code)) => state.close(Ok(true)),
+            Err(error) if state.is_ending && !error.is_temporary() => state.close(Err(error)),
+            Err(error) if state.is_ending && state.is_lost() => {
+                let cause = error.message();
+                warn(&format!("the server has not confirmed the end of a lease, so events may come again: {cause}"));
+                state.close(Ok(true));
             }
-            Err(error) => Err(error),
+            Err(_) => needs_retry = true,
+        });
+        needs_retry
+    }
+
+    fn renewed(&self, state: &mut State, report: &Report, since: Instant, accepted: Accepted) {
+        if !state.is_lost() {
+            state.deadline = Some(since + self.ttl);
+        }
+        if let Some(token) = accepted.token {
+            state.token = token;
+        }
+        state.suspects.pop();
+        for Ack { stream, offset } in &report.acks {
+            if state.done.get(stream) == Some(offset) {
+                state.done.remove(stream);
+                state.awaited.remove(stream);
+            }
         }
     }
 
-    /// Gives the rest of the work to another worker. If that fails, the lease ends by itself.
-    async fn release(&self) {
-        let patience = Duration::from_millis(self.claim.lease_ttl_ms);
-        let is_known = self.progress().done.is_empty();
-        if is_known || self.acknowledge(patience).await.is_ok() {
-            let _ = self.client.send_once(&self.request("release", &json!({})), patience).await;
+    /// Narrows down which stream of a refused report was replaced.
+    fn isolate(&self, state: &mut State, report: &Report) {
+        let [Ack { stream, .. }] = report.acks.as_slice() else {
+            state.suspects = report.acks.iter().rev().map(|ack| ack.stream.clone()).collect();
+            return;
+        };
+        state.suspects.pop();
+        state.done.remove(stream);
+        state.awaited.remove(stream);
+        state.replaced.insert(stream.clone());
+        if state.replaced.len() == self.links.len() {
+            state.deadline = None;
         }
     }
-
-    fn request(&self, action: &str, content: &Value) -> Request {
-        let mut content = content.clone();
-        content["wake_id"] = json!(self.claim.wake_id);
-        content["generation"] = json!(self.claim.generation);
-        let mut request = post(self.path, action, &content);
-        request.headers.push(("authorization", format!("Bearer {}", self.claim.token)));
-        request
-    }
-
-    fn progress(&self) -> MutexGuard<'_, Progress> {
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-fn acks(done: &BTreeMap<String, Offset>) -> Value {
-    done.iter().map(|(stream, offset)| json!({ "stream": stream, "offset": offset })).collect()
-}
-
-fn has_ended(error: &Error) -> bool {
-    ENDED.iter().any(|code| error.has_code(code))
 }

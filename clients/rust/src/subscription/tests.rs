@@ -1,9 +1,14 @@
-//! The requests of a worker, in their order. `tests/tests/client_rust.rs` has the tests against real servers.
+//! The requests of a worker, in their order, at a gateway without `renew`. `tests/tests/client_rust.rs` and the shared
+//! scenarios have the tests against real servers.
+
+mod renewals;
+
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use crate::scripted::{Scripted, error, records, response};
-use crate::{Error, Event};
+use crate::{Error, ErrorKind, Event, Leases, SubscriptionOptions};
 
 const ACTIONS: &str = "/default/__ds/subscriptions/mail";
 
@@ -68,13 +73,12 @@ async fn a_failed_message_is_given_back() {
 
 #[tokio::test]
 async fn a_worker_without_lease_claims_again() {
-    let fenced = || error(409, "FENCED");
-    let script = [claim(2), records(1, &["1"]), fenced(), fenced(), error(409, "ALREADY_CLAIMED")];
+    let script = [claim(2), records(1, &["1"]), error(409, "FENCED"), error(409, "ALREADY_CLAIMED")];
     let server = Scripted::start(script).await;
     let (seen, worked) = work(&server, None).await;
     assert!(worked.is_ok(), "{worked:?}");
     assert_eq!(seen, [1]);
-    assert_eq!(requests(&server)[2..], ["POST /ack", "POST /release", "POST /claim"]);
+    assert_eq!(requests(&server)[2..], ["POST /ack", "POST /claim"]);
 }
 
 #[tokio::test]
@@ -106,11 +110,34 @@ async fn deleted_and_trimmed_streams_do_not_stop_a_worker() {
     assert_eq!(bodies(&server)[1]["acks"][0]["offset"], "4");
 }
 
-#[test]
-fn a_wake_up_of_a_recreated_subscription_is_new() {
-    let wake = |(generation, ts)| super::Wake { subscription_id: "mail".to_owned(), generation, ts };
-    let found = [(7, 1000), (6, 900), (8, 1000), (1, 1100)].map(|at| wake(at).is_after((7, Some(1000))));
-    assert_eq!(found, [false, false, true, true]);
+#[tokio::test]
+async fn new_features_ask_for_an_upgrade() {
+    let server = Scripted::start([claim(2), records(1, &["1"]), response(204, &[], "")]).await;
+    let handle = async |event: Event| {
+        assert_eq!(event.attempt().expect_err("no attempt").kind(), ErrorKind::Unsupported);
+        assert_eq!(event.writer("out").expect_err("no writer").kind(), ErrorKind::Unsupported);
+        Err(event.retry_after(Duration::ZERO))
+    };
+    let failed = server.client.subscription("mail").run(handle).await.expect_err("no pause");
+    assert!(failed.message().contains("must be upgraded"), "{failed}");
+}
+
+#[tokio::test]
+async fn a_subscription_from_the_start_is_refused_before_anything_is_created() {
+    let server = Scripted::start([error(405, "method_not_allowed")]).await;
+    let options = SubscriptionOptions::default().pattern("*").from_start(true);
+    let failed = server.client.subscription("mail").create(&options).await.expect_err("an older gateway");
+    assert_eq!(failed.kind(), ErrorKind::Unsupported);
+    assert_eq!(requests(&server), ["PATCH "]);
+}
+
+#[tokio::test]
+async fn an_ignored_setting_is_an_error() {
+    let echo = json!({ "id": "mail", "lease_ttl_ms": 30_000, "status": "active" });
+    let server = Scripted::start([error(409, "stream_exists"), response(201, &[], &echo.to_string())]).await;
+    let options = SubscriptionOptions::default().pattern("*").leases(Leases::Stream);
+    let failed = server.client.subscription("mail").create(&options).await.expect_err("no echo");
+    assert!(failed.message().contains("the setting leases") && failed.may_be_applied(), "{failed}");
 }
 
 #[tokio::test]

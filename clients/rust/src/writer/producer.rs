@@ -42,13 +42,21 @@ pub(super) struct Producer {
     /// Whether the first append may create the stream.
     creates: bool,
     epoch: u64,
+    /// The epoch is that of a lease. Another one could fence the next holder.
+    is_epoch_fixed: bool,
     /// Epochs that were drawn since an append was stored.
     claims: u32,
     has_stored: bool,
 }
 
 impl Producer {
-    pub(super) fn new(stream: Stream, content_type: String, name: Option<String>, creates: bool) -> Producer {
+    pub(super) fn new(
+        stream: Stream,
+        content_type: String,
+        name: Option<String>,
+        creates: bool,
+        fixed_epoch: Option<u64>,
+    ) -> Producer {
         let is_shared = name.is_some();
         let name = name.unwrap_or_else(|| format!("ursula-{:032x}", rand::random::<u128>()));
         let (transport, path) = (stream.transport().clone(), stream.path());
@@ -60,7 +68,8 @@ impl Producer {
             name,
             is_shared,
             creates,
-            epoch: 0,
+            epoch: fixed_epoch.unwrap_or(0),
+            is_epoch_fixed: fixed_epoch.is_some(),
             claims: 0,
             has_stored: false,
         }
@@ -71,6 +80,9 @@ impl Producer {
         if refusal.has_code(code::STREAM_NOT_FOUND) {
             // A stream that disappears later takes stored messages with it.
             return std::mem::take(&mut self.creates);
+        }
+        if self.is_epoch_fixed {
+            return false;
         }
         if !refusal.has_code(code::STALE_EPOCH) || refusal.may_be_applied() || self.claims >= CLAIMS_MAX {
             return false;
@@ -89,6 +101,9 @@ impl Producer {
         }
         if is_missing {
             self.stream.create_missing(&self.content_type).await?;
+        }
+        if self.is_epoch_fixed {
+            return Ok(());
         }
         self.claims += 1;
         if !self.is_shared {

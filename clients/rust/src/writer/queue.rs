@@ -10,6 +10,7 @@ use bytes::{Bytes, BytesMut};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
+use super::fence::Fence;
 use super::pipeline::Target;
 use super::{Progress, task};
 use crate::error::warn;
@@ -52,6 +53,7 @@ pub(super) struct Owner {
     pub(super) identity: Option<String>,
     /// Whether a failure that no call has returned goes to standard error.
     pub(super) warns: bool,
+    pub(super) fence: Option<Arc<dyn Fence>>,
 }
 
 /// The content of one append.
@@ -163,6 +165,9 @@ impl Queue {
     pub(super) async fn push(self: &Arc<Queue>, messages: Encoded, closes: bool) -> Result<(), Error> {
         // Callers that never wait would keep the pipeline from running.
         tokio::task::coop::consume_budget().await;
+        if self.owner.fence.as_ref().is_some_and(|fence| fence.is_lost()) {
+            return Err(self.lock().report().unwrap_or_else(Error::lease_lost));
+        }
         if self.runtime.get().is_none() {
             self.start()?;
         }

@@ -11,6 +11,7 @@ use tokio::time::{sleep, timeout};
 use super::pipeline::{self, Target};
 use super::queue::Queue;
 use crate::Error;
+use crate::error::code;
 
 /// A runtime that runs no task for this time counts as stopped.
 const STALL: Duration = Duration::from_secs(3);
@@ -34,8 +35,19 @@ pub(super) fn start(runtime: &Handle, target: impl Target, queue: Arc<Queue>) {
         for earlier in dropped {
             earlier.stopped().await;
         }
-        let sent = pipeline::send_all(target, &task.0).await;
-        task.0.stop(sent.err());
+        let queue = &task.0;
+        let sending = pipeline::send_all(target, queue);
+        let Some(fence) = &queue.owner.fence else { return queue.stop(sending.await.err()) };
+        let failure = tokio::select! {
+            biased;
+            () = fence.lost() => Some(Error::lease_lost().uncertain()),
+            sent = sending => sent.err(),
+        };
+        // Before the handler gets the error, which must not end its worker.
+        if failure.as_ref().is_some_and(|error| error.has_code(code::STALE_EPOCH)) {
+            fence.report_stale_epoch();
+        }
+        queue.stop(failure);
     });
 }
 

@@ -48,6 +48,7 @@ impl Reader {
             data,
             after_trim: false,
             joined: None,
+            delivery: None,
         };
         Ok(messages.into_iter().enumerate().map(event).collect())
     }

@@ -1,0 +1,216 @@
+//! The requests of a worker, and their bodies. Each is sent once: the caller knows how long a retry is useful.
+
+use std::ops::Not;
+use std::sync::Arc;
+
+use http::{Method, StatusCode};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::info::Leases;
+use crate::error::{code, warn};
+use crate::request::{Repeat, Request, Response, encoded};
+use crate::{Client, Error, ErrorKind, Offset};
+
+/// Another worker has the lease, or there is nothing to do.
+const IDLE: [&str; 2] = ["ALREADY_CLAIMED", "NO_PENDING_WORK"];
+
+/// The requests of one worker.
+pub(super) struct Api {
+    pub(super) client: Client,
+    pub(super) id: Arc<str>,
+    worker: Arc<str>,
+}
+
+impl Api {
+    pub(super) fn new(client: &Client, id: Arc<str>, worker: Arc<str>) -> Api {
+        Api { client: client.without_retries(), id, worker }
+    }
+
+    /// The leases for up to this number of streams; none if there is no work for this worker.
+    pub(super) async fn claim(&self, streams: usize) -> Result<Vec<Claim>, Error> {
+        let mut content = json!({ "worker": *self.worker, "pending_only": true });
+        if streams > 1 {
+            content["max_streams"] = streams.into();
+        }
+        let mut first: Claim = match self.post("claim", &content, None).await {
+            Err(error) if IDLE.iter().any(|code| error.has_code(code)) => return Ok(Vec::new()),
+            response => parsed(&response?)?,
+        };
+        let mut claims = std::mem::take(&mut first.further);
+        // An older gateway names the kind only in the first claim.
+        for claim in &mut claims {
+            claim.leases = first.leases;
+        }
+        claims.insert(0, first);
+        Ok(claims)
+    }
+
+    /// A long poll that says whether there is unclaimed work. `None` from an older gateway.
+    pub(super) async fn wait(&self) -> Result<Option<bool>, Error> {
+        match self.post("wait", &json!({}), None).await {
+            Err(error) if is_unknown_route(&error) => Ok(None),
+            response => Ok(Some(parsed::<WaitBody>(&response?)?.has_work)),
+        }
+    }
+
+    /// Renews or ends leases, and returns a result for each. `None` from an older gateway.
+    pub(super) async fn renew(&self, reports: &[Report]) -> Result<Option<Vec<Result<Accepted, Error>>>, Error> {
+        let RenewBody { leases, next_wake } = match self.post("renew", &json!({ "leases": reports }), None).await {
+            Err(error) if is_unknown_route(&error) => return Ok(None),
+            response => parsed(&response?)?,
+        };
+        if leases.len() != reports.len() {
+            return Err(Error::malformed("the server did not answer for each lease"));
+        }
+        let results = leases.into_iter().map(|lease| match lease.error {
+            Some(LeaseError { code, message }) => Err(Error::reported(&code, message)),
+            None => Ok(Accepted { token: lease.token, next_wake }),
+        });
+        Ok(Some(results.collect()))
+    }
+
+    /// Renews or ends one lease with the requests of an older gateway.
+    pub(super) async fn ack_or_release(&self, report: &Report) -> Result<Accepted, Error> {
+        let Report { token, wake_id, generation, acks, done, stopped, failed } = report;
+        let releases = *stopped || !failed.is_empty();
+        if !releases || !acks.is_empty() {
+            let done = *done && !releases;
+            let content = json!({ "wake_id": wake_id, "generation": generation, "acks": acks, "done": done });
+            let response = self.post("ack", &content, Some(token)).await?;
+            if !releases {
+                return parsed(&response);
+            }
+        }
+        let mut content = json!({ "wake_id": wake_id, "generation": generation });
+        if *stopped {
+            content["stopped"] = true.into();
+        }
+        self.post("release", &content, Some(token)).await?;
+        // During an upgrade, a newer gateway may have answered the claim.
+        for failure in failed.iter().filter(|failure| failure.retry_after_ms.is_some()) {
+            warn(&format!("{} gets the default pause: {}", failure.stream, needs_upgrade("retry_after")));
+        }
+        Ok(Accepted { token: None, next_wake: true })
+    }
+
+    async fn post(&self, action: &str, content: &Value, lease_token: Option<&str>) -> Result<Response, Error> {
+        let path = path(&self.client, &self.id).await?;
+        let mut request = json_request(Method::POST, format!("{path}/{action}"), content);
+        if let Some(token) = lease_token {
+            request.headers.push(("authorization", format!("Bearer {token}")));
+        }
+        self.client.send(&request).await
+    }
+}
+
+/// What a worker has claimed.
+#[derive(Deserialize)]
+pub(super) struct Claim {
+    pub(super) wake_id: String,
+    pub(super) generation: u64,
+    pub(super) token: String,
+    pub(super) streams: Vec<Link>,
+    pub(super) lease_ttl_ms: u32,
+    #[serde(default)]
+    pub(super) leases: Leases,
+    #[serde(default)]
+    further: Vec<Claim>,
+}
+
+/// A linked stream. Its events between the offsets are pending.
+#[derive(Clone, Deserialize)]
+pub(super) struct Link {
+    pub(super) path: String,
+    pub(super) acked_offset: Offset,
+    pub(super) tail_offset: Offset,
+    pub(super) has_pending: bool,
+    /// Of the first pending event. An older gateway sends neither this nor the producer id.
+    pub(super) attempt: Option<u32>,
+    pub(super) producer_id: Option<String>,
+}
+
+/// What a worker tells the server about one lease.
+#[derive(Serialize)]
+pub(super) struct Report {
+    pub(super) token: String,
+    pub(super) wake_id: String,
+    pub(super) generation: u64,
+    pub(super) acks: Vec<Ack>,
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(super) done: bool,
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(super) stopped: bool,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) failed: Vec<Failure>,
+}
+
+#[derive(Serialize)]
+pub(super) struct Ack {
+    pub(super) stream: String,
+    pub(super) offset: Offset,
+}
+
+/// An attempt on the first event of a stream that is not acknowledged.
+#[derive(Clone, Serialize)]
+pub(super) struct Failure {
+    pub(super) stream: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) retry_after_ms: Option<u64>,
+}
+
+/// The answer to a [`Report`] that was applied.
+#[derive(Clone, Deserialize)]
+pub(super) struct Accepted {
+    pub(super) token: Option<String>,
+    pub(super) next_wake: bool,
+}
+
+#[derive(Deserialize)]
+struct WaitBody {
+    has_work: bool,
+}
+
+#[derive(Deserialize)]
+struct RenewBody {
+    leases: Vec<LeaseBody>,
+    next_wake: bool,
+}
+
+#[derive(Deserialize)]
+struct LeaseBody {
+    token: Option<String>,
+    error: Option<LeaseError>,
+}
+
+#[derive(Deserialize)]
+struct LeaseError {
+    code: String,
+    message: String,
+}
+
+pub(super) async fn path(client: &Client, id: &str) -> Result<String, Error> {
+    Ok(format!("{}/__ds/subscriptions/{}", client.bucket_path().await?, encoded(id)))
+}
+
+pub(super) fn json_request(method: Method, path: String, content: &Value) -> Request {
+    let mut request = Request::new(method, path, Repeat::Idempotent);
+    request.headers.push(("content-type", "application/json".to_owned()));
+    request.body = content.to_string().into();
+    request
+}
+
+pub(super) fn parsed<T: DeserializeOwned>(response: &Response) -> Result<T, Error> {
+    let wrong = |error| Error::malformed(format!("the server did not answer as a subscription does: {error}"));
+    serde_json::from_slice(&response.body).map_err(wrong)
+}
+
+pub(super) fn needs_upgrade(feature: &str) -> Error {
+    let message = format!("the gateway is of an earlier version, and must be upgraded for {feature}");
+    Error::new(ErrorKind::Unsupported, message).with_code(code::UNSUPPORTED)
+}
+
+fn is_unknown_route(error: &Error) -> bool {
+    error.status() == Some(StatusCode::NOT_FOUND) && !error.has_code(code::SUBSCRIPTION_NOT_FOUND)
+}

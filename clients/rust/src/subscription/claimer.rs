@@ -1,0 +1,177 @@
+//! Finds work for the free slots of a worker: decides when to wait, when to claim, and how long to retry.
+
+use std::future::pending;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use tokio::time::{Instant, sleep_until};
+
+use super::api::{Api, Claim};
+use crate::error::{code, warn};
+use crate::transport::backoff;
+use crate::{Error, ErrorKind};
+
+/// The longest time between claims while a slot is free.
+const CLAIM_INTERVAL: Duration = Duration::from_secs(60);
+/// The same while `wait` cannot be used.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a worker checks whether an older gateway was upgraded.
+const PROBE_INTERVAL: Duration = Duration::from_secs(30);
+/// The shortest time between the beginnings of waits that lead to no work, as at a gateway that drains.
+const WAIT_INTERVAL_MIN: Duration = Duration::from_millis(200);
+/// The longest `Retry-After` that a worker honours.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(300);
+
+/// At most one claim and one wait in flight.
+pub(super) struct Claimer<'a> {
+    api: &'a Api,
+    outlasts_outages: bool,
+    claim: Option<BoxFuture<'a, Result<Vec<Claim>, Error>>>,
+    wait: Option<BoxFuture<'a, Result<Option<bool>, Error>>>,
+    /// Whether there may be work that the last claim did not see.
+    has_work: bool,
+    /// When the last claim began.
+    claimed_at: Instant,
+    /// The earliest time of the next wait.
+    wait_at: Instant,
+    /// Whether the last wait has failed, so that only claims find work.
+    polls: bool,
+    outage: Option<Outage>,
+}
+
+/// Claims that have failed in a row.
+struct Outage {
+    since: Instant,
+    retries: u32,
+    retry_at: Instant,
+}
+
+impl<'a> Claimer<'a> {
+    pub(super) fn new(api: &'a Api, outlasts_outages: bool) -> Claimer<'a> {
+        let now = Instant::now();
+        Claimer {
+            api,
+            outlasts_outages,
+            claim: None,
+            wait: None,
+            has_work: true,
+            claimed_at: now,
+            wait_at: now,
+            polls: false,
+            outage: None,
+        }
+    }
+
+    /// Claims as soon as a slot is free.
+    pub(super) fn expect_work(&mut self) {
+        self.has_work = true;
+    }
+
+    pub(super) fn has_work(&self) -> bool {
+        self.has_work
+    }
+
+    pub(super) fn is_claiming(&self) -> bool {
+        self.claim.is_some()
+    }
+
+    /// The leases of the next claim, which may be none, and when it began. Without `slots`, only completes a claim in
+    /// flight. Safe to cancel: the next call continues the requests.
+    pub(super) async fn next(&mut self, slots: usize) -> Result<(Vec<Claim>, Instant), Error> {
+        if slots == 0 {
+            // The server tells one waiting worker at a time, which must be able to take the work.
+            self.wait = None;
+        }
+        loop {
+            if let Some(claim) = &mut self.claim {
+                let result = claim.await;
+                self.claim = None;
+                return Ok((self.claimed(result)?, self.claimed_at));
+            }
+            if slots == 0 {
+                return pending().await;
+            }
+            self.wait_for_work().await;
+            if let Some(outage) = &self.outage {
+                sleep_until(outage.retry_at).await;
+            }
+            self.has_work = false;
+            self.claimed_at = Instant::now();
+            self.claim = Some(self.api.claim(slots).boxed());
+        }
+    }
+
+    async fn wait_for_work(&mut self) {
+        while !self.has_work {
+            let interval = if self.polls { POLL_INTERVAL } else { CLAIM_INTERVAL };
+            let claim_at = self.claimed_at + interval;
+            tokio::select! {
+                () = sleep_until(claim_at) => self.has_work = true,
+                () = self.wait_once() => {}
+            }
+        }
+    }
+
+    async fn wait_once(&mut self) {
+        if self.wait.is_none() {
+            if self.wait_at > Instant::now() {
+                sleep_until(self.wait_at).await;
+            }
+            self.wait_at = Instant::now() + WAIT_INTERVAL_MIN;
+            self.polls = false;
+        }
+        let result = self.wait.get_or_insert_with(|| self.api.wait().boxed()).await;
+        self.wait = None;
+        match result {
+            Ok(Some(has_work)) => self.has_work = has_work,
+            Ok(None) => self.poll_for(PROBE_INTERVAL),
+            // The next claim tells whether the error ends the worker.
+            Err(error) => self.poll_for(retry_after(&error).max(POLL_INTERVAL)),
+        }
+    }
+
+    fn poll_for(&mut self, time: Duration) {
+        self.polls = true;
+        self.wait_at = Instant::now() + time;
+    }
+
+    fn claimed(&mut self, result: Result<Vec<Claim>, Error>) -> Result<Vec<Claim>, Error> {
+        let claims = match result {
+            Ok(claims) => claims,
+            Err(error) => return self.plan_retry(error).map(|()| Vec::new()),
+        };
+        self.outage = None;
+        if !claims.is_empty() && !self.polls {
+            self.wait_at = Instant::now();
+        }
+        Ok(claims)
+    }
+
+    /// Returns the error of a claim if it ends the worker.
+    fn plan_retry(&mut self, error: Error) -> Result<(), Error> {
+        if !error.is_temporary() {
+            return Err(error);
+        }
+        let now = Instant::now();
+        let outage = self.outage.get_or_insert(Outage { since: self.claimed_at, retries: 0, retry_at: now });
+        outage.retry_at = now + backoff(outage.retries, rand::random()).max(retry_after(&error));
+        outage.retries += 1;
+        self.has_work = true;
+        if self.outlasts_outages {
+            // A long outage must not fill the log.
+            if outage.retries.is_power_of_two() {
+                warn(&format!("cannot claim work of {}, and will try again: {}", self.api.id, error.message()));
+            }
+            return Ok(());
+        }
+        let is_unreachable = error.kind() == ErrorKind::Unreachable && !error.has_code(code::TOKEN_UNAVAILABLE);
+        let patience = self.api.client.transport().patience(is_unreachable);
+        if outage.retry_at - outage.since > patience { Err(error) } else { Ok(()) }
+    }
+}
+
+fn retry_after(error: &Error) -> Duration {
+    let seconds = error.header("retry-after").and_then(|value| value.trim().parse().ok());
+    Duration::from_secs(seconds.unwrap_or(0)).min(RETRY_AFTER_MAX)
+}

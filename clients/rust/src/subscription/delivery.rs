@@ -1,0 +1,179 @@
+//! What an event offers to the handler of a worker: its attempt, the loss of its lease, pauses and writers.
+
+use std::collections::BTreeMap;
+use std::fmt::{self, Debug, Formatter};
+use std::panic::RefUnwindSafe;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+
+use super::api::{Link, needs_upgrade};
+use super::lease::Lease;
+use crate::error::code;
+use crate::writer::Fence;
+use crate::{Client, Error, Event, Settings, Writer, WriterOptions};
+
+/// The longest pause that the server accepts.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(24 * 3600);
+
+impl Event {
+    /// Which attempt on this event the handler makes, from 1.
+    ///
+    /// # Errors
+    /// The event is not from a worker, or the gateway must be upgraded.
+    pub fn attempt(&self) -> Result<u32, Error> {
+        self.delivery()?.attempt.ok_or_else(|| needs_upgrade("the attempt of an event"))
+    }
+
+    /// Asks for this event again after a pause of at most a day, and makes the error for the handler to return. That
+    /// counts as an attempt, and never ends the worker.
+    ///
+    /// The event remembers the request, so the error can be converted to any type. For a longer pause, or if the
+    /// gateway must be upgraded, the result is an ordinary error that says so.
+    #[must_use = "the handler must return this error"]
+    pub fn retry_after(&self, pause: Duration) -> Error {
+        let delivery = match self.delivery() {
+            Ok(delivery) => delivery,
+            Err(error) => return error,
+        };
+        if pause > RETRY_AFTER_MAX {
+            return Error::invalid(format!("the pause of retry_after must be at most 24 hours, not {pause:?}"));
+        }
+        if delivery.attempt.is_none() {
+            return needs_upgrade("retry_after");
+        }
+        *lock(&delivery.retry_after) = Some(pause);
+        Error::invalid(format!("the handler asks for a retry after {pause:?}")).with_code(code::RETRY_REQUESTED)
+    }
+
+    /// Whether the lease of this event has ended, so that another worker may have it. The future of the handler is
+    /// dropped then; this is for its threads and tasks. False for an event that is not from a worker.
+    pub fn is_lost(&self) -> bool {
+        self.delivery.as_ref().is_some_and(|delivery| delivery.source.lease.is_lost())
+    }
+
+    /// Waits for [`Event::is_lost`].
+    pub async fn lost(&self) {
+        match &self.delivery {
+            Some(delivery) => delivery.source.lease.lost().await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// The writer of the lease for the JSON stream `target`. The events of one stream share it during a lease. It is
+    /// flushed before an event counts as done, and sends nothing after the loss of the lease.
+    ///
+    /// # Errors
+    /// The event is not from a worker, or the gateway must be upgraded.
+    pub fn writer(&self, target: &str) -> Result<Writer, Error> {
+        self.writer_with(target, Settings::default())
+    }
+
+    /// [`Event::writer`] with a content type, and settings for a missing stream. Those of the first call count.
+    ///
+    /// # Errors
+    /// Those of [`Event::writer`].
+    pub fn writer_with(&self, target: &str, settings: Settings) -> Result<Writer, Error> {
+        self.delivery()?.source.writer(target, settings)
+    }
+
+    fn delivery(&self) -> Result<&Delivery, Error> {
+        self.delivery.as_deref().ok_or_else(|| Error::invalid("only the events of a worker have attempts and writers"))
+    }
+}
+
+/// One call of a handler.
+pub(crate) struct Delivery {
+    pub(super) source: Arc<Source>,
+    pub(super) attempt: Option<u32>,
+    retry_after: Mutex<Option<Duration>>,
+}
+
+impl Delivery {
+    pub(super) fn new(source: Arc<Source>, attempt: Option<u32>) -> Delivery {
+        Delivery { source, attempt, retry_after: Mutex::default() }
+    }
+
+    /// The pause that the handler has asked for.
+    pub(super) fn retry_after(&self) -> Option<Duration> {
+        *lock(&self.retry_after)
+    }
+}
+
+/// Programs can pass events to `catch_unwind`. Their code never runs under a lock of a delivery.
+impl RefUnwindSafe for Delivery {}
+
+impl Debug for Delivery {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Delivery").field("attempt", &self.attempt).finish_non_exhaustive()
+    }
+}
+
+/// One stream of a lease, with the writers of its events.
+pub(super) struct Source {
+    client: Client,
+    pub(super) lease: Arc<Lease>,
+    pub(super) link: Link,
+    /// By target. A second writer would repeat sequence 0, and the server would drop its messages as duplicates.
+    writers: Mutex<BTreeMap<String, Writer>>,
+}
+
+impl Source {
+    pub(super) fn new(client: Client, lease: Arc<Lease>, link: Link) -> Source {
+        Source { client, lease, link, writers: Mutex::default() }
+    }
+
+    fn writer(&self, target: &str, settings: Settings) -> Result<Writer, Error> {
+        let producer_id = self.link.producer_id.as_ref().ok_or_else(|| needs_upgrade("the writer of a lease"))?;
+        let mut writers = lock(&self.writers);
+        let writer = writers.entry(target.trim_matches('/').to_owned()).or_insert_with(|| {
+            let stream = self.client.stream(target).with_settings(settings);
+            let fence = SourceFence { lease: self.lease.clone(), stream: self.link.path.clone() };
+            Writer::with_fence(stream, WriterOptions::default().name(producer_id), Some(Arc::new(fence)))
+        });
+        Ok(writer.share())
+    }
+
+    /// Waits until all writers have stored their messages or failed.
+    pub(super) async fn flush(&self) -> Result<(), Error> {
+        let writers: Vec<Writer> = lock(&self.writers).values().map(Writer::share).collect();
+        let mut result = Ok(());
+        for writer in writers {
+            let flushed = writer.flush().await;
+            result = result.and(flushed.map(drop));
+        }
+        result
+    }
+}
+
+struct SourceFence {
+    lease: Arc<Lease>,
+    stream: String,
+}
+
+impl Fence for SourceFence {
+    fn epoch(&self) -> u64 {
+        self.lease.generation
+    }
+
+    fn is_lost(&self) -> bool {
+        self.lease.is_lost()
+    }
+
+    fn lost(&self) -> BoxFuture<'_, ()> {
+        self.lease.lost().boxed()
+    }
+
+    fn report_stale_epoch(&self) {
+        // The server ignores this if the stream has a new holder. Otherwise the next epoch may be stale, too, and only
+        // the pauses after attempts prevent a busy loop.
+        self.lease.fail(&self.stream, None);
+        self.lease.give_up();
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

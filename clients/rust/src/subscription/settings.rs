@@ -1,0 +1,193 @@
+//! Creates, changes, describes and deletes subscriptions. A setting that the gateway ignores is an error.
+
+use std::time::Duration;
+
+use http::{Method, StatusCode};
+use serde_json::{Map, Value, json};
+
+use super::api::{json_request, needs_upgrade, parsed, path};
+use super::info::{Leases, SubscriptionInfo};
+use crate::error::code;
+use crate::message::JSON;
+use crate::request::{Repeat, Request, Response};
+use crate::{Client, Error, Settings};
+
+const DEFAULT_WAKE_STREAM: &str = "wakes";
+/// The retention of a wake stream that this library creates.
+const WAKE_MAX_AGE: Duration = Duration::from_secs(3600);
+/// The settings that a response must confirm. Every gateway knows the others.
+const ECHOED: [&str; 6] = ["from", "leases", "lease_ttl_ms", "dead_letter", "description", "webhook"];
+
+/// Settings of a subscription. What is not named has its default in a new subscription, and stays in an update.
+#[derive(Debug, Clone, Default)]
+#[must_use]
+pub struct SubscriptionOptions {
+    fields: Map<String, Value>,
+}
+
+impl SubscriptionOptions {
+    /// Links all streams that match, also later ones. `*` is one segment, `**` any number. Cannot be changed.
+    pub fn pattern(self, pattern: &str) -> SubscriptionOptions {
+        self.with("pattern", pattern.into())
+    }
+
+    /// Links these streams, which need not exist. Cannot be changed.
+    pub fn streams(self, names: impl IntoIterator<Item = impl Into<String>>) -> SubscriptionOptions {
+        self.with("streams", names.into_iter().map(|name| Value::String(name.into())).collect())
+    }
+
+    /// Whether the subscription includes what its streams hold already; false by default. Cannot be changed.
+    pub fn from_start(self, from_start: bool) -> SubscriptionOptions {
+        self.with("from", if from_start { "start" } else { "now" }.into())
+    }
+
+    /// The stream that gets an event for each wake-up; `wakes` by default. Cannot be changed.
+    pub fn wake_stream(self, name: &str) -> SubscriptionOptions {
+        self.with("wake_stream", name.trim_matches('/').into())
+    }
+
+    /// The server calls this URL, and the subscription has no workers.
+    pub fn webhook(self, url: &str) -> SubscriptionOptions {
+        self.with("webhook", json!({ "url": url }))
+    }
+
+    /// What a lease is for; by default the whole subscription.
+    pub fn leases(self, leases: Leases) -> SubscriptionOptions {
+        self.with("leases", json!(leases))
+    }
+
+    /// How long a silent worker keeps a lease: 1 second to 10 minutes, 30 seconds by default.
+    pub fn lease_ttl(self, time: Duration) -> SubscriptionOptions {
+        self.with("lease_ttl_ms", u64::try_from(time.as_millis()).unwrap_or(u64::MAX).into())
+    }
+
+    /// The JSON stream for events that fail too often. With `None`, the default, events are tried for ever.
+    pub fn dead_letter<'a>(self, stream: impl Into<Option<&'a str>>) -> SubscriptionOptions {
+        self.with("dead_letter", json!(stream.into().map(|name| json!({ "stream": name.trim_matches('/') }))))
+    }
+
+    /// The attempts before an event becomes a dead letter: 1 to 1000, 5 by default.
+    pub fn max_attempts(self, attempts: u32) -> SubscriptionOptions {
+        self.with("max_attempts", attempts.into())
+    }
+
+    /// A text for people. `None` removes it.
+    pub fn description<'a>(self, text: impl Into<Option<&'a str>>) -> SubscriptionOptions {
+        self.with("description", json!(text.into()))
+    }
+
+    fn with(mut self, name: &str, value: Value) -> SubscriptionOptions {
+        self.fields.insert(name.to_owned(), value);
+        self
+    }
+
+    /// The body of a request. `is_new`: the subscription has no dead-letter stream yet.
+    fn body(&self, is_new: bool) -> Result<Value, Error> {
+        let mut fields = self.fields.clone();
+        if let Some(attempts) = fields.remove("max_attempts") {
+            if fields.get("dead_letter").map_or(is_new, Value::is_null) {
+                return Err(Error::invalid("max_attempts needs a dead_letter stream"));
+            }
+            fields.entry("dead_letter").or_insert(json!({}))["max_attempts"] = attempts;
+        }
+        Ok(fields.into())
+    }
+}
+
+pub(super) async fn create(
+    client: &Client,
+    id: &str,
+    options: &SubscriptionOptions,
+) -> Result<SubscriptionInfo, Error> {
+    let mut body = options.body(true)?;
+    if body["pattern"].is_null() && body["streams"].is_null() {
+        return Err(Error::invalid("a subscription needs a pattern, streams, or both"));
+    }
+    // An older gateway would create a subscription that skips the existing events.
+    if body["from"] == "start"
+        && let Err(error) = patch(client, id, &json!({}), "a subscription from the start").await
+        && !error.has_code(code::SUBSCRIPTION_NOT_FOUND)
+    {
+        return Err(error);
+    }
+    body["keep_pauses"] = true.into();
+    if body["webhook"].is_null() {
+        let wake_stream = body["wake_stream"].as_str().unwrap_or(DEFAULT_WAKE_STREAM).to_owned();
+        create_missing(client, &wake_stream, Some(WAKE_MAX_AGE)).await?;
+        body["type"] = "pull-wake".into();
+        body["wake_stream"] = wake_stream.into();
+    } else {
+        body["type"] = "webhook".into();
+        body["pending_only"] = true.into();
+    }
+    if let Some(name) = body["dead_letter"]["stream"].as_str() {
+        create_missing(client, name, None).await?;
+    }
+    let request = json_request(Method::PUT, path(client, id).await?, &body);
+    confirmed(&body, &client.send(&request).await?)
+}
+
+pub(super) async fn update(
+    client: &Client,
+    id: &str,
+    options: &SubscriptionOptions,
+) -> Result<SubscriptionInfo, Error> {
+    let body = options.body(false)?;
+    if let Some(name) = body["dead_letter"]["stream"].as_str() {
+        create_missing(client, name, None).await?;
+    }
+    confirmed(&body, &patch(client, id, &body, "an update of a subscription").await?)
+}
+
+pub(super) async fn info(client: &Client, id: &str) -> Result<SubscriptionInfo, Error> {
+    let path = format!("{}?pending_only=true", path(client, id).await?);
+    parsed(&client.send(&Request::new(Method::GET, path, Repeat::Read)).await?)
+}
+
+pub(super) async fn delete(client: &Client, id: &str) -> Result<(), Error> {
+    let request = Request::new(Method::DELETE, path(client, id).await?, Repeat::Idempotent);
+    client.send(&request).await?.deleted().map(drop)
+}
+
+/// `feature` is what the error of an older gateway names.
+async fn patch(client: &Client, id: &str, body: &Value, feature: &str) -> Result<Response, Error> {
+    let request = json_request(Method::PATCH, path(client, id).await?, body);
+    match client.send(&request).await {
+        Err(error) if error.status() == Some(StatusCode::METHOD_NOT_ALLOWED) => Err(needs_upgrade(feature)),
+        response => response,
+    }
+}
+
+/// Creates a JSON stream, unless a stream has this name.
+async fn create_missing(client: &Client, name: &str, max_age: Option<Duration>) -> Result<(), Error> {
+    let stream = client.stream(name).with_settings(Settings { max_age, ..Settings::default() });
+    match stream.create_missing(JSON).await {
+        // A subscriber needs only the permission to append to a stream that exists.
+        Err(refusal) if refusal.status() == Some(StatusCode::FORBIDDEN) => match stream.info().await {
+            Err(error) if error.has_code(code::STREAM_NOT_FOUND) => Err(refusal),
+            _ => Ok(()),
+        },
+        created => created,
+    }
+}
+
+/// The description in a response, if it has the settings that were `sent`.
+fn confirmed(sent: &Value, response: &Response) -> Result<SubscriptionInfo, Error> {
+    let info = parsed(response)?;
+    let mut echo: Map<String, Value> = parsed(response)?;
+    echo.entry("from").or_insert("now".into());
+    echo.entry("leases").or_insert(json!(Leases::default()));
+    for name in ECHOED {
+        let echoed = echo.get(name).unwrap_or(&Value::Null);
+        let is_confirmed = match sent.get(name) {
+            None => true,
+            Some(Value::Object(fields)) => fields.iter().all(|(field, value)| echoed[field] == *value),
+            Some(value) => echoed == value,
+        };
+        if !is_confirmed {
+            // The subscription exists now, but without this setting.
+            return Err(needs_upgrade(&format!("the setting {name}")).uncertain());
+        }
+    }
+    Ok(info)
+}
