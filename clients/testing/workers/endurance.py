@@ -1,4 +1,4 @@
-"""Workers of all libraries share a subscription on three nodes, with short tokens, redeploys, and a failing dependency.
+"""Workers of all libraries run on three nodes, with short tokens, redeploys, and a failing dependency.
 
 Passes if every event is handled once and in order, and none becomes a dead letter.
 """

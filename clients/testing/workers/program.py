@@ -16,11 +16,12 @@ from typing import Any
 from .servers import PROGRAMS, ROOT
 from .waiting import same, until
 
-PYTHON = [sys.executable, str(ROOT / "clients/python/tests/scenario_worker.py")]
+# Starts take most of the CPU time. So Python skips its packages, and Node does not optimise its HTTP parser.
+PYTHON = [sys.executable, "-S", str(ROOT / "clients/python/tests/scenario_worker.py")]
 COMMANDS = {
     "threads": PYTHON,
     "asyncio": PYTHON,
-    "typescript": ["node", str(ROOT / "clients/typescript/tests/scenario-worker.mjs")],
+    "typescript": ["node", "--liftoff-only", str(ROOT / "clients/typescript/tests/scenario-worker.mjs")],
     "rust": [os.environ.get("URSULA_SCENARIO_WORKER", str(PROGRAMS / "examples/scenario_worker"))],
 }
 
@@ -87,6 +88,8 @@ class Worker:
             options = {**options, "asyncio": True}
         command = [*COMMANDS[self.library], json.dumps(options)]
         environment = {**os.environ, "PYTHONPATH": str(ROOT / "clients/python"), "NO_COLOR": "1"}
+        # Node would parse these certificates at each start, and no scenario uses TLS.
+        environment.pop("NODE_EXTRA_CA_CERTS", None)
         self.note(f"starts with {options}")
         self.child = await asyncio.create_subprocess_exec(*command, stdin=PIPE, stdout=PIPE, stderr=PIPE, env=environment)
         self.reading = asyncio.gather(self.read_reports(), self.read_log())

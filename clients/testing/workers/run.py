@@ -55,14 +55,14 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("libraries", nargs="*", default=list(COMMANDS), help=", ".join(COMMANDS))
     parser.add_argument("-k", dest="words", action="append", help="only names with this word; repeatable")
-    parser.add_argument("--jobs", type=int, default=8, help="scenarios at a time")
+    parser.add_argument("--jobs", type=int, default=10, help="scenarios at a time")
     arguments = parser.parse_args()
     if not set(arguments.libraries) <= set(COMMANDS) or arguments.jobs < 1:
         parser.error(f"the libraries are {', '.join(COMMANDS)}, and --jobs is at least 1")
     for module in pkgutil.iter_modules(scenarios.__path__):
         importlib.import_module(f"{scenarios.__name__}.{module.name}")
     named = [each for each in SCENARIOS if any(word in each.name for word in arguments.words or [""])]
-    chosen = [(each, library) for library in arguments.libraries for each in named if library in each.libraries]
+    chosen = [(each, library) for each in named for library in arguments.libraries if library in each.libraries]
     if not chosen:
         parser.error("no scenario matches")
     began = time.monotonic()

@@ -132,7 +132,8 @@ async def with_retry_a_failed_read_blames_no_event(world: World) -> None:
 async def only_the_event_that_crashes_workers_becomes_a_dead_letter(world: World) -> None:
     await world.subscribe(SHORT_LEASE_MS // 2, max_attempts=2)
     await world.append("jobs/a", "first", "second", "fatal", "last")
-    for _ in range(4):
+    # The lease that acknowledges the healthy events ends with progress, and is no attempt.
+    for _ in range(5):
         worker = await world.worker()
         while (call := await worker.next()).data in ("first", "second"):
             call.succeed()

@@ -16,7 +16,7 @@ async def attempt_writer_and_pause_ask_for_an_upgrade(world: World) -> None:
     mentions(await call.write("out", "answer"), "upgrade")
     call.retry(1000)
     mentions(await worker.error(), "upgrade")
-    assert await world.link("jobs/0", "has_pending"), "the cursor has moved"
+    assert await world.link("jobs/0", "acked_offset"), "the cursor has moved"
 
 
 @scenario("older")

@@ -68,7 +68,7 @@ async def an_event_is_done_only_when_its_output_is_stored(world: World) -> None:
     call.succeed()
     await gate.reached()
     await world.renewals(1)
-    assert await world.link("jobs/0", "has_pending"), "the event is acknowledged"
+    assert await world.link("jobs/0", "acked_offset"), "the event is acknowledged"
     gate.open()
     await world.drained()
     same("output", await world.read("out"), ["answer"])
