@@ -34,8 +34,9 @@ test *arguments:
     [ ! -f "${1:-none}/Cargo.toml" ] || { scope=(--manifest-path "$1/Cargo.toml") && shift; }
     cargo test "${scope[@]}" -- --include-ignored --skip nightly_ --skip manual_ "$@"
 
-# The tests of `python`, `typescript` or `console`
+# The tests of `python`, `typescript`, `console` or `workers`; or `endurance`, ten minutes of workers on three nodes
 test-suite name: build
+    case {{ name }} in workers | endurance) cargo build --workspace --example scenario_worker ;; esac
     .ci/suite {{ name }} "${CARGO_TARGET_DIR:-target}/debug/ursula"
 
 # The modules for agent frameworks, with the real frameworks
