@@ -7,12 +7,12 @@ import { WAKES_MAX_AGE_SECONDS } from "./limits.js"
 import type { StreamOptions } from "./settings.js"
 import { Stream } from "./stream.js"
 import type { RequestOptions } from "./stream.js"
-import { Endpoint, NOT_FOUND, jsonRequest, needsUpgrade } from "./work/endpoint.js"
-import { checkEcho, creationOf, infoOf, patchOf } from "./work/settings.js"
-import type { SubscriptionChanges, SubscriptionInfo, SubscriptionOptions } from "./work/settings.js"
-import type { LeasedHandler } from "./work/task.js"
-import { Worker } from "./work/worker.js"
-import type { WorkOptions } from "./work/worker.js"
+import { Endpoint, NOT_FOUND, jsonRequest, needsUpgrade } from "./workers/endpoint.js"
+import { checkEcho, creationOf, infoOf, patchOf } from "./workers/settings.js"
+import type { SubscriptionChanges, SubscriptionInfo, SubscriptionOptions } from "./workers/settings.js"
+import type { LeasedHandler } from "./workers/task.js"
+import { Worker } from "./workers/worker.js"
+import type { WorkOptions } from "./workers/worker.js"
 
 /** One subscription. `T` is the type of its messages, `S` that of snapshots. Creating a handle sends nothing. */
 export class Subscription<T = unknown, S = never> {
