@@ -32,7 +32,8 @@ export class Reporter {
   hold(claim: Claim, since: number): Lease {
     const lease = new Lease(claim, since, { onChange: () => this.#schedule(), onLoss: (reason) => this.#warn(reason) })
     this.#leases.add(lease)
-    this.#schedule()
+    // A renewal may be due already, and must also have the further leases of the claim.
+    queueMicrotask(() => this.#schedule())
     return lease
   }
 
