@@ -122,7 +122,12 @@ impl v1::admin_server::Admin for AdminService {
 
     async fn condition(&self, _: Request<v1::ConditionRequest>) -> Result<Response<v1::ConditionReply>, Status> {
         let fitness = self.controller.hosting().fitness();
-        Ok(Response::new(v1::ConditionReply { unfit: fitness.reasons(), clock_ms: Some(fitness.now().0) }))
+        let damaged_groups = self.controller.hosting().refused().keys().map(|group| group.0).collect();
+        Ok(Response::new(v1::ConditionReply {
+            unfit: fitness.reasons(),
+            clock_ms: Some(fitness.now().0),
+            damaged_groups,
+        }))
     }
 
     async fn join(&self, request: Request<v1::JoinRequest>) -> Result<Response<v1::JoinReply>, Status> {

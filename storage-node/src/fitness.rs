@@ -1,7 +1,7 @@
 //! Whether this node should lead groups: its own reasons against it, and what other nodes report about themselves and
 //! their clocks.
 //!
-//! Knows no groups and takes no action: `cluster/reconciler.rs` transfers leadership, `core/disk_hangs.rs` mutes replicas.
+//! Takes no action: `cluster/reconciler.rs` transfers leadership, `core/disk_hangs.rs` mutes replicas.
 
 mod clocks;
 
@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{info, warn};
 use ursula_common::metrics::Registry;
-use ursula_common::{Clock, Millis, NodeId};
+use ursula_common::{Clock, GroupId, Millis, NodeId};
 
 /// How long a report of another node is valid. Each node is asked every second.
 const REPORT_VALID_FOR: Duration = Duration::from_secs(4);
@@ -81,6 +81,8 @@ struct PeerReport {
     fit: bool,
     /// How many milliseconds its clock is ahead of the clock of this node. Earlier versions do not report it.
     ahead_ms: Option<i64>,
+    /// The groups whose replicas there have lost data.
+    damaged: BTreeSet<GroupId>,
 }
 
 impl PeerReport {
@@ -181,7 +183,7 @@ impl Fitness {
     pub(crate) fn record_report(&self, node: NodeId, fit: bool, ahead_ms: Option<i64>) {
         let now = {
             let mut peers = self.peers();
-            peers.reports.insert(node, PeerReport { at: Instant::now(), fit, ahead_ms });
+            peers.reports.insert(node, PeerReport { at: Instant::now(), fit, ahead_ms, damaged: BTreeSet::new() });
             let clocks = peers.reports.values().filter(|report| report.is_valid()).filter_map(|report| report.ahead_ms);
             peers.ahead_ms = clocks::ahead_of_most(peers.ahead_ms, clocks.collect());
             peers.ahead_ms
@@ -194,6 +196,18 @@ impl Fitness {
         }
         let why = || format!("its clock differs from those of most nodes by {} s", now / 1000).into();
         self.set_reason(Reason::ClockWrong, 0, clocks::is_wrong(now).then(why));
+    }
+
+    /// Adds the groups whose replicas have lost data to the last report of a node.
+    pub(crate) fn record_damage(&self, node: NodeId, groups: BTreeSet<GroupId>) {
+        if let Some(report) = self.peers().reports.get_mut(&node) {
+            report.damaged = groups;
+        }
+    }
+
+    /// Whether another node reported recently that its replica of a group has lost data.
+    pub(crate) fn is_damaged(&self, node: NodeId, group: GroupId) -> bool {
+        self.peers().reports.get(&node).is_some_and(|report| report.damaged.contains(&group) && report.is_valid())
     }
 
     /// Whether another node reported recently that it should not lead.

@@ -31,13 +31,14 @@ async fn follow_condition(controller: &ClusterController, node: NodeId) {
             let answer = timeout(CONDITION_TIMEOUT, client.condition(admin::v1::ConditionRequest {})).await;
             match answer.map(|answer| answer.map_err(|status| from_status(&status))) {
                 Ok(Ok(condition)) => {
-                    let admin::v1::ConditionReply { unfit, clock_ms } = condition.into_inner();
+                    let admin::v1::ConditionReply { unfit, clock_ms, damaged_groups } = condition.into_inner();
                     let answered = fitness.now();
                     // The other clock was read between `asked` and `answered`. If this process was paused meanwhile,
                     // the comparison is useless.
                     let there = clock_ms.filter(|_| answered.since(asked) <= CONDITION_TIMEOUT);
                     let here = u64::midpoint(asked.0, answered.0);
                     fitness.record_report(node, unfit.is_empty(), there.map(|there| there.wrapping_sub(here) as i64));
+                    fitness.record_damage(node, damaged_groups.into_iter().map(GroupId).collect());
                 }
                 // An earlier version without this call.
                 Ok(Err(Error::Malformed)) => fitness.record_report(node, true, None),

@@ -51,7 +51,14 @@ impl Core {
                 led_at.set(Instant::now());
             }
             let leaderless = led_at.get().elapsed();
-            let can_be_spared = || fitness.can_spare(self.peers.node(), &replica.voters());
+            let can_be_spared = || {
+                // The fit voters may need a snapshot that a damaged leader cannot send. Then only this one can follow it.
+                if replica.lead().leader.is_some_and(|leader| fitness.is_damaged(leader, group.id)) {
+                    debug!(situation = "unfit_successors", group = %group.id, "the leader has lost data");
+                    return false;
+                }
+                fitness.can_spare(self.peers.node(), &replica.voters())
+            };
             if leaderless >= LEADERLESS_MAX && sync_age < SLOW_SYNC_FOR_VOTE && !fitness.is_fit() && can_be_spared() {
                 debug!(situation = "unfit_candidates", group = %group.id, "the fit nodes elect no leader");
             }

@@ -133,6 +133,12 @@ fn passes_when_a_group_needs_an_unfit_node_as_its_leader() {
 
 #[test]
 #[ignore = "slow"]
+fn passes_when_only_an_unfit_node_can_follow_a_damaged_leader() {
+    pinned("--load parallel,times", 1_798_715_756, &["unfit_successors"]);
+}
+
+#[test]
+#[ignore = "slow"]
 fn passes_when_a_purge_is_the_first_to_read_damaged_bytes() {
     pinned("--load erasures --accident damaged-records", 1, &["damage_in_purges"]);
 }
