@@ -33,6 +33,8 @@ pub(crate) struct StoredQuery<'a> {
     pub(crate) kind: StreamKind,
     /// The most streams of each group in a page.
     pub(crate) limit: u32,
+    /// Streams without an append since this time may be left out.
+    pub(crate) since: Millis,
 }
 
 /// Streams in the order of their stored names, and the name after which the next page begins.
@@ -53,7 +55,7 @@ impl Cluster {
         after: Option<&StreamName>,
     ) -> Result<StoredPage, Error> {
         self.await_level().await?;
-        let StoredQuery { bucket, part, kind, limit } = query;
+        let StoredQuery { bucket, part, kind, limit, since } = query;
         let kept = kind == StreamKind::Kept;
         let groups: Vec<GroupId> = match part.is_name {
             true => vec![
@@ -62,8 +64,13 @@ impl Cluster {
             false => self.view(self.deadline()).await?.groups().filter(|group| *group != GroupId::META).collect(),
         };
         let after = after.map(ToString::to_string).unwrap_or_default();
-        let request =
-            |group| v1::ListStoredRequest { kept, after: after.clone(), limit, ..request(group, bucket, part) };
+        let request = |group| v1::ListStoredRequest {
+            kept,
+            after: after.clone(),
+            limit,
+            since_ms: since.0,
+            ..request(group, bucket, part)
+        };
         let pages = try_join_all(groups.into_iter().map(|group| self.ask_stored(request(group)))).await?;
         // The page is complete only as far as every group has looked.
         let next = pages.iter().filter_map(|(_, next)| next.clone()).min();
@@ -86,7 +93,8 @@ impl Cluster {
     /// Of the streams of a name that can be undeleted, the one that was deleted last.
     pub(crate) async fn last_kept(&self, key: &StreamKey) -> Result<Option<StreamId>, Error> {
         let part = &Part::name(key.name.as_str());
-        let query = StoredQuery { bucket: &key.bucket, part, kind: StreamKind::Kept, limit: LIST_ITEMS_MAX };
+        let query =
+            StoredQuery { bucket: &key.bucket, part, kind: StreamKind::Kept, limit: LIST_ITEMS_MAX, since: Millis(0) };
         let (mut last, mut after) = (None, None);
         loop {
             let streams;
@@ -104,7 +112,7 @@ impl Cluster {
         if self.view(self.deadline()).await?.feature_level < FeatureLevel::FIRST {
             return Ok(false);
         }
-        let query = StoredQuery { bucket, part: &Part::prefix(""), kind: StreamKind::Kept, limit: 1 };
+        let query = StoredQuery { bucket, part: &Part::prefix(""), kind: StreamKind::Kept, limit: 1, since: Millis(0) };
         Ok(!self.list_stored(query, None).await?.0.is_empty())
     }
 

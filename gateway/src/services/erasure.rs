@@ -184,8 +184,13 @@ impl<'a> SelectedPages<'a> {
 
     async fn next(&mut self) -> Result<Option<Vec<StoredStream>>, Error> {
         let Some((kind, rest)) = self.lists.split_first() else { return Ok(None) };
-        let query =
-            StoredQuery { bucket: &self.parts.bucket, part: &self.parts.part, kind: *kind, limit: LIST_ITEMS_MAX };
+        let query = StoredQuery {
+            bucket: &self.parts.bucket,
+            part: &self.parts.part,
+            kind: *kind,
+            limit: LIST_ITEMS_MAX,
+            since: Millis(0),
+        };
         let streams;
         (streams, self.after) = self.cluster.list_stored(query, self.after.as_ref()).await?;
         if self.after.is_none() {

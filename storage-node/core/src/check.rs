@@ -6,7 +6,7 @@ use std::ops::Bound;
 use ursula_common::limits::{FORKS_MAX, PRODUCERS_ACTIVE_MAX, PRODUCERS_EVICTED, SESSION_RESULTS_MAX, SESSIONS_MAX};
 use ursula_common::selection::Part;
 use ursula_common::verb::{Ack, ClusterQuota};
-use ursula_common::{GroupId, Offset, StreamKey};
+use ursula_common::{GroupId, Millis, Offset, StreamKey};
 
 use crate::bucket::DROPPED_MAX;
 use crate::cluster::is_sound;
@@ -74,7 +74,8 @@ impl State {
     fn check_snapshots(&self, key: &StreamKey, stream: &Stream) {
         if key.name.is_companion() {
             let owner = key.owner();
-            let kept = self.streams.walk_kept(&key.bucket, &Part::name(owner.name.as_str()), Bound::Unbounded);
+            let kept =
+                self.streams.walk_kept(&key.bucket, &Part::name(owner.name.as_str()), Bound::Unbounded, Millis(0));
             let live = self.stream(&owner).filter(|owner| owner.presence == Presence::Live);
             let is_named = kept.map(|(_, kept)| kept).chain(live.clone()).any(|owner| owner.names_upload(&key.name));
             assert!(is_named || live.is_some(), "an upload belongs to a live or a kept stream");

@@ -110,7 +110,7 @@ pub(crate) fn reschedule(state: &mut State, bucket: &BucketName, seconds: Option
     let all = Part::prefix("");
     state.change_each(
         bucket,
-        |streams, from| streams.walk_kept(bucket, &all, from),
+        |streams, from| streams.walk_kept(bucket, &all, from, Millis(0)),
         |state, key| {
             let stream = state.stream(key).filter(|stream| stream.presence == Presence::Live && !stream.due(state.now));
             if let Some(Deletion { at, .. }) = stream.and_then(|stream| stream.deletion()) {
@@ -152,6 +152,8 @@ pub struct StoredQuery {
     pub id: Option<StreamId>,
     /// The most streams of the answer.
     pub limit: usize,
+    /// Streams without an append since this time are left out.
+    pub since: Millis,
 }
 
 /// A stream as it is stored.
@@ -197,7 +199,7 @@ impl View<'_> {
     /// [`Error::BucketNotFound`]; [`Error::Restoring`].
     pub fn list_stored(&self, query: &StoredQuery, now: Millis) -> Result<StoredPage, Error> {
         self.check_open()?;
-        let StoredQuery { bucket, part, kept, after, id, limit } = query;
+        let StoredQuery { bucket, part, kept, after, id, limit, since } = query;
         let streams = self.streams_of(bucket)?;
         let (now, mut page, mut room) = (self.now.max(now), StoredPage::default(), LIST_ITEMS_MAX as usize);
         if let Some(id) = id {
@@ -207,11 +209,11 @@ impl View<'_> {
             return Ok(page);
         }
         let (kind, walk) = match kept {
-            true => (StreamKind::Kept, streams.walk_kept(bucket, part, Bound::Excluded(after))),
+            true => (StreamKind::Kept, streams.walk_kept(bucket, part, Bound::Excluded(after), *since)),
             false => (StreamKind::Client, streams.walk(bucket, part, Bound::Excluded(after))),
         };
         for (searched, (name, stream)) in (1..).zip(walk) {
-            if name.kind() == kind {
+            if name.kind() == kind && stream.appended.time() >= *since {
                 page.streams.push(stored(&name, &stream, now, &mut room));
             }
             if page.streams.len() >= *limit || searched == SEARCHED_STREAMS_MAX {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use ursula_common::selection::Part;
 use ursula_common::verb::{Create, Created, ForkFrom, Incarnation, Lifetime, Op, Reply, Retention};
-use ursula_common::{Error, StreamKey, StreamKind};
+use ursula_common::{Error, Millis, StreamKey, StreamKind};
 use ursula_protocol::deletion::{self, DeletedParts, DeletedStream, EraseParts, ErasureId, UndeleteParts};
 use ursula_protocol::{ProtocolError, respond};
 use ursula_tokens::Permission;
@@ -24,7 +24,13 @@ pub(super) async fn list(gateway: &App, parts: DeletedParts, caller: &Caller) ->
         let (part, mut after) = (Part { text, is_name }, after.clone());
         // One more than the page, to know whether another one follows.
         while found.len() <= limit as usize {
-            let query = StoredQuery { bucket: &bucket, part: &part, kind: StreamKind::Kept, limit: limit + 1 };
+            let query = StoredQuery {
+                bucket: &bucket,
+                part: &part,
+                kind: StreamKind::Kept,
+                limit: limit + 1,
+                since: Millis(0),
+            };
             let streams;
             (streams, after) = gateway.cluster.list_stored(query, after.as_ref()).await?;
             found.extend(streams.into_iter().filter_map(deleted));

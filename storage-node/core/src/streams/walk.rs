@@ -46,9 +46,15 @@ impl Streams {
         Box::new(name.and_then(|name| self.named(bucket, name)).into_iter())
     }
 
-    /// The kept streams whose names were in a part, from a stored name on.
-    pub(crate) fn walk_kept<'a>(&'a self, bucket: &BucketName, part: &Part, from: Bound<&str>) -> Walk<'a> {
-        self.range(bucket, &kept_prefix(&part.text, part.is_name), from, Millis(0))
+    /// The kept streams whose names were in a part, from a stored name on. `since` is as in [`Streams::walk_since`].
+    pub(crate) fn walk_kept<'a>(
+        &'a self,
+        bucket: &BucketName,
+        part: &Part,
+        from: Bound<&str>,
+        since: Millis,
+    ) -> Walk<'a> {
+        self.range(bucket, &kept_prefix(&part.text, part.is_name), from, since)
     }
 
     /// The companions of the streams that have or had a name.

@@ -283,7 +283,7 @@ impl Walk {
             assert!(newest.is_none_or(|upload| state.stream(&key(name).companion(upload)).is_some()));
 
             let (bucket, part, after) = (bucket("default"), Part::name(name), String::new());
-            let query = StoredQuery { bucket, part, kept: true, after, id: None, limit: 1000 };
+            let query = StoredQuery { bucket, part, kept: true, after, id: None, limit: 1000, since: Millis(0) };
             let listed = state.view().list_stored(&query, now).expect("a list").streams.into_iter();
             let listed: Vec<_> = listed.filter_map(|it| Some((it.info.id, Life::Kept(it.deletion?.at)))).collect();
             let kept = self.streams.iter().filter(|it| it.name == name && matches!(it.life, Life::Kept(_)));
