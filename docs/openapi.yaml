@@ -1224,7 +1224,7 @@ paths:
         content: { application/json: { schema: { $ref: "#/components/schemas/NewSubscription" } } }
       responses:
         "201":
-          description: The subscription was created. Work begins with what is appended from now on.
+          description: The subscription was created.
           headers:
             Cache-Control: { $ref: "#/components/headers/Cache-Control" }
           content: { application/json: { schema: { $ref: "#/components/schemas/Subscription" } } }
@@ -1255,6 +1255,29 @@ paths:
       tags: [Subscriptions]
       summary: Check that a subscription exists
       parameters: *subscription-streams
+      responses: *subscription-description
+    patch:
+      operationId: updateSubscription
+      tags: [Subscriptions]
+      summary: Change settings, and keep all work
+      description: A JSON merge patch. `null` brings the default back.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                lease_ttl_ms: { type: [integer, "null"], minimum: 1000, maximum: 600000 }
+                leases: { enum: [subscription, stream, null] }
+                description: { type: [string, "null"], maxLength: 4096 }
+                pending_only: { type: [boolean, "null"] }
+                webhook: { type: object, required: [url], properties: { url: { type: string, format: uri } } }
+                dead_letter:
+                  type: [object, "null"]
+                  properties:
+                    stream: { type: string }
+                    max_attempts: { type: [integer, "null"], minimum: 1, maximum: 1000 }
       responses: *subscription-description
     delete:
       operationId: deleteSubscription
@@ -1331,6 +1354,102 @@ paths:
         "409": { $ref: "#/components/responses/SubscriptionConflict" }
         4XX: { $ref: "#/components/responses/InvalidRequest" }
         5XX: { $ref: "#/components/responses/Failure" }
+  /{bucket}/__ds/subscriptions/{id}/wait:
+    parameters:
+      - $ref: "#/components/parameters/bucket"
+      - $ref: "#/components/parameters/id"
+    post:
+      operationId: waitForWork
+      tags: [Subscriptions]
+      summary: Wait until this worker should claim, for 20 seconds at most
+      responses:
+        "200":
+          description: The wait has ended. Nothing is reserved.
+          headers:
+            Cache-Control: { $ref: "#/components/headers/Cache-Control" }
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [has_work]
+                properties:
+                  has_work: { type: boolean }
+        "404": { $ref: "#/components/responses/NotFound" }
+        4XX: { $ref: "#/components/responses/InvalidRequest" }
+        5XX: { $ref: "#/components/responses/Failure" }
+  /{bucket}/__ds/subscriptions/{id}/renew:
+    parameters:
+      - $ref: "#/components/parameters/bucket"
+      - $ref: "#/components/parameters/id"
+    post:
+      operationId: renewLeases
+      tags: [Subscriptions]
+      summary: Renew or end several leases, with the present access token
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [leases]
+              properties:
+                leases: { type: array, maxItems: 1024, items: { $ref: "#/components/schemas/Renewal" } }
+      responses:
+        "200":
+          description: A result for each lease, in the same order.
+          headers:
+            Cache-Control: { $ref: "#/components/headers/Cache-Control" }
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [leases, next_wake]
+                properties:
+                  leases:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        token: { type: string, description: The token of the lease from now on. }
+                        error: { type: object, properties: { code: { type: string }, message: { type: string } } }
+                  next_wake: { type: boolean, description: "Whether a lease has ended, and there is more to claim." }
+        "404": { $ref: "#/components/responses/NotFound" }
+        4XX: { $ref: "#/components/responses/InvalidRequest" }
+        5XX: { $ref: "#/components/responses/Failure" }
+  /{bucket}/__ds/subscriptions/{id}/replay:
+    parameters:
+      - $ref: "#/components/parameters/bucket"
+      - $ref: "#/components/parameters/id"
+    post:
+      operationId: replayDeadLetters
+      tags: [Subscriptions]
+      summary: Hand the next dead letters to the workers again
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                until: { $ref: "#/components/schemas/Offset" }
+      responses:
+        "200":
+          description: A part was replayed.
+          headers:
+            Cache-Control: { $ref: "#/components/headers/Cache-Control" }
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [replayed, missing, more, until]
+                properties:
+                  replayed: { type: integer }
+                  missing: { type: integer, description: Dead letters whose events no longer exist. }
+                  more: { type: boolean, description: Whether to repeat the request with this `until`. }
+                  until: { $ref: "#/components/schemas/Offset" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        4XX: { $ref: "#/components/responses/InvalidRequest" }
+        5XX: { $ref: "#/components/responses/Failure" }
   /{bucket}/__ds/subscriptions/{id}/ack:
     parameters:
       - $ref: "#/components/parameters/bucket"
@@ -1390,7 +1509,7 @@ paths:
               properties:
                 wake_id: { type: string }
                 generation: { type: integer }
-                stopped: { type: boolean, default: false, description: "For the lease of a single stream: this is no attempt on its message." }
+                stopped: { type: boolean, default: false, description: This is no attempt on a message. }
       responses:
         "204":
           description: The lease has ended.
@@ -1924,6 +2043,8 @@ components:
         leases: { enum: [subscription, stream], default: subscription, description: What a lease is for. }
         description: { type: string, maxLength: 4096 }
         pending_only: { type: boolean, default: false, description: Webhooks list only streams with work. }
+        from: { enum: [now, start], default: now, description: Where work begins in the streams that exist. }
+        keep_pauses: { type: boolean, default: false, description: An existing subscription does not retry at once. }
         dead_letter: &dead-letter
           description: The JSON stream that takes a message after so many leases without progress.
           type: object
@@ -1950,6 +2071,8 @@ components:
               link_type: { enum: [explicit, glob] }
               acked_offset: { $ref: "#/components/schemas/Offset" }
               holder: { type: string, description: The worker that has the lease of this stream. }
+              attempts: { type: integer, description: How often its next message has failed. }
+              retry_at: { type: integer, description: "When its pause ends, in milliseconds since 1970." }
         webhook:
           type: object
           required: [url]
@@ -1959,7 +2082,7 @@ components:
         wake_stream: { type: string }
         lease_ttl_ms: { type: integer }
         created_at: { type: string, format: date-time }
-        status: { enum: [active, failed], description: "`failed` while wakes cannot be delivered, workers make no progress, or a limit is exceeded." }
+        status: { enum: [active, failed], description: "`failed` while wakes cannot be delivered, or workers make no progress." }
         failure: { type: string, description: Why the status is `failed`. }
         wakes_without_progress: { type: integer, description: Leases in a row that ended without an acknowledgement. }
         pending_only: { type: boolean, description: Webhooks list only streams with work. }
@@ -1968,6 +2091,11 @@ components:
         holder: { type: string, description: The worker that has the lease. }
         leases: { enum: [stream], description: Each stream has a lease of its own. }
         leased_streams: { type: integer, description: How many have one now. }
+        from: { enum: [start] }
+        has_backlog: { type: boolean, description: More streams may have work than are listed. }
+        omits_idle: { type: boolean, description: The list leaves out open streams without work. }
+        retrying_streams: { type: integer, description: Streams whose next message has failed. }
+        replaying: { type: integer, description: Dead letters that wait to be handled again. }
         description: { type: string }
     SubscriptionList:
       type: object
@@ -1997,6 +2125,24 @@ components:
               acked_offset: { $ref: "#/components/schemas/Offset" }
               tail_offset: { $ref: "#/components/schemas/Offset" }
               has_pending: { type: boolean }
+              attempt: { type: integer, description: "With `pending_only`: the number of this attempt on the first message." }
+              producer_id: { type: string, description: "With `pending_only`: for output, with the generation as its epoch." }
+    Renewal:
+      allOf: [{ $ref: "#/components/schemas/Acknowledgement" }]
+      type: object
+      required: [token]
+      properties:
+        token: { type: string, description: The token of the claim. }
+        stopped: { type: boolean, default: false, description: "With `done`: unfinished streams get no attempt." }
+        failed:
+          description: "With `done`: the streams whose next messages have failed."
+          type: array
+          items:
+            type: object
+            required: [stream]
+            properties:
+              stream: { type: string }
+              retry_after_ms: { type: integer, minimum: 0, maximum: 86400000 }
     Acknowledgement:
       type: object
       required: [wake_id, generation]

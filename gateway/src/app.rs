@@ -90,8 +90,9 @@ impl Gateway {
         clock: Arc<dyn Clock>,
     ) -> io::Result<Gateway> {
         let executor = Executor::Threads(BackgroundThreads::new(config.fold_threads));
-        let (network, finished_batch) = (Arc::new(Internet), ursula_subscriptions::FINISHED_MIN);
-        Gateway::start_on(config, seeds, Platform { connect, clock, network, executor, finished_batch })
+        let network = Arc::new(Internet);
+        let subscription_sizes = ursula_subscriptions::Sizes::default();
+        Gateway::start_on(config, seeds, Platform { connect, clock, network, executor, subscription_sizes })
     }
 
     /// Like [`Gateway::start`], on any platform.
@@ -99,7 +100,7 @@ impl Gateway {
     /// # Errors
     /// Those of [`Gateway::start`].
     pub fn start_on(config: GatewayConfig, seeds: Vec<Seed>, platform: Platform) -> io::Result<Gateway> {
-        let Platform { connect, clock, network, executor, finished_batch } = platform;
+        let Platform { connect, clock, network, executor, subscription_sizes } = platform;
         let metrics = Metrics::new(&config)?;
         let tls = acceptor(&config, &metrics).map_err(io::Error::other)?;
         let (time, bytes) = (config.op_timeout(), config.upload_bytes_max);
@@ -130,7 +131,7 @@ impl Gateway {
                 None => Arc::new(WebhooksOff),
             };
         let subscriptions =
-            Subscriptions::new(cluster.clone(), clock.clone(), metrics.clone(), webhooks, finished_batch);
+            Subscriptions::new(cluster.clone(), clock.clone(), metrics.clone(), webhooks, subscription_sizes);
         let operations_token =
             OperationsToken::load(config.operations_token_file.as_deref()).map_err(io::Error::other)?;
         operations_token.keep_fresh();

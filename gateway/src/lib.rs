@@ -26,6 +26,7 @@ pub use cluster::Seed;
 pub use cluster::view::Connect;
 pub use config::{GatewayConfig, GatewayFlags, TokenProvider};
 pub use platform::{Executor, Platform};
+pub use ursula_subscriptions::Sizes as SubscriptionSizes;
 pub use ursula_webhooks::{Network, Socket};
 
 #[cfg(test)]

@@ -22,8 +22,8 @@ pub struct Platform {
     pub network: Arc<dyn Network>,
     /// Runs folds and filters.
     pub executor: Executor,
-    /// Finished streams leave the state of a subscription in batches of this size. Short runs need small ones.
-    pub finished_batch: usize,
+    /// When subscriptions tidy up. Short runs need small sizes.
+    pub subscription_sizes: ursula_subscriptions::Sizes,
 }
 
 /// Where long computations run. Cheap to clone.

@@ -1,6 +1,7 @@
 //! Subscriptions of real servers: what workers see, also when processes are killed.
 
 mod faults;
+mod large;
 mod progress;
 
 use std::thread;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Response};
 use serde::Serialize;
 use ursula_common::BucketName;
-use ursula_subscriptions::{SubscriptionError, SubscriptionId, View};
+use ursula_subscriptions::{Renewed, Replayed, SubscriptionError, SubscriptionId, View};
 
 use crate::headers::{self, CACHE_CONTROL, CONTENT_TYPE};
 use crate::refuse::{self, ErrorCode};
@@ -35,6 +35,10 @@ pub enum ControlAction {
     List(Option<String>, usize),
     /// Create a subscription; the body has its configuration.
     Create(SubscriptionId),
+    /// Change the settings in the body.
+    Update(SubscriptionId),
+    /// Hand dead letters to the workers again.
+    Replay(SubscriptionId),
     /// Describe a subscription, perhaps with only the streams that have work.
     Describe(SubscriptionId, bool),
     /// Delete a subscription.
@@ -74,6 +78,8 @@ impl ControlParts {
             }
             ControlRoute::Subscription(name) if *method == Method::PUT => ControlAction::Create(id(name)?),
             ControlRoute::Subscription(name) if *method == Method::DELETE => ControlAction::Delete(id(name)?),
+            ControlRoute::Subscription(name) if *method == Method::PATCH => ControlAction::Update(id(name)?),
+            ControlRoute::Replay(name) if *method == Method::POST => ControlAction::Replay(id(name)?),
             ControlRoute::Streams(name) if *method == Method::POST => ControlAction::Link(id(name)?),
             ControlRoute::Stream(name, stream) if *method == Method::DELETE => ControlAction::Unlink(id(name)?, stream),
             ControlRoute::Action(name, action) if *method == Method::POST => ControlAction::Work(id(name)?, action),
@@ -85,7 +91,19 @@ impl ControlParts {
 
     /// Whether the request has a body that is read.
     pub fn takes_body(&self) -> bool {
-        matches!(self.action, ControlAction::Create(_) | ControlAction::Link(_) | ControlAction::Work(..))
+        matches!(
+            self.action,
+            ControlAction::Create(_)
+                | ControlAction::Update(_)
+                | ControlAction::Replay(_)
+                | ControlAction::Link(_)
+                | ControlAction::Work(..)
+        )
+    }
+
+    /// Whether it is the long poll of a worker.
+    pub fn is_wait(&self) -> bool {
+        matches!(self.action, ControlAction::Work(_, WorkerAction::Wait))
     }
 
     /// Whether the client needs an access token. Workers and receivers have a token of the subscription, and the keys are public.
@@ -93,9 +111,11 @@ impl ControlParts {
         match self.action {
             ControlAction::Jwks => false,
             ControlAction::Work(_, WorkerAction::Callback | WorkerAction::Ack | WorkerAction::Release) => false,
-            ControlAction::Work(_, WorkerAction::Claim) => true,
+            ControlAction::Work(_, WorkerAction::Wait | WorkerAction::Claim | WorkerAction::Renew) => true,
             ControlAction::List(..)
             | ControlAction::Create(_)
+            | ControlAction::Update(_)
+            | ControlAction::Replay(_)
             | ControlAction::Describe(..)
             | ControlAction::Delete(_)
             | ControlAction::Link(_)
@@ -118,6 +138,24 @@ struct Listed<'a> {
 struct Acked {
     ok: bool,
     next_wake: bool,
+}
+
+#[derive(Serialize)]
+struct Waited {
+    has_work: bool,
+}
+
+#[derive(Serialize)]
+struct Renewals<'a> {
+    leases: Vec<Renewal<'a>>,
+    next_wake: bool,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "lowercase")]
+enum Renewal<'a> {
+    Token(&'a str),
+    Error { code: &'a str, message: String },
 }
 
 #[derive(Serialize)]
@@ -154,6 +192,25 @@ pub fn claimed(claimed: &ursula_subscriptions::Claimed) -> Response<Bytes> {
 /// An acknowledgement was accepted.
 pub fn acked(next_wake: bool) -> Response<Bytes> {
     response::json(status::OK, &Acked { ok: true, next_wake })
+}
+
+/// The wait of a worker has ended.
+pub fn waited(has_work: bool) -> Response<Bytes> {
+    response::json(status::OK, &Waited { has_work })
+}
+
+/// The result for each lease of a worker.
+pub fn renewed(renewed: &Renewed) -> Response<Bytes> {
+    let leases = renewed.leases.iter().map(|result| match result {
+        Ok(token) => Renewal::Token(token),
+        Err(refusal) => Renewal::Error { code: refusal.code(), message: refusal.to_string() },
+    });
+    response::json(status::OK, &Renewals { leases: leases.collect(), next_wake: renewed.next_wake })
+}
+
+/// A part of the dead letters was replayed.
+pub fn replayed(replayed: &Replayed) -> Response<Bytes> {
+    response::json(status::OK, replayed)
 }
 
 /// The public keys of webhooks.

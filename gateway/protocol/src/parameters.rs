@@ -139,6 +139,8 @@ impl Request {
                 ControlAction::Describe(..) => only!("pending_only"),
                 ControlAction::Jwks
                 | ControlAction::Create(_)
+                | ControlAction::Update(_)
+                | ControlAction::Replay(_)
                 | ControlAction::Delete(_)
                 | ControlAction::Link(_)
                 | ControlAction::Unlink(..)

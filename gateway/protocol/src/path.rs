@@ -57,7 +57,7 @@ pub enum Route {
 }
 
 /// The paths of the server, and the methods that each supports, as in `Allow`.
-pub const ROUTES: [(&str, &str); 32] = [
+pub const ROUTES: [(&str, &str); 35] = [
     ("/health", "GET, HEAD, OPTIONS"),
     ("/ready", "GET, HEAD, OPTIONS"),
     ("/{bucket}", "GET, HEAD, PUT, PATCH, DELETE, OPTIONS"),
@@ -76,13 +76,16 @@ pub const ROUTES: [(&str, &str); 32] = [
     ("/{bucket}/__ds/attributes/{stream}", "GET, HEAD, PATCH, OPTIONS"),
     ("/{bucket}/__ds/jwks.json", "GET, HEAD, OPTIONS"),
     ("/{bucket}/__ds/subscriptions", "GET, HEAD, OPTIONS"),
-    ("/{bucket}/__ds/subscriptions/{id}", "GET, HEAD, PUT, DELETE, OPTIONS"),
+    ("/{bucket}/__ds/subscriptions/{id}", "GET, HEAD, PUT, PATCH, DELETE, OPTIONS"),
     ("/{bucket}/__ds/subscriptions/{id}/streams", "POST, OPTIONS"),
     ("/{bucket}/__ds/subscriptions/{id}/streams/{path}", "DELETE, OPTIONS"),
     ("/{bucket}/__ds/subscriptions/{id}/claim", "POST, OPTIONS"),
     ("/{bucket}/__ds/subscriptions/{id}/ack", "POST, OPTIONS"),
     ("/{bucket}/__ds/subscriptions/{id}/release", "POST, OPTIONS"),
     ("/{bucket}/__ds/subscriptions/{id}/callback", "POST, OPTIONS"),
+    ("/{bucket}/__ds/subscriptions/{id}/wait", "POST, OPTIONS"),
+    ("/{bucket}/__ds/subscriptions/{id}/renew", "POST, OPTIONS"),
+    ("/{bucket}/__ds/subscriptions/{id}/replay", "POST, OPTIONS"),
     ("/console/{file}", "GET, HEAD, OPTIONS"),
     ("/v1/buckets", "GET, HEAD, OPTIONS"),
     ("/{bucket}/__ds/preview/{stream}", "GET, HEAD, OPTIONS"),

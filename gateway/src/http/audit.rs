@@ -203,7 +203,7 @@ impl Change {
                 match action {
                     ControlAction::Create(id) => on_subscription("create_subscription", id),
                     ControlAction::Delete(id) => on_subscription("delete_subscription", id),
-                    ControlAction::Link(id) => on_subscription("change_subscription", id),
+                    ControlAction::Link(id) | ControlAction::Update(id) | ControlAction::Replay(id) => on_subscription("change_subscription", id),
                     ControlAction::Unlink(id, stream) => {
                         Change { stream: Some(stream.clone()), ..on_subscription("change_subscription", id) }
                     }

@@ -131,6 +131,7 @@ impl Operation {
             }
             Ok(Request::RemoveSnapshot(_)) => Operation::RemoveSnapshot,
             Ok(Request::Bootstrap(..)) => Operation::Bootstrap,
+            Ok(Request::Control(parts)) if parts.is_wait() => Operation::LongPoll,
             Ok(Request::Control(_)) => Operation::Subscription,
             Ok(Request::ListFolds(_) | Request::DescribeFold(..) | Request::PushFold(_) | Request::RemoveFold(..)) => {
                 Operation::Fold

@@ -12,7 +12,7 @@ ursula_common::metrics! {
         pub(crate) known: Gauge = "ursula_gateway_subscriptions",
             "Subscriptions of the cluster; 0 in gateways that do not wake workers at present";
         pub(crate) failing: Gauge = "ursula_gateway_subscriptions_failing",
-            "Subscriptions with the status failed: deliveries fail, workers make no progress, or a limit is exceeded";
+            "Subscriptions with the status failed: deliveries fail, or workers make no progress";
         pub(crate) oldest_wake: Gauge = "ursula_gateway_subscription_oldest_wake_seconds",
             "Age of the oldest wake that no worker has taken";
         pub(crate) cached_bytes: Gauge = "ursula_gateway_subscription_cache_bytes",
@@ -23,6 +23,10 @@ ursula_common::metrics! {
             "Subscriptions that are checked for work at this moment; limit 256";
         pub(crate) webhooks: Gauge = "ursula_gateway_subscription_webhooks_in_flight",
             "Webhooks whose answers are awaited; limit 2048";
+        pub(crate) waiting: Gauge = "ursula_gateway_subscription_waiting_workers",
+            "Workers with a free slot that wait for work";
+        pub(crate) searches: Gauge = "ursula_gateway_subscription_searches",
+            "Searches for the first new record of a stream that was idle; limit 256 for each subscription";
         wakes: Counter = "ursula_gateway_subscription_wakes_total", "Wakes of subscriptions";
         claims: Counter = "ursula_gateway_subscription_claims_total", "Leases given to workers";
         delivered: Counter = "ursula_gateway_subscription_deliveries_total" ["result" = "delivered"], DELIVERIES;
@@ -32,7 +36,7 @@ ursula_common::metrics! {
         dead_letters: Counter = "ursula_gateway_subscription_dead_letters_total",
             "Messages moved to dead-letter streams";
         finished: Counter = "ursula_gateway_subscription_finished_streams_total",
-            "Closed and processed streams whose cursors were removed";
+            "Processed streams whose cursors were removed";
     }
 }
 
@@ -47,11 +51,16 @@ impl SubscriptionMetrics {
                 Event::Failed { .. } => self.failed.increment(1),
                 Event::Acked { note: Some(Note::Stalled { .. }), .. } => self.stalls.increment(1),
                 Event::Acked { note: Some(Note::DeadLettered(_)), .. } => self.dead_letters.increment(1),
-                Event::Retired { streams, .. } => self.finished.increment(streams.len() as u64),
+                Event::Retired { streams, .. } | Event::Swept { streams, .. } => {
+                    self.finished.increment(streams.len() as u64)
+                }
                 Event::Lease { event, .. } => self.count(std::slice::from_ref(event)),
                 Event::State(_)
                 | Event::StateV2(_)
                 | Event::StateV3(_)
+                | Event::StateV4(_)
+                | Event::Replaying { .. }
+                | Event::Replayed(..)
                 | Event::Linked { .. }
                 | Event::Unlinked { .. }
                 | Event::Retried

@@ -1,6 +1,7 @@
 //! Internal streams: logs in which all gateways keep state together. Storage nodes treat them like any other stream.
 
 use bytes::Bytes;
+use futures_util::StreamExt;
 use ursula_common::limits::PAGE_BYTES_MAX;
 use ursula_common::verb::{Append, Create, Lifetime, Op, ReadFrom, Reply, Retention, Trim};
 use ursula_common::{BucketName, ContentType, Error, InternalKind, Offset, StreamKey};
@@ -92,6 +93,24 @@ impl InternalLog {
             }
             from = ReadFrom::At(range.next);
         }
+    }
+
+    /// Waits until the log has records after an offset.
+    ///
+    /// # Errors
+    /// Those of the group.
+    pub(crate) async fn await_more(&self, after: Offset) -> Result<(), Error> {
+        let info = self.cluster.describe(&self.key).await?;
+        if info.tail != after {
+            return Ok(());
+        }
+        let mut tail = self.cluster.tail(&self.key, info.id, after, false, false, None).await?;
+        while let Some(Ok(event)) = tail.events.next().await {
+            if !event.data.is_empty() {
+                return Ok(());
+            }
+        }
+        Err(Error::Unavailable)
     }
 
     /// Appends records if the log ends at `expected`. Returns its new end.

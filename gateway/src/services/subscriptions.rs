@@ -6,7 +6,8 @@
 //!
 //! | part | owns |
 //! |---|---|
-//! | `store`, `tracker` | states and tails in memory; each decision |
+//! | `store`, `tracker`, `lister`, `locator` | states, tails and positions in memory; each decision |
+//! | `workers`, `waiters`, `replay` | the requests of workers, their line, and the replay of dead letters |
 //! | `election` | which gateway wakes workers |
 //! | `scheduler`, `waker`, `feeds`, `registry`, `check` | which subscription is checked when |
 //! | `delivery`, `webhooks`, `keys` | what subscriptions send |
@@ -16,25 +17,32 @@ mod delivery;
 mod election;
 mod feeds;
 mod keys;
+mod lister;
+mod locator;
 mod registry;
+mod replay;
 mod scheduler;
 mod store;
 mod tracker;
+mod waiters;
 mod waker;
 mod webhooks;
+mod workers;
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use tokio::time::timeout;
 use ursula_common::backoff::Temporary;
 use ursula_common::limits::LIST_ITEMS_MAX;
 use ursula_common::{BucketName, Clock, Error, Millis, Selection, StreamKey};
 use ursula_protocol::in_seconds;
 use ursula_subscriptions::{
-    AckBody, AddBody, ClaimAccess, ClaimBody, Claimed, Config, Kind, Link, Linked, ReleaseBody, State,
-    SubscriptionError, SubscriptionId, View,
+    AddBody, Config, Kind, Linked, Listed, Patch, ReplayBody, Replayed, Sizes, State, SubscriptionError,
+    SubscriptionId, View,
 };
 
 use crate::cluster::Cluster;
@@ -42,11 +50,14 @@ use crate::metrics::Metrics;
 use election::Election;
 pub(crate) use store::SubscriptionKey;
 use store::{Decided, KIND, Needs, Store};
+use waiters::Waiters;
 use waker::Waker;
 pub(crate) use webhooks::{SignedWebhooks, Webhooks, WebhooksOff};
 
 /// Limit of concurrent subscription updates in an erasure.
 const ERASED_AT_ONCE: usize = 16;
+/// How long a description waits for the searches for positions.
+const DESCRIPTION_PATIENCE: Duration = Duration::from_secs(1);
 
 /// Serves the requests about subscriptions.
 pub(crate) struct Subscriptions {
@@ -56,6 +67,7 @@ pub(crate) struct Subscriptions {
     store: Arc<Store>,
     election: Arc<Election>,
     waker: Arc<Waker>,
+    waiters: Waiters,
 }
 
 /// Whether the client may read the streams of a subscription. It is asked within each decision, because links can be added.
@@ -122,11 +134,13 @@ impl Subscriptions {
         clock: Arc<dyn Clock>,
         metrics: Arc<Metrics>,
         webhooks: Arc<dyn Webhooks>,
-        finished_batch: usize,
+        sizes: Sizes,
     ) -> Subscriptions {
-        let store = Arc::new(Store::new(cluster.clone(), clock, metrics.clone(), finished_batch));
+        let store = Arc::new(Store::new(cluster.clone(), clock, metrics.clone(), sizes));
         let waker = Arc::new(Waker::new(cluster.clone(), store.clone(), metrics.clone(), webhooks.clone()));
-        Subscriptions { election: Arc::new(Election::new(cluster.clone())), cluster, metrics, webhooks, store, waker }
+        let election = Arc::new(Election::new(cluster.clone()));
+        let waiters = Waiters::new(metrics.clone());
+        Subscriptions { cluster, metrics, webhooks, store, election, waker, waiters }
     }
 
     /// Begins to wake workers when no other gateway does. Needs a tokio runtime.
@@ -173,21 +187,69 @@ impl Subscriptions {
                 Err(error) => return Err(error),
             }
             self.cluster.describe_bucket(&key.bucket).await?;
-            match &config.kind {
-                Kind::Webhook(url) => self.webhooks.check(url).await.map_err(SubscriptionError::UrlRejected)?,
-                Kind::PullWake(stream) => self.check_target(&key.bucket, "wake_stream", stream).await?,
-            }
-            if let Some(dead_letter) = &config.dead_letter {
-                self.check_target(&key.bucket, "dead_letter.stream", &dead_letter.stream).await?;
-            }
+            self.check_targets(&key.bucket, &config, None).await?;
             let (state, tails) = Box::pin(self.store.first_state(&key.bucket, &config)).await?;
             // First, so that the gateway that wakes workers looks for the subscription.
             registry::add(&self.cluster, &key.bucket).await?;
             self.election.announce().await?;
             if self.store.create_log(key, &state).await? {
-                return Ok((true, self.view(key, &state, Some(state.links(&tails, config.pending_only))).await?));
+                return Ok((
+                    true,
+                    self.view(key, &state, Some(Listed::new(&state, &tails, config.pending_only))).await?,
+                ));
             }
         }
+    }
+
+    /// Changes settings, and keeps all work.
+    pub(crate) async fn update(
+        &self,
+        key: &SubscriptionKey,
+        patch: &Patch,
+        may_read: MayRead<'_>,
+    ) -> Result<View, RequestError> {
+        let check = |state: &State| {
+            check_readable(may_read, &state.linked())?;
+            check_linkable(may_read, &state.linked(), &patch.apply(&state.config)?)
+        };
+        let known = self.store.load(key).await?.ok_or(SubscriptionError::NotFound)?;
+        check(&known.state)?;
+        let before = &known.state.config;
+        self.check_targets(&key.bucket, &patch.apply(before)?, Some(before)).await?;
+        let decided = self.store.decide(key, Needs::Tails, check, |transition| transition.update(patch)).await?;
+        Ok(self.view_of(key, decided, false).await?)
+    }
+
+    /// Hands the next dead letters to the workers again.
+    pub(crate) async fn replay(
+        &self,
+        key: &SubscriptionKey,
+        body: ReplayBody,
+        may_read: MayRead<'_>,
+    ) -> Result<Replayed, RequestError> {
+        let known = self.store.load(key).await?.ok_or(SubscriptionError::NotFound)?;
+        check_readable(may_read, &known.state.linked())?;
+        Box::pin(replay::replay(&self.cluster, &self.store, key, &known.state, body.until)).await
+    }
+
+    /// Checks where a subscription sends to, as far as that is new.
+    async fn check_targets(
+        &self,
+        bucket: &BucketName,
+        config: &Config,
+        before: Option<&Config>,
+    ) -> Result<(), RequestError> {
+        match &config.kind {
+            kind if before.is_some_and(|before| before.kind == *kind) => {}
+            Kind::Webhook(url) => self.webhooks.check(url).await.map_err(SubscriptionError::UrlRejected)?,
+            Kind::PullWake(stream) => self.check_target(bucket, "wake_stream", stream).await?,
+        }
+        if let Some(dead_letter) = &config.dead_letter
+            && before.is_none_or(|before| before.dead_letter != config.dead_letter)
+        {
+            self.check_target(bucket, "dead_letter.stream", &dead_letter.stream).await?;
+        }
+        Ok(())
     }
 
     /// Events can only be appended to an open JSON stream. One that does not exist may come later.
@@ -210,7 +272,16 @@ impl Subscriptions {
         may_read: MayRead<'_>,
     ) -> Result<View, RequestError> {
         let check = |state: &State| check_readable(may_read, &state.linked());
-        let decided = self.store.decide(key, Needs::Tails, check, |_| Ok(())).await?;
+        let look = |needs| self.store.decide(key, needs, check, |_| Ok(()));
+        let mut decided = look(Needs::Tails).await?;
+        if decided.tails().is_some_and(|tails| tails.unlocated(&decided.known.state).next().is_some()) {
+            drop(decided);
+            // The status must also be available while the object store is not.
+            decided = match timeout(DESCRIPTION_PATIENCE, look(Needs::AllPositions)).await {
+                Ok(Ok(located)) => located,
+                Ok(Err(_)) | Err(_) => look(Needs::Tails).await?,
+            };
+        }
         Ok(self.view_of(key, decided, pending_only).await?)
     }
 
@@ -283,89 +354,14 @@ impl Subscriptions {
         self.store.update(key, Needs::Nothing, |transition| transition.unlink(stream)).await.map(drop)
     }
 
-    /// Gives the lease to a worker, for as long as its `access` lasts at most.
-    pub(crate) async fn claim(
-        &self,
-        key: &SubscriptionKey,
-        claim: &ClaimBody,
-        access: Option<ClaimAccess>,
-        may_read: MayRead<'_>,
-    ) -> Result<Claimed, RequestError> {
-        // The workers that lose the race need no streams.
-        let check = |state: &State| {
-            check_readable(may_read, &state.linked())?;
-            state.check_unclaimed(&self.store.lease_ages(key, state))
-        };
-        let decided = self.store.decide(key, Needs::Tails, check, |transition| transition.claim(claim.clone())).await?;
-        let Decided { answer: mut claimed, known, .. } = decided;
-        let Some(access) = access else { return Ok(claimed) };
-        let needs_public = may_read(&known.state.linked()) == ReadAccess::WhilePublic;
-        let token =
-            |claimed: &Claimed| known.state.token_for(claimed.generation, ClaimAccess { needs_public, ..access });
-        claimed.further.iter_mut().for_each(|further| further.token = token(further));
-        Ok(Claimed { token: token(&claimed), ..claimed })
-    }
-
-    /// Checks the token of a worker or a receiver, and returns the access that it depends on. The refusal does not reveal whether
-    /// the subscription exists.
-    pub(crate) async fn authenticate(
-        &self,
-        key: &SubscriptionKey,
-        token: &str,
-    ) -> Result<Option<ClaimAccess>, RequestError> {
-        if let Some(Ok(access)) = self.store.cached(key).map(|known| known.state.check_token(Some(token))) {
-            return Ok(access);
-        }
-        match self.store.load(key).await {
-            Ok(Some(known)) => Ok(known.state.check_token(Some(token))?),
-            Ok(None) | Err(Error::BucketNotFound) => Err(SubscriptionError::TokenInvalid.into()),
-            Err(error) => Err(error.into()),
-        }
-    }
-
-    /// Ends the lease of a worker whose access has ended, so that the next one need not wait.
-    pub(crate) async fn withdraw(&self, key: &SubscriptionKey, token: &str) -> Result<(), RequestError> {
-        self.store.update(key, Needs::Tails, |transition| transition.withdraw(Some(token))).await.map(drop)
-    }
-
-    /// Returns whether another wake began. `is_callback` tells receivers of webhooks from workers.
-    pub(crate) async fn ack(
-        &self,
-        key: &SubscriptionKey,
-        is_callback: bool,
-        token: Option<&str>,
-        ack: &AckBody,
-    ) -> Result<bool, RequestError> {
-        let check = |state: &State| {
-            state.check_kind(is_callback)?;
-            state.check_token(token).map(drop)
-        };
-        // A sign of life alone needs no streams.
-        let needs = if ack.done || !ack.acks.is_empty() { Needs::Tails } else { Needs::Nothing };
-        Ok(self.store.decide(key, needs, check, |transition| transition.ack(token, ack)).await?.answer)
-    }
-
-    pub(crate) async fn release(
-        &self,
-        key: &SubscriptionKey,
-        token: Option<&str>,
-        release: &ReleaseBody,
-    ) -> Result<(), RequestError> {
-        let check = |state: &State| {
-            state.check_kind(false)?;
-            state.check_token(token).map(drop)
-        };
-        self.store.decide(key, Needs::Tails, check, |transition| transition.release(token, release)).await.map(drop)
-    }
-
     async fn view_of(&self, key: &SubscriptionKey, decided: Decided<()>, pending_only: bool) -> Result<View, Error> {
         let known = decided.known.clone();
-        let links = decided.tails().map(|tails| known.state.links(tails, pending_only));
+        let links = decided.tails().map(|tails| Listed::new(&known.state, tails, pending_only));
         drop(decided);
         self.view(key, &known.state, links).await
     }
 
-    async fn view(&self, key: &SubscriptionKey, state: &State, links: Option<Vec<Link>>) -> Result<View, Error> {
+    async fn view(&self, key: &SubscriptionKey, state: &State, links: Option<Listed>) -> Result<View, Error> {
         let signing = match state.config.kind {
             Kind::Webhook(_) => self.webhooks.signing(&key.bucket).await?,
             Kind::PullWake(_) => None,

@@ -7,22 +7,16 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use ursula_common::Offset;
 
-use crate::config::{self, DeadLetterConfig, Kind, Leases};
-use crate::error::invalid;
-use crate::state::{State, Status};
-use crate::{SubscriptionError, SubscriptionId, list};
+use crate::config::{self, Leases};
+use crate::error::{SubscriptionError, invalid};
+use crate::input::{self, parse};
+use crate::limits::STREAM_LEASES_MAX;
 
 const WORKER_BYTES_MAX: usize = 256;
-
-/// Parses a JSON body.
-pub(crate) fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, SubscriptionError> {
-    // The library would also take a list of the values.
-    if !body.trim_ascii_start().starts_with(b"{") {
-        return Err(invalid("the body must be a JSON object"));
-    }
-    serde_json::from_slice(body).map_err(|error| invalid(format!("the body is not what this request needs: {error}")))
-}
+/// The longest pause that a worker can ask for: a day.
+const RETRY_AFTER_MS_MAX: u64 = 86_400_000;
 
 /// Streams to link.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,7 +24,7 @@ pub struct AddBody(pub Vec<Arc<str>>);
 
 #[derive(Deserialize)]
 struct RawAdd {
-    #[serde(deserialize_with = "list::items")]
+    #[serde(deserialize_with = "input::items")]
     streams: Vec<String>,
 }
 
@@ -78,7 +72,7 @@ pub struct AckBody {
     /// Its generation.
     pub generation: u64,
     /// How far streams were processed.
-    #[serde(default, deserialize_with = "list::items")]
+    #[serde(default, deserialize_with = "input::items")]
     pub acks: Vec<Ack>,
     /// Whether the worker is finished.
     #[serde(default)]
@@ -112,7 +106,7 @@ pub struct ReleaseBody {
     pub wake_id: String,
     /// Its generation.
     pub generation: u64,
-    /// The worker was stopped, and the message has not failed. Only the lease of a single stream takes notice.
+    /// The worker was stopped, and the message has not failed.
     #[serde(default)]
     pub stopped: bool,
 }
@@ -125,6 +119,117 @@ impl ReleaseBody {
     pub fn parse(body: &[u8]) -> Result<ReleaseBody, SubscriptionError> {
         parse(body)
     }
+}
+
+/// The reports of a worker on any number of its leases.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RenewBody {
+    /// Each is accepted or refused by itself.
+    #[serde(deserialize_with = "input::items")]
+    pub leases: Vec<Renewal>,
+}
+
+/// The report on one lease.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Renewal {
+    /// The token of its claim.
+    pub token: String,
+    /// Its wake.
+    pub wake_id: String,
+    /// Its generation.
+    pub generation: u64,
+    /// How far streams were processed.
+    #[serde(default, deserialize_with = "input::items")]
+    pub acks: Vec<Ack>,
+    /// Whether the lease ends.
+    #[serde(default)]
+    pub done: bool,
+    /// The worker was stopped, so an unfinished stream has not failed.
+    #[serde(default)]
+    pub stopped: bool,
+    /// The streams whose next messages have failed.
+    #[serde(default, deserialize_with = "input::items")]
+    pub failed: Vec<Failure>,
+}
+
+/// A failed attempt on the next message of a stream.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Failure {
+    /// The stream.
+    pub stream: String,
+    /// The pause before the next attempt, instead of the usual one.
+    pub retry_after_ms: Option<u64>,
+}
+
+impl RenewBody {
+    /// Parses the body of a request.
+    ///
+    /// # Errors
+    /// [`SubscriptionError::Invalid`].
+    pub fn parse(body: &[u8]) -> Result<RenewBody, SubscriptionError> {
+        let body: RenewBody = parse(body)?;
+        if body.leases.len() > STREAM_LEASES_MAX {
+            return Err(invalid(format!("a request can renew at most {STREAM_LEASES_MAX} leases")));
+        }
+        for lease in &body.leases {
+            if !lease.done && (lease.stopped || !lease.failed.is_empty()) {
+                return Err(invalid("failed and stopped end a lease, so they need done"));
+            }
+            if lease.failed.iter().any(|failure| failure.retry_after_ms > Some(RETRY_AFTER_MS_MAX)) {
+                return Err(invalid(format!("retry_after_ms must be at most {RETRY_AFTER_MS_MAX}, which is a day")));
+            }
+        }
+        Ok(body)
+    }
+}
+
+/// The answer to a [`RenewBody`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Renewed {
+    /// For each lease its token from now on, or why nothing of its report was accepted.
+    pub leases: Vec<Result<String, SubscriptionError>>,
+    /// Whether a lease has ended, and there is more to claim.
+    pub next_wake: bool,
+}
+
+/// A request to replay dead letters.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReplayBody {
+    /// Where the replay ends in the dead-letter stream; by default at its present end.
+    pub until: Option<Offset>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RawReplay {
+    until: Option<String>,
+}
+
+impl ReplayBody {
+    /// Parses the body of a request.
+    ///
+    /// # Errors
+    /// [`SubscriptionError::Invalid`].
+    pub fn parse(body: &[u8]) -> Result<ReplayBody, SubscriptionError> {
+        let until = parse::<RawReplay>(body)?.until.map(|text| text.parse()).transpose();
+        Ok(ReplayBody { until: until.map_err(|_| invalid("until must be an offset of the dead-letter stream"))? })
+    }
+}
+
+/// The answer to a [`ReplayBody`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct Replayed {
+    /// The messages that workers will get again.
+    pub replayed: usize,
+    /// The dead letters whose messages were deleted, trimmed or unlinked.
+    pub missing: usize,
+    /// Whether another request is needed.
+    pub more: bool,
+    /// The `until` for that request.
+    pub until: String,
 }
 
 /// A linked stream in a claim or a webhook.
@@ -140,6 +245,12 @@ pub struct Link {
     pub tail_offset: String,
     /// Whether there is something between the two.
     pub has_pending: bool,
+    /// In a claim with the short list: the number of this attempt on the first message, from 1.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub attempt: Option<u32>,
+    /// In a claim with the short list: the producer id for output. Its epoch is the generation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub producer_id: Option<String>,
 }
 
 /// The answer to a claim.
@@ -212,120 +323,5 @@ impl<'a> DeadLetterEvent<'a> {
         self.data = message.and_then(|message| serde_json::from_slice(message).ok());
         self.base64 = self.data.is_none().then(|| BASE64.encode(stored));
         self
-    }
-}
-
-/// How receivers check that a webhook is genuine.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Signing {
-    /// `ed25519`.
-    pub alg: &'static str,
-    /// The key that signs at present.
-    pub kid: String,
-    /// Where the public keys are.
-    pub jwks_url: String,
-}
-
-/// A subscription as responses show it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct View {
-    id: String,
-    subscription_id: String,
-    #[serde(rename = "type")]
-    kind: &'static str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pattern: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    streams: Option<Vec<LinkView>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    webhook: Option<WebhookView>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    wake_stream: Option<Arc<str>>,
-    lease_ttl_ms: u64,
-    #[serde(skip_serializing_if = "Leases::is_default")]
-    leases: Leases,
-    /// The number of streams with a wake of their own.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    leased_streams: Option<usize>,
-    created_at: String,
-    status: Status,
-    /// Why the status is `failed`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    failure: Option<String>,
-    wakes_without_progress: u32,
-    /// Whether webhooks have the short list.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pending_only: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    dead_letter: Option<DeadLetterConfig>,
-    generation: u64,
-    /// The worker that has the lease.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    holder: Option<Arc<str>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    description: Option<String>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-struct LinkView {
-    path: Arc<str>,
-    link_type: &'static str,
-    acked_offset: String,
-    /// The worker that has the lease of this stream.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    holder: Option<Arc<str>>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-struct WebhookView {
-    url: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    signing: Option<Signing>,
-}
-
-impl View {
-    /// Whether workers claim the subscription. Otherwise it has the URL of a receiver.
-    pub fn has_workers(&self) -> bool {
-        self.webhook.is_none()
-    }
-
-    /// Describes a subscription. `created_at` is a date of RFC 3339. A list of subscriptions has no `links`.
-    pub fn new(
-        id: &SubscriptionId,
-        state: &State,
-        links: Option<Vec<Link>>,
-        signing: Option<Signing>,
-        created_at: String,
-    ) -> View {
-        let leased = state.leased_streams();
-        let link = |Link { path, link_type, acked_offset, .. }: Link| {
-            let holder = leased.get(&path).and_then(|wake| wake.holder.clone());
-            LinkView { path, link_type, acked_offset, holder }
-        };
-        let (kind, webhook, wake_stream) = match &state.config.kind {
-            Kind::Webhook(url) => ("webhook", Some(WebhookView { url: url.clone(), signing }), None),
-            Kind::PullWake(stream) => ("pull-wake", None, Some(stream.clone())),
-        };
-        View {
-            id: id.to_string(),
-            subscription_id: id.to_string(),
-            kind,
-            pattern: state.config.pattern.clone(),
-            streams: links.map(|links| links.into_iter().map(link).collect()),
-            webhook,
-            wake_stream,
-            lease_ttl_ms: state.config.lease_ttl_ms,
-            leases: state.config.leases,
-            leased_streams: state.has_stream_leases().then_some(leased.len()),
-            created_at,
-            status: state.status(),
-            failure: state.failure_reason(),
-            wakes_without_progress: state.stalls.count(),
-            pending_only: state.short_list.is_some(),
-            dead_letter: state.config.dead_letter.clone(),
-            generation: state.generation,
-            holder: state.wake.as_ref().and_then(|wake| wake.holder.clone()),
-            description: state.config.description.clone(),
-        }
     }
 }

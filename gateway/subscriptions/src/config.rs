@@ -1,4 +1,4 @@
-//! What a subscription was created with.
+//! The settings of a subscription.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,20 +6,18 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use ursula_common::StreamName;
 
-use crate::SubscriptionError;
-use crate::error::invalid;
-use crate::linked::Linked;
-use crate::list::List;
+use crate::error::{SubscriptionError, invalid};
+use crate::input::{self, List};
 use crate::pattern::Pattern;
+use crate::pauses::DEFAULT_ATTEMPTS;
 
 /// The longest lease.
 pub const MOST_LEASE_MS: u64 = 600_000;
 const LEAST_LEASE_MS: u64 = 1000;
-const DEFAULT_LEASE_MS: u64 = 30_000;
+pub(crate) const DEFAULT_LEASE_MS: u64 = 30_000;
 const ID_BYTES_MAX: usize = 256;
 const DESCRIPTION_BYTES_MAX: usize = 4096;
 const ATTEMPTS_MAX: u32 = 1000;
-const DEFAULT_ATTEMPTS: u32 = 5;
 
 /// The id of a subscription, unique in its bucket: a valid segment of a stream name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -74,9 +72,32 @@ pub struct Config {
     /// What a lease is for.
     #[serde(default, skip_serializing_if = "Leases::is_default")]
     pub leases: Leases,
+    /// Where work began in the streams that existed at the creation.
+    #[serde(default, skip_serializing_if = "Start::is_default")]
+    pub from: Start,
     /// Whether webhooks begin with the short list. The state takes this over, because the server can switch to it.
     #[serde(skip)]
     pub pending_only: bool,
+    /// Whether a request that finds the subscription leaves its pauses alone.
+    #[serde(skip)]
+    pub keep_pauses: bool,
+}
+
+/// Where work begins in the streams that exist when a subscription is created.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Start {
+    /// At their ends, as in the protocol.
+    #[default]
+    Now,
+    /// At their first own message.
+    Start,
+}
+
+impl Start {
+    pub(crate) fn is_default(&self) -> bool {
+        *self == Start::default()
+    }
 }
 
 /// What a lease is for.
@@ -134,7 +155,18 @@ pub enum Kind {
     PullWake(Arc<str>),
 }
 
+impl Kind {
+    /// The `type` in requests and responses.
+    pub(crate) fn name(&self) -> &'static str {
+        match self {
+            Kind::Webhook(_) => "webhook",
+            Kind::PullWake(_) => "pull-wake",
+        }
+    }
+}
+
 #[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
 struct CreateBody {
     #[serde(rename = "type")]
     kind: String,
@@ -147,11 +179,14 @@ struct CreateBody {
     dead_letter: Option<DeadLetterConfig>,
     pending_only: Option<bool>,
     leases: Option<Leases>,
+    from: Option<Start>,
+    keep_pauses: Option<bool>,
 }
 
-#[derive(Deserialize)]
-struct WebhookBody {
-    url: String,
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct WebhookBody {
+    pub(crate) url: String,
 }
 
 impl Config {
@@ -160,7 +195,7 @@ impl Config {
     /// # Errors
     /// [`SubscriptionError::Invalid`].
     pub fn parse(body: &[u8]) -> Result<Config, SubscriptionError> {
-        let body: CreateBody = crate::body::parse(body)?;
+        let body: CreateBody = input::parse(body)?;
         let kind = match (&*body.kind, body.webhook, body.wake_stream) {
             ("webhook", Some(webhook), None) => Kind::Webhook(webhook.url),
             ("webhook", None, _) => return Err(invalid("a subscription of type webhook needs webhook.url")),
@@ -175,30 +210,42 @@ impl Config {
         }
         let pattern = body.pattern.map(|text| Pattern::parse(&text).map_err(invalid)).transpose()?;
         let streams: BTreeSet<_> = paths(&body.streams.map(|list| list.0).unwrap_or_default())?.into_iter().collect();
-        let dead_letter = body.dead_letter.map(|dead| dead.checked(&kind)).transpose()?;
-        let pending_only = body.pending_only.unwrap_or_default();
-        if pending_only && matches!(kind, Kind::PullWake(_)) {
-            return Err(invalid("pending_only belongs to webhooks: workers send it with each claim"));
-        }
-        let lease_ttl_ms = body.lease_ttl_ms.unwrap_or(DEFAULT_LEASE_MS);
-        if !(LEAST_LEASE_MS..=MOST_LEASE_MS).contains(&lease_ttl_ms) {
-            return Err(invalid(format!("lease_ttl_ms must be from {LEAST_LEASE_MS} to {MOST_LEASE_MS}")));
-        }
-        if body.description.as_ref().is_some_and(|text| text.len() > DESCRIPTION_BYTES_MAX) {
-            return Err(invalid(format!("description must have at most {DESCRIPTION_BYTES_MAX} bytes")));
-        }
-        let pattern = pattern.map(|pattern| pattern.as_str().to_owned());
-        let (description, leases) = (body.description, body.leases.unwrap_or_default());
-        let config = Config { kind, pattern, streams, lease_ttl_ms, description, dead_letter, leases, pending_only };
-        if config.own_streams().any(|own| config.streams.contains(own)) {
-            return Err(links_own_stream());
-        }
-        Ok(config)
+        let config = Config {
+            kind,
+            pattern: pattern.map(|pattern| pattern.as_str().to_owned()),
+            streams,
+            lease_ttl_ms: body.lease_ttl_ms.unwrap_or(DEFAULT_LEASE_MS),
+            description: body.description,
+            dead_letter: body.dead_letter,
+            leases: body.leases.unwrap_or_default(),
+            from: body.from.unwrap_or_default(),
+            pending_only: body.pending_only.unwrap_or_default(),
+            keep_pauses: body.keep_pauses.unwrap_or_default(),
+        };
+        config.checked()
     }
 
-    /// The streams of a new subscription.
-    pub fn linked(&self) -> Linked {
-        Linked::new(self, Arc::new(self.streams.clone()))
+    /// Checks the settings that can change later.
+    pub(crate) fn checked(mut self) -> Result<Config, SubscriptionError> {
+        self.dead_letter = self.dead_letter.map(|dead| dead.checked(&self.kind)).transpose()?;
+        if self.pending_only && matches!(self.kind, Kind::PullWake(_)) {
+            return Err(invalid("pending_only belongs to webhooks: workers send it with each claim"));
+        }
+        if !(LEAST_LEASE_MS..=MOST_LEASE_MS).contains(&self.lease_ttl_ms) {
+            return Err(invalid(format!("lease_ttl_ms must be from {LEAST_LEASE_MS} to {MOST_LEASE_MS}")));
+        }
+        if self.description.as_ref().is_some_and(|text| text.len() > DESCRIPTION_BYTES_MAX) {
+            return Err(invalid(format!("description must have at most {DESCRIPTION_BYTES_MAX} bytes")));
+        }
+        if self.own_streams().any(|own| self.streams.contains(own)) {
+            return Err(links_own_stream());
+        }
+        Ok(self)
+    }
+
+    /// Without the fields that only concern the request.
+    pub(crate) fn stored(self) -> Config {
+        Config { pending_only: false, keep_pauses: false, ..self }
     }
 
     /// The stream that receives an event for each wake.

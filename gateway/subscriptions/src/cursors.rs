@@ -3,12 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 use ursula_common::{Former, Offset};
 
-use crate::tails::Tail;
-
-const SHARDS: u32 = 128;
+use crate::tail::{Position, Tail};
 
 /// Cursors by the names of their streams.
 pub type CursorMap = BTreeMap<Arc<str>, Cursor>;
@@ -24,14 +22,12 @@ pub struct Cursor {
     /// The id of any other stream, because the numbers in offsets wrap around. Earlier versions did not store it.
     #[serde(rename = "i", default, skip_serializing_if = "Option::is_none")]
     id: Option<u64>,
+    /// The offset was not known: the position is the first own record from this commit time on.
+    #[serde(rename = "t", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) since: Option<u64>,
 }
 
 impl Cursor {
-    /// The cursor at an offset of a stream.
-    pub(crate) fn new(tail: &Tail, at: Offset) -> Cursor {
-        Cursor { at: at.0, fork: tail.is_fork.then_some(tail.id.0), id: (!tail.is_fork).then_some(tail.id.0) }
-    }
-
     /// The offset after everything that was processed.
     pub fn offset(&self) -> Offset {
         Offset(self.at)
@@ -57,86 +53,28 @@ impl Cursor {
             return Some(*self);
         }
         let former = tail.former.iter().rfind(is_meant)?;
-        Some(tail.cursor(at.min(former.tail).renumbered(tail.tail)))
+        Some(Cursor { since: self.since, ..tail.cursor(at.min(former.tail).renumbered(tail.tail)) })
     }
 
     /// The cursor at another offset of the same stream.
     pub(crate) fn moved_to(self, at: Offset) -> Cursor {
-        Cursor { at: at.0, ..self }
+        Cursor { at: at.0, since: None, ..self }
     }
 }
 
-/// All cursors of a subscription. Each decision works on a copy, so copies share their shards until they change one.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Cursors {
-    /// None is empty.
-    shards: BTreeMap<u32, Arc<CursorMap>>,
-    len: usize,
-    name_bytes: usize,
-}
-
-impl Cursors {
-    pub(crate) fn get(&self, name: &str) -> Option<&Cursor> {
-        self.shards.get(&shard_of(name))?.get(name)
+impl Tail {
+    /// The cursor at an offset of this stream.
+    pub fn cursor(&self, at: Offset) -> Cursor {
+        let fork = self.is_fork.then_some(self.id.0);
+        let id = (!self.is_fork).then_some(self.id.0);
+        Cursor { at: at.0, fork, id, since: None }
     }
 
-    pub(crate) fn len(&self) -> usize {
-        self.len
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.len == 0
-    }
-
-    pub(crate) fn name_bytes(&self) -> usize {
-        self.name_bytes
-    }
-
-    /// All cursors, not in the order of their names.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&Arc<str>, &Cursor)> {
-        self.shards.values().flat_map(|shard| shard.iter())
-    }
-
-    pub(crate) fn remove(&mut self, name: &str) {
-        let number = shard_of(name);
-        let Some(shard) = self.shards.get_mut(&number).filter(|shard| shard.contains_key(name)) else { return };
-        Arc::make_mut(shard).remove(name);
-        if shard.is_empty() {
-            self.shards.remove(&number);
-        }
-        self.len -= 1;
-        self.name_bytes -= name.len();
-    }
-}
-
-impl Extend<(Arc<str>, Cursor)> for Cursors {
-    fn extend<I: IntoIterator<Item = (Arc<str>, Cursor)>>(&mut self, cursors: I) {
-        for (name, cursor) in cursors {
-            let (shard, bytes) = (self.shards.entry(shard_of(&name)).or_default(), name.len());
-            if Arc::make_mut(shard).insert(name, cursor).is_none() {
-                self.len += 1;
-                self.name_bytes += bytes;
-            }
+    /// The cursor that keeps a position of this stream, whatever happens to the horizon.
+    pub(crate) fn pin(&self, position: Position) -> Cursor {
+        match position {
+            Position::At(at) => self.cursor(at),
+            Position::Since(time) => Cursor { since: Some(time.0), ..self.cursor(self.start) },
         }
     }
-}
-
-impl Serialize for Cursors {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_map(self.iter())
-    }
-}
-
-impl<'de> Deserialize<'de> for Cursors {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Cursors, D::Error> {
-        let mut cursors = Cursors::default();
-        cursors.extend(CursorMap::deserialize(deserializer)?);
-        Ok(cursors)
-    }
-}
-
-/// By the hash FNV-1a. Names that collide only make copies slower.
-fn shard_of(name: &str) -> u32 {
-    let hash = name.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
-    (hash >> 16) % SHARDS
 }

@@ -8,17 +8,15 @@ use ursula_common::Millis;
 use crate::body::{Link, WakeEvent};
 use crate::config::Kind;
 use crate::cursors::Cursor;
+use crate::replay::Replay;
+use crate::stalls::Stalled;
 use crate::state::State;
 use crate::tails::Tails;
 
-const FIRST_BACKOFF: Duration = Duration::from_secs(1);
-const MOST_BACKOFF: Duration = Duration::from_secs(60);
 /// The longest time that a receiver can ask for.
 pub(crate) const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 /// More than any other pause, and than the usual difference between the clocks of gateways.
 const PAUSE_MAX: Duration = Duration::from_secs(180);
-/// How often a subscription that exceeds a limit is checked. Closing a stream wakes no worker, but may make room.
-const LIMIT_CHECK: Duration = Duration::from_secs(5);
 
 /// What is due next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -103,31 +101,35 @@ impl State {
     pub fn has_foreign_pause(&self, now: Millis) -> bool {
         let is_foreign = |at: u64, asked: Duration| at > now.after(asked + PAUSE_MAX).0;
         let asked = |is_asked| if is_asked { RETRY_AFTER_MAX } else { Duration::ZERO };
-        let mut stalls = self.stalls.streams.values().map(|stalled| stalled.retry_at).chain([self.stalls.retry_at]);
-        stalls.any(|at| is_foreign(at, Duration::ZERO))
+        let firm = |stalled: &Stalled| Duration::from_millis(stalled.firm_ms.unwrap_or_default());
+        is_foreign(self.stalls.retry_at, Duration::ZERO)
+            || self.stalls.streams.values().any(|stalled| is_foreign(stalled.retry_at, firm(stalled)))
             || self.failures().any(|failure| is_foreign(failure.retry_at, asked(failure.is_asked)))
     }
 
-    /// When to check again for other reasons than the wakes that are under way: a pause ends, a message is given up, or a limit may
-    /// no longer be exceeded.
-    pub fn next_check(&self, tails: &Tails, now: Millis) -> Option<Millis> {
-        let given_up = self.stalls.streams.values().filter(|stalled| self.is_given_up(stalled));
-        let next = match self.exceeded {
-            Some(_) => Some(now.after(LIMIT_CHECK)),
-            None => self.has_room().then(|| self.next_wake_at(tails)).flatten(),
-        };
-        given_up.map(|stalled| Millis(stalled.retry_at)).chain(next).min()
+    /// When to check again for other reasons than the wakes that are under way: a pause ends, or a message is given up.
+    pub fn next_check(&self, tails: &Tails) -> Option<Millis> {
+        let next_wake = if self.has_room() { self.next_wake_at(tails) } else { None };
+        self.given_up().map(|(_, stalled)| Millis(stalled.retry_at)).chain(next_wake).min()
+    }
+
+    /// The streams whose next messages have had all attempts. A lower limit does not take one away from its holder.
+    fn given_up(&self) -> impl Iterator<Item = (&Arc<str>, &Stalled)> {
+        let handed_out = self.handed_out();
+        let all = self.stalls.streams.iter().filter(|(_, stalled)| self.is_given_up(stalled));
+        all.filter(move |(name, _)| !handed_out.contains(name))
     }
 
     /// The delivery of a wake that is under way. `id` is that of the subscription.
     pub fn delivery(&self, generation: u64, id: &str, tails: &Tails) -> Option<Delivery> {
         let wake = self.wake_of(generation).filter(|wake| !wake.is_delivered)?;
+        let pending_only = self.short_list.is_some() || self.leases.contains_key(&generation);
         Some(match &self.config.kind {
             Kind::Webhook(url) => Delivery::Webhook {
                 url: url.clone(),
                 wake_id: wake.id.clone(),
                 generation,
-                streams: self.links_of_wake(wake, tails, self.short_list.is_some()),
+                streams: self.links_of_wake(wake, tails, pending_only),
                 callback_token: self.secret.sign(generation, None),
             },
             Kind::PullWake(stream) => Delivery::Event {
@@ -147,9 +149,13 @@ impl State {
     /// A message that should be moved to the dead-letter stream now.
     pub fn dead_letter(&self, now: Millis) -> Option<DeadLetter> {
         let target = self.config.dead_letter.as_ref()?.stream.clone();
-        let mut streams = self.stalls.streams.iter();
-        let (stream, stalled) = streams.find(|(_, stalled)| self.is_given_up(stalled) && stalled.retry_at <= now.0)?;
-        let message = serde_json::to_vec(&(stream, stalled.cursor)).expect("a text and numbers are valid in JSON");
+        let (stream, stalled) = self.given_up().find(|(_, stalled)| stalled.retry_at <= now.0)?;
+        // A message that fails again after a replay is another dead letter.
+        let message = match self.replays.get(stream).and_then(Replay::current) {
+            Some(replayed) => serde_json::to_vec(&(stream, stalled.cursor, replayed.letter)),
+            None => serde_json::to_vec(&(stream, stalled.cursor)),
+        };
+        let message = message.expect("a text and numbers are valid in JSON");
         let producer = self.secret.name_of(&message);
         Some(DeadLetter {
             target,
@@ -159,10 +165,4 @@ impl State {
             producer,
         })
     }
-}
-
-/// The pause after an attempt: doubled each time, and up to a fifth shorter or longer.
-pub(crate) fn backoff(attempts: u32, random: u128) -> Duration {
-    let pause = FIRST_BACKOFF.saturating_mul(1 << attempts.min(6)).min(MOST_BACKOFF);
-    pause.mul_f64(0.8 + (random % 1000) as f64 / 2500.0)
 }

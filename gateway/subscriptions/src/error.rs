@@ -12,7 +12,9 @@ pub enum SubscriptionError {
     #[error("{0}")]
     UrlRejected(String),
     /// A subscription with this id has another configuration.
-    #[error("a subscription with this id and another configuration exists: delete it first, or choose another id")]
+    #[error(
+        "a subscription with this id and another configuration exists: change it with `ursula subscription update` or PATCH, which keeps its pending work, or choose another id"
+    )]
     Exists,
     /// No subscription has this id.
     #[error("the subscription does not exist: create it with PUT")]
@@ -45,15 +47,13 @@ pub enum SubscriptionError {
     /// No stream has anything new.
     #[error("no stream of the subscription has anything new: wait for the next wake")]
     NoPendingWork,
-    /// The subscription has more streams than this limit.
-    #[error(
-        "the subscription has more than {0} unfinished streams: close or delete some, or use several subscriptions with narrower patterns"
-    )]
+    /// The subscription would link more streams by name than this limit.
+    #[error("a subscription can link at most {0} streams by name: use a pattern, which can match any number")]
     TooManyStreams(usize),
-    /// The names of its streams need too much space.
+    /// The names of these streams need too much space.
     #[error(
-        "the names of the open and the listed streams of the subscription have more than {} MiB together: close or delete some, or use several subscriptions",
-        crate::NAME_BYTES_MAX >> 20
+        "the names of the streams that are linked by name need more than {} MiB: use a pattern, which can match any number",
+        crate::limits::NAME_BYTES_MAX >> 20
     )]
     NamesTooLong,
 }

@@ -7,9 +7,12 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use ursula_common::json;
 
-use crate::cursors::CursorMap;
+use crate::config::Start;
+use crate::cursors::{Cursor, CursorMap};
+use crate::replay::Replay;
 use crate::stalls::Stalled;
 use crate::state::State;
+use crate::sweep::Window;
 
 /// What happened to a subscription. Streams are named by their paths, times are in milliseconds since 1970.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,6 +24,8 @@ pub enum Event {
     StateV2(Box<State>),
     /// The same with leases for single streams.
     StateV3(Box<State>),
+    /// The same with a sweep, replays, a start at the beginning, or leases with earlier settings.
+    StateV4(Box<State>),
     /// A record about the wake of one stream, not about that of the subscription.
     Lease {
         /// The generation of that wake.
@@ -106,6 +111,26 @@ pub enum Event {
         /// New cursors at the start of streams with work, which must not count as finished.
         cursors: CursorMap,
     },
+    /// The horizon of a range of names moved.
+    Swept {
+        /// The names.
+        window: Window,
+        /// A stream of the window without a cursor is processed strictly before this commit time.
+        horizon: u64,
+        /// The idle streams whose cursors are removed.
+        streams: Vec<Arc<str>>,
+        /// New cursors of streams with older work.
+        cursors: CursorMap,
+    },
+    /// The dead letters of a stream that wait to be handled again have changed.
+    Replaying {
+        /// The stream.
+        stream: Arc<str>,
+        /// Those that wait now.
+        replay: Replay,
+    },
+    /// This dead-letter stream was replayed up to here.
+    Replayed(Arc<str>, Cursor),
 }
 
 /// An event without which earlier versions still deliver every message.
@@ -136,7 +161,7 @@ pub enum Note {
     },
     /// Webhooks have a short list of at most so many streams.
     ShortList(usize),
-    /// The subscription exceeds this limit, or none any more.
+    /// A gateway of an earlier version has stopped at this limit, or goes on again. It has no effect.
     Exceeded(Option<String>),
 }
 
@@ -144,17 +169,28 @@ impl Event {
     /// The record with a whole state. Earlier versions would drop a horizon or a dead-letter stream and deliver finished streams
     /// again, or give a stream with a lease a second holder. So such a state gets a record that they refuse.
     pub fn whole(state: &State) -> Event {
-        let record = match state.retired > 0 || state.horizon > 0 || state.config.dead_letter.is_some() {
-            _ if state.has_stream_leases() => Event::StateV3,
-            true => Event::StateV2,
-            false => Event::State,
+        let needs_v4 = state.sweep.is_some()
+            || state.replayed.is_some()
+            || state.config.from == Start::Start
+            || state.wakes().any(|(_, wake)| wake.ttl_ms.is_some());
+        let record = if needs_v4 {
+            Event::StateV4
+        } else if state.has_stream_leases() {
+            Event::StateV3
+        } else if state.retired > 0 || state.horizon > 0 || state.config.dead_letter.is_some() {
+            Event::StateV2
+        } else {
+            Event::State
         };
         record(Box::new(state.clone()))
     }
 
-    /// Whether it has a whole state.
-    pub fn is_whole(&self) -> bool {
-        matches!(self, Event::State(_) | Event::StateV2(_) | Event::StateV3(_))
+    /// The whole state, if the record has one.
+    pub fn state(&self) -> Option<&State> {
+        match self {
+            Event::State(state) | Event::StateV2(state) | Event::StateV3(state) | Event::StateV4(state) => Some(state),
+            _ => None,
+        }
     }
 }
 

@@ -3,29 +3,16 @@
 //! A generation names a wake. With leases for single streams, the wake of the subscription has no lease: it only tells workers that
 //! some stream is free, and ends with the next claim.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-
-use crate::config::{Kind, Leases};
-use crate::event::Event;
-use crate::state::{FailedDeliveries, State, Wake};
-use crate::{ClaimAccess, SubscriptionError};
-
-/// Streams of one subscription that workers hold at a time.
-pub(crate) const STREAM_LEASES_MAX: usize = 1024;
-/// Streams of one subscription that its webhook is called for at a time.
-pub(crate) const STREAM_WEBHOOKS_MAX: usize = 64;
-
-/// The wake of one stream.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct StreamLease {
-    pub(crate) wake: Wake,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) failure: Option<FailedDeliveries>,
-}
+use crate::config::Kind;
+use crate::error::SubscriptionError;
+use crate::limits::{STREAM_LEASES_MAX, STREAM_WEBHOOKS_MAX};
+use crate::state::State;
+use crate::token::ClaimAccess;
+use crate::wake::{FailedDeliveries, Wake};
 
 /// For how long a gateway has seen each lease without a renewal. Leases end by this, so no clocks are compared.
 #[derive(Debug, Clone, Default)]
@@ -81,7 +68,7 @@ impl State {
     /// How much longer the lease of a generation lasts; `None` if it has none.
     pub fn lease_left(&self, generation: u64, ages: &LeaseAges) -> Option<Duration> {
         let since = ages.since(generation, self.wake_of(generation)?.until?).unwrap_or(ages.now);
-        Some(Duration::from_millis(self.config.lease_ttl_ms).saturating_sub(ages.now.saturating_sub(since)))
+        Some(self.lease_length(generation).saturating_sub(ages.now.saturating_sub(since)))
     }
 
     /// Checks that no worker has the lease of the whole subscription.
@@ -108,35 +95,44 @@ impl State {
         verified.map(|(_, access)| access).ok_or(SubscriptionError::TokenInvalid)
     }
 
-    pub(crate) fn has_stream_leases(&self) -> bool {
-        self.config.leases == Leases::Stream
+    /// The generation of the wake that waits for a claim.
+    pub fn unclaimed_wake(&self) -> Option<u64> {
+        self.wake.as_ref().filter(|wake| wake.holder.is_none()).map(|_| self.generation)
     }
 
-    /// How many more streams can get a wake of their own.
+    /// Whether as many streams have a wake of their own as the state can hold.
+    pub fn has_all_leases(&self) -> bool {
+        self.leases.len() >= STREAM_LEASES_MAX
+    }
+
+    /// The streams that any wake has handed out.
+    pub(crate) fn handed_out(&self) -> BTreeSet<&Arc<str>> {
+        self.wakes().flat_map(|(_, wake)| wake.snapshot.keys()).collect()
+    }
+
+    pub(crate) fn lease_length(&self, generation: u64) -> Duration {
+        let own = self.wake_of(generation).and_then(|wake| wake.ttl_ms);
+        Duration::from_millis(own.unwrap_or(self.config.lease_ttl_ms))
+    }
+
+    /// How many more leases there can be. After a change of the settings, those of the other kind must end first.
     pub(crate) fn room(&self) -> usize {
-        let most = if matches!(self.config.kind, Kind::Webhook(_)) { STREAM_WEBHOOKS_MAX } else { STREAM_LEASES_MAX };
-        most.saturating_sub(self.leases.len())
+        if self.wake.as_ref().is_some_and(|wake| !wake.snapshot.is_empty()) {
+            return 0;
+        }
+        if !self.has_stream_leases() {
+            return usize::from(self.leases.is_empty());
+        }
+        let room = STREAM_LEASES_MAX.saturating_sub(self.leases.len());
+        if let Kind::PullWake(_) = self.config.kind {
+            return room;
+        }
+        let called = self.leases.values().filter(|lease| lease.failure.is_none()).count();
+        room.min(STREAM_WEBHOOKS_MAX.saturating_sub(called))
     }
 
     /// The failed deliveries that delay the wake of a generation.
     pub(crate) fn failure_of(&self, generation: u64) -> Option<&FailedDeliveries> {
         self.leases.get(&generation).map_or(&self.failure, |lease| &lease.failure).as_ref()
-    }
-
-    pub(crate) fn failures(&self) -> impl Iterator<Item = &FailedDeliveries> {
-        self.failure.iter().chain(self.leases.values().flat_map(|lease| &lease.failure))
-    }
-
-    /// Applies a record to the wake of one stream as if that were the wake of the subscription.
-    pub(crate) fn apply_to_lease(&mut self, generation: u64, event: Event) {
-        let own = (self.wake.take(), self.failure.take());
-        if let Some(lease) = self.leases.remove(&generation).map(Arc::unwrap_or_clone) {
-            (self.wake, self.failure) = (Some(lease.wake), lease.failure);
-        }
-        self.apply(event);
-        if let Some(wake) = self.wake.take() {
-            self.leases.insert(generation, Arc::new(StreamLease { wake, failure: self.failure.take() }));
-        }
-        (self.wake, self.failure) = own;
     }
 }

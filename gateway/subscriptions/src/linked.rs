@@ -22,6 +22,13 @@ pub struct Linked {
     own: Vec<Arc<str>>,
 }
 
+impl Config {
+    /// The streams of a new subscription.
+    pub fn linked(&self) -> Linked {
+        Linked::new(self, Arc::new(self.streams.clone()))
+    }
+}
+
 impl Linked {
     pub(crate) fn new(config: &Config, names: Arc<BTreeSet<Arc<str>>>) -> Linked {
         let pattern = config.pattern.as_deref().and_then(|text| Pattern::parse(text).ok());
@@ -44,8 +51,13 @@ impl Linked {
     }
 
     /// The streams that are linked by name.
-    pub fn names(&self) -> impl Iterator<Item = &str> {
-        self.names.iter().map(|name| &**name)
+    pub fn names(&self) -> &Arc<BTreeSet<Arc<str>>> {
+        &self.names
+    }
+
+    /// Names that include all matches of the pattern.
+    pub fn pattern_part(&self) -> Option<Part> {
+        self.pattern.as_ref().map(Pattern::part)
     }
 
     /// Whether a stream is linked by name.

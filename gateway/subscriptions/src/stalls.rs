@@ -1,19 +1,13 @@
 //! Wakes that a worker or a receiver took and did not finish. Each counts against the first stream that it left unfinished.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::by_name::ByName;
 use crate::cursors::Cursor;
-use crate::delivery::backoff;
-use crate::leases::STREAM_LEASES_MAX;
-
-/// From this many attempts on, the next wake waits and the subscription shows `failed`. A lost worker causes fewer.
-const ATTEMPTS_TOLERATED: u32 = 3;
-/// Stalled streams that a subscription remembers. All leases of single streams can end at once.
-const STALLED_MAX: usize = 2 * STREAM_LEASES_MAX;
+use crate::pauses::{self, ATTEMPTS_TOLERATED};
 
 /// The wakes without progress of one subscription.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,7 +16,7 @@ pub(crate) struct Stalls {
     pub(crate) wakes: u32,
     /// No wake begins before this time, because several streams stalled one after the other.
     pub(crate) retry_at: u64,
-    pub(crate) streams: BTreeMap<Arc<str>, Stalled>,
+    pub(crate) streams: ByName<Stalled>,
 }
 
 /// A stream whose next message was handed out without success.
@@ -34,6 +28,9 @@ pub struct Stalled {
     pub attempts: u32,
     /// When it is tried again, in milliseconds since 1970.
     pub retry_at: u64,
+    /// The length of a pause that also holds for claims of the whole subscription. Other pauses only delay its wakes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub firm_ms: Option<u64>,
     /// Its next attempt is the last, and the one before ended by a crash that another stream may have caused.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_suspect: bool,
@@ -44,7 +41,7 @@ pub struct Stalled {
 
 impl Stalls {
     pub(crate) fn is_empty(&self) -> bool {
-        *self == Stalls::default()
+        self.streams.is_empty() && self.wakes == 0 && self.retry_at == 0
     }
 
     /// The attempts on a stream; `None`, which sorts first, if it is not stalled.
@@ -54,20 +51,14 @@ impl Stalls {
 
     /// The pause of all streams after one more attempt on this one. A single bad message must not delay the other streams.
     pub(crate) fn pause_of_all(&self, name: &str, random: u128) -> Duration {
-        let streams = self.streams.len() + usize::from(!self.streams.contains_key(name));
-        pause(self.wakes.saturating_add(1).min(streams as u32), random)
+        let streams = self.streams.len() + usize::from(!self.streams.contains(name));
+        pauses::after_attempts(self.wakes.saturating_add(1).min(streams as u32), random)
     }
 
     pub(crate) fn add(&mut self, name: Arc<str>, stalled: Stalled, retry_at: u64) {
-        (self.wakes, self.retry_at) = (self.wakes.saturating_add(1), retry_at);
-        self.remember(name, stalled);
-    }
-
-    /// Notes an attempt that concerns no other stream.
-    pub(crate) fn remember(&mut self, name: Arc<str>, stalled: Stalled) {
-        if self.streams.len() < STALLED_MAX || self.streams.contains_key(&name) {
-            self.streams.insert(name, stalled);
-        }
+        self.wakes = self.wakes.saturating_add(1);
+        self.retry_at = retry_at;
+        self.streams.insert(name, stalled);
     }
 
     /// The cursor of a stream has moved.
@@ -94,14 +85,9 @@ impl Stalls {
         if let Some(error) = self.streams.values().find_map(|stalled| stalled.error.clone()) {
             return Some(error);
         }
-        let (name, stalled) = self.streams.iter().max_by_key(|(_, stalled)| stalled.attempts)?;
+        let (name, stalled) = self.streams.iter().max_by_key(|(name, stalled)| (stalled.attempts, *name))?;
         let (count, at) = (self.count(), stalled.cursor.offset());
         (count >= ATTEMPTS_TOLERATED)
             .then(|| format!("{count} wake-ups ended without an acknowledgement; {name} waits at the offset {at}"))
     }
-}
-
-/// The pause after so many attempts.
-pub(crate) fn pause(attempts: u32, random: u128) -> Duration {
-    attempts.checked_sub(ATTEMPTS_TOLERATED).map_or(Duration::ZERO, |more| backoff(more, random))
 }

@@ -4,27 +4,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use ursula_common::{Millis, Offset};
+use ursula_common::Millis;
 
-use crate::config::{Config, Kind};
-use crate::cursors::{Cursor, CursorMap, Cursors};
+use crate::by_name::ByName;
+use crate::config::{Config, Leases};
+use crate::cursors::Cursor;
 use crate::error::SubscriptionError;
-use crate::event::{Event, Note};
-use crate::leases::StreamLease;
+use crate::limits::{LINKS_MAX, NAME_BYTES_MAX, SHORT_LIST_MAX};
 use crate::linked::Linked;
 use crate::pattern::Pattern;
+use crate::replay::Replay;
 use crate::stalls::Stalls;
-use crate::tails::{LINKS_MAX, NAME_BYTES_MAX, Tail, Tails};
+use crate::sweep::{Sweep, Window};
+use crate::tail::Tail;
 use crate::token::Secret;
-use crate::work::SHORT_LIST_MAX;
-
-/// Cursors of a subscription, including those of finished streams that have not left yet.
-const CURSORS_MAX: usize = 2 * LINKS_MAX;
+use crate::wake::{FailedDeliveries, StreamLease, Wake};
 
 /// The configuration, the cursors and the current wake of a subscription. A clone shares everything that can be large.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct State {
-    /// What the subscription was created with.
+    /// The settings.
     pub config: Arc<Config>,
     /// When it was created, in milliseconds since 1970.
     pub created_at: u64,
@@ -33,9 +32,9 @@ pub struct State {
     /// Streams that are linked by name.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) explicit: Arc<BTreeSet<Arc<str>>>,
-    /// How far streams were processed. Work on streams without a cursor begins before their first byte, unless they are finished.
-    #[serde(default, skip_serializing_if = "Cursors::is_empty")]
-    pub(crate) cursors: Cursors,
+    /// How far streams were processed. For a stream without a cursor, the horizons tell.
+    #[serde(default, skip_serializing_if = "ByName::is_empty")]
+    pub(crate) cursors: ByName<Cursor>,
     /// A closed stream without a cursor is finished if its last record has an earlier commit time.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub horizon: u64,
@@ -58,65 +57,18 @@ pub struct State {
     /// The length of the short list, if webhooks have that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) short_list: Option<usize>,
-    /// The limit that the subscription exceeds, as a sentence. No wake begins meanwhile.
+    /// The horizons of all streams, open or closed, once there are too many for a cursor each.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub exceeded: Option<String>,
+    pub(crate) sweep: Option<Arc<Sweep>>,
+    #[serde(default, skip_serializing_if = "ByName::is_empty")]
+    pub(crate) replays: ByName<Replay>,
+    /// The dead-letter stream that was last replayed, and how far.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) replayed: Option<(Arc<str>, Cursor)>,
 }
 
 fn is_zero(number: &u64) -> bool {
     *number == 0
-}
-
-/// A wake that is under way.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Wake {
-    /// Its id.
-    pub id: String,
-    /// When it began, in milliseconds since 1970.
-    pub since: u64,
-    /// The stream that caused it.
-    pub stream: Arc<str>,
-    /// Whether the receiver has the request, or the wake stream the event.
-    pub is_delivered: bool,
-    /// The worker that has the lease.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub holder: Option<Arc<str>>,
-    /// When the lease ends by the clock of the gateway that renewed it, in milliseconds since 1970; `None` while no worker has
-    /// it. Only earlier versions compare it with their clocks.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub until: Option<u64>,
-    /// The ends of the streams with work that were handed out, in the claim or the webhook.
-    #[serde(default, skip_serializing_if = "CursorMap::is_empty")]
-    pub(crate) snapshot: Arc<CursorMap>,
-    /// Whether a cursor moved during the lease.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) has_progress: bool,
-    /// Whether an erasure has removed streams from the snapshot.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) has_erased: bool,
-}
-
-impl Wake {
-    /// Whether the wake handed out an earlier stream of this name with the same offsets, as forks of one source have.
-    pub(crate) fn has_earlier(&self, name: &str, tail: &Tail) -> bool {
-        let mut tails = tail.former.iter().map(|former| former.tail).chain([tail.tail]);
-        let similar = self.snapshot.get(name).filter(|end| tails.any(|tail| tail.number() == end.offset().number()));
-        similar.is_some_and(|handed_out| handed_out.in_stream(tail).is_none())
-    }
-}
-
-/// Deliveries that failed one after the other, perhaps of several wakes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FailedDeliveries {
-    /// Their number.
-    pub attempts: u32,
-    /// Why the last one failed.
-    pub reason: String,
-    /// When the next one is due, in milliseconds since 1970.
-    pub retry_at: u64,
-    /// Whether the receiver has asked for that time.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_asked: bool,
 }
 
 /// Whether the work of a subscription gets done.
@@ -125,55 +77,43 @@ pub struct FailedDeliveries {
 pub enum Status {
     /// It does.
     Active,
-    /// Deliveries fail, workers make no progress, or a limit is exceeded.
+    /// Deliveries fail, or workers make no progress.
     Failed,
 }
 
 impl State {
-    /// A new subscription. Work begins at the end of the streams that exist; `tails` may lack closed ones before the horizon.
-    ///
-    /// # Errors
-    /// [`SubscriptionError::TooManyStreams`], [`SubscriptionError::NamesTooLong`].
-    pub fn create(
-        config: Config,
-        tails: &Tails,
-        horizon: Millis,
-        now: Millis,
-        secret: &[u8; 32],
-    ) -> Result<State, SubscriptionError> {
-        let mut cursors = Cursors::default();
-        let written = tails.iter().filter(|(_, tail)| tail.tail > tail.start);
-        cursors.extend(written.map(|(name, tail)| (name.clone(), tail.cursor(tail.tail))));
-        let state = State {
+    /// A new subscription, whose work begins at the start of each stream.
+    pub fn new(config: Config, now: Millis, secret: &[u8; 32]) -> State {
+        State {
             explicit: Arc::new(config.streams.clone()),
             short_list: config.pending_only.then_some(SHORT_LIST_MAX),
-            config: Arc::new(Config { pending_only: false, ..config }),
+            config: Arc::new(config.stored()),
             created_at: now.0,
             secret: Secret::new(secret),
-            cursors,
-            horizon: horizon.0,
+            cursors: ByName::default(),
+            horizon: 0,
             retired: 0,
             generation: 0,
             wake: None,
             leases: BTreeMap::new(),
             failure: None,
             stalls: Stalls::default(),
-            exceeded: None,
-        };
-        state.check_growth(tails)?;
-        Ok(state)
+            sweep: None,
+            replays: ByName::default(),
+            replayed: None,
+        }
     }
 
-    /// The state after the records of a log that begins with a whole state.
-    pub fn fold(state: Option<State>, events: Vec<Event>) -> Option<State> {
-        events.into_iter().fold(state, |state, event| match (state, event) {
-            (_, Event::State(state) | Event::StateV2(state) | Event::StateV3(state)) => Some(*state),
-            (Some(mut state), event) => {
-                state.apply(event);
-                Some(state)
-            }
-            (None, _) => None,
-        })
+    /// Lets a new subscription begin at the ends of these streams.
+    pub fn skip_streams<'a>(&mut self, streams: impl Iterator<Item = (&'a Arc<str>, &'a Tail)>) {
+        for (name, tail) in streams.filter(|(_, tail)| tail.tail > tail.start) {
+            self.cursors.insert(name.clone(), tail.cursor(tail.tail));
+        }
+    }
+
+    /// Lets a new subscription begin at a commit time that all groups have reached, however many streams it has.
+    pub fn skip_before(&mut self, time: Millis) {
+        Arc::make_mut(self.sweep.get_or_insert_default()).advance(&Window::default(), time);
     }
 
     /// Whether the work gets done.
@@ -183,8 +123,8 @@ impl State {
 
     /// Why the status is [`Status::Failed`].
     pub fn failure_reason(&self) -> Option<String> {
-        let undelivered = || self.failures().next().map(|failure| failure.reason.clone());
-        self.exceeded.clone().or_else(undelivered).or_else(|| self.stalls.reason())
+        let undelivered = self.failures().next().map(|failure| failure.reason.clone());
+        undelivered.or_else(|| self.stalls.reason())
     }
 
     /// The pattern, if there is one.
@@ -202,14 +142,17 @@ impl State {
         self.secret == other.secret
     }
 
+    /// Whether both are states of one subscription with the same links and horizons.
+    pub fn has_horizons_of(&self, other: &State) -> bool {
+        self.is_same(other)
+            && self.linked() == other.linked()
+            && self.horizon == other.horizon
+            && self.sweep == other.sweep
+    }
+
     /// The number of cursors.
     pub fn cursor_count(&self) -> usize {
         self.cursors.len()
-    }
-
-    /// The names with a cursor, in no order.
-    pub fn cursor_names(&self) -> impl Iterator<Item = &str> {
-        self.cursors.iter().map(|(name, _)| &**name)
     }
 
     /// Whether a name has a cursor, perhaps of an earlier stream.
@@ -217,156 +160,47 @@ impl State {
         self.cursors.get(name).is_some()
     }
 
-    /// Whether only the time of its last record tells if a stream is new or finished.
-    pub fn needs_date(&self, name: &str, tail: &Tail) -> bool {
-        self.horizon > 0 && tail.is_closed && tail.has_bytes() && self.cursor(name, tail).is_none()
+    /// The names at which the horizon changes. An erasure must replace those of its streams.
+    pub fn boundaries(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.sweep.iter().flat_map(|sweep| sweep.boundaries())
     }
 
-    /// Whether a stream has messages that were not processed.
-    pub fn has_work(&self, name: &str, tail: &Tail) -> bool {
-        tail.has_after(self.position(name, tail))
+    /// The number of dead letters that wait to be handled again.
+    pub(crate) fn replay_count(&self) -> usize {
+        self.replays.values().map(|replay| replay.messages.len()).sum()
     }
 
     pub(crate) fn is_explicit(&self, name: &str) -> bool {
         self.explicit.contains(name)
     }
 
-    /// The cursor of this incarnation.
-    pub(crate) fn cursor(&self, name: &str, tail: &Tail) -> Option<Cursor> {
-        self.cursors.get(name)?.in_stream(tail)
+    /// Whether each new lease is for one stream.
+    pub fn has_stream_leases(&self) -> bool {
+        self.config.leases == Leases::Stream
     }
 
-    /// Where processing goes on.
-    pub(crate) fn position(&self, name: &str, tail: &Tail) -> Offset {
-        match self.cursor(name, tail) {
-            Some(cursor) => cursor.offset().min(tail.tail),
-            None if tail.is_closed && tail.written.is_some_and(|written| written.0 < self.horizon) => tail.tail,
-            None => tail.start,
-        }
+    pub(crate) fn failures(&self) -> impl Iterator<Item = &FailedDeliveries> {
+        self.failure.iter().chain(self.leases.values().flat_map(|lease| &lease.failure))
     }
 
-    /// Where the next message begins that can be read.
-    pub(crate) fn next_message(&self, name: &str, tail: &Tail) -> Offset {
-        self.position(name, tail).max(tail.earliest)
+    /// The streams whose cursor, attempts or replay differ in another state, perhaps several times.
+    pub(crate) fn differences(&self, other: &State) -> Vec<Arc<str>> {
+        let mut names = self.cursors.differences(&other.cursors);
+        names.extend(self.stalls.streams.differences(&other.stalls.streams));
+        names.extend(self.replays.differences(&other.replays));
+        names
     }
 
-    /// Whether the cursor is after the end of its stream.
-    pub(crate) fn is_beyond(&self, name: &str, tail: &Tail) -> bool {
-        self.cursor(name, tail).is_some_and(|cursor| cursor.offset() > tail.tail)
-    }
-
-    /// Checks the limits beyond which no wake begins.
-    pub(crate) fn check_size(&self, tails: &Tails) -> Result<(), SubscriptionError> {
-        tails.check_size()?;
-        if self.cursors.len() > CURSORS_MAX {
-            Err(SubscriptionError::TooManyStreams(CURSORS_MAX))
-        } else if self.cursors.name_bytes() > 2 * NAME_BYTES_MAX {
-            Err(SubscriptionError::NamesTooLong)
-        } else {
-            Ok(())
-        }
-    }
-
-    /// Checks the limits after streams were linked by name.
-    pub(crate) fn check_growth(&self, tails: &Tails) -> Result<(), SubscriptionError> {
-        self.check_size(tails)?;
+    /// Checks the limits of the streams that are linked by name.
+    ///
+    /// # Errors
+    /// [`SubscriptionError::TooManyStreams`], [`SubscriptionError::NamesTooLong`].
+    pub fn check_links(&self) -> Result<(), SubscriptionError> {
         if self.explicit.len() > LINKS_MAX {
             return Err(SubscriptionError::TooManyStreams(LINKS_MAX));
         }
-        let bytes = self.explicit.iter().map(|name| name.len()).sum::<usize>() + self.cursors.name_bytes();
+        let copies = |name: &str| 1 + usize::from(self.has_cursor(name));
+        let bytes: usize = self.explicit.iter().map(|name| name.len() * copies(name)).sum();
         if bytes > NAME_BYTES_MAX { Err(SubscriptionError::NamesTooLong) } else { Ok(()) }
-    }
-
-    pub(crate) fn apply(&mut self, event: Event) {
-        match event {
-            Event::State(state) | Event::StateV2(state) | Event::StateV3(state) => *self = *state,
-            Event::Lease { generation, event } => self.apply_to_lease(generation, *event),
-            Event::Linked { streams, cursors } => {
-                Arc::make_mut(&mut self.explicit).extend(streams);
-                self.cursors.extend(cursors);
-            }
-            Event::Unlinked { stream, is_matched } => {
-                Arc::make_mut(&mut self.explicit).remove(&stream);
-                if !is_matched {
-                    self.cursors.remove(&stream);
-                }
-            }
-            Event::Woken { id, at, stream, snapshot } => {
-                self.generation += 1;
-                let (is_delivered, holder, until, has_progress, has_erased) = Default::default();
-                let snapshot = Arc::new(snapshot);
-                self.wake = Some(Wake {
-                    id,
-                    since: at,
-                    stream,
-                    is_delivered,
-                    holder,
-                    until,
-                    snapshot,
-                    has_progress,
-                    has_erased,
-                });
-            }
-            Event::Delivered { until } => {
-                self.failure = None;
-                if let Some(wake) = &mut self.wake {
-                    (wake.is_delivered, wake.until) = (true, until);
-                }
-            }
-            Event::Failed { reason, retry_at, is_asked } => {
-                let attempts = self.failure.as_ref().map_or(0, |failure| failure.attempts) + 1;
-                self.failure = Some(FailedDeliveries { attempts, reason, retry_at, is_asked });
-            }
-            Event::Retried => {
-                let of_streams = self.leases.values_mut().flat_map(|lease| &mut Arc::make_mut(lease).failure);
-                of_streams.chain(&mut self.failure).for_each(|failure| failure.retry_at = 0);
-                self.stalls.retry_at = 0;
-                self.stalls.streams.values_mut().for_each(|stalled| stalled.retry_at = 0);
-            }
-            Event::Claimed { worker, until, snapshot } => {
-                if let Some(wake) = &mut self.wake {
-                    (wake.is_delivered, wake.holder, wake.until) = (true, Some(worker), Some(until));
-                    wake.snapshot = Arc::new(snapshot);
-                }
-            }
-            Event::Acked { cursors, until, note } => {
-                if let (Some(wake), Some(until)) = (&mut self.wake, until) {
-                    (wake.is_delivered, wake.until) = (true, Some(until));
-                    wake.has_progress |= !cursors.is_empty();
-                    cursors.keys().for_each(|name| self.stalls.progress(name));
-                    if let Kind::Webhook(_) = self.config.kind {
-                        self.failure = None;
-                    }
-                }
-                self.cursors.extend(cursors);
-                if let Some(note) = note {
-                    self.apply_note(note);
-                }
-            }
-            Event::Ended => self.wake = None,
-            Event::Forgotten { streams } => streams.iter().for_each(|stream| self.cursors.remove(stream)),
-            Event::Retired { horizon, streams, cursors } => {
-                self.horizon = horizon;
-                self.retired += streams.len() as u64;
-                streams.iter().for_each(|stream| self.cursors.remove(stream));
-                self.cursors.extend(cursors);
-            }
-        }
-    }
-
-    fn apply_note(&mut self, note: Note) {
-        match note {
-            Note::Stalled { stream, stalled, .. } if self.has_stream_leases() => self.stalls.remember(stream, stalled),
-            Note::Stalled { stream, stalled, retry_at } => self.stalls.add(stream, stalled, retry_at),
-            Note::Vanished(streams) => streams.iter().for_each(|stream| self.stalls.remove(stream)),
-            Note::DeadLettered(stream) => self.stalls.progress(&stream),
-            Note::DeadLetterFailed { stream, reason, retry_at } => {
-                if let Some(stalled) = self.stalls.streams.get_mut(&stream) {
-                    (stalled.error, stalled.retry_at) = (Some(reason), retry_at);
-                }
-            }
-            Note::ShortList(streams) => self.short_list = Some(streams),
-            Note::Exceeded(limit) => self.exceeded = limit,
-        }
     }
 }

@@ -8,8 +8,11 @@ mod links;
 mod progress;
 mod random;
 mod restored;
+mod retries;
 mod stored;
 mod streams;
+mod sweeps;
+mod updates;
 mod webhooks;
 
 use std::sync::Arc;
@@ -54,7 +57,9 @@ fn tail(at: u64) -> Tail {
         earliest,
         tail: Offset(at),
         is_closed: false,
-        written: None,
+        created: Millis(1),
+        appended: Millis(1),
+        found: None,
         former: Box::default(),
     }
 }
@@ -74,8 +79,9 @@ fn paths(links: &[Link]) -> Vec<&str> {
 impl World {
     /// A subscription that begins with these streams.
     fn new(config: Config, streams: &[(&str, u64)]) -> World {
-        let tails = streams.iter().map(|(name, at)| (Arc::from(*name), tail(*at))).collect();
-        let state = State::create(config, &tails, Millis(0), Millis(5), &[7; 32]).expect("a subscription");
+        let tails: Tails = streams.iter().map(|(name, at)| (Arc::from(*name), tail(*at))).collect();
+        let mut state = State::new(config, Millis(5), &[7; 32]);
+        state.skip_streams(tails.iter());
         World { tails, state, now: 5, ages: LeaseAges::default(), clock_error_ms: 0, turn: 0 }
     }
 
@@ -89,6 +95,7 @@ impl World {
     fn decide<T>(&mut self, decide: impl FnOnce(&mut Transition<'_>) -> T) -> T {
         self.turn += 1;
         self.tails.settle(&self.state);
+        self.tails.complete(Some(Millis(self.now)));
         let now = Millis(self.now.saturating_add_signed(self.clock_error_ms));
         let (context, ages) = (Context { now, random: self.turn }, self.ages());
         let mut transition = Transition::new(self.state.clone(), &self.tails, &ages, context);
@@ -122,6 +129,30 @@ impl World {
 
     fn check(&mut self) {
         self.decide(|transition| transition.check());
+    }
+
+    fn tidy(&mut self) {
+        let deleted = self.tails.begin_kept(&self.state, Millis(self.now));
+        self.decide(|transition| transition.tidy(&deleted));
+    }
+
+    fn claim_many(&mut self, worker: &str, streams: usize) -> Result<Vec<Claimed>, SubscriptionError> {
+        let body = ClaimBody { worker: worker.into(), pending_only: true, max_streams: streams.try_into().ok() };
+        let mut first = self.decide(|transition| transition.claim(body))?;
+        let further = std::mem::take(&mut first.further);
+        Ok([first].into_iter().chain(further).collect())
+    }
+
+    /// Reports on one lease.
+    fn renew(&mut self, claimed: &Claimed, report: Renewal) -> Result<(), SubscriptionError> {
+        let Claimed { token, wake_id, generation, .. } = claimed.clone();
+        let body = RenewBody { leases: vec![Renewal { token, wake_id, generation, ..report }] };
+        self.decide(|transition| transition.renew(&body)).leases.remove(0).map(drop)
+    }
+
+    fn update(&mut self, patch: &str) -> Result<(), SubscriptionError> {
+        let patch = Patch::parse(patch.as_bytes())?;
+        self.decide(|transition| transition.update(&patch))
     }
 
     fn claim(&mut self, worker: &str) -> Result<Claimed, SubscriptionError> {

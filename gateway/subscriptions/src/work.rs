@@ -2,31 +2,29 @@
 
 use std::sync::Arc;
 
-use ursula_common::{Millis, Offset};
+use ursula_common::Millis;
 
-use crate::body::Link;
-use crate::config::Kind;
 use crate::cursors::{Cursor, CursorMap};
 use crate::stalls::Stalled;
-use crate::state::{State, Wake};
-use crate::tails::{Tail, Tails};
-use crate::transition::Context;
+use crate::state::State;
+use crate::tails::{Stream, Tails};
 
-/// Streams in a short list.
-pub(crate) const SHORT_LIST_MAX: usize = 256;
 /// The size of a short list. Web frameworks accept about 100 kB by default.
 const SHORT_LIST_BYTES: usize = 64 << 10;
 /// A link without its name.
-const LINK_BYTES: usize = 160;
+const LINK_BYTES: usize = 220;
 /// Streams with work that a wake with the whole list hands out. The next wake has the others.
 const HANDED_OUT_MAX: usize = 4096;
 
-type Stream<'a> = (&'a Arc<str>, &'a Tail);
-
 impl State {
-    /// The streams with work.
-    pub(crate) fn pending<'a>(&'a self, tails: &'a Tails) -> impl Iterator<Item = Stream<'a>> {
-        tails.active().filter(|(name, tail)| self.has_work(name, tail))
+    /// Whether one of the next `count` streams in the queue waits for the search for its position.
+    pub fn awaits_search(&self, tails: &Tails, count: usize) -> bool {
+        self.fresh(tails).take(count).any(|(name, tail)| !self.is_located(name, tail))
+    }
+
+    /// Whether some stream can be handed out without a search.
+    pub fn has_located_work(&self, tails: &Tails, now: Millis) -> bool {
+        self.located(tails).next().is_some() || self.retries().any(|(_, stalled)| stalled.retry_at <= now.0)
     }
 
     /// Whether the next message of a stream goes to the dead-letter stream instead of a worker.
@@ -34,71 +32,62 @@ impl State {
         self.config.dead_letter.as_ref().is_some_and(|dead| stalled.attempts >= dead.max_attempts)
     }
 
-    fn is_suspect(&self, name: &str) -> bool {
-        self.stalls.streams.get(name).is_some_and(|stalled| stalled.is_suspect)
+    /// A stream that has work, and neither a lease nor a pause.
+    pub(crate) fn first_free(&self, tails: &Tails, now: Millis) -> Option<Arc<str>> {
+        let fresh = self.fresh(tails).map(|(name, _)| name);
+        let due = self.retries().filter(|(_, stalled)| stalled.retry_at <= now.0).map(|(name, _)| name);
+        fresh.chain(due).next().cloned()
     }
 
-    /// The pending streams that have no lease. At most one suspect stream is leased at a time, so that a poison message does not
-    /// turn the messages of the other streams of its worker into dead letters.
-    fn unleased<'a>(&'a self, tails: &'a Tails) -> impl Iterator<Item = Stream<'a>> {
-        let leased = self.leased_streams();
-        let has_suspect = leased.keys().any(|name| self.is_suspect(name));
-        let unleased = self.pending(tails).filter(move |(name, _)| !leased.contains_key(name));
-        unleased.filter(move |(name, _)| !(has_suspect && self.is_suspect(name)))
-    }
-
-    /// The unleased streams whose backoff has ended. Workers claim all the time, so a pause holds for their claims, too.
-    pub(crate) fn free<'a>(&'a self, tails: &'a Tails, now: Millis) -> impl Iterator<Item = Stream<'a>> {
-        let is_due = move |stalled: &Stalled| !self.is_given_up(stalled) && stalled.retry_at <= now.0;
-        self.unleased(tails).filter(move |(name, _)| self.stalls.streams.get(*name).is_none_or(is_due))
-    }
-
-    /// The ends of up to `count` free streams. Stalled ones come first: they have waited already, and a backlog must not starve them.
-    pub(crate) fn take_free(&self, tails: &Tails, count: usize, context: Context) -> Vec<(Arc<str>, Cursor)> {
-        let (stalled, fresh): (Vec<Stream<'_>>, Vec<Stream<'_>>) =
-            self.free(tails, context.now).partition(|(name, _)| self.stalls.streams.contains_key(*name));
-        let (suspects, stalled): (Vec<_>, Vec<_>) = stalled.into_iter().partition(|(name, _)| self.is_suspect(name));
-        let streams = suspects.into_iter().take(1).chain(stalled).chain(in_turn(fresh, context.random)).take(count);
-        streams.map(|(name, tail)| (name.clone(), tail.cursor(tail.tail))).collect()
+    /// The ends of up to `count` free streams. Retries and other streams alternate, so that neither kind can starve the
+    /// other. Workers claim all the time, so every pause holds for their claims.
+    pub(crate) fn take_free(&self, tails: &Tails, count: usize, now: Millis, random: u128) -> Vec<(Arc<str>, Cursor)> {
+        let due = by_time(self.retries().filter(|(_, stalled)| stalled.retry_at <= now.0));
+        let suspect = due.iter().find(|(_, stalled)| stalled.is_suspect);
+        let others = due.iter().filter(|(_, stalled)| !stalled.is_suspect);
+        let mut retries = suspect.into_iter().chain(others).filter_map(|(name, _)| tails.stream(name));
+        let mut fresh = self.located(tails);
+        let mut prefers_retry = random.count_ones() % 2 == 1;
+        let mut taken = Vec::new();
+        while taken.len() < count {
+            let retry = if prefers_retry { retries.next() } else { None };
+            let Some((name, tail)) = retry.or_else(|| fresh.next()).or_else(|| retries.next()) else { break };
+            taken.push((name.clone(), self.end_of_work(name, tail)));
+            prefers_retry = !prefers_retry;
+        }
+        taken
     }
 
     /// The earliest time for the next wake; `None` without work.
     pub(crate) fn next_wake_at(&self, tails: &Tails) -> Option<Millis> {
-        let mut earliest = None;
-        for (name, _) in self.unleased(tails) {
-            match self.stalls.streams.get(name) {
-                None => return Some(Millis(self.stalls.retry_at)),
-                Some(stalled) if self.is_given_up(stalled) => {}
-                Some(stalled) => earliest = Some(stalled.retry_at.min(earliest.unwrap_or(u64::MAX))),
-            }
-        }
-        earliest.map(|at| Millis(at.max(self.stalls.retry_at)))
+        let earliest = match self.fresh(tails).next() {
+            Some(_) => 0,
+            None => self.retries().map(|(_, stalled)| stalled.retry_at).min()?,
+        };
+        Some(Millis(earliest.max(self.stalls.retry_at)))
     }
 
-    /// The ends of the streams that a wake hands out. `short_list` is the length of a short list.
-    pub(crate) fn hand_out(&self, tails: &Tails, short_list: Option<usize>, context: Context) -> CursorMap {
-        let (mut stalled, fresh): (Vec<Stream<'_>>, Vec<Stream<'_>>) =
-            self.pending(tails).partition(|(name, _)| self.stalls.streams.contains_key(*name));
-        let stall = |(name, _): &Stream<'_>| &self.stalls.streams[*name];
-        stalled.retain(|stream| !self.is_given_up(stall(stream)));
-        stalled.sort_by_key(|stream| stall(stream).retry_at);
-        let end = |(name, tail): Stream<'_>| (name.clone(), tail.cursor(tail.tail));
+    /// The ends of the streams that a wake of the whole subscription hands out. `short_list` is the length of a short list.
+    pub(crate) fn hand_out(&self, tails: &Tails, short_list: Option<usize>, now: Millis) -> CursorMap {
+        let is_due = |stalled: &Stalled| stalled.retry_at <= now.0;
+        let retries = by_time(self.retries().filter(|(_, stalled)| is_due(stalled) || stalled.firm_ms.is_none()));
+        let retried = retries.iter().filter_map(|(name, _)| tails.stream(name));
+        let mut fresh = self.located(tails).peekable();
+        let end = |(name, tail): Stream<'_>| (name.clone(), self.end_of_work(name, tail));
         let Some(streams_max) = short_list else {
-            return in_turn(fresh, context.random).take(HANDED_OUT_MAX).chain(stalled).map(end).collect();
+            return fresh.take(HANDED_OUT_MAX).chain(retried.take(HANDED_OUT_MAX)).map(end).collect();
         };
         // Alone, so that a failure is certainly that of this stream. After a failure the other streams go first.
-        let has_turn = |stream: &&Stream<'_>| {
-            fresh.is_empty() || self.stalls.wakes == 0 && stall(stream).retry_at <= context.now.0
-        };
-        if let Some(stream) = stalled.first().filter(has_turn) {
-            return CursorMap::from([end(*stream)]);
+        let has_turn = self.stalls.wakes == 0 && retries.first().is_some_and(|(_, stalled)| is_due(stalled));
+        if has_turn || fresh.peek().is_none() {
+            return retried.take(1).map(end).collect();
         }
         let mut bytes = 0;
         let fits = |(name, _): &Stream<'_>| {
             bytes += LINK_BYTES + name.len();
             bytes <= SHORT_LIST_BYTES
         };
-        in_turn(fresh, context.random).take(streams_max).take_while(fits).map(end).collect()
+        fresh.take(streams_max).take_while(fits).map(end).collect()
     }
 
     /// The first stream in the list of a wake: stalled ones come last.
@@ -106,71 +95,30 @@ impl State {
         snapshot.keys().min_by_key(|name| self.stalls.attempts(name))
     }
 
-    /// The linked streams in the order of their names, without finished ones of the pattern; or only those with work.
-    pub fn links(&self, tails: &Tails, pending_only: bool) -> Vec<Link> {
-        let link = |(name, tail): Stream<'_>| self.link(name, Some(tail), tail.tail);
-        match pending_only {
-            true => self.pending(tails).map(link).collect(),
-            false => self.all_links(tails, link),
-        }
+    /// The streams with work that have no lease and are not stalled, the longest waiting first.
+    fn fresh<'a>(&'a self, tails: &'a Tails) -> impl Iterator<Item = Stream<'a>> {
+        let leased = self.leased_streams();
+        tails.waiting(self).filter(move |(name, _)| !leased.contains_key(name))
     }
 
-    /// The list in a claim or a webhook. Only what the wake hands out has work, so a repeated webhook reports the same.
-    pub(crate) fn links_of_wake(&self, wake: &Wake, tails: &Tails, pending_only: bool) -> Vec<Link> {
-        let is_claim = matches!(self.config.kind, Kind::PullWake(_));
-        let link = |(name, tail): Stream<'_>| {
-            let end = match wake.snapshot.get(name).and_then(|cursor| cursor.in_stream(tail)) {
-                Some(cursor) => cursor.offset(),
-                // The worker may do more, if that neither needs the snapshot nor lets the cursors grow without a limit.
-                None if is_claim && !tail.is_fork && !tail.is_closed && self.stalls.attempts(name).is_none() => {
-                    tail.tail
-                }
-                None => Offset::ZERO,
-            };
-            self.link(name, Some(tail), end)
-        };
-        let mut links = match pending_only || self.has_stream_leases() {
-            true => {
-                let streams = wake.snapshot.keys().filter_map(|name| tails.get_key_value(name));
-                streams.map(link).filter(|link| link.has_pending).collect()
-            }
-            false => self.all_links(tails, link),
-        };
-        if !self.stalls.streams.is_empty() {
-            links.sort_by_key(|link| self.stalls.attempts(&link.path));
-        }
-        links
+    fn located<'a>(&'a self, tails: &'a Tails) -> impl Iterator<Item = Stream<'a>> {
+        self.fresh(tails).filter(|(name, tail)| self.is_located(name, tail))
     }
 
-    fn all_links(&self, tails: &Tails, link: impl Fn(Stream<'_>) -> Link) -> Vec<Link> {
-        let is_listed =
-            |(name, tail): &Stream<'_>| !tail.is_closed || self.is_explicit(name) || self.has_work(name, tail);
-        let mut links: Vec<Link> = tails.iter().filter(is_listed).map(link).collect();
-        let missing = self.explicit.iter().filter(|name| tails.get(name).is_none());
-        links.extend(missing.map(|name| self.link(name, None, Offset::ZERO)));
-        links.sort_by(|a, b| a.path.cmp(&b.path));
-        links
-    }
-
-    fn link(&self, name: &Arc<str>, tail: Option<&Tail>, end: Offset) -> Link {
-        let acked = tail.map_or(Offset::ZERO, |tail| self.position(name, tail));
-        Link {
-            path: name.clone(),
-            link_type: if self.is_explicit(name) { "explicit" } else { "glob" },
-            acked_offset: acked.to_string(),
-            tail_offset: end.max(acked).to_string(),
-            has_pending: tail.is_some_and(|tail| acked < end && tail.has_after(acked)),
-        }
+    /// The stalled streams that have no lease and get another attempt. At most one suspect stream is leased at a time,
+    /// so that a poison message does not turn the messages of the other streams of its worker into dead letters.
+    fn retries(&self) -> impl Iterator<Item = (&Arc<str>, &Stalled)> {
+        let held = self.leased_streams();
+        let has_suspect = held.keys().filter_map(|name| self.stalls.streams.get(name)).any(|it| it.is_suspect);
+        self.stalls.streams.iter().filter(move |(name, stalled)| {
+            let must_wait = held.contains_key(name) || has_suspect && stalled.is_suspect;
+            !must_wait && !self.is_given_up(stalled)
+        })
     }
 }
 
-/// An order in which no stream starves if a wake cannot hand out all. Closed and open streams alternate. Closed ones go by age,
-/// so that the horizon can follow. Open ones begin at a random place, because they may always have work.
-fn in_turn(streams: Vec<Stream<'_>>, random: u128) -> impl Iterator<Item = Stream<'_>> {
-    let (mut closed, mut open): (Vec<_>, Vec<_>) = streams.into_iter().partition(|(_, tail)| tail.is_closed);
-    closed.sort_by_key(|(_, tail)| tail.written);
-    let first = (random % open.len().max(1) as u128) as usize;
-    open.rotate_left(first);
-    let turns = 0..closed.len().max(open.len());
-    turns.flat_map(move |turn| [closed.get(turn).copied(), open.get(turn).copied()]).flatten()
+fn by_time<'a>(retries: impl Iterator<Item = (&'a Arc<str>, &'a Stalled)>) -> Vec<(&'a Arc<str>, &'a Stalled)> {
+    let mut retries: Vec<_> = retries.collect();
+    retries.sort_unstable_by_key(|(name, stalled)| (stalled.retry_at, *name));
+    retries
 }

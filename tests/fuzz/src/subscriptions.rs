@@ -2,7 +2,9 @@
 
 use ursula_common::StreamName;
 use ursula_common::selection::Part;
-use ursula_subscriptions::{AckBody, AddBody, ClaimBody, Config, Pattern, ReleaseBody, decode};
+use ursula_subscriptions::{
+    AckBody, AddBody, ClaimBody, Config, Patch, Pattern, ReleaseBody, RenewBody, ReplayBody, decode,
+};
 
 use crate::{Target, split_line};
 
@@ -17,6 +19,8 @@ pub(crate) const BODIES: Target = Target {
         br#"{"type":"pull-wake","pattern":"*","wake_stream":"w/w","leases":"stream"}"#,
         br#"{"worker":"w","pending_only":true,"max_streams":8}"#,
         br#"{"wake_id":"w","generation":1,"acks":[{"stream":"a","offset":"0"}],"done":true}"#,
+        br#"{"leases":[{"token":"t","wake_id":"w","generation":1,"done":true,"failed":[{"stream":"a","retry_after_ms":5}]}]}"#,
+        br#"{"leases":"stream","description":null,"pattern":"*","dead_letter":{"stream":"d","max_attempts":null}}"#,
         b"a/**/b/*/%2A\na/x/y/b/c/*",
         b"a/b/**\na/b",
     ],
@@ -29,8 +33,24 @@ fn parse(input: &[u8]) -> bool {
     for name in of_config.chain(added.iter().flat_map(|added| &added.0)) {
         assert!(StreamName::parse(name).is_ok(), "{name}");
     }
-    let others = [ClaimBody::parse(input).is_ok(), AckBody::parse(input).is_ok(), ReleaseBody::parse(input).is_ok()];
+    let others = [
+        ClaimBody::parse(input).is_ok(),
+        AckBody::parse(input).is_ok(),
+        ReleaseBody::parse(input).is_ok(),
+        RenewBody::parse(input).is_ok(),
+        ReplayBody::parse(input).is_ok(),
+        patch(input),
+    ];
     pattern(input) | config.is_ok() | added.is_ok() | others.contains(&true)
+}
+
+/// The permission to append is checked for the stream that a patch names, so that must be the one that it sets.
+fn patch(input: &[u8]) -> bool {
+    let before = Config::parse(br#"{"type":"pull-wake","pattern":"*","wake_stream":"w"}"#).expect("valid settings");
+    let Ok(patch) = Patch::parse(input) else { return false };
+    let Ok(after) = patch.apply(&before) else { return false };
+    assert_eq!(after.dead_letter.as_ref().map(|dead| &*dead.stream), patch.dead_letter_stream());
+    true
 }
 
 /// The names that a token must be able to read include all that match.

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ursula_gateway::{Executor, Gateway, GatewayConfig, Platform, Seed, serve_socket};
+use ursula_gateway::{Executor, Gateway, GatewayConfig, Platform, Seed, SubscriptionSizes, serve_socket};
 use ursula_soak::FOLD_SNAPSHOT_AFTER_BYTES;
 
 use crate::clock::SimulatedClock;
@@ -19,6 +19,18 @@ pub(crate) fn host(index: usize) -> String {
 /// How long a fold waits for a thread: usually a moment, and sometimes long enough for its stream to change.
 fn fold_delay() -> Duration {
     Duration::from_millis(rand::random_range(0..=if rand::random_ratio(1, 30) { 400 } else { 3 }))
+}
+
+/// With small sizes, processed streams leave the state of a subscription within one run, and two of three runs sweep.
+fn subscription_sizes(plan: &Plan) -> SubscriptionSizes {
+    let mut sizes = SubscriptionSizes { batch: 1, ..SubscriptionSizes::default() };
+    if plan.seed % 3 != 2 {
+        sizes.open = 1;
+    }
+    if plan.load.features.is_some_and(|features| features.small_windows) {
+        sizes.window = 1;
+    }
+    sizes
 }
 
 /// Serves forever. `nodes` are hosts of storage nodes.
@@ -39,8 +51,8 @@ pub(crate) async fn run(nodes: Vec<String>, plan: Plan, clock: Arc<SimulatedCloc
     };
     let seeds = nodes.iter().map(seed).collect::<Result<_, _>>()?;
     let (connect, network) = (Arc::new(network::connect), Arc::new(network::ToClients));
-    // With small batches, finished streams leave the state of a subscription within one run.
-    let platform = Platform { connect, clock, network, executor: Executor::Inline(fold_delay), finished_batch: 1 };
+    let subscription_sizes = subscription_sizes(&plan);
+    let platform = Platform { connect, clock, network, executor: Executor::Inline(fold_delay), subscription_sizes };
     let gateway = Gateway::start_on(config, seeds, platform)?;
     // Repeated wake-ups would keep the cluster from offloading everything before a loss without load.
     if has_features || plan.load.mail && plan.loss.is_some_and(|loss| loss.under_load) {

@@ -290,7 +290,11 @@ impl Plan {
         if loads.contains(&Load::Features) && plan.loss.is_none() {
             // Gateways publish the first states after 5 s.
             let calm = Duration::from_secs(choose(&[1, 2, 6]));
-            let features = Some(FeatureOptions { calm, steady_clocks: choose(&[0, 1, 1]) > 0 });
+            let features = Some(FeatureOptions {
+                calm,
+                steady_clocks: choose(&[0, 1, 1]) > 0,
+                small_windows: seed.is_multiple_of(3),
+            });
             plan.gateways = choose(&[1, 2, 2, 2]) as usize;
             plan.groups = choose(&[1, 2, 2, 3]) as u32;
             // The other load makes room, so that these seeds do not take much longer.

@@ -154,7 +154,7 @@ fn main() -> ExitCode {
             parallel: true,
             records_max: cli.records,
             rate: cli.rate,
-            features: (!cli.no_features).then_some(FeatureOptions { calm, steady_clocks: true }),
+            features: (!cli.no_features).then_some(FeatureOptions { calm, steady_clocks: true, small_windows: false }),
             ..LoadOptions::default()
         },
         kinds,

@@ -14,7 +14,7 @@ const DISK_BYTES: u64 = 2 << 30;
 
 fn options(kinds: &[Kind], faults: usize, appends: u64) -> RunOptions {
     let gateway_flags = ["--long-poll-timeout-ms", "1000"].map(str::to_owned).into();
-    let features = Some(FeatureOptions { calm: Duration::ZERO, steady_clocks: true });
+    let features = Some(FeatureOptions { calm: Duration::ZERO, steady_clocks: true, small_windows: false });
     RunOptions {
         cluster: Options {
             gateway_flags,

@@ -258,7 +258,7 @@ impl Tenant {
         let (manages, reads) = (on(&["subscribe", "manage"]), |scope: &Scope| Need(&["read"], bucket, scope.clone()));
         let linked = self.name(other, dice);
         let (by_name, at) = (Scope::Name(linked.clone()), |suffix: &str| format!("{path}/{suffix}"));
-        match dice.below(12) {
+        match dice.below(14) {
             0..4 => {
                 let folder = dice.pick(&[format!("{}p/", self.prefix), format!("{}q/", target.prefix), String::new()]);
                 let wake = match dice.below(6) {
@@ -304,6 +304,20 @@ impl Tenant {
             9 | 10 => {
                 let (body, effect) = (r#"{"worker":"w"}"#.to_owned(), Effect::Claims(path.clone()));
                 Step { method: "POST", path: at("claim"), body, needs: vec![on(&["append"])], effect, ..get }
+            }
+            11 => {
+                let dead = self.name(other, dice);
+                let body = json!({ "dead_letter": { "stream": dead } }).to_string();
+                let needs = vec![manages, Need(&["append"], bucket, Scope::Name(dead))];
+                Step { method: "PATCH", body, needs, effect: Effect::Shows(path.clone()), path, ..get }
+            }
+            12 => {
+                let (route, body, need) = match dice.below(2) {
+                    0 => ("renew", r#"{"leases":[]}"#, on(&["append"])),
+                    _ => ("replay", "{}", manages),
+                };
+                let effect = Effect::Shows(path.clone());
+                Step { method: "POST", path: at(route), body: body.to_owned(), needs: vec![need], effect, ..get }
             }
             _ => {
                 let path = at(dice.pick(&["ack", "ack", "release", "callback"]));

@@ -10,13 +10,13 @@ const CLOSED: (&str, &str) = ("Stream-Closed", "true");
 const FINISHED_MIN: usize = 1024;
 
 impl Subscription {
-    fn claim_short(&mut self) -> Option<Value> {
+    pub(super) fn claim_short(&mut self) -> Option<Value> {
         let answer = self.ask("POST", "/claim", &json!({ "worker": "w", "pending_only": true }));
         (answer.status == 200).then(|| serde_json::from_slice(&answer.body).expect("JSON"))
     }
 
     /// Acknowledges all work, and returns the names of its streams.
-    fn drain(&mut self) -> Vec<String> {
+    pub(super) fn drain(&mut self) -> Vec<String> {
         let mut names = Vec::new();
         while let Some(claimed) = self.claim_short() {
             let links = claimed["streams"].as_array().expect("links").iter();
@@ -34,7 +34,7 @@ impl Subscription {
         assert_eq!(self.http.request("POST", &path, &[("Authorization", &token)], body).status, 204);
     }
 
-    fn shown(&mut self) -> Value {
+    pub(super) fn shown(&mut self) -> Value {
         serde_json::from_slice(&self.http.request("GET", &self.path, &[], "").body).expect("JSON")
     }
 }
@@ -88,4 +88,39 @@ fn a_message_that_workers_fail_on_is_shown_and_then_moved_to_the_dead_letter_str
     assert_eq!((&link["acked_offset"], &link["tail_offset"]), (&dead[0]["next"], &json!(tail)));
     assert_eq!(subscription.finish(&claimed), (200, false.into()));
     assert_eq!(subscription.shown()["status"], "active");
+}
+
+#[test]
+fn a_replay_repeats_only_the_dead_letters_and_each_once() {
+    let server = Server::dev();
+    put(&server, "dead", r#"["not a dead letter"]"#);
+    let settings = json!({ "pattern": "*", "dead_letter": { "stream": "dead", "max_attempts": 1 } });
+    let mut subscription = Subscription::create(&server, "s", settings);
+    let letter = |number: usize| {
+        eventually("a dead letter", || {
+            let dead = server.request("GET", &format!("{ROOT}/dead"), &[], "");
+            serde_json::from_slice::<Value>(&dead.body).expect("JSON").get(number).cloned()
+        })
+    };
+    for name in ["a", "deleted"] {
+        assert_eq!(server.request("PUT", &format!("{ROOT}/{name}"), &[JSON, CLOSED], r#"["bad","good"]"#).status, 201);
+        subscription.give_up();
+        let claimed = eventually("the next message", || subscription.claim_short());
+        assert_eq!(subscription.finish(&claimed), (200, false.into()));
+    }
+    assert_eq!(server.request("DELETE", &format!("{ROOT}/deleted"), &[], "").status, 204);
+    let replay = || {
+        let answer = Subscription::at(&server, "s").ask("POST", "/replay", &json!({}));
+        let answer: Value = serde_json::from_slice(&answer.body).expect("JSON");
+        json!([answer["replayed"], answer["missing"], answer["more"]])
+    };
+    assert_eq!([replay(), replay()], [json!([1, 1, false]), json!([0, 0, false])]);
+    subscription.give_up();
+    assert_eq!(letter(3), letter(1), "it has failed again");
+    assert_eq!(replay(), json!([1, 0, false]));
+    let claimed = eventually("the replayed message", || subscription.claim_short());
+    let link = &claimed["streams"][0];
+    assert_eq!((&link["acked_offset"], &link["tail_offset"]), (&letter(1)["offset"], &letter(1)["next"]));
+    assert_eq!(subscription.finish(&claimed), (200, false.into()));
+    assert_eq!(subscription.shown()["replaying"], Value::Null);
 }

@@ -48,7 +48,8 @@ const LAYERS: [(&str, &[&str]); 3] = [
 ];
 
 /// Folders of crates, and the modules in each whose files must not import each other in a circle, even within a layer.
-const WITHOUT_CYCLES: [(&str, &str); 2] = [("gateway/protocol/src", ""), ("gateway/src", "http/handlers")];
+const WITHOUT_CYCLES: [(&str, &str); 3] =
+    [("gateway/protocol/src", ""), ("gateway/subscriptions/src", ""), ("gateway/src", "http/handlers")];
 
 #[test]
 fn files_import_only_from_lower_layers() {

@@ -20,6 +20,8 @@ pub enum ControlRoute {
     Streams(String),
     /// One of its links.
     Stream(String, String),
+    /// The replay of its dead letters.
+    Replay(String),
     /// What a worker or a receiver does.
     Action(String, WorkerAction),
 }
@@ -35,6 +37,10 @@ pub enum WorkerAction {
     Ack,
     /// A worker gives the lease back.
     Release,
+    /// A worker waits until it should claim.
+    Wait,
+    /// A worker reports on all its leases.
+    Renew,
 }
 
 impl ControlRoute {
@@ -60,6 +66,9 @@ impl ControlRoute {
                     Some(("claim", None)) => ControlRoute::Action(id, WorkerAction::Claim),
                     Some(("ack", None)) => ControlRoute::Action(id, WorkerAction::Ack),
                     Some(("release", None)) => ControlRoute::Action(id, WorkerAction::Release),
+                    Some(("wait", None)) => ControlRoute::Action(id, WorkerAction::Wait),
+                    Some(("renew", None)) => ControlRoute::Action(id, WorkerAction::Renew),
+                    Some(("replay", None)) => ControlRoute::Replay(id),
                     Some(_) => return Err(ProtocolError::NotFound),
                 }
             }
@@ -78,8 +87,8 @@ impl ControlRoute {
     pub(crate) fn allow(&self) -> &'static str {
         match self {
             ControlRoute::Jwks | ControlRoute::Subscriptions => "GET, HEAD, OPTIONS",
-            ControlRoute::Subscription(_) => "GET, HEAD, PUT, DELETE, OPTIONS",
-            ControlRoute::Streams(_) | ControlRoute::Action(..) => "POST, OPTIONS",
+            ControlRoute::Subscription(_) => "GET, HEAD, PUT, PATCH, DELETE, OPTIONS",
+            ControlRoute::Streams(_) | ControlRoute::Replay(_) | ControlRoute::Action(..) => "POST, OPTIONS",
             ControlRoute::Stream(..) => "DELETE, OPTIONS",
         }
     }

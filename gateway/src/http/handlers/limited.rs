@@ -61,6 +61,7 @@ pub(super) async fn serve(
         Request::Read(parts) => parts.live,
         Request::Follow(_) => Live::Sse,
         Request::State(parts) if parts.is_live => Live::Sse,
+        Request::Control(parts) if parts.is_wait() => Live::LongPoll,
         _ => Live::No,
     };
     let permits = match quotas.take(!body.is_end_stream(), live != Live::No) {

@@ -1,11 +1,15 @@
 //! Handlers of the routes under `__ds`: permissions, bodies and responses of subscriptions.
 
+use std::time::Duration;
+
 use axum::body::Body;
 use http::request::Parts;
+use tokio::time::sleep;
 use ursula_common::BucketName;
 use ursula_protocol::{ControlAction, ControlParts, ProtocolError, WorkerAction, control, respond};
 use ursula_subscriptions::{
-    AckBody, AddBody, ClaimAccess, ClaimBody, Config, ReleaseBody, SubscriptionError, SubscriptionId,
+    AckBody, AddBody, ClaimAccess, ClaimBody, Config, Patch, ReleaseBody, RenewBody, ReplayBody, SubscriptionError,
+    SubscriptionId,
 };
 use ursula_tokens::Permission;
 
@@ -15,6 +19,9 @@ use crate::app::App;
 use crate::http::access::Caller;
 use crate::http::audit::Unchanged;
 use crate::services::subscriptions::{RequestError, SubscriptionKey};
+
+/// The longest wait of a worker, also if long polls of readers last longer: libraries rely on it.
+const WAIT_MAX: Duration = Duration::from_secs(20);
 
 impl From<RequestError> for HandlerError {
     fn from(failed: RequestError) -> HandlerError {
@@ -41,11 +48,15 @@ pub(super) async fn admit(gateway: &App, parts: &ControlParts, caller: &Caller) 
     match &parts.action {
         ControlAction::Jwks | ControlAction::List(..) => Ok(()),
         ControlAction::Create(id)
+        | ControlAction::Update(id)
+        | ControlAction::Replay(id)
         | ControlAction::Delete(id)
         | ControlAction::Link(id)
         | ControlAction::Unlink(id, _) => permit(Permission::Subscribe, id),
         ControlAction::Describe(id, _) => permit(Permission::Append, id).or(permit(Permission::Subscribe, id)),
-        ControlAction::Work(id, WorkerAction::Claim) => permit(Permission::Append, id),
+        ControlAction::Work(id, WorkerAction::Wait | WorkerAction::Claim | WorkerAction::Renew) => {
+            permit(Permission::Append, id)
+        }
         ControlAction::Work(id, WorkerAction::Callback | WorkerAction::Ack | WorkerAction::Release) => {
             let key = SubscriptionKey { bucket: parts.bucket.clone(), id: id.clone() };
             admit_worker(gateway, &key, parts.token.as_deref()).await.map_err(|failed| match failed {
@@ -75,6 +86,8 @@ pub(super) async fn serve(gateway: &App, parts: ControlParts, caller: &Caller, h
     let key = |id| SubscriptionKey { bucket: bucket.clone(), id };
     let manage = |id: &SubscriptionId| permit(caller, Permission::Subscribe, &bucket, id);
     let may_read = &gateway.access.reader_of_links(caller, &bucket).await;
+    let access =
+        caller.token().map(|token| ClaimAccess { ends_at: token.ends_at(), key: token.key.0, needs_public: false });
     match action {
         ControlAction::Jwks => Ok(control::jwks(all.jwks().await?)),
         ControlAction::List(after, limit) => {
@@ -86,6 +99,16 @@ pub(super) async fn serve(gateway: &App, parts: ControlParts, caller: &Caller, h
             config.own_streams().try_for_each(|stream| caller.permit_on(Permission::Append, &bucket, stream))?;
             let (is_new, view) = all.create(&key(id), config, may_read).await?;
             Ok(control::subscription(&view, is_new))
+        }
+        ControlAction::Update(id) => {
+            let patch = Patch::parse(body)?;
+            if let Some(stream) = patch.dead_letter_stream() {
+                caller.permit_on(Permission::Append, &bucket, stream)?;
+            }
+            Ok(control::subscription(&all.update(&key(id), &patch, may_read).await?, false))
+        }
+        ControlAction::Replay(id) => {
+            Ok(control::replayed(&all.replay(&key(id), ReplayBody::parse(body)?, may_read).await?))
         }
         ControlAction::Describe(id, pending_only) => {
             let managed = manage(&id);
@@ -111,12 +134,22 @@ pub(super) async fn serve(gateway: &App, parts: ControlParts, caller: &Caller, h
             all.unlink(&key(id), stream.trim_matches('/')).await?;
             Ok(respond::deleted())
         }
+        ControlAction::Work(id, WorkerAction::Wait) => {
+            drop(upload);
+            let key = key(id);
+            let mut draining = gateway.draining.subscribe();
+            let has_work = tokio::select! {
+                biased;
+                told = all.wait(&key, may_read) => told.map(|()| true)?,
+                () = sleep(gateway.config.long_poll_timeout().min(WAIT_MAX)) => false,
+                _ = draining.wait_for(|draining| *draining) => false,
+            };
+            Ok(control::waited(has_work))
+        }
+        ControlAction::Work(id, WorkerAction::Renew) => {
+            Ok(control::renewed(&all.renew(&key(id), &RenewBody::parse(body)?, access, may_read).await?))
+        }
         ControlAction::Work(id, WorkerAction::Claim) => {
-            let access = caller.token().map(|token| ClaimAccess {
-                ends_at: token.ends_at(),
-                key: token.key.0,
-                needs_public: false,
-            });
             Ok(control::claimed(&all.claim(&key(id), &ClaimBody::parse(body)?, access, may_read).await?))
         }
         ControlAction::Work(id, action @ (WorkerAction::Callback | WorkerAction::Ack)) => {

@@ -44,14 +44,12 @@ pub(super) async fn check(store: &Store, key: &SubscriptionKey) -> Result<Option
     }
     let (state, now) = (&known.state, store.now());
     let is_due = state.has_room() || due_in(store, key, state, now).any(|(_, time)| time.is_zero());
-    let may_tidy = state.cursor_count() >= store.finished_batch
-        || state.exceeded.is_some()
-        || state.dead_letter(now).is_some()
-        || state.has_foreign_pause(now);
+    let may_tidy =
+        state.cursor_count() >= store.sizes.batch || state.dead_letter(now).is_some() || state.has_foreign_pause(now);
     if !is_due && !may_tidy {
         return Ok(Some((state.clone(), Checked::new(store, key, state, None))));
     }
-    match store.update(key, Needs::Retirement, |transition| transition.check()).await {
+    match store.update(key, Needs::Check, |transition| transition.check()).await {
         Ok(decided) => {
             let state = &decided.known.state;
             Ok(Some((state.clone(), Checked::new(store, key, state, decided.tails()))))
@@ -73,8 +71,7 @@ fn due_in(store: &Store, key: &SubscriptionKey, state: &State, now: Millis) -> i
 impl Checked {
     fn new(store: &Store, key: &SubscriptionKey, state: &State, tails: Option<&Tails>) -> Checked {
         let (now, mut deliveries) = (store.now(), Vec::new());
-        let mut times =
-            Vec::from_iter(state.next_check(tails.unwrap_or(&Tails::default()), now).map(|at| at.since(now)));
+        let mut times = Vec::from_iter(state.next_check(tails.unwrap_or(&Tails::default())).map(|at| at.since(now)));
         for (generation, time) in due_in(store, key, state, now) {
             let delivery =
                 tails.filter(|_| time.is_zero()).and_then(|tails| state.delivery(generation, key.id.as_str(), tails));
@@ -87,7 +84,7 @@ impl Checked {
         let waiting = state.wakes().filter(|(_, wake)| wake.until.is_none());
         Checked {
             linked: state.linked(),
-            is_idle: state.has_room() && state.exceeded.is_none(),
+            is_idle: state.has_room(),
             leased: state.leased_streams().into_keys().cloned().collect(),
             failure: state.failure_reason(),
             waiting_since: waiting.map(|(_, wake)| Millis(wake.since)).min(),

@@ -14,8 +14,8 @@ use ursula_subscriptions::{DeadLetter, DeadLetterEvent, Delivery, Report, Tail};
 
 use super::RequestError;
 use super::check::DueDelivery;
+use super::lister::record_at;
 use super::store::{Needs, Store, SubscriptionKey};
-use super::tracker::record_at;
 use super::webhooks::Webhooks;
 use crate::budget::shares::{Places, Shares};
 use crate::cluster::Cluster;
@@ -63,6 +63,10 @@ impl Deliverer {
         let needs = match report {
             // These end the wake, and may begin the next one.
             Report::Done | Report::TooLarge(_) => Needs::Tails,
+            // The stream then gives its place to another one.
+            Report::Failed { .. } if self.store.cached(key).is_some_and(|known| known.state.has_all_leases()) => {
+                Needs::Tails
+            }
             Report::Accepted | Report::Failed { .. } => Needs::Nothing,
         };
         let note = || self.store.update(key, needs, |transition| transition.report(&due.wake_id, report.clone()));

@@ -124,8 +124,7 @@ fn tokens_open_one_generation_of_one_subscription() {
     let mut world = world();
     let claimed = world.claim("w").expect("a lease");
     let mut other = World::new((*world.state.config).clone(), &[]);
-    other.state = State::create((*world.state.config).clone(), &other.tails, Millis(0), Millis(5), &[8; 32])
-        .expect("a subscription");
+    other.state = State::new((*world.state.config).clone(), Millis(5), &[8; 32]);
     other.put("events/a", 20);
     let foreign = other.claim("w").expect("a lease");
     let body = ack_body(&claimed.wake_id, 1, &[], true);

@@ -8,7 +8,7 @@ fn equal_requests_have_equal_configurations() {
     let same = [
         format!(r#"{{{base},"streams":["a","b"],"pattern":"x/*"}}"#),
         format!(r#"{{{base},"streams":["/b/","a","a"],"pattern":"/x/*/","lease_ttl_ms":30000}}"#),
-        format!(r#"{{"pattern":"x/*","streams":["b","a"],{base},"unknown":1}}"#),
+        format!(r#"{{"pattern":"x/*","streams":["b","a"],{base},"from":"now"}}"#),
     ];
     assert!(same.iter().all(|body| config(body) == config(&same[0])));
     for other in
@@ -42,6 +42,8 @@ fn invalid_requests_are_refused() {
         &format!(r#"{{{valid},"dead_letter":{{"stream":"d","max_attempts":0}}}}"#),
         &format!(r#"{{{valid},"dead_letter":{{"stream":"d","attempts":3}}}}"#),
         &format!(r#"{{{valid},"dead_letter":{{"stream":"d"}},"streams":["d"]}}"#),
+        &format!(r#"{{{valid},"unknown":1}}"#),
+        &format!(r#"{{{valid},"from":"yesterday"}}"#),
         &format!(r#"{{{valid},"pending_only":true}}"#),
         &format!(r#"{{{valid},"lease_ttl_ms":999}}"#),
         &format!(r#"{{{valid},"lease_ttl_ms":600001}}"#),

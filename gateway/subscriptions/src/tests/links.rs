@@ -134,38 +134,27 @@ fn cursors_of_deleted_streams_are_forgotten() {
     let mut world = events(&streams);
     assert_eq!(world.state.cursors.len(), 4096);
     names.iter().take(4000).for_each(|name| world.tails.remove(name));
-    world.check();
+    assert!(world.tails.should_tidy());
+    world.tidy();
     assert_eq!(world.state.cursors.len(), 96);
 }
 
 #[test]
-fn a_subscription_has_a_limited_number_of_streams() {
-    let tails: Tails = (0..=LINKS_MAX).map(|number| (format!("events/{number}").into(), tail(1))).collect();
-    let created = State::create(pull(r#""pattern":"**""#), &tails, Millis(0), Millis(0), &[0; 32]);
-    assert_eq!(created, Err(SubscriptionError::TooManyStreams(LINKS_MAX)));
-}
-
-#[test]
-fn a_subscription_over_its_limit_says_so_and_recovers_when_a_stream_is_closed() {
-    let tails = (0..=LINKS_MAX).map(|number| (format!("events/{number}").into(), tail(0))).collect();
-    let mut world = World { tails, ..events(&[]) };
-    world.put("events/0", 1);
-    world.check();
-    let reason = world.state.failure_reason().expect("a reason");
-    assert!(reason.contains("more than 32768") && !world.is_woken(), "{reason}");
-    assert_eq!(world.claim_short(), Err(SubscriptionError::TooManyStreams(LINKS_MAX)));
-    assert_eq!(paths(&world.state.links(&world.tails, true)), ["events/0"], "it can be shown");
-    assert!(world.state.next_check(&world.tails, Millis(world.now)).is_some());
-    world.tails.insert("events/1".into(), Tail { is_closed: true, ..tail(0) });
-    world.check();
-    assert_eq!((world.state.status(), world.is_woken()), (Status::Active, true));
+fn a_subscription_keeps_its_format_until_earlier_versions_would_stop() {
+    for (streams, name_bytes) in [(LINKS_MAX, 16), (4096, 1024)] {
+        let mut world = World::new(pull(r#""pattern":"*""#), &[]);
+        world.tails = (0..streams).map(|number| (format!("{number:0name_bytes$}").into(), tail(0))).collect();
+        assert!(!world.tails.is_overfull(&world.state));
+        world.put("one-more", 0);
+        assert!(world.tails.is_overfull(&world.state));
+    }
 }
 
 #[test]
 fn long_names_are_refused_for_their_size() {
-    let tails: Tails = (0..21_000).map(|number| (format!("{number:0205}").into(), tail(1))).collect();
-    let created = State::create(pull(r#""pattern":"**""#), &tails, Millis(0), Millis(0), &[0; 32]);
-    assert!(created.expect_err("too long").to_string().contains("more than 4 MiB"));
+    let names = (0..21_000).map(|number| format!("{number:0205}").into()).collect();
+    let linked = events(&[]).decide(|transition| transition.link(AddBody(names)));
+    assert!(linked.expect_err("too long").to_string().contains("more than 4 MiB"));
 }
 
 #[test]

@@ -16,8 +16,8 @@ impl World {
         paths(&claimed.streams).join(" ")
     }
 
-    fn pause(&self) -> u64 {
-        self.state.next_check(&self.tails, Millis(self.now)).map_or(0, |at| at.0.saturating_sub(self.now))
+    pub(super) fn pause(&self) -> u64 {
+        self.state.next_check(&self.tails).map_or(0, |at| at.0.saturating_sub(self.now))
     }
 }
 

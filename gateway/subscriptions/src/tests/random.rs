@@ -56,7 +56,6 @@ fn step() -> impl Strategy<Value = Step> {
 
 struct Stream {
     tail: Tail,
-    written: u64,
     /// What a worker has read from this incarnation and acknowledged, or what is in the dead-letter stream.
     processed: u64,
 }
@@ -80,8 +79,9 @@ impl Model {
         self.ids += 1;
         self.erased.remove(name);
         self.kept.remove(name);
-        let tail = Tail { id: StreamId(self.ids), is_fork, ..tail(0) };
-        self.streams.insert(name.to_owned(), Stream { tail: tail.clone(), written: 0, processed: 0 });
+        let now = Millis(self.world.now);
+        let tail = Tail { id: StreamId(self.ids), is_fork, created: now, appended: now, ..tail(0) };
+        self.streams.insert(name.to_owned(), Stream { tail: tail.clone(), processed: 0 });
         self.world.tails.insert(name.into(), tail);
     }
 
@@ -92,14 +92,6 @@ impl Model {
         if let Some(stream) = self.streams.get_mut(name).filter(|stream| !stream.tail.is_closed) {
             change(stream);
             self.world.tails.insert(name.into(), stream.tail.clone());
-        }
-    }
-
-    /// Like a gateway, reads only the times that the tails ask for.
-    fn date(&mut self, will_retire: bool) {
-        for (name, tail) in self.world.tails.undated(&self.world.state, will_retire) {
-            let written = Some(Millis(self.streams[&*name].written));
-            self.world.tails.insert(name, Tail { written, ..tail });
         }
     }
 
@@ -188,7 +180,8 @@ impl Model {
         let now = self.world.now;
         match step {
             Step::Append(stream, bytes) => self.change(&stream.to_string(), |stream| {
-                (stream.tail.tail.0, stream.written) = (stream.tail.tail.0 + bytes, now);
+                stream.tail.tail.0 += bytes;
+                stream.tail.appended = Millis(now);
             }),
             Step::Close(stream) => self.change(&stream.to_string(), |stream| stream.tail.is_closed = true),
             Step::Delete(stream, is_kept) => {
@@ -205,9 +198,9 @@ impl Model {
                 self.take(Step::Delete(stream, false));
                 self.kept.remove(&stream.to_string());
                 let names = Selection::new(BucketName::default_bucket(), vec![Part::name(stream.to_string())]);
-                let deleted = self.world.decide(|transition| transition.deleted().collect::<Vec<_>>());
-                let unkept = deleted.into_iter().filter(|name| !self.kept.contains_key(&**name)).collect();
-                self.world.decide(|transition| transition.erase(&names, &unkept));
+                let deleted = self.world.tails.deleted(&self.world.state).cloned();
+                let unkept = deleted.filter(|name| !self.kept.contains_key(&**name)).collect();
+                self.world.decide(|transition| transition.erase(&names, &unkept, &BTreeMap::new()));
                 assert!(unkept.iter().all(|name| !self.world.state.has_cursor(name)));
                 self.erased.insert(stream.to_string());
                 // A lease ends with its last stream.
@@ -221,14 +214,14 @@ impl Model {
             Step::Wait(time) => self.world.now += time,
             Step::Check => self.world.check(),
             Step::Retire => {
-                // The horizon passes deleted streams, so one that is undeleted later can count as finished.
-                self.kept.clear();
-                self.date(true);
-                self.world.tails.complete_before = Some(Millis(now));
-                self.world.decide(|transition| transition.retire());
+                let deleted = self.world.tails.begin_kept(&self.world.state, Millis(u64::MAX));
+                for (name, stream) in &self.kept {
+                    self.world.tails.keep(&self.world.state, name.as_str().into(), stream.tail.clone(), Millis(now));
+                }
+                self.world.decide(|transition| transition.tidy(&deleted));
             }
             Step::Takeover => {
-                self.world.tails = Tails::of(&self.world.state);
+                self.world.tails = Tails::new(Sizes { batch: 1, ..Sizes::default() }, Arc::default());
                 self.streams
                     .iter()
                     .for_each(|(name, stream)| self.world.tails.insert(name.as_str().into(), stream.tail.clone()));
@@ -243,8 +236,11 @@ impl Model {
                 }
             }
         }
-        self.date(false);
         self.world.tails.settle(&self.world.state);
+        for name in Vec::from_iter(self.world.tails.unknown().cloned()) {
+            assert!(!self.streams.contains_key(&*name));
+            self.world.tails.remove(&name);
+        }
         let stored = String::from_utf8_lossy(&encode(&[Event::whole(&self.world.state)])).into_owned();
         // The generations of leases look like names.
         let stored = stored.replace(r#"":{"wake":"#, "");
@@ -276,6 +272,7 @@ fn run(kind: &str, steps: Vec<Step>) {
     let config = pull(&format!(r#""pattern":"*","leases":"{kind}",{dead_letter}"#));
     let (streams, kept, claims, leases, erased) = Default::default();
     let mut model = Model { world: World::new(config, &[]), streams, kept, claims, leases, ids: 0, erased };
+    model.take(Step::Takeover);
     for step in steps {
         model.take(step);
         assert_eq!(model.world.pending(), model.unprocessed());

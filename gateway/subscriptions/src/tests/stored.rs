@@ -70,3 +70,18 @@ fn wakes_in_a_log_are_skipped() {
     assert_eq!(decode(log).expect("two records"), [Event::Ended, Event::Retried]);
     assert!(decode(br#"{"of_a_later_version":{}},"#).is_err());
 }
+
+#[test]
+fn sweeps_and_replays_keep_their_form() {
+    let stored = concat!(
+        r#"{"swept":{"window":{"from":"","until":"m"},"horizon":20,"streams":["a"],"cursors":{"b":{"o":0,"i":1,"t":9}}}},"#,
+        r#"{"replaying":{"stream":"c","replay":{"messages":[{"from":{"o":1,"i":2},"until":{"o":3,"i":2},"#,
+        r#""letter":{"o":90,"i":7}}],"resume":{"o":8,"i":2}}}},{"replayed":["dead",{"o":90,"i":7}]},"#,
+    );
+    let events = decode(stored.as_bytes()).expect("records");
+    assert_eq!(String::from_utf8_lossy(&encode(&events)), stored);
+    let state = State::fold(Some(World::new(pull(r#""pattern":"*""#), &[]).state), events).expect("a state");
+    let whole = String::from_utf8_lossy(&encode(&[Event::whole(&state)])).into_owned();
+    assert!(whole.starts_with(r#"{"state_v4":"#), "earlier versions refuse it");
+    assert!(whole.contains(r#""sweep":{"horizons":{"":20,"m":0},"mark":"m","moves":1}"#), "{whole}");
+}

@@ -1,7 +1,7 @@
 //! Leases for single streams.
 
 use super::*;
-use crate::leases::{STREAM_LEASES_MAX, STREAM_WEBHOOKS_MAX};
+use crate::limits::{STREAM_LEASES_MAX, STREAM_WEBHOOKS_MAX};
 
 const SETTINGS: &str = r#""pattern":"*","leases":"stream""#;
 
@@ -16,15 +16,6 @@ fn world(config: Config, streams: usize) -> World {
 fn stream(claimed: &Claimed) -> &str {
     let [link] = &claimed.streams[..] else { panic!("{claimed:?}") };
     &link.path
-}
-
-impl World {
-    fn claim_many(&mut self, worker: &str, streams: usize) -> Result<Vec<Claimed>, SubscriptionError> {
-        let body = ClaimBody { worker: worker.into(), pending_only: false, max_streams: streams.try_into().ok() };
-        let mut first = self.decide(|transition| transition.claim(body))?;
-        let further = std::mem::take(&mut first.further);
-        Ok([first].into_iter().chain(further).collect())
-    }
 }
 
 #[test]
@@ -115,4 +106,45 @@ fn leases_and_webhooks_have_a_limit() {
     hooks.decide(|transition| transition.report(&before[0], Report::Done));
     assert_eq!((before.len(), &ids(&hooks)[..STREAM_WEBHOOKS_MAX - 1]), (STREAM_WEBHOOKS_MAX, &before[1..]));
     assert_eq!((ids(&hooks).len(), hooks.pending().len()), (STREAM_WEBHOOKS_MAX, STREAM_WEBHOOKS_MAX));
+}
+
+#[test]
+fn every_claim_says_that_it_is_for_one_stream() {
+    let claims = world(pull(SETTINGS), 3).claim_many("a", 3).expect("leases");
+    assert_eq!(claims.iter().map(|claimed| claimed.leases).collect::<Vec<_>>(), [Leases::Stream; 3]);
+}
+
+#[test]
+fn streams_are_served_in_the_order_in_which_they_began_to_wait() {
+    let mut world = world(pull(SETTINGS), 0);
+    for (name, appended) in [("c", 2), ("a", 4), ("b", 3)] {
+        world.tails.insert(name.into(), Tail { appended: Millis(appended), ..tail(1) });
+    }
+    world.check();
+    world.tails.insert("c".into(), Tail { appended: Millis(5), ..tail(2) });
+    assert_eq!(world.claim_many("w", 3).expect("leases").iter().map(stream).collect::<Vec<_>>(), ["c", "b", "a"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn streams_whose_webhooks_fail_hold_up_no_other() {
+    let streams = STREAM_LEASES_MAX + STREAM_WEBHOOKS_MAX;
+    let mut world = world(webhook(SETTINGS), streams);
+    let mut called = std::collections::BTreeSet::new();
+    while called.len() < streams {
+        let new: Vec<Wake> = world
+            .state
+            .wakes()
+            .map(|(_, wake)| wake.clone())
+            .filter(|wake| called.insert(wake.stream.clone()))
+            .collect();
+        assert!(!new.is_empty(), "{} failing streams hold up the others", called.len());
+        world.decide(|transition| {
+            for wake in &new {
+                transition.report(&wake.id, Report::Failed { reason: "500".to_owned(), retry_after: None });
+            }
+        });
+        world.check();
+    }
+    assert_eq!(world.state.stalls.count(), 0, "a failed delivery is no attempt");
 }

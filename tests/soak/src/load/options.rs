@@ -71,6 +71,8 @@ pub struct FeatureOptions {
     pub calm: Duration,
     /// Whether the processes ignore jumps of their clocks, as real ones do.
     pub steady_clocks: bool,
+    /// Whether gateways keep so few streams of a subscription in memory that the load is a backlog for them.
+    pub small_windows: bool,
 }
 
 impl Default for LoadOptions {

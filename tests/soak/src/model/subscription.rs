@@ -21,6 +21,8 @@ pub(crate) struct Link {
 pub(crate) enum List {
     /// All streams with work, and idle ones.
     Whole,
+    /// The same within the window of a backlog.
+    Window,
     /// Some streams with work, and no idle ones.
     Short,
 }
@@ -46,7 +48,7 @@ impl Subscription {
         self.check_cursors(history, links, list, since)?;
         for id in 0..history.streams.len() {
             let link = links.iter().find(|link| link.name == history.streams[id].name);
-            if history.streams[id].is_deleted() || list == List::Short && link.is_none() {
+            if history.streams[id].is_deleted() || list != List::Whole && link.is_none() {
                 continue;
             }
             let offered = link.filter(|link| link.has_pending).map_or(0, |link| link.tail.index);

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use ursula_subscriptions::{Config, Delivery, State, SubscriptionId, Tails};
+use ursula_subscriptions::{Config, Delivery, State, SubscriptionId};
 
 use super::*;
 
@@ -133,7 +133,7 @@ impl World {
         }
         let body = format!(r#"{{"type":"pull-wake","wake_stream":"w","pattern":"{}"}}"#, PATTERNS[found.pattern]);
         let config = Config::parse(body.as_bytes()).expect("a configuration");
-        let state = State::create(config, &Tails::default(), Millis(0), Millis(0), &[0; 32]).expect("a state");
+        let state = State::new(config, Millis(0), &[0; 32]);
         let delivery = found.wake.clone().filter(|(_, is_delivered)| !is_delivered).map(|(wake_id, _)| {
             let (url, callback_token) = (String::new(), String::new());
             let delivery =

@@ -82,17 +82,10 @@ impl Round {
         let (mut client, mut random) = (self.shared.client(index), self.random(40 + index));
         let (mut offset, mut earlier) = ("-1".to_owned(), None);
         loop {
-            let path = self.path(&format!("{WAKES}?live=long-poll&offset={offset}"));
-            match client.request(&Request::new("GET", &path), PATIENCE).await {
-                Ok(response) if response.status == 200 => {
-                    response.header("stream-next-offset").unwrap_or_default().clone_into(&mut offset);
-                }
-                other => {
-                    other.map_or(Ok(()), |response| expect(&response, &[204, 429, 503, 504]))?;
-                    client.turn();
-                    sleep(RETRY_PAUSE).await;
-                    continue;
-                }
+            if !self.await_wake(&mut client, &mut offset).await? {
+                client.turn();
+                sleep(RETRY_PAUSE).await;
+                continue;
             }
             for wake in self.claim(&mut client, &mut random, index).await? {
                 if let Some(earlier) = earlier.replace(wake.clone()).filter(|_| random.random_ratio(1, 6)) {
@@ -102,6 +95,25 @@ impl Round {
                 self.handle(&mut client, &mut random, &wake).await?;
             }
         }
+    }
+
+    /// Returns whether a claim is due. All workers of a run wait in the same way, so that one way cannot hide a wake-up
+    /// that the other has lost. `offset` is the position in the wake stream.
+    async fn await_wake(&self, client: &mut Client, offset: &mut String) -> Result<bool, Violation> {
+        let waits_in_line = self.shared.options.seed % 7 < 3;
+        let (method, path) = match waits_in_line {
+            true => ("POST", self.path(&Kind::Workers.path()) + "/wait"),
+            false => ("GET", self.path(&format!("{WAKES}?live=long-poll&offset={offset}"))),
+        };
+        let Ok(response) = client.request(&Request::new(method, &path), PATIENCE).await else { return Ok(false) };
+        if response.status != 200 {
+            return expect(&response, &[204, 429, 503, 504]).map(|()| false);
+        }
+        if waits_in_line {
+            return Ok(parse(&response.text())?["has_work"] == true);
+        }
+        response.header("stream-next-offset").unwrap_or_default().clone_into(offset);
+        Ok(true)
     }
 
     async fn claim(&self, client: &mut Client, random: &mut StdRng, index: usize) -> Result<Vec<Wake>, Violation> {
@@ -126,7 +138,12 @@ impl Round {
             return work.check_claim(&mut models.history, &[], List::Whole, since).map(|()| Vec::new());
         }
         expect(&response, &[200])?;
-        let (first, list) = (parse(&response.text())?, if self.has_stream_leases() { List::Short } else { list });
+        let first = parse(&response.text())?;
+        let list = match list {
+            _ if self.has_stream_leases() => List::Short,
+            List::Whole if self.shared.options.features.is_some_and(|options| options.small_windows) => List::Window,
+            list => list,
+        };
         let check = |claim: &Value| {
             let wake = Wake::parse(Kind::Workers, claim, since)?;
             self.note_stream(leases, &wake)?;

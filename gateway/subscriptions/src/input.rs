@@ -1,4 +1,4 @@
-//! Lists in the bodies of requests. Short items take many times their text in memory, so parsing stops at a limit.
+//! Parses the bodies of requests. Short items of lists take many times their text in memory, so lists have a limit.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -6,10 +6,20 @@ use std::marker::PhantomData;
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
-use crate::LINKS_MAX;
+use crate::error::{SubscriptionError, invalid};
+use crate::limits::LINKS_MAX;
 
 /// Twice what a subscription can have: a request slightly above that limit gets the error that names it.
 const ITEMS_MAX: usize = 2 * LINKS_MAX;
+
+/// Parses a JSON body.
+pub(crate) fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, SubscriptionError> {
+    // The library would also take a list of the values.
+    if !body.trim_ascii_start().starts_with(b"{") {
+        return Err(invalid("the body must be a JSON object"));
+    }
+    serde_json::from_slice(body).map_err(|error| invalid(format!("the body is not what this request needs: {error}")))
+}
 
 /// A list of at most [`ITEMS_MAX`] items.
 pub(crate) struct List<T>(pub(crate) Vec<T>);

@@ -1,0 +1,148 @@
+//! Asks the cluster about the streams of one subscription.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use tokio::time::timeout;
+use tracing::warn;
+use ursula_common::backoff::Backoff;
+use ursula_common::limits::LIST_ITEMS_MAX;
+use ursula_common::selection::Part;
+use ursula_common::verb::{ReadFrom, Sieve};
+use ursula_common::{BucketName, Error, GroupId, Millis, Offset, Selection, StreamId, StreamKind, StreamName};
+use ursula_subscriptions::{Linked, State, Tail, Tails, Window};
+
+use crate::cluster::Cluster;
+use crate::cluster::link::RangeRequest;
+use crate::cluster::stored::{StoredQuery, StoredStream};
+
+/// How long a node may take to accept that its groups should move their time.
+const ADVANCE_TIMEOUT: Duration = Duration::from_millis(100);
+const ADVANCE_BACKOFF: Backoff = Backoff::from_millis(2, 64);
+const ADVANCE_LOOKS: usize = 7;
+/// Names whose kept streams are looked up at once.
+const KEPT_AT_ONCE: usize = 32;
+
+/// Reads the streams of a subscription. The state was read before.
+pub(super) struct Lister<'a> {
+    pub(super) cluster: &'a Cluster,
+    pub(super) bucket: &'a BucketName,
+    pub(super) state: &'a State,
+    pub(super) linked: &'a Linked,
+}
+
+impl Lister<'_> {
+    /// Lets idle groups catch up with the time of the others. Returns a time that all groups have reached; `None` with nodes of
+    /// earlier versions.
+    pub(super) async fn advance_time(&self) -> Result<Option<Millis>, Error> {
+        let Some(mut times) = self.times().await? else { return Ok(None) };
+        let wanted = Millis(times.last().map_or(0, |latest| latest.0 + 1));
+        let mut backoff = ADVANCE_BACKOFF;
+        for _ in 0..ADVANCE_LOOKS {
+            let _ = timeout(ADVANCE_TIMEOUT, self.cluster.keep_changes(wanted)).await;
+            backoff.wait().await;
+            times = self.times().await?.unwrap_or(times);
+            if times.first().is_none_or(|earliest| *earliest >= wanted) {
+                break;
+            }
+        }
+        Ok(times.first().copied())
+    }
+
+    async fn times(&self) -> Result<Option<BTreeSet<Millis>>, Error> {
+        let any = Selection::new(self.bucket.clone(), vec![Part::prefix("")]);
+        let groups = 1..=self.cluster.data_groups().await? as u32;
+        let answers = try_join_all(groups.map(|group| self.cluster.recent_streams(GroupId(group), &any, None))).await?;
+        Ok(answers.into_iter().map(|answer| Some(answer?.position.time)).collect())
+    }
+
+    /// Those of these streams that exist and are linked.
+    pub(super) async fn look_up(&self, names: &[Arc<str>]) -> Result<Vec<(Arc<str>, Tail)>, Error> {
+        let parts = names.iter().filter(|name| self.linked.contains(name)).map(|name| Part::name(&**name));
+        let mut lists = Vec::new();
+        for (group, selections) in self.cluster.split(&Selection::new(self.bucket.clone(), parts.collect())).await? {
+            lists.extend(selections.into_iter().map(|selection| self.list(group, selection)));
+        }
+        Ok(try_join_all(lists).await?.concat())
+    }
+
+    async fn list(&self, group: GroupId, selection: Selection) -> Result<Vec<(Arc<str>, Tail)>, Error> {
+        let mut streams = Vec::new();
+        let mut from = Some(String::new());
+        while let Some(first) = from {
+            let page = self.cluster.list_changed(group, &selection, (Millis(0), Sieve::All), &first).await?;
+            streams.extend(page.streams.iter().map(|(name, info)| (name.as_str().into(), Tail::from(info))));
+            from = page.next;
+        }
+        Ok(streams)
+    }
+
+    /// Enters the kept streams with these names, and those of the window with an append since their horizon.
+    pub(super) async fn find_kept(&self, tails: &mut Tails, names: &[Arc<str>]) -> Result<(), Error> {
+        if !self.cluster.has_kept_streams(self.bucket).await? {
+            return Ok(());
+        }
+        let mut dropped = 0;
+        for names in names.chunks(KEPT_AT_ONCE) {
+            let mut lookups = Vec::new();
+            for name in names {
+                lookups.push(async move {
+                    let part = Part::name(&**name);
+                    self.cluster.list_stored(self.kept_query(&part, Millis(0)), None).await
+                });
+            }
+            for (streams, _) in try_join_all(lookups).await? {
+                dropped += self.keep(tails, streams);
+            }
+        }
+        let Window { from, until } = tails.window().clone();
+        let since = self.state.kept_horizon_from(&from);
+        for part in self.linked.short_selection(self.bucket).parts() {
+            let mut after = StreamName::parse(&from).ok().map(|name| name.kept(StreamId(0)));
+            loop {
+                let (streams, next) = self.cluster.list_stored(self.kept_query(part, since), after.as_ref()).await?;
+                dropped += self.keep(tails, streams);
+                after = next.filter(|next| until.as_deref().is_none_or(|until| next.owner() < until));
+                if after.is_none() {
+                    break;
+                }
+            }
+        }
+        if dropped > 0 {
+            warn!(bucket = %self.bucket, streams = dropped, "too many deleted streams have work: an undelete will not deliver it");
+        }
+        Ok(())
+    }
+
+    fn kept_query<'q>(&'q self, part: &'q Part, since: Millis) -> StoredQuery<'q> {
+        StoredQuery { bucket: self.bucket, part, kind: StreamKind::Kept, limit: LIST_ITEMS_MAX, since }
+    }
+
+    /// Returns the number of streams for which there was no room.
+    fn keep(&self, tails: &mut Tails, streams: Vec<StoredStream>) -> usize {
+        let mut dropped = 0;
+        for stream in streams.iter().filter(|stream| self.linked.contains(stream.name.owner())) {
+            let Some((_, until)) = stream.deletion else { continue };
+            if !tails.keep(self.state, stream.name.owner().into(), Tail::from(&stream.info), until) {
+                dropped += 1;
+            }
+        }
+        dropped
+    }
+}
+
+/// A read of the record that contains an offset, from there on.
+pub(super) fn record_at(at: Offset) -> impl FnOnce(ursula_proto::TargetRef) -> RangeRequest {
+    move |target| RangeRequest {
+        target,
+        from: ReadFrom::At(at),
+        until: None,
+        bytes_max: 1,
+        within_bytes: None,
+        with_records: true,
+        touch: false,
+        applied_is_enough: false,
+    }
+}

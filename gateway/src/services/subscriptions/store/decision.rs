@@ -1,0 +1,332 @@
+//! The steps of a decision: read the state, take the turn, bring the tails up to date, decide, and append the records.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use futures_util::future::{join_all, select_ok, try_join_all};
+use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::time::{Instant, timeout};
+use ursula_common::Error;
+use ursula_subscriptions::{Context, Event, Kind, SHORT_LIST_MAX, State, SubscriptionError, Tails, Transition};
+
+use super::{ENTRY_BYTES, Known, Store, SubscriptionKey};
+use crate::services::register::{compare_and_swap, unless_conflict};
+use crate::services::subscriptions::RequestError;
+use crate::services::subscriptions::lister::Lister;
+use crate::services::subscriptions::locator::{Locator, Search};
+use crate::services::subscriptions::tracker::Tracker;
+
+/// How long a decision waits for the earlier ones of its subscription in this gateway.
+const TURN_TIMEOUT: Duration = Duration::from_secs(10);
+/// Pause after tidying has left as much to tidy.
+const TIDYING_PAUSE: Duration = Duration::from_secs(1);
+/// How long streams that could be handed out wait for the searches of others.
+const SEARCH_PATIENCE: Duration = Duration::from_millis(200);
+
+/// What a decision needs besides the state.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Needs<'a> {
+    Nothing,
+    /// The tails of the linked streams.
+    Tails,
+    /// Also those of streams that are about to be linked.
+    TailsWith(&'a [Arc<str>]),
+    /// The tails, and the positions of the next so many streams with work. It does without some whose search is slow.
+    Positions(usize),
+    /// The tails, and as many positions as are searched at a time.
+    AllPositions,
+    /// What a wake needs. Cursors leave the state first, if there are many that it does not need.
+    Check,
+}
+
+/// The result of a decision. While it has tails, other decisions about the subscription wait.
+pub(crate) struct Decided<T> {
+    pub(crate) answer: T,
+    pub(crate) known: Arc<Known>,
+    turn: Option<Turn>,
+}
+
+impl<T> Decided<T> {
+    /// The tails that the decision was made with, if it needed them.
+    pub(crate) fn tails(&self) -> Option<&Tails> {
+        self.turn.as_ref().map(|tracked| &tracked.tracker.tails)
+    }
+}
+
+/// The tails of a subscription, and the newest state that they were used with.
+pub(super) struct Tracked {
+    tracker: Tracker,
+    locator: Locator,
+    known: Option<Arc<Known>>,
+    tidy_after: Option<Instant>,
+    /// The ticket from before both were read, while only this gateway has changed the state since. Otherwise 0.
+    read_at: u64,
+}
+
+type Turn = OwnedMutexGuard<Tracked>;
+type Check<'a> = &'a (dyn Fn(&State) -> Result<(), SubscriptionError> + Sync);
+type Decide<'a> = &'a mut (dyn FnMut(&mut Transition<'_>) + Send);
+
+impl Tracked {
+    /// The state, if it and the tails were read after an attempt began: then they have all that was acknowledged before.
+    /// So the decisions that wait together share one read.
+    fn read_since(&self, ticket: u64, own: &Known) -> Option<Arc<Known>> {
+        self.known.clone().filter(|last| self.read_at >= ticket && last.at >= own.at && last.state.is_same(&own.state))
+    }
+}
+
+impl Store {
+    /// Decides with the current state, and again if another gateway was faster. `check` looks at the state before any
+    /// stream is read.
+    pub(crate) async fn decide<T: Send>(
+        &self,
+        key: &SubscriptionKey,
+        needs: Needs<'_>,
+        check: impl Fn(&State) -> Result<(), SubscriptionError> + Sync,
+        decide: impl Fn(&mut Transition<'_>) -> Result<T, SubscriptionError> + Sync,
+    ) -> Result<Decided<T>, RequestError> {
+        let has_lost = AtomicBool::new(false);
+        compare_and_swap(|| async {
+            let mut answer = None;
+            let mut decide = |transition: &mut Transition<'_>| answer = Some(decide(transition));
+            let attempt = self.attempt(key, needs, has_lost.swap(true, Ordering::Relaxed), &check, &mut decide);
+            let committed = Box::pin(attempt).await?;
+            let Some(((known, turn), answer)) = committed.zip(answer) else { return Ok(None) };
+            Ok(Some(Decided { answer: answer?, known, turn }))
+        })
+        .await
+    }
+
+    /// A decision that cannot be refused.
+    pub(crate) async fn update(
+        &self,
+        key: &SubscriptionKey,
+        needs: Needs<'_>,
+        update: impl Fn(&mut Transition<'_>) + Sync,
+    ) -> Result<Decided<()>, RequestError> {
+        let decide = |transition: &mut Transition<'_>| {
+            update(transition);
+            Ok(())
+        };
+        self.decide(key, needs, |_| Ok(()), decide).await
+    }
+
+    pub(super) async fn lock(&self, key: &SubscriptionKey) -> Result<Turn, Error> {
+        let new = || Ok::<_, Infallible>((Arc::new(Mutex::new(self.untracked())), ENTRY_BYTES));
+        let Ok((tracked, _)) = self.tails.get_or_insert_with(key, new);
+        timeout(TURN_TIMEOUT, tracked.lock_owned()).await.map_err(|_| Error::Overloaded)
+    }
+
+    fn untracked(&self) -> Tracked {
+        let tracker = Tracker::new(self.sizes);
+        Tracked { tracker, locator: Locator::default(), known: None, tidy_after: None, read_at: 0 }
+    }
+
+    /// Returns the state after the decision; `None` if another gateway was faster.
+    async fn attempt(
+        &self,
+        key: &SubscriptionKey,
+        needs: Needs<'_>,
+        has_lost: bool,
+        check: Check<'_>,
+        decide: Decide<'_>,
+    ) -> Result<Option<(Arc<Known>, Option<Turn>)>, RequestError> {
+        if let Needs::Nothing = needs {
+            // A renewal first avoids the queue, which waits for all groups. But it would never overtake a busy one.
+            let mut turn = None;
+            if has_lost {
+                turn.insert(self.lock(key).await?).read_at = 0;
+            }
+            let (_, known) = self.read(key, check).await?;
+            let (state, events) = self.transit(key, &known, &Tails::default(), decide);
+            let known = unless_conflict(self.commit(key, known, state, &events).await)?;
+            return Ok(known.map(|known| (known, None)));
+        }
+        let mut read = self.read(key, check).await?;
+        let mut has_waited = false;
+        loop {
+            let (known, mut turn) = self.take_turn(key, needs, read.clone(), check).await?;
+            let Some(known) = self.keep_up(key, needs, known, &mut turn).await? else { return Ok(None) };
+            let searches = self.searches(key, needs, &known.state, &mut turn);
+            let can_proceed = searches.is_empty() || known.state.has_located_work(&turn.tracker.tails, self.now());
+            if searches.is_empty() || has_waited && can_proceed {
+                let known = self.decide_in_turn(key, known, &mut turn, decide).await?;
+                return Ok(known.map(|known| (known, Some(turn))));
+            }
+            drop(turn);
+            await_searches(searches, needs, can_proceed).await?;
+            if has_waited {
+                // A search finds nothing in a stream that was deleted after the tails were read.
+                read = self.read(key, check).await?;
+            }
+            has_waited = true;
+        }
+    }
+
+    /// The current state, with a ticket from before it was read.
+    async fn read(&self, key: &SubscriptionKey, check: Check<'_>) -> Result<(u64, Arc<Known>), RequestError> {
+        let ticket = self.tickets.fetch_add(1, Ordering::SeqCst);
+        let known = self.load(key).await?.ok_or(SubscriptionError::NotFound)?;
+        check(&known.state)?;
+        Ok((ticket, known))
+    }
+
+    /// Waits for the earlier decisions in this gateway, and brings the tails up to date.
+    async fn take_turn(
+        &self,
+        key: &SubscriptionKey,
+        needs: Needs<'_>,
+        (mut ticket, mut known): (u64, Arc<Known>),
+        check: Check<'_>,
+    ) -> Result<(Arc<Known>, Turn), RequestError> {
+        let mut turn = self.lock(key).await?;
+        let Tracked { locator, tracker, .. } = &mut *turn;
+        locator.collect(&mut tracker.tails);
+        let more = if let Needs::TailsWith(more) = needs { more } else { &[] };
+        if let Some(shared) = turn.read_since(ticket, &known).filter(|_| more.is_empty()) {
+            check(&shared.state)?;
+            self.settle(key, &shared.state, &mut turn).await?;
+            return Ok((shared, turn));
+        }
+        turn.read_at = 0;
+        // The tails must not meet a state that is older than the last one.
+        if turn.known.as_ref().is_some_and(|last| last.at > known.at) {
+            (ticket, known) = self.read(key, check).await?;
+        }
+        if turn.known.as_ref().is_some_and(|last| last.cluster != known.cluster || !last.state.is_same(&known.state)) {
+            *turn = self.untracked();
+        }
+        turn.known = Some(known.clone());
+        let linked = known.state.linked().with(more);
+        let lister = Lister { cluster: &self.cluster, bucket: &key.bucket, state: &known.state, linked: &linked };
+        turn.tracker.refresh(&lister).await?;
+        if more.is_empty() {
+            turn.read_at = ticket;
+        }
+        self.weigh(key, &turn);
+        Ok((known, turn))
+    }
+
+    /// Moves the horizon while the decision could not find all work otherwise, or if a check finds it due. Returns the
+    /// state after that; `None` if another gateway was faster.
+    async fn keep_up(
+        &self,
+        key: &SubscriptionKey,
+        needs: Needs<'_>,
+        mut known: Arc<Known>,
+        turn: &mut Turn,
+    ) -> Result<Option<Arc<Known>>, Error> {
+        if let Needs::TailsWith(_) = needs {
+            return Ok(Some(known));
+        }
+        let mut may_tidy = matches!(needs, Needs::Check) && turn.tidy_after.is_none_or(|at| at <= Instant::now());
+        loop {
+            let before = known.at;
+            let tails = &turn.tracker.tails;
+            let after = if tails.is_overfull(&known.state) {
+                self.decide_in_turn(key, known, turn, &mut |transition| transition.begin_sweep()).await?
+            } else if tails.must_advance() || may_tidy && tails.should_tidy() {
+                may_tidy = false;
+                self.tidy(key, known, turn).await?
+            } else {
+                return Ok(Some(known));
+            };
+            let Some(after) = after else { return Ok(None) };
+            known = after;
+            self.settle(key, &known.state, turn).await?;
+            self.weigh(key, turn);
+            turn.tidy_after = turn.tracker.tails.should_tidy().then(|| Instant::now() + TIDYING_PAUSE);
+            if known.at == before && !turn.tracker.tails.is_overfull(&known.state) {
+                return Ok(Some(known));
+            }
+        }
+    }
+
+    /// Looks for kept streams before and after a refresh, so that no deletion or undelete in between hides a stream.
+    async fn tidy(
+        &self,
+        key: &SubscriptionKey,
+        known: Arc<Known>,
+        turn: &mut Turn,
+    ) -> Result<Option<Arc<Known>>, Error> {
+        let linked = known.state.linked();
+        let lister = Lister { cluster: &self.cluster, bucket: &key.bucket, state: &known.state, linked: &linked };
+        let looked_up = turn.tracker.tails.begin_kept(&known.state, self.now());
+        lister.find_kept(&mut turn.tracker.tails, &looked_up).await?;
+        lister.advance_time().await?;
+        // That took long, so on a busy subscription other gateways have appended. The state is read again.
+        turn.read_at = 0;
+        let Some(current) = self.load(key).await?.filter(|current| current.state.has_horizons_of(&known.state)) else {
+            return Ok(None);
+        };
+        turn.known = Some(current.clone());
+        let lister = Lister { state: &current.state, ..lister };
+        turn.tracker.refresh(&lister).await?;
+        lister.find_kept(&mut turn.tracker.tails, &[]).await?;
+        self.decide_in_turn(key, current, turn, &mut |transition| transition.tidy(&looked_up)).await
+    }
+
+    /// Starts the searches for positions. Returns those that the decision should wait for.
+    fn searches(&self, key: &SubscriptionKey, needs: Needs<'_>, state: &State, tracked: &mut Tracked) -> Vec<Search> {
+        let count = match needs {
+            Needs::Positions(count) if state.has_stream_leases() => count,
+            Needs::Positions(_) => SHORT_LIST_MAX,
+            Needs::AllPositions => usize::MAX,
+            Needs::Check if matches!(state.config.kind, Kind::Webhook(_)) && state.has_room() => SHORT_LIST_MAX,
+            Needs::Check | Needs::Nothing | Needs::Tails | Needs::TailsWith(_) => return Vec::new(),
+        };
+        let tails = &tracked.tracker.tails;
+        let searches = tracked.locator.start(&self.cluster, &self.metrics, &key.bucket, state, tails);
+        if searches.is_empty() || state.awaits_search(tails, count) { searches } else { Vec::new() }
+    }
+
+    async fn settle(&self, key: &SubscriptionKey, state: &State, turn: &mut Turn) -> Result<(), Error> {
+        let linked = state.linked();
+        turn.tracker.settle(&Lister { cluster: &self.cluster, bucket: &key.bucket, state, linked: &linked }).await
+    }
+
+    async fn decide_in_turn(
+        &self,
+        key: &SubscriptionKey,
+        known: Arc<Known>,
+        turn: &mut Turn,
+        decide: Decide<'_>,
+    ) -> Result<Option<Arc<Known>>, Error> {
+        let (state, events) = self.transit(key, &known, &turn.tracker.tails, decide);
+        let has_same_links = events.is_empty() || state.linked() == known.state.linked();
+        let read_at = std::mem::take(&mut turn.read_at);
+        let Some(known) = unless_conflict(self.commit(key, known, state, &events).await)? else { return Ok(None) };
+        turn.known = Some(known.clone());
+        if has_same_links {
+            turn.read_at = read_at;
+        }
+        Ok(Some(known))
+    }
+
+    fn transit(&self, key: &SubscriptionKey, known: &Known, tails: &Tails, decide: Decide<'_>) -> (State, Vec<Event>) {
+        let ages = self.lease_ages(key, &known.state);
+        let context = Context { now: self.now(), random: rand::random() };
+        let mut transition = Transition::new(known.state.clone(), tails, &ages, context);
+        decide(&mut transition);
+        transition.finish()
+    }
+
+    fn weigh(&self, key: &SubscriptionKey, turn: &Turn) {
+        let bytes = ENTRY_BYTES + turn.tracker.tails.memory_bytes() as u64;
+        self.tails.insert(key.clone(), (OwnedMutexGuard::mutex(turn).clone(), bytes));
+    }
+}
+
+/// Fails only if the decision cannot do without the searches that failed.
+async fn await_searches(searches: Vec<Search>, needs: Needs<'_>, can_proceed: bool) -> Result<(), Error> {
+    if let Needs::AllPositions = needs {
+        return try_join_all(searches).await.map(drop);
+    }
+    let _ = timeout(SEARCH_PATIENCE, join_all(searches.clone())).await;
+    if !can_proceed {
+        select_ok(searches).await.map(drop)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,108 @@
+//! Where the processing of a stream goes on: at its cursor, or without one where the horizons say.
+
+use ursula_common::{Millis, Offset};
+
+use crate::cursors::Cursor;
+use crate::state::State;
+use crate::tail::{Position, Tail};
+
+impl State {
+    /// Whether a stream has messages that were not processed, or may have until a search has told.
+    pub fn has_work(&self, name: &str, tail: &Tail) -> bool {
+        tail.has_after(self.position_at_least(name, tail))
+    }
+
+    /// The times before which the open streams, and the closed ones, from this name on need a cursor to have work.
+    pub fn horizons_from(&self, name: &str) -> (Millis, Millis) {
+        let of_open = self.sweep.as_ref().map_or(Millis(0), |sweep| sweep.earliest_from(name));
+        (of_open, of_open.max(Millis(self.horizon)))
+    }
+
+    /// The time before which the next move of the horizon changes nothing for the kept streams from this name on.
+    pub fn kept_horizon_from(&self, name: &str) -> Millis {
+        let (of_open, of_closed) = self.horizons_from(name);
+        if self.sweep.is_some() { of_open } else { of_closed }
+    }
+
+    /// The cursor of this incarnation.
+    pub(crate) fn cursor(&self, name: &str, tail: &Tail) -> Option<Cursor> {
+        self.cursors.get(name)?.in_stream(tail)
+    }
+
+    pub(crate) fn position(&self, name: &str, tail: &Tail) -> Position {
+        let Some(cursor) = self.cursor(name, tail) else { return self.position_by_horizon(name, tail) };
+        match cursor.since {
+            Some(time) => tail.first_since(Millis(time)),
+            None => Position::At(cursor.offset().min(tail.tail)),
+        }
+    }
+
+    /// The position, or the start of the stream if only a search can tell.
+    pub(crate) fn position_at_least(&self, name: &str, tail: &Tail) -> Offset {
+        self.position(name, tail).known().unwrap_or(tail.start)
+    }
+
+    /// Whether the position is known, so that the stream can be handed out.
+    pub(crate) fn is_located(&self, name: &str, tail: &Tail) -> bool {
+        self.position(name, tail).known().is_some()
+    }
+
+    /// The cursor that keeps the position of a stream when its horizon moves.
+    pub(crate) fn pin(&self, name: &str, tail: &Tail) -> Cursor {
+        if self.swept_until(name).is_some() {
+            tail.pin(self.position(name, tail))
+        } else {
+            tail.cursor(self.position_at_least(name, tail))
+        }
+    }
+
+    /// Whether a stream is processed, and the horizon alone would say so too.
+    pub(crate) fn is_behind_horizon(&self, name: &str, tail: &Tail) -> bool {
+        let is_covered = match self.swept_until(name) {
+            Some(horizon) => tail.appended < horizon,
+            None => tail.is_closed && (tail.appended.0 < self.horizon || !tail.has_bytes()),
+        };
+        is_covered && !self.has_work(name, tail)
+    }
+
+    /// Where the next message begins that can be read.
+    pub(crate) fn next_message(&self, name: &str, tail: &Tail) -> Offset {
+        self.position_at_least(name, tail).max(tail.earliest)
+    }
+
+    /// Where the work ends that a wake hands out.
+    pub(crate) fn end_of_work(&self, name: &str, tail: &Tail) -> Cursor {
+        let replayed = self.replays.get(name).and_then(|replay| replay.current()?.until.in_stream(tail));
+        replayed.unwrap_or(tail.cursor(tail.tail))
+    }
+
+    /// Whether the cursor is after the end of its stream.
+    pub(crate) fn is_beyond(&self, name: &str, tail: &Tail) -> bool {
+        self.cursor(name, tail).is_some_and(|cursor| cursor.offset() > tail.tail)
+    }
+
+    /// Whether the attempts on a stream concern a message that was deleted, trimmed or unlinked.
+    pub(crate) fn has_outdated_stall(&self, name: &str, tail: Option<&Tail>) -> bool {
+        let Some(stalled) = self.stalls.streams.get(name) else { return false };
+        let Some(tail) = tail.filter(|tail| stalled.cursor.is_of(tail)) else { return true };
+        stalled.cursor.offset() != self.next_message(name, tail) || !self.has_work(name, tail)
+    }
+
+    fn swept_until(&self, name: &str) -> Option<Millis> {
+        Some(self.sweep.as_ref()?.horizon(name)).filter(|horizon| *horizon > Millis(0))
+    }
+
+    fn position_by_horizon(&self, name: &str, tail: &Tail) -> Position {
+        if let Some(horizon) = self.swept_until(name) {
+            return tail.first_since(horizon);
+        }
+        // The horizon of closed streams covers a stream as a whole or not at all.
+        if !tail.is_closed || tail.appended_at_least().0 >= self.horizon {
+            return Position::At(tail.start);
+        }
+        match tail.first_since(Millis(self.horizon)) {
+            Position::At(at) if at < tail.tail => Position::At(tail.start),
+            finished_or_unknown => finished_or_unknown,
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! The horizons of a large subscription: a stream without a cursor is processed strictly before the horizon of its name.
+//!
+//! A horizon can move once each older stream with work has a cursor. With a backlog those would be too many, so it moves
+//! for one window of names after the other. See `docs/adr/0063-idle-streams-cost-nothing.md`.
+
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use ursula_common::Millis;
+
+/// A half-open range of names. The default has all names.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Window {
+    /// The first name.
+    pub from: Arc<str>,
+    /// The first name after the range; `None` if it has no end.
+    pub until: Option<Arc<str>>,
+}
+
+impl Window {
+    /// Whether a name is in the range.
+    pub fn contains(&self, name: &str) -> bool {
+        *self.from <= *name && self.until.as_deref().is_none_or(|until| name < until)
+    }
+
+    /// Whether the range has all names.
+    pub fn is_whole(&self) -> bool {
+        self.from.is_empty() && self.until.is_none()
+    }
+}
+
+/// See the documentation of the module.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Sweep {
+    /// Each horizon holds from its name up to the next one. Without one, or with 0, the sweep has not come by yet.
+    horizons: BTreeMap<Arc<str>, u64>,
+    /// Where the next window begins.
+    pub(crate) mark: Arc<str>,
+    /// Counts the moves.
+    pub(crate) moves: u64,
+}
+
+impl Sweep {
+    pub(crate) fn horizon(&self, name: &str) -> Millis {
+        let mut before = self.horizons.range::<str, _>((Unbounded, Included(name)));
+        Millis(before.next_back().map_or(0, |(_, time)| *time))
+    }
+
+    /// The earliest horizon of the names from this one on.
+    pub(crate) fn earliest_from(&self, name: &str) -> Millis {
+        let later = self.horizons.range::<str, _>((Excluded(name), Unbounded));
+        later.map(|(_, time)| Millis(*time)).fold(self.horizon(name), Millis::min)
+    }
+
+    pub(crate) fn latest(&self) -> Millis {
+        Millis(self.horizons.values().copied().max().unwrap_or_default())
+    }
+
+    /// Gives a window another horizon. The next window follows it, or is the first again.
+    pub(crate) fn advance(&mut self, window: &Window, horizon: Millis) {
+        let after = window.until.clone().map(|until| (until.clone(), self.horizon(&until).0));
+        self.horizons.retain(|name, _| !window.contains(name));
+        self.horizons.insert(window.from.clone(), horizon.0);
+        self.horizons.extend(after);
+        self.mark = window.until.clone().unwrap_or_default();
+        self.moves += 1;
+    }
+
+    /// The names at which the horizon changes. They were names of streams.
+    pub(crate) fn boundaries(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.horizons.keys().filter(|name| !name.is_empty())
+    }
+
+    /// Moves a boundary to the name of the next stream that exists, if there is one. No stream gets another horizon.
+    pub(crate) fn move_boundary(&mut self, boundary: &str, next: Option<&Arc<str>>) {
+        if !self.horizons.contains_key(boundary) {
+            return;
+        }
+        if let Some(next) = next {
+            self.horizons.insert(next.clone(), self.horizon(next).0);
+        }
+        self.horizons.remove(boundary);
+        if *self.mark == *boundary {
+            self.mark = next.cloned().unwrap_or_default();
+        }
+    }
+}

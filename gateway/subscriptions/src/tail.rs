@@ -1,0 +1,105 @@
+//! What a subscription needs to know of one stream.
+
+use ursula_common::verb::StreamInfo;
+use ursula_common::{Former, Millis, Offset, Stamp, StreamId};
+
+/// The end of a stream.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Tail {
+    /// The incarnation.
+    pub id: StreamId,
+    /// Whether it is a fork.
+    pub is_fork: bool,
+    /// Where its own bytes begin: for a fork after those that it inherited.
+    pub start: Offset,
+    /// Where its retained bytes begin.
+    pub earliest: Offset,
+    /// Its end.
+    pub tail: Offset,
+    /// Whether it refuses appends.
+    pub is_closed: bool,
+    /// The commit time of its creation; 0 if an earlier version has created it.
+    pub created: Millis,
+    /// The commit time of its last record, or else of its creation. It can be too late if `created` is 0.
+    pub appended: Millis,
+    /// The result of a search: a time, and the position before the first own record from then on.
+    pub found: Option<(Millis, Offset)>,
+    /// Its offsets before restores.
+    pub former: Box<[Former]>,
+}
+
+/// Where the processing of a stream goes on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Position {
+    At(Offset),
+    /// Only a search for the first record from this time on can tell.
+    Since(Millis),
+}
+
+impl Position {
+    pub(crate) fn known(self) -> Option<Offset> {
+        match self {
+            Position::At(at) => Some(at),
+            Position::Since(_) => None,
+        }
+    }
+}
+
+impl Tail {
+    /// Whether there are bytes after a position. Trimmed ones cannot be read.
+    pub(crate) fn has_after(&self, position: Offset) -> bool {
+        position.max(self.earliest) < self.tail
+    }
+
+    /// Whether it has retained bytes of its own.
+    pub(crate) fn has_bytes(&self) -> bool {
+        self.has_after(self.start)
+    }
+
+    /// A lower bound of the commit time of its last record.
+    pub(crate) fn appended_at_least(&self) -> Millis {
+        if self.created > Millis(0) { self.appended } else { Millis(0) }
+    }
+
+    /// The position before the first own record from a commit time on.
+    pub(crate) fn first_since(&self, time: Millis) -> Position {
+        if self.appended < time {
+            return Position::At(self.tail);
+        }
+        if self.created >= time || !self.has_bytes() {
+            return Position::At(self.start);
+        }
+        match self.found {
+            Some((searched, at)) if searched == time => Position::At(at.min(self.tail)),
+            Some(_) | None => Position::Since(time),
+        }
+    }
+
+    /// Adds the offset that a search by time has returned together with this description of the stream.
+    ///
+    /// A search also returns inherited records, and does not say whether wanted records were trimmed. So unless it has
+    /// passed an own record, the position is the start: a worker that reads from there learns of any trim.
+    #[must_use]
+    pub fn with_found(self, time: Millis, at: Offset) -> Tail {
+        let position = if at > self.start.max(self.earliest) { at } else { self.start };
+        Tail { found: Some((time, position)), ..self }
+    }
+}
+
+impl From<&StreamInfo> for Tail {
+    fn from(info: &StreamInfo) -> Tail {
+        Tail {
+            id: info.id,
+            is_fork: info.fork.is_some(),
+            start: info.fork.as_ref().map_or(info.tail.first(), |fork| fork.at),
+            earliest: info.earliest,
+            tail: info.tail,
+            is_closed: info.closed,
+            created: info.created.time(),
+            // Nodes of earlier versions do not say.
+            appended: if info.appended == Stamp(0) { Millis(u64::MAX) } else { info.appended.time() },
+            found: None,
+            former: info.former.as_slice().into(),
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! When a subscription must move its horizon or remove cursors, and what it needs to know for that.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ursula_common::Millis;
+
+use super::{Class, Stream, Tails};
+use crate::limits::Sizes;
+use crate::state::State;
+use crate::tail::Tail;
+
+/// Cursors of deleted streams are removed in batches of at most this size.
+const GONE_BATCH: usize = 64;
+
+impl Tails {
+    /// Whether the subscription must begin to sweep. These are the limits at which earlier versions stop, so smaller
+    /// subscriptions stay readable for them.
+    pub fn is_overfull(&self, state: &State) -> bool {
+        let most = self.sizes.open;
+        let is_large = self.open.exceeds(most) || state.cursors.tally().exceeds(2 * most) || self.all.len() > 8 * most;
+        is_large && state.sweep.is_none() && state.linked().has_wildcard()
+    }
+
+    /// Whether further work can only be found after the horizon has moved.
+    pub fn must_advance(&self) -> bool {
+        !self.window.is_whole() && !self.is_crowded() && self.had_turns()
+    }
+
+    /// Whether there is a batch of cursors to remove, or searches meet too many idle streams, as after a restore.
+    pub fn should_tidy(&self) -> bool {
+        let has_deleted = self.gone.len().saturating_sub(self.kept.len()) >= GONE_BATCH.min(self.sizes.batch);
+        has_deleted || self.should_advance()
+    }
+
+    /// Begins a look for kept streams. Returns the deleted streams with a cursor that must be looked up.
+    pub fn begin_kept(&mut self, state: &State, now: Millis) -> Vec<Arc<str>> {
+        self.kept.retain(|name, (_, until)| *until > now && state.has_cursor(name));
+        self.deleted(state).filter(|name| !self.kept.contains_key(*name)).cloned().collect()
+    }
+
+    /// Enters a deleted stream that can be undeleted until a time. Returns `false` if there is no room for its cursor.
+    pub fn keep(&mut self, state: &State, name: Arc<str>, tail: Tail, until: Millis) -> bool {
+        let is_replaced = self.all.contains_key(&name) || self.kept.get(&name).is_some_and(|(_, later)| *later > until);
+        let has_work = state.has_work(&name, &tail);
+        if is_replaced || !has_work && !state.has_cursor(&name) {
+            return true;
+        }
+        // The cursor of a processed stream only stays until the horizon passes it.
+        let has_room = !has_work || self.kept.len() < self.sizes.kept || self.kept.contains_key(&name);
+        if has_room {
+            self.kept.insert(name, (tail, until));
+        }
+        has_room
+    }
+
+    /// The deleted streams that still have a cursor.
+    pub fn deleted<'a>(&'a self, state: &'a State) -> impl Iterator<Item = &'a Arc<str>> {
+        self.gone.iter().filter(|name| state.has_cursor(name))
+    }
+
+    pub(crate) fn should_advance(&self) -> bool {
+        let has_batch = self.tally(Class::Retirable).streams >= self.sizes.batch;
+        let is_due = match self.settled.as_ref().filter(|state| state.sweep.is_some()) {
+            Some(state) => {
+                let processed = self.kept().filter(|(name, tail)| !state.has_work(name, tail));
+                let has_kept = || self.kept.len() >= self.sizes.batch && processed.count() >= self.sizes.batch;
+                (has_batch || self.passed >= self.sizes.window || has_kept()) && self.had_turns()
+            }
+            None => has_batch,
+        };
+        is_due && self.complete_before.is_some()
+    }
+
+    pub(crate) fn sizes(&self) -> Sizes {
+        self.sizes
+    }
+
+    pub(crate) fn complete_before(&self) -> Option<Millis> {
+        self.complete_before
+    }
+
+    pub(crate) fn gone(&self) -> &BTreeSet<Arc<str>> {
+        &self.gone
+    }
+
+    pub(crate) fn kept(&self) -> impl Iterator<Item = Stream<'_>> {
+        self.kept.iter().map(|(name, (tail, _))| (name, tail))
+    }
+
+    pub(crate) fn is_kept(&self, name: &str) -> bool {
+        self.kept.contains_key(name)
+    }
+
+    /// The processed streams whose cursors a horizon could replace.
+    pub(crate) fn retirable(&self) -> impl Iterator<Item = Stream<'_>> {
+        let entries = self.all.iter().filter(|(_, entry)| entry.class == Class::Retirable);
+        entries.map(|(name, entry)| (name, &entry.tail))
+    }
+
+    /// Whether so many streams had a turn and still have work that the state has no room for more: back pressure.
+    pub(super) fn is_crowded(&self) -> bool {
+        self.tally(Class::Pending).exceeds(self.sizes.pending)
+    }
+
+    /// Whether each stream that waited at the last move of the horizon was handed out since. So a move gives cursors
+    /// only to streams that came later, and never to more than a window.
+    fn had_turns(&self) -> bool {
+        let mut older = self.queue.iter().take_while(|turn| turn.round <= self.barrier);
+        older.all(|turn| self.handed_out.contains(&turn.name))
+    }
+}
