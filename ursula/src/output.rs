@@ -46,6 +46,11 @@ impl Output {
         written.is_ok()
     }
 
+    /// Prints a warning about a command that has succeeded.
+    pub(crate) fn warning(&self, text: &str) {
+        let _ = writeln!(std::io::stderr(), "warning: {text}");
+    }
+
     /// Prints problems for people. The result in JSON has them already.
     pub(crate) fn problems(&self, problems: &[String]) {
         if !self.json && !problems.is_empty() {

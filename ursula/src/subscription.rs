@@ -1,10 +1,12 @@
-//! `ursula subscription`: creates, inspects and deletes subscriptions through the HTTP API.
+//! `ursula subscription`: creates, changes, inspects and deletes subscriptions through the HTTP API.
 
+mod settings;
 mod show;
 
 use std::process::ExitCode;
+use std::time::Duration;
 
-use clap::{ArgGroup, Args, Subcommand};
+use clap::{Args, Subcommand};
 use http::Method;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -15,6 +17,10 @@ use crate::failure::{End, Failure};
 use crate::format::Format;
 use crate::output::Output;
 use crate::stream::ServerFlags;
+use settings::{Changes, Settings};
+
+/// Pause of a replay while the subscription has no room for more dead letters.
+const REPLAY_PAUSE: Duration = Duration::from_millis(200);
 
 /// Arguments of `ursula subscription`.
 #[derive(Debug, Args)]
@@ -47,48 +53,23 @@ enum SubscriptionCommand {
         #[command(flatten)]
         settings: Settings,
     },
-    /// Delete a subscription. Its streams stay.
+    /// Change the settings of a subscription. Its pending work stays, and its workers go on.
+    Update {
+        /// Id of the subscription.
+        id: String,
+        #[command(flatten)]
+        changes: Changes,
+    },
+    /// Hand the dead letters that were not replayed yet to the workers again.
+    Replay {
+        /// Id of the subscription.
+        id: String,
+    },
+    /// Delete a subscription, and with it its pending work. Its streams stay.
     Delete {
         /// Id of the subscription.
         id: String,
     },
-}
-
-/// Settings of a new subscription; each is a field of the request.
-#[derive(Debug, Args)]
-#[command(group = ArgGroup::new("streams").required(true).multiple(true).args(["pattern", "stream"]))]
-#[command(group = ArgGroup::new("target").required(true).args(["wake_stream", "webhook"]))]
-struct Settings {
-    /// Streams whose names match, also later ones: * stands for one segment, ** for any number.
-    #[arg(long)]
-    pattern: Option<String>,
-    /// A stream, which need not exist yet. Repeat the flag for more.
-    #[arg(long, value_name = "NAME")]
-    stream: Vec<String>,
-    /// Wake workers with an event in this JSON stream.
-    #[arg(long, value_name = "NAME")]
-    wake_stream: Option<String>,
-    /// Wake a program with a request to this URL.
-    #[arg(long, value_name = "URL")]
-    webhook: Option<String>,
-    /// List all streams in each webhook, not only those with work.
-    #[arg(long, conflicts_with = "wake_stream")]
-    all_streams: bool,
-    /// Move a message to this JSON stream when workers fail on it repeatedly.
-    #[arg(long, value_name = "NAME")]
-    dead_letter: Option<String>,
-    /// The attempts before a message is moved, 1 to 1000. The default of the server is 5.
-    #[arg(long, value_name = "COUNT", requires = "dead_letter")]
-    max_attempts: Option<u32>,
-    /// How long a worker keeps its lease without a sign of life, 1000 to 600000. The default of the server is 30000.
-    #[arg(long, value_name = "MS")]
-    lease: Option<u64>,
-    /// What a lease is for. With stream, several workers or webhooks work at a time. The default of the server is subscription.
-    #[arg(long, value_name = "KIND", value_parser = ["subscription", "stream"], conflicts_with = "all_streams")]
-    leases: Option<String>,
-    /// A text for people.
-    #[arg(long, value_name = "TEXT")]
-    description: Option<String>,
 }
 
 /// A page of a list.
@@ -96,6 +77,15 @@ struct Settings {
 struct Page {
     subscriptions: Vec<Value>,
     next: Option<String>,
+}
+
+/// One step of a replay.
+#[derive(Deserialize)]
+struct Replayed {
+    replayed: u64,
+    missing: u64,
+    more: bool,
+    until: String,
 }
 
 /// Runs a command. docs/cli.md lists the exit codes.
@@ -122,26 +112,95 @@ async fn dispatch(arguments: &SubscriptionArguments, output: &Output) -> Result<
             let found = object(&client.send(&Request::new(Method::GET, target, Repeat::Read)).await?)?;
             output.result(&show::about(&found), &found);
         }
-        SubscriptionCommand::Create { id, settings } => {
-            let mut request = Request::new(Method::PUT, path(id), Repeat::Idempotent);
-            request.headers.push(("content-type", "application/json".to_owned()));
-            request.body = settings.to_json().to_string().into();
-            let response = client.send(&request).await?;
-            let created = object(&response)?;
-            if settings.leases.as_deref() == Some("stream") && created["leases"] != "stream" {
-                let advice = "the subscription has one lease for all streams; delete it, and upgrade all gateways";
-                return Err(Failure::refused(format!("this gateway ignores --leases: {advice}")));
+        SubscriptionCommand::Create { id, settings } => create(&client, &path(id), settings, output).await?,
+        SubscriptionCommand::Update { id, changes } => {
+            let changes = changes.to_json();
+            if changes == json!({}) {
+                return Err(Failure::refused("name a setting to change: see --help"));
             }
-            // A repeated request finds what the first one has created.
-            let text = if response.status == 201 { "created" } else { "exists already with these settings" };
-            output.result(text, &created);
+            check_gateway(&client, &path(id), "change a subscription").await?;
+            let updated = client.send(&with_body(Method::PATCH, &path(id), &changes)).await?;
+            output.result("updated", &object(&updated)?);
         }
+        SubscriptionCommand::Replay { id } => replay(&client, &path(id), output).await?,
         SubscriptionCommand::Delete { id } => {
+            // A token that may delete a subscription need not be able to see it.
+            let found = client.send(&Request::new(Method::GET, path(id) + "?pending_only=true", Repeat::Read)).await;
             crate::stream::delete(&client, path(id), Repeat::Idempotent).await?;
+            if let Some(warning) = found.ok().and_then(|found| show::dropped_work(&object(&found).ok()?)) {
+                output.warning(&warning);
+            }
             output.result("deleted", &json!({ "deleted": true }));
         }
     }
     Ok(())
+}
+
+async fn create(client: &Client, path: &str, settings: &Settings, output: &Output) -> Result<(), Failure> {
+    let wanted = settings.to_json();
+    if wanted["from"] == "start" {
+        check_gateway(client, path, "begin a subscription at the start").await?;
+    }
+    let response = client.send(&with_body(Method::PUT, path, &wanted)).await?;
+    let created = object(&response)?;
+    for (field, value) in [("leases", "stream"), ("from", "start")] {
+        if wanted[field] == value && created[field] != value {
+            let advice = "the subscription was created without it; delete it, and upgrade all gateways";
+            return Err(Failure::refused(format!("this gateway ignores --{field}: {advice}")));
+        }
+    }
+    // A repeated request finds what the first one has created.
+    let text = if response.status == 201 { "created" } else { "exists already with these settings" };
+    output.result(text, &created);
+    Ok(())
+}
+
+/// Replays up to where the dead-letter stream ends now, so that messages that fail again do not keep it going.
+async fn replay(client: &Client, path: &str, output: &Output) -> Result<(), Failure> {
+    check_gateway(client, path, "replay dead letters").await?;
+    let mut body = json!({});
+    let mut replayed = 0;
+    let mut missing = 0;
+    loop {
+        let response = client.send(&with_body(Method::POST, &format!("{path}/replay"), &body)).await?;
+        let step: Replayed = serde_json::from_slice(&response.body).map_err(|_| unexpected())?;
+        replayed += step.replayed;
+        missing += step.missing;
+        if !step.more {
+            break;
+        }
+        if step.replayed + step.missing == 0 {
+            output.progress(&format!("{replayed} so far; the rest waits until workers have handled some of them"));
+            tokio::time::sleep(REPLAY_PAUSE).await;
+        }
+        body = json!({ "until": step.until });
+    }
+    let result = json!({ "replayed": replayed, "missing": missing });
+    output.result(&format!("dead letters handed to the workers again: {replayed}"), &result);
+    if missing > 0 {
+        output.warning(&format!(
+            "not replayed, because their streams were deleted, trimmed or unlinked: {missing}. The dead-letter stream still has their data"
+        ));
+    }
+    Ok(())
+}
+
+/// Fails at a gateway of version 0.3.0 or earlier, which has no `PATCH`. An empty patch changes nothing.
+async fn check_gateway(client: &Client, path: &str, task: &str) -> Result<(), Failure> {
+    match client.send(&with_body(Method::PATCH, path, &json!({}))).await {
+        Err(error) if error.code() == Some("method_not_allowed") => Err(Failure::refused(format!(
+            "this gateway is too old to {task}, and nothing was changed: upgrade all gateways"
+        ))),
+        Err(error) if error.code() != Some("SUBSCRIPTION_NOT_FOUND") => Err(error.into()),
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
+fn with_body(method: Method, path: &str, body: &Value) -> Request {
+    let mut request = Request::new(method, path.to_owned(), Repeat::Idempotent);
+    request.headers.push(("content-type", "application/json".to_owned()));
+    request.body = body.to_string().into();
+    request
 }
 
 async fn list(client: &Client, root: &str, output: &Output) -> Result<(), Failure> {
@@ -167,41 +226,6 @@ fn object(response: &Response) -> Result<Value, Failure> {
 
 fn unexpected() -> Failure {
     Failure::refused("the server did not return a subscription: check --url")
-}
-
-impl Settings {
-    fn to_json(&self) -> Value {
-        let Settings {
-            pattern,
-            stream,
-            wake_stream,
-            webhook,
-            all_streams,
-            dead_letter,
-            max_attempts,
-            lease,
-            leases,
-            description,
-        } = self;
-        let dead_letter = dead_letter.as_ref().map(|stream| match max_attempts {
-            Some(attempts) => json!({ "stream": stream, "max_attempts": attempts }),
-            None => json!({ "stream": stream }),
-        });
-        let fields = [
-            ("type", Some(json!(if webhook.is_some() { "webhook" } else { "pull-wake" }))),
-            ("pattern", pattern.as_ref().map(|pattern| json!(pattern))),
-            ("streams", (!stream.is_empty()).then(|| json!(stream))),
-            ("wake_stream", wake_stream.as_ref().map(|name| json!(name))),
-            ("webhook", webhook.as_ref().map(|url| json!({ "url": url }))),
-            ("pending_only", (webhook.is_some() && !all_streams).then_some(json!(true))),
-            ("dead_letter", dead_letter),
-            ("lease_ttl_ms", lease.map(|ms| json!(ms))),
-            ("leases", leases.as_ref().map(|kind| json!(kind))),
-            ("description", description.as_ref().map(|text| json!(text))),
-        ];
-        let given = fields.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?)));
-        Value::Object(given.collect())
-    }
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 /// The fields that `ursula subscription show` prints: their names there, and where they are in a response.
-const SHOWN: [(&str, &str); 17] = [
+const SHOWN: [(&str, &str); 22] = [
     ("id", "/id"),
     ("type", "/type"),
     ("status", "/status"),
@@ -21,6 +21,11 @@ const SHOWN: [(&str, &str); 17] = [
     ("pending_only", "/pending_only"),
     ("dead_letter", "/dead_letter/stream"),
     ("max_attempts", "/dead_letter/max_attempts"),
+    ("from", "/from"),
+    ("retrying", "/retrying_streams"),
+    ("replaying", "/replaying"),
+    ("omits_idle", "/omits_idle"),
+    ("has_backlog", "/has_backlog"),
 ];
 
 /// One line for a list.
@@ -38,6 +43,21 @@ pub(super) fn about(found: &Value) -> String {
         lines.push(format!("{:<14}{}", "stream", fields.collect::<Vec<_>>().join("  ")));
     }
     lines.join("\n")
+}
+
+/// The warning for the deletion of a subscription, from its description with the pending streams.
+pub(super) fn dropped_work(found: &Value) -> Option<String> {
+    let listed = found["streams"].as_array()?.len();
+    let streams = match listed {
+        _ if found["has_backlog"] == true => format!("at least {} streams", listed.max(1)),
+        0 => return None,
+        1 => "1 stream".to_owned(),
+        _ => format!("{listed} streams"),
+    };
+    Some(format!(
+        "{streams} had pending work. A new subscription gets it only with --from start, together with all earlier events. \
+         To change settings, use `ursula subscription update`"
+    ))
 }
 
 /// A value on one line, whatever a client has put into it.

@@ -3,7 +3,7 @@
 use clap::Parser;
 use serde_json::{Value, json};
 
-use super::{Settings, show};
+use super::{Changes, Settings, show};
 
 #[derive(Debug, Parser)]
 struct Command {
@@ -50,4 +50,24 @@ fn texts_stay_on_their_line() {
     assert_eq!(show::line(&found), "mail  pull-wake  active  a b");
     let lines = ["id            mail", "type          pull-wake", "status        active", "description   a b"];
     assert_eq!(show::about(&found), [&lines[..], &["stream        a  0_1"]].concat().join("\n"));
+}
+
+#[test]
+fn an_update_names_only_what_changes() {
+    #[derive(Parser)]
+    struct Update {
+        #[command(flatten)]
+        changes: Changes,
+    }
+    let patch = |flag: &str| Update::parse_from(["update", flag]).changes.to_json();
+    assert_eq!(patch("--max-attempts=9"), json!({ "dead_letter": { "max_attempts": 9 } }));
+    assert_eq!(patch("--no-dead-letter"), json!({ "dead_letter": null }));
+    assert_eq!(patch("--webhook=u"), json!({ "webhook": { "url": "u" } }));
+}
+
+#[test]
+fn a_deletion_warns_only_of_pending_work() {
+    assert_eq!(show::dropped_work(&json!({ "streams": [] })), None);
+    let warning = show::dropped_work(&json!({ "streams": [{}, {}], "has_backlog": true })).expect("a warning");
+    assert!(warning.starts_with("at least 2 streams had pending work"), "{warning}");
 }
