@@ -11,11 +11,12 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::ArgPredicate;
 use serde_json::{Value, json};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use ursula_common::clock::SystemClock;
 use ursula_common::{ClusterId, FeatureLevel};
+use ursula_proto::admin::v1::ConditionRequest;
 use ursula_storage_node::NodeConfig;
-use ursula_storage_node::restore::{Damage, Guide, Plan, Restore, SkippedStream, is_owner};
+use ursula_storage_node::restore::{Backup, Damage, Guide, Plan, Restore, SkippedStream, is_owner};
 
 use crate::backup::{
     Found, Source, Store, damage_json, damages_text, failed, groups_json, groups_text, lost_places, on_runtime,
@@ -27,6 +28,8 @@ use crate::failure::Failure;
 use crate::format::Format;
 use crate::output::Output;
 
+/// How long a restore waits for a clock that is behind the backup.
+const CLOCK_WAIT_MAX: Duration = Duration::from_secs(60);
 /// Timeout until the nodes of the new cluster use their store, or have a feature level.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -111,6 +114,7 @@ async fn restore(found: &Found, flags: &RestoreFlags, output: &Output, begun: In
     }
     let worker = flags.worker(output)?;
     let (view, target) = new_cluster(&worker, flags, found.backup.cluster).await?;
+    wait_for_clocks(&worker, &view, &found.backup).await?;
     let mut plan = Plan::new(&found.backup, &damaged, &view.cluster).map_err(failed)?;
     if !keeps_offsets {
         plan.renumber();
@@ -150,6 +154,37 @@ async fn new_cluster(worker: &Worker<'_>, flags: &RestoreFlags, from: ClusterId)
     let store = flags.from.options.open(&flags.store).await?;
     wait_for_store(worker, view.cluster.id, &store, &flags.store).await?;
     Ok((view, store))
+}
+
+/// Waits until the clocks of the new nodes have passed the backup. Subscriptions tell new records from processed ones
+/// by their commit times, so these must not go back.
+async fn wait_for_clocks(worker: &Worker<'_>, view: &View, backup: &Backup) -> Result<(), Failure> {
+    let Some(latest) = backup.groups.values().filter_map(|cut| cut.history.made()).max() else { return Ok(()) };
+    for (id, node) in view.cluster.nodes.iter().filter(|(id, _)| view.answers(**id)) {
+        let mut admin = client(&worker.dialer, &node.address).map_err(Failure::refused)?;
+        loop {
+            let Ok(Ok(condition)) = timeout(CLAIM_TIMEOUT, admin.condition(ConditionRequest {})).await else {
+                worker.pause(&format!("node {id} does not tell its time")).await?;
+                continue;
+            };
+            let Some(behind_ms) = condition.into_inner().clock_ms.and_then(|now| latest.0.checked_sub(now)) else {
+                break;
+            };
+            let problem = format!(
+                "the clock of node {id} is {} s before the newest pack of the backup",
+                behind_ms.div_ceil(1000)
+            );
+            // The clock of the old cluster may have been the wrong one, and that must not prevent a restore.
+            if Duration::from_millis(behind_ms) > CLOCK_WAIT_MAX {
+                worker.output.warning(&format!(
+                    "{problem}. Correct it before clients write, or create subscriptions again: they may skip events until then"
+                ));
+                break;
+            }
+            worker.pause(&problem).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Looks at the new cluster once it has a feature level, which it gets soon after it is formed.
