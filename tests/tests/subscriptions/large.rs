@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use ursula_tests::Server;
 
-use super::{ROOT, Subscription, append, put};
+use super::{JSON, ROOT, Subscription, append, put};
 
 const CHATS: usize = 4500;
 
@@ -67,4 +67,26 @@ fn a_chat_that_is_deleted_with_work_has_it_after_an_undelete() {
     let undeleted = server.request("POST", "/default/__ds/undelete/chats/kept", &[], "");
     assert!(undeleted.status < 300, "{}", undeleted.text());
     assert_eq!(subscription.claim_short().expect("a lease")["streams"][0]["acked_offset"], before);
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_worker_of_an_idle_chat_learns_of_a_trim_only_if_it_may_have_missed_a_message() {
+    let server = Server::dev();
+    let trim_at_snapshot = |name: &str, at: &str| {
+        assert!(server.request("PUT", &format!("{ROOT}/{name}/snapshot/{at}"), &[JSON], "{}").status < 300);
+        assert!(server.request("DELETE", &format!("{ROOT}/{name}?before={at}"), &[], "").status < 300);
+    };
+    trim_at_snapshot("chats/whole", &put(&server, "chats/whole", "1"));
+    put(&server, "chats/gap", "1");
+    write_all(&server);
+    let mut subscription = Subscription::create(&server, "s", json!({ "pattern": "chats/*" }));
+    trim_at_snapshot("chats/gap", &append(&mut server.connect(), "chats/gap"));
+    for (name, status) in [("chats/whole", 200), ("chats/gap", 410)] {
+        append(&mut server.connect(), name);
+        let claimed = subscription.claim_short().expect("a lease");
+        let from = claimed["streams"][0]["acked_offset"].as_str().expect("an offset");
+        assert_eq!(server.request("GET", &format!("{ROOT}/{name}?offset={from}"), &[], "").status, status, "{name}");
+        assert_eq!(subscription.finish(&claimed), (200, false.into()));
+    }
 }

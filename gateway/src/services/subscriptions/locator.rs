@@ -65,16 +65,28 @@ impl Locator {
 
 async fn search(cluster: Cluster, bucket: BucketName, name: Arc<str>, tail: Tail, time: Millis) -> Result<Tail, Error> {
     let key = StreamKey::parse(bucket.as_str(), &name).map_err(|_| Error::Malformed)?;
-    let request = |target| RangeRequest { from: ReadFrom::Time(time), bytes_max: 0, ..record_at(Offset::ZERO)(target) };
-    match cluster.read(&key, None, request).await {
-        Ok((_, range)) => {
-            let info = range.info.confirmed().ok_or(Error::Unavailable)?;
-            Ok(Tail::from(info).with_found(time, range.start))
-        }
+    match first_record_since(&cluster, &key, time).await {
+        Ok(searched) => Ok(searched),
         // The worker then meets the damage, which is better than to skip messages.
         Err(Error::HistoryDamaged { .. }) => Ok(tail.with_found(time, Offset::ZERO)),
         // The next refresh removes it.
         Err(Error::StreamNotFound | Error::StreamGone) => Ok(tail),
         Err(error) => Err(error),
     }
+}
+
+async fn first_record_since(cluster: &Cluster, key: &StreamKey, time: Millis) -> Result<Tail, Error> {
+    let request = |target| RangeRequest { from: ReadFrom::Time(time), bytes_max: 0, ..record_at(Offset::ZERO)(target) };
+    let (_, range) = cluster.read(key, None, request).await?;
+    let info = range.info.confirmed().ok_or(Error::Unavailable)?;
+    let tail = Tail::from(info);
+    // Chats are often trimmed at a snapshot. If that is older than the time, so are all trimmed records: there is no gap.
+    if range.start == tail.earliest && tail.earliest > tail.start && info.snapshot.is_some() {
+        let listed = cluster.list_snapshots(key, false).await?;
+        let is_older = listed.snapshots.iter().any(|(_, uploaded)| (Millis(1)..time).contains(uploaded));
+        if is_older && listed.info.id == tail.id {
+            return Ok(Tail { found: Some((time, tail.earliest)), ..tail });
+        }
+    }
+    Ok(tail.with_found(time, range.start))
 }
