@@ -12,6 +12,7 @@ use crate::tail::Tail;
 
 /// Cursors of deleted streams are removed in batches of at most this size.
 const GONE_BATCH: usize = 64;
+const OVERDUE_BATCHES: usize = 4;
 
 impl Tails {
     /// Whether the subscription must begin to sweep. These are the limits at which earlier versions stop, so smaller
@@ -31,6 +32,12 @@ impl Tails {
     pub fn should_tidy(&self) -> bool {
         let has_deleted = self.gone.len().saturating_sub(self.kept.len()) >= GONE_BATCH.min(self.sizes.batch);
         has_deleted || self.should_advance()
+    }
+
+    /// Whether there are several such batches.
+    pub fn is_overdue(&self) -> bool {
+        let deleted = self.gone.len().saturating_sub(self.kept.len());
+        self.tally(Class::Retirable).streams + deleted >= OVERDUE_BATCHES * self.sizes.batch
     }
 
     /// Begins a look for kept streams. Returns the deleted streams with a cursor that must be looked up.

@@ -221,7 +221,9 @@ impl Store {
         if let Needs::TailsWith(_) = needs {
             return Ok(Some(known));
         }
-        let mut may_tidy = matches!(needs, Needs::Check) && turn.tidy_after.is_none_or(|at| at <= Instant::now());
+        // Checks can lose every race against a gateway with busy workers. That one must tidy then.
+        let is_responsible = matches!(needs, Needs::Check) || turn.tracker.tails.is_overdue();
+        let mut may_tidy = is_responsible && turn.tidy_after.is_none_or(|at| at <= Instant::now());
         loop {
             let before = known.at;
             let tails = &turn.tracker.tails;
@@ -275,7 +277,9 @@ impl Store {
             Needs::Positions(_) => SHORT_LIST_MAX,
             Needs::AllPositions => usize::MAX,
             Needs::Check if matches!(state.config.kind, Kind::Webhook(_)) && state.has_room() => SHORT_LIST_MAX,
-            Needs::Check | Needs::Nothing | Needs::Tails | Needs::TailsWith(_) => return Vec::new(),
+            // Workers would be woken again and again for a stream in which their gateway has found nothing.
+            Needs::Check => 0,
+            Needs::Nothing | Needs::Tails | Needs::TailsWith(_) => return Vec::new(),
         };
         let tails = &tracked.tracker.tails;
         let searches = tracked.locator.start(&self.cluster, &self.metrics, &key.bucket, state, tails);
