@@ -129,7 +129,8 @@ impl State {
 
     fn apply_note(&mut self, note: Note) {
         match note {
-            Note::Stalled { stream, stalled, .. } if self.has_stream_leases() => {
+            Note::Stalled { stream, stalled, retry_at } if self.has_stream_leases() => {
+                self.stalls.retry_at = self.stalls.retry_at.max(retry_at);
                 self.stalls.streams.insert(stream, stalled);
             }
             Note::Stalled { stream, stalled, retry_at } => self.stalls.add(stream, stalled, retry_at),

@@ -14,7 +14,7 @@ use crate::pauses::{self, ATTEMPTS_TOLERATED};
 pub(crate) struct Stalls {
     /// Their number since the last progress in any stream.
     pub(crate) wakes: u32,
-    /// No wake begins before this time, because several streams stalled one after the other.
+    /// No wake begins before this time, because several streams stalled one after the other, or too many are stalled.
     pub(crate) retry_at: u64,
     pub(crate) streams: ByName<Stalled>,
 }
@@ -31,6 +31,9 @@ pub struct Stalled {
     /// The length of a pause that also holds for claims of the whole subscription. Other pauses only delay its wakes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub firm_ms: Option<u64>,
+    /// Whether a worker has named this stream as the one that failed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_reported: bool,
     /// Its next attempt is the last, and the one before ended by a crash that another stream may have caused.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_suspect: bool,

@@ -124,7 +124,11 @@ impl State {
     /// Why the status is [`Status::Failed`].
     pub fn failure_reason(&self) -> Option<String> {
         let undelivered = self.failures().next().map(|failure| failure.reason.clone());
-        undelivered.or_else(|| self.stalls.reason())
+        // With leases for single streams, only an overflow pauses all wakes.
+        let has_overflowed = self.has_stream_leases() && self.stalls.retry_at > 0;
+        let overflow =
+            has_overflowed.then(|| format!("more than {} streams wait for a retry", self.stalls.streams.len()));
+        undelivered.or(overflow).or_else(|| self.stalls.reason())
     }
 
     /// The pattern, if there is one.

@@ -42,7 +42,7 @@ impl State {
     /// The ends of up to `count` free streams. Retries and other streams alternate, so that neither kind can starve the
     /// other. Workers claim all the time, so every pause holds for their claims.
     pub(crate) fn take_free(&self, tails: &Tails, count: usize, now: Millis, random: u128) -> Vec<(Arc<str>, Cursor)> {
-        let due = by_time(self.retries().filter(|(_, stalled)| stalled.retry_at <= now.0));
+        let due = by_time(self.retries().filter(|(_, stalled)| stalled.retry_at <= now.0), now);
         let suspect = due.iter().find(|(_, stalled)| stalled.is_suspect);
         let others = due.iter().filter(|(_, stalled)| !stalled.is_suspect);
         let mut retries = suspect.into_iter().chain(others).filter_map(|(name, _)| tails.stream(name));
@@ -70,24 +70,28 @@ impl State {
     /// The ends of the streams that a wake of the whole subscription hands out. `short_list` is the length of a short list.
     pub(crate) fn hand_out(&self, tails: &Tails, short_list: Option<usize>, now: Millis) -> CursorMap {
         let is_due = |stalled: &Stalled| stalled.retry_at <= now.0;
-        let retries = by_time(self.retries().filter(|(_, stalled)| is_due(stalled) || stalled.firm_ms.is_none()));
+        let retries = by_time(self.retries().filter(|(_, stalled)| is_due(stalled) || stalled.firm_ms.is_none()), now);
         let retried = retries.iter().filter_map(|(name, _)| tails.stream(name));
         let mut fresh = self.located(tails).peekable();
         let end = |(name, tail): Stream<'_>| (name.clone(), self.end_of_work(name, tail));
         let Some(streams_max) = short_list else {
             return fresh.take(HANDED_OUT_MAX).chain(retried.take(HANDED_OUT_MAX)).map(end).collect();
         };
-        // Alone, so that a failure is certainly that of this stream. After a failure the other streams go first.
+        // After a failure the other streams go first.
         let has_turn = self.stalls.wakes == 0 && retries.first().is_some_and(|(_, stalled)| is_due(stalled));
-        if has_turn || fresh.peek().is_none() {
-            return retried.take(1).map(end).collect();
-        }
+        let streams: Vec<Stream<'_>> = if has_turn || fresh.peek().is_none() {
+            // Alone, so that a failure is certainly that of this stream, unless its worker says which one has failed.
+            let reported = retries.iter().take_while(|(_, stalled)| stalled.is_reported).count();
+            retried.take(reported.min(streams_max).max(1)).collect()
+        } else {
+            fresh.take(streams_max).collect()
+        };
         let mut bytes = 0;
         let fits = |(name, _): &Stream<'_>| {
             bytes += LINK_BYTES + name.len();
             bytes <= SHORT_LIST_BYTES
         };
-        fresh.take(streams_max).take_while(fits).map(end).collect()
+        streams.into_iter().take_while(fits).map(end).collect()
     }
 
     /// The first stream in the list of a wake: stalled ones come last.
@@ -117,8 +121,13 @@ impl State {
     }
 }
 
-fn by_time<'a>(retries: impl Iterator<Item = (&'a Arc<str>, &'a Stalled)>) -> Vec<(&'a Arc<str>, &'a Stalled)> {
+/// In the order in which their pauses end. One without a pause has no time, and must not overtake those that waited.
+fn by_time<'a>(
+    retries: impl Iterator<Item = (&'a Arc<str>, &'a Stalled)>,
+    now: Millis,
+) -> Vec<(&'a Arc<str>, &'a Stalled)> {
     let mut retries: Vec<_> = retries.collect();
-    retries.sort_unstable_by_key(|(name, stalled)| (stalled.retry_at, *name));
+    let due_at = |stalled: &Stalled| if stalled.retry_at == 0 { now.0 } else { stalled.retry_at };
+    retries.sort_unstable_by_key(|(name, stalled)| (due_at(stalled), stalled.attempts, *name));
     retries
 }

@@ -79,3 +79,32 @@ fn the_producer_for_output_belongs_to_the_incarnations_of_subscription_and_strea
     assert_ne!(producer, state.producer_of("a", &Tail { id: StreamId(2), ..tail(1) }));
     assert_ne!(producer, again.producer_of("a", &tail(1)));
 }
+
+#[test]
+fn reported_failures_are_retried_together() {
+    let mut world = world("subscription", "");
+    world.put("b", 1);
+    let claimed = world.claim_short().expect("a lease");
+    let failed = [failure("a", None).failed, failure("b", None).failed].concat();
+    assert_eq!(world.renew(&claimed, Renewal { done: true, failed, ..Renewal::default() }), Ok(()));
+    assert_eq!(paths(&world.claim_short().expect("a lease").streams), ["a", "b"]);
+}
+
+#[test]
+fn too_many_failing_streams_slow_the_wakes_until_one_succeeds() {
+    let mut world = world("stream", "");
+    world.tails = Tails::new(Sizes { stalled: 2, ..Sizes::default() }, Arc::default());
+    for name in ["a", "b", "c"] {
+        world.put(name, 1);
+        let claimed = world.claim_short().expect("a lease");
+        assert_eq!(world.renew(&claimed, failure(name, Some(600_000))), Ok(()));
+    }
+    world.put("healthy", 1);
+    world.check();
+    assert_eq!((world.is_woken(), world.pause()), (false, 1000));
+    assert_eq!(world.state.failure_reason().as_deref(), Some("more than 2 streams wait for a retry"));
+    let claims = world.claim_many("w", 9).expect("leases");
+    assert_eq!(paths(&claims[1].streams), ["healthy"]);
+    assert_eq!(world.finish(&claims[1]), Ok(false));
+    assert_eq!(world.state.status(), Status::Active);
+}

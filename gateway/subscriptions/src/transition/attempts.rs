@@ -11,6 +11,9 @@ use crate::stalls::Stalled;
 use crate::tails::Stream;
 use crate::wake::Wake;
 
+/// The pause of all wakes when a stream has lost its own, because too many are stalled. Any progress ends it.
+const OVERFLOW_PAUSE: Duration = Duration::from_secs(1);
+
 impl<'a> Transition<'a> {
     /// Counts a failure that a worker has reported. `asked` is the pause that it wants.
     pub(super) fn count_failure(&mut self, generation: u64, name: &str, asked: Option<Duration>) {
@@ -18,7 +21,8 @@ impl<'a> Transition<'a> {
         let (cursor, before) = self.attempts_on(stream);
         let attempts = before.unwrap_or_default().saturating_add(1);
         let pause = asked.unwrap_or_else(|| self.pause_after(generation, attempts).0);
-        self.remember(stream.0, self.stalled(cursor, attempts, pause, true), Duration::ZERO);
+        let stalled = Stalled { is_reported: true, ..self.stalled(cursor, attempts, pause, true) };
+        self.remember(stream.0, stalled, Duration::ZERO);
     }
 
     /// Counts a lease against the first stream that it left unfinished, unless its holder is done after some progress.
@@ -97,7 +101,15 @@ impl<'a> Transition<'a> {
     }
 
     fn stalled(&self, cursor: Cursor, attempts: u32, pause: Duration, is_firm: bool) -> Stalled {
-        let mut stalled = Stalled { cursor, attempts, retry_at: 0, firm_ms: None, is_suspect: false, error: None };
+        let mut stalled = Stalled {
+            cursor,
+            attempts,
+            retry_at: 0,
+            firm_ms: None,
+            is_reported: false,
+            is_suspect: false,
+            error: None,
+        };
         if !self.state.is_given_up(&stalled) {
             stalled.retry_at = self.end_of(pause);
             stalled.firm_ms = is_firm.then_some(pause.as_millis() as u64);
@@ -111,12 +123,19 @@ impl<'a> Transition<'a> {
     }
 
     /// Stores an attempt. If there is no room, another stream with the fewest attempts goes to the end of the queue.
-    fn remember(&mut self, name: &Arc<str>, stalled: Stalled, pause_of_all: Duration) {
-        self.note(Note::Stalled { stream: name.clone(), stalled, retry_at: self.end_of(pause_of_all) });
-        while self.state.stalls.streams.tally().exceeds(self.tails.sizes().stalled) {
-            let others = self.state.stalls.streams.iter().filter(|(other, _)| *other != name);
-            let Some((evicted, _)) = others.min_by_key(|(_, it)| (it.attempts, it.retry_at)) else { break };
+    fn remember(&mut self, name: &Arc<str>, stalled: Stalled, mut pause_of_all: Duration) {
+        while !self.has_room_for_stall(name) {
+            let all = self.state.stalls.streams.iter();
+            let Some((evicted, _)) = all.min_by_key(|(_, it)| (it.attempts, it.retry_at)) else { break };
             self.note(Note::Vanished(vec![evicted.clone()]));
+            pause_of_all = pause_of_all.max(OVERFLOW_PAUSE);
         }
+        self.note(Note::Stalled { stream: name.clone(), stalled, retry_at: self.end_of(pause_of_all) });
+    }
+
+    fn has_room_for_stall(&self, name: &str) -> bool {
+        let mut tally = self.state.stalls.streams.tally();
+        tally.add(name);
+        self.state.stalls.streams.contains(name) || !tally.exceeds(self.tails.sizes().stalled)
     }
 }
