@@ -1,6 +1,8 @@
 //! Subscriptions as text.
 
 use serde_json::Value;
+use ursula_common::clock::SystemClock;
+use ursula_common::{Clock, Millis};
 
 /// The fields that `ursula subscription show` prints: their names there, and where they are in a response.
 const SHOWN: [(&str, &str); 22] = [
@@ -38,11 +40,22 @@ pub(super) fn line(found: &Value) -> String {
 pub(super) fn about(found: &Value) -> String {
     let shown = SHOWN.iter().filter_map(|(name, at)| Some((*name, text(found.pointer(at)?)?)));
     let mut lines: Vec<String> = shown.map(|(name, value)| format!("{name:<14}{value}")).collect();
+    lines.extend(found["streams"].as_array().into_iter().flatten().filter_map(failing));
     for stream in found["streams"].as_array().into_iter().flatten() {
         let fields = ["path", "acked_offset", "holder"].iter().filter_map(|name| text(&stream[name]));
         lines.push(format!("{:<14}{}", "stream", fields.collect::<Vec<_>>().join("  ")));
     }
     lines.join("\n")
+}
+
+/// The line for a stream whose next message has failed.
+fn failing(stream: &Value) -> Option<String> {
+    let attempts = stream["attempts"].as_u64()?;
+    let mut line = format!("{:<14}{}  attempts {attempts}", "failing", text(&stream["path"])?);
+    if let Some(at) = stream["retry_at"].as_u64() {
+        line += &format!(", next in {} s", Millis(at).since(SystemClock.now()).as_secs());
+    }
+    Some(line)
 }
 
 /// The warning for the deletion of a subscription, from its description with the pending streams.

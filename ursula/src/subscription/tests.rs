@@ -71,3 +71,9 @@ fn a_deletion_warns_only_of_pending_work() {
     let warning = show::dropped_work(&json!({ "streams": [{}, {}], "has_backlog": true })).expect("a warning");
     assert!(warning.starts_with("at least 2 streams had pending work"), "{warning}");
 }
+
+#[test]
+fn failing_streams_come_before_the_list() {
+    let found = json!({ "streams": [{ "path": "a" }, { "path": "b", "attempts": 2, "retry_at": 1 }] });
+    assert_eq!(show::about(&found).lines().next(), Some("failing       b  attempts 2, next in 0 s"));
+}

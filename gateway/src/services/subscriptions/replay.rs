@@ -38,7 +38,14 @@ pub(super) async fn replay(
         return Err(SubscriptionError::Invalid("the subscription has no dead-letter stream".to_owned()).into());
     };
     let dead_key = StreamKey::parse(key.bucket.as_str(), &config.stream).map_err(|_| Error::Malformed)?;
-    let dead = Tail::from(&cluster.describe(&dead_key).await?);
+    let dead = match cluster.describe(&dead_key).await {
+        Ok(info) => Tail::from(&info),
+        Err(Error::StreamNotFound | Error::StreamGone) => {
+            let problem = format!("the dead-letter stream {} does not exist", config.stream);
+            return Err(SubscriptionError::Invalid(problem).into());
+        }
+        Err(error) => return Err(error.into()),
+    };
     let until = until.map_or(dead.tail, |until| until.min(dead.tail));
     let from = state.replayed_in(&config.stream, &dead);
     let nothing = Replayed { more: from < until, until: until.to_string(), ..Replayed::default() };
