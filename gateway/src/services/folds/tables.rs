@@ -120,7 +120,7 @@ impl CachedTable {
 }
 
 /// A table that the leader has confirmed for this caller. Only [`Tables::read`] makes one, and only this type answers
-/// the questions that decide a push, a trim, a fork or the deletion of a module.
+/// the questions that decide a push or the deletion of a module. Trims and forks read its [`ConfirmedTable::current`].
 pub(super) struct ConfirmedTable(Arc<FoldTable>);
 
 impl ConfirmedTable {
