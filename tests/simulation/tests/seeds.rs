@@ -128,7 +128,7 @@ fn passes_when_a_feed_resumes_at_a_follower_that_has_missed_a_compaction() {
 #[test]
 #[ignore = "slow"]
 fn passes_when_a_group_needs_an_unfit_node_as_its_leader() {
-    pinned("--accident unfit-survivor", 1, &["unfit_candidates"]);
+    pinned("--accident unfit-survivor", 1, &["unfit_successors"]);
 }
 
 #[test]
