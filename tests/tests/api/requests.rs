@@ -31,7 +31,7 @@ impl Request {
     pub(super) fn fill(mut self, etag: &str, claim: &Value, id: &str) -> Request {
         let of_claim = |name: &str| claim[name].as_str().unwrap_or_default();
         let (token, wake) = (of_claim("token"), of_claim("wake_id"));
-        self.body = self.body.replace("<wake>", wake);
+        self.body = self.body.replace("<wake>", wake).replace("<token>", token);
         let fill = |text: &str| {
             let mut text = text.replace("<etag>", etag).replace("<token>", token).replace("<id>", id);
             while let Some((before, (bytes, after))) =
@@ -277,6 +277,7 @@ fn subscriptions() -> Vec<Request> {
     };
     let claim = |path, status| ask("claimSubscription", path, status).body("{\"worker\":\"w\"}");
     let none = "{\"streams\":[]}";
+    let renewal = r#"{"leases":[{"token":"<token>","wake_id":"<wake>","generation":1}]}"#;
     vec![
         create(201, "later"),
         create(200, "later"),
@@ -298,13 +299,24 @@ fn subscriptions() -> Vec<Request> {
         claim("/missing/claim", 404),
         request("createStream", "/shop/later", 201).with(TEXT).body("new"),
         claim("/s/claim", 200),
+        ask("renewLeases", "/s/renew", 200).body(renewal),
         work("acknowledge", 200),
         work("releaseSubscription", 204),
+        ask("renewLeases", "/s/renew", 200).body(renewal),
+        ask("renewLeases", "/missing/renew", 404).body(renewal),
+        ask("waitForWork", "/s/wait", 200),
+        ask("waitForWork", "/missing/wait", 404),
         work("acknowledge", 409),
         work("releaseSubscription", 409),
         ask("acknowledge", "/missing/ack", 404).body("{\"wake_id\":\"\",\"generation\":1}"),
         ask("releaseSubscription", "/missing/release", 404).body("{\"wake_id\":\"\",\"generation\":1}"),
         ask("callBack", "/missing/callback", 404).body("{\"wake_id\":\"\",\"generation\":1}"),
+        request("createStream", "/shop/dead", 201).with(JSON),
+        ask("updateSubscription", "/s", 200).body(r#"{"dead_letter":{"stream":"dead"}}"#),
+        ask("updateSubscription", "/missing", 404).body("{}"),
+        ask("replayDeadLetters", "/s/replay", 200).body("{}"),
+        ask("replayDeadLetters", "/missing/replay", 404).body("{}"),
+        request("deleteStream", "/shop/dead", 204),
         ask("deleteSubscription", "/s", 204),
         request("readKeys", "/shop/__ds/jwks.json", 200),
         request("checkKeys", "/shop/__ds/jwks.json", 200),
