@@ -3,6 +3,7 @@
 
 use std::cell::Cell;
 use std::pin::pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::Context;
 
 use tokio::task::yield_now;
@@ -20,14 +21,15 @@ thread_local! {
 /// The busy-poll state of one connection.
 #[derive(Debug)]
 pub(super) struct BusyPoll {
-    /// Unique among the open connections.
+    /// Not an address: whether the allocator uses one again would change the order of tasks in a simulation.
     connection: usize,
     polls: u32,
 }
 
 impl BusyPoll {
-    pub(super) fn new(connection: usize) -> BusyPoll {
-        BusyPoll { connection, polls: 0 }
+    pub(super) fn new() -> BusyPoll {
+        static NEXT: AtomicUsize = AtomicUsize::new(1);
+        BusyPoll { connection: NEXT.fetch_add(1, Ordering::Relaxed), polls: 0 }
     }
 
     /// Records that a request has begun to arrive.

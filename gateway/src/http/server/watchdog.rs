@@ -155,7 +155,7 @@ pub(super) struct WatchedRequests<S> {
 
 impl<S> WatchedRequests<S> {
     pub(super) fn new(socket: S, watchdog: &Watchdog) -> WatchedRequests<S> {
-        let busy_poll = BusyPoll::new(Arc::as_ptr(&watchdog.0).addr());
+        let busy_poll = BusyPoll::new();
         WatchedRequests { socket, watchdog: watchdog.clone(), busy_poll }
     }
 }

@@ -27,7 +27,7 @@ fn ask(busy_poll: &mut BusyPoll, requests: u32) {
 
 #[tokio::test(start_paused = true)]
 async fn busy_polls_a_lone_closed_loop_client() {
-    let mut client = BusyPoll::new(1);
+    let mut client = BusyPoll::new();
     ask(&mut client, REQUESTS_MIN - 1);
     assert_eq!(polls(&mut client).await, 1, "too few requests");
     ask(&mut client, 1);
@@ -40,7 +40,7 @@ async fn busy_polls_a_lone_closed_loop_client() {
 
 #[tokio::test(start_paused = true)]
 async fn does_not_busy_poll_with_several_clients() {
-    let (mut one, mut other) = (BusyPoll::new(1), BusyPoll::new(2));
+    let (mut one, mut other) = (BusyPoll::new(), BusyPoll::new());
     ask(&mut one, 2 * REQUESTS_MIN);
     ask(&mut other, 1);
     assert_eq!((polls(&mut one).await, polls(&mut other).await), (1, 1));
