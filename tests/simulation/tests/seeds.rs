@@ -152,7 +152,7 @@ fn passes_when_an_erasure_follows_a_leader_whose_clock_was_ahead() {
 #[test]
 #[ignore = "slow"]
 fn passes_when_a_state_is_read_between_a_replaced_snapshot_and_the_next() {
-    pinned("--load features,times --faults slow-disk", 2, &["retired_bases"]);
+    pinned("--load features,times --faults slow-disk", 19, &["retired_bases"]);
 }
 
 #[test]
