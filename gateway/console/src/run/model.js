@@ -7,6 +7,15 @@
  * @typedef {(string | number)[]} Path
  * @typedef {{ input: number, output: number, cost: number }} Usage
  * @typedef {(run: Run, event: Json) => boolean} Format Adds an event, and returns whether it knew it.
+ * @typedef {{ name: string, description: string, parameters: string }} ToolDefinition
+ * @typedef {{ text: string, source: string, score?: number }} RetrievedDocument
+ *
+ * @typedef {object} Exchange What one span got and gave.
+ * @property {Item[]} input With the whole history.
+ * @property {Item[]} output
+ * @property {ToolDefinition[]} tools Those that were offered to the model.
+ * @property {RetrievedDocument[]} documents
+ * @property {Json} rest The attributes and events that the other members do not show.
  *
  * @typedef {object} Item
  * @property {string} key The same when the run is read again.
@@ -25,8 +34,10 @@
  * @property {boolean} [isFailed]
  * @property {boolean} [isOpen] More of it is expected.
  * @property {boolean} [isCut] Its first events are missing.
- * @property {"agent" | "subagent" | "model" | "step" | "other"} [role] Of a span.
+ * @property {"agent" | "subagent" | "model" | "retriever" | "step" | "other"} [role] Of a span.
  * @property {Json} [details] Of a span.
+ * @property {() => Exchange} [exchange] Of a span, and of the call that it stands for. Each use computes it.
+ * @property {boolean} [lacksContent] Whether it is a call of a model whose messages were not recorded.
  * @property {Item} [same] The call that a span stands for.
  * @property {Usage} [usage]
  * @property {string} [model]
