@@ -1,12 +1,12 @@
 // The card of one item of a run, and what the user has opened of it.
 
-import { clock, count, dateTime, lasted, number, oneLine, unescaped } from "../lib/format.js"
+import { clock, count, dateTime, lasted, number, oneLine } from "../lib/format.js"
 import { firstMembers, isJson, plain, stringify } from "../lib/json.js"
-import { textOf } from "../run/model.js"
 import { div, h, span } from "../ui/dom.js"
 import { streamLink } from "../ui/links.js"
 import { badge, button, icon } from "../ui/parts.js"
 import { content, value } from "./content.js"
+import { decodedWith } from "./filter.js"
 
 /**
  * @typedef {import("../run/model.js").Item} Item
@@ -20,6 +20,9 @@ import { content, value } from "./content.js"
 
 /** Messages of these roles are instructions, which are the same in many runs. */
 const QUIET = /^(system|developer|context)$/
+/** A pasted document or a traceback must not push the conversation out of view. */
+const PREVIEW_CHARACTERS = { typed: 1200, cause: 300 }
+const MATCHES_MAX = 3
 const MAIN_ARGUMENT = /^(description|command|cmd|query|pattern|file_path|path|url)$/
 
 /** What says most about an item, on one line. @param {Item} item */
@@ -32,18 +35,53 @@ export function gistOf(item) {
   return oneLine((main?.length ? main : all)?.map(([key, json]) => (main?.length ? "" : `${key}: `) + plain(json)).join("  ") ?? input, 200)
 }
 
-/** Whether an item has a text, also within JSON that it has. @param {Item} item @param {RegExp} pattern */
-export function mentions(item, pattern) {
-  const text = `${item.title}\n${item.input ?? ""}\n${textOf(item)}`
-  return (
-    text.search(pattern) >= 0 ||
-    (text.includes("\\") && [unescaped(text), unescaped(unescaped(text))].some((one) => one.search(pattern) >= 0))
-  )
+/** The matching attributes of a span, with the text around each match. @param {Item} item @param {RegExp} pattern */
+function matchingAttributes({ details }, pattern) {
+  const rows = []
+  for (const [key, given] of Object.entries(details ?? {})) {
+    const whole = plain(stringify(given))
+    const text = key.search(pattern) >= 0 ? whole : decodedWith(whole, pattern)
+    if (text === undefined) continue
+    const start = Math.max(0, text.search(pattern) - 50)
+    rows.push([h("dt", {}, oneLine(key, 200)), h("dd", {}, start > 0 && "…", oneLine(text.slice(start), 200))])
+    if (rows.length === MATCHES_MAX) break
+  }
+  return rows.length > 0 && h("dl", { class: "fields" }, rows.flat())
+}
+
+/** @param {Item} item */
+function styleOf({ kind, title }) {
+  if (kind === "message" && title === "user") return "literal"
+  return kind === "message" || kind === "reasoning" ? "markdown" : "output"
+}
+
+/** @param {Item} item */
+function previewLength(item) {
+  if (styleOf(item) === "literal") return PREVIEW_CHARACTERS.typed
+  return item.isFailed && item.exchange ? PREVIEW_CHARACTERS.cause : undefined
 }
 
 /** @param {Item} item */
 export const tokensOf = ({ usage }) =>
   usage && h("span", { title: `${number(usage.input)} in, ${number(usage.output)} out` }, count(usage.input + usage.output, "token"))
+
+/** @type {Record<string, string>} */
+const HUES = { tool: "hue-2", model: "hue-0", message: "hue-0", reasoning: "hue-3", agent: "hue-4", subagent: "hue-4" }
+
+/** @param {Item} item */
+export const hueOf = ({ role, kind }) => HUES[role ?? kind] ?? "hue-1"
+
+/** What kind of work a span stands for. @param {Item} item */
+export function roleTag(item) {
+  const role = item.role ?? item.kind
+  return !!item.exchange && /model|tool|agent|retriever/.test(role) && span(`role ${hueOf(item)}`, role)
+}
+
+/** @param {Item} item */
+function inspectLabel({ role }) {
+  if (role === "model") return "Input and output"
+  return role === "retriever" ? "Documents" : "Details"
+}
 
 export class Cards {
   isRaw = false
@@ -52,8 +90,12 @@ export class Cards {
   /** @type {Set<string>} */
   #whole = new Set()
 
-  /** @param {Viewer} player @param {RegExp | undefined} pattern @param {() => void} redraw */
-  constructor(player, pattern, redraw) {
+  /**
+   * @param {Viewer} player @param {RegExp | undefined} pattern @param {() => void} redraw
+   * @param {(item: Item) => void} [inspect] Shows a span in the inspector, if the screen has one.
+   */
+  constructor(player, pattern, redraw, inspect) {
+    this.inspect = inspect
     this.player = player
     this.pattern = pattern
     this.redraw = redraw
@@ -89,8 +131,13 @@ export class Cards {
       !!item.isOpen && isLive,
     ]
     const isWhole = this.#whole.has(key)
+    const inspect = item.exchange && this.inspect?.bind(undefined, item)
+    // The content of such a span is in the inspector, so its card has nothing to unfold.
+    const isMarker = !!inspect && kind === "span" && node.owned.length === 0
     const classes = {
       user: title === "user",
+      model: item.role === "model",
+      marker: isMarker,
       failed: isFailed && !isPending,
       future: isFuture,
       current: isCurrent,
@@ -114,6 +161,7 @@ export class Cards {
       item.usage?.output,
       hasResult,
       input?.length,
+      item.lacksContent,
     ]
     const toggle = () => {
       this.#opened.set(key, !isOpen)
@@ -130,7 +178,9 @@ export class Cards {
       ]
     }
     const build = () => {
-      const look = { isRaw, isWhole, isGrowing: isRunning, pattern, showWhole }
+      const length = previewLength(item)
+      const showsEnd = isRunning || styleOf(item) === "literal"
+      const look = { isRaw, isWhole, showsEnd, length, pattern, showWhole }
       const tookMs = (endedAt ?? 0) - (startedAt ?? 0)
       const steps = node.owned.filter((one) => one.item.kind !== "span").length
       const label = h("bdi", { class: "turn-title" }, kind === "reasoning" ? kind : oneLine(title, 80))
@@ -140,7 +190,9 @@ export class Cards {
         : button([label, status()].flat(), () => player.selectItem(item, false), { class: "turn-main", title: "Move the playhead here" })
       const head = div(
         "turn-head",
-        main,
+        isMarker ? button([roleTag(item), label, status()].flat(), inspect, { class: "turn-main" }) : main,
+        item.lacksContent && badge("warn", "content not recorded"),
+        inspect && (isMarker || isOpen) && button(inspectLabel(item), inspect, { class: "inspect" }),
         item.removedAt && kind !== "note" && badge("plain", "removed later"),
         steps > 0 && badge("plain", `sub-agent: ${count(steps, "step")}`),
         steps > 0 && node.failures > 0 && badge("bad", `${node.failures} failed`),
@@ -154,12 +206,14 @@ export class Cards {
         ),
       )
       const body = () => {
-        const given = [item.details && stringify(item.details), input !== "{}" && input].map(
+        const given = [!inspect && item.details && stringify(item.details), input !== "{}" && input].map(
           (json) => json && div("content", value(json, look)),
         )
         const isEmpty = parts.every(({ text }) => !text)
         const label = hasResult && span("label", isFailed ? "Error" : "Result", isPending && ", after the playhead", isEmpty && ": nothing")
-        const own = [label, content(parts, /message|reasoning/.test(kind), look), isRunning && !given.some(Boolean) && span("caret")]
+        const matches = isMarker && pattern && matchingAttributes(item, pattern)
+        const caret = isRunning && !given.some(Boolean) && span("caret")
+        const own = [label, content(parts, styleOf(item), look), matches, caret]
         // Long arguments would push the cause out of view.
         return isFailed && !isPending ? [...own, given.some(Boolean) && span("label", "Input"), ...given] : [...given, ...own]
       }

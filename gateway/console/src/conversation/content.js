@@ -11,7 +11,8 @@ import { button, note } from "../ui/parts.js"
  * @typedef {object} Look
  * @property {boolean} isRaw
  * @property {boolean} isWhole Nothing is cut.
- * @property {boolean} isGrowing Its end is of interest.
+ * @property {boolean} showsEnd A text that is cut keeps its end.
+ * @property {number} [length] Texts are cut here, if not earlier.
  * @property {RegExp | undefined} pattern What must not be cut off.
  * @property {() => void} showWhole
  */
@@ -29,6 +30,9 @@ const build = (node) => (typeof node === "string" ? visible(node) : h(node.tag, 
 /** @param {string} text In Markdown. */
 export const prose = (text) => h("div", { class: "prose", dir: "auto" }, markdown(text).map(build))
 
+/** @param {string} text As it was typed. */
+const literal = (text) => h("div", { class: "prose literal", dir: "auto" }, visible(text.replaceAll("\r\n", "\n")))
+
 /**
  * @param {string} text
  * @param {number} length
@@ -36,11 +40,14 @@ export const prose = (text) => h("div", { class: "prose", dir: "auto" }, markdow
  * @param {(text: string) => Child} show
  * @returns {import("../ui/dom.js").Item[]}
  */
-function within(text, length, { isWhole, isGrowing, pattern, showWhole }, show) {
-  const limit = length + Math.max(0, pattern ? text.search(pattern) : 0)
-  if (isWhole || text.length <= limit * 1.2) return [show(text)].flat()
-  const more = button(`Show all ${number(text.length)} characters`, showWhole, { class: "button small" })
-  return [show(cut(text, limit)), more, isGrowing && show(`…${text.slice(-Math.min(length, text.length - limit))}`)].flat()
+function within(text, length, look, show) {
+  const wanted = Math.min(length, look.length ?? length)
+  const limit = wanted + Math.max(0, look.pattern ? text.search(look.pattern) : 0)
+  const endLength = look.showsEnd ? Math.ceil(wanted / 2) : 0
+  if (look.isWhole || text.length <= (limit + endLength) * 1.2) return [show(text)].flat()
+  const more = button(`Show all ${number(text.length)} characters`, look.showWhole, { class: "button small" })
+  const end = look.showsEnd && show(`…${text.slice(-endLength).replace(/^\p{Cs}/u, "")}`)
+  return [show(cut(text, limit)), more, end].flat()
 }
 
 /** Text with the colours and line ends of a terminal. @param {string} text @param {Look} look */
@@ -87,12 +94,20 @@ function image(url, look) {
   return [h("img", { src: url, alt: "An image of the run" })]
 }
 
-/** @param {import("../run/model.js").Part[]} parts @param {boolean} isProse @param {Look} look */
-export function content(parts, isProse, look) {
-  const show = (/** @type {string} */ text) => (look.isRaw || text.length > LENGTHS.markdown ? h("pre", {}, visible(text)) : prose(text))
+/**
+ * @param {import("../run/model.js").Part[]} parts
+ * @param {"markdown" | "literal" | "output"} style
+ * @param {Look} look
+ */
+export function content(parts, style, look) {
+  /** @param {string} text */
+  const show = (text) => {
+    if (look.isRaw || text.length > LENGTHS.markdown) return h("pre", {}, visible(text))
+    return style === "literal" ? literal(text) : prose(text)
+  }
   const shown = parts.flatMap(({ kind, text }) => {
     if (kind === "image") return image(text, look)
-    if (kind === "json" || !isProse) return value(text, look)
+    if (kind === "json" || style === "output") return value(text, look)
     const pieces = look.isRaw ? [text] : text.split(INLINE_IMAGE)
     return pieces.flatMap((piece, index) => (index % 2 ? image(piece, look) : within(piece, LENGTHS.prose, look, show)))
   })

@@ -3,12 +3,10 @@
 import { lasted, oneLine } from "../lib/format.js"
 import { div, h, span } from "../ui/dom.js"
 import { button, icon, iconButton } from "../ui/parts.js"
-import { gistOf, tokensOf } from "./cards.js"
+import { gistOf, hueOf, roleTag, tokensOf } from "./cards.js"
+import { isAnswer, isLane } from "./rows.js"
 
 /** @typedef {ReturnType<typeof import("../run/tree.js").axisOf>} Axis */
-
-/** @type {Record<string, string>} */
-const HUES = { tool: "hue-2", model: "hue-0", message: "hue-0", reasoning: "hue-3", agent: "hue-4", subagent: "hue-4" }
 
 /** @param {Axis} axis */
 export function axisRow({ total, hasGaps }) {
@@ -23,15 +21,17 @@ export function axisRow({ total, hasGaps }) {
  */
 export function laneRow({ item, children, start, end, failures }, { total, at }, { depth, isOpen, isCurrent, toggle, select }) {
   const [left = 0, right = 0] = [start, end].map((time) => (100 * at(time)) / total)
-  const tone = item.isFailed ? "bad" : item.title === "user" ? "plain" : (HUES[item.role ?? item.kind] ?? "hue-1")
+  const tone = item.isFailed ? "bad" : item.title === "user" ? "plain" : hueOf(item)
   const title = h("bdi", { class: "turn-title" }, item.kind === "reasoning" ? item.kind : oneLine(item.title, 80))
   const sign =
     (item.isFailed || (failures > 0 && !isOpen)) && h("span", { class: "tinted bad", role: "img", "aria-label": "failed" }, icon("alert"))
+  const answer = children.findLast((child) => !isLane(child) && isAnswer(child.item))
+  const gist = item.lacksContent && !item.isFailed ? "content not recorded" : gistOf(answer?.item ?? item)
   const name = [
-    children.length > 0
+    children.some(isLane)
       ? iconButton(isOpen ? "down" : "forward", isOpen ? "Fold" : "Unfold", toggle, { class: "lane-toggle" })
       : span("lane-toggle"),
-    button([sign, title, span("gist", gistOf(item))], select, { class: "turn-main", "aria-current": isCurrent }),
+    button([sign, roleTag(item), title, span("gist", gist)], select, { class: "turn-main", "aria-current": isCurrent }),
     span("turn-facts", tokensOf(item), end - start >= 1 && span("", lasted(end - start))),
   ]
   const bar = total > 0 && start <= end && h("span", { class: `extent ${tone}`, style: `left: ${left}%; width: ${right - left}%;` })

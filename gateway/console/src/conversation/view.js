@@ -7,7 +7,11 @@ import { RUN_BYTES_MAX } from "../run/reader.js"
 import { axisOf, flatten, treeOf } from "../run/tree.js"
 import { KeyedList, div, h, render, span } from "../ui/dom.js"
 import { button, emptyState, failure, loading, note } from "../ui/parts.js"
-import { Cards, mentions } from "./cards.js"
+import { Cards } from "./cards.js"
+import { matching } from "./filter.js"
+import { highlight, reveal } from "./highlight.js"
+import { conversationRows, hasMessages, isLane } from "./rows.js"
+import { unrecorded } from "./span.js"
 import { axisRow, laneRow } from "./timeline.js"
 
 /**
@@ -18,16 +22,18 @@ import { axisRow, laneRow } from "./timeline.js"
 const ROWS = { step: 150, max: 600 }
 /** A tree with more nodes begins folded. */
 const UNFOLDED_MAX = 150
-const HIGHLIGHTS_MAX = 1000
+const MATCHED_EVENTS_MAX = 4000
 
-/** Spans that only structure a run are in the timeline. @param {Node} node */
-export const isSpoken = ({ item }) => item.kind !== "span" || !!item.isFailed || !!item.role?.endsWith("agent")
-
-/** @param {import("../stream/player.js").Player} player @param {string[]} marks Texts to highlight. @param {() => void} redraw */
-export function runView(player, marks, redraw) {
+/**
+ * @param {import("../stream/player.js").Player} player
+ * @param {string[]} marks Texts to highlight.
+ * @param {() => void} redraw
+ * @param {(item: import("../run/model.js").Item) => void} inspect Shows a span in the inspector.
+ */
+export function runView(player, marks, redraw, inspect) {
   const { log, reader, filter } = player
   const pattern = patternOf([...filter.contains, ...marks])
-  const cards = new Cards(player, pattern, redraw)
+  const cards = new Cards(player, pattern, redraw, inspect)
   const [totals, scroller] = [div("totals"), h("div", { class: "conversation", tabindex: 0, role: "region" })]
   const list = new KeyedList(scroller)
   /** What the user has folded and unfolded in the timeline. @type {Map<string, boolean>} */
@@ -46,6 +52,8 @@ export function runView(player, marks, redraw) {
     const { messages, calls, results, failed, errors, input, output, tokens, cost, durationMs, model } = totalsOf(run)
     const { progress, range } = reader
     const isPart = !!log.info && (range.start > log.info.start || reader.isFull)
+    // A trace can last longer than the run of its agent, which the table shows.
+    const tookMs = (player.isTrace && player.durationMs) || durationMs
     const facts = [
       matches && h("strong", {}, matches),
       isPart && span("tinted warn", `In the ${size(RUN_BYTES_MAX)} around the playhead:`),
@@ -56,20 +64,27 @@ export function runView(player, marks, redraw) {
       errors > 0 && span("tinted bad", count(errors, "error")),
       tokens > 0 && h("span", { title: `${number(input)} in, with cached ones; ${number(output)} out` }, count(tokens, "token")),
       cost > 0 && span("", `$${cost < 0.01 ? cost.toPrecision(2) : cost.toFixed(2)}`),
-      durationMs >= 1 && span("", lasted(durationMs)),
+      tookMs >= 1 && span("", lasted(tookMs)),
       h("bdi", {}, oneLine(model, 60)),
     ]
     const raw = button("Raw text", () => ((cards.isRaw = !cards.isRaw), redraw()), { class: "button small", "aria-pressed": cards.isRaw })
     render(totals, div("line meta grow", progress === undefined ? facts : `Reading the whole run: ${Math.round(progress * 100)} %`), raw)
   }
 
-  /** The nodes that match the filter. Conditions are tested by the server, on events. @param {Iterable<Node>} nodes */
-  function matching(nodes) {
-    const [patterns, { window }] = [filter.contains.map((text) => patternOf([text])), log]
-    if (filter.where.length > 0 && !log.error && window?.hasRoomFor([]) && window.entries.length < 4000) void (log.earlier(), log.later())
-    const hasEvent = (/** @type {string} */ next) => window?.entries[window.countUntil(next) - 1]?.next === next
-    const meets = (/** @type {Node} */ { item }) => filter.where.length === 0 || hasEvent(item.first) || hasEvent(item.last)
-    return [...nodes].filter((node) => meets(node) && patterns.every((one) => one && mentions(node.item, one)))
+  /** The nodes that match the filter, and a sentence that counts them. @param {Run} run */
+  function search(run) {
+    const { window } = log
+    const events = window?.entries.map(({ next }) => next) ?? []
+    if (!log.error && window?.hasRoomFor([]) && events.length < MATCHED_EVENTS_MAX) {
+      void log.earlier()
+      void log.later()
+    }
+    const { items, others } = matching(run, filter, events)
+    const all = [...treeOf(run).nodes.values()]
+    const nodes = all.filter(({ item }) => items.has(item))
+    const bound = log.hasEarlier || log.hasLater ? "At least " : ""
+    const elsewhere = others > 0 ? `, and ${count(others, "event")} that only Events shows` : ""
+    return { nodes, summary: `${bound}${number(nodes.length)} of ${number(all.length)} match${elsewhere}` }
   }
 
   /** @param {"conversation" | "timeline"} view */
@@ -83,7 +98,9 @@ export function runView(player, marks, redraw) {
     }
     const { nodes, roots, unowned } = treeOf(run)
     const [{ item }, isTimeline] = [player, view === "timeline"]
-    const current = item && nodes.get(item)
+    const isFiltered = isFiltering(filter)
+    const own = item && nodes.get(item)
+    const current = own && isTimeline && !isFiltered && !isLane(own) ? own.parent : own
     const isChosen = (/** @type {Node} */ node) => node === current && player.at !== undefined && (player.hasChosen || marks.length > 0)
     /** @type {Set<Node>} */
     const path = new Set()
@@ -92,18 +109,19 @@ export function runView(player, marks, redraw) {
       cards.reveal(node.item)
       unfolded.delete(node.item.key)
     }
-    const isFiltered = isFiltering(filter)
     /** @param {Node} node */
     const isOpen = (node) =>
       isTimeline
         ? (unfolded.get(node.item.key) ?? (nodes.size <= UNFOLDED_MAX || path.has(node) || (!node.parent && roots.length < 4)))
         : cards.isOpen(node.item, isFiltered || isChosen(node) || (node.owned.length > 0 && path.has(node)))
-    const rows = isFiltered
-      ? flatten(matching(nodes.values()), () => [])
-      : flatten(isTimeline ? roots : unowned.filter(isSpoken), (node) =>
-          !isOpen(node) ? [] : isTimeline ? node.children : node.owned.filter(isSpoken),
-        )
-    drawTotals(run, isFiltered ? `${number(rows.length)} of ${number(nodes.size)} match` : "")
+    /** @param {Node} node */
+    const below = (node) => {
+      if (isFiltered || !isOpen(node)) return []
+      return isTimeline ? node.children.filter(isLane) : conversationRows(node.owned)
+    }
+    const matches = isFiltered ? search(run) : undefined
+    const rows = flatten(matches?.nodes ?? (isTimeline ? roots : conversationRows(unowned)), below)
+    drawTotals(run, matches?.summary ?? "")
 
     const exact = rows.findIndex(({ node }) => node === current)
     // The timeline of a finished run opens at its start.
@@ -128,9 +146,10 @@ export function runView(player, marks, redraw) {
       const [{ key }, state] = [node.item, { depth, isOpen: isOpen(node), isCurrent: node === current && player.at !== undefined, isLive }]
       if (!isTimeline) return [/** @type {import("../ui/dom.js").Keyed} */ ([key, ...cards.card(node, state)])]
       const toggle = () => (unfolded.set(key, !state.isOpen), redraw())
-      const build = () => laneRow(node, axis, { ...state, toggle, select: () => player.selectItem(node.item, false) })
+      const select = () => (node.item.exchange ? inspect(node.item) : player.selectItem(node.item, false))
+      const build = () => laneRow(node, axis, { ...state, toggle, select })
       const lane = [`lane ${key}`, [run.version, depth, state.isOpen, state.isCurrent].join(), build]
-      const card = isChosen(node) && [
+      const card = (node.item.exchange ? isFiltered && !!pattern : isChosen(node)) && [
         key,
         ...cards.card(node, { ...state, depth: 0, isOpen: cards.isOpen(node.item, true), isCurrent: false }),
       ]
@@ -139,8 +158,12 @@ export function runView(player, marks, redraw) {
     if (from > 0) shown.unshift(more("Show earlier", () => (until = Math.min(until, (from -= ROWS.step) + ROWS.max))))
     if (until < rows.length) shown.push(more("Show later", () => (from = Math.max(from, (until += ROWS.step) - ROWS.max))))
     if (isTimeline) shown.unshift(["axis", `${axis.total}`, () => axisRow(axis)])
+    if (player.isTrace && !isFiltered && !hasMessages(run)) {
+      if (run.items.some(({ lacksContent }) => lacksContent)) shown.unshift(["unrecorded", "", unrecorded])
+      else if (!isTimeline) shown.unshift(["silent", "", () => note("No messages. Timeline has the spans.")])
+    }
     scroller.classList.toggle("timeline", isTimeline)
-    const found = list.show(shown) || mustReveal ? highlight(scroller, pattern) : []
+    const found = list.show(shown) || mustReveal ? highlight(scroller, pattern, "found") : []
     const card = scroller.querySelector(".current")
     if (player.at === undefined && found.length > 0 && isFiltered && mustReveal) reveal(scroller, found.at(-1) ?? null)
     else if (player.at === undefined && (mustReveal || !isFiltered))
@@ -151,27 +174,4 @@ export function runView(player, marks, redraw) {
   }
 
   return { element: div("list", totals, scroller), draw, reveal: () => void (mustReveal = true) }
-}
-
-/** Scrolls something to the upper third, unless it is in view. @param {Element} scroller @param {Element | Range | null} target */
-function reveal(scroller, target) {
-  const [box, frame] = [target?.getBoundingClientRect(), scroller.getBoundingClientRect()]
-  if (box && (box.top < frame.top + 30 || box.bottom > frame.bottom)) scroller.scrollTop += box.top - frame.top - frame.height / 3
-}
-
-/** Marks texts without changing the page, in browsers that can. @param {Element} root @param {RegExp | undefined} pattern */
-function highlight(root, pattern) {
-  /** @type {Range[]} */
-  const ranges = []
-  const walker = document.createTreeWalker(root, NodeFilter.SHOW_TEXT)
-  for (let node = pattern && walker.nextNode(); node && ranges.length < HIGHLIGHTS_MAX; node = walker.nextNode()) {
-    for (const { index, 0: text } of pattern ? (node.nodeValue ?? "").matchAll(pattern) : []) {
-      const range = new Range()
-      range.setStart(node, index)
-      range.setEnd(node, index + text.length)
-      if (ranges.push(range) === HIGHLIGHTS_MAX) break
-    }
-  }
-  CSS.highlights?.set("found", new Highlight(...ranges))
-  return ranges
 }

@@ -3,7 +3,7 @@
 import { listRequest, listStreams } from "../api/bucket.js"
 import { Stream } from "../api/stream.js"
 import { Cards } from "../conversation/cards.js"
-import { isSpoken } from "../conversation/view.js"
+import { isSpoken } from "../conversation/rows.js"
 import { count, dateTime, oneLine } from "../lib/format.js"
 import { condition, fields, plain } from "../lib/json.js"
 import { poll } from "../lib/tasks.js"

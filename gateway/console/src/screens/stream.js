@@ -1,6 +1,7 @@
 // The screen of one stream: its header, and the bar, the events and the inspector around one playhead.
 
 import { filterQuery, Stream, streamAt } from "../api/stream.js"
+import { hasMessages } from "../conversation/rows.js"
 import { runView } from "../conversation/view.js"
 import { oneLine } from "../lib/format.js"
 import { condition, isContainer, pick } from "../lib/json.js"
@@ -41,8 +42,12 @@ export function streamScreen(context) {
   const { log, reader } = player
   /** @type {View | undefined} */
   let chosenView = /** @type {View[]} */ (Object.keys(VIEWS)).find((name) => name === query.get("view"))
-  /** The stream of an agent opens as a conversation. @returns {View} */
-  const view = () => chosenView ?? ((reader.run?.isAgent ?? reader.isWanted) ? "conversation" : "events")
+  /** The stream of an agent opens as a conversation, and a trace without messages as a timeline. @returns {View} */
+  const view = () => {
+    if (chosenView) return chosenView
+    if (reader.agent && player.isTrace && !hasMessages(reader.agent)) return "timeline"
+    return (reader.run?.isAgent ?? reader.isWanted) ? "conversation" : "events"
+  }
   /** @type {import("../stream/head.js").Details} */
   const details = { attributes: "{}", snapshots: [], isSourceGone: false, relatives: [] }
   let [lastStatus, relativesAt] = [log.status, ""]
@@ -70,17 +75,25 @@ export function streamScreen(context) {
     signal,
   )
   const inspector = new Inspector(player, query, filterBy, redraw, signal)
-  const [events, run] = [eventList(player, filterBy, redraw), runView(player, query.getAll("mark"), redraw)]
-  const bar = timelineBar(player, () => details.snapshots)
+  /** @param {import("../run/model.js").Item} item */
+  const inspect = (item) => {
+    player.selectItem(item, false)
+    inspector.show("span")
+  }
+  const events = eventList(player, filterBy, redraw)
+  const run = runView(player, query.getAll("mark"), redraw, inspect)
+  const ownTime = () => (view() === "events" ? undefined : player.ownTime)
+  const bar = timelineBar(player, () => details.snapshots, ownTime)
   const [head, notices, tools, absent, undo] = [
     div("stream-head"),
     h("div", { class: "notices", role: "status" }),
-    div("pane-head"),
+    div("view-tools"),
     div("absent"),
     div("notices"),
   ]
-  const left = h("section", { class: "pane", "aria-label": "Events" }, tools, events.element, run.element)
-  const body = div("stream-body", bar.element, div("panes", left, inspector.element))
+  const chips = div("chips filters")
+  const left = h("section", { class: "pane", "aria-label": "Events" }, chips, events.element, run.element)
+  const body = div("stream-body", div("stream-tools", tools, bar.element), div("panes", left, inspector.element))
   const canFork = () => log.status === "ready" && may("create")
   const fork = () => {
     if (!canFork()) return
@@ -101,13 +114,17 @@ export function streamScreen(context) {
     const info = log.status === "ready" ? log.info : undefined
     const source = info?.source === undefined || details.isSourceGone ? undefined : streamAt(server, info.source)
     const sides = source ? { left: source.path, right: stream.path } : { left: stream.path, leftAt: player.at }
+    // No agent can resume a trace.
+    const forkButton = player.isTrace
+      ? iconButton("fork", "Fork here", fork)
+      : button([icon("fork"), "Fork here"], fork, { class: "button primary" })
     const actions = info && [
       h("a", { class: "button", href: link(bucket, "compare", { ...sides, fold: inspector.query.fold }) }, icon("compare"), "Compare"),
-      canFork() && button([icon("fork"), "Fork here"], fork, { class: "button primary" }),
+      canFork() && forkButton,
       iconButton("download", "Download the stream", () => downloadStream(stream, info, signal)),
       may("delete", name) && iconButton("trash", "Delete the stream", () => askToDelete(context, stream, info.createdAt)),
     ]
-    render(head, heading(stream, info, details, player.hasEnded), div("line", actions))
+    render(head, heading(stream, info, details, player.hasEnded), div("line stream-actions", actions))
   }
 
   function drawTools() {
@@ -122,8 +139,8 @@ export function streamScreen(context) {
       ),
       button([icon("alert"), "Next error"], () => player.nextError(), { class: "button quiet" }),
       !inspector.isOpen && iconButton("panel", "Open the inspector", () => inspector.toggle()),
-      div("chips filters", filterChips(filter, linkWith)),
     )
+    render(chips, filterChips(filter, linkWith))
   }
 
   function draw() {
@@ -143,10 +160,12 @@ export function streamScreen(context) {
       render(absent, emptyState("There is no such stream", server.hasToken && note("Or the token does not permit it."), waiting))
     else render(absent, !error && loading())
     if (body.hidden) return
+    const shown = view()
+    inspector.isBesideSpans = player.isTrace && shown !== "events"
     drawTools()
+    bar.element.classList.toggle("wide", shown === "events")
     bar.draw()
     inspector.draw()
-    const shown = view()
     ;[events.element.hidden, run.element.hidden] = [shown !== "events", shown === "events"]
     if (shown === "events") events.draw()
     else run.draw(shown)
@@ -190,6 +209,7 @@ export function streamScreen(context) {
     if (log.status !== "ready") return
     details.attributes = await stream.attributes(signal)
     player.isOver = hasEnded(pick(details.attributes, ["status"]))
+    player.durationMs = Number(pick(details.attributes, ["duration_ms"])) || undefined
     redraw()
     details.snapshots = log.info?.snapshotOffset ? await stream.snapshots(signal) : []
     details.isSourceGone = !!log.info && (await isSourceGone(server, log.info, signal))

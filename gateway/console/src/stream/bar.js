@@ -10,8 +10,12 @@ const STEPS = 1000
 /** More loaded events than this are drawn as one block. */
 const TICKS_MAX = 600
 
-/** @param {import("./player.js").Player} player @param {() => string[]} snapshots */
-export function timelineBar(player, snapshots) {
+/**
+ * @param {import("./player.js").Player} player
+ * @param {() => string[]} snapshots
+ * @param {() => number | undefined} ownTime The time of the current card, if it is not the time of the append.
+ */
+export function timelineBar(player, snapshots, ownTime) {
   const [controls, picture, end] = [div("controls"), div("picture"), div("controls")]
   const range = h("input", { type: "range", min: 0, max: STEPS, "aria-label": "Position in the stream" })
   let isDragging = false
@@ -20,11 +24,12 @@ export function timelineBar(player, snapshots) {
   for (const type of ["pointerup", "pointercancel", "blur"]) range.addEventListener(type, () => (isDragging = false))
   const onsubmit = onSubmit((value, form) => {
     const now = player.stream.server.now()
-    const time = parseTime(value("time").trim(), now, player.entry?.time ?? now)
+    const time = parseTime(value("time").trim(), now, ownTime() ?? player.entry?.time ?? now)
     if (time === undefined) return player.tell("Type a time such as 14:32, 10m or 2030-01-31 14:32:05.")
     form.reset()
     form.querySelector("input")?.blur()
-    player.seekTime(time)
+    if (ownTime() === undefined) player.seekTime(time)
+    else player.seekOwnTime(time)
   })
 
   function draw() {
@@ -60,7 +65,8 @@ export function timelineBar(player, snapshots) {
       info.forkOffset !== undefined && info.forkOffset >= info.start && mark("forked", info.forkOffset, "The fork leaves its source here"),
     )
     if (!isDragging) range.value = String(at)
-    range.setAttribute("aria-valuetext", dateTime(player.entry?.time) || "the start")
+    const time = ownTime() ?? player.entry?.time
+    range.setAttribute("aria-valuetext", dateTime(time) || "the start")
     const isFollowing = player.at === undefined
     const isRunning = player.isPlaying || (isFollowing && !player.hasEnded)
     render(
@@ -86,7 +92,7 @@ export function timelineBar(player, snapshots) {
           class: "time-input",
           "aria-label": "Go to a time",
           title: "Go to a time: 14:32, 10m",
-          placeholder: clock(player.entry?.time) || "Time",
+          placeholder: clock(time) || "Time",
         }),
       ),
       button(label, () => player.follow(), { class: "button follow", "aria-pressed": isFollowing }),

@@ -3,16 +3,17 @@
 import { listRequest, listStreams } from "../api/bucket.js"
 import { hasStatus } from "../api/server.js"
 import { Stream, streamAt } from "../api/stream.js"
-import { count, oneLine, size } from "../lib/format.js"
+import { count, cut, oneLine, size, visible } from "../lib/format.js"
 import { condition, fields, plain, stringOf } from "../lib/json.js"
 import { bytesAt } from "../lib/offsets.js"
 import { div, h, span } from "../ui/dom.js"
 import { link, streamLink } from "../ui/links.js"
-import { attributeChips, badge, statusBadge, userText } from "../ui/parts.js"
+import { attributeChips, badge, icon, statusBadge, userText } from "../ui/parts.js"
 
 /** @typedef {{ attributes: string, snapshots: string[], isSourceGone: boolean, relatives: [string, string][] }} Details */
 
 const COUNTED_MAX = 100
+const CAUSE_LENGTH_MAX = 2000
 
 /** @param {Stream} stream @param {import("../api/stream.js").Info | undefined} info @param {Details} details @param {boolean} hasEnded */
 export function heading({ server, bucket, name }, info, { attributes, isSourceGone, relatives }, hasEnded) {
@@ -23,7 +24,8 @@ export function heading({ server, bucket, name }, info, { attributes, isSourceGo
       h("a", { href: link(bucket, "", { prefix: `${segments.slice(0, index + 1).join("/")}/` }) }, userText(segment)),
       span("slash", "/"),
     ])
-  const [title, error, path] = [all.get("title"), all.get("error"), [...folders, userText(segments.at(-1) ?? "")]]
+  const title = all.get("title")
+  const path = [...folders, userText(segments.at(-1) ?? "")]
   const source = info?.source === undefined ? undefined : streamAt(server, info.source)
   const origin =
     source &&
@@ -40,12 +42,18 @@ export function heading({ server, bucket, name }, info, { attributes, isSourceGo
     ...relatives.map(([label, href]) => span("", h("a", { href }, label))),
     attributeChips(attributes, (key, value) => link(bucket, "", { attribute: condition([key], value) }), 6),
   ]
-  const cause = error && h("bdi", { class: "tinted bad" }, oneLine(plain(error), 200))
-  return div(
-    "grow",
-    div("line", h("h1", {}, title ? h("bdi", {}, oneLine(plain(title), 120)) : path), statusBadge(all.get("status")), cause),
-    div("line meta", facts),
-  )
+  const content = title ? h("bdi", {}, oneLine(plain(title), 120)) : path
+  const headline = h("h1", { title: oneLine(title ? plain(title) : name, 300) }, content)
+  return [div("headline", headline, statusBadge(all.get("status"))), div("line meta", facts), causeOf(all)]
+}
+
+/** Why a run has failed. @param {Map<string, string>} attributes */
+function causeOf(attributes) {
+  const error = plain(attributes.get("error") ?? "")
+  if (!error) return undefined
+  const label = attributes.get("status") === '"failed"' ? "This run failed:" : "Error:"
+  const text = h("bdi", { tabindex: 0 }, visible(cut(error, CAUSE_LENGTH_MAX)))
+  return div("callout bad cause", icon("alert"), h("strong", {}, label), text)
 }
 
 /**

@@ -1,9 +1,11 @@
-// The right pane: the event at the playhead, the state after it, and what it changed.
+// The right pane: the span or event at the playhead, the state after it, and what it changed.
 
 import { isStop } from "../api/stream.js"
 import { ApiError, hasStatus } from "../api/server.js"
+import { highlight, reveal } from "../conversation/highlight.js"
+import { SpanView } from "../conversation/span.js"
 import { difference } from "../lib/diff.js"
-import { count, dateTime, oneLine, size } from "../lib/format.js"
+import { count, dateTime, oneLine, patternOf, size } from "../lib/format.js"
 import { isContainer, isJson, pick, pointer } from "../lib/json.js"
 import { bytesAt } from "../lib/offsets.js"
 import { Latest, detach } from "../lib/tasks.js"
@@ -18,11 +20,12 @@ import { States } from "./states.js"
  * @typedef {import("../api/stream.js").Entry} Entry
  * @typedef {import("../api/stream.js").State} State
  * @typedef {import("../ui/dom.js").Child} Child
- * @typedef {keyof typeof TABS} Tab
+ * @typedef {keyof typeof TRACE_TABS} Tab
  * @typedef {{ path: string[], at: string, found?: import("./bisect.js").Found, error?: unknown }} Question
  */
 
 const TABS = { event: "Event", state: "State", change: "Change" }
+const TRACE_TABS = { span: "Span", ...TABS }
 /** In a narrower window the inspector is below the events, and begins closed. Also in `stream.css`. */
 const BESIDE_PX = 860
 const FORMS = { tree: "Tree", raw: "Raw", hex: "Hex" }
@@ -39,9 +42,16 @@ export class Inspector {
   #head = div("pane-head")
   #body = h("div", { class: "inspector-body", tabindex: 0, role: "region", "aria-label": "Details" })
   element = h("section", { class: "pane inspector", "aria-label": "Inspector" }, this.#head, this.#body)
-  /** @type {Tab} */
-  #tab
-  isOpen
+  /** What the user or the link has chosen. @type {Tab | undefined} */
+  #chosenTab
+  /** @type {boolean | undefined} */
+  #chosenOpen
+  #isWide = innerWidth >= BESIDE_PX
+  /** Whether the screen shows a trace as a conversation or a timeline. */
+  isBesideSpans = false
+  /** Whether the link leads to the hit of a search, which may be in an attribute. */
+  #hasMarks
+  #spans
   /** @type {keyof typeof FORMS} */
   #form = "tree"
   /**
@@ -69,8 +79,9 @@ export class Inspector {
    */
   constructor(player, query, filterBy, redraw, signal) {
     const tab = query.get("tab")
-    this.#tab = tab === "state" || tab === "change" ? tab : "event"
-    this.isOpen = tab ? tab !== "none" : innerWidth >= BESIDE_PX
+    this.#chosenTab = /** @type {Tab[]} */ (Object.keys(TRACE_TABS)).find((name) => name === tab)
+    this.#chosenOpen = tab ? tab !== "none" : undefined
+    this.#hasMarks = query.has("mark")
     this.#player = player
     this.#filterBy = filterBy
     this.#redraw = () => {
@@ -78,35 +89,59 @@ export class Inspector {
       redraw()
     }
     this.#states = new States(player, query.get("fold") ?? undefined, this.#redraw, signal)
+    this.#spans = new SpanView(patternOf([...player.filter.contains, ...query.getAll("mark")]), this.#redraw)
     this.#searches = new Latest(signal)
     player.stream.server.addEventListener("status", this.#redraw, { signal })
     this.#views = { event: new ValueView(this.#redraw), state: new ValueView(this.#redraw) }
   }
 
+  /** Beside spans, it waits until the user chooses one. @returns {Tab | "none"} */
+  get #usual() {
+    if (!this.#isWide) return "none"
+    if (!this.isBesideSpans) return "event"
+    return this.#hasMarks ? "span" : "none"
+  }
+
+  /** @returns {Tab} */
+  get #tab() {
+    if (!this.#chosenTab) return this.isBesideSpans ? "span" : "event"
+    return this.#chosenTab === "span" && !this.#player.isTrace ? "event" : this.#chosenTab
+  }
+
+  get isOpen() {
+    return this.#chosenOpen ?? this.#usual !== "none"
+  }
+
   /** What the URL keeps. */
   get query() {
     const tab = this.isOpen ? this.#tab : "none"
-    return { tab: tab === (innerWidth >= BESIDE_PX ? "event" : "none") ? undefined : tab, fold: this.#states.preview }
+    return { tab: tab === this.#usual ? undefined : tab, fold: this.#states.preview }
   }
 
   /** @param {Tab} tab */
   show(tab) {
-    ;[this.#tab, this.isOpen] = [tab, true]
+    this.#chosenTab = tab
+    this.#chosenOpen = true
     this.#redraw()
   }
 
   toggle() {
-    this.isOpen = !this.isOpen
+    this.#chosenOpen = !this.isOpen
     this.#redraw()
   }
 
   draw() {
     this.element.hidden = !this.isOpen
     if (!this.isOpen) return
-    const { entry, position } = this.#player
-    if (this.#tab !== "event") this.#states.update()
-    if (this.#drawn.length > 0 && this.#drawn[0] === entry && this.#drawn[1] === position) return
-    this.#drawn = [entry, position]
+    const { entry, position, isTrace } = this.#player
+    const tab = this.#tab
+    const item = tab === "span" ? this.#player.span : undefined
+    if (tab === "state" || tab === "change") this.#states.update()
+    const wanted = [tab, entry, position, item, isTrace]
+    if (wanted.every((part, index) => part === this.#drawn[index])) return
+    this.#drawn = wanted
+    this.element.classList.toggle("of-span", tab === "span")
+    const tabs = /** @type {Record<Tab, string>} */ (isTrace ? TRACE_TABS : TABS)
     /** @param {keyof typeof FORMS} form */
     const chooseForm = (form) => {
       this.#form = form
@@ -114,12 +149,27 @@ export class Inspector {
     }
     render(
       this.#head,
-      switcher("Details", TABS, this.#tab, (tab) => this.show(tab), "tabs"),
+      switcher("Details", tabs, tab, (chosen) => this.show(chosen), "tabs"),
       span("grow"),
-      this.#tab !== "change" && switcher("Form", FORMS, this.#form, chooseForm),
+      tab === "span" && this.#spans.rawButton(),
+      (tab === "event" || tab === "state") && switcher("Form", FORMS, this.#form, chooseForm),
       iconButton("close", "Close the inspector", () => this.toggle()),
     )
-    render(this.#body, this.#tab === "event" ? this.#event(entry) : this.#state())
+    if (tab === "span") this.#drawSpan(item)
+    else render(this.#body, tab === "event" ? this.#event(entry) : this.#state())
+  }
+
+  /** @param {import("../run/model.js").Item | undefined} item */
+  #drawSpan(item) {
+    const isAnother = item?.key !== this.#spans.key
+    if (isAnother) this.#body.replaceChildren()
+    render(this.#body, this.#player.reader.run ? this.#spans.build(item) : loading())
+    const [found] = highlight(this.#body, this.#spans.pattern, "found-in-span")
+    if (!isAnother) return
+    this.#body.scrollTop = 0
+    reveal(this.#body, found)
+    // In a narrow window, the inspector is below the conversation.
+    if (this.#player.hasChosen) this.element.scrollIntoView({ block: "nearest" })
   }
 
   /** @param {Entry | undefined} entry @returns {Child} */

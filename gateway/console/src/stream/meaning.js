@@ -6,7 +6,14 @@ import { runOf, typeKeyOf } from "../run/formats.js"
 /**
  * @typedef {import("../api/stream.js").Entry} Entry
  * @typedef {import("../run/model.js").Item} Item
- * @typedef {{ fields: Map<string, string>, typeKey: string | undefined, type: string, hue: number, isError: boolean, items: Item[] }} Meaning
+ * @typedef {object} Meaning
+ * @property {Map<string, string>} fields
+ * @property {string | undefined} typeKey
+ * @property {string} type
+ * @property {number} hue
+ * @property {boolean} isError
+ * @property {Item[]} items
+ * @property {string} format
  */
 
 /** Outside of the runs of agents, every error has this text in some case, so the server can search for them. */
@@ -36,11 +43,11 @@ function guess(entry) {
   // Types that begin with the same word have the same colour.
   const family = /^[A-Z]?[a-z\d]+|^[A-Z\d]+/.exec(type)?.[0] ?? type
   const hue = [...family].reduce((sum, letter) => (sum * 31 + letter.charCodeAt(0)) % 9973, 11) % HUES
-  const { items } = runOf([entry])
+  const { items, format } = runOf([entry])
   // Whole messages can hide behind ids. A delta is clear as it is.
   const hidden = ["message", "tool_calls", "payload", "items", "messages", "source", "attributes", "resourceSpans"].some((key) =>
     fields.has(key),
   )
   const shown = hidden ? items.filter(({ kind, same }) => kind !== "note" && kind !== "error" && !same) : []
-  return { fields, typeKey, type, hue, isError: items.some(({ isFailed }) => isFailed), items: shown }
+  return { fields, typeKey, type, hue, isError: items.some(({ isFailed }) => isFailed), items: shown, format }
 }

@@ -18,6 +18,8 @@ import { ERROR_WORD, meaningOf } from "./meaning.js"
 
 /** Playing keeps the pauses between events within these bounds, so that idle time collapses. */
 const PLAY_PAUSE_MS = { min: 40, same: 350, max: 900 }
+/** An event that was appended within this time of its item was written as it happened. */
+const PROMPT_APPEND_MS = 1000
 
 /** Emits `change`, and `moved` when the playhead was set. */
 export class Player extends EventTarget {
@@ -31,6 +33,8 @@ export class Player extends EventTarget {
   #moves
   /** Whether the attributes say that the run is over. */
   isOver = false
+  /** How long the run took, if the attributes say so. @type {number | undefined} */
+  durationMs
   /** Whether the last move leads to an item that may be folded away. */
   mustOpen = true
   /** The key of the item that the user has chosen: one event can have many. @type {string | undefined} */
@@ -80,10 +84,37 @@ export class Player extends EventTarget {
     return this.#chosen !== undefined
   }
 
+  /** Whether the stream has spans of OpenTelemetry. One event tells that before the run is read. */
+  get isTrace() {
+    const source = this.reader.run ?? (this.entry && meaningOf(this.entry))
+    return source?.format === "otel"
+  }
+
+  /** The span of the item at the playhead. */
+  get span() {
+    const { item } = this
+    if (item?.exchange) return item
+    return item?.parent?.same ?? item?.parent
+  }
+
+  /** The time on the card at the playhead, if its event was appended at another time. */
+  get ownTime() {
+    const run = this.reader.agent
+    if (!run) return undefined
+    const { item, position = "" } = this
+    const timed = run.items.filter(({ startedAt }) => startedAt !== undefined)
+    const nearest = item?.startedAt ? item : (timed.findLast(({ first }) => first <= position) ?? timed[0])
+    const { startedAt, endedAt = 0 } = nearest ?? {}
+    const isPrompt = !this.isTrace && (this.entry?.time ?? 0) - endedAt < PROMPT_APPEND_MS
+    return isPrompt ? undefined : startedAt
+  }
+
   /** The item of the run at the playhead. */
   get item() {
     const [position = "", items] = [this.position, this.reader.run?.items.filter(({ same }) => !same) ?? []]
-    const own = items.filter(({ first, last }) => first === position || last === position)
+    const { isTrace } = this
+    // In a trace, a call begins in the span of its model, but belongs to the span of its tool.
+    const own = items.filter(({ first, last }) => last === position || (first === position && !isTrace))
     const chosen = own.find(({ key }) => key === this.#chosen)
     return chosen ?? own.findLast(({ kind }) => kind !== "span") ?? own.at(-1) ?? items.findLast(({ first }) => first <= position)
   }
@@ -200,6 +231,14 @@ export class Player extends EventTarget {
   /** To the first event of a time or later, or else to the last one. @param {number} ms */
   seekTime(ms) {
     this.#move(async (signal) => this.#jump((await this.stream.read({ at: ms, limit: 1 }, signal)).end, signal))
+  }
+
+  /** To the first item that began at a time or later, or else to the latest one. @param {number} ms */
+  seekOwnTime(ms) {
+    const timed = this.reader.agent?.items.filter(({ same, startedAt }) => !same && startedAt !== undefined) ?? []
+    timed.sort((a, b) => (a.startedAt ?? 0) - (b.startedAt ?? 0))
+    const item = timed.find(({ startedAt = 0 }) => startedAt >= ms) ?? timed.at(-1)
+    if (item) this.selectItem(item, true)
   }
 
   /** To the next error, or the first one if none follows. Outside of a run that was read, the server finds the candidates. */

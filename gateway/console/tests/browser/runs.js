@@ -5,6 +5,7 @@ import { test } from "node:test"
 
 import { eventually } from "../lib/server.js"
 import { chat } from "../lib/transcripts.js"
+import { spanTests } from "./spans.js"
 
 const attributes = (all) => ({ "Stream-Attributes": JSON.stringify(all) })
 const answer = (messageId, deltas, hasEnd = true) => [
@@ -14,6 +15,8 @@ const answer = (messageId, deltas, hasEnd = true) => [
 ]
 
 export function runTests(stage) {
+  spanTests(stage)
+
   test("three clicks lead from 300 runs to the failing call of the failed one", async (t) => {
     const { dev, tab, page } = await stage(t).start()
     for (let number = 0; number < 300; number++) {
@@ -59,7 +62,7 @@ export function runTests(stage) {
     await turn(1)
     await turn(2)
     await tab.go()
-    await tab.link("turn 2").click()
+    await tab.link("question 2").click()
     await tab.link("Whole conversation").click()
     await tab.sees("14 tokens")
     await turn(3)
