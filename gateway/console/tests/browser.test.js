@@ -7,6 +7,7 @@ import { appearanceTests } from "./browser/appearance.js"
 import { contentTests } from "./browser/content.js"
 import { liveTests } from "./browser/live.js"
 import { runTests } from "./browser/runs.js"
+import { tableTests } from "./browser/table.js"
 import { transcriptTests } from "./browser/transcripts.js"
 import { workerTests } from "./browser/workers.js"
 import { workflowTests } from "./browser/workflow.js"
@@ -31,6 +32,16 @@ describe("in Chromium", { concurrency: 2, skip: !CHROMIUM && "there is no Chromi
     }
     return { owner, openTab, start }
   }
-  const groups = [workflowTests, runTests, transcriptTests, liveTests, workerTests, contentTests, accessTests, appearanceTests]
+  const groups = [
+    workflowTests,
+    tableTests,
+    runTests,
+    transcriptTests,
+    liveTests,
+    workerTests,
+    contentTests,
+    accessTests,
+    appearanceTests,
+  ]
   for (const define of groups) define(stage)
 })

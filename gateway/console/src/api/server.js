@@ -38,7 +38,9 @@ export class ApiError extends Error {
   static of(status, body, headers) {
     let error
     try {
-      error = JSON.parse(body).error
+      const parsed = JSON.parse(body)
+      // The endpoint of OTLP has its message at the top.
+      error = parsed.error ?? { message: parsed.message }
     } catch {
       // A response to HEAD, or the page of a proxy.
     }
@@ -61,6 +63,8 @@ export class Server extends EventTarget {
   trouble
   /** Why requests wait for a token. @type {string | undefined} */
   tokenProblem
+  /** Tells what was read with an earlier token. */
+  tokenChanges = 0
   /** Only in memory: a stream of type `text/html` may share the origin, and could read any storage. */
   #token = ""
   #connections = 0
@@ -79,6 +83,7 @@ export class Server extends EventTarget {
   /** @param {string} token Empty to forget it. */
   setToken(token) {
     this.#token = token
+    this.tokenChanges += 1
     this.#report("tokenProblem", undefined)
     this.dispatchEvent(new Event("token"))
   }

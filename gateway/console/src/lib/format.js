@@ -2,6 +2,8 @@
 
 /** Characters that would be invisible, or would reverse the text around them. Tabs and line feeds are not among them. */
 const HIDDEN = /[^\P{Cc}\t\n]|[\p{Bidi_Control}\p{Cs}\u200b\ufeff]/gu
+/** A UUID, or a long hexadecimal number. */
+const RANDOM_ID = /[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}|[\da-f]{24,}/gi
 /** @type {Record<string, number>} */
 const UNIT_MS = { s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 }
 
@@ -25,6 +27,15 @@ export function cut(text, length) {
  * @param {number} length
  */
 export const oneLine = (text, length) => visible(cut(text, length)).replaceAll("\n", "↵")
+
+/** @param {string} text */
+export const hasRandomId = (text) => text.search(RANDOM_ID) >= 0
+
+/** A text with only the ends of its random ids, whose beginnings can be times. @param {string} text */
+export const withShortIds = (text) => text.replace(RANDOM_ID, (id) => `…${id.slice(-6)}`)
+
+/** What the name of a stream adds to its title. That of a trace adds nothing. @param {string} name */
+export const shortName = (name) => (/\/[\da-f]{32}$/.test(name) ? "" : withShortIds(name))
 
 /** @param {number} value */
 export const number = (value) => value.toLocaleString("en-US")

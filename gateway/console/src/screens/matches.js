@@ -1,14 +1,14 @@
 // The events of many streams that match a search, each with the text around its match.
 
 import { searchStreams } from "../api/bucket.js"
-import { count, dateTime, excerpt, oneLine, unescaped } from "../lib/format.js"
-import { pick, plain } from "../lib/json.js"
+import { count, dateTime, excerpt, oneLine, shortName, unescaped } from "../lib/format.js"
+import { fields, pick, plain } from "../lib/json.js"
 import { Stream } from "../api/stream.js"
 import { runOf } from "../run/formats.js"
 import { textOf } from "../run/model.js"
 import { div, h, render, span } from "../ui/dom.js"
 import { filterOf, streamLink } from "../ui/links.js"
-import { badge, emptyState, loading, note, userText } from "../ui/parts.js"
+import { badge, emptyState, loading, note, statusBadge, userText } from "../ui/parts.js"
 import { entrySummary } from "../ui/values.js"
 
 const MATCHES_MIN = 50
@@ -18,7 +18,9 @@ const MATCHES_MIN = 50
  * @param {import("../api/stream.js").Entry} entry @param {string[]} wanted @param {string} joined
  */
 function summaryOf(entry, wanted, joined = "") {
-  const items = wanted.length > 0 ? runOf([entry]).items.filter(({ kind }) => kind !== "note") : []
+  const direct = wanted.length > 0 ? runOf([entry]).items : []
+  const history = direct.flatMap((item) => item.exchange?.().input ?? [])
+  const items = [...direct, ...history].filter(({ kind }) => kind !== "note")
   const own = items.map((item) => [item.title, `${item.input ?? ""} ${textOf(item)}`])
   for (const [title = "", text = ""] of [["", joined], ...own, ["", entry.text]]) {
     for (const decoded of [unescaped(text), text, unescaped(unescaped(text)), unescaped(unescaped(unescaped(text)))]) {
@@ -26,7 +28,34 @@ function summaryOf(entry, wanted, joined = "") {
       if (match) return span("summary text", title && span("type hue-0", oneLine(title, 40)), before, h("mark", {}, match), after)
     }
   }
-  return entrySummary(entry)
+  return spanSummary(entry) ?? entrySummary(entry)
+}
+
+/** The name and the error of a span say more than its ids. @param {import("../api/stream.js").Entry} entry */
+function spanSummary(entry) {
+  const all = fields(entry.text)
+  if (all.get("type") !== '"span"' || !all.has("span_id")) return undefined
+  const status = fields(all.get("status"))
+  const hasFailed = status.get("code") === '"error"'
+  const name = span(`type ${hasFailed ? "bad" : "hue-0"}`, oneLine(plain(all.get("name") ?? "span"), 60))
+  const events = [...fields(all.get("events")).values()]
+  const exception = events.map((event) => pick(event, ["attributes", "exception.message"])).findLast(Boolean)
+  const text = status.get("message") ?? exception ?? all.get("attributes") ?? ""
+  return span("summary text", name, oneLine(plain(text), 240))
+}
+
+/** What tells a stream from others. @param {string} name @param {Map<string, string>} attributes */
+function heading(name, attributes) {
+  const title = attributes.get("title")
+  const user = attributes.get("user")
+  const beside = title && shortName(name)
+  return div(
+    "line",
+    h("h2", { title: name }, userText(title ? oneLine(plain(title), 100) : name)),
+    beside && span("subtitle", userText(beside)),
+    statusBadge(attributes.get("status")),
+    user && span("subtitle", userText(oneLine(plain(user), 40))),
+  )
 }
 
 /**
@@ -59,8 +88,8 @@ export async function showMatches({ server, route: { bucket, query }, signal }, 
   )
   const addTitles = async () => {
     for (const [name, { title }] of streams) {
-      const own = pick(await new Stream(server, bucket, name).attributes(signal), ["title"])
-      if (own) title.replaceWith(h("h2", {}, h("bdi", {}, oneLine(plain(own), 100))), span("subtitle", userText(name)))
+      const attributes = await new Stream(server, bucket, name).attributes(signal)
+      title.replaceWith(heading(name, fields(attributes)))
     }
   }
   // The names are enough.

@@ -1,6 +1,6 @@
 // Small elements that several screens share.
 
-import { oneLine, visible } from "../lib/format.js"
+import { oneLine, visible, withShortIds } from "../lib/format.js"
 import { firstMembers, kindOf, plain } from "../lib/json.js"
 import { div, h, span, svg } from "./dom.js"
 
@@ -167,28 +167,30 @@ export function statusBadge(status = "") {
   return status && badge(tone, oneLine(plain(status), 24))
 }
 
+/** @param {string} key @param {string} value As JSON. @param {string} href */
+export function attributeChip(key, value, href) {
+  const title = `Show streams with ${oneLine(`${key}=${plain(value)}`, 300)}`
+  const text = oneLine(withShortIds(plain(value)), 32)
+  return h("a", { class: "chip", href, title }, span("key", oneLine(key, 24)), h("bdi", {}, text))
+}
+
+/** Chips that a click shows. @param {HTMLElement[]} chips */
+export function foldedChips(chips) {
+  if (chips.length === 0) return undefined
+  const summary = h("summary", { class: "chip", title: "More attributes" }, `+${chips.length}`)
+  return h("details", {}, summary, div("chips", chips))
+}
+
 /**
  * The attributes of a stream that have no other place. A click shows those beyond the first.
- * @param {string} attributes @param {(key: string, value: string) => string} linkOf @param {number} max @param {string[]} elsewhere
+ * @param {string} attributes @param {(key: string, value: string) => string} linkOf @param {number} max
  */
 export function attributeChips(attributes, linkOf, max, elsewhere = ["tokens", "duration_ms"]) {
   const all = firstMembers(attributes, 1000).filter(
     ([key]) => !isInternal(key) && !["title", "status", "error", ...elsewhere].includes(key),
   )
-  const chips = all.map(([key, value]) => {
-    const content = [span("key", oneLine(key, 24)), h("bdi", {}, oneLine(plain(value), 32))]
-    return h(
-      "a",
-      { class: "chip", href: linkOf(key, value), title: `Show streams with ${oneLine(`${key}=${plain(value)}`, 300)}` },
-      content,
-    )
-  })
-  const rest = chips.splice(max)
-  return div(
-    "chips",
-    chips,
-    rest.length > 0 && h("details", {}, h("summary", { class: "chip", title: "More attributes" }, `+${rest.length}`), div("chips", rest)),
-  )
+  const chips = all.map(([key, value]) => attributeChip(key, value, linkOf(key, value)))
+  return div("chips", chips.slice(0, max), foldedChips(chips.slice(max)))
 }
 
 /**
