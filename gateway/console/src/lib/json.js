@@ -31,8 +31,8 @@ export function isJson(text) {
   }
 }
 
-/** @param {RegExp} pattern @param {string} text @param {number} from */
-function find(pattern, text, from) {
+/** The position of the next match. @param {RegExp} pattern @param {string} text @param {number} from */
+export function find(pattern, text, from) {
   pattern.lastIndex = from
   return pattern.exec(text)?.index ?? text.length
 }
@@ -80,6 +80,9 @@ export function* members(text) {
     at = find(CONTENT, text, end)
   }
 }
+
+/** The elements of an array. Other values have none. @param {string | undefined} text */
+export const elements = (text) => (text?.[0] === "[" ? Array.from(members(text), ([, value]) => value) : [])
 
 /**
  * The first members of a value.

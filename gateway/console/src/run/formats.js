@@ -5,7 +5,12 @@ import { agUi, aiSdk, modelChunks } from "./deltas.js"
 import { channelsAt, langGraph } from "./langgraph.js"
 import { text } from "./messages.js"
 import { Run, conversationAt } from "./model.js"
-import { claude, codex, openHands, wrapped } from "./sessions.js"
+import { claude, wrapped } from "./sessions.js"
+import { atif } from "./sessions/atif.js"
+import { codexExec, codexRollout } from "./sessions/codex.js"
+import { gemini } from "./sessions/gemini.js"
+import { openHands, openHandsSdk } from "./sessions/openhands.js"
+import { shareGpt } from "./sessions/sharegpt.js"
 import { arrange, openAiTrace, openTelemetry } from "./traces.js"
 
 /**
@@ -13,7 +18,23 @@ import { arrange, openAiTrace, openTelemetry } from "./traces.js"
  * @typedef {import("./model.js").Json} Json
  */
 
-const FORMATS = [agUi, aiSdk, claude, langGraph, openAiTrace, openTelemetry, codex, openHands, modelChunks, wrapped]
+const FORMATS = [
+  agUi,
+  aiSdk,
+  claude,
+  langGraph,
+  openAiTrace,
+  openTelemetry,
+  atif,
+  codexRollout,
+  codexExec,
+  gemini,
+  openHandsSdk,
+  openHands,
+  shareGpt,
+  modelChunks,
+  wrapped,
+]
 const TYPE_KEYS = ["type", "event", "event_type", "eventType", "role", "kind", "op", "action", "level"]
 /** So many unknown events in a row are one note. */
 const OTHERS_MAX = 50

@@ -1,4 +1,4 @@
-// The transcripts of coding agents, and records that wrap messages. Pure.
+// The transcripts of Claude Code, and records that wrap messages. Other agents are in `sessions/`. Pure.
 
 import { addList, addMessage, addResult, list, partsOf, text, usual } from "./messages.js"
 import { textOf } from "./model.js"
@@ -42,56 +42,6 @@ export function claude(run, event) {
     if (call && typeof prompt === "string") state.calls.set(prompt, [...(state.calls.get(prompt) ?? []).filter((one) => one.isOpen), call])
     if (call && event.toolUseResult?.agentId) call.link = `subagents~2Fagent-${event.toolUseResult.agentId}`
   }
-  return true
-}
-
-/** What Codex has written in each of its two ways since the last call. It stores most texts in both. */
-const rollout = () => ({ seen: /** @type {Map<string, string>} */ (new Map()) })
-
-/** The rollouts of Codex. @type {Format} */
-export function codex(run, { type, payload }) {
-  if (!payload || !/^(event_msg|response_item|turn_context)$/.test(type)) return false
-  run.format = "codex"
-  const [count, { seen }, kind] = [run.items.length, run.memory(rollout), text(payload.type)]
-  if (type === "turn_context") run.use(undefined, undefined, payload.model)
-  else if (type === "response_item") {
-    if (!addMessage(run, payload)) return false
-  } else if (/^(user|agent)_message$/.test(kind)) run.add("message", kind[0] === "u" ? "user" : "assistant", text(payload.message))
-  else if (kind === "agent_reasoning") run.add("reasoning", "assistant", text(payload.text))
-  else if (kind === "token_count") run.use("total", payload.info?.total_token_usage, undefined)
-  else if (kind === "error") run.add("error", "error", text(payload.message))
-  else return false
-  const item = run.items[count]
-  if (item && item.kind !== "tool") {
-    const key = `${item.kind} ${item.title} ${textOf(item).trim()}`
-    if ((seen.get(key) ?? type) === type) seen.set(key, type)
-    else if (seen.delete(key)) run.items.splice(count, 1)
-    if (/^<(environment_context|user_instructions)>|^# AGENTS\.md/.test(textOf(item))) item.title = "context"
-  }
-  return true
-}
-
-/** The actions and observations of OpenHands. @type {Format} */
-export function openHands(run, event) {
-  const { source, action, observation, args, extras, tool_call_metadata: metadata } = event
-  if (typeof source !== "string" || typeof (action ?? observation) !== "string" || !("id" in event)) return false
-  run.format = "openhands"
-  const [count, { thought, ...input }] = [run.items.length, args ?? {}]
-  if (thought) run.add("message", "assistant", text(thought))
-  if (action === "message" || action === "system") {
-    const images = list(args?.image_urls).map((url) => ({ type: "image", url }))
-    addMessage(run, { role: action === "system" ? action : source === "user" ? source : "assistant", content: [args?.content, ...images] })
-  } else if (action && action !== "change_agent_state") {
-    const calls = list(metadata?.model_response?.choices?.[0]?.message?.tool_calls)
-    const given = calls.find((call) => call?.id === metadata.tool_call_id)?.function?.arguments
-    run.call(text(event.id), text(metadata?.function_name ?? action), text(given ?? input))
-  } else if (observation && !/^(null|agent_state_changed)$/.test(observation)) {
-    const isFailed = observation === "error" || event.success === false || !!(extras?.metadata?.exit_code ?? extras?.exit_code)
-    if (isFailed && !run.waiting(text(event.cause) || "-")) run.add("error", "error", text(event.content))
-    else addResult(run, event.cause ?? "-", event.content, isFailed, observation)
-  } else if (extras?.agent_state === "error") run.add("error", "error", text(extras.reason))
-  const response = metadata?.model_response
-  if (response) run.use(response.id, response.usage, response.model, run.items[count])
   return true
 }
 
