@@ -11,7 +11,7 @@ import { foldsScreen } from "./screens/folds.js"
 import { streamScreen } from "./screens/stream.js"
 import { streamsScreen } from "./screens/streams.js"
 import { workersScreen } from "./screens/workers.js"
-import { importFiles } from "./stream/transfer.js"
+import { importFiles } from "./stream/import.js"
 import { div, h, onSubmit, render, span, takesKeys } from "./ui/dom.js"
 import { go, link, parseRoute, streamLink } from "./ui/links.js"
 import {

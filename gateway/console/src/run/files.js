@@ -1,11 +1,27 @@
 // Finds the runs in a transcript file, and the attributes that describe a run. Pure.
 
 import { cut } from "../lib/format.js"
-import { fields, isContainer, isJson, members, objectOf } from "../lib/json.js"
+import { groupBy } from "../lib/groups.js"
+import { elements, fields, isContainer, members, objectOf } from "../lib/json.js"
+import { valuesIn } from "../lib/syntax.js"
 import { runOf } from "./formats.js"
 import { textOf, totalsOf } from "./model.js"
+import { splitTraces } from "./otlp.js"
+import { atifEvents } from "./sessions/atif.js"
+import { traceAttributesOf } from "./traces.js"
 
-/** @typedef {{ events: string[], attributes: string }} Transcript */
+/**
+ * @typedef {object} Transcript
+ * @property {"run" | "otlp" | "events"} kind The events of `otlp` are requests. Those of `events` have no known format.
+ * @property {string[]} events
+ * @property {string} attributes
+ *
+ * @typedef {{ events: string[], own: [string, string][] }} Contents Events, and the attributes that the file has.
+ */
+
+export const KNOWN_FORMATS =
+  "OTLP, ATIF, Claude Code, Codex, Gemini CLI, OpenHands, pi, SWE-agent, ShareGPT, AG-UI, " +
+  "and the messages of OpenAI, Anthropic, Google, Bedrock, LangChain and the AI SDK"
 
 const RUNS_MAX = 1000
 const EVENT_BYTES_MAX = (16 << 20) - 3
@@ -17,47 +33,62 @@ export function decode(bytes) {
   const [first, second] = bytes
   const encoding = first === 0xfe || first === 0 ? "utf-16be" : first === 0xff || second === 0 ? "utf-16le" : "utf-8"
   try {
-    return new TextDecoder(encoding, { fatal: true }).decode(bytes)
+    // A file that is cut off within a character keeps its encoding.
+    return new TextDecoder(encoding, { fatal: true }).decode(bytes, { stream: true })
   } catch {
     return new TextDecoder("windows-1252").decode(bytes).replace(/^ï»¿/, "")
   }
 }
 
-/** Throws an error that says why, unless the text is JSON or JSON Lines with a run. @param {string} file @returns {Transcript[]} */
+/** Throws an error that says why, unless the text can be stored. @param {string} file @returns {Transcript[]} */
 export function transcriptsIn(file) {
-  const text = file.trim()
-  const isDocument = isJson(text)
-  const lines = isDocument ? [] : file.split(/\r\n?|\n/).map((line) => line.trim())
-  // An agent that is killed can leave half a line.
-  const last = lines.findLastIndex(Boolean)
-  if (last > 0 && lines[last]?.[0] === "{" && !isJson(lines[last]))
-    lines[last] = JSON.stringify({ type: "cut-off line", text: lines[last] })
-  const wrong = lines.findIndex((line) => line !== "" && !isJson(line))
-  if (wrong >= 0) throw new Error(`it is not JSON, and neither is its line ${wrong + 1}`)
-  const values = !isDocument ? lines.filter(Boolean) : text[0] === "[" ? [...members(text)].map(([, value]) => value) : [text]
-  const keys = values.map((value) => listKey(value))
-  if (keys.every(Boolean) && values.length > RUNS_MAX) throw new Error(`it has more than ${RUNS_MAX} runs`)
-  const transcripts = keys.every(Boolean) ? values.map((value, index) => unwrap(value, keys[index] ?? "")) : [{ events: values, own: [] }]
-  if (
-    transcripts.some(({ events }) => events.some((event) => event.length > EVENT_BYTES_MAX / 3 && new Blob([event]).size > EVENT_BYTES_MAX))
-  ) {
-    throw new Error("it has an event of more than 16 MiB")
-  }
-  const runs = transcripts.map(({ events }) =>
-    runOf(events.map((text, at) => ({ kind: "json", text, offset: `${at}`, next: `${at}+`, time: undefined }))),
-  )
-  if (!runs.some((run) => run.isAgent)) throw new Error("it has no messages, tool calls or spans of a known format")
-  return runs.map((run, index) => {
-    const { events = [], own = [] } = transcripts[index] ?? {}
-    const all = new Map([...own, ...members(JSON.stringify(attributesOf(run)))])
-    return { events, attributes: objectOf(all) }
-  })
+  const values = valuesIn(file)
+  if (values.length === 0) throw new Error("it has no messages or other events")
+  const { traces, rest } = splitTraces(values)
+  /** @type {Transcript[]} */
+  const exported = traces.map((events) => ({ kind: "otlp", events, attributes: "{}" }))
+  const others = rest.length > 0 ? runsIn(rest) : []
+  if (others.length > RUNS_MAX) throw new Error(`it has more than ${RUNS_MAX} runs`)
+  if (others.some(({ events }) => events.some(isTooLarge))) throw new Error("it has an event of more than 16 MiB")
+  return [...exported, ...others]
 }
 
-/** An event has a type or a role; a run around its events has neither. @param {string} value */
-function listKey(value) {
-  const all = fields(value[0] === "{" ? value : "")
-  return all.has("type") || all.has("role") ? undefined : LISTS.find((key) => all.get(key)?.[0] === "[")
+/** @param {string} event */
+const isTooLarge = (event) => event.length > EVENT_BYTES_MAX / 3 && new Blob([event]).size > EVENT_BYTES_MAX
+
+/** @param {string[]} values @returns {Transcript[]} */
+function runsIn(values) {
+  const isRuns = values.every((value) => contentsOf(value))
+  const all = isRuns ? values.flatMap((value) => contentsOf(value) ?? []) : [{ events: values, own: [] }]
+  const transcripts = all.flatMap(byTrace).map(describe)
+  if (transcripts.some(({ kind }) => kind === "run")) return transcripts
+  return [{ kind: "events", events: values.length === 1 ? values.flatMap(eventsOf) : values, attributes: "{}" }]
+}
+
+/** The contents of a value that is a whole run. @param {string} value @returns {Contents | undefined} */
+function contentsOf(value) {
+  const events = atifEvents(value)
+  if (events) return { events, own: [] }
+  const all = fields(value)
+  // An event has a type or a role; a run around its events has neither.
+  if (all.has("type") || all.has("role")) return undefined
+  const key = LISTS.find((key) => all.get(key)?.[0] === "[")
+  return key ? unwrap(value, key) : undefined
+}
+
+/** An object of an unknown format is divided at its longest list of objects. @param {string} value */
+function eventsOf(value) {
+  const lists = [...fields(value)].filter(([, member]) => /^\[\s*\{/.test(member))
+  const [longest] = lists.toSorted(([, a], [, b]) => b.length - a.length)
+  return longest && value[0] === "{" ? unwrap(value, longest[0]).events : [value]
+}
+
+/** Divides the events of downloaded traces. @param {Contents} contents @returns {Contents[]} */
+function byTrace({ events, own }) {
+  const isStored = (/** @type {string} */ event) => /^"(span|log)"$/.test(fields(event).get("type") ?? "")
+  if (events.length === 0 || !events.every(isStored)) return [{ events, own }]
+  const traces = groupBy(events, (event) => fields(event).get("trace_id"))
+  return Array.from(traces.values(), (events) => ({ events, own }))
 }
 
 /**
@@ -66,7 +97,7 @@ function listKey(value) {
  */
 function unwrap(value, key) {
   const all = fields(value)
-  const events = [...members(all.get(key) ?? "")].map(([, event]) => event)
+  const events = elements(all.get(key))
   all.delete(key)
   if (all.size > 0)
     events.push(
@@ -78,20 +109,27 @@ function unwrap(value, key) {
   return { events, own: [...all].filter(([name, value]) => !isContainer(value) && name.length + value.length < 60).slice(0, 10) }
 }
 
+/** @param {Contents} contents @returns {Transcript} */
+function describe({ events, own }) {
+  const run = runOf(
+    events.map((text, at) => ({ kind: "json", text, offset: `${at}`, next: `${at}+`, time: undefined })),
+  )
+  const computed = run.format === "otel" ? traceAttributesOf(run) : attributesOf(run)
+  const attributes = objectOf(new Map([...own, ...members(JSON.stringify(computed))]))
+  return { kind: run.isAgent ? "run" : "events", events, attributes }
+}
+
+/** Its text on one line. @param {import("./model.js").Item | undefined} item @param {number} length */
+function line(item, length) {
+  const text = item ? textOf(item).trim() : ""
+  // Some agents put the task into tags. Elsewhere, a tag is a part of the text.
+  const bare = text.startsWith("<") ? text.replace(/<\/?[\w-]+>/g, " ") : text
+  return cut(bare.replace(/\s+/g, " ").trim(), length).toWellFormed() || undefined
+}
+
 /** @param {import("./model.js").Run} run */
 function attributesOf(run) {
   const { tokens, model, durationMs } = totalsOf(run)
-  /** @param {import("./model.js").Item | undefined} item @param {number} length */
-  const line = (item, length) =>
-    (item &&
-      cut(
-        textOf(item)
-          .replace(/<\/?[\w-]+>/g, " ")
-          .replace(/\s+/g, " ")
-          .trim(),
-        length,
-      ).toWellFormed()) ||
-    undefined
   const questions = run.items.filter(({ kind, title }) => kind === "message" && title === "user")
   const last = run.items.findLast(({ kind, isFailed }) => isFailed || kind === "message" || kind === "tool")
   return {
