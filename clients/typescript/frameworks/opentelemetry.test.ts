@@ -14,12 +14,12 @@ import { attributes, search } from "ursula-client/find"
 import { Server } from "./harness.js"
 
 /** The ended spans of a run with two steps. */
-function run(own = {}) {
+function run(own = {}, ofSteps = {}) {
   const memory = new InMemorySpanExporter()
   const tracer = new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(memory)] }).getTracer("test")
   const root = tracer.startSpan("run", { attributes: own, startTime: [1_700_000_000, 123_456_789] })
   const context = trace.setSpan(ROOT_CONTEXT, root)
-  for (const name of ["one", "two"]) tracer.startSpan(name, {}, context).end()
+  for (const name of ["one", "two"]) tracer.startSpan(name, { attributes: ofSteps }, context).end()
   root.end()
   return { spans: memory.getFinishedSpans(), context, name: `traces/${root.spanContext().traceId}` }
 }
@@ -43,6 +43,27 @@ for (const [encoding, Exporter] of Object.entries({ JSON: JsonExporter, protobuf
     assert.deepEqual([first.name, second.parent_span_id, root.start_time_unix_nano], ["one", root.span_id, 1_700_000_000_123_456_789n])
     assert.deepEqual(root.attributes, { text: "ä\n😀", list: [], numbers: [1, 0.5], huge: 1e30, half: "\ufffd" })
     assert.deepEqual([log.body, (await attributes(stream)).attributes["status"]], [{ said: ["hello"] }, "done"])
+  })
+
+  test(`spans in ${encoding} describe their run, also if they come twice`, async (t) => {
+    const server = await Server.start(t)
+    const send = exporterOf(server, "none")
+    const question = "Where is my parcel?"
+    const call = {
+      "gen_ai.operation.name": "chat",
+      "gen_ai.input.messages": JSON.stringify([{ role: "user", parts: [{ type: "text", content: question }] }]),
+      "gen_ai.usage.input_tokens": 100,
+      "gen_ai.usage.output_tokens": 10,
+    }
+    const one = run({ "gen_ai.operation.name": "invoke_agent", "user.id": "ada" }, call)
+    const summary = async () => {
+      const stored = await attributes(ursula(server.url).stream(one.name))
+      return ["status", "title", "tokens", "user"].map((key) => stored.attributes[key])
+    }
+    assert.equal(await send({ ...one, spans: one.spans.slice(0, 1) }), undefined)
+    assert.deepEqual(await summary(), ["running", question, 110, undefined])
+    assert.equal(await send(one), undefined)
+    assert.deepEqual(await summary(), ["done", question, 220, "ada"])
   })
 
   test(`no acknowledged span in ${encoding} is missing after a kill of the server`, async (t) => {
