@@ -41,7 +41,10 @@ class OpenTelemetry(FrameworkTest):
 
     def test_the_guide_records_a_run_that_the_console_shows_once(self) -> None:
         server = self.run_guide("opentelemetry.md")
-        (name,) = self.connect(server.url).list("traces/")
+        client = self.connect(server.url)
+        (run,) = client.streams("traces/", where={"/service": "support", "/conversation": "chat-ada"})
+        (name,) = client.list("traces/")
+        self.assertEqual((run.name, run.attributes["model"]), (name, "test"))
         shown = [(turn["title"], turn.get("result") or turn["text"]) for turn in self.conversation(name, server.url)]
         self.assertEqual(shown, [("user", "Where is my parcel?"), ("parcel", "in Vienna"), ("assistant", '{"parcel":"in Vienna"}')])
 
@@ -63,6 +66,7 @@ class OpenTelemetry(FrameworkTest):
         log, span = data_of(self.client.stream(run.name).read())
         self.assertEqual((log["body"], log["span_id"], span["attributes"]), ({"nested": [1, {"deep": True}]}, span["span_id"], attributes))
         self.assertEqual([run.attributes[key] for key in ("title", "error", "conversation")], ["run", "KeyError: 'seat'", "chat"])
+        self.assertIs(run.attributes["gen_ai"], False)
         self.assertEqual([log["body"] for log in data_of(self.client.stream(f"{folder}/logs/conversation-chat").read())], ["outside"])
 
     def test_no_span_is_missing_after_a_kill_of_the_server(self) -> None:
