@@ -72,7 +72,7 @@ export function frameworkOf(run, name, label) {
   const known = FRAMEWORKS[format]
   const isOurs = known && (label === known.name || format === "langgraph" || name.startsWith(known.prefix))
   const isSession = format !== "claude" || (segments.length > 1 && UUID.test(segments.at(-1) ?? ""))
-  const isRecord = /^(trace|otel|pi|codex|openhands)$/.test(format) || !isSession || (format === "ag-ui" && label === "langgraph")
+  const isRecord = /^(trace|otel|pi|codex|openhands|atif|gemini)$/.test(format) || !isSession || (format === "ag-ui" && label === "langgraph")
   return { framework: isOurs && !isRecord ? known : undefined, isRecord }
 }
 
