@@ -59,34 +59,13 @@ paths:
       parameters:
         - $ref: "#/components/parameters/Stream-Closed"
         - $ref: "#/components/parameters/Stream-TTL"
-        - name: Stream-Expires-At
-          in: header
-          description: The stream expires at this time. Excludes `Stream-TTL`.
-          schema: { type: string, format: date-time }
-        - name: Stream-Retention-Max-Age
-          in: header
-          description: Records that are older, in seconds, are trimmed.
-          schema: { type: integer, minimum: 1, maximum: 3162240000 }
-        - name: Stream-Retention-Max-Bytes
-          in: header
-          description: What exceeds this size is trimmed, oldest records first.
-          schema: { type: integer, minimum: 1, maximum: 9007199254740991 }
-        - name: Stream-Retention-Snapshot
-          in: header
-          description: What is older than the oldest retained snapshot is trimmed.
-          schema: { type: string, enum: ["true"] }
-        - name: Stream-Retention-Max-Snapshots
-          in: header
-          description: How many snapshots are retained.
-          schema: { type: integer, minimum: 1, maximum: 100, default: 1 }
-        - name: Stream-Fold
-          in: header
-          description: The fold of the bucket that computes the state of the stream.
-          schema: { type: string, pattern: "^[A-Za-z0-9_.-]{1,64}$" }
-        - name: Stream-Attributes
-          in: header
-          description: The first attributes, a JSON object. An existing stream keeps its own.
-          schema: { type: string, examples: ['{"user":"ada"}'] }
+        - $ref: "#/components/parameters/Stream-Expires-At"
+        - $ref: "#/components/parameters/Stream-Retention-Max-Age"
+        - $ref: "#/components/parameters/Stream-Retention-Max-Bytes"
+        - $ref: "#/components/parameters/Stream-Retention-Snapshot"
+        - $ref: "#/components/parameters/Stream-Retention-Max-Snapshots"
+        - $ref: "#/components/parameters/Stream-Fold"
+        - $ref: "#/components/parameters/Stream-Attributes"
         - name: Stream-Forked-From
           in: header
           description: Path or URL of the stream that this one is a fork of.
@@ -836,6 +815,13 @@ paths:
       description: OTLP/HTTP. Each record is appended to the stream `traces/TRACE_ID`. Metrics are dropped.
       parameters:
         - $ref: "#/components/parameters/Stream-TTL"
+        - $ref: "#/components/parameters/Stream-Expires-At"
+        - $ref: "#/components/parameters/Stream-Retention-Max-Age"
+        - $ref: "#/components/parameters/Stream-Retention-Max-Bytes"
+        - $ref: "#/components/parameters/Stream-Retention-Max-Snapshots"
+        - $ref: "#/components/parameters/Stream-Retention-Snapshot"
+        - $ref: "#/components/parameters/Stream-Fold"
+        - $ref: "#/components/parameters/Stream-Attributes"
       requestBody: { $ref: "#/components/requestBodies/Otlp" }
       responses:
         "200": { $ref: "#/components/responses/Otlp" }
@@ -853,6 +839,13 @@ paths:
       summary: Store spans or log records of OpenTelemetry in a folder
       parameters:
         - $ref: "#/components/parameters/Stream-TTL"
+        - $ref: "#/components/parameters/Stream-Expires-At"
+        - $ref: "#/components/parameters/Stream-Retention-Max-Age"
+        - $ref: "#/components/parameters/Stream-Retention-Max-Bytes"
+        - $ref: "#/components/parameters/Stream-Retention-Max-Snapshots"
+        - $ref: "#/components/parameters/Stream-Retention-Snapshot"
+        - $ref: "#/components/parameters/Stream-Fold"
+        - $ref: "#/components/parameters/Stream-Attributes"
       requestBody: { $ref: "#/components/requestBodies/Otlp" }
       responses:
         "200": { $ref: "#/components/responses/Otlp" }
@@ -1659,6 +1652,41 @@ components:
       in: header
       description: A new stream expires after this time in seconds without a read or an append.
       schema: { type: integer, minimum: 1, maximum: 3162240000 }
+    Stream-Expires-At:
+      name: Stream-Expires-At
+      in: header
+      description: The stream expires at this time. Excludes `Stream-TTL`.
+      schema: { type: string, format: date-time }
+    Stream-Retention-Max-Age:
+      name: Stream-Retention-Max-Age
+      in: header
+      description: Records that are older, in seconds, are trimmed.
+      schema: { type: integer, minimum: 1, maximum: 3162240000 }
+    Stream-Retention-Max-Bytes:
+      name: Stream-Retention-Max-Bytes
+      in: header
+      description: What exceeds this size is trimmed, oldest records first.
+      schema: { type: integer, minimum: 1, maximum: 9007199254740991 }
+    Stream-Retention-Snapshot:
+      name: Stream-Retention-Snapshot
+      in: header
+      description: What is older than the oldest retained snapshot is trimmed.
+      schema: { type: string, enum: ["true"] }
+    Stream-Retention-Max-Snapshots:
+      name: Stream-Retention-Max-Snapshots
+      in: header
+      description: How many snapshots are retained.
+      schema: { type: integer, minimum: 1, maximum: 100, default: 1 }
+    Stream-Fold:
+      name: Stream-Fold
+      in: header
+      description: The fold of the bucket that computes the state of the stream.
+      schema: { type: string, pattern: "^[A-Za-z0-9_.-]{1,64}$" }
+    Stream-Attributes:
+      name: Stream-Attributes
+      in: header
+      description: The first attributes, a JSON object. An existing stream keeps its own.
+      schema: { type: string, examples: ['{"user":"ada"}'] }
     stream:
       name: stream
       in: path
@@ -1749,7 +1777,7 @@ components:
 
   requestBodies:
     Otlp:
-      description: An export request of OTLP, of up to 16 MiB.
+      description: An export request of OTLP, of up to 64 MiB.
       content:
         application/x-protobuf: { schema: { type: string, format: binary } }
         application/json: { schema: { type: object } }

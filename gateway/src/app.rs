@@ -31,6 +31,7 @@ use crate::metrics::Metrics;
 use crate::platform::{Executor, Platform, Turns};
 use crate::services::folds::Folds;
 use crate::services::health::Health;
+use crate::services::outlines::Outlines;
 use crate::services::scan::Scanner;
 use crate::services::subscriptions::{SignedWebhooks, Subscriptions, Webhooks, WebhooksOff};
 
@@ -48,6 +49,9 @@ pub(crate) struct App {
     pub(crate) health: Health,
     /// Memory for the bodies of all requests.
     pub(crate) uploads: Budget,
+    /// The part of that memory which large requests of OTLP may expect to use.
+    pub(crate) large_exports: Budget,
+    pub(crate) outlines: Outlines,
     pub(crate) linger_pool: LingerPool,
     pub(crate) pages: PageReader,
     pub(crate) scanner: Scanner,
@@ -147,6 +151,8 @@ impl Gateway {
         let cors = cors.with_own_pages(config.console && config.has_sandbox());
         Ok(Gateway(Arc::new(App {
             health: Health::new(cluster.clone()),
+            large_exports: Budget::new(config.upload_bytes_max / 4 * 3),
+            outlines: Outlines::new(cluster.clone(), pages.clone()),
             config,
             cluster,
             hub,
@@ -210,6 +216,8 @@ impl App {
         self.quotas.report();
         self.subscriptions.report();
         self.metrics.upload_bytes.set(self.uploads.bytes() as f64);
+        self.metrics.otlp_large.set(self.large_exports.reservations() as f64);
+        self.metrics.otlp_outline_bytes.set(self.outlines.bytes() as f64);
         self.metrics.page_bytes.set(self.pages.bytes() as f64);
         self.metrics.audited_changes.set(self.audit.in_flight() as f64);
         self.access.report();

@@ -134,6 +134,16 @@ impl Reservation {
         fits
     }
 
+    /// Grows to `bytes` in all. The only reservation with any bytes may exceed the budget.
+    pub(crate) fn grow_to(&mut self, bytes: usize) -> bool {
+        let more = bytes.saturating_sub(self.bytes);
+        if self.budget.bytes() == self.bytes {
+            self.force_grow(more);
+            return true;
+        }
+        self.grow(more)
+    }
+
     /// Reserves `bytes` more, even beyond the budget.
     pub(crate) fn force_grow(&mut self, bytes: usize) {
         self.budget.0.bytes.fetch_add(bytes, Ordering::SeqCst);

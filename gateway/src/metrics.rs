@@ -56,6 +56,12 @@ ursula_common::metrics! {
         pub(crate) otlp_stored: Counter = "ursula_gateway_otlp_stored_total", "Spans and log records that were stored";
         pub(crate) otlp_rejected: Counter = "ursula_gateway_otlp_rejected_total",
             "Spans and log records of valid requests that were rejected for good";
+        pub(crate) otlp_oversized: Counter = "ursula_gateway_otlp_oversized_requests_total",
+            "Requests of OTLP above a limit, whose spans the exporter drops; lower its OTEL_BSP_MAX_EXPORT_BATCH_SIZE";
+        pub(crate) otlp_large: Gauge = "ursula_gateway_otlp_large_requests",
+            "Requests of OTLP above 2 MiB that are being stored or wait for memory";
+        pub(crate) otlp_outline_bytes: Gauge = "ursula_gateway_otlp_outline_bytes",
+            "Memory of the cache from which the attributes of traces are computed; limit 64 MiB";
         pub(crate) appended_bytes: Counter = "ursula_gateway_appended_bytes_total", "Bytes appended to streams";
         pub(crate) delivered_bytes: Counter = "ursula_gateway_delivered_bytes_total",
             "Bytes of streams delivered in pages, and in events to each live reader";

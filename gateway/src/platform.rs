@@ -47,3 +47,18 @@ impl Executor {
         }
     }
 }
+
+/// Runs a job whose time follows `bytes`. A large one gets another thread, so that it delays no request. The caller
+/// holds these bytes of a budget, which limits the threads.
+pub(crate) async fn compute<T: Send + 'static>(bytes: usize, job: impl FnOnce() -> T + Send + 'static) -> T {
+    const INLINE_BYTES_MAX: usize = 1 << 20;
+    if bytes <= INLINE_BYTES_MAX {
+        return job();
+    }
+    match tokio::task::spawn_blocking(job).await {
+        Ok(result) => result,
+        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+        // The runtime is shutting down.
+        Err(_) => std::future::pending().await,
+    }
+}

@@ -5,6 +5,7 @@ pub(crate) mod folds;
 pub(crate) mod health;
 pub(crate) mod internal_log;
 pub(crate) mod lease;
+pub(crate) mod outlines;
 pub(crate) mod register;
 pub(crate) mod scan;
 pub(crate) mod search;

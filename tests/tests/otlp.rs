@@ -67,7 +67,7 @@ fn spans_reach_the_streams_of_their_traces_and_the_root_ends_the_run() {
     let response =
         server.request("POST", TRACES, &[PROTOBUF, ("Stream-TTL", "600")], request([(1, 3), (2, 1), (1, 2)]));
     assert_eq!((response.status, response.header("content-type"), response.body.len()), (200, Some(PROTOBUF.1), 0));
-    assert_eq!(attributes(), json!({ "title": "span 3", "status": "running" }));
+    assert_eq!(attributes(), json!({ "title": "span 3", "status": "running", "gen_ai": false }));
     assert_eq!(server.request("HEAD", &stream(1), &[], "").header("stream-ttl"), Some("600"));
 
     let (mut http, body) = (server.connect(), gzip(&request([(1, 1)])));
@@ -81,11 +81,128 @@ fn spans_reach_the_streams_of_their_traces_and_the_root_ends_the_run() {
         (names(&server, 1), names(&server, 2)),
         (["span 3", "span 2", "span 1"].map(Value::from).into(), vec!["span 1".into()])
     );
-    assert_eq!(attributes(), json!({ "title": "span 1", "status": "done", "duration_ms": 0 }));
+    assert_eq!(attributes(), json!({ "title": "span 1", "status": "done", "duration_ms": 0, "gen_ai": false }));
 
     let response = server.request("POST", "/v1/stream/__ds/otlp/v1/metrics", &[JSON], r#"{"resourceMetrics":[{}]}"#);
     assert_eq!((response.status, response.text()), (200, "{}".to_owned()));
     assert_eq!(get(&server, "/default?list")["streams"].as_array().map(Vec::len), Some(2));
+}
+
+#[test]
+fn concurrent_and_repeated_requests_through_two_gateways_give_the_same_attributes() {
+    let server = Server::tiers();
+    let other = server.another_gateway();
+    let body = |id: u64| {
+        let operation = if id == 1 { "invoke_agent" } else { "chat" };
+        let span = |trace: u128| {
+            json!({
+                "traceId": format!("{trace:032x}"), "spanId": format!("{id:016x}"), "name": operation,
+                "parentSpanId": format!("{:016x}", if id == 1 { 99 } else { 1 }),
+                "attributes": [
+                    { "key": "gen_ai.operation.name", "value": { "stringValue": operation } },
+                    { "key": "gen_ai.usage.input_tokens", "value": { "intValue": 10 } },
+                ],
+            })
+        };
+        json!({ "resourceSpans": [{ "scopeSpans": [{ "spans": (1..=4).map(span).collect::<Vec<_>>() }] }] }).to_string()
+    };
+    std::thread::scope(|scope| {
+        for (id, gateway) in (1..=7).chain(1..=3).zip([&server, &other].into_iter().cycle()) {
+            scope.spawn(move || assert_eq!(gateway.request("POST", TRACES, &[JSON], body(id)).status, 200));
+        }
+    });
+    let attributes = |trace: u128| get(&server, &format!("/default/__ds/attributes/traces/{trace:032x}"));
+    for trace in 1..=4 {
+        assert_eq!(
+            attributes(trace),
+            json!({ "title": "invoke_agent", "status": "done", "tokens": 60, "duration_ms": 0 })
+        );
+    }
+
+    server.request("DELETE", &stream(1), &[], "");
+    for id in [2, 3] {
+        server.request("POST", TRACES, &[JSON], body(id));
+    }
+    assert_eq!(attributes(1), json!({ "title": "chat", "status": "running", "tokens": 20 }), "the old spans are gone");
+}
+
+#[test]
+fn a_header_takes_effect_or_is_refused() {
+    let server = Server::dev();
+    let headers = [PROTOBUF, ("Stream-Retention-Max-Age", "600"), ("Stream-Attributes", r#"{"title":"mine"}"#)];
+    for id in [2, 1] {
+        server.request("POST", TRACES, &headers, request([(1, id)]));
+    }
+    assert_eq!(server.request("HEAD", &stream(1), &[], "").header("stream-retention-max-age"), Some("600"));
+    let attributes = get(&server, &format!("/default/__ds/attributes/traces/{:032x}", 1));
+    assert_eq!([&attributes["title"], &attributes["status"]], ["mine", "done"]);
+    for (header, cause) in [
+        (("Stream-Seq", "1"), "stream-seq"),
+        (("Stream-Retention", "600"), "stream-retention"),
+        (("Stream-Fold", "missing"), "fold"),
+        (("Stream-Expires-At", "2001-01-01T00:00:00Z"), "expires-at"),
+    ] {
+        let response = server.request("POST", TRACES, &[PROTOBUF, header], request([(2, 1)]));
+        let text = String::from_utf8_lossy(&response.body).to_lowercase();
+        assert!(response.status >= 400 && text.contains(cause), "{text}");
+    }
+    assert_eq!(server.request("HEAD", &stream(2), &[], "").status, 404);
+}
+
+#[test]
+fn a_refusal_names_the_setting_of_the_exporter() {
+    let server = Server::dev();
+    let mut http = server.connect();
+    let length = (64 << 20) + 1;
+    http.send(format!(
+        "POST {TRACES} HTTP/1.1\r\nHost: a\r\nContent-Type: {}\r\nContent-Length: {length}\r\n\r\n",
+        JSON.1
+    ));
+    let response = http.response(false);
+    assert!(response.status == 413 && response.text().contains("OTEL_BSP_MAX_EXPORT_BATCH_SIZE"));
+    server.gateway().line_with("OTEL_BSP_MAX_EXPORT_BATCH_SIZE");
+    assert_eq!(server.gateway_metrics().value("ursula_gateway_otlp_oversized_requests_total"), 1.0);
+
+    for path in ["/v1/traces", "/default/__ds/otlp", "/default/__ds/otlp/"] {
+        let response = server.request("POST", path, &[PROTOBUF], "");
+        assert!(response.status == 404 && response.text().contains("OTEL_EXPORTER_OTLP_ENDPOINT"), "{path}");
+    }
+    let path = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
+    let response = server.request("POST", path, &[("Content-Type", "application/grpc")], "");
+    assert_eq!(response.header("grpc-status"), Some("12"));
+    assert!(response.header("grpc-message").is_some_and(|text| text.contains("OTEL_EXPORTER_OTLP_PROTOCOL")));
+}
+
+#[test]
+#[ignore = "slow"]
+fn large_requests_take_turns_and_leave_memory_for_appends() {
+    let server = &Server::dev_with(&["--upload-bytes-max", "67108864", "--body-timeout-ms", "300000"]);
+    server.request("PUT", "/default/tokens", &[JSON], "");
+    let export = |trace: u128| {
+        let mut body = ExportTraceServiceRequest::decode(&*request((1..=17).map(|id| (trace, id)))).expect("a request");
+        for span in &mut body.resource_spans[0].scope_spans[0].spans {
+            span.trace_state = "x".repeat(1 << 20);
+        }
+        assert_eq!(server.request("POST", TRACES, &[PROTOBUF], body.encode_to_vec()).status, 200);
+    };
+    std::thread::scope(|scope| {
+        let exports = [1, 2, 3, 4].map(|trace| scope.spawn(move || export(trace)));
+        while !exports.iter().all(|export| export.is_finished()) {
+            assert_eq!(server.request("POST", "/default/tokens", &[JSON], "1").status, 204);
+        }
+    });
+    assert_eq!(server.gateway_metrics().value("ursula_gateway_otlp_stored_total"), 68.0);
+}
+
+#[test]
+fn a_batch_counts_as_one_request_of_a_quota() {
+    let server = Server::dev();
+    server.request("PUT", "/slow", &[("Bucket-Max-Requests-Per-Second", "1")], "");
+    eventually("the quota", || server.request("HEAD", "/slow/a", &[], "").header("ratelimit").map(drop));
+    let body = request((1..=100).map(|trace| (trace, 1)));
+    let export = || server.request("POST", "/slow/__ds/otlp/v1/traces", &[PROTOBUF], &body);
+    eventually("room in the quota", || (export().status == 200).then_some(()));
+    assert!(matches!(export().header("retry-after"), None | Some("1")));
 }
 
 #[test]
@@ -110,7 +227,7 @@ fn what_cannot_be_stored_is_counted_or_refused() {
         (TRACES, &[PROTOBUF], request([(0, 1)]), 400, "invalid_otlp"),
         (TRACES, &[PROTOBUF], request([(2, 1)]), 409, "stream_closed"),
         (TRACES, &[PROTOBUF, GZIP], gzip(&good)[..20].to_vec(), 400, "invalid_encoding"),
-        (TRACES, &[PROTOBUF, GZIP], gzip(&vec![0; 17 << 20]), 413, "body_too_large"),
+        (TRACES, &[PROTOBUF, GZIP], gzip(&vec![0; 65 << 20]), 413, "body_too_large"),
         ("/missing/__ds/otlp/v1/traces", &[PROTOBUF], good.clone(), 404, "bucket_not_found"),
     ] {
         assert_eq!(refusal(&server.request("POST", path, headers, body)), (status, code.to_owned()));
@@ -132,7 +249,12 @@ fn an_exporter_is_told_to_try_again_while_the_nodes_are_away() {
 #[test]
 fn a_request_beyond_a_quota_is_stored_whole_and_the_next_one_waits() {
     let server = Server::dev();
-    server.request("PUT", "/slow", &[("Bucket-Max-Requests-Per-Second", "5")], "");
+    server.request(
+        "PUT",
+        "/slow",
+        &[("Bucket-Max-Requests-Per-Second", "5"), ("Bucket-Max-Bytes-Per-Second", "1024")],
+        "",
+    );
     eventually("the quota", || server.request("HEAD", "/slow/a", &[], "").header("ratelimit").map(drop));
     let export = || {
         server.request("POST", "/slow/__ds/otlp/v1/traces", &[PROTOBUF], request((1..=1500).map(|trace| (trace, 1))))

@@ -165,7 +165,6 @@ const PLACES: [Place; 7] = [
         allowed: &[
             ("gateway/protocol/src/status.rs", "owns HTTP statuses"),
             ("gateway/protocol/src/otlp/json.rs", "spans have a status code"),
-            ("gateway/protocol/src/otlp/streams.rs", "spans have a status code"),
             ("gateway/webhooks/src/send.rs", "owns responses of receivers"),
             ("storage-node/src/operations.rs", "the operations listener does not use the dialect of streams"),
             ("storage-node/cold/src/store/s3.rs", "owns responses of S3"),

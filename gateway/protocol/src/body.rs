@@ -35,6 +35,11 @@ impl StoredBody {
         StoredBody(stored.into())
     }
 
+    /// Its length in bytes.
+    pub fn size(&self) -> usize {
+        self.0.len()
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

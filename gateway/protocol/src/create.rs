@@ -48,6 +48,10 @@ impl CreateParts {
         Ok(CreateParts { key, fold, content_type, lifetime, retention, closed, fork, attributes })
     }
 
+    pub(crate) fn attributes(&self) -> Option<&Attributes> {
+        self.attributes.as_ref()
+    }
+
     pub(crate) fn with_attributes(self, attributes: Option<Attributes>) -> Self {
         CreateParts { attributes, ..self }
     }

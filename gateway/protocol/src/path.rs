@@ -148,6 +148,7 @@ pub fn route(path: &str) -> Result<Route, ProtocolError> {
     let path = path.strip_prefix('/').ok_or(ProtocolError::NotFound)?;
     match path {
         "" | "v1" => return Err(ProtocolError::NotFound),
+        "v1/traces" | "v1/logs" | "v1/metrics" => return Err(ProtocolError::OtlpPath),
         "health" => return Ok(Route::Health),
         "ready" => return Ok(Route::Ready),
         "v1/buckets" => return Ok(Route::Buckets),
@@ -201,7 +202,7 @@ fn within(bucket: &str, name: &str) -> Result<Route, ProtocolError> {
         return Ok(Route::MultiAppend(BucketName::parse(bucket)?));
     }
     if let Some(rest) = name.strip_prefix(OTLP) {
-        let (prefix, signal) = otlp::endpoint(rest).ok_or(ProtocolError::NotFound)?;
+        let (prefix, signal) = otlp::endpoint(rest).ok_or(ProtocolError::OtlpPath)?;
         return Ok(Route::Otlp(BucketName::parse(bucket)?, prefix, signal));
     }
     if let Some(route) = name.strip_prefix("__ds/").map(DeletionRoute::parse).transpose()?.flatten() {

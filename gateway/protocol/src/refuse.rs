@@ -129,7 +129,7 @@ pub fn rejection(rejection: &ProtocolError) -> Response<Bytes> {
             response.headers_mut().insert(ACCEPT_ENCODING, HeaderValue::from_static(CODINGS));
             response::expose(response.headers_mut(), ACCEPT_ENCODING.as_str());
         }
-        ProtocolError::TokenKeysMissing | ProtocolError::StatePending => {
+        ProtocolError::TokenKeysMissing | ProtocolError::StatePending | ProtocolError::OtlpOverloaded => {
             response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
         }
         ProtocolError::QuotaExceeded(quota) => {
@@ -170,6 +170,7 @@ pub(crate) fn retry(rejection: &ProtocolError) -> Retry {
         | ProtocolError::BodyIncomplete
         | ProtocolError::TokenKeysMissing
         | ProtocolError::StatePending
+        | ProtocolError::OtlpOverloaded
         | ProtocolError::QuotaExceeded(_) => Retry::Later,
         ProtocolError::Hidden(error) => error.retry(),
         _ => Retry::Never,

@@ -203,9 +203,19 @@ pub enum ProtocolError {
     InvalidOtlp(String),
     /// It exceeds a limit.
     #[error(
-        "the request has more than 100,000 records, 10,000 traces or 64 MiB as JSON: lower the exporter's batch size"
+        "the request has more than 64 MiB, 100,000 records, 10,000 traces or 256 MiB as JSON: lower the exporter's \
+         batch size, OTEL_BSP_MAX_EXPORT_BATCH_SIZE for spans or OTEL_BLRP_MAX_EXPORT_BATCH_SIZE for logs"
     )]
     OtlpTooLarge,
+    /// There is no memory for its events.
+    #[error("the gateway has no memory for this request at the moment: nothing was stored, send it again")]
+    OtlpOverloaded,
+    /// Its path is incomplete.
+    #[error(
+        "OTLP is at /<bucket>/__ds/otlp/v1/traces and /v1/logs: set OTEL_EXPORTER_OTLP_ENDPOINT to \
+         <server>/<bucket>/__ds/otlp, to which the exporter adds the rest"
+    )]
+    OtlpPath,
     /// The request line and the headers exceed what the HTTP library reads.
     #[error("the URL and the headers exceed 64 KiB or 100 headers: shorten them, and follow many streams by a prefix")]
     HeadTooLarge,
@@ -254,7 +264,8 @@ impl ProtocolError {
     pub fn code(&self) -> &'static str {
         match self {
             ProtocolError::HttpsRequired => "https_required",
-            ProtocolError::NotFound => "not_found",
+            ProtocolError::NotFound | ProtocolError::OtlpPath => "not_found",
+            ProtocolError::OtlpOverloaded => "overloaded",
             ProtocolError::InvalidPath => "invalid_path",
             ProtocolError::TokenMissing => "token_missing",
             ProtocolError::TokenRefused { code, .. } => code,

@@ -143,7 +143,7 @@ pub(crate) fn rejection(rejection: &ProtocolError) -> StatusCode {
         | ProtocolError::BodyIncomplete => StatusCode::BAD_REQUEST,
         ProtocolError::UnsupportedEncoding(_) | ProtocolError::OtlpContentType => StatusCode::UNSUPPORTED_MEDIA_TYPE,
         ProtocolError::TokenMissing | ProtocolError::TokenRefused { .. } => StatusCode::UNAUTHORIZED,
-        ProtocolError::TokenKeysMissing => StatusCode::SERVICE_UNAVAILABLE,
+        ProtocolError::TokenKeysMissing | ProtocolError::OtlpOverloaded => StatusCode::SERVICE_UNAVAILABLE,
         ProtocolError::Forbidden { .. } | ProtocolError::ForkForbidden | ProtocolError::OriginNotAllowed => {
             StatusCode::FORBIDDEN
         }
@@ -151,6 +151,7 @@ pub(crate) fn rejection(rejection: &ProtocolError) -> StatusCode {
             error(hidden, Context::default())
         }
         ProtocolError::NotFound
+        | ProtocolError::OtlpPath
         | ProtocolError::FoldNotFound
         | ProtocolError::StateNotFound
         | ProtocolError::ErasureNotFound => StatusCode::NOT_FOUND,

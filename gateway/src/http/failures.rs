@@ -62,7 +62,7 @@ struct LogInterval {
 
 impl FailureLog {
     /// Whether another line may be written; returns how many were left out before it.
-    fn line(&self) -> Option<u64> {
+    pub(crate) fn line(&self) -> Option<u64> {
         let mut interval = self.0.lock();
         if interval.since.is_none_or(|since| since.elapsed() >= INTERVAL) {
             interval.since = Some(Instant::now());

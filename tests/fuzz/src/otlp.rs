@@ -21,22 +21,30 @@ pub(crate) const BODIES: Target = Target {
         br#"{"resourceSpans":[{"resource":{"attributes":[{"key":"service.name","value":{"stringValue":"\ud83d"}}]},"scopeSpans":[{"spans":
             [{"traceId":"0102030405060708090a0b0c0d0e0f10","spanId":"0707070707070707","kind":2,"endTimeUnixNano":"18","links":[{}],
             "status":{"code":2},"attributes":[{"key":"a","value":{"arrayValue":{"values":[{"bytesValue":"_w"},{"doubleValue":"NaN"}]}}}]}]}]}]}"#,
+        br#"{"resourceSpans":[{"scopeSpans":[{"spans":[{"traceId":"0102030405060708090a0b0c0d0e0f10",
+            "spanId":"0707070707070707","parentSpanId":"0707070707070706","attributes":[
+            {"key":"gen_ai.operation.name","value":{"stringValue":"chat"}},
+            {"key":"gen_ai.usage.input_tokens","value":{"intValue":7}},
+            {"key":"gen_ai.input.messages","value":{"stringValue":"[{\"role\":\"user\",\"parts\":[\"a\"]}]"}}]}]}]}]}"#,
         br#"{"resourceLogs":[{"scopeLogs":[{"scope":null,"logRecords":[{"timeUnixNano":1e18,"body":{"kvlistValue":{"values":[{}]}}}]}]}]}"#,
     ],
 };
 
 /// Whatever is stored is valid JSON, in streams of clients below the prefix.
 fn bodies(input: &[u8]) -> bool {
+    protocol::otlp::Outline::default().add_stored(input);
     let mut has_stored = false;
     for signal in ["traces", "logs"] {
         for content_type in ["application/x-protobuf", "application/json"] {
             let headers = HeaderMap::from_iter([(header::CONTENT_TYPE, HeaderValue::from_static(content_type))]);
             let uri = format!("/shop/__ds/otlp/a/v1/{signal}").parse().expect("a path");
             let Ok(Request::Otlp(parts)) = protocol::parse(&Method::POST, &uri, &headers) else { panic!("OTLP") };
-            for trace in parts.batch(input).into_iter().flat_map(|batch| batch.traces) {
+            for trace in parts.batch(input, &mut |_| true).into_iter().flat_map(|batch| batch.traces) {
                 let name = &trace.labels.key.name;
                 assert!(name.kind().is_visible() && name.as_str().starts_with("a/"), "{}", trace.labels.key);
-                if let Some(Op::PatchAttributes(change)) = trace.labels.patch(&Attributes::default()) {
+                if let Some(Op::PatchAttributes(change)) =
+                    trace.labels.patch(&trace.labels.sent, &Attributes::default())
+                {
                     Attributes::default().patched(&change.patch).expect("the attributes fit");
                 }
                 for (line, count) in trace.lines {

@@ -76,7 +76,7 @@ pub(super) fn hex(id: &[u8]) -> String {
 }
 
 /// To a microsecond; 0 without a start.
-pub(super) fn duration_ms(span: &Span) -> f64 {
+fn duration_ms(span: &Span) -> f64 {
     let end = if span.start_time_unix_nano == 0 { 0 } else { span.end_time_unix_nano };
     (end.saturating_sub(span.start_time_unix_nano) / 1000) as f64 / 1000.0
 }

@@ -1,6 +1,7 @@
 //! The responses of OTLP, which have the encoding of their requests.
 
 use bytes::Bytes;
+use http::request::Parts;
 use http::{HeaderValue, Response};
 use opentelemetry_proto::tonic::collector::trace::v1::{ExportTracePartialSuccess, ExportTraceServiceResponse};
 use prost::Message;
@@ -92,6 +93,24 @@ pub fn refusal(encoding: Encoding, response: Response<Bytes>) -> Response<Bytes>
         Encoding::Json => json!({"message": message}).to_string().into_bytes(),
     };
     Response::from_parts(head, body.into())
+}
+
+/// Whether an exporter has used gRPC, the default of some SDKs.
+pub fn is_grpc(head: &Parts) -> bool {
+    let content_type = head.headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes).unwrap_or_default();
+    head.uri.path().starts_with("/opentelemetry.proto.collector.") && content_type.starts_with(b"application/grpc")
+}
+
+/// The status `UNIMPLEMENTED` of gRPC, whose message the exporter logs.
+pub fn grpc_refusal() -> Response<Bytes> {
+    let message = "Ursula accepts OTLP only over HTTP: set OTEL_EXPORTER_OTLP_PROTOCOL=http/protobuf and \
+                   OTEL_EXPORTER_OTLP_ENDPOINT=<server>/<bucket>/__ds/otlp";
+    let mut response = response::new(status::OK, Bytes::new());
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+    headers.insert("grpc-status", HeaderValue::from_static("12"));
+    headers.insert("grpc-message", HeaderValue::from_static(message));
+    response
 }
 
 fn message_in(body: &[u8]) -> String {

@@ -1,13 +1,13 @@
-//! Sorts the events of a request into their streams, and finds the attributes of these streams.
+//! Sorts the events of a request into their streams.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::sync::Arc;
 
 use opentelemetry_proto::tonic::common::v1::KeyValue;
 use opentelemetry_proto::tonic::common::v1::any_value::Value as Any;
 use opentelemetry_proto::tonic::logs::v1::LogRecord;
-use opentelemetry_proto::tonic::trace::v1::status::StatusCode;
-use opentelemetry_proto::tonic::trace::v1::{Span, SpanFlags};
+use opentelemetry_proto::tonic::trace::v1::Span;
 use serde_json::{Map, Value};
 use time::OffsetDateTime;
 use ursula_common::limits::APPEND_BYTES_MAX;
@@ -15,22 +15,24 @@ use ursula_common::verb::{Op, PatchAttributes};
 use ursula_common::{AttributePatch, Attributes, ContentType, StreamKey};
 
 use super::events::{self, Item, Record};
+use super::facts::CONVERSATION;
+use super::outline::Outline;
 use super::response::Rejected;
+use super::texts::LABEL_CHARS_MAX;
 use crate::body::StoredBody;
 use crate::multi_append::Line;
-use crate::{AppendParts, CreateParts, ProtocolError, attributes, path};
+use crate::{AppendParts, CreateParts, ProtocolError, path};
 
+/// The body of a request after decompression, as OTLP recommends.
+pub const BODY_BYTES_MAX: usize = 64 << 20;
 /// The events of one request. Each repeats its resource, so they can be much larger than its body.
-const STORED_BYTES_MAX: usize = 4 * APPEND_BYTES_MAX;
+const STORED_BYTES_MAX: usize = 4 * BODY_BYTES_MAX;
+/// The events of a trace are divided into appends of this size, so that other appends can pass between them.
+const APPEND_BYTES: usize = 1 << 20;
 /// Spans or log records in one request.
 const RECORDS_MAX: u64 = 100_000;
 /// Streams of one request. The collector's batches have 8,192 spans.
 const STREAMS_MAX: usize = 10_000;
-/// A longer attribute of a stream is cut. All of them fit into the attributes, also as escapes.
-const LABEL_CHARS_MAX: usize = 100;
-/// The attributes that name a conversation, and those that name a model, the best first.
-const CONVERSATION: [&str; 3] = ["gen_ai.conversation.id", "session.id", "langsmith.metadata.thread_id"];
-const MODEL: [&str; 3] = ["gen_ai.response.model", "gen_ai.request.model", "llm.model_name"];
 
 /// Where the events of a request go.
 #[derive(Debug, Clone, PartialEq)]
@@ -38,6 +40,8 @@ pub(super) struct Destination {
     /// The settings of new streams, with a name that one can have.
     pub(super) template: CreateParts,
     pub(super) prefix: String,
+    /// The attributes in the header. Spans do not change them.
+    pub(super) fixed: Arc<Map<String, Value>>,
 }
 
 /// A request in its stored form.
@@ -60,92 +64,41 @@ pub struct Trace {
     pub labels: Labels,
 }
 
-/// What some events say about their stream.
+/// What the events of a request say about their stream.
 #[derive(Debug)]
 pub struct Labels {
     /// The stream.
     pub key: StreamKey,
-    known: Map<String, Value>,
-    top: Rank,
-}
-
-/// How well a span describes its trace.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Rank {
-    /// There are only log records.
-    None,
-    Inner,
-    /// Its parent is in another process, which may never send its spans here.
-    Outermost,
-    Root,
+    /// The outline of these events.
+    pub sent: Outline,
+    /// Otherwise the stream has only log records.
+    pub is_trace: bool,
+    fixed: Arc<Map<String, Value>>,
 }
 
 impl Labels {
-    /// The change for a stream with these attributes, if it needs one. A better span replaces what a worse one has said; otherwise only
-    /// missing attributes are added, so the order of requests does not matter.
-    pub fn patch(&self, present: &Attributes) -> Option<Op> {
-        let found: Map<String, Value> = serde_json::from_str(present.as_str()).unwrap_or_default();
-        let is_running = found.get("status").is_none_or(|status| status == "running");
-        let replaces = self.top == Rank::Root || (self.top == Rank::Outermost && is_running);
-        let is_news = |key: &String, value: &Value| match found.get(key) {
-            Some(old) => replaces && old != value,
-            None => !value.is_null() && (replaces || key != "error"),
-        };
-        let changes = self.known.iter().filter(|(key, value)| is_news(key, value));
-        let changes: BTreeMap<_, _> = changes.collect();
-        let patch = AttributePatch::parse(&serde_json::to_vec(&changes).ok().filter(|_| !changes.is_empty())?).ok()?;
+    /// The change for a stream with this outline and these attributes, if it needs one.
+    pub fn patch(&self, whole: &Outline, present: &Attributes) -> Option<Op> {
+        let found = serde_json::from_str(present.as_str()).unwrap_or_default();
+        let patch = self.changes(whole, &found)?;
         Some(Op::PatchAttributes(PatchAttributes { key: self.key.clone(), patch, expected_tag: Some(present.tag()) }))
     }
 
-    fn note(&mut self, item: &Item<'_>) {
-        let (own, rank) = match item.record {
-            Record::Span(span) => (&span.attributes, rank_of(span)),
-            Record::Log(log) => (&log.attributes, Rank::None),
-        };
-        let is_better = rank > self.top;
-        let resource = &item.resource.attributes;
-        for (key, names) in [("service", &["service.name"][..]), ("conversation", &CONVERSATION), ("model", &MODEL)] {
-            if (is_better || !self.known.contains_key(key))
-                && let Some(text) =
-                    text_in(own, names).filter(|_| key != "service").or_else(|| text_in(resource, names))
-            {
-                self.known.insert(key.to_owned(), cut(&text));
-            }
-        }
-        if let (Record::Span(span), true) = (item.record, is_better) {
-            self.top = rank;
-            self.known.extend(outcome(span, rank).into_iter().map(|(key, value)| (key.to_owned(), value)));
-        }
+    /// The attributes of a new stream, with those of the header.
+    fn first(&self, given: Option<&Attributes>) -> Option<Attributes> {
+        let patch = self.changes(&self.sent, &Map::new());
+        let both = patch.and_then(|patch| given.cloned().unwrap_or_default().patched(&patch).ok());
+        both.or_else(|| given.cloned())
     }
-}
 
-fn rank_of(span: &Span) -> Rank {
-    let remote = SpanFlags::ContextHasIsRemoteMask as u32 | SpanFlags::ContextIsRemoteMask as u32;
-    match span.parent_span_id.iter().all(|byte| *byte == 0) {
-        true => Rank::Root,
-        false if span.flags & remote == remote => Rank::Outermost,
-        false => Rank::Inner,
-    }
-}
-
-fn outcome(span: &Span, rank: Rank) -> Vec<(&'static str, Value)> {
-    let title = ("title", cut(&span.name));
-    if rank == Rank::Inner {
-        return vec![title, ("status", "running".into())];
-    }
-    let failure = span.status.as_ref().filter(|status| status.code == StatusCode::Error as i32);
-    let error = failure.map(|status| match status.message.as_str() {
-        "" => {
-            span.events.iter().find_map(|event| text_in(&event.attributes, &["exception.message"])).unwrap_or_default()
+    fn changes(&self, whole: &Outline, present: &Map<String, Value>) -> Option<AttributePatch> {
+        let mut changes = whole.changes(&self.sent, present);
+        changes.retain(|key, _| !self.fixed.contains_key(key));
+        if changes.is_empty() {
+            return None;
         }
-        message => message.to_owned(),
-    });
-    vec![
-        title,
-        ("status", if failure.is_some() { "failed" } else { "done" }.into()),
-        ("error", error.filter(|error| !error.is_empty()).map_or(Value::Null, |error| cut(&error))),
-        ("duration_ms", (events::duration_ms(span).round() as u64).into()),
-    ]
+        AttributePatch::parse(&serde_json::to_vec(&changes).ok()?).ok()
+    }
 }
 
 fn text_in(attributes: &[KeyValue], names: &[&str]) -> Option<String> {
@@ -156,10 +109,6 @@ fn text_in(attributes: &[KeyValue], names: &[&str]) -> Option<String> {
             _ => None,
         }
     })
-}
-
-fn cut(text: &str) -> Value {
-    text.chars().take(LABEL_CHARS_MAX).collect::<String>().into()
 }
 
 /// The name of the stream of an item, after the prefix.
@@ -232,6 +181,11 @@ impl<'a> Collected<'a> {
         if is_within { Ok(()) } else { Err(ProtocolError::OtlpTooLarge) }
     }
 
+    /// The size of the events so far.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     fn store(&mut self, item: &Item<'_>) -> Result<(), String> {
         let name = name_of(item)?;
         self.event.clear();
@@ -239,20 +193,22 @@ impl<'a> Collected<'a> {
         // A rejected event has cost time, too.
         self.bytes += self.event.len();
         written?;
-        if self.event.len() > APPEND_BYTES_MAX {
-            return Err("it has more than 16 MiB as JSON".to_owned());
-        }
         let (appends, labels) = match self.streams.entry(name) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
-                let Destination { template, prefix } = self.destination;
+                let Destination { template, prefix, fixed } = self.destination;
                 let key = path::stream_key(&template.key.bucket, &format!("{prefix}{}", new.key()))
                     .map_err(|error| error.to_string())?;
-                new.insert((Vec::new(), Labels { key, known: Map::new(), top: Rank::None }))
+                let is_trace = !new.key().starts_with("logs/");
+                new.insert((Vec::new(), Labels { key, sent: Outline::default(), is_trace, fixed: fixed.clone() }))
             }
         };
-        labels.note(item);
-        match appends.last_mut().filter(|(bytes, _)| bytes.len() + self.event.len() <= APPEND_BYTES_MAX) {
+        // The largest span is often that of the agent, which knows whether the run has failed.
+        labels.sent.add(&self.event);
+        if self.event.len() > APPEND_BYTES_MAX {
+            return Err("it has more than 16 MiB as JSON: set OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT".to_owned());
+        }
+        match appends.last_mut().filter(|(bytes, _)| bytes.len() + self.event.len() <= APPEND_BYTES) {
             Some((bytes, count)) => {
                 bytes.extend_from_slice(&self.event);
                 *count += 1;
@@ -265,7 +221,7 @@ impl<'a> Collected<'a> {
     pub(super) fn finish(self) -> Batch {
         let json = ContentType::parse("application/json");
         let trace = |(appends, labels): (Appends, Labels)| {
-            let first = serde_json::to_vec(&labels.known).ok().and_then(|json| attributes::first(&json).ok()?);
+            let first = labels.first(self.destination.template.attributes());
             let mut create = Some(Box::new(self.destination.template.clone().with_attributes(first)));
             create.iter_mut().for_each(|create| create.key = labels.key.clone());
             let line = |(bytes, count): (Vec<u8>, u64)| {
@@ -274,6 +230,7 @@ impl<'a> Collected<'a> {
             };
             Trace { lines: appends.into_iter().map(line).collect(), labels }
         };
-        Batch { traces: self.streams.into_values().map(trace).collect(), rejected: self.rejected, bytes: self.bytes }
+        let traces = self.streams.into_values().filter(|(appends, _)| !appends.is_empty()).map(trace).collect();
+        Batch { traces, rejected: self.rejected, bytes: self.bytes }
     }
 }

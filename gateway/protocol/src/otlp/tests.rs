@@ -27,11 +27,11 @@ fn parts(path: &str, content_type: &'static str) -> Result<OtlpParts, ProtocolEr
 }
 
 fn of_protobuf(body: &[u8]) -> Result<Batch, ProtocolError> {
-    parts("v1/traces", PROTOBUF)?.batch(body)
+    parts("v1/traces", PROTOBUF)?.batch(body, &mut |_| true)
 }
 
 fn of_json(body: impl AsRef<[u8]>) -> Result<Batch, ProtocolError> {
-    parts("v1/traces", "application/json; charset=utf-8")?.batch(body.as_ref())
+    parts("v1/traces", "application/json; charset=utf-8")?.batch(body.as_ref(), &mut |_| true)
 }
 
 /// Each append, as the name of its stream and its stored bytes.
@@ -194,13 +194,14 @@ fn a_body_that_is_no_request_or_expands_too_much_is_refused() {
     let large = || vec![text("a", &"x".repeat(1 << 20))];
     let traces = (1..=10_001_u128).map(|id| Span { trace_id: id.to_be_bytes().into(), ..span(vec![]) });
     for body in [
-        request(large(), vec![span(vec![]); 64]),
+        request(large(), vec![span(vec![]); 256]),
         request(vec![], vec![Span::default(); 100_001]),
         request(vec![], traces.collect()),
     ] {
         assert_eq!(of_protobuf(&body).unwrap_err(), ProtocolError::OtlpTooLarge);
     }
-    let lines = &of_protobuf(&request(large(), vec![span(vec![]); 20])).unwrap().traces[0].lines;
+    let lines =
+        &of_protobuf(&request(vec![text("a", &"x".repeat(64 << 10))], vec![span(vec![]); 20])).unwrap().traces[0].lines;
     assert_eq!(
         lines.iter().map(|(line, count)| (line.create.is_some(), *count)).collect::<Vec<_>>(),
         [(true, 15), (false, 5)]
@@ -224,7 +225,7 @@ fn a_log_record_without_a_trace_goes_to_its_conversation_or_its_day() {
     let resource = Some(Resource { attributes: vec![text("service.name", "shop")], ..Resource::default() });
     let scope_logs = vec![ScopeLogs { log_records, ..ScopeLogs::default() }];
     let body = LogsData { resource_logs: vec![ResourceLogs { resource, scope_logs, ..ResourceLogs::default() }] };
-    let stored = appends(parts("a/v1/logs", PROTOBUF).unwrap().batch(&body.encode_to_vec()).unwrap());
+    let stored = appends(parts("a/v1/logs", PROTOBUF).unwrap().batch(&body.encode_to_vec(), &mut |_| true).unwrap());
     let long = format!("logs/conversation-{}", "~2F".repeat(100));
     let names = [TRACE, "logs/conversation-~2E~2E~2F~C3~A4~2Fsnapshot", &long, "logs/shop-2023-11-14"];
     assert_eq!(stored.iter().map(|(name, _)| &name[2..]).collect::<Vec<_>>(), names);
@@ -244,7 +245,8 @@ proptest! {
         let names = ["inner", "server", "root"];
         let span_of = |rank: usize| Span {
             name: names[rank].to_owned(),
-            parent_span_id: if rank == 2 { vec![] } else { vec![1; 8] },
+            span_id: vec![rank as u8 + 1; 8],
+            parent_span_id: if rank == 2 { vec![] } else { vec![rank as u8 + 2; 8] },
             flags: if rank == 1 { 0x300 } else { 0x100 },
             start_time_unix_nano: 1,
             end_time_unix_nano: 1 + rank as u64 * 1_000_000,
@@ -252,12 +254,14 @@ proptest! {
             ..span(if rank == 0 { vec![text("gen_ai.conversation.id", "c"), text("gen_ai.request.model", "m")] } else { vec![] })
         };
         let mut attributes = None::<Attributes>;
+        let mut whole = Outline::default();
         for ranks in &requests {
             let body = request(vec![text("service.name", "shop")], ranks.iter().copied().map(span_of).collect());
             let Trace { mut lines, labels } = of_protobuf(&body).unwrap().traces.remove(0);
             let Op::Create(create) = lines.remove(0).0.create.unwrap().into_op(body::StoredBody::EMPTY) else { panic!() };
             let present = attributes.or(create.attributes).unwrap();
-            attributes = Some(match labels.patch(&present) {
+            whole.merge(&labels.sent);
+            attributes = Some(match labels.patch(&whole, &present) {
                 Some(Op::PatchAttributes(change)) => present.patched(&change.patch).unwrap(),
                 _ => present,
             });
@@ -272,6 +276,8 @@ proptest! {
         }
         if requests.iter().flatten().any(|rank| *rank == 0) {
             (expected["conversation"], expected["model"]) = ("c".into(), "m".into());
+        } else {
+            expected["gen_ai"] = false.into();
         }
         prop_assert_eq!(serde_json::from_str::<Value>(attributes.unwrap().as_str()).unwrap(), expected);
     }

@@ -78,6 +78,7 @@ impl ControlRoute {
             | ("append", None) => {
                 return Ok(None);
             }
+            ("otlp", None) => return Err(ProtocolError::OtlpPath),
             _ => return Err(ProtocolError::NotFound),
         };
         Ok(Some(route))

@@ -53,6 +53,7 @@ async fn handle_any(
         _ => skip_body(gateway, caller, &head.headers, std::mem::take(&mut body)).await,
     };
     let response = match parsed {
+        Err(_) if ursula_protocol::otlp::is_grpc(&head) => respond_with(Ok(ursula_protocol::otlp::grpc_refusal())),
         Err(rejection) => respond_with::<Bytes>(Err(rejection.into())),
         // These have routes in front of the protocol.
         Ok(Request::Health | Request::Ready | Request::Console(_)) => {

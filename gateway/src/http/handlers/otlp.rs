@@ -1,5 +1,7 @@
 //! The handler of OTLP. Each trace of a request has the permissions and the audit of a line in an append to many streams.
 
+mod body;
+
 use std::sync::Arc;
 
 use axum::body::{Body, to_bytes};
@@ -7,6 +9,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use http::Response;
 use http::request::Parts;
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use ursula_common::Error;
 use ursula_common::limits::{LINE_BYTES_MAX, LINES_MAX};
@@ -16,14 +19,14 @@ use ursula_protocol::otlp::{self, Batch, Encoding, OtlpParts, Trace};
 
 use super::answer::{Answer, HandlerError};
 use super::multi_append::Shared;
-use super::upload::{Upload, read_body};
 use crate::app::App;
 use crate::http::access::Caller;
-use crate::http::quotas::RequestQuotas;
 use crate::http::requests::Operation;
 
-/// How often the attributes of a stream are read again because another request has changed them.
-const PATCH_ATTEMPTS_MAX: usize = 8;
+/// The appends of one request that are in flight. Appends of other clients queue behind them.
+const IN_FLIGHT_BYTES_MAX: usize = 4 << 20;
+/// What an update of attributes counts for, so that a request reads at most 32 pages at a time.
+const UPDATE_BYTES: u32 = 128 << 10;
 
 /// What became of the events of one stream.
 struct Stored {
@@ -33,20 +36,13 @@ struct Stored {
 }
 
 pub(super) async fn serve(gateway: &Arc<App>, parts: OtlpParts, caller: &Caller, head: &Parts, body: Body) -> Answer {
-    let Upload { bytes: body, mut reserved } = read_body(gateway, parts.bucket(), head, body).await?;
-    let Batch { traces, mut rejected, bytes } = parts.batch(&body)?;
-    let growth = bytes.saturating_sub(body.len());
-    drop(body);
-    if !reserved.grow(growth) {
-        return Err(Error::Overloaded.into());
-    }
-    // A refusal in the middle would make the exporter send the stored part again, so later requests pay for this one.
-    if let Some(quotas) = head.extensions.get::<RequestQuotas>() {
-        quotas.owe(traces.len().saturating_sub(1) as u64, growth as u64);
-    }
+    let OtlpParts { encoding, signal, .. } = parts;
+    let (Batch { traces, mut rejected, .. }, _memory) = body::read(gateway, parts, head, body).await?;
+    let in_flight = &Semaphore::new(IN_FLIGHT_BYTES_MAX);
     let shared = &Shared { gateway, caller, head };
-    let each =
-        traces.into_iter().map(|trace| async move { (trace.labels.key.name.clone(), store(shared, trace).await) });
+    let each = traces
+        .into_iter()
+        .map(|trace| async move { (trace.labels.key.name.clone(), store(shared, in_flight, trace).await) });
     let mut results = stream::iter(each.collect::<Vec<_>>()).buffer_unordered(LINES_MAX);
     let (mut stored, mut refusal) = (0, None::<Response<Bytes>>);
     while let Some((name, Stored { count, failure })) = results.next().await {
@@ -64,36 +60,31 @@ pub(super) async fn serve(gateway: &Arc<App>, parts: OtlpParts, caller: &Caller,
     match refusal {
         Some(refusal) if stored == 0 || is_own_failure(refusal.status()) => Err(HandlerError(refusal)),
         None if stored == 0 && rejected.count > 0 => Err(rejected.into_error().into()),
-        _ => Ok(rejected.into_response(parts.encoding, parts.signal)),
+        _ => Ok(rejected.into_response(encoding, signal)),
     }
 }
 
-async fn store(shared: &Shared<'_>, Trace { lines, labels }: Trace) -> Stored {
+async fn store(shared: &Shared<'_>, in_flight: &Semaphore, Trace { lines, labels }: Trace) -> Stored {
     let (total, mut count) = (lines.iter().map(|(_, count)| count).sum::<u64>(), 0);
     let storing = async {
         lines.iter().try_for_each(|(line, _)| shared.permit(line))?;
-        let mut present = match shared.gateway.cluster.describe(&labels.key).await {
-            Err(Error::StreamNotFound) => None,
-            found => Some(found?.attributes.unwrap_or_default()),
+        let exists = match shared.gateway.cluster.describe(&labels.key).await {
+            Ok(_) => true,
+            Err(Error::StreamNotFound) => false,
+            Err(error) => return Err(HandlerError::from(error)),
         };
-        let mut is_new = false;
+        // A stream that is created with all its events has their attributes.
+        let mut is_described = true;
         for (line, events) in lines {
-            is_new |= append(shared, line, present.is_some()).await?;
+            let _permit = in_flight.acquire_many(line.data.size().min(IN_FLIGHT_BYTES_MAX) as u32).await;
+            is_described &= append(shared, line, exists).await?;
             count += events;
         }
-        for _ in 0..PATCH_ATTEMPTS_MAX {
-            let attributes = match present.take() {
-                _ if is_new => return Ok(()),
-                Some(attributes) => attributes,
-                None => shared.gateway.cluster.describe(&labels.key).await?.attributes.unwrap_or_default(),
-            };
-            let Some(patch) = labels.patch(&attributes) else { return Ok(()) };
-            match shared.gateway.cluster.submit(&patch).await {
-                Err(Error::AttributesMismatch) => {}
-                result => return Ok(result.map(drop)?),
-            }
+        if !is_described {
+            let _permit = in_flight.acquire_many(UPDATE_BYTES).await;
+            Box::pin(shared.gateway.outlines.update(labels)).await?;
         }
-        Err(HandlerError::from(Error::Overloaded))
+        Ok(())
     };
     let refusal = storing.await.err().map(|HandlerError(response)| response);
     // If only the attributes have no room, the events are stored all the same.

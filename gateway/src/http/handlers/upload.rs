@@ -58,8 +58,13 @@ impl BodyReader {
     /// The response for a body that is too slow or incomplete, or if there is no memory for it. It closes the
     /// connection.
     pub(super) async fn next(&mut self, bytes_max: usize) -> Result<Upload, HandlerError> {
+        self.extend(Upload { bytes: Bytes::new(), reserved: self.budget.open() }, bytes_max).await
+    }
+
+    /// Continues the last piece up to `bytes_max`, with the errors of [`BodyReader::next`].
+    pub(super) async fn extend(&mut self, piece: Upload, bytes_max: usize) -> Result<Upload, HandlerError> {
         let time = self.time;
-        let mut reading = pin!(self.collect(bytes_max));
+        let mut reading = pin!(self.collect(piece, bytes_max));
         let read = match reading.as_mut().now_or_never() {
             Some(read) => read,
             None => match timeout(time, reading).await {
@@ -75,9 +80,8 @@ impl BodyReader {
         !self.left.is_empty()
     }
 
-    async fn collect(&mut self, bytes_max: usize) -> Result<Upload, HandlerError> {
-        let mut reserved = self.budget.open();
-        let mut first = Bytes::new();
+    async fn collect(&mut self, piece: Upload, bytes_max: usize) -> Result<Upload, HandlerError> {
+        let Upload { bytes: mut first, mut reserved } = piece;
         // Several parts are copied into one buffer: each part may be a single byte that keeps a much larger buffer
         // alive.
         let mut whole = BytesMut::new();
@@ -167,11 +171,16 @@ pub(super) async fn read_body(
     gateway: &App,
     bucket: &BucketName,
     head: &http::request::Parts,
-    mut body: Body,
+    body: Body,
 ) -> Result<Upload, HandlerError> {
     let budget = gateway.uploads.share(bucket);
+    read(&budget, decoded(&budget, head, body), gateway.config.body_timeout()).await
+}
+
+/// A body after decompression, which the quotas count as it is read.
+pub(super) fn decoded(budget: &Budget, head: &http::request::Parts, mut body: Body) -> Body {
     if encoding::is_encoded(&head.headers) {
-        body = encoding::decode(&head.headers, body, &budget, None);
+        body = encoding::decode(&head.headers, body, budget, None);
     }
-    read(&budget, quotas::count_bytes(&head.extensions, body), gateway.config.body_timeout()).await
+    quotas::count_bytes(&head.extensions, body)
 }

@@ -30,7 +30,7 @@ async fn each_fixed_path_has_a_route() {
         ("/", 302),
         ("/console", 302),
         ("/console/", 200),
-        ("/console/run/dialects.js", 200),
+        ("/console/run/traces.js", 200),
         ("/console/%ff", 404),
     ];
     for (path, status) in statuses {

@@ -1,0 +1,120 @@
+//! Keeps the attributes of traces up to date. They are computed from the stream and never added up, so spans can come
+//! late, twice or through several gateways. A cache of outlines only saves reading a stream again.
+
+use std::sync::Arc;
+
+use quick_cache::Weighter;
+use quick_cache::sync::Cache;
+use ursula_common::verb::{ReadFrom, StreamInfo};
+use ursula_common::{Error, Offset, StreamId, StreamKey, pieces};
+use ursula_protocol::otlp::{Labels, Outline};
+
+use crate::cluster::Cluster;
+use crate::cluster::pages::PageReader;
+use crate::platform::compute;
+
+const CACHE_BYTES_MAX: u64 = 64 << 20;
+/// What a request reads of one trace. The next request goes on from there.
+const READ_BYTES_MAX: u64 = 512 << 20;
+/// After so many rounds, other requests are still changing the trace, and the last of them completes the attributes.
+const ROUNDS_MAX: usize = 16;
+
+/// The outlines of the traces that have lately got spans.
+pub(crate) struct Outlines {
+    cluster: Cluster,
+    pages: PageReader,
+    cache: Cache<(StreamKey, StreamId), Arc<Progress>, ByMemory>,
+}
+
+/// The outline of a stream up to an offset.
+#[derive(Clone)]
+struct Progress {
+    outline: Outline,
+    next: Offset,
+}
+
+#[derive(Clone)]
+struct ByMemory;
+
+impl<K> Weighter<K, Arc<Progress>> for ByMemory {
+    fn weight(&self, _: &K, progress: &Arc<Progress>) -> u64 {
+        progress.outline.bytes() as u64
+    }
+}
+
+impl Outlines {
+    pub(crate) fn new(cluster: Cluster, pages: PageReader) -> Outlines {
+        // So few expected items give one shard, into which the largest outline fits.
+        Outlines { cluster, pages, cache: Cache::with_weighter(32, CACHE_BYTES_MAX, ByMemory) }
+    }
+
+    /// The memory of the cache.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.cache.weight()
+    }
+
+    /// Makes the attributes of a stream agree with its events, after a request has appended some.
+    ///
+    /// Each change is followed by another round: a request with later spans may have found nothing to change just
+    /// before it.
+    pub(crate) async fn update(&self, labels: Labels) -> Result<(), Error> {
+        let labels = Arc::new(labels);
+        let mut bytes_left = if labels.is_trace { READ_BYTES_MAX } else { 0 };
+        for _ in 0..ROUNDS_MAX {
+            let info = self.cluster.describe(&labels.key).await?;
+            let whole = self.outline(&labels, &info, &mut bytes_left).await?;
+            let present = info.attributes.unwrap_or_default();
+            let labels = labels.clone();
+            let Some(patch) = compute(whole.bytes(), move || labels.patch(&whole, &present)).await else { break };
+            match self.cluster.submit(&patch).await {
+                Ok(_) | Err(Error::AttributesMismatch) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    async fn outline(&self, labels: &Labels, info: &StreamInfo, bytes_left: &mut u64) -> Result<Outline, Error> {
+        let key = (labels.key.clone(), info.id);
+        // A restore renumbers the offsets, and may have lost events.
+        let mut progress = match self.cache.get(&key).filter(|known| known.next.first() == info.tail.first()) {
+            Some(known) => Arc::unwrap_or_clone(known),
+            None => Progress { outline: Outline::default(), next: info.tail.first() },
+        };
+        progress.outline.merge(&labels.sent);
+        while progress.next < info.tail && *bytes_left > 0 {
+            let from = progress.next;
+            progress = self.read_page(&labels.key, info.id, progress).await?;
+            if progress.next <= from {
+                return Err(Error::Unavailable);
+            }
+            *bytes_left = bytes_left.saturating_sub(progress.next.0 - from.0);
+        }
+        let mut outline = progress.outline.clone();
+        if progress.next < info.tail {
+            outline.set_partial();
+        }
+        self.cache.insert(key, Arc::new(progress));
+        Ok(outline)
+    }
+
+    async fn read_page(&self, key: &StreamKey, id: StreamId, progress: Progress) -> Result<Progress, Error> {
+        let Progress { mut outline, next } = progress;
+        let page = match self.pages.read(key, ReadFrom::At(next), false).await {
+            Ok(page) if page.info.id() == id => page,
+            Ok(_) => return Err(Error::StreamNotFound),
+            Err(Error::OffsetGone { earliest: next, .. } | Error::HistoryDamaged { until: next, .. }) => {
+                outline.set_partial();
+                return Ok(Progress { outline, next });
+            }
+            Err(error) => return Err(error),
+        };
+        let stored = pieces::join(&page.pieces);
+        let next = page.next;
+        let added = compute(stored.len(), move || {
+            outline.add_stored(&stored);
+            Progress { outline, next }
+        });
+        Ok(added.await)
+    }
+}
