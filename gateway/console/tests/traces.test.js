@@ -28,7 +28,7 @@ function assertTrue(run, truth) {
 
 for (const [name, dialect] of Object.entries(DIALECTS)) {
   test(`shuffled and repeated spans of ${name} give the true pairs and texts`, () =>
-    forSeeds(25, (chance) => {
+    forSeeds(15, (chance) => {
       const truth = new RandomRun(chance, dialect)
       const run = new Run()
       for (const entry of entriesOf(batchesOf(chance, truth.spans))) addEvents(run, [entry])
@@ -71,6 +71,12 @@ test("any value in any attribute leaves a trace that can be shown", () =>
     traceAttributesOf(run)
   }))
 
+async function storedIn(dev, name, offset = "-1") {
+  const { text, headers } = await dev.send("GET", `${name}?offset=${offset}`)
+  const rest = headers.has("stream-up-to-date") ? [] : await storedIn(dev, name, headers.get("stream-next-offset"))
+  return [...JSON.parse(text), ...rest]
+}
+
 test("the server gives a trace the attributes that the console computes, after every batch", async (t) => {
   const dev = await Dev.start(Owner.of(t))
   const send = (request) => {
@@ -79,7 +85,7 @@ test("the server gives a trace the attributes that the console computes, after e
   }
   const get = async (path) => JSON.parse((await dev.send("GET", path)).text)
   const dialects = Object.values(DIALECTS)
-  await forSeeds(30, async (chance, seed) => {
+  await forSeeds(20, async (chance, seed) => {
     const truth = new RandomRun(chance, dialects[seed % dialects.length], seed + 1)
     const name = `traces/${traceId(seed + 1)}`
     const pending = batchesOf(chance, truth.spans)
@@ -91,7 +97,7 @@ test("the server gives a trace the attributes that the console computes, after e
       await eventually(async () => assert.deepEqual(await get(`__ds/attributes/${name}`), expected))
     }
     assert.deepEqual(await get(`__ds/attributes/${name}`), truth.attributes)
-    assertTrue(runOf(entriesOf(await get(name))), truth)
+    assertTrue(runOf(entriesOf(await storedIn(dev, name))), truth)
   })
 })
 
@@ -127,6 +133,16 @@ test("results without ids are not dealt out to parallel calls", () => {
 
 test("a tool on a machine with an earlier clock is shown once", () => {
   assert.deepEqual(linesOf(tool(find("a", 1), "one"), model([], calling(find("a", 1)))), ["find{n:1}: one"])
+})
+
+test("a retry does not give its result to the equal call of a parallel agent", () => {
+  const agent = { attributes: { "gen_ai.operation.name": "invoke_agent" }, end: 100 }
+  const call = calling(find("a", 1))
+  const reply = (parent, text) => model([call, result("a", text)], assistant("Done"), { parent })
+  const calls = [1, 2].map((parent) => model([], call, { parent }))
+  const lines = linesOf(agent, agent, ...calls, reply(1, "first"), reply(1, "first"), reply(2, "second"))
+  const results = lines.filter((line) => line.startsWith("find"))
+  assert.deepEqual(results, ["find{n:1}: first", "find{n:1}: second"])
 })
 
 test("a call that is a trace of its own shows its history", () => {

@@ -11,6 +11,7 @@ import { read } from "../dialects/index.js"
  * @property {import("../dialects/index.js").Role | undefined} role
  * @property {Span[]} logs
  * @property {Node | undefined} parent
+ * @property {Node} [agent] The closest agent or chain above it.
  * @property {string} thread The id of the closest tool above it, or of the trace.
  * @property {string} actor The id of the closest agent or tool above it, or of the trace.
  * @typedef {{ node: Node, isEnd: boolean }} Visit
@@ -58,6 +59,7 @@ function nodeOf(span, arrival) {
 /** @param {Node} parent @param {Node} child */
 function adopt(parent, child) {
   child.parent = parent
+  child.agent = isAgent(parent) ? parent : parent.agent
   child.thread = parent.role === "tool" ? parent.span.id : parent.thread
   child.actor = parent.role === "tool" || parent.role === "agent" ? parent.span.id : parent.actor
 }

@@ -5,6 +5,7 @@ import { groupBy } from "../../lib/groups.js"
 import { executionOf } from "../dialects/index.js"
 import { decoded } from "../messages.js"
 import { callKey, callKeys } from "./keys.js"
+import { SLACK_MS } from "./nesting.js"
 
 /**
  * @typedef {import("../dialects/values.js").Turn} Turn
@@ -91,7 +92,7 @@ export function pairCalls(nodes, speakers) {
     for (const turn of speakers.get(node)?.fresh ?? []) {
       // After a handoff, another agent gets the result.
       const call = turn.hasResult && undelivered.find(turn, levelsOf(node, node.thread))
-      if (!call) continue
+      if (!call || isInParallelAgent(call.origin, node)) continue
       call.delivery = { node, turn }
       pairs.set(turn, call)
     }
@@ -118,6 +119,12 @@ function pairUnique(pairs, executions) {
     call.execution = { node, turn }
     pairs.set(node, call)
   }
+}
+
+/** Whether a call is that of another agent, which still runs beside a span. @param {Node} origin @param {Node} node */
+function isInParallelAgent({ agent }, node) {
+  if (!agent || agent === node.agent || levelsOf(node, node.thread).includes(agent.span.id)) return false
+  return agent.span.end - SLACK_MS > node.span.start
 }
 
 /** The ids of the spans above a node, from the closest to `last`. @param {Node} node @param {string} last */
