@@ -91,7 +91,9 @@ export function spanTests(stage) {
       [{ where: "/name=look-up" }, ["look-up"]],
       [{ where: "/name=look-up", contains: "kettle" }, []],
     ]) {
-      const { text } = await dev.send("GET", `${NAME}?ignore-case=true&${new URLSearchParams(filter)}`)
+      const query = new URLSearchParams(filter)
+      if (filter.contains) query.set("ignore-case", "true")
+      const { text } = await dev.send("GET", `${NAME}?${query}`)
       assert.equal(JSON.parse(text).length, expected.length)
       await tab.open(NAME, filter)
       await tab.sees(new RegExp(`^${expected.length} of \\d+ match\\n`), page.locator(".totals"))
