@@ -1,6 +1,8 @@
 // Takes the pictures of `docs/console.md` from the sample streams: `node pictures.js SERVER FOLDER`, after `ursula demo`.
 import { chromium } from "playwright-core"
 
+import { NAME, requestOf, support } from "./tests/lib/support.js"
+
 const [server, folder] = process.argv.slice(2)
 const browser = await chromium.launch({ executablePath: "/usr/bin/chromium" })
 const page = await browser.newPage({ viewport: { width: 1440, height: 868 }, deviceScaleFactor: 1.5 })
@@ -26,13 +28,25 @@ await page.locator(".card-body .changes").waitFor()
 await take("compare")
 
 await open("/stream/demo/runs/rounding?tab=none")
-await page.setViewportSize({ width: 1100, height: 1000 })
+await page.setViewportSize({ width: 1240, height: 1050 })
 await page.getByText("47 passed").waitFor()
 await page.mouse.move(0, 0)
 await take("conversation")
 
+const headers = { "Content-Type": "application/json" }
+await fetch(`${server}/default/__ds/otlp/v1/traces`, { method: "POST", headers, body: requestOf(support()) })
+await page.setViewportSize({ width: 1360, height: 720 })
+await open(`/stream/${NAME}`)
+await page.getByRole("button", { name: "Input and output" }).last().click()
+await page.getByRole("region", { name: "Output" }).waitFor()
+await page.getByRole("link", { name: "Whole conversation" }).waitFor()
+await page.mouse.move(0, 0)
+await take("span")
+
+await open("/stream/demo/runs/rounding?tab=none")
+await page.getByText("47 passed").waitFor()
 await page.emulateMedia({ colorScheme: "dark" })
-await page.setViewportSize({ width: 1440, height: 740 })
+await page.setViewportSize({ width: 1440, height: 660 })
 await page.getByRole("button", { name: "Timeline" }).click()
 await page.locator(".lane").first().waitFor()
 await page.mouse.move(0, 0)

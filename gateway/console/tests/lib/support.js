@@ -1,6 +1,6 @@
 // One trace of a support agent in OTLP, for tests of its page and for the pictures of the manual.
 
-const TRACE = "7".repeat(32)
+const TRACE = "5d1c07e2b9a84f36a0c4e87f213b96da"
 export const NAME = `traces/${TRACE}`
 const START_MS = Date.parse("2024-05-06T10:00:00Z")
 
