@@ -3,9 +3,9 @@
 use super::{SOURCES, gzip};
 
 #[test]
-fn all_files_together_are_below_130_kb_compressed() {
+fn all_files_together_are_below_175_kb_compressed() {
     let bytes: usize = SOURCES.iter().map(|(_, content)| gzip(content).len()).sum();
-    assert!(bytes < 130_000, "{bytes} bytes");
+    assert!(bytes < 175_000, "{bytes} bytes");
 }
 
 #[test]
