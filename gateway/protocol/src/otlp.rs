@@ -103,7 +103,7 @@ impl OtlpParts {
 fn settings(headers: &HeaderMap) -> Result<HeaderMap, ProtocolError> {
     let mut settings = HeaderMap::from_iter([(CONTENT_TYPE, JSON)]);
     for (name, value) in headers {
-        let is_of_protocol = ["stream-", "producer-", "bucket-"].iter().any(|prefix| name.as_str().starts_with(prefix));
+        let is_of_protocol = ["stream-", "producer-"].iter().any(|prefix| name.as_str().starts_with(prefix));
         if SETTINGS.contains(name) {
             settings.append(name, value.clone());
         } else if is_of_protocol || name == IF_MATCH {

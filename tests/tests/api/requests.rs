@@ -196,7 +196,22 @@ fn appends() -> Vec<Request> {
             .with(JSON)
             .with("Stream-TTL: 60")
             .body("{}"),
+        with_settings(request("exportTelemetry", "/shop/__ds/otlp/v1/traces", 200)),
+        with_settings(request("exportTelemetryToFolder", "/shop/__ds/otlp/a/v1/traces", 200)),
     ]
+}
+
+fn with_settings(export: Request) -> Request {
+    export
+        .with(JSON)
+        .with("Stream-Attributes: {}")
+        .with("Stream-Expires-At: 2099-01-01T00:00:00Z")
+        .with("Stream-Fold: offered")
+        .with("Stream-Retention-Max-Age: 3600")
+        .with("Stream-Retention-Max-Bytes: 1000")
+        .with("Stream-Retention-Max-Snapshots: 24")
+        .with("Stream-Retention-Snapshot: true")
+        .body("{}")
 }
 
 fn reads() -> Vec<Request> {

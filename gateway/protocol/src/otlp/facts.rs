@@ -16,6 +16,7 @@ const OUTPUT_TOKENS: [&str; 3] =
 /// The attributes that say what a span does.
 const OPERATION: [&str; 4] =
     ["gen_ai.operation.name", "openinference.span.kind", "llm.request.type", "traceloop.span.kind"];
+pub(super) const PYDANTIC_MESSAGES: &str = "pydantic_ai.all_messages";
 /// The flags of a span whose parent is known to be in another process.
 const REMOTE_PARENT: u64 = 0x300;
 
@@ -120,7 +121,7 @@ impl<'a> Facts<'a> {
     /// The message of a failed span, which can be empty.
     pub(super) fn error(&self) -> Option<String> {
         if member(self.status, "code").map(unquoted) != Some("error") {
-            return None;
+            return self.is_cancelled().then(|| "the run was cancelled before it had a result".to_owned());
         }
         let exception = |event| texts::text(member(member(event, "attributes")?, "exception.message")?);
         let own = member(self.status, "message").and_then(texts::text);
@@ -128,6 +129,12 @@ impl<'a> Facts<'a> {
         // LangChain adds the traceback to the message.
         let cause = message.split("Traceback (most recent call last)").next().filter(|cause| !cause.is_empty());
         Some(texts::cut(cause.unwrap_or(&message).trim_end()))
+    }
+
+    /// After a timeout or the loss of its client, an agent of Pydantic AI has no error, and only lacks its result.
+    fn is_cancelled(&self) -> bool {
+        let has_content = |messages: &str| messages.contains(r#"\"content\":"#);
+        self.attributes.get(PYDANTIC_MESSAGES).is_some_and(has_content) && self.attributes.get("final_result").is_none()
     }
 
     /// The first of these attributes, of the event or else of its resource.

@@ -121,7 +121,8 @@ impl Outline {
     /// A person may have renamed the run. So only the request with the question replaces a title of unknown origin.
     fn may_replace_title(&self, sent: &Outline, title: Option<&str>) -> bool {
         let brings_question = sent.question.text().is_some() && sent.question == self.question;
-        brings_question || title == sent.question.text() || self.nodes.values().any(|node| title == Some(&node.name))
+        let is_question = title == sent.question.text() || title == self.question.text();
+        brings_question || is_question || self.nodes.values().any(|node| title == Some(&node.name))
     }
 
     /// `null` removes an attribute.
@@ -131,8 +132,9 @@ impl Outline {
         let ended = tree::ended(&self.nodes);
         let first_span = self.nodes.values().min_by_key(|node| (node.start, !node.end, !node.id));
         let name = ended.as_ref().map(|run| run.name).or(first_span.map(|node| node.name.as_str()));
+        let question = self.question.text().filter(|_| !tree::is_within_tool(&self.nodes, self.question.span()));
         let texts = [
-            ("title", self.question.text().or(name)),
+            ("title", question.or(name)),
             ("service", self.service.text()),
             ("conversation", self.conversation.text()),
             ("user", self.user.text()),
@@ -179,7 +181,7 @@ fn keep_certain(changes: &mut Map<String, Value>, present: &Map<String, Value>) 
     }
 }
 
-/// Compared from left to right. `!number` puts the larger number first.
+/// Compared from left to right. `!number` puts the larger number first. The last number is the id of the span.
 type Rank = [u64; 4];
 
 /// Of the texts that events offer for an attribute, the one with the lowest rank.
@@ -202,6 +204,10 @@ impl Choice {
         if let Some((rank, text)) = &other.0 {
             self.offer(*rank, || Some(text.clone()));
         }
+    }
+
+    fn span(&self) -> u64 {
+        self.0.as_ref().map_or(0, |([.., id], _)| *id)
     }
 
     fn text(&self) -> Option<&str> {

@@ -5,18 +5,20 @@ use std::collections::BTreeSet;
 use serde_json::value::RawValue;
 use ursula_common::json::member;
 
-use super::facts::{Facts, Pairs, Role};
+use super::facts::{Facts, PYDANTIC_MESSAGES, Pairs, Role};
 use super::texts::{self, elements, unquoted};
 
 /// How far messages and their parts may be wrapped in lists and objects.
 const DEPTH_MAX: usize = 6;
+/// A longer part of a message is more likely a document than the question.
+const CONTEXT_BYTES_MIN: usize = 2000;
 const USER_MESSAGE: &str = "gen_ai.user.message";
 
 pub(super) fn of_span(span: &Facts<'_>, role: Role) -> Option<String> {
     let attributes = &span.attributes;
     let in_messages = || {
         attributes
-            .get("gen_ai.input.messages")
+            .first(&["gen_ai.input.messages", PYDANTIC_MESSAGES])
             .and_then(in_attribute)
             .or_else(|| elements(span.events).filter_map(in_event).last())
     };
@@ -86,13 +88,15 @@ fn in_messages(value: &str, depth: usize) -> Option<String> {
     }
 }
 
-/// The last text of a message, since context usually comes first. Pictures and the results of tools have none.
+/// The last short text of a message, or else the last long one. Pictures and the results of tools have none.
 fn in_content(value: &str, depth: usize) -> Option<String> {
     if value.starts_with('"') || depth == DEPTH_MAX {
         return title(value);
     }
     if value.starts_with('[') {
-        return elements(value).filter_map(|part| in_content(part, depth + 1)).last();
+        let texts =
+            elements(value).filter_map(|part| Some((part.len() < CONTEXT_BYTES_MIN, in_content(part, depth + 1)?)));
+        return texts.max_by_key(|(is_short, _)| *is_short).map(|(_, text)| text);
     }
     let part = Pairs::of(value);
     match part.get("type").map(unquoted) {

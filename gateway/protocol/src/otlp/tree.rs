@@ -110,6 +110,11 @@ fn place(nodes: &Nodes) -> Vec<Placed<'_>> {
     placed
 }
 
+/// Whether a span works for a tool, so that its prompt comes from a model and not from the user.
+pub(super) fn is_within_tool(nodes: &Nodes, id: u64) -> bool {
+    ancestors(nodes, nodes.get(&id).into_iter(), |_| true).iter().any(|id| nodes[id].role == Role::Tool)
+}
+
 /// The tokens of all calls, each counted once. `None` if no span reports any.
 pub(super) fn tokens(nodes: &Nodes) -> Option<u64> {
     let with_usage = |role| nodes.values().filter(move |node| node.role == role && node.usage.is_some());

@@ -4,6 +4,7 @@ use proptest::prelude::*;
 use serde_json::json;
 
 use super::*;
+use crate::otlp::facts::PYDANTIC_MESSAGES;
 
 /// The times are in seconds.
 fn span(id: u64, parent: u64, operation: &str, [start, end]: [u64; 2]) -> Value {
@@ -60,10 +61,10 @@ fn attributes(events: &[Value]) -> Value {
 
 #[test]
 fn the_title_is_the_last_text_of_the_user_in_each_dialect() {
-    let text = |content| json!({ "type": "text", "content": content });
+    let text = |content: &str| json!({ "type": "text", "content": content });
     let gen_ai = json!([
         { "role": "user", "parts": [text("old")] },
-        { "role": "user", "parts": [text("context"), text("new"), { "type": "blob", "content": "AAAA" }] },
+        { "role": "user", "parts": [text("context"), text("new"), text(&"x".repeat(3000)), { "type": "blob", "content": "AAAA" }] },
         { "role": "assistant", "parts": [text("answer")] },
         { "role": "user", "parts": [{ "type": "tool_call_response", "result": "rain" }] },
     ]);
@@ -94,6 +95,26 @@ fn the_title_is_the_last_text_of_the_user_in_each_dialect() {
     for unknown in [&gen_ai.to_string()[..80], "__REDACTED__", &"[".repeat(10_000)] {
         assert_eq!(attributes(&[with(call(), "gen_ai.input.messages", unknown)])["title"], "chat");
     }
+}
+
+#[test]
+fn the_prompt_of_a_sub_agent_is_no_question() {
+    let mut stream = Stream::default();
+    stream.send(&[asking(span(3, 2, "chat", [3, 4]), "task")]);
+    assert_eq!(stream.send(&[span(2, 1, "execute_tool", [2, 5]), span(1, 0, "chain", [1, 6])])["title"], "chain");
+}
+
+#[test]
+fn an_agent_of_pydantic_ai_without_a_result_was_cancelled() {
+    let agent = |part: Value| {
+        let messages = json!([{ "role": "user", "parts": [part] }]);
+        with(span(1, 0, "invoke_agent", [1, 2]), PYDANTIC_MESSAGES, messages.to_string())
+    };
+    let recorded = || agent(json!({ "type": "text", "content": "question" }));
+    let cancelled = attributes(&[recorded()]);
+    assert_eq!([&cancelled["status"], &cancelled["title"]], ["failed", "question"]);
+    assert_eq!(attributes(&[with(recorded(), "final_result", "")])["status"], "done");
+    assert_eq!(attributes(&[agent(json!({ "type": "text" }))])["status"], "done");
 }
 
 #[test]
