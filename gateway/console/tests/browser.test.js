@@ -6,6 +6,7 @@ import { accessTests } from "./browser/access.js"
 import { appearanceTests } from "./browser/appearance.js"
 import { contentTests } from "./browser/content.js"
 import { liveTests } from "./browser/live.js"
+import { outcomeTests } from "./browser/outcomes.js"
 import { runTests } from "./browser/runs.js"
 import { tableTests } from "./browser/table.js"
 import { transcriptTests } from "./browser/transcripts.js"
@@ -36,6 +37,7 @@ describe("in Chromium", { concurrency: 2, skip: !CHROMIUM && "there is no Chromi
     workflowTests,
     tableTests,
     runTests,
+    outcomeTests,
     transcriptTests,
     liveTests,
     workerTests,

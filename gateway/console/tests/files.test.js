@@ -129,6 +129,7 @@ test("a syntax error names its line and its cause", () => {
     [far('"a": "C:\\Users"'), /line 504 has an unexpected “\\Users/],
     [far('"a": "open'), /line 504 ends too early/],
     ['{}\n\n{"a":NaN}\n', /line 3 has an unexpected “NaN/],
+    ['{\n"a":,}', /line 2 has an unexpected “,}”/],
     ['{}\n{"a":1,}', /line 2 has a trailing comma/],
     ['{"a":\n{}\n{}', /line 1 ends too early/],
     ["[".repeat(100_000), /line 1 ends too early/],

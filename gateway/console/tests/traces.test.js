@@ -184,6 +184,20 @@ test("a call that two libraries report side by side counts once", () => {
   assert.equal(totalsOf(runOfSpans(...spans)).tokens, 7)
 })
 
+test("an agent of Pydantic AI is named by its own question, and can be cancelled before it has any", () => {
+  const outcomeOf = (texts, more) => {
+    const messages = texts.map((content, index) => ({ role: index % 2 ? "assistant" : "user", content }))
+    const attributes = { "gen_ai.operation.name": "invoke_agent", "pydantic_ai.all_messages": JSON.stringify(messages) }
+    const { title, status } = traceAttributesOf(runOfSpans({ attributes: { ...attributes, ...more } }))
+    return [title, status]
+  }
+  const afterHistory = { "pydantic_ai.new_message_index": 2 }
+  const retried = ["Old?", "Yes", "New?", "No", "Try again", "Yes"]
+  assert.deepEqual(outcomeOf(retried, { ...afterHistory, final_result: "Yes" }), ["New?", "done"])
+  assert.deepEqual(outcomeOf(["Old?", "Yes"], afterHistory), ["span 1", "failed"])
+  assert.deepEqual(outcomeOf([]), ["span 1", "failed"])
+})
+
 test("spans can nest deeper than the stack", () => {
   const spans = Array.from({ length: 15_000 }, (_, at) => ({ id: at + 1, parent: at, start: at, end: 20_000 }))
   assert.equal(runOf(entriesOf(requestsOf(spans))).items.length, spans.length)

@@ -78,6 +78,11 @@ export function roleTag(item) {
 }
 
 /** @param {Item} item */
+export function failureBadge({ isCancelled, isFailed }) {
+  return isCancelled ? badge("warn", "cancelled") : isFailed && badge("bad", "failed")
+}
+
+/** @param {Item} item */
 function inspectLabel({ role }) {
   if (role === "model") return "Input and output"
   return role === "retriever" ? "Documents" : "Details"
@@ -106,7 +111,8 @@ export class Cards {
 
   /** @param {Item} item @param {boolean} isChosen */
   isOpen(item, isChosen) {
-    return !this.canFold(item) || (this.#opened.get(item.key) ?? (isChosen || !!item.isFailed))
+    const isCause = !!item.isFailed && !item.isCancelled
+    return !this.canFold(item) || (this.#opened.get(item.key) ?? (isChosen || isCause))
   }
 
   /** Lets an item that the playhead has moved to open again. @param {Item} item */
@@ -162,6 +168,7 @@ export class Cards {
       hasResult,
       input?.length,
       item.lacksContent,
+      item.isDeferred,
     ]
     const toggle = () => {
       this.#opened.set(key, !isOpen)
@@ -169,11 +176,11 @@ export class Cards {
     }
     const showWhole = () => (this.#whole.add(key), this.redraw())
     const status = () => {
-      if (kind !== "tool") return [item.isCut && badge("plain", "began earlier"), isFailed && kind !== "error" && badge("bad", "failed")]
+      if (kind !== "tool") return [item.isCut && badge("plain", "began earlier"), kind !== "error" && failureBadge(item)]
       if (isPending || isRunning) return badge("live", isPending ? "running at the playhead" : "running")
       return [
-        isFailed && badge("bad", "failed"),
-        !hasResult && badge("warn", "no result"),
+        failureBadge(item),
+        !hasResult && badge("warn", item.isDeferred ? "deferred" : "no result"),
         input === undefined && badge("warn", "result without a call"),
       ]
     }
@@ -195,7 +202,7 @@ export class Cards {
         inspect && (isMarker || isOpen) && button(inspectLabel(item), inspect, { class: "inspect" }),
         item.removedAt && kind !== "note" && badge("plain", "removed later"),
         steps > 0 && badge("plain", `sub-agent: ${count(steps, "step")}`),
-        steps > 0 && node.failures > 0 && badge("bad", `${node.failures} failed`),
+        node.owned.length > 0 && node.failures > 0 && badge("bad", `${node.failures} failed`),
         item.link &&
           h("a", { href: streamLink({ bucket: player.stream.bucket, name: `${player.stream.name}/${item.link}` }) }, "Sub-agent"),
         span(

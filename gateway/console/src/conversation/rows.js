@@ -27,8 +27,11 @@ function isCall({ item, children }) {
 export function conversationRows(nodes) {
   /** Each call, by the row that it follows. @type {Map<Node, Node>} */
   const calls = new Map()
+  const byItem = new Map(nodes.map((node) => [node.item, node]))
   for (const call of nodes.filter(isCall)) {
-    const question = call.children.findLast((child) => !isLane(child) && !isAnswer(child.item))
+    const { lastInput } = call.item
+    const ownQuestion = call.children.findLast((child) => !isLane(child) && !isAnswer(child.item))
+    const question = lastInput?.kind === "tool" ? byItem.get(lastInput) : ownQuestion
     calls.set(question ?? call, call)
   }
   const moved = new Set(calls.values())

@@ -5,6 +5,7 @@ import { plain, stringify } from "../lib/json.js"
 import { textOf } from "../run/model.js"
 import { div, h, span } from "../ui/dom.js"
 import { badge, button, icon, note } from "../ui/parts.js"
+import { failureBadge } from "./cards.js"
 import { content, value } from "./content.js"
 import { decodedWith, mentions } from "./filter.js"
 import { isAnswer } from "./rows.js"
@@ -151,7 +152,8 @@ export class SpanView {
 }
 
 /** @param {Item} item @param {HTMLElement[]} links */
-function heading({ title, model, usage, isFailed, startedAt, endedAt }, links) {
+function heading(item, links) {
+  const { title, model, usage, startedAt, endedAt } = item
   const facts = [
     model && h("bdi", {}, oneLine(model, 60)),
     usage && span("", `${count(usage.input, "token")} in, ${number(usage.output)} out`),
@@ -159,7 +161,7 @@ function heading({ title, model, usage, isFailed, startedAt, endedAt }, links) {
     h("span", { title: dateTime(startedAt) }, clock(startedAt)),
   ]
   const name = h("h2", {}, h("bdi", {}, oneLine(title, 200)))
-  return div("", div("line", name, isFailed && badge("bad", "failed"), span("grow"), links), div("line meta", facts))
+  return div("", div("line", name, failureBadge(item), span("grow"), links), div("line meta", facts))
 }
 
 /** @param {string} name */

@@ -2,8 +2,8 @@
 
 import { isFiltering } from "../api/stream.js"
 import { count, lasted, number, oneLine, patternOf, size } from "../lib/format.js"
+import { bytesAt } from "../lib/offsets.js"
 import { totalsOf } from "../run/model.js"
-import { RUN_BYTES_MAX } from "../run/reader.js"
 import { axisOf, flatten, treeOf } from "../run/tree.js"
 import { KeyedList, div, h, render, span } from "../ui/dom.js"
 import { button, emptyState, failure, loading, note } from "../ui/parts.js"
@@ -56,7 +56,7 @@ export function runView(player, marks, redraw, inspect) {
     const tookMs = (player.isTrace && player.durationMs) || durationMs
     const facts = [
       matches && h("strong", {}, matches),
-      isPart && span("tinted warn", `In the ${size(RUN_BYTES_MAX)} around the playhead:`),
+      isPart && span("tinted warn", `In the ${size(bytesAt(range.end) - bytesAt(range.start))} around the playhead:`),
       span("", count(messages, "message")),
       span("", count(calls, "tool call")),
       span("", count(results, "result")),
@@ -159,7 +159,8 @@ export function runView(player, marks, redraw, inspect) {
     if (until < rows.length) shown.push(more("Show later", () => (from = Math.max(from, (until += ROWS.step) - ROWS.max))))
     if (isTimeline) shown.unshift(["axis", `${axis.total}`, () => axisRow(axis)])
     if (player.isTrace && !isFiltered && !hasMessages(run)) {
-      if (run.items.some(({ lacksContent }) => lacksContent)) shown.unshift(["unrecorded", "", unrecorded])
+      if (reader.progress !== undefined) shown.unshift(["loading", "", () => loading()])
+      else if (run.items.some(({ lacksContent }) => lacksContent)) shown.unshift(["unrecorded", "", unrecorded])
       else if (!isTimeline) shown.unshift(["silent", "", () => note("No messages. Timeline has the spans.")])
     }
     scroller.classList.toggle("timeline", isTimeline)

@@ -59,7 +59,8 @@ function syntaxError(text, at, linesBefore) {
   const column = (lines.at(-1) ?? "").length + 1
   const [excerpt] = text.slice(at, at + EXCERPT_LENGTH).split("\n")
   let cause = excerpt ? `has an unexpected “${excerpt}”` : "ends too early"
-  if (text[at] === "," && (next === "}" || next === "]")) cause = "has a trailing comma"
+  const followsValue = !":,[{".includes(text.slice(0, at).trimEnd().slice(-1))
+  if (followsValue && text[at] === "," && (next === "}" || next === "]")) cause = "has a trailing comma"
   return new Error(`it is not JSON: its line ${linesBefore + lines.length} ${cause}, at column ${column}`)
 }
 

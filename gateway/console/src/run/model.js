@@ -32,6 +32,10 @@
  * @property {string} [input] The arguments of a tool. A result without a call has none.
  * @property {boolean} [hasResult]
  * @property {boolean} [isFailed]
+ * @property {boolean} [isCancelled] It was stopped from outside: by a timeout, or by the failure of another call.
+ * @property {boolean} [isDeferred] A call that has left its result to a later run.
+ * @property {boolean} [isHistory] A question or a call from before its trace, which has resumed a run.
+ * @property {Item} [lastInput] Of a span: the last item that its input adds to the conversation.
  * @property {boolean} [isOpen] More of it is expected.
  * @property {boolean} [isCut] Its first events are missing.
  * @property {"agent" | "subagent" | "model" | "retriever" | "step" | "other"} [role] Of a span.
@@ -212,6 +216,13 @@ export class Run {
 
 /** @param {Item} item */
 export const textOf = ({ parts }) => parts.map(({ kind, text }) => (kind === "image" ? "" : text)).join("\n\n")
+
+/** The failed items. The cancelled ones count only if no other names a cause. @param {Item[]} items */
+export function causesIn(items) {
+  const failed = items.filter(({ isFailed }) => isFailed)
+  const causes = failed.filter(({ isCancelled }) => !isCancelled)
+  return new Set(causes.some(textOf) ? causes : failed)
+}
 
 /** Adds a delta. @param {Item} item @param {string} delta */
 export function extend({ parts }, delta) {

@@ -45,10 +45,15 @@ export function conversationScreen({ server, route: { bucket, query }, signal })
   }
 
   function draw() {
-    const instructions = new Set()
+    const seen = new Set()
     /** Each turn repeats the instructions and the turns before it. @param {import("../run/model.js").Item} item @param {number} turn */
-    const isNew = (item, turn) =>
-      item.title === "system" ? instructions.size < instructions.add(textOf(item)).size : turn === 0 || item.title !== "earlier messages"
+    const isNew = (item, turn) => {
+      if (item.title === "earlier messages") return turn === 0
+      const key = `${item.title} ${item.id} ${item.hasResult} ${textOf(item)}`
+      const isRepeated = seen.has(key) && (item.title === "system" || item.isHistory)
+      seen.add(key)
+      return !isRepeated
+    }
     const spoken = [...turns.values()].filter(({ run }) => treeOf(run).unowned.some(isSpoken)).toSorted((a, b) => a.startedAt - b.startedAt)
     const shown = spoken.flatMap(({ listed: { name, attributes }, run, cards, startedAt }, turn) => {
       const roots = treeOf(run).unowned.filter((node) => isSpoken(node) && isNew(node.item, turn))

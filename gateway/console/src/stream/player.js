@@ -7,6 +7,7 @@ import { isFiltering } from "../api/stream.js"
 import { areRelated, bytesAt, isOffset, offsetAt } from "../lib/offsets.js"
 import { Latest, detach, sleep } from "../lib/tasks.js"
 import { stateAt } from "../run/formats.js"
+import { causesIn } from "../run/model.js"
 import { RunReader } from "../run/reader.js"
 import { Log } from "./log.js"
 import { ERROR_WORD, meaningOf } from "./meaning.js"
@@ -253,7 +254,8 @@ export class Player extends EventTarget {
       const index =
         this.at === undefined ? items.length : items.findIndex(({ key }) => key === item?.key) + Number((item?.last ?? "") <= from)
       const isWhole = !reader.isFull && reader.range.start <= log.info.start
-      const failed = items.slice(index).find(({ isFailed }) => isFailed) ?? (isWhole ? items.find(({ isFailed }) => isFailed) : undefined)
+      const causes = causesIn(items)
+      const failed = [...items.slice(index), ...(isWhole ? items : [])].find((one) => causes.has(one))
       if (failed) return this.selectItem(failed, true)
       if (items.length > 0 && isWhole) return this.tell("Nothing in this run has failed.")
       for (const [start, until] of [[from], [log.info.start, from]]) {

@@ -10,6 +10,7 @@ import { langSmith } from "./langsmith.js"
 import { mastra } from "./mastra.js"
 import { openInference } from "./openinference.js"
 import { openLlmetry } from "./openllmetry.js"
+import { pydanticAi } from "./pydantic.js"
 
 /**
  * @typedef {import("./values.js").Turn} Turn
@@ -20,6 +21,7 @@ import { openLlmetry } from "./openllmetry.js"
  * @property {Role} role
  * @property {Turn[]} instructions
  * @property {Turn[]} input
+ * @property {Turn[]} firstInput What an agent began with, if its input also has later prompts, as those of retries.
  * @property {(turn: Turn) => Turn[]} tidyHistory Removes what a framework has added to a turn of the input.
  * @property {Turn[]} output
  * @property {import("../model.js").ToolDefinition[]} tools
@@ -29,6 +31,9 @@ import { openLlmetry } from "./openllmetry.js"
  * @property {string} toolName
  * @property {string} callId
  * @property {boolean} isFailed Of a tool, whatever the status of its span.
+ * @property {boolean} isDeferred Whether a tool has left its result to a later run, as for an approval.
+ * @property {boolean} isAbandoned Whether an agent has ended with neither a result nor an error.
+ * @property {string} answerTool How the names of the tools begin whose arguments are the answer of this agent.
  * @property {string} model
  * @property {number} inputTokens
  * @property {number} outputTokens
@@ -39,7 +44,7 @@ import { openLlmetry } from "./openllmetry.js"
  * @typedef {{ [Name in keyof Facts]?: (fields: Fields) => Facts[Name] | undefined }} Dialect
  */
 
-const DIALECTS = [genAi, openInference, openLlmetry, langSmith, events, mastra, claude]
+const DIALECTS = [genAi, openInference, openLlmetry, langSmith, events, mastra, claude, pydanticAi]
 
 /**
  * An empty fact is a missing one.
@@ -80,7 +85,7 @@ export function executionOf(source) {
     id: read(source, "callId") ?? result?.callId ?? "",
     input: read(source, "rawInput") ?? "",
     parts,
-    hasResult: true,
+    hasResult: !read(source, "isDeferred"),
     isFailed: source.span.error !== undefined || result?.isFailed || read(source, "isFailed") || looksFailed(parts),
   }
 }

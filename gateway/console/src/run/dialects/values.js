@@ -71,6 +71,8 @@ export function resultOf(value) {
   if (message?.role === "tool") {
     return { parts: partsOf(message.content), callId: text(message.tool_call_id), isFailed: message.status === "error" }
   }
+  const blocks = typeof object === "object" ? [object].flat() : []
+  if (blocks.some((block) => block?.type === "blob")) return { parts: blocks.flatMap(partsOf) }
   const isQuoted = typeof value === "string" && value[0] === '"' && isJson(value)
   return { parts: partsOf(isQuoted ? plain(value) : value) }
 }

@@ -4,6 +4,7 @@ import { read, usageOf } from "../dialects/index.js"
 import { text } from "../messages.js"
 import { textOf } from "../model.js"
 import { addTurn, exchangeOf } from "./exchange.js"
+import { CANCELLED, failureOf, isCancelled } from "./failures.js"
 import { ancestorsOf, nest } from "./nesting.js"
 import { pairCalls, turnOf } from "./pairs.js"
 import { withoutRepeats } from "./repeats.js"
@@ -15,6 +16,8 @@ import { countedOf, modelOf } from "./summary.js"
  * @typedef {import("../model.js").Item} Item
  * @typedef {import("./decode.js").Span} Span
  * @typedef {import("./nesting.js").Node} Node
+ * @typedef {import("./pairs.js").Call} Call
+ * @typedef {import("../dialects/values.js").Turn} Turn
  */
 
 /** The keys of the items begin with this. */
@@ -26,11 +29,12 @@ export function addSpans(run, spans) {
   const speakers = speakersOf(nodes)
   const pairs = pairCalls(nodes, speakers)
   const added = withoutRepeats(walk, speakers, pairs)
+  const resumed = new Set([...added.values()].flatMap(({ input }) => input.map((turn) => pairs.get(turn))))
   // The spans around a failure repeat it.
   const aroundFailure = ancestorsOf(nodes.filter(({ span }) => span.error !== undefined))
   /** @type {Map<Node | undefined, Item>} */
   const items = new Map()
-  /** @type {Map<import("./pairs.js").Call, Item>} */
+  /** @type {Map<Call, Item>} */
   const calls = new Map()
   for (const { node, isEnd } of walk) {
     const { span } = node
@@ -39,12 +43,17 @@ export function addSpans(run, spans) {
     if (!isEnd) items.set(node, addSpan(run, node, !aroundFailure.has(node)))
     run.parent = items.get(node)
     const executed = pairs.get(node)
-    if (!isEnd && executed?.origin === node) calls.set(executed, addTurn(run, turnOf(executed)))
+    const isUnrequested = executed?.origin === node && !resumed.has(executed)
+    if (!isEnd && isUnrequested) calls.set(executed, addTurn(run, turnOf(executed)))
     for (const turn of added.get(node)?.[isEnd ? "output" : "input"] ?? []) {
       const call = pairs.get(turn)
-      const item = addTurn(run, call ? turnOf(call) : turn)
+      const item = addTurn(run, call ? callOrAnswer(call) : turn)
       if (call) calls.set(call, item)
+      if (isEnd) continue
+      if (run.parent) run.parent.lastInput = item
+      item.isHistory = turn.kind === "tool" ? !call : speakers.get(node)?.fresh.has(turn) === false
     }
+    if (isEnd) addCancellation(run, node)
   }
   for (const [{ execution, delivery }, item] of calls) {
     const span = items.get(execution?.node)
@@ -54,6 +63,8 @@ export function addSpans(run, spans) {
     merge(span, item)
     item.exchange = span.exchange
     item.details = span.details
+    item.isCancelled = span.isCancelled
+    item.isDeferred = span.isDeferred
   }
   for (const node of unrecordedOf(nodes, speakers)) {
     const item = items.get(node)
@@ -77,22 +88,30 @@ export function merge(span, call) {
 /** @param {Run} run @param {Node} node @param {boolean} isInnermost Whether no span within it has failed. */
 function addSpan(run, node, isInnermost) {
   const { span, role } = node
-  const item = run.add("span", span.name, text(span.body ?? failureOf(span)) || [])
+  const item = run.add("span", span.name, text(span.body ?? failureOf(node)) || [])
   item.endedAt = span.end
   item.role = role === "model" || role === "agent" || role === "retriever" ? role : "other"
   item.details = span.events.length > 0 ? { ...span.attributes, events: span.events } : span.attributes
   item.isFailed = span.error !== undefined && (isInnermost || role === "tool")
+  item.isCancelled = isCancelled(node)
+  item.isDeferred = read(node, "isDeferred")
   item.exchange = () => exchangeOf(node)
   if (role === "model") item.model = read(node, "model")
   return item
 }
 
-/** @param {Span} span */
-function failureOf({ events, error }) {
-  const exception = events.find((event) => event.name === "exception")?.attributes ?? {}
-  const message = text(exception["exception.message"])
-  const trace = text(exception["exception.stacktrace"])
-  // Python names the cause at the end of a long traceback.
-  if (trace.startsWith("Traceback")) return `${text(exception["exception.type"])}: ${message}\n\n${trace}`
-  return trace || error || message
+/** A call with its result, or the structured answer that it stands for. @param {Call} call @returns {Turn} */
+function callOrAnswer(call) {
+  const turn = turnOf(call)
+  const { agent } = call.origin
+  const answerTool = agent && read(agent, "answerTool")
+  if (!answerTool || call.execution || turn.hasResult || !turn.title.startsWith(answerTool)) return turn
+  return { kind: "message", title: "assistant", parts: [{ kind: "json", text: turn.input ?? "" }] }
+}
+
+/** Ends the conversation of a cancelled agent, unless its tool says so. @param {Run} run @param {Node} node */
+function addCancellation(run, node) {
+  const isTold = node.parent?.role === "tool" && isCancelled(node.parent)
+  if (isTold || !read(node, "isAbandoned")) return
+  run.add("error", "cancelled", CANCELLED).isCancelled = true
 }

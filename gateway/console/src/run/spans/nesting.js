@@ -94,6 +94,9 @@ export function ancestorsOf(nodes, isBoundary) {
 /** @param {Node} node */
 export const isAgent = ({ role }) => role === "agent" || role === "chain"
 
+/** @param {Node} node */
+export const isWithinTool = ({ thread, span }) => thread !== span.trace
+
 /** @param {Span} inner @param {{ start: number, end: number }} outer */
 export const isWithin = (inner, outer) => outer.start <= inner.start && inner.end <= outer.end + SLACK_MS
 

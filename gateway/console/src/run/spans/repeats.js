@@ -115,9 +115,13 @@ class Shown {
     const lastInput = last ? speechOf(last).input : []
     const instructions = new Set(lastInput.filter(isInstruction).map(turnKey))
     const unanswered = last && isUnanswered(last, node) ? lastInput : []
+    const question = input.findLast(isQuestion)
+    // A resumed run begins with its tools. They belong after the question, which only this history has.
+    const isResumed = !!question && !fresh.has(question) && !this.#positions.has(turnKey(question))
     return input.filter((turn, index) => {
       const key = turnKey(turn)
-      if (this.#pairs.has(turn)) return false
+      const call = this.#pairs.get(turn)
+      if (call) return isResumed && call.origin.role === "tool"
       if (isInstruction(turn)) return !instructions.has(key)
       if (!fresh.has(turn) || turn.kind === "tool") return !this.#positions.has(key)
       // A question that is asked again is shown again, except in a retry.

@@ -90,6 +90,8 @@ export function unrecordedOf(nodes, speakers) {
   const wrappers = ancestorsOf(speakers.keys(), isTool)
   return nodes.filter((node) => {
     if (node.role !== "model" || hasContent(node)) return false
+    // Some frameworks record messages only when a call succeeds, whatever their settings.
+    if (node.span.error !== undefined || (node.parent && read(node.parent, "isAbandoned"))) return false
     const isWrapped = node.parent?.role === "model" && hasContent(node.parent)
     return !isWrapped && !wrappers.has(node) && !loggedTraces.has(node.span.trace)
   })

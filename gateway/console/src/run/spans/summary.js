@@ -3,7 +3,8 @@
 import { read, usageOf } from "../dialects/index.js"
 import { messagesOfState, said } from "../dialects/values.js"
 import { decoded, text } from "../messages.js"
-import { ancestorsOf, distinctCalls, isAgent, isWithin } from "./nesting.js"
+import { errorOf } from "./failures.js"
+import { ancestorsOf, distinctCalls, isAgent, isWithin, isWithinTool } from "./nesting.js"
 import { isQuestion } from "./speech.js"
 
 /**
@@ -15,6 +16,8 @@ const CONVERSATION = ["gen_ai.conversation.id", "session.id", "langsmith.metadat
 const USER = ["user.id", "enduser.id", "langsmith.metadata.user_id", "traceloop.association.properties.user_id"]
 const NOT_RECORDED = new Set(["", "<REDACTED>", "__REDACTED__", "<elided>"])
 const LABEL_LENGTH_MAX = 100
+/** A longer part of a message is more likely a document than the question. */
+const CONTEXT_BYTES_MIN = 2000
 
 /** The spans whose tokens count: distinct calls of models, and agents without any. @param {Node[]} nodes */
 export function countedOf(nodes) {
@@ -49,7 +52,7 @@ export function attributesOf({ nodes, walk }) {
   const asking = all.find(questionOf)
   const model = modelOf(nodes)
   const attributes = {
-    title: cut(asking ? questionOf(asking) : (ended?.name ?? spans[0]?.span.name)),
+    title: cut(asking && !isWithinTool(asking) ? questionOf(asking) : (ended?.name ?? spans[0]?.span.name)),
     status: spans.length > 0 ? (ended?.status ?? "running") : undefined,
     error: cut(ended?.error),
     duration_ms: ended?.durationMs,
@@ -90,7 +93,7 @@ function endedRun(spans, walk) {
   }
   const byEnd = (/** @type {Node[]} */ nodes) => nodes.toSorted((a, b) => a.span.end - b.span.end)
   const lastCall = agents.length > 0 ? [] : byEnd(spans.filter(({ role }) => role === "model")).slice(-1)
-  const failed = [...lastCall, ...byEnd(roots), ...byEnd(agents)].findLast(({ span }) => span.error !== undefined)
+  const failed = [...lastCall, ...byEnd(roots), ...byEnd(agents)].findLast((node) => errorOf(node) !== undefined)
   return {
     name: run[0].span.name,
     status: failed ? "failed" : "done",
@@ -118,18 +121,27 @@ const periodOf = (nodes) => ({
 })
 
 /** LangChain adds the traceback to the message. @param {Node} node */
-function causeOf({ span }) {
-  const exceptions = span.events.map(({ attributes }) => text(attributes["exception.message"]))
-  const message = span.error || exceptions.find(Boolean) || ""
+function causeOf(node) {
+  const exceptions = node.span.events.map(({ attributes }) => text(attributes["exception.message"]))
+  const message = errorOf(node) || exceptions.find(Boolean) || ""
   return (message.split("Traceback (most recent call last)")[0] || message).trimEnd()
 }
 
 /** @param {Node} node */
 function questionOf(node) {
   const questions = turnsWithQuestion(node).filter(isQuestion)
-  const parts = questions.flatMap((turn) => turn.parts).filter(({ kind }) => kind === "text")
-  return parts.map((part) => part.text.trim()).findLast((question) => !NOT_RECORDED.has(question))
+  return questions.map(mainTextOf).findLast(Boolean)
 }
+
+/** The last short text of a message, or else the last long one. @param {import("../dialects/values.js").Turn} turn */
+function mainTextOf({ parts }) {
+  const texts = parts.filter(({ kind }) => kind === "text").map((part) => part.text.trim())
+  const recorded = texts.filter((content) => !NOT_RECORDED.has(content))
+  return recorded.findLast(isShort) ?? recorded.at(-1)
+}
+
+/** @param {string} content */
+const isShort = (content) => new TextEncoder().encode(content.slice(0, CONTEXT_BYTES_MIN)).length < CONTEXT_BYTES_MIN
 
 /** @param {Node} node */
 function turnsWithQuestion(node) {
@@ -137,6 +149,8 @@ function turnsWithQuestion(node) {
   const messages = () => read({ span: node.span, logs: node.span.isLog ? [node.span] : [] }, "input") ?? []
   if (node.role === "model" || node.span.isLog) return messages()
   if (!isAgent(node)) return []
+  const first = read(node, "firstInput")
+  if (first) return first
   // OpenInference spreads only the first message of a chain over attributes, which can be an old question.
   const raw = read(node, "rawInput")
   if (raw === undefined || node.span.attributes["gen_ai.input.messages"]) return messages()
