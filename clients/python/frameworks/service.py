@@ -66,6 +66,17 @@ def application(run: Run) -> FastAPI:
         except ConnectionError:
             return ["Sorry"]
 
+    @app.post("/impatient")
+    async def impatient(chat: script.Chat) -> list[str]:
+        """Its time is up as soon as the agent waits."""
+        answering = asyncio.create_task(answer(chat))
+        await script.is_waiting.wait()
+        script.is_waiting.clear()
+        try:
+            return await asyncio.wait_for(answering, timeout=0)
+        except asyncio.TimeoutError:
+            return ["Too late"]
+
     @app.post("/stream")
     async def stream(chat: script.Chat, fails_to_save: bool = False) -> StreamingResponse:
         async def body() -> AsyncIterator[str]:

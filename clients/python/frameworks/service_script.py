@@ -35,6 +35,8 @@ class Chat:
     user: str = "ada"
     context: str = "Be brief."
     photos_base64: list[str] = field(default_factory=list)
+    # How Pydantic AI runs the agent.
+    method: str = "iter"
 
     def calls(self, turn: int) -> list[Call]:
         """What the model calls after so many replies of its own. Without calls, it answers."""

@@ -137,6 +137,20 @@ class ServiceTest(FrameworkTest):
         self.assertIn("the database refused the connection", trace.attributes["error"])
         self.assertEqual([call["isFailed"] for call in self.turns(trace, "orders")], [True])
 
+    def test_a_timeout_that_the_handler_catches_fails_the_run(self) -> None:
+        chat = Chat("Can I get a refund?", ["approval"])
+        self.assertEqual(self.post("/impatient", chat), ["Too late"])
+        (trace,) = self.traces()
+        self.assert_run(trace, chat, "failed", replies=1)
+        self.assertIn("cancelled", trace.attributes["error"].lower())
+
+    def test_a_run_whose_first_call_fails_has_its_question(self) -> None:
+        chat = Chat("Where is my parcel?", [OUTAGE])
+        self.post("/chat", chat)
+        (trace,) = self.traces()
+        self.assertEqual((trace.attributes["status"], trace.attributes["title"]), ("failed", chat.question))
+        self.assertEqual([turn["text"] for turn in self.turns(trace, "user")], [chat.question])
+
     def test_a_sub_agent_counts_once_and_does_not_name_the_run(self) -> None:
         chat = Chat("Can you ask a colleague?", ["expert"])
         self.post("/chat", chat)
@@ -183,6 +197,19 @@ class PydanticAi(ServiceTest):
     module = "service_pydantic_ai"
     long_run_steps = 30
     photo_bytes = 3_000_000
+
+    def test_each_way_to_run_an_agent_ends_as_done(self) -> None:
+        methods = ["run", "run_stream", "run_stream_events", "iter"]
+        for method in methods:
+            self.post("/chat", Chat(method, ["parcel"], method=method))
+        statuses = {trace.attributes["title"]: trace.attributes["status"] for trace in self.traces()}
+        self.assertEqual(statuses, dict.fromkeys(methods, "done"))
+
+    def test_a_run_that_defers_a_call_for_approval_is_done(self) -> None:
+        chat = Chat("Can I get a refund?", ["refund"], method="run")
+        self.assertEqual(self.post("/chat", chat), ["DeferredToolRequests"])
+        (trace,) = self.traces()
+        self.assert_run(trace, chat, "done", replies=1)
 
 
 class LangGraph(ServiceTest):
