@@ -133,8 +133,10 @@ impl<'a> Facts<'a> {
 
     /// After a timeout or the loss of its client, an agent of Pydantic AI has no error, and only lacks its result.
     fn is_cancelled(&self) -> bool {
-        let has_content = |messages: &str| messages.contains(r#"\"content\":"#);
-        self.attributes.get(PYDANTIC_MESSAGES).is_some_and(has_content) && self.attributes.get("final_result").is_none()
+        // Without content, no agent has a result; but one without any message has not got an answer.
+        let needs_result = |messages: &str| unquoted(messages) == "[]" || messages.contains(r#"\"content\":"#);
+        self.attributes.get(PYDANTIC_MESSAGES).is_some_and(needs_result)
+            && self.attributes.get("final_result").is_none()
     }
 
     /// The first of these attributes, of the event or else of its resource.

@@ -18,13 +18,14 @@ pub(super) fn of_span(span: &Facts<'_>, role: Role) -> Option<String> {
     let attributes = &span.attributes;
     let in_messages = || {
         attributes
-            .first(&["gen_ai.input.messages", PYDANTIC_MESSAGES])
+            .get("gen_ai.input.messages")
             .and_then(in_attribute)
             .or_else(|| elements(span.events).filter_map(in_event).last())
     };
     match role {
         // OpenInference spreads only the first message of a chain over attributes, which can be an old question.
         Role::Agent => in_messages()
+            .or_else(|| in_pydantic_history(attributes))
             .or_else(|| attributes.get("user_prompt").and_then(title))
             .or_else(|| in_attribute(attributes.first(&["input.value", "gen_ai.prompt", "mastra.agent_run.input"])?)),
         Role::Model => in_messages()
@@ -41,6 +42,15 @@ pub(super) fn of_log(log: &Facts<'_>) -> Option<String> {
         "user_prompt" => title(log.attributes.get("prompt")?),
         _ => in_attribute(log.attributes.get("gen_ai.input.messages")?),
     }
+}
+
+/// The history at the end of a run. After its first answer, retries and tools also speak as the user.
+fn in_pydantic_history(attributes: &Pairs<'_>) -> Option<String> {
+    let history = texts::text(attributes.get(PYDANTIC_MESSAGES)?)?;
+    let first_new = attributes.get("pydantic_ai.new_message_index").and_then(|index| index.parse().ok());
+    let new = elements(&history).skip(first_new.unwrap_or(0));
+    let asked = new.take_while(|message| member(message, "role").map(unquoted) != Some("assistant"));
+    asked.filter_map(|message| in_messages(message, 0)).last()
 }
 
 fn in_event(event: &str) -> Option<String> {

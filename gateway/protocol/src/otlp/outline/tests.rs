@@ -107,10 +107,12 @@ fn the_prompt_of_a_sub_agent_is_no_question() {
 #[test]
 fn an_agent_of_pydantic_ai_without_a_result_was_cancelled() {
     let agent = |part: Value| {
-        let messages = json!([{ "role": "user", "parts": [part] }]);
+        let messages = json!([{ "role": "user", "parts": [part] }, { "role": "assistant" }, { "role": "user", "parts": ["retry"] }]);
         with(span(1, 0, "invoke_agent", [1, 2]), PYDANTIC_MESSAGES, messages.to_string())
     };
     let recorded = || agent(json!({ "type": "text", "content": "question" }));
+    assert_eq!(attributes(&[with(recorded(), PYDANTIC_MESSAGES, "[]")])["status"], "failed");
+    assert_eq!(attributes(&[with(recorded(), "pydantic_ai.new_message_index", 3)])["title"], "invoke_agent");
     let cancelled = attributes(&[recorded()]);
     assert_eq!([&cancelled["status"], &cancelled["title"]], ["failed", "question"]);
     assert_eq!(attributes(&[with(recorded(), "final_result", "")])["status"], "done");
