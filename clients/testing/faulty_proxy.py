@@ -30,7 +30,7 @@ FAULTS: dict[str, dict[str, type]] = {
     "cut": {"bytes": int},
     "slow": {"bytes": int, "delay_ms": int},
     "delay": {"delay_ms": int},
-    "duplicate": {},
+    "duplicate": {"delay_ms": int, "hold": bool},
     "hang": {},
 }
 FIELDS = {"method": str, "path": str, "fault": str, "times": int, "skip": int}
@@ -115,6 +115,7 @@ class State:
     script: list[Fault] = field(default_factory=list)
     counts: Counter[str] = field(default_factory=Counter)
     requests: deque[dict[str, Any]] = field(default_factory=lambda: deque(maxlen=REQUESTS_MAX))
+    script_replaced: asyncio.Event = field(default_factory=asyncio.Event)
 
     def take(self, method: str, path: str) -> dict[str, Any]:
         """The fault for a request. Only the first element that matches is changed."""
@@ -184,6 +185,7 @@ class Client:
         path = path.removeprefix(self.state.prefix)
         request.start = f"{method} {path} {version}"
         fault = self.state.take(method, path)
+        script_replaced = self.state.script_replaced
         kind = fault.get("fault")
         note: dict[str, Any] = {"ms": int(time.monotonic() * 1000), "method": method, "path": path, "fault": kind}
         note["headers"] = {name.lower(): value for name, value in request.headers}
@@ -193,6 +195,11 @@ class Client:
             await self.delay(request, fault["delay_ms"] / 1000)
         if kind in ("duplicate", "drop-after", "status-after", "hang"):
             await self.discard(request)
+        if fault.get("hold"):
+            self.state.counts["held"] += 1
+            await script_replaced.wait()
+        if kind == "duplicate":
+            await asyncio.sleep(fault.get("delay_ms", 0) / 1000)
         if kind == "hang":
             await asyncio.Event().wait()
         if kind in ("drop-before", "drop-after"):
@@ -224,6 +231,8 @@ class Client:
                 self.state.script = [Fault.parse(fault) for fault in script]
                 self.state.counts.clear()
                 self.state.requests.clear()
+                self.state.script_replaced.set()
+                self.state.script_replaced = asyncio.Event()
             elif method != "GET":
                 raise Malformed("use GET or PUT")
         except (Malformed, ValueError) as error:

@@ -120,6 +120,19 @@ class FaultyProxy(unittest.TestCase):
         self.assertEqual(self.ask("GET", "/a"), (200, b"hello world"))
         self.assertEqual(self.ask("POST", "/a", b"x"), (200, b"4 x"))
 
+    def test_holds_the_second_copy_until_the_next_script(self) -> None:
+        self.script({"fault": "duplicate", "hold": True, "delay_ms": 1})
+        repeated = http.client.HTTPConnection(self.address, timeout=30)
+        self.addCleanup(repeated.close)
+        repeated.request("POST", "/a", b"x")
+        deadline = time.monotonic() + 30
+        while "held" not in self.counts():
+            self.assertLess(time.monotonic(), deadline)
+            time.sleep(0.01)
+        self.assertEqual(self.ask("POST", "/a", b"between"), (200, b"2 between"))
+        self.script()
+        self.assertEqual(repeated.getresponse().read(), b"3 x")
+
     def test_skips_requests_and_keeps_a_log(self) -> None:
         self.script({"fault": "status", "status": 500, "skip": 1})
         self.assertEqual([self.ask("GET", "/a")[0] for _ in range(3)], [200, 500, 200])
