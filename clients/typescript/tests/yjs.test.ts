@@ -128,6 +128,26 @@ suite("yjs", () => {
     await eventually(() => a.text.toString().startsWith("reply 0 1 2 "))
   })
 
+  test("a large document gets its next snapshot only when the events are as large", async (t) => {
+    // No pause before a snapshot.
+    t.mock.method(Math, "random", () => 0)
+    const name = freshName()
+    const stream = clientOf(server).stream<unknown, Uint8Array>(name)
+    const first = open(t, name)
+    first.doc.getArray("photos").push(["x".repeat(400_000)])
+    await first.provider.destroy()
+    const { next } = await stream.info()
+    await stream.publish(next, Y.encodeStateAsUpdate(first.doc), "application/x-yjs-update")
+    const a = open(t, name)
+    await a.provider.loaded
+    await eventually(async () => {
+      for (let n = 0; n < 100; n += 1) a.text.insert(a.text.length, "x")
+      await a.provider.flush()
+      return (await stream.info()).snapshot !== next
+    }, "another snapshot")
+    assert.ok(a.text.length > 2500, `a snapshot after only ${a.text.length} keystrokes`)
+  })
+
   test("a document with a fold opens from its state, and editors leave snapshots to the server", async (t) => {
     const name = freshName()
     await pushFold(server, name, "yjs")

@@ -15,6 +15,8 @@ import { SNAPSHOT_TYPE, SNAPSHOT_TYPE_WITH_VERSIONS, foldedState } from "./sourc
 
 /** Each editor waits for a random part of this time, so that usually only the first one publishes. */
 const WITHIN_MS = 5000
+/** The messages between two measurements of the document, each of which encodes all of it. */
+const MEASURE_EVERY = 500
 
 export interface Compactable {
   readonly doc: Y.Doc
@@ -33,26 +35,41 @@ export class Compactor {
     private readonly stream: DocumentStream,
     private readonly provider: Compactable,
     private readonly replica: Replica,
-    private readonly every: number,
+    /** A fixed number of messages between snapshots. Without it, their bytes decide. */
+    private readonly every: number | undefined,
     private readonly signal: AbortSignal,
   ) {}
 
   /** Publishes a snapshot if one is due. A failure costs only time at the next opening, so it is not reported. */
   async check(): Promise<void> {
-    if (this.#isRunning || this.#isRetired || this.replica.count < this.every) return
+    if (this.#isRunning || this.#isRetired || this.replica.count < (this.every ?? MEASURE_EVERY)) return
     this.#isRunning = true
     try {
+      if (this.every === undefined && !this.#isWorthwhile()) {
+        this.replica.count = 0
+        return
+      }
       await pause(Math.random() * WITHIN_MS, this.signal)
       await this.#compact()
-      this.replica.count = 0
+      this.#reset()
     } catch (error) {
       const { status, code } = error instanceof UrsulaError ? error : { status: 0, code: "" }
       this.#isRetired = status === 401 || status === 403
       // A position within an append is refused, so the next message tries again.
-      if (code !== "offset_invalid") this.replica.count = 0
+      if (code !== "offset_invalid") this.#reset()
     } finally {
       this.#isRunning = false
     }
+  }
+
+  /** Whether a snapshot is smaller than the messages that it saves a new editor from reading. */
+  #isWorthwhile(): boolean {
+    return Y.encodeStateAsUpdate(this.provider.doc).length <= this.replica.bytes
+  }
+
+  #reset(): void {
+    this.replica.count = 0
+    this.replica.bytes = 0
   }
 
   async #compact(): Promise<void> {

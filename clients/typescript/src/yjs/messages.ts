@@ -14,6 +14,20 @@ export type Stored = Event<Content, Uint8Array>
 export type DocumentStream = Stream<Content, Uint8Array>
 export type OnSkipped = (next: string, error: unknown) => void
 
+/** About what a reader receives with each message beside its base64: offsets, a time and JSON. */
+const ENVELOPE_BYTES = 100
+
+/** About how many bytes it takes to read the messages among these events. */
+export function bytesOf(events: Stored[]): number {
+  let bytes = 0
+  for (const event of events) {
+    if (event.kind === "snapshot") continue
+    const content = event.data?.update ?? event.data?.presence
+    bytes += ENVELOPE_BYTES + (typeof content === "string" ? content.length : 0)
+  }
+  return bytes
+}
+
 /** The update of a message, if it has a valid one. @throws for a snapshot that does not contain the document */
 export function updateOf(event: Stored, onSkipped: OnSkipped): Uint8Array | undefined {
   if (event.kind === "snapshot") {

@@ -22,7 +22,7 @@ import { persistently } from "./retry.js"
 export interface YjsOptions {
   /** The presence of editors. By default a new one, which ends with the provider. */
   awareness?: Awareness
-  /** How many messages lie between two snapshots: 500 by default. */
+  /** A fixed number of messages between two snapshots. By default at least 500, and as many bytes as the document. */
   compactEvery?: number
   /** Whether a new document keeps the messages before its snapshot, and so its history: true by default. */
   keepsHistory?: boolean
@@ -43,7 +43,6 @@ export interface YjsOptions {
  */
 export type YjsStatus = "loading" | "saved" | "unsaved" | "failed" | "stopped"
 
-const COMPACT_EVERY = 500
 /** How long `destroy` waits until the last edits are stored. */
 const LEAVE_MS = 5000
 
@@ -77,7 +76,7 @@ export class YjsProvider {
     readonly doc: Y.Doc,
     private readonly options: YjsOptions = {},
   ) {
-    const { compactEvery = COMPACT_EVERY, onSkipped = warnOfSkipped(name) } = options
+    const { compactEvery, onSkipped = warnOfSkipped(name) } = options
     const [reading, writing] = [this.#reading.signal, this.#writing.signal]
     this.#stream = client.stream(name, { trimsAtSnapshot: options.keepsHistory === false })
     this.#presence = new Presence(doc, options.awareness, this, () => this.#isLoaded && this.#outbox.announce())

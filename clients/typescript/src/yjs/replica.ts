@@ -7,7 +7,7 @@ import type { Message } from "../events.js"
 import type { StreamEvent } from "../many.js"
 import { START } from "../position.js"
 import type { Follower } from "./feed.js"
-import { updateOf } from "./messages.js"
+import { bytesOf, updateOf } from "./messages.js"
 import type { Content, DocumentStream, OnSkipped, Stored } from "./messages.js"
 import { persistently } from "./retry.js"
 import { hasVersions, readAfter, readAll } from "./source.js"
@@ -36,7 +36,9 @@ export class Replica implements Follower {
   next = START
   /** The offset of the newest snapshot that the document contains. */
   snapshot: string | undefined
-  /** The messages since then. */
+  /** The size of the messages since then, or since the compactor has last tried to publish one. */
+  bytes = 0
+  /** The messages that the compactor has not considered yet. */
   count = 0
   /** Whether the document has all deleted content. */
   hasVersions: boolean
@@ -175,6 +177,7 @@ export class Replica implements Follower {
       this.next = events.at(-1)?.next ?? START
       this.snapshot = snapshot?.next
       this.count = events.length - (snapshot ? 1 : 0)
+      this.bytes = bytesOf(events)
     })
   }
 
@@ -184,6 +187,7 @@ export class Replica implements Follower {
     this.#apply(this.#updatesOf(messages))
     this.next = last.next
     this.count += messages.length
+    this.bytes += bytesOf(messages)
     this.listener.onMessages(messages)
   }
 
