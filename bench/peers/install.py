@@ -1,6 +1,7 @@
 """Installs pinned versions of the peers below the target directory, without changing the system."""
 
 import functools
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -44,11 +45,26 @@ def from_conda_forge(package, version):
 
 
 def from_debian(package, version):
-    """Unpacks the package of Debian 12, whose program needs only the C library."""
+    """Unpacks the package of Debian 13, whose program needs only the C library and also runs on Debian 12."""
     if not NATS.exists():
         with tempfile.TemporaryDirectory() as folder:
-            run("apt-get", "download", f"{package}={version}-*", cwd=folder)
+            apt = apt_for_release("trixie", Path(folder))
+            run(*apt, "update")
+            run(*apt, "download", f"{package}={version}-*", cwd=folder)
             run("dpkg-deb", "--extract", *Path(folder).glob("*.deb"), NATS.parents[2])
+
+
+def apt_for_release(release: str, folder: Path) -> list[str]:
+    """An apt-get that reads this release from the system's Debian mirror, and keeps its lists in the folder."""
+    query = ["apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian"]
+    mirrors = subprocess.check_output(query, text=True).split() if shutil.which("apt-get") else []
+    if not mirrors:
+        raise SystemExit(f"no Debian mirror is known: run `apt-get update`, or put the program at {NATS}")
+    sources = folder / "sources.list"
+    sources.write_text(f"deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] {mirrors[0]} {release} main\n")
+    (folder / "lists/partial").mkdir(parents=True)
+    paths = {"Etc::SourceList": sources, "Etc::SourceParts": "-", "State::Lists": folder / "lists", "Cache": folder}
+    return ["apt-get", "-qq", *(f"--option=Dir::{name}={path}" for name, path in paths.items())]
 
 
 def run(*command, cwd=None):

@@ -18,7 +18,7 @@ OURS = TARGET / "deploy" / "ursula"
 PEERS = TARGET / "peers"
 
 # The first two are from the Rust crate registry, Redis is from conda-forge, and NATS from Debian.
-VERSIONS = {"durable-streams": "0.1.5", "ursula": "0.11.5", "redis-server": "8.8.0", "nats-server": "2.9.10"}
+VERSIONS = {"durable-streams": "0.1.5", "ursula": "0.11.5", "redis-server": "8.8.0", "nats-server": "2.10.27"}
 REDIS = PEERS / f"redis-{VERSIONS['redis-server']}" / "bin" / "redis-server"
 NATS = PEERS / f"nats-{VERSIONS['nats-server']}" / "usr" / "sbin" / "nats-server"
 # Their client libraries, from npm and PyPI.
@@ -80,6 +80,13 @@ def nats(streams):
     return Server(NATS, "on two of three nodes, not synced", commands, {}, arguments, "nats-server", "NATS", url)
 
 
+def nats_synced() -> Server:
+    config = 'listen: "127.0.0.1:{port0}"\njetstream {{ store_dir: "{dir}/data", sync_interval: always }}\n'
+    command, url = "{program} --config {dir}/nats.conf", "nats://127.0.0.1:{port0}"
+    files = {"nats.conf": config}
+    return Server(NATS, "synced to disk", (command,), files, package="nats-server", title="NATS", url=url)
+
+
 def durable_streams(promise, flags=""):
     command = "{program} --port {port0} --data-dir {dir}/data " + flags
     return Server(PEERS / "bin" / "durable-streams-server", promise, (command,), package="durable-streams", title="`durable-streams`")
@@ -115,6 +122,7 @@ SERVERS = {
     **{f"ours-cluster-{groups}": our_cluster(groups) for groups in (1, 8, 32)},
     "redis-memory": redis("in memory", "appendonly no\n"),
     "redis-fsync": redis("synced to disk", "appendonly yes\nappendfsync always\n"),
+    "nats-fsync": nats_synced(),
     "nats-3": nats(streams=1),
     "nats-3-streams-3": nats(streams=3),
     "ursula-memory": peer_ursula("in memory", preset="default"),
@@ -179,7 +187,7 @@ class Running:
                 command = command.format_map(names).split()
                 environment = os.environ | self.server.environment | {"TMPDIR": self.dir}
                 process = subprocess.Popen(
-                    command, env=environment, start_new_session=True, stdout=self.log, stderr=self.log, stdin=subprocess.DEVNULL
+                    command, env=environment, process_group=0, stdout=self.log, stderr=self.log, stdin=subprocess.DEVNULL
                 )
                 self.processes.append(process)
             self.wait_until_it_serves()
@@ -220,7 +228,7 @@ class Running:
 
     def __exit__(self, *_):
         for process in self.processes:
-            # Each process leads a session, so this also ends its children.
+            # Each process leads a process group, so this also ends its children.
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
             process.wait()
