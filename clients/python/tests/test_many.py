@@ -8,6 +8,7 @@ from itertools import starmap, takewhile
 from pathlib import Path
 
 from ursula_client import AsyncUrsula
+from ursula_client.gaps import STREAMS_MAX, Gaps
 
 from .support import ServerTest, data_of, in_background, numbers, take
 
@@ -131,6 +132,38 @@ class ManyStreams(ServerTest):
         stream.append_many([2, 3])
         events = take(self.client.follow(start="start", streams=[stream.name]), 2)
         self.assertEqual([(event.data, event.after_trim) for event in events], [(2, True), (3, False)])
+
+    def test_a_token_keeps_open_gaps(self) -> None:
+        def text(kind: str, stream: str, offset: int, _after_trim: str = "") -> str:
+            data = {"stream": stream, "offset": str(offset), "next": str(offset + 1), "data": 1}
+            return f"event: {kind}\ndata: {json.dumps(data)}\nid: A{next(numbers)}\n\n"
+
+        proxy = self.proxy()
+        live = {"fault": "status", "status": 200, "headers": {"Content-Type": "text/event-stream"}}
+        for case in json.loads((Path(__file__).parents[2] / "testing/vectors/gaps.json").read_text())["cases"]:
+            case["connections"][0][:0] = [["trimmed", str(n), 3] for n in range(case["trimmed"])]
+            for readers in ([case["connections"]], [[connection] for connection in case["connections"]]):
+                with self.subTest(case["name"], readers=len(readers)):
+                    token = "A"
+                    marked = {"always", "restarted"} if len(readers) > 1 else {"always"}
+                    for connections in readers:
+                        prefix = f"p{next(numbers)}"
+                        bodies = ("".join(starmap(text, connection)) for connection in connections)
+                        proxy.script(*({**live, "path": f"={prefix}&", "body": body} for body in bodies))
+                        messages = [sent for connection in connections for sent in connection if sent[0] == "data"]
+                        expected = [sent[3] in marked for sent in messages]
+                        events = take(self.connect(proxy.url).follow(prefix, token), len(expected))
+                        self.assertEqual([event.after_trim for event in events], expected)
+                        token = events[-1].token
+                    self.assertEqual("{" not in token, case["settled"])
+
+    def test_hides_no_gap_beyond_its_limits(self) -> None:
+        gaps = Gaps(None)
+        for n in range(STREAMS_MAX + 1):
+            gaps.open(str(n), "3")
+        self.assertEqual(gaps.stored, {"listed": [], "unlisted": "3"})
+        for reader in (gaps, Gaps(gaps.stored)):
+            self.assertEqual([reader.close("0"), reader.close("0")], ["3", ""])
 
     def test_reports_changes(self) -> None:
         prefix = self.name("many")

@@ -81,6 +81,8 @@ class Run:
                 assert got in model.pending, f"{event} is repeated"
                 at = model.pending.index(got)
                 assert model.removed.issuperset(model.pending[:at]), f"{event} comes before {model.pending[:at]}"
+                if event.kind == "data" and at > 0:
+                    assert event.after_trim, f"{event} hides the loss of {model.pending[:at]}"
                 del model.pending[: at + 1]
 
 

@@ -93,7 +93,9 @@ async def follow(
 class Feed:
     """One event stream of the server for all streams, and the position to continue it."""
 
-    def __init__(self, session: Session, bucket: str, selection: Selection, start: str | datetime, marks: dict[str, str]) -> None:
+    def __init__(
+        self, session: Session, bucket: str, selection: Selection, start: str | datetime, marks: dict[str, Any]
+    ) -> None:
         self.session, self._selection, self._start = session, selection, start
         self._target = f"{bucket}?live=sse&{selection.query()}"
         self.is_open = False

@@ -1,5 +1,7 @@
 //! Events of many streams on one connection.
 
+mod gaps;
+mod marks;
 mod names;
 mod received;
 mod resume;
@@ -14,8 +16,10 @@ use futures_util::stream::{StreamExt, try_unfold};
 use serde::Deserialize;
 use tokio::time::sleep;
 
+use self::gaps::OpenGaps;
+use self::marks::Marks;
 use self::received::Received;
-use self::resume::{Marks, Resume};
+use self::resume::Resume;
 use self::separate::Separate;
 use crate::event::record;
 use crate::reader::{Batches, Live, LiveEvent, PAUSE, parsed};
@@ -142,6 +146,8 @@ enum Place {
         /// Whether `marks` replace those of the previous event, instead of adding to them.
         has_new_id: bool,
         marks: Marks,
+        /// `None` if they are those of the previous event.
+        gaps: Option<OpenGaps>,
     },
     /// Each stream has a connection of its own. Contains positions of other streams that became known.
     Separate(Vec<(String, Offset)>),
@@ -212,13 +218,14 @@ struct ChangeBody {
 
 impl Reader {
     fn new(client: Client, mut streams: Follow) -> Reader {
-        let mut received = Marks::new();
+        let mut received = Received::default();
         if let Begin::After(text) = &streams.from
-            && let Resume { after: Some(after), streams: passed, .. } = Resume::parse(text)
+            && let Resume { after: Some(after), streams: marks, gaps, .. } = Resume::parse(text)
         {
-            (received, streams.from) = (passed, Begin::After(after));
+            received = Received::new(marks, gaps);
+            streams.from = Begin::After(after);
         }
-        Reader { client, streams, connection: None, attempts: 0, received: Received::new(received) }
+        Reader { client, streams, connection: None, attempts: 0, received }
     }
 
     async fn next(&mut self) -> Result<Vec<(Event, Place)>, Error> {

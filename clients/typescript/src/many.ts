@@ -58,10 +58,10 @@ export async function* followMany<T>(http: Requests, options: FollowManyOptions)
   const selection = streams ? select(streams) : `&prefix=${encodeURIComponent(prefix)}`
   const wanted = streams && new Set(streams)
   const start = typeof from === "object" && "resume" in from ? from.resume : from
-  // A `resume` is an id of the server, and perhaps marks.
+  // A `resume` is an id of the server, and perhaps marks and open gaps.
   let [, last = start, marks = "{}"] = (!isList(start) && /^([^{]*)({.*)$/s.exec(String(start))) || []
   let after = isList(last) ? "" : begin(last)
-  const received = new Received(Object.entries(JSON.parse(marks)))
+  const received = new Received(JSON.parse(marks))
   /** The event, if it is wanted and new. */
   const parse = (kind: string, data: string): Omit<StreamMessage<T>, "resume"> | Omit<StreamChange, "resume"> | undefined => {
     if (kind === "data") {

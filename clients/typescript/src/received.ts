@@ -1,41 +1,56 @@
 // What a reader of many streams has received, by which it recognises repeats and gaps.
 
 import type { RecordJson } from "./events.js"
+import { Gaps, STREAMS_MAX } from "./gaps.js"
+import type { OpenGaps } from "./gaps.js"
 
-/** Streams whose last message is remembered, because the server may repeat messages after a reconnect. */
-const SEEN_MAX = 100_000
+type Change = [kind: string, offset: string]
+
+/** What a reader has of a stream after the last id. The server repeats those events after a reconnect. */
+interface Mark {
+  /** The end of the last message. */
+  readonly next?: string
+  readonly changes?: readonly Change[]
+}
 
 /**
- * After a reconnect the server repeats the events after its last id, so a `resume` has marks of them. The mark of a stream is the
- * end of its last message. That of a line feed and the stream lists its changes.
+ * What follows the id in a `resume`. The key `NAME` has the `next` of a mark. A line feed and `NAME` has its changes,
+ * each as `KIND OFFSET;`.
  */
-type Marks = [string, string][]
+type Stored = Record<string, string> & { "\n"?: OpenGaps }
 
 export class Received {
-  /** The last message of each stream. Those from a `resume` have no time. */
+  /** The last message of each stream, oldest first. Those from a `resume` have no time. */
   readonly #last = new Map<string, { next: string; time?: string }>()
-  /** Where streams begin that were trimmed beyond their last message. */
-  readonly #gaps = new Map<string, string>()
-  #marks: Map<string, string>
+  readonly #gaps: Gaps
+  #marks = new Map<string, Mark>()
   /** Every value of the marks, so that an event needs no copy of them. */
-  #history: Marks
+  #history: [string, Mark][] = []
   /** The marks of earlier connections that this one has not repeated yet. */
-  #awaited = new Map<string, string>()
+  #awaited = new Map<string, Mark>()
 
-  constructor(marks: Marks) {
-    this.#marks = new Map(marks)
-    this.#history = marks
-    for (const [stream, next] of marks) this.#last.set(stream, { next })
+  constructor({ "\n": gaps, ...marks }: Stored) {
+    this.#gaps = new Gaps(gaps)
+    for (const [key, text] of Object.entries(marks)) {
+      if (key.startsWith("\n")) {
+        const changes = text.split(";").slice(0, -1)
+        this.#mark(key.slice(1), { changes: changes.map((change) => change.split(" ") as Change) })
+      } else {
+        this.#last.set(key, { next: text })
+        this.#mark(key, { next: text })
+      }
+    }
   }
 
   /** Adds where to continue, which is computed only if it is needed. */
   resume<E extends object>(event: E, last: string | Date): E & { resume: string } {
     const history = this.#history
     const count = history.length
+    const gaps = this.#gaps.stored
     return {
       ...event,
       get resume() {
-        const marks = count ? JSON.stringify(Object.fromEntries(history.slice(0, count))) : ""
+        const marks = encode(new Map(history.slice(0, count)), gaps)
         return (last instanceof Date ? last.toISOString() : last) + marks
       },
     }
@@ -43,7 +58,7 @@ export class Received {
 
   /** Begins a connection. */
   open(): void {
-    this.#awaited = new Map([...this.#marks].filter(([, mark]) => mark))
+    this.#awaited = new Map(this.#marks)
   }
 
   /** An id covers the events of its connection. Those of other groups may still be repeated after it. */
@@ -65,54 +80,68 @@ export class Received {
 
   /** Returns whether a message is new. One with an old offset and a later time is of a new stream with the same name. */
   add(stream: string, { next, time = "" }: RecordJson): boolean {
-    const deletion = this.#awaited.get(`\n${stream}`)?.match(/deleted (.*?);/)
-    if (deletion && next <= deletion[1]!) return false
+    const deletion = this.#awaited.get(stream)?.changes?.find(([kind]) => kind === "deleted")
+    if (deletion && next <= deletion[1]) return false
     const last = this.#last.get(stream)
     const isNew = !last || next > last.next || time > (last.time ?? time)
-    if (isNew || next === last.next) this.#awaited.delete(stream)
+    if (isNew || next === last.next) this.#awaitOnly(stream, { next: "" })
     if (isNew) {
-      remember(this.#last, stream, { next, time })
-      this.#mark(stream, next)
+      this.#last.delete(stream)
+      this.#last.set(stream, { next, time })
+      if (this.#last.size > STREAMS_MAX) this.#last.delete(this.#last.keys().next().value!)
+      this.#mark(stream, { next })
     }
     return isNew
   }
 
   /** Whether a new message is the first one after messages that were trimmed before they arrived. */
   afterTrim(stream: string, offset: string): boolean {
-    const gap = this.#gaps.get(stream)
-    return this.#gaps.delete(stream) && gap === offset
+    return this.#gaps.close(stream, offset)
   }
 
   /** Returns whether a change is new. Of the changes that the program does not want, only deletions need a mark. */
   change(kind: string, stream: string, offset: string, isWanted?: boolean): boolean {
-    if (kind === "deleted") this.#gaps.delete(stream)
-    if (kind === "trimmed" && offset > (this.#last.get(stream)?.next ?? "")) remember(this.#gaps, stream, offset)
-    const key = `\n${stream}`
-    const mark = `${kind} ${offset};`
-    const awaited = this.#awaited.get(key)
-    if (awaited?.includes(mark)) {
-      if (awaited === mark) this.#awaited.delete(key)
-      else this.#awaited.set(key, awaited.replace(mark, ""))
+    if (kind !== "trimmed") this.#gaps.close(stream, offset)
+    else if (offset > (this.#last.get(stream)?.next ?? "")) this.#gaps.open(stream, offset)
+    const awaited = this.#awaited.get(stream)?.changes ?? []
+    const repeated = awaited.find((change) => change[0] === kind && change[1] === offset)
+    if (repeated) {
+      this.#awaitOnly(stream, { changes: awaited.filter((change) => change !== repeated) })
       return false
     }
     if (kind === "deleted") {
       this.#last.delete(stream)
-      this.#awaited.delete(stream)
-      this.#mark(stream, "")
+      this.#awaitOnly(stream, { next: "" })
+      this.#mark(stream, { next: "" })
     }
-    if (kind === "deleted" || isWanted) this.#mark(key, (this.#marks.get(key) ?? "") + mark)
+    if (kind === "deleted" || isWanted) {
+      const earlier = this.#marks.get(stream)?.changes ?? []
+      this.#mark(stream, { changes: [...earlier, [kind, offset]] })
+    }
     return true
   }
 
-  #mark(key: string, mark: string): void {
-    this.#marks.set(key, mark)
-    this.#history.push([key, mark])
+  #mark(stream: string, update: Mark): void {
+    const mark = { ...this.#marks.get(stream), ...update }
+    this.#marks.set(stream, mark)
+    this.#history.push([stream, mark])
+  }
+
+  /** Replaces a part of an awaited mark with what is left of it. */
+  #awaitOnly(stream: string, update: Mark): void {
+    if (!this.#awaited.has(stream)) return
+    const mark = { ...this.#awaited.get(stream), ...update }
+    if (mark.next || mark.changes?.length) this.#awaited.set(stream, mark)
+    else this.#awaited.delete(stream)
   }
 }
 
-/** Stores a value as the newest, and forgets the oldest beyond the limit. */
-function remember<V>(streams: Map<string, V>, stream: string, value: V): void {
-  streams.delete(stream)
-  streams.set(stream, value)
-  if (streams.size > SEEN_MAX) streams.delete(streams.keys().next().value!)
+/** The text of `Stored`, which is empty if the id is enough. */
+function encode(marks: Map<string, Mark>, gaps?: OpenGaps): string {
+  const entries: [string, string | OpenGaps][] = gaps ? [["\n", gaps]] : []
+  for (const [stream, { next, changes }] of marks) {
+    if (next) entries.push([stream, next])
+    if (changes?.length) entries.push([`\n${stream}`, changes.map(([kind, offset]) => `${kind} ${offset};`).join("")])
+  }
+  return entries.length ? JSON.stringify(Object.fromEntries(entries)) : ""
 }

@@ -179,6 +179,44 @@ suite("many streams", () => {
     })
   }
 
+  type GapEvent = [kind: string, stream: string, offset: number, afterTrim?: "always" | "never" | "restarted"]
+  const gaps: { name: string; trimmed: number; settled: boolean; connections: GapEvent[][] }[] = JSON.parse(
+    readFileSync(new URL("../../testing/vectors/gaps.json", import.meta.url), "utf8"),
+  ).cases
+  gaps.push({
+    name: "more gaps than a reader remembers",
+    trimmed: 100_001,
+    settled: false,
+    connections: [[["data", "0", 3, "always"]], [["data", "1", 3, "always"], ["data", "1", 4, "never"]]],
+  })
+  for (const { name, trimmed, settled, connections } of gaps) {
+    test(`a position keeps open gaps: ${name}`, async (t) => {
+      let id = 0
+      const text = ([kind, stream, offset]: GapEvent) => {
+        const data = { stream, offset: `${offset}`, next: `${offset + 1}`, time: "2030-01-31T12:00:00.000Z", data: 1 }
+        return `event: ${kind}\ndata: ${JSON.stringify(data)}\nid: A${id++}\n\n`
+      }
+      const trims = Array.from({ length: trimmed }, (_, n) => text(["trimmed", `${n}`, 3])).join("")
+      const responses = connections.map((events, n) => (n ? "" : trims) + events.map(text).join(""))
+      for (const restarts of [false, true]) {
+        const { u } = await scripted(t, responses)
+        let from = "A"
+        for (const events of restarts ? connections : [connections.flat()]) {
+          const messages = events.filter(([kind]) => kind === "data")
+          const expected = messages.map(([, , , when]) => when === "always" || (restarts && when === "restarted"))
+          const seen: boolean[] = []
+          for await (const event of u.follow({ from })) {
+            from = event.resume
+            assert.ok(from.length < 1000)
+            if (seen.push(event.afterTrim ?? false) === expected.length) break
+          }
+          assert.deepEqual(seen, expected)
+        }
+        assert.equal(!from.includes("{"), settled)
+      }
+    })
+  }
+
   test("follows more names than fit into a URL", async () => {
     const u = clientOf(server)
     const folder = freshName()

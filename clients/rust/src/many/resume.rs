@@ -5,11 +5,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::Place;
+use super::gaps::OpenGaps;
+use super::marks::Marks;
 use crate::{Event, Offset};
-
-/// What a reader has of the events that the server repeats. The mark of a stream is the end of its last message. That of a line
-/// feed and the stream lists its changes.
-pub(super) type Marks = BTreeMap<String, String>;
 
 /// Where to continue.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,6 +17,8 @@ pub(super) struct Resume {
     pub(super) after: Option<String>,
     /// The marks of the events after that id, or of all events.
     pub(super) streams: Marks,
+    #[serde(default, skip_serializing_if = "OpenGaps::is_empty")]
+    pub(super) gaps: OpenGaps,
     #[serde(skip)]
     is_separate: bool,
 }
@@ -39,30 +39,33 @@ impl Resume {
     /// Continues after an event.
     pub(super) fn pass(&mut self, event: &Event, place: Place) {
         match place {
-            Place::Together { after, has_new_id, marks } => {
+            Place::Together { after, has_new_id, marks, gaps } => {
                 if has_new_id {
-                    self.streams.clear();
+                    self.streams = Marks::default();
                 }
                 self.after = after;
-                self.streams.extend(marks);
+                self.streams.update(marks);
+                if let Some(gaps) = gaps {
+                    self.gaps = gaps;
+                }
             }
             Place::Separate(positions) => {
                 self.is_separate = true;
-                self.streams.extend(positions.into_iter().map(|(stream, end)| (stream, end.to_string())));
-                self.streams.insert(event.stream.to_string(), event.next.to_string());
+                self.streams.ends.extend(positions.into_iter().map(|(stream, end)| (stream, Some(end))));
+                self.streams.ends.insert(event.stream.to_string(), Some(event.next.clone()));
             }
         }
     }
 
     /// The position of each stream that has a connection of its own.
     pub(super) fn positions(self) -> BTreeMap<String, Offset> {
-        self.streams.into_iter().map(|(stream, end)| (stream, Offset::from(&*end))).collect()
+        self.streams.ends.into_iter().filter_map(|(stream, end)| Some((stream, end?))).collect()
     }
 
     /// `None` if nothing was received.
     pub(super) fn text(&self) -> Option<String> {
         match &self.after {
-            Some(after) if self.streams.is_empty() => Some(after.clone()),
+            Some(after) if self.streams.is_empty() && self.gaps.is_empty() => Some(after.clone()),
             None if !self.is_separate => None,
             _ => serde_json::to_string(self).ok(),
         }

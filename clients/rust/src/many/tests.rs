@@ -86,6 +86,50 @@ async fn marks_the_first_message_after_trimmed_ones() {
     }
 }
 
+/// An event of `gaps.json`, as the server sends it.
+fn gap_event(event: &Value) -> (&str, String) {
+    let kind = event[0].as_str().expect("a type");
+    let stream = event[1].as_str().expect("a stream");
+    let offset = u32::deserialize(&event[2]).expect("an offset");
+    match kind {
+        "data" => (kind, of(stream, &record(offset, "1"))),
+        _ => (kind, json!({"stream": stream, "offset": offset.to_string()}).to_string()),
+    }
+}
+
+#[tokio::test]
+async fn a_position_keeps_open_gaps() {
+    let vectors = vectors("gaps");
+    for case in vectors["cases"].as_array().expect("cases") {
+        let mut connections = Vec::<Vec<Value>>::deserialize(&case["connections"]).expect("connections");
+        for stream in 0..case["trimmed"].as_u64().expect("a count") {
+            connections[0].insert(0, json!(["trimmed", stream.to_string(), 3]));
+        }
+        let mut responses = Vec::new();
+        for (connection, number) in connections.iter().zip(1_u32..) {
+            let sent: Vec<_> = connection.iter().map(gap_event).collect();
+            responses.push(events(number * 1000, &sent));
+        }
+        for restarts in [false, true] {
+            let server = Scripted::start(responses.clone()).await;
+            let follow = |resume: &str| server.client.follow(Follow::prefix("").after(resume));
+            let mut reader = follow("A");
+            for connection in &connections {
+                for sent in connection.iter().filter(|sent| sent[0] == "data") {
+                    let message = reader.next().await.expect("an event").expect("no error");
+                    let expected = sent[3] == "always" || (restarts && sent[3] == "restarted");
+                    assert_eq!(message.after_trim, expected, "{}: {sent}, restarts: {restarts}", case["name"]);
+                }
+                if restarts {
+                    reader = follow(&reader.resume().expect("a position"));
+                }
+            }
+            let is_id = !reader.resume().expect("a position").contains('{');
+            assert_eq!(case["settled"], is_id, "{}", case["name"]);
+        }
+    }
+}
+
 #[tokio::test]
 async fn an_empty_list_selects_no_stream() {
     let server = Scripted::start([events(70, &[("data", of("a", &record(1, "1")))]), error(403, "forbidden")]).await;
