@@ -27,6 +27,7 @@ FAULTS: list[dict[str, Any]] = [
     {"fault": "drop-before"},
     {"fault": "drop-after"},
     {"fault": "duplicate"},
+    {"fault": "duplicate", "delay_ms": 30, "times": 5},
     {"fault": "delay", "delay_ms": 15},
     {"fault": "cut", "bytes": 150},
     refusal(503, "unavailable", "later"),
@@ -103,6 +104,46 @@ class Batching(ServerTest):
 
         self.assertEqual(self.with_streams(proxy, 4, use)[1:], [[1]] * 3)
 
+    def test_a_cancelled_writer_does_not_make_the_others_of_its_request_give_up(self) -> None:
+        proxy = self.proxy()
+        proxy.script({"fault": "duplicate", "hold": True, "path": LINES})
+
+        async def write_block(stream: AsyncStream) -> None:
+            async with stream.writer() as writer:
+                await writer.append(1)
+
+        async def use(streams: list[AsyncStream]) -> None:
+            first, *others = (asyncio.ensure_future(write_block(stream)) for stream in streams)
+            await asyncio.to_thread(eventually, lambda: proxy.report()["counts"].get("held"))
+            first.cancel()
+            await asyncio.wait({first})
+            self.assertEqual([other.done() for other in others], [False, False])
+            proxy.script()
+            await asyncio.gather(*others)
+
+        self.assertEqual(self.with_streams(proxy, 3, use), [[1]] * 3)
+
+    def test_a_batch_with_its_brackets_has_at_most_512_kib(self) -> None:
+        # With its quotes and its comma, a message has 2,048 bytes.
+        message = "熊" * 681 + "xx"
+
+        async def use(streams: list[AsyncStream]) -> None:
+            async with streams[0].writer() as writer:
+                for _ in range(400):
+                    await writer.append(message)
+
+        proxy = self.proxy()
+        self.assertEqual(self.with_streams(proxy, 1, use), [[message] * 400])
+        sizes = [int(request["headers"]["content-length"]) for request in proxy.report()["requests"]]
+        self.assertEqual(sizes, [255 * 2048 + 1, 145 * 2048 + 1])
+
+    def test_the_413_of_a_proxy_names_the_size_and_the_cause(self) -> None:
+        proxy = self.proxy()
+        proxy.script(REFUSALS[-1])
+        with self.assertRaisesRegex(UrsulaError, "104 bytes.*body limit of the proxy") as raised:
+            self.connect(proxy.url).stream(self.name()).append("x" * 100)
+        self.assertEqual((raised.exception.status, raised.exception.may_be_applied), (413, False))
+
     def test_hundreds_of_writers_lose_nothing_without_saying_so(self) -> None:
         proxy, exchange, requests = self.proxy(), Session.exchange, itertools.count()
 
@@ -123,8 +164,8 @@ class Batching(ServerTest):
         proxy.script(*faults, *[{**chance.choice(REFUSALS), "path": LINES, "skip": chance.randrange(5)}] * (chance.random() < 0.25))
         async with AsyncUrsula(proxy.url, token=lambda: "token") as client, AsyncUrsula(self.server.url) as direct:
             names = [self.name() for _ in range(chance.randrange(200, 300))]
-            has_copies = any(fault["fault"] == "duplicate" for fault in faults)
-            writers = (write(client.stream(name), direct.stream(name), has_copies, random.Random(chance.random())) for name in names)
+            pairs = [(client.stream(name), direct.stream(name)) for name in names]
+            writers = (write(stream, other, random.Random(chance.random())) for stream, other in pairs)
             told = await asyncio.gather(*writers)
             for name, outcomes in zip(names, told):
                 stored = []
@@ -134,10 +175,10 @@ class Batching(ServerTest):
                 self.assertEqual(stored, allowed, list(outcomes.values()))
 
 
-async def write(stream: AsyncStream, direct: AsyncStream, has_copies: bool, chance: random.Random) -> dict[str, str]:
+async def write(stream: AsyncStream, direct: AsyncStream, chance: random.Random) -> dict[str, str]:
     """One writer of a random kind. Returns what it was told about each message."""
-    # Fate 0 is a close, 1 a takeover, 2 and 3 a cancellation. No client can know if another writer comes between two copies of a proxy.
-    kind, fate, tail = chance.choice(["named", None, "handle", "conditional"]), chance.randrange(2 * has_copies, 30), "start"
+    # Fate 0 is a close, 1 a takeover, 2 and 3 a cancellation.
+    kind, fate, tail = chance.choice(["named", None, "handle", "conditional"]), chance.randrange(30), "start"
     expected = ["token_expired", *{0: ["stream_closed"], 1: ["producer_epoch_stale", "offset_mismatch"]}.get(fate, [])]
     writer = stream.writer(kind)
     outcomes: dict[str, str] = {}
@@ -150,13 +191,30 @@ async def write(stream: AsyncStream, direct: AsyncStream, has_copies: bool, chan
         else:
             tail = await stream.append(message, if_match=tail if kind == "conditional" else None)
 
+    async def interfere() -> None:
+        other = direct.writer("named")
+        await (other.finish("other") if fate == 0 else other.append("other"))
+        await other.flush()
+
+    async def interfere_once_stored(message: str, sending: asyncio.Future[None]) -> None:
+        """Acts before the response arrives, and so between two copies if the proxy repeats the request."""
+        while not sending.done():
+            with suppress(NotFoundError):
+                if data_of(await direct.last(1)) == [message]:
+                    break
+            await asyncio.wait({sending}, timeout=0.01)
+        await interfere()
+
+    fateful = chance.randrange(3)
+    is_concurrent = chance.random() < 0.7
     for number in range(chance.randint(1, 6)):
         message = f"{number}{'x' * 70_000 * (chance.random() < 0.002)}"
-        if number == 2 and fate < 2:
-            other = direct.writer("named")
-            await (other.finish("other") if fate == 0 else other.append("other"))
-            await other.flush()
+        is_disturbed = number == fateful and fate < 2
+        if is_disturbed and not is_concurrent:
+            await interfere()
         sending = asyncio.ensure_future(send(message))
+        if is_disturbed and is_concurrent:
+            await interfere_once_stored(message, sending)
         if number == 2 and fate in (2, 3):
             await asyncio.sleep(chance.random() / 100)
             sending.cancel()

@@ -28,6 +28,7 @@ FAULTS: list[dict[str, Any]] = [
     {"fault": "drop-after"},
     {"fault": "drop-after", "method": "POST"},
     {"fault": "duplicate"},
+    {"fault": "duplicate", "method": "POST", "delay_ms": 15},
     {"fault": "delay", "delay_ms": 15},
     {"fault": "cut", "method": "GET", "bytes": 30},
     {"fault": "cut", "method": "GET", "bytes": 400},

@@ -11,9 +11,10 @@ from .encoding import body_of
 from .errors import ConflictError, UrsulaError
 from .events import ZERO, is_json
 from .outbox import BUFFER_BYTES, Entry, Outbox, busy
-from .producer import Append, Target, random_id, send
+from .producer import Target, error_of, random_id, send
 from .reader import Reader
 from .session import Attempts
+from .wire import Append, Refused, Stamp
 
 # Idle outboxes that a client keeps, so that `append` needs no new producer for each message.
 OUTBOXES_MAX = 1000
@@ -37,7 +38,6 @@ class Appends:
     def _locked(self) -> threading.Lock:
         # With the ids of its parent, the appends of a child process would count as repeats.
         if self._generation != generation.current:
-            generation.abandoned.append(self._outboxes)
             self._reset()
         return self._lock
 
@@ -61,27 +61,34 @@ class Appends:
         with self._locked():
             outbox = self._outboxes.get(target)
             name, epoch = self._idle_ids.pop() if self._idle_ids else (random_id(), 0)
-        append = Append(
-            body_of(is_json(target.content_type), [entry.body]), entry.settings, Attempts(target.session, "POST"), False, offset
-        )
+        append = Append(body_of(is_json(target.content_type), [entry.body]), entry.settings, condition=offset)
+        stamp = Stamp(name, epoch)
+        attempts = Attempts(target.session, "POST")
         try:
             if outbox and (earlier := outbox.settled()):
                 await outbox.wait(earlier)
-            answer = await send(target, append, (name, epoch, 0), creates=offset == ZERO)
-        except ConflictError as error:
-            # The server checks the producer first, so it would have recognised an earlier attempt.
-            conflict = error.again(f"the stream {target.name} ends at {error.tail}, not at {offset} ({error.code})")
-            conflict.may_be_applied = False
-            raise conflict from None
+            result = await send(target, append, stamp, attempts, creates=offset == ZERO)
         finally:
             with self._locked():
                 if len(self._idle_ids) < IDLE_IDS_MAX:
                     self._idle_ids.append((name, epoch + 1))
-        tail = answer.header("stream-next-offset")
-        if answer.status != 204:
-            return tail
+        if isinstance(result, Refused):
+            if result.failure.code == "offset_mismatch":
+                raise conflict(target, offset, result)
+            raise error_of(result, stamp, attempts)
+        if not result.is_repeat:
+            return result.tail
         end = await end_of(target, offset, entry.count if is_json(target.content_type) else 1)
-        return end if end <= tail else offset
+        return end if end <= result.tail else offset
+
+
+def conflict(target: Target, offset: str, refused: Refused) -> ConflictError:
+    """The append is not applied: the server checks the producer first, so it would have recognised an earlier copy."""
+    failure = refused.failure
+    message = f"the stream {target.name} ends at {refused.tail}, not at {offset} ({failure.code})"
+    error = ConflictError(message, code=failure.code, status=failure.status, headers=failure.headers)
+    error.tail = refused.tail
+    return error
 
 
 async def end_of(target: Target, start: str, count: int) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from functools import cached_property
 
 log = logging.getLogger("ursula_client")
 
@@ -72,7 +73,7 @@ class ClosedError(UrsulaError):
 class ConflictError(UrsulaError):
     """The condition `if_match` does not hold. `tail` is where the stream ends, `etag` that of the snapshot that is there."""
 
-    @property
+    @cached_property
     def tail(self) -> str:
         return self.headers.get("stream-next-offset", "")
 

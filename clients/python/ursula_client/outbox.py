@@ -17,15 +17,19 @@ from concurrent.futures import Future
 from dataclasses import dataclass
 
 from . import generation
+from .cohort import Cohort, start_sender, uncancel
 from .encoding import body_of
 from .errors import UnavailableError, UrsulaError, log
 from .events import is_json, is_text
-from .producer import Append, Fence, Producer, Target
+from .producer import Fence, Producer, Target
+from .sender import Outcome
 from .session import Attempts
+from .wire import REQUEST_BYTES, Append, Result, Stored
 
 # Messages of one writer that are not stored yet. A full writer makes its caller wait.
 BUFFER_BYTES = 8 << 20
-BATCH_BYTES = 1 << 20
+# The messages of a batch with their commas. The body also has two brackets.
+BATCH_BYTES = REQUEST_BYTES - 2
 # How long messages are still sent after a cancellation.
 LAST_ATTEMPT_SECONDS = 3.0
 
@@ -82,6 +86,7 @@ class Outbox:
         on_write: Callable[[Outbox], None] | None = None,
     ) -> None:
         self.session = target.session
+        self.stream = target.name
         self._target, self._buffer_bytes, self._is_writer = target, buffer_bytes, is_writer
         self._producer = Producer(target, name, outlives_stream=not is_writer, fence=fence)
         self._fence = fence
@@ -98,11 +103,15 @@ class Outbox:
         self._in_flight: list[Entry] = []
         self._append: Append | None = None
         """The entries in flight. They stay here if the sender is interrupted, so that it sends the same again."""
+        self._attempts = Attempts(self.session, "POST")
+        """Those of the append in flight."""
         self._bytes = 0
         """Bytes that are waiting or in flight."""
         self._written = self._stored = 0
         self._is_finished = False
         self._sender: asyncio.Task[None] | None = None
+        self._cohort: Cohort | None = None
+        """Set while the sender is the task of a cohort."""
         self._error: UrsulaError | None = None
         self._unlogged: str | None = None
         """The line for the log about messages that are lost."""
@@ -170,7 +179,7 @@ class Outbox:
         if sender := self._sender:
             # It fails if the event loop is closed.
             with contextlib.suppress(RuntimeError):
-                sender.get_loop().call_soon_threadsafe(sender.cancel)
+                sender.get_loop().call_soon_threadsafe(self._interrupt)
 
     @reporting()
     def abandon(self, reason: UrsulaError | None = None) -> None:
@@ -244,37 +253,85 @@ class Outbox:
         self._sender = None
         return True
 
+    # As a member of a cohort
+
+    def begin_line(self, bytes_max: int) -> bytes | None:
+        append = self._take()
+        line = self._producer.line_of(append) if append else None
+        if line is None or len(line) > bytes_max:
+            return None
+        self._attempts.begin()
+        return line
+
+    async def send_plain(self) -> Result:
+        if self._append is None:
+            raise UnavailableError("the writer has stopped", code="abandoned")
+        return await self._producer.send_plain(self._append)
+
+    def conclude(self, outcome: Outcome | Exception) -> None:
+        self._cohort = None
+        if isinstance(outcome, Stored):
+            self._producer.note_stored()
+            if self._settle(outcome.tail):
+                self._start()
+        elif isinstance(outcome, Exception):
+            self._fail(outcome)
+        else:
+            self.continue_alone(outcome)
+
+    def continue_alone(self, outcome: Outcome | None = None, *, is_cancelled: bool = False) -> asyncio.Task[None]:
+        self._cohort = None
+        self._sender = start_sender(lambda is_cancelled_early: self._send(outcome, is_cancelled or is_cancelled_early))
+        return self._sender
+
     # The sender
 
     def _start(self) -> None:
-        if sender := self.session.start(self._send()):
-            self._sender = sender
-            sender.add_done_callback(self._replace_cancelled)
+        if self.session.start_in_own_loop:
+            self.session.start(self._send(None, is_cancelled=False))
+            return
+        self._cohort = self.session.cohort(self._target.bucket)
+        self._cohort.join(self)
+        self._sender = self._cohort.task
 
-    def _replace_cancelled(self, sender: asyncio.Task[None]) -> None:
-        """A task that is cancelled before its first step cannot catch the cancellation."""
-        if sender.cancelled() and sender is self._sender:
-            self._start()
+    def _interrupt(self) -> None:
+        """Cancels the attempt of this writer, and no other."""
+        if self._sender is None or self._sender.get_loop() is not asyncio.get_running_loop():
+            return
+        if self._cohort:
+            self._cohort.leave(self)
+            self.continue_alone(is_cancelled=True)
+        else:
+            self._sender.cancel()
 
-    async def _send(self) -> None:
-        """Sends until nothing waits."""
-        loop, sender = asyncio.get_running_loop(), asyncio.current_task()
-        self._sender = sender
+    async def _send(self, outcome: Outcome | None, is_cancelled: bool) -> None:
+        """Sends until nothing waits, or a cohort can go on."""
+        loop = asyncio.get_running_loop()
+        self._sender = asyncio.current_task()
         deadline: asyncio.TimerHandle | None = None
+        if is_cancelled:
+            deadline = loop.call_later(LAST_ATTEMPT_SECONDS, self.abandon)
+            # The last attempt does not wait for a pause.
+            outcome = None
         while append := self._take():
             try:
-                self._settle(await self._producer.store(append))
+                offset = await self._producer.store(append, self._attempts, outcome)
             except asyncio.CancelledError:
                 # `asyncio.run` cancels all tasks at its end, and waits for them. The sender goes on while the server takes messages.
-                if uncancel := getattr(sender, "uncancel", None):
-                    uncancel()
+                uncancel()
                 deadline = deadline or loop.call_later(LAST_ATTEMPT_SECONDS, self.abandon)
             except Exception as error:
                 self._fail(error)
             else:
+                if not self._settle(offset):
+                    break
                 if deadline:
                     deadline.cancel()
                     deadline = loop.call_later(LAST_ATTEMPT_SECONDS, self.abandon)
+                elif self._is_json and not self.session.has_own_loop:
+                    self._start()
+                    break
+            outcome = None
         if deadline:
             deadline.cancel()
 
@@ -287,38 +344,51 @@ class Outbox:
             if self._append:
                 return self._append
             waiting = self._waiting
-            entries = [waiting.popleft()]
-            size = len(entries[0].body)
-            while waiting and not entries[-1].closes:
-                more = len(waiting[0].body)
-                if more and not (self._joins and size + more < BATCH_BYTES):
-                    break
-                size += more + 1
-                entries.append(waiting.popleft())
-            body = body_of(self._is_json, [entry.body for entry in entries if entry.body])
-            self._in_flight = entries
-            self._append = Append(body, entries[0].settings, Attempts(self.session, "POST"), entries[-1].closes)
+            first = last = waiting.popleft()
+            self._in_flight = [first]
+            parts = [first.body] if first.body else []
+            size = len(first.body)
+            while waiting and not last.closes:
+                if body := waiting[0].body:
+                    size += len(body) + 1
+                    if size > BATCH_BYTES or not self._joins:
+                        break
+                    parts.append(body)
+                last = waiting.popleft()
+                self._in_flight.append(last)
+            self._attempts.reset()
+            self._append = Append(body_of(self._is_json, parts), first.settings, last.closes)
             return self._append
 
-    def _settle(self, offset: str) -> None:
+    def _settle(self, offset: str) -> bool:
+        """Returns whether the sender must go on. Otherwise the next message starts another one."""
         with self._lock:
             if self._error:
-                return
+                return False
             entries, self._in_flight, self._append = self._in_flight, [], None
             self.offset = offset or self.offset
-            self._bytes -= sum(len(entry.body) for entry in entries)
             self._stored += len(entries)
-            due = [entry.stored for entry in entries if entry.stored]
-            due += [waiter.future for waiter in self._waiters if waiter.entries <= self._stored]
-            self._waiters = [waiter for waiter in self._waiters if waiter.entries > self._stored]
+            due = []
+            for entry in entries:
+                self._bytes -= len(entry.body)
+                if entry.stored:
+                    due.append(entry.stored)
+            if self._waiters:
+                due += [waiter.future for waiter in self._waiters if waiter.entries <= self._stored]
+                self._waiters = [waiter for waiter in self._waiters if waiter.entries > self._stored]
             while self._blocked and (self._blocked[0][1].cancelled() or self._has_room(self._blocked[0][0])):
                 entry, future = self._blocked.popleft()
                 if not future.cancelled():
                     self._admit(entry)
                     due += [] if entry.stored else [future]
+            has_more = bool(self._waiting)
+            if not has_more:
+                self._sender = None
+                busy.discard(self)
         for future in due:
             if future.set_running_or_notify_cancel():
                 future.set_result(offset)
+        return has_more
 
     @reporting()
     def _fail(self, reason: Exception) -> None:
@@ -330,7 +400,7 @@ class Outbox:
         with self._lock:
             if self._error or self._stored == self._written:
                 return
-            error.may_be_applied |= self._append is not None and self._append.attempts.may_be_applied
+            error.may_be_applied |= self._append is not None and self._attempts.may_be_applied
             entries = [*self._in_flight, *self._waiting]
             unknown = sum(entry.count for entry in self._in_flight) if error.may_be_applied else 0
             lost = sum(entry.count for entry in entries) - unknown

@@ -7,14 +7,16 @@ import re
 import secrets
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
-from json.encoder import encode_basestring_ascii as quoted
+from functools import partial
 from urllib.parse import quote
 
-from .errors import FencedError, NotFoundError, UnsupportedError, UrsulaError
+from . import wire
+from .errors import FencedError, UnsupportedError, UrsulaError
 from .events import is_json
 from .retries import Failure
-from .sender import LINE_BYTES, Next
+from .sender import LINE_BYTES, Next, Outcome
 from .session import Answer, Attempts, Session
+from .wire import Append, Refused, Result, Stamp, Stored
 
 NAME_MAX = 256
 NUMBER_MAX = (1 << 53) - 1
@@ -23,7 +25,7 @@ EPOCHS = 1 << 24
 # The same after an epoch that is a time in milliseconds: some writers use the clock, and can take over again after a minute.
 EPOCHS_OF_CLOCK = 60_000
 CLOCK = 1 << 40
-# How often one append draws another epoch because another run has fenced it, or the stream was replaced.
+# How often one append draws another epoch because the stream has forgotten the producer, or was replaced.
 CLAIMS_MAX = 10
 # How often one append creates a stream that disappears again at once.
 CREATIONS_MAX = 5
@@ -42,12 +44,10 @@ class Target:
     """The path of the bucket."""
     name: str
     content_type: str
-    line_start: bytes = field(init=False, compare=False)
-    """What comes before the data in a line. Empty unless the stream has JSON."""
+    is_json: bool = field(init=False, compare=False)
 
     def __post_init__(self) -> None:
-        start = f'{{"stream":{quoted(self.name)},"data":' if is_json(self.content_type) else ""
-        object.__setattr__(self, "line_start", start.encode())
+        object.__setattr__(self, "is_json", is_json(self.content_type))
 
     @property
     def path(self) -> str:
@@ -60,18 +60,6 @@ def stream_path(parent: str, name: str) -> str:
         rule = "it has no empty, . or .. segment, does not begin with __ds, and does not end in /snapshot, /snapshot/X or /bootstrap"
         raise UrsulaError(f"{name!r} is not the name of a stream: {rule} (invalid_name)", code="invalid_name", status=400)
     return f"{parent}/{quote(name)}"
-
-
-@dataclass(slots=True)
-class Append:
-    """One append, for all attempts to store it."""
-
-    body: bytes
-    settings: Mapping[str, str]
-    """The headers with which a missing stream is created."""
-    attempts: Attempts
-    closes: bool = False
-    condition: str | None = None
 
 
 @dataclass(slots=True, frozen=True)
@@ -92,128 +80,169 @@ class Producer:
             raise ValueError(f"the name of a writer has 1 to {NAME_MAX} printable ASCII characters")
         self._target, self._outlives_stream = target, outlives_stream
         self._is_shared = name is not None
-        self._name = name or random_id()
-        self._epoch: int | None = None if self._is_shared else 0
         self._fence = fence
-        if fence:
-            self._epoch = fence.epoch
-        self._number = 0
+        self._stamp = Stamp(name or random_id(), fence.epoch if fence else 0)
+        """That of the next append."""
+        self._line_start = wire.line_start(target.name, self._stamp.producer)
+        self._needs_epoch = self._is_shared and not fence
         self._has_stored = False
 
-    async def store(self, append: Append) -> str:
-        """Returns an offset after the append."""
+    def line_of(self, append: Append) -> bytes | None:
+        """The line for a first attempt, unless the append needs `store`."""
+        if self._needs_epoch or not fits_line(self._target, append):
+            return None
+        if self._fence:
+            try:
+                self._fence.check()
+            except FencedError:
+                return None
+        return wire.line_of(self._line_start, append, self._stamp)
+
+    def send_plain(self, append: Append) -> Awaitable[Result]:
+        return send_plain(self._target, append, self._stamp)
+
+    def note_stored(self) -> None:
+        self._stamp.seq += 1
+        self._has_stored = True
+
+    async def store(self, append: Append, attempts: Attempts, outcome: Outcome | None) -> str:
+        """Returns an offset after the append. `outcome` is that of its line, if a cohort has sent one."""
         if self._fence:
             self._fence.check()
         claims = 0
         while True:
             # An append with a later number fails in a new stream, so it must not create one.
-            creates = self._number == 0 and (self._outlives_stream or not self._has_stored)
-            try:
-                if self._epoch is None:
-                    self._epoch = await self._claim(append, creates)
-                answer = await send(self._target, append, (self._name, self._epoch, self._number), creates)
-            except FencedError as error:
-                if self._fence:
-                    self._fence.note_fenced()
-                    raise
-                current = int(error.headers.get("producer-epoch", NUMBER_MAX))
-                # The server forgets producers that are silent for long.
-                is_forgotten = current == self._epoch
-                if error.may_be_applied or claims == CLAIMS_MAX or not (is_forgotten or self._number == 0):
-                    raise
-                self._epoch = None if self._is_shared else current + 1
-            except UrsulaError as error:
-                if error.code == "stream_closed" and not append.body:
-                    return error.headers.get("stream-next-offset", "")
-                if error.code not in REPLACED or creates or claims == CLAIMS_MAX:
-                    raise
-                if not self._outlives_stream:
-                    advice = f"the stream {self._target.name} was deleted or has expired since the last append: open a new writer"
-                    raise error.again(f"{advice} ({error.code})") from None
-                # What an earlier attempt has stored is gone with its stream.
-                self._epoch = (self._epoch or 0) + 1
-            else:
-                self._number += 1
-                self._has_stored = True
-                return answer.header("stream-next-offset")
+            creates = self._stamp.seq == 0 and (self._outlives_stream or not self._has_stored)
+            result: Stored | Refused | None = await self._claim(append, creates) if self._needs_epoch else None
+            if result is None:
+                result = await send(self._target, append, self._stamp, attempts, creates, outcome)
+                outcome = None
+            if isinstance(result, Stored):
+                self.note_stored()
+                return result.tail
+            if result.failure.code == "stream_closed" and not append.body:
+                return result.tail
+            if claims == CLAIMS_MAX or not self._can_begin_again(result, attempts, creates):
+                raise self._stop(result, attempts, creates)
             claims += 1
-            self._number = 0
+            self._stamp = Stamp(self._stamp.producer, self._stamp.epoch + 1)
+            self._needs_epoch = self._is_shared
 
-    async def _claim(self, append: Append, creates: bool) -> int:
-        """Draws an epoch after the current one."""
+    def _can_begin_again(self, refused: Refused, attempts: Attempts, creates: bool) -> bool:
+        """Whether a new epoch neither stores the append twice, nor fences a successor."""
+        if refused.failure.code == "producer_epoch_stale":
+            # The server forgets producers that are silent for long.
+            is_forgotten = refused.epoch == self._stamp.epoch
+            return is_forgotten and not self._fence and not attempts.may_be_applied
+        # What an earlier attempt has stored is gone with its stream.
+        return refused.failure.code in REPLACED and self._outlives_stream and not creates
+
+    def _stop(self, refused: Refused, attempts: Attempts, creates: bool) -> UrsulaError:
+        """Returns the error for the program."""
+        # Without an epoch, only the probe was sent.
+        error = refused.failure.error(False) if self._needs_epoch else error_of(refused, self._stamp, attempts)
+        if error.code == "producer_epoch_stale" and self._fence:
+            self._fence.note_fenced()
+        if error.code in REPLACED and not creates and not self._outlives_stream:
+            reason = f"the stream {self._target.name} was deleted or has expired since the last append"
+            return error.again(f"{reason}: open a new writer ({error.code})")
+        return error
+
+    async def _claim(self, append: Append, creates: bool) -> Refused | None:
+        """Draws an epoch after the current one, unless the stream is closed or missing."""
         # This number is never the next one, so the server refuses the append and returns the state of the producer.
-        probe = Append(b"0", append.settings, Attempts(self._target.session))
-        answer = await send(self._target, probe, (self._name, 0, NUMBER_MAX), creates, ("producer_gap", "producer_epoch_stale"))
-        current, expected = answer.headers.get("producer-epoch"), answer.headers.get("producer-expected-seq")
-        first = int(current) + 1 if current else 0 if expected == "0" else 1
-        return random.randint(first, min(NUMBER_MAX, first + (EPOCHS if first < CLOCK else EPOCHS_OF_CLOCK) - 1))
+        stamp = Stamp(self._stamp.producer, 0, NUMBER_MAX)
+        result = await send(self._target, Append(b"0", append.settings), stamp, Attempts(self._target.session), creates)
+        first = 1
+        if isinstance(result, Refused):
+            if result.failure.code not in ("producer_gap", "producer_epoch_stale"):
+                return result
+            if result.epoch is not None:
+                first = result.epoch + 1
+            elif result.expected_seq == 0:
+                first = 0
+        count = EPOCHS if first < CLOCK else EPOCHS_OF_CLOCK
+        self._stamp.epoch = random.randint(first, min(NUMBER_MAX, first + count - 1))
+        self._needs_epoch = False
+        return None
 
 
-async def send(target: Target, append: Append, producer: tuple[str, int, int], creates: bool, expected: tuple[str, ...] = ()) -> Answer:
-    """Sends an append with the id, the epoch and the sequence of a producer."""
-    session, creations = target.session, 0
+async def send(
+    target: Target,
+    append: Append,
+    stamp: Stamp,
+    attempts: Attempts,
+    creates: bool,
+    outcome: Outcome | None = None,
+) -> Stored | Refused:
+    """Sends an append until its stream stores or refuses it. Continues after an `outcome` of its line."""
+    creations = 0
     while True:
-        try:
-            return await post(target, append, producer, expected)
-        except NotFoundError as error:
-            if error.code != "stream_not_found" or not creates:
-                raise
-            if creations == CREATIONS_MAX:
-                message = f"the stream {target.name} disappears as soon as it is created: check its ttl or expires_at ({error.code})"
-                raise error.again(message) from None
+        result = await attempt(target, append, stamp, attempts, outcome)
+        outcome = None
+        if isinstance(result, Stored):
+            return result
+        if isinstance(result, Failure):
+            await attempts.failed(result)
+            continue
+        attempts.end(result.failure)
+        if result.confirms(stamp):
+            return Stored(result.tail, is_repeat=True)
+        if result.failure.code != "stream_not_found":
+            return result
+        if not creates:
+            result.failure.message = target.session.explain_missing(target.path)
+            return result
+        if creations == CREATIONS_MAX:
+            reason = f"the stream {target.name} disappears as soon as it is created"
+            result.failure.message = f"{reason}: check its ttl or expires_at (stream_not_found)"
+            return result
         creations += 1
-        settings = {"content-type": target.content_type, **append.settings}
-        # Another program may be faster. An error says whether the append may be applied, not whether the creation may.
-        answer = await session.ask("PUT", target.path, settings, expected=["stream_exists"], attempts=append.attempts.aside())
-        check_creation(settings, answer, append.attempts.may_be_applied)
+        await create(target, append, attempts)
 
 
-async def post(target: Target, append: Append, producer: tuple[str, int, int], expected: tuple[str, ...]) -> Answer:
-    """Sends an append until there is an answer: as a line, if it is short JSON and the first one for its stream."""
-    session, attempts, sender = target.session, append.attempts, target.session.sender(target.bucket)
-    if not (0 < len(append.body) <= LINE_BYTES and target.line_start) or target.name in sender.streams:
-        headers = headers_of(target, append, producer)
-        return await session.ask("POST", target.path, headers, append.body, expected=expected, attempts=attempts)
-
-    def send_plain() -> Awaitable[Answer | Failure]:
-        return session.exchange("POST", target.path, headers_of(target, append, producer), append.body)
-
-    line, level = line_of(target, append, producer), 0
-    sender.streams.add(target.name)
-    try:
-        while True:
-            attempts.begin()
-            outcome = await sender.queues[level].send(line, session.exchange, send_plain)
-            if isinstance(outcome, Answer):
-                return outcome
-            if outcome is Next.PLAIN:
-                outcome = await send_plain()
-            if isinstance(outcome, Next):
-                level += outcome is Next.LATE
-            elif answer := await attempts.conclude(session.explained(outcome, target.path), expected):
-                return answer
-    finally:
-        sender.streams.discard(target.name)
+async def attempt(target: Target, append: Append, stamp: Stamp, attempts: Attempts, outcome: Outcome | None) -> Result:
+    """Sends an append as a line, if it is short JSON and the first one for its stream. Otherwise it is plain."""
+    sender = target.session.sender(target.bucket)
+    plain = partial(send_plain, target, append, stamp)
+    level = 0
+    while outcome is None or isinstance(outcome, Next):
+        if outcome is Next.PLAIN:
+            return await plain()
+        if outcome is Next.LATE:
+            level += 1
+        attempts.begin()
+        if not fits_line(target, append) or target.name in sender.streams:
+            return await plain()
+        line = wire.line_of(wire.line_start(target.name, stamp.producer), append, stamp)
+        sender.streams.add(target.name)
+        try:
+            [outcome] = await sender.queues[level].send([line], target.session.exchange, plain)
+        finally:
+            sender.streams.discard(target.name)
+    return outcome
 
 
-def headers_of(target: Target, append: Append, producer: tuple[str, int, int]) -> dict[str, str]:
-    name, epoch, number = producer
-    headers = {"content-type": target.content_type, "producer-id": name, "producer-epoch": str(epoch), "producer-seq": str(number)}
-    if append.closes:
-        headers["stream-closed"] = "true"
-    if append.condition is not None:
-        headers["if-match"] = f'"{append.condition}"'
-    return headers
+def fits_line(target: Target, append: Append) -> bool:
+    return target.is_json and 0 < len(append.body) <= LINE_BYTES
 
 
-def line_of(target: Target, append: Append, producer: tuple[str, int, int]) -> bytes:
-    """The encoder writes no line breaks."""
-    name, epoch, number = producer
-    more = ',"close":true' if append.closes else ""
-    if append.condition is not None:
-        more += f',"if_match":{quoted(append.condition)}'
-    end = f',"producer":{{"id":{quoted(name)},"epoch":{epoch},"seq":{number}}}{more}}}\n'
-    return target.line_start + append.body + end.encode()
+async def send_plain(target: Target, append: Append, stamp: Stamp) -> Result:
+    headers = wire.headers_of(target.content_type, append, stamp)
+    response = await target.session.exchange("POST", target.path, headers, append.body)
+    return wire.result_of_response(response)
+
+
+def error_of(refused: Refused, stamp: Stamp, attempts: Attempts) -> UrsulaError:
+    return refused.failure.error(attempts.may_be_applied or refused.supersedes(stamp))
+
+
+async def create(target: Target, append: Append, attempts: Attempts) -> None:
+    """Another program may be faster. An error says whether the append may be applied, not whether the creation may."""
+    headers = {"content-type": target.content_type, **append.settings}
+    aside = attempts.aside()
+    answer = await target.session.ask("PUT", target.path, headers, expected=["stream_exists"], attempts=aside)
+    check_creation(headers, answer, attempts.may_be_applied)
 
 
 def check_creation(settings: Mapping[str, str], answer: Answer, may_be_applied: bool) -> None:

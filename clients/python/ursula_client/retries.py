@@ -73,21 +73,32 @@ def unreachable(reason: str) -> Failure:
     return Failure(reason, "later", False)
 
 
-def refused(status: int, headers: Mapping[str, str], body: bytes) -> Failure:
+def refused(status: int, headers: Mapping[str, str], body: bytes, sent_bytes: int = 0) -> Failure:
     """An error response of the server, or of a proxy in front of it."""
-    wait = headers.get("retry-after", "")
-    wait_ms = int(wait) * 1000 if wait.isascii() and wait.isdigit() else 0
+    wait_ms = (number_in(headers, "retry-after") or 0) * 1000
     try:
-        error = json.loads(body)["error"]
-        code, message, advice = str(error["code"]), str(error["message"]), error["retry"]
-        forks = tuple(map(str, error.get("forks", ())))
+        return of_server(json.loads(body)["error"], status, headers, wait_ms)
     except (ValueError, LookupError, TypeError):
         message = f"the response {status} does not come from an Ursula server: check the URL"
+        if status == 413:
+            message = f"a proxy refuses a request of {sent_bytes} bytes with 413: raise the body limit of the proxy"
         retry: Literal["no", "later", "if_idempotent"]
         # A proxy refuses with 429 what it does not pass on. After another error it may have done so.
         retry = "later" if status == 429 else "if_idempotent" if status >= 500 or status == 408 else "no"
         return Failure(message, retry, retry == "if_idempotent", None, status, headers, wait_ms)
-    message = f"{message} ({code})"
+
+
+def number_in(headers: Mapping[str, str], name: str) -> int | None:
+    text = headers.get(name, "")
+    return int(text) if text.isascii() and text.isdigit() else None
+
+
+def of_server(error: Mapping[str, Any], status: int, headers: Mapping[str, str], wait_ms: int) -> Failure:
+    """The member `error` of a response or of a line."""
+    code = str(error["code"])
+    advice = error["retry"]
+    forks = tuple(map(str, error.get("forks", ())))
+    message = f"{error['message']} ({code})"
     if advice in ("no", "later", "if_idempotent"):
         return Failure(message, advice, advice == "if_idempotent", code, status, headers, wait_ms, forks=forks)
     # Advice of a later version.

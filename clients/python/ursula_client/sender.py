@@ -1,8 +1,8 @@
 """Sends the appends of all writers of a client. Those that are due together share a request, with one line for each stream.
 
 The server answers within a time limit, and leaves out the lines that are not finished. These are sent again in a queue with a longer
-limit, so a slow stream does not hold up the others. Each line has a producer, so a second copy has no effect. There is no task in the
-background: the writer of the first line sends the request.
+limit, so a slow stream does not hold up the others. Each line has a producer, so a second copy has no effect.
+A queue has no task: the caller with the first line sends the request.
 """
 
 from __future__ import annotations
@@ -11,35 +11,25 @@ import asyncio
 import json
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass
 from enum import Enum
-from typing import Any
 
 from . import generation, retries
 from .retries import Answer, Failure
+from .wire import REQUEST_BYTES, Result, result_of_line
 
 # How long a line waits for the end of the request before it.
 LINGER_SECONDS = 0.005
 LINES_MAX = 1000
-# Proxies often limit requests to 1 MB.
-REQUEST_BYTES = 512 << 10
 # A longer append gains nothing from sharing a request.
 LINE_BYTES = 64 << 10
 # The time until the next try, after an earlier server or a proxy has refused such a request.
 REFUSED_SECONDS = 60.0
 NDJSON = {"content-type": "application/x-ndjson"}
-# The members of a result, and the headers that they stand for.
-HEADERS = {
-    "next_offset": "stream-next-offset",
-    "closed": "stream-closed",
-    "producer_epoch": "producer-epoch",
-    "producer_seq": "producer-seq",
-    "producer_expected_seq": "producer-expected-seq",
-    "producer_received_seq": "producer-received-seq",
-    "retry_after": "retry-after",
-}
 
 Exchange = Callable[[str, str, Mapping[str, str], bytes], Awaitable[Answer | Failure]]
 """Sends a request once."""
+SendPlain = Callable[[], Awaitable[Result]]
 
 
 class Next(Enum):
@@ -50,9 +40,19 @@ class Next(Enum):
     LATE = "sends the line again in the next queue"
 
 
-Outcome = Answer | Failure | Next
-Line = tuple[bytes, "asyncio.Future[Outcome | list[Line]]"]
-"""Its text, and its outcome or the lines that its writer must send."""
+Outcome = Result | Next
+
+
+@dataclass(slots=True)
+class Submission:
+    """The lines of one caller, which fit into one request."""
+
+    lines: list[bytes]
+    ready: asyncio.Future[None]
+    """Done when there are `outcomes`, or a `request`."""
+    outcomes: list[Outcome] | None = None
+    request: list[Submission] | None = None
+    """What this caller must send."""
 
 
 class Sender:
@@ -76,37 +76,47 @@ class Queue:
     def __init__(self, target: str, in_flight_max: int) -> None:
         self._target, self._in_flight_max = target, in_flight_max
         self._loop = asyncio.get_running_loop()
-        self._lines: deque[Line] = deque()
+        self._waiting: deque[Submission] = deque()
         self._in_flight = 0
         self._timer: asyncio.TimerHandle | None = None
         self._refused_until = 0.0
 
-    async def send(self, text: bytes, exchange: Exchange, send_plain: Callable[[], Awaitable[Answer | Failure]]) -> Outcome:
-        """Sends a line once."""
+    async def send(self, lines: list[bytes], exchange: Exchange, send_plain: SendPlain) -> list[Outcome]:
+        """Sends lines once. `send_plain` stands for the first line, if that has nothing to share a request with."""
         if self._refused_until and self._loop.time() < self._refused_until:
-            return Next.PLAIN
-        future: asyncio.Future[Outcome | list[Line]] = self._loop.create_future()
-        self._lines.append((text, future))
-        if len(self._lines) == 1:
-            self._loop.call_soon(self._pump)
+            return [Next.PLAIN] * len(lines)
+        own = Submission(lines, self._loop.create_future())
+        self._waiting.append(own)
         try:
-            lines = await future
-            if not isinstance(lines, list):
-                return lines
-            # A plain append has no time limit, so it must leave room for another request.
-            if len(lines) == 1 and self._in_flight < self._in_flight_max:
-                return await send_plain()
-            outcomes = await self._post(lines, exchange)
-            for (_, other), outcome in zip(lines, outcomes, strict=True):
-                if not other.done():
-                    other.set_result(outcome)
-            return outcomes[0]
+            if len(lines) > 1:
+                # These have had their iteration of the event loop to gather.
+                self._pump()
+            elif len(self._waiting) == 1:
+                self._loop.call_soon(self._pump)
+            await own.ready
+            if own.request:
+                await self._send_request(own.request, exchange, send_plain)
+            return own.outcomes or [Next.AGAIN] * len(lines)
         finally:
-            if future.done() and not future.cancelled() and isinstance(turn := future.result(), list):
-                self._end(turn)
+            if own.request:
+                self._end(own.request)
+                own.request = None
+
+    async def _send_request(self, request: list[Submission], exchange: Exchange, send_plain: SendPlain) -> None:
+        lines = [line for submission in request for line in submission.lines]
+        # A plain append has no time limit, so it must leave room for another request.
+        if len(lines) == 1 and self._in_flight < self._in_flight_max:
+            request[0].outcomes = [await send_plain()]
+            return
+        outcomes = await self._post(lines, exchange)
+        start = 0
+        for submission in request:
+            end = start + len(submission.lines)
+            submission.outcomes = outcomes[start:end]
+            start = end
 
     def _pump(self) -> None:
-        if not self._lines or self._in_flight == self._in_flight_max:
+        if not self._waiting or self._in_flight == self._in_flight_max:
             return
         if not self._in_flight:
             self._begin()
@@ -117,29 +127,35 @@ class Queue:
         if self._timer:
             self._timer.cancel()
             self._timer = None
-        lines: list[Line] = []
-        size = 0
-        while self._lines and len(lines) < LINES_MAX and (size := size + len(self._lines[0][0])) <= REQUEST_BYTES:
-            if not (line := self._lines.popleft())[1].cancelled():
-                lines.append(line)
-        if lines:
+        request: list[Submission] = []
+        count = size = 0
+        while self._waiting:
+            count += len(self._waiting[0].lines)
+            size += sum(map(len, self._waiting[0].lines))
+            if request and (count > LINES_MAX or size > REQUEST_BYTES):
+                break
+            submission = self._waiting.popleft()
+            if not submission.ready.cancelled():
+                request.append(submission)
+        if request:
             self._in_flight += 1
-            lines[0][1].set_result(lines)
+            request[0].request = request
+            request[0].ready.set_result(None)
         self._pump()
 
-    def _end(self, lines: list[Line]) -> None:
+    def _end(self, request: list[Submission]) -> None:
         self._in_flight -= 1
         # The garbage collector closes the writers of a closed loop.
         if self._loop.is_closed():
             return
-        for _, future in lines:
-            if not future.done():
-                future.set_result(Next.AGAIN)
-        if self._lines:
+        for submission in request:
+            if not submission.ready.done():
+                submission.ready.set_result(None)
+        if self._waiting:
             self._loop.call_soon(self._pump)
 
-    async def _post(self, lines: list[Line], exchange: Exchange) -> list[Outcome]:
-        answer = await exchange("POST", self._target, NDJSON, b"".join([text for text, _ in lines]))
+    async def _post(self, lines: list[bytes], exchange: Exchange) -> list[Outcome]:
+        answer = await exchange("POST", self._target, NDJSON, b"".join(lines))
         if isinstance(answer, Failure):
             if answer.status != 501 and (answer.retry != "no" or answer.status == 401):
                 return [answer] * len(lines)
@@ -149,14 +165,7 @@ class Queue:
         outcomes: list[Outcome] = [Next.LATE if "?" in self._target else missing] * len(lines)
         try:
             for result in json.loads(b"[%b]" % answer.body.rstrip().replace(b"\n", b",")):
-                outcomes[result["line"] - 1] = outcome_of(result)
+                outcomes[result["line"] - 1] = result_of_line(result)
         except (ValueError, LookupError, TypeError):
             return [missing] * len(lines)
         return outcomes
-
-
-def outcome_of(result: Mapping[str, Any]) -> Answer | Failure:
-    if "error" not in result:
-        return Answer(result["status"], {"stream-next-offset": result["next_offset"]}, b"")
-    headers = {name: str(result[member]).lower() for member, name in HEADERS.items() if member in result}
-    return retries.refused(result["status"], headers, json.dumps(result).encode())

@@ -12,6 +12,7 @@ from urllib.parse import unquote
 
 from . import retries
 from .address import Address
+from .cohort import Cohort
 from .errors import NotFoundError, foreign, log
 from .events import media_type
 from .http import Http, Lost, ProxyRefused, Response, Unreachable, Untrusted
@@ -58,19 +59,22 @@ class Attempts:
 
     def begin(self) -> None:
         """An attempt begins. The one before is still in flight if it was cancelled."""
-        self._may_be_applied, self._is_in_flight = self.may_be_applied, self._changes
+        self._may_be_applied |= self._is_in_flight
+        self._is_in_flight = self._changes
 
     def succeeded(self) -> None:
         self._retries, self._since, self._is_new_token = 0, None, False
 
-    async def conclude(self, outcome: Answer | Failure, expected: Collection[str]) -> Answer | None:
-        """The answer of an attempt, which can be an error with an `expected` code. Otherwise the same as `failed`."""
-        if isinstance(outcome, Answer):
-            return outcome
-        if outcome.code in expected and outcome.status is not None:
-            return Answer(outcome.status, outcome.headers or {}, b"", outcome.code)
-        await self.failed(outcome)
-        return None
+    def reset(self) -> None:
+        """The attempts of the next request follow."""
+        self._may_be_applied = self._is_in_flight = False
+        if self._retries or self._is_new_token:
+            self.succeeded()
+
+    def end(self, failure: Failure) -> None:
+        """An attempt has ended without success."""
+        self._may_be_applied |= failure.may_be_applied and self._changes
+        self._is_in_flight = False
 
     async def failed(self, failure: Failure) -> None:
         """Returns when the request should be sent again.
@@ -79,8 +83,7 @@ class Attempts:
             UrsulaError: if it should not.
         """
         session, now = self._session, asyncio.get_running_loop().time()
-        self._may_be_applied |= failure.may_be_applied and self._changes
-        self._is_in_flight = False
+        self.end(failure)
         verdict = retries.judge(failure, self._repeatable, session.tokens.can_renew and not self._is_new_token)
         self._is_new_token = verdict.then == "renew"
         if verdict.then == "renew":
@@ -132,6 +135,7 @@ class Session:
         self._tasks: set[asyncio.Task[None]] = set()
         self._resolving: SingleFlight[Failure | None] = SingleFlight()
         self._senders: dict[str, Sender] = {}
+        self._cohorts: dict[str, Cohort] = {}
 
     @property
     def has_own_loop(self) -> bool:
@@ -143,6 +147,7 @@ class Session:
         other.http, other.address = self.http.without_connections(), copy.copy(self.address)
         other.start_in_own_loop = start
         other.unnoticed, other._tasks, other._resolving, other._senders = {}, set(), SingleFlight(), {}
+        other._cohorts = {}
         return other
 
     def start(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None] | None:
@@ -155,6 +160,14 @@ class Session:
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return task
+
+    def cohort(self, bucket: str) -> Cohort:
+        """One that takes another member, in the running event loop."""
+        cohort = self._cohorts.get(bucket)
+        if cohort is None or not cohort.is_open():
+            self._before_start()
+            cohort = self._cohorts[bucket] = Cohort(self.sender(bucket), self.exchange)
+        return cohort
 
     def sender(self, bucket: str) -> Sender:
         """That of the running event loop."""
@@ -225,8 +238,8 @@ class Session:
             response = await self.http.send(method, target, headers, body, seconds or self.timeout)
             self.has_answered = True
             if response.status >= 300:
-                failure = retries.refused(response.status, response.headers, await response.read())
-                if failure.code == "stream_not_found" and "token" not in failure.message:
+                failure = retries.refused(response.status, response.headers, await response.read(), len(body))
+                if failure.code == "stream_not_found":
                     failure.message = missing_stream(method, self.address.root, target, "authorization" in headers)
                 return failure
         except Unreachable as error:
@@ -261,8 +274,12 @@ class Session:
         attempts = attempts or Attempts(self, method)
         while True:
             attempts.begin()
-            if answer := await attempts.conclude(await self.exchange(method, target, headers or {}, body), expected):
-                return answer
+            outcome = await self.exchange(method, target, headers or {}, body)
+            if isinstance(outcome, Answer):
+                return outcome
+            if outcome.code in expected and outcome.status is not None:
+                return Answer(outcome.status, outcome.headers or {}, b"", outcome.code)
+            await attempts.failed(outcome)
 
     async def exchange(
         self, method: str, target: str, headers: Mapping[str, str], body: bytes, seconds: float | None = None
@@ -276,11 +293,9 @@ class Session:
         except Lost as error:
             return retries.lost(f"no complete response from {self.base_url} ({error})")
 
-    def explained(self, outcome: Answer | Failure, target: str) -> Answer | Failure:
-        """The outcome of a line, with the message that a plain append would have."""
-        if isinstance(outcome, Failure) and outcome.code == "stream_not_found" and "token" not in outcome.message:
-            outcome.message = missing_stream("POST", "", self.address.in_server(target), False)
-        return outcome
+    def explain_missing(self, target: str) -> str:
+        """The message for an append that has found no stream."""
+        return missing_stream("POST", "", self.address.in_server(target), self.tokens.has_token)
 
     async def delete(self, target: str, headers: Mapping[str, str] | None = None) -> None:
         """Deletes something. It counts as deleted if it is missing after an attempt whose response was lost."""
@@ -295,7 +310,7 @@ class Session:
 
 
 def missing_stream(method: str, root: str, target: str, has_token: bool) -> str:
-    """The server advises a PUT, which this client sends by itself. Earlier versions do so outside the scope of a token, too."""
+    """The server advises a PUT, which this client sends by itself. A stream outside the token has the same code."""
     path = unquote(target.partition("?")[0].removeprefix(root))
     if not has_token:
         return f"the stream at {path} does not exist (stream_not_found)"

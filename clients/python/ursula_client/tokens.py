@@ -45,6 +45,10 @@ class Tokens:
     def can_renew(self) -> bool:
         return self._function is not None
 
+    @property
+    def has_token(self) -> bool:
+        return bool(self._token)
+
     def forget(self) -> None:
         self._token = None
 

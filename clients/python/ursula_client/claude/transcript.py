@@ -23,13 +23,14 @@ from .. import parts, runs
 from ..aio import AsyncStream
 from ..encoding import JSON
 from ..errors import ConflictError, UrsulaError
+from ..outbox import BATCH_BYTES
 from . import summaries
 from .digest import PART, Digest, Entry
 from .summaries import STALE_OFFSET
 
 FRAMEWORK = "claude-agent-sdk"
 # A batch is split into appends of this size. A larger entry has an append of its own, or several.
-CHUNK_BYTES = 4 << 20
+CHUNK_BYTES = BATCH_BYTES
 # Without a pause, two processes could interrupt each other's parts for ever.
 BACKOFF_SECONDS_MAX = 0.5
 MISSING_STREAM = ("stream_not_found", "stream_gone")
@@ -211,7 +212,7 @@ def chunks_of(batch: list[Entry]) -> Iterator[Chunk]:
                 yield chunk
             yield Chunk([None], error=UrsulaError(f"an entry cannot be stored: {error} (invalid_json)", code="invalid_json"))
             return
-        if chunk.entries and chunk.bytes + size > CHUNK_BYTES:
+        if chunk.entries and chunk.bytes + len(chunk.entries) + size > CHUNK_BYTES:
             yield chunk
             chunk = Chunk()
         chunk.entries.append(entry)

@@ -40,7 +40,7 @@ class Run:
     async def begin(self, given: Sequence[BaseMessage]) -> None:
         """Runs in the library's event loop."""
         records = self._encode(self._translator.begin(given))
-        count = len(records) if sum(map(len, records)) <= BATCH_BYTES else 1
+        count = len(records) if sum(len(record) + 1 for record in records) <= BATCH_BYTES else 1
         try:
             await self._stream._store(self._stream._entry_of(records[:count]), "start")
         except (ConflictError, ClosedError) as error:

@@ -38,6 +38,10 @@ class Batch:
     outbox: Outbox | None = None
     done: concurrent.futures.Future[None] = field(default_factory=concurrent.futures.Future)
 
+    def has_room(self, size: int) -> bool:
+        commas = len(self.records)
+        return size == 0 or self.size + commas + size <= BATCH_BYTES
+
 
 class Spool:
     """Any thread can call it. The requests of one stream are sent one after the other."""
@@ -151,7 +155,7 @@ class Spool:
                 self._senders += 1
                 self._connection.start(self._send())
         batches = self._batches[name]
-        if not batches or batches[-1].is_in_flight or batches[-1].done.done() or (size and batches[-1].size + size > BATCH_BYTES):
+        if not batches or batches[-1].is_in_flight or batches[-1].done.done() or not batches[-1].has_room(size):
             batches.append(Batch())
         return batches[-1]
 

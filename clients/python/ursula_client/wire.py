@@ -1,0 +1,139 @@
+"""An append and its result, in both of their forms: a plain request, and a line of a shared one. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from json.encoder import encode_basestring_ascii as quoted
+from typing import Any
+
+from . import retries
+from .retries import Answer, Failure
+
+# For batches and shared requests. Proxies often limit a body to 1 MB.
+REQUEST_BYTES = 512 << 10
+# The errors that describe the stream or the producer.
+REFUSALS = ("offset_mismatch", "producer_epoch_stale", "producer_gap", "stream_closed", "stream_not_found")
+# Programs find these members of a result in `UrsulaError.headers`, whichever way their append was sent.
+PUBLIC_HEADERS = {
+    "next_offset": "stream-next-offset",
+    "closed": "stream-closed",
+    "producer_epoch": "producer-epoch",
+    "producer_seq": "producer-seq",
+    "producer_expected_seq": "producer-expected-seq",
+    "producer_received_seq": "producer-received-seq",
+    "retry_after": "retry-after",
+}
+
+
+@dataclass(slots=True)
+class Append:
+    """What to store."""
+
+    body: bytes
+    settings: Mapping[str, str]
+    """The headers with which a missing stream is created."""
+    closes: bool = False
+    condition: str | None = None
+
+
+@dataclass(slots=True)
+class Stamp:
+    """How the server recognises the copies of an append."""
+
+    producer: str
+    epoch: int
+    seq: int = 0
+
+
+@dataclass(slots=True)
+class Stored:
+    """The stream has the append."""
+
+    tail: str
+    is_repeat: bool
+    """An earlier copy was stored, so the tail may lie after appends of others."""
+
+
+@dataclass(slots=True)
+class Refused:
+    """The stream has not taken this copy of the append. A proxy may have sent an earlier one."""
+
+    failure: Failure
+    tail: str
+    epoch: int | None
+    """The current epoch of the producer."""
+    seq: int | None
+    """Its last accepted sequence number."""
+    expected_seq: int | None
+
+    def confirms(self, stamp: Stamp) -> bool:
+        """Whether an earlier copy was stored before the stream was closed."""
+        if self.failure.code != "stream_closed" or self.seq is None:
+            return False
+        return self.epoch == stamp.epoch and self.seq >= stamp.seq
+
+    def supersedes(self, stamp: Stamp) -> bool:
+        """Whether another writer has taken over. The server then no longer knows what the earlier epoch has stored."""
+        return self.epoch is not None and self.epoch > stamp.epoch
+
+
+Result = Stored | Refused | Failure
+
+
+def headers_of(content_type: str, append: Append, stamp: Stamp) -> dict[str, str]:
+    headers = {
+        "content-type": content_type,
+        "producer-id": stamp.producer,
+        "producer-epoch": str(stamp.epoch),
+        "producer-seq": str(stamp.seq),
+    }
+    if append.closes:
+        headers["stream-closed"] = "true"
+    if append.condition is not None:
+        headers["if-match"] = f'"{append.condition}"'
+    return headers
+
+
+def result_of_response(response: Answer | Failure) -> Result:
+    if isinstance(response, Answer):
+        return Stored(response.header("stream-next-offset"), response.status == 204)
+    if response.code not in REFUSALS:
+        return response
+    headers = response.headers or {}
+    return Refused(
+        response,
+        tail=headers.get("stream-next-offset", ""),
+        epoch=retries.number_in(headers, "producer-epoch"),
+        seq=retries.number_in(headers, "producer-seq"),
+        expected_seq=retries.number_in(headers, "producer-expected-seq"),
+    )
+
+
+def line_start(stream: str, producer: str) -> bytes:
+    """What all lines of a producer begin with."""
+    return f'{{"stream":{quoted(stream)},"producer":{{"id":{quoted(producer)}'.encode()
+
+
+def line_of(start: bytes, append: Append, stamp: Stamp) -> bytes:
+    """The encoder writes no line breaks."""
+    options = b',"close":true' if append.closes else b""
+    if append.condition is not None:
+        options += b',"if_match":' + quoted(append.condition).encode()
+    return b'%b,"epoch":%d,"seq":%d}%b,"data":%b}\n' % (start, stamp.epoch, stamp.seq, options, append.body)
+
+
+def result_of_line(line: Mapping[str, Any]) -> Result:
+    if "error" not in line:
+        return Stored(line["next_offset"], line["status"] == 204)
+    headers = {name: str(line[member]).lower() for member, name in PUBLIC_HEADERS.items() if member in line}
+    failure = retries.of_server(line["error"], line["status"], headers, line.get("retry_after", 0) * 1000)
+    if failure.code not in REFUSALS:
+        return failure
+    return Refused(
+        failure,
+        tail=line.get("next_offset", ""),
+        epoch=line.get("producer_epoch"),
+        seq=line.get("producer_seq"),
+        expected_seq=line.get("producer_expected_seq"),
+    )
