@@ -128,6 +128,26 @@ class Ending(ServerTest):
         names = ["parent", "thread", *(pool + method for pool in ("", "pool-") for method in ("fork", "forkserver", "spawn"))]
         self.assertEqual(self.stored(prefix), {name: list(range(100)) for name in names}, errors)
 
+    def test_the_end_of_a_forked_child_leaves_the_connections_of_its_parent_alone(self) -> None:
+        program = """
+            import gc, os, sys
+            from ursula_client import Ursula
+
+            used, unused, dropped = (Ursula(sys.argv[1], retry_seconds=0).stream(sys.argv[2]) for _ in range(3))
+            used.append(1), unused.append(2), dropped.append(3)
+            events = used.follow(last=1)
+            next(events)
+            if not os.fork():
+                del dropped
+                gc.collect()
+                used.append(4)
+                sys.exit()
+            os.wait()
+            used.append(5), unused.append(6), dropped.append(7)
+            assert [next(events).data for _ in range(4)] == [4, 5, 6, 7]
+        """
+        self.assertNotIn("Traceback", self.ended(self.python(program, self.server.url, self.name())))
+
     def test_the_thread_of_the_client_imports_nothing_that_a_forked_child_could_wait_for(self) -> None:
         program = """
             import sys
@@ -187,6 +207,21 @@ class Ending(ServerTest):
         with self.assertNoLogs("ursula_client"):
             asyncio.run(write())
         self.assertEqual(data_of(stream.read()), [1, 2])
+
+    def test_the_end_of_asyncio_run_waits_for_a_sender_that_was_cancelled_before_its_first_step(self) -> None:
+        self.prolong_the_last_attempt()
+        prefix = self.name()
+
+        async def write() -> None:
+            client = AsyncUrsula(self.server.url)
+            await client.close()
+            for name in "ab":
+                await client.stream(f"{prefix}/{name}").writer().append(1)
+            for task in asyncio.all_tasks() - {asyncio.current_task()}:
+                task.cancel()
+
+        asyncio.run(write())
+        self.assertEqual(self.stored(prefix), {"a": [1], "b": [1]})
 
     def test_the_end_of_asyncio_run_reports_what_may_be_stored(self) -> None:
         stream, proxy = self.stream(), self.proxy()

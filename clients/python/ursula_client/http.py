@@ -90,6 +90,7 @@ class Connection:
         self.loop = asyncio.get_running_loop()
         self.idle_since = 0.0
         self._generation = generation.current
+        generation.resources.add(self)
 
     @property
     def is_open(self) -> bool:
@@ -99,16 +100,12 @@ class Connection:
         return not closed and self.loop.time() - self.idle_since < IDLE_SECONDS
 
     def close(self) -> None:
-        if self._generation != generation.current:
-            generation.abandoned.append(self)
-        elif not self.loop.is_closed():
-            # It is closed if a program uses a client in several calls of `asyncio.run`.
+        # The loop is closed if a program uses a client in several calls of `asyncio.run`.
+        if self._generation == generation.current and not self.loop.is_closed():
             self.writer.transport.abort()
 
     def close_from_any_thread(self) -> None:
-        if self._generation != generation.current:
-            generation.abandoned.append(self)
-        else:
+        if self._generation == generation.current:
             self.loop.call_soon_threadsafe(self.close)
 
     async def read(self, seconds: float, line: bool = False) -> bytes:

@@ -49,7 +49,6 @@ class Portal:
 
     def reset(self) -> None:
         """Forgets the event loop, which belongs to the parent process: closing it would disturb the original."""
-        generation.abandoned.append(self._loop)
         # The garbage collector can close a generator, which takes the lock, while the same thread has it.
         self._lock = threading.RLock()
         self._loop = None
@@ -126,6 +125,7 @@ class Portal:
         with self._lock:
             if self._loop is None:
                 self._loop = asyncio.new_event_loop()
+                generation.resources.add(self._loop)
                 self._thread = threading.Thread(target=self._loop.run_forever, name="ursula_client", daemon=True)
                 self._thread.start()
             return self._loop
