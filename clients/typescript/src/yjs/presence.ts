@@ -63,15 +63,27 @@ export class Presence {
     if ([...this.awareness.getStates().keys()].some((client) => !known.has(client))) this.announce()
   }
 
+  /** Shows this editor as absent until `resume`. */
+  suspend(): void {
+    this.#farewell = this.encodeAbsence()
+  }
+
+  resume(): void {
+    if (this.#farewell === undefined) return
+    this.#farewell = undefined
+    this.renew()
+  }
+
   leave(): void {
     const { awareness } = this
-    this.#farewell = this.encodeAbsence()
+    this.suspend()
     clocks.set(awareness.doc, awareness.meta.get(awareness.clientID)?.clock ?? 0)
     awareness.off("update", this.#onUpdate)
     if (this.#isOwn) awareness.destroy()
   }
 
   #onUpdate = ({ added, updated, removed }: Changed, origin: unknown): void => {
+    if (this.#farewell !== undefined) return
     if (origin !== this.origin && [...added, ...updated, ...removed].includes(this.awareness.clientID)) this.announce()
   }
 }

@@ -10,6 +10,8 @@ import type * as Y from "yjs"
 import type { Ursula } from "../client.js"
 import { UrsulaError } from "../errors.js"
 import { Compactor } from "./compactor.js"
+import { Emitter } from "./emitter.js"
+import type { Listener, YjsConnection, YjsEvents } from "./emitter.js"
 import { follow } from "./feed.js"
 import { isEmpty, missingIn, warnOfSkipped } from "./messages.js"
 import type { DocumentStream } from "./messages.js"
@@ -24,6 +26,8 @@ export interface YjsOptions {
   awareness?: Awareness
   /** A fixed number of messages between two snapshots. By default at least 500, and as many bytes as the document. */
   compactEvery?: number
+  /** With false, the provider waits for a call of `connect`. */
+  connect?: boolean
   /** Whether a new document keeps the messages before its snapshot, and so its history: true by default. */
   keepsHistory?: boolean
   /** Called when the status changes; with the reason if it is `failed`. */
@@ -51,6 +55,7 @@ export class YjsProvider {
   readonly awareness: Awareness
   /** Resolves when the document has everything that was stored. */
   readonly loaded: Promise<void>
+  readonly #client: Ursula
   readonly #stream: DocumentStream
   readonly #presence: Presence
   readonly #outbox: Outbox
@@ -58,6 +63,12 @@ export class YjsProvider {
   readonly #disown: () => void
   readonly #reading = new AbortController()
   readonly #writing = new AbortController()
+  readonly #emitter = new Emitter()
+  #connection: YjsConnection = "disconnected"
+  /** Ends the live events. */
+  #following: AbortController | undefined
+  /** Whether a read of the whole stream is in flight. */
+  #isLoading = false
   #isLoaded = false
   #isTracking = false
   #isRetentionChecked = false
@@ -78,6 +89,7 @@ export class YjsProvider {
   ) {
     const { compactEvery, onSkipped = warnOfSkipped(name) } = options
     const [reading, writing] = [this.#reading.signal, this.#writing.signal]
+    this.#client = client
     this.#stream = client.stream(name, { trimsAtSnapshot: options.keepsHistory === false })
     this.#presence = new Presence(doc, options.awareness, this, () => this.#isLoaded && this.#outbox.announce())
     this.awareness = this.#presence.awareness
@@ -104,7 +116,9 @@ export class YjsProvider {
         onSkipped,
         onWhole: (updates, apply) => {
           this.#compare(updates, apply)
-          if (!this.#isLoaded) this.#join(client)
+          this.#isLoading = false
+          this.#isLoaded = true
+          this.#join()
           this.#onChange()
         },
         onMessages: (messages) => {
@@ -120,18 +134,17 @@ export class YjsProvider {
         onFailure: (error) => {
           this.#failWriting(error)
           this.#reading.abort(error)
+          this.#unfollow()
         },
       },
       reading,
     )
     this.#disown = adopt(doc, this.#onLateUpdate)
     const compactor = new Compactor(this.#stream, this, this.#replica, compactEvery, writing)
-    globalThis.addEventListener?.("pagehide", this.#onPageHide)
-    globalThis.addEventListener?.("pageshow", this.#presence.renew)
     this.loaded = this.#until(() => this.#isLoaded)
     // The status reports a failure, so a program need not await this.
     this.loaded.catch(() => {})
-    this.#replica.load()
+    if (options.connect !== false) this.#connect()
   }
 
   get status(): YjsStatus {
@@ -139,6 +152,33 @@ export class YjsProvider {
     if (this.#failure) return "failed"
     if (!this.#isLoaded) return "loading"
     return this.#isSaved() ? "saved" : "unsaved"
+  }
+
+  /** Whether the document has caught up since `connect`, and follows the stream. */
+  get synced(): boolean {
+    return this.#connection === "connected"
+  }
+
+  on<E extends keyof YjsEvents>(event: E, listener: Listener<E>): void {
+    this.#emitter.on(event, listener)
+  }
+
+  off<E extends keyof YjsEvents>(event: E, listener: Listener<E>): void {
+    this.#emitter.off(event, listener)
+  }
+
+  /** Catches up with the stream, sends the edits that wait, and follows the stream. Has no effect after `destroy`. */
+  connect(): void {
+    this.#connect()
+  }
+
+  /** Stops following the stream. Earlier edits are still stored; later ones wait for `connect` or `destroy`. */
+  disconnect(): void {
+    if (this.#isStopped || this.#connection === "disconnected") return
+    this.#presence.suspend()
+    if (this.#isLoaded) this.#outbox.announce()
+    void this.#releasePage()
+    this.#unfollow()
   }
 
   /** Resolves when the server has every edit. Rejects if the provider has failed, or was destroyed before the call. */
@@ -156,17 +196,18 @@ export class YjsProvider {
     this.#destroyed = this.#finish()
     // A report at the end could hide that of the next provider of the page.
     this.#onChange()
+    this.#unfollow()
     return this.#destroyed
   }
 
   async #finish(): Promise<void> {
-    globalThis.removeEventListener?.("pageshow", this.#presence.renew)
     this.#presence.leave()
     if (this.#isLoaded) this.#outbox.announce()
     // This may be a call of an observer, whose edit Yjs has yet to report.
     await Promise.resolve()
     this.doc.off("update", this.#onUpdate)
     this.#disown()
+    if (!this.#isTracking && !isEmpty(this.doc)) this.#load()
     const late = new UrsulaError("unsaved", `the server has not confirmed them within ${LEAVE_MS / 1000} s`)
     const limit = setTimeout(() => this.#failWriting(late), LEAVE_MS)
     try {
@@ -207,20 +248,62 @@ export class YjsProvider {
     this.#isTracking = true
   }
 
-  #join(client: Ursula): void {
-    this.#isLoaded = true
-    if (this.#isStopped) return
-    follow(client, this.#replica, this.#reading.signal)
+  #connect(): void {
+    if (this.#isStopped || this.#reading.signal.aborted || this.#connection !== "disconnected") return
+    globalThis.addEventListener?.("pagehide", this.#onPageHide)
+    globalThis.addEventListener?.("pageshow", this.#presence.renew)
+    this.#presence.resume()
+    if (this.#isTracking || this.#failure) void this.#replica.confirm().then(() => this.#join())
+    else this.#load()
+    this.#setConnection("connecting")
+  }
+
+  /** Reads the whole stream for a comparison, unless edits cannot be stored anyway. */
+  #load(): void {
+    if (this.#isLoading || this.#failure) return
+    this.#isLoading = true
+    this.#replica.load()
+  }
+
+  /** Follows the stream, with which the document has caught up. */
+  #join(): void {
+    if (this.#connection !== "connecting") return
+    this.#following = new AbortController()
+    follow(this.#client, this.#replica, this.#following.signal)
     this.#presence.renew()
     if (this.#replica.count > 0 || this.#replica.snapshot) this.#checkRetention()
+    this.#setConnection("connected")
+  }
+
+  #unfollow(): void {
+    globalThis.removeEventListener?.("pageshow", this.#presence.renew)
+    this.#following?.abort()
+    this.#setConnection("disconnected")
+  }
+
+  /** Lexical never calls `destroy`, so the page must not hold on to a provider that has nothing left to send. */
+  async #releasePage(): Promise<void> {
+    await this.#outbox.settled()
+    if (this.#connection === "disconnected") globalThis.removeEventListener?.("pagehide", this.#onPageHide)
+  }
+
+  #setConnection(status: YjsConnection): void {
+    if (status === this.#connection) return
+    const wasSynced = this.synced
+    this.#connection = status
+    this.#emitter.emit("status", { status })
+    if (this.synced === wasSynced) return
+    this.#emitter.emit("sync", this.synced)
+    this.#emitter.emit("synced", this.synced)
   }
 
   #onUpdate = (update: Uint8Array, origin: unknown): void => {
     if (origin === this || !this.#isTracking) return
-    if (this.#outbox.isFull || this.#failure) {
+    const isHeld = this.#connection === "disconnected" && !this.#isStopped
+    if (isHeld || this.#outbox.isFull || this.#failure) {
       // The document still has the edits, and a comparison finds them.
       this.#isTracking = false
-      if (!this.#failure) this.#replica.load()
+      if (!isHeld) this.#load()
     } else {
       this.#outbox.add(update)
     }

@@ -1,6 +1,6 @@
-// Editors open, edit, go offline, compact, remount and close in a seeded order. The model is the set of edits that were
-// reported as saved: each editor that opens later must see them. A snapshot must have all edits before its offset, and none that
-// the server has not received.
+// Editors open, edit, go offline, disconnect, compact, remount and close in a seeded order.
+// The model is the set of edits that were reported as saved: each editor that opens later must see them.
+// A snapshot must have all edits before its offset, and none that the server has not received.
 //
 // An edit inserts or deletes one character that no other edit has.
 import assert from "node:assert/strict"
@@ -46,6 +46,8 @@ export class Trial {
   readonly #keepsHistory: boolean
   /** Whether editors stay long enough to publish several snapshots. */
   readonly #isCalm: boolean
+  /** The providers of earlier commits cannot. */
+  readonly #canDisconnect: boolean
   readonly #editors: Editor[] = []
   readonly #links: Link[] = []
   readonly #saved = new Set<Edit>()
@@ -69,6 +71,7 @@ export class Trial {
   ) {
     this.#random = randomOf(seed)
     this.#isFolded = seed % 3 === 1
+    this.#canDisconnect = "disconnect" in library.YjsProvider.prototype
     this.#isCalm = seed % 2 === 1
     this.#keepsHistory = seed % 5 === 0
     this.#name = freshName(this.#isFolded ? FOLDED : "plain")
@@ -125,6 +128,11 @@ export class Trial {
     } else if (choice < 79) {
       step("trim")
       await this.#trim()
+    } else if (choice < 86 && this.#canDisconnect) {
+      step(editor.provider.synced ? "disconnect" : "reconnect")
+      const wasSynced = editor.provider.synced
+      editor.provider.disconnect()
+      if (!wasSynced) editor.provider.connect()
     } else {
       await sleep(this.#below(150))
     }
@@ -233,6 +241,7 @@ export class Trial {
   async #finish(): Promise<void> {
     this.#isEnding = true
     for (const { link } of this.#editors) Object.assign(link, { isOnline: true, loss: 0 })
+    if (this.#canDisconnect) for (const { provider } of this.#editors) provider.connect()
     await Promise.all(this.#pending)
     await Promise.allSettled(this.#editors.map(({ provider, edits }) => provider.flush().then(() => this.#noteSaved(edits))))
     const link = this.network.link()
