@@ -2,6 +2,7 @@
 // shared vectors.
 
 import { UrsulaError } from "./errors.js"
+import { isolatesRequests } from "./runtime.js"
 
 /** Paths without a slash at the end. */
 export interface Paths {
@@ -44,8 +45,9 @@ export class Address {
     return this.#paths
   }
 
-  /** Asks the server. Concurrent requests share the result; after a failure the next one asks again. */
+  /** Asks the server. Concurrent requests share the result, if they can; after a failure the next asks again. */
   resolve(isInside: Probe): Promise<Paths> {
+    if (isolatesRequests()) this.#asking = undefined
     return (this.#asking ??= this.#ask(isInside).then(
       (paths) => (this.#paths = paths),
       (error) => {

@@ -1,9 +1,10 @@
 // The appends of a stream handle: in the order of their calls, with or without a condition.
 
+import { Author } from "./append.js"
+import type { Append, Appended } from "./append.js"
 import type { Part } from "./encode.js"
 import { UrsulaError, isOneOf, withOutcome } from "./errors.js"
 import { nextOffset } from "./http.js"
-import type { Answer } from "./http.js"
 import { START } from "./position.js"
 import { BUFFER_BYTES, Producer, randomName, writerFull } from "./producer.js"
 import type { Target } from "./producer.js"
@@ -98,30 +99,29 @@ export class Appender {
 
   /** The server recognises a repeated append before it looks at the condition, so a retry never conflicts with itself. */
   async #sendIf(part: Part, offset: string): Promise<string> {
-    const { http, path, encoder } = this.#target
+    const { http, encoder } = this.#target
     const producer = idle.pop() ?? { id: randomName(), epoch: -1 }
     producer.epoch += 1
-    const headers = {
-      "content-type": encoder.type,
-      "if-match": `"${offset}"`,
-      "producer-id": producer.id,
-      "producer-epoch": String(producer.epoch),
-      "producer-seq": "0",
+    const append: Append = {
+      author: new Author(this.#target, producer.id),
+      epoch: producer.epoch,
+      seq: 0,
+      body: encoder.body([part.content]),
+      ifMatch: offset,
     }
-    const post = () => http.send(path, { method: "POST", headers, body: encoder.body([part.content]) })
-    let answer: Answer
+    const post = () => http.sender.send(append)
+    let appended: Appended
     try {
-      answer = await post()
+      appended = await post()
     } catch (error) {
       if (offset !== START || !isOneOf(error, ["stream_not_found"])) throw error
       await this.#target.create().catch(withOutcome(error.mayBeApplied))
-      answer = await (error.mayBeApplied ? post().catch(withOutcome(true)) : post())
+      appended = await (error.mayBeApplied ? post().catch(withOutcome(true)) : post())
     } finally {
       if (idle.length < IDLE_MAX) idle.push(producer)
     }
-    const tail = nextOffset(answer)
     // The response to a repeated append has the tail. As the next condition, it would hide the appends of others.
-    return answer.status === 204 ? this.#after(offset, encoder.isJson ? part.count : 1) : tail
+    return appended.isDuplicate ? this.#after(offset, encoder.isJson ? part.count : 1) : appended.tail
   }
 
   /** The offset after so many messages, or `from` if they cannot be read. As a condition, `from` never matches again. */

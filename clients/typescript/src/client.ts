@@ -15,12 +15,14 @@ import type { BucketOptions, BucketSettings, StreamOptions } from "./settings.js
 import { Stream } from "./stream.js"
 import type { RequestOptions } from "./stream.js"
 import { Subscription } from "./subscription.js"
+import { reportAtExit } from "./unstored.js"
 
 /**
  * A client for the server at `url`. A path in the URL is a bucket, such as `https://streams.example.com/shop`, the prefix of a
  * proxy, or both: the client asks the server. Without a bucket, streams are in the bucket `default`.
  */
 export function ursula(url: string | URL, options: ClientOptions = {}): Ursula {
+  reportAtExit()
   return new Ursula(new Http(url, options))
 }
 

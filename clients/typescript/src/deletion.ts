@@ -4,9 +4,12 @@ import { malformed } from "./errors.js"
 import { nextOffset, pause } from "./http.js"
 import type { Http, Request } from "./http.js"
 import { parseObject } from "./json.js"
-import { POLL_MAX_MS, POLL_MIN_MS } from "./limits.js"
 import { encodeName } from "./names.js"
 import { pages, query } from "./pages.js"
+
+/** The first pause between two requests for the status of an erasure, which doubles each time, and the longest one. */
+const POLL_MIN_MS = 100
+const POLL_MAX_MS = 5000
 
 /** A deleted stream that its bucket keeps. */
 export interface DeletedStream {

@@ -11,6 +11,8 @@ export interface Part {
   count: number
 }
 
+/** The largest batch or shared request, unless one append is larger. Proxies often limit bodies to 1 MB. */
+export const REQUEST_BYTES_MAX = 512 << 10
 /** The deepest nesting of a message. */
 const LEVELS_MAX = 126
 /** The largest append of the server. */
@@ -46,7 +48,7 @@ export class Encoder {
   /** The body of a request, if there is any content. */
   body(contents: Part["content"][]): string | Uint8Array | undefined {
     if (!contents[0]?.length) return undefined
-    if (this.isJson) return `[${contents.join(",")}]`
+    if (this.isJson) return `[${contents.length === 1 ? contents[0] : contents.join(",")}]`
     return this.joins ? contents.join("") : contents[0]
   }
 
@@ -56,6 +58,18 @@ export class Encoder {
     if (typeof message !== "string") throw new TypeError("a text stream stores strings")
     return message
   }
+}
+
+/** The size on the wire, where text is UTF-8. */
+export function byteLength(content: string | Uint8Array): number {
+  if (typeof content !== "string" || !/[\x80-\uffff]/.test(content)) return content.length
+  let bytes = 0
+  for (let at = 0; at < content.length; at += 1) {
+    const point = content.codePointAt(at)!
+    bytes += point < 0x80 ? 1 : point < 0x800 ? 2 : point < 0x10000 ? 3 : 4
+    if (point >= 0x10000) at += 1
+  }
+  return bytes
 }
 
 function checkLevels(json: string): string {
@@ -91,7 +105,7 @@ function encodeBytes(message: unknown): Uint8Array {
 function checkSize<C extends string | Uint8Array>(content: C): C {
   // A character has up to three bytes.
   if (content.length * (typeof content === "string" ? 3 : 1) < APPEND_BYTES_MAX) return content
-  const bytes = typeof content === "string" ? new TextEncoder().encode(content).length + 2 : content.length
+  const bytes = typeof content === "string" ? byteLength(content) + 2 : content.length
   if (bytes <= APPEND_BYTES_MAX) return content
   throw new UrsulaError("body_too_large", `an append has at most 16 MiB, not ${bytes} bytes`, { status: 413 })
 }

@@ -1,6 +1,9 @@
 // Errors of the library, and what they say about a retry. Knows no connection and no clock.
 
-import { PAUSE_MAX_MS, PAUSE_MIN_MS, RETRY_AFTER_MAX_MS } from "./limits.js"
+/** The first pause before a retry, which doubles each time, and the longest one. */
+const PAUSE_MIN_MS = 100
+const PAUSE_MAX_MS = 5000
+const RETRY_AFTER_MAX_MS = 86_400_000
 
 /** The advice of an error response: see docs/errors.md of the server. */
 export type Retry = "no" | "later" | "if_idempotent"
@@ -8,11 +11,30 @@ export type Retry = "no" | "later" | "if_idempotent"
 /** What a client does after a failed attempt. */
 export type Decision = "retry" | "renew" | "fail"
 
+/** What a refusal says about the stream and the producer, in its headers or in the result of a line. */
+export interface Reported {
+  tail?: string
+  /** The current epoch of the producer, and the number of its last accepted append. */
+  epoch?: number
+  seq?: number
+  expectedSeq?: number
+  retryAfterSeconds?: number
+}
+
+/** The member `error` of a response. */
+export interface ErrorBody {
+  code?: string
+  message?: string
+  retry?: string
+  forks?: string[]
+}
+
 interface Details {
   status?: number
   retry?: Retry
   mayBeApplied?: boolean
   headers?: Headers
+  reported?: Reported
   forks?: string[]
   cause?: unknown
 }
@@ -29,16 +51,19 @@ export class UrsulaError extends Error {
   readonly mayBeApplied: boolean
   /** The headers of the response, such as `stream-earliest-offset`. */
   readonly headers: Headers
+  /** What the server says about the stream and the producer. */
+  readonly reported: Reported
   /** With `stream_has_forks`: up to 100 of the forks that the token may read or erase, as `bucket/stream`. */
   readonly forks: string[]
 
   constructor(code: string, message: string, details: Details = {}) {
-    super(message, details.cause === undefined ? undefined : details)
+    super(message, details.cause === undefined ? undefined : { cause: details.cause })
     this.code = code
     this.status = details.status ?? 0
     this.retry = details.retry ?? "no"
     this.mayBeApplied = details.mayBeApplied ?? this.retry === "if_idempotent"
     this.headers = details.headers ?? new Headers()
+    this.reported = details.reported ?? reportedIn(this.headers)
     this.forks = details.forks ?? []
   }
 }
@@ -50,7 +75,7 @@ export class ConflictError extends UrsulaError {
 
   constructor(code: string, message: string, details: Details = {}) {
     super(code, message, details)
-    this.tail = this.headers.get("stream-next-offset") ?? ""
+    this.tail = this.reported.tail ?? ""
   }
 }
 
@@ -75,6 +100,21 @@ export const Retry = class extends Error {
   }
 }
 
+function reportedIn(headers: Headers): Reported {
+  const number = (name: string) => {
+    const text = headers.get(name) ?? ""
+    return /^\d+$/.test(text) ? Number(text) : undefined
+  }
+  return {
+    tail: headers.get("stream-next-offset") ?? undefined,
+    epoch: number("producer-epoch"),
+    seq: number("producer-seq"),
+    expectedSeq: number("producer-expected-seq"),
+    // Dates are ignored, because clocks differ.
+    retryAfterSeconds: number("retry-after"),
+  }
+}
+
 /** An error of the class that belongs to its code. */
 function errorOf(code: string, message: string, details: Details): UrsulaError {
   return new (code === "offset_mismatch" ? ConflictError : UrsulaError)(code, message, details)
@@ -83,6 +123,13 @@ function errorOf(code: string, message: string, details: Details): UrsulaError {
 /** The same error with another message, or with other details. */
 export function amended(error: UrsulaError, changes: Details & { message?: string }): UrsulaError {
   return errorOf(error.code, changes.message ?? error.message, { ...error, cause: error.cause, ...changes })
+}
+
+/** Names what is missing. The server advises a `PUT`, even if a stream only lies outside the scope of the token. */
+export function located(error: UrsulaError, path: string, hasToken: boolean): UrsulaError {
+  if (error.code !== "stream_not_found" && error.code !== "SUBSCRIPTION_NOT_FOUND") return error
+  const what = error.code === "stream_not_found" ? "stream" : "subscription"
+  return amended(error, { message: `the ${what} does not exist${hasToken ? " for this token" : ""}: ${path}` })
 }
 
 /** A handler for `catch`, which throws the error again with this outcome of the append. */
@@ -111,14 +158,18 @@ export function malformed(what: string, cause?: unknown): UrsulaError {
 
 /** The error of a response that is not a success. */
 export function refusal(status: number, headers: Headers, body: string): UrsulaError {
-  const { code, message, retry, forks } = details(body)
+  return refusalOf(status, headers, errorIn(body))
+}
+
+export function refusalOf(status: number, headers: Headers, body: ErrorBody, reported?: Reported): UrsulaError {
+  const { code, message, retry, forks } = body
   if (code === undefined) return foreign(status, headers)
   const isKnown = retry === "no" || retry === "later" || retry === "if_idempotent"
   const advice = isKnown ? { retry } : { mayBeApplied: true }
-  return errorOf(code, message ?? code, { status, headers, forks, ...advice })
+  return errorOf(code, message ?? code, { status, headers, reported, forks, ...advice })
 }
 
-function details(body: string): { code?: string; message?: string; retry?: string; forks?: string[] } {
+function errorIn(body: string): ErrorBody {
   try {
     return JSON.parse(body).error ?? {}
   } catch {
@@ -138,10 +189,10 @@ function reasonOf(cause: unknown): string {
 }
 
 // Problems with certificates do not pass, and problems before a connection mean that nothing was sent.
-const TLS = /CERT|SSL|TLS|SELF_SIGNED/
-const UNREACHABLE = /ECONNREFUSED|ENOTFOUND|EAI_AGAIN|EHOSTUNREACH|ENETUNREACH|UND_ERR_CONNECT_TIMEOUT/
+const TLS = /CERT|SSL|TLS|SELF_SIGNED|EPROTO/
+const UNREACHABLE = /ECONNREFUSED|ENOTFOUND|EAI_AGAIN|EHOSTUNREACH|ENETUNREACH|CONNECT_TIMEOUT/
 
-/** The error of a `fetch` that has not sent its request, if `cause` says so. In a browser it never does. */
+/** The error of a request that was not sent, if `cause` says so. In a browser it never does. */
 export function unsent(origin: string, cause: unknown): UrsulaError | undefined {
   const code = String((((cause as Error)?.cause ?? cause) as { code?: unknown })?.code)
   if (TLS.test(code)) return new UrsulaError("tls", `no encrypted connection to ${origin}: ${reasonOf(cause)}`, { cause })
@@ -165,8 +216,7 @@ export function pauseMs(retries: number, error: UrsulaError): number {
   return Math.max((longest * (1 + Math.random())) / 2, retryAfterMs(error))
 }
 
-/** What the server asks for. Dates are ignored, because clocks differ. */
+/** What the server asks for. */
 export function retryAfterMs(error: UrsulaError): number {
-  const seconds = error.headers.get("retry-after") ?? ""
-  return /^\d+$/.test(seconds) ? Number(seconds) * 1000 : 0
+  return (error.reported.retryAfterSeconds ?? 0) * 1000
 }

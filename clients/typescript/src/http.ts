@@ -5,10 +5,22 @@
 import { Address } from "./address.js"
 import type { Paths } from "./address.js"
 import { Connection } from "./connection.js"
-import { UrsulaError, amended, decide, foreign, lost, pauseMs, refusal } from "./errors.js"
-import { BYTES_PER_MS, FIRST_PATIENCE_MS, KEEP_ALIVE_LENGTH, PATIENCE_MS, RESPONSE_MS } from "./limits.js"
+import { byteLength } from "./encode.js"
+import { UrsulaError, amended, decide, foreign, located, lost, pauseMs, refusal, unsent } from "./errors.js"
+import { NodeHttp } from "./node-http.js"
+import { Sender } from "./sender.js"
 import { PREEMPTED, PREEMPTED_MS, watch } from "./sharing.js"
 import { Tokens } from "./tokens.js"
+
+const PATIENCE_MS = 300_000
+/** The patience before a server has ever responded: its address may be wrong. */
+const FIRST_PATIENCE_MS = 5000
+/** The time until the head of a response, longer than that of a long poll at the server. */
+const RESPONSE_MS = 60_000
+/** Uploads may take longer: this is the least speed, in bytes. */
+const BYTES_PER_MS = 16
+/** Browsers send small bodies even if the page is closed, up to 64 KiB at a time. */
+const KEEP_ALIVE_LENGTH = 8 << 10
 
 export interface ClientOptions {
   /**
@@ -20,7 +32,7 @@ export interface ClientOptions {
   patienceMs?: number
   /** Called before each retry, for logs. */
   onRetry?: (error: UrsulaError, waitMs: number) => void
-  /** Sends the requests, instead of the global `fetch`. */
+  /** Sends all requests, instead of the global `fetch` and of `node:http`. */
   fetch?: typeof globalThis.fetch
   /** Reads integers beyond 2^53 - 1 as `bigint` instead of rounding them, and writes a `bigint` as a JSON number. */
   bigInts?: boolean
@@ -62,10 +74,24 @@ export interface Answer {
   body: Uint8Array
 }
 
+/** A request with one append or many. A second copy has no effect. */
+export interface Post extends Pick<Request, "body" | "signal"> {
+  headers: Record<string, string>
+}
+
+/** The complete response to it. The names of headers are in lower case. */
+export interface Reply {
+  status: number
+  headers: Record<string, string>
+  text: string
+}
+
 /** A client for one bucket. Paths of requests are relative to it. */
 export class Http {
   readonly address: Address
+  readonly sender: Sender = new Sender(this)
   readonly #tokens: Tokens
+  readonly #node: NodeHttp | undefined
   #hasResponded = false
 
   constructor(
@@ -74,6 +100,7 @@ export class Http {
   ) {
     this.address = new Address(new URL(url, globalThis.location?.href))
     this.#tokens = new Tokens(options.token, options.patienceMs ?? PATIENCE_MS)
+    if (!options.fetch) this.#node = NodeHttp.to(this.address.origin)
   }
 
   /** Sends a request until a successful response is complete. */
@@ -99,8 +126,33 @@ export class Http {
     }
   }
 
-  /** Whether this stream shares requests with others now. Then its writer gains more by waiting than by a request of its own. */
-  isBatching?(path: string): boolean
+  /** Sends appends once, and returns the successful response. */
+  post(path: string, post: Post): Promise<Reply> {
+    return this.#node?.canSend(post) ? this.#postWithNode(this.#node, path, post) : this.#postWithFetch(path, post)
+  }
+
+  async #postWithFetch(path: string, post: Post): Promise<Reply> {
+    const { status, headers, body } = await this.attempt(path, { ...post, method: "POST" })
+    return { status, headers: Object.fromEntries(headers), text: new TextDecoder().decode(body) }
+  }
+
+  async #postWithNode(node: NodeHttp, path: string, post: Post): Promise<Reply> {
+    const { root, streams } = this.address.known ?? (await this.#resolve())
+    const fullPath = root + streams + path
+    const pendingToken = this.#tokens.get()
+    const token = await pendingToken
+    let reply: Reply | undefined
+    try {
+      reply = await node.post(fullPath, post, token, limitMs(post))
+    } catch (cause) {
+      throw unsent(this.address.origin, cause) ?? cause
+    }
+    if (!reply) return this.#postWithFetch(path, post)
+    this.#hasResponded = true
+    if (reply.status < 300) return reply
+    if (reply.status === 401) this.#tokens.forget(pendingToken)
+    throw explained(refusal(reply.status, new Headers(reply.headers), reply.text), fullPath, post, token)
+  }
 
   /** Sends a `DELETE`. */
   async remove(path: string, request: Request = {}): Promise<void> {
@@ -160,18 +212,20 @@ export class Http {
     const init: RequestInit = { method, headers, body: body as BodyInit, signal: connection.signal }
     if (isLive) init.cache = "no-store"
     if (method === "POST" && (body?.length ?? 0) < KEEP_ALIVE_LENGTH) init.keepalive = true
-    const limit = RESPONSE_MS + (body?.length ?? 0) / BYTES_PER_MS
     const onResponse = watch(origin, connection, isLive)
-    const response = await connection.within(limit, Promise.resolve((this.options.fetch ?? fetch)(origin + path, init)))
+    const send = this.options.fetch ?? fetch
+    let response: Response
+    try {
+      response = await connection.within(limitMs(request), Promise.resolve(send(origin + path, init)))
+    } catch (cause) {
+      throw unsent(origin, cause) ?? cause
+    }
     onResponse()
     this.#hasResponded = true
     if (response.ok) return response
     const text = await connection.within(RESPONSE_MS, response.text())
-    // Earlier servers also give this advice if the stream only lies outside the scope of the token.
-    const hint = `${token ? " for this token" : ""}: ${path.split("?")[0]}"`
-    const error = refusal(response.status, response.headers, text.replace(': create it with PUT"', hint))
-    if (error.status === 401) this.forget(connection)
-    throw error
+    if (response.status === 401) this.forget(connection)
+    throw explained(refusal(response.status, response.headers, text), path, request, token)
   }
 
   /** The next request does not use the token of this connection. */
@@ -187,6 +241,20 @@ export class Http {
   patienceMs(wanted: number): number {
     return this.#hasResponded ? wanted : Math.min(wanted, FIRST_PATIENCE_MS)
   }
+}
+
+/** The time until the response to a request. */
+function limitMs({ body }: Request): number {
+  return RESPONSE_MS + (body?.length ?? 0) / BYTES_PER_MS
+}
+
+/** Adds to a refusal what only the client knows. */
+function explained(error: UrsulaError, path: string, { body = "" }: Request, token: string | undefined): UrsulaError {
+  if (error.code === "foreign_response" && error.status === 413) {
+    const message = `a proxy has refused a request of ${byteLength(body)} bytes with status 413: raise its body limit`
+    return amended(error, { message })
+  }
+  return located(error, path.split("?")[0]!, Boolean(token))
 }
 
 /** `fetch` reports an invalid header like a lost connection, which would be retried. */

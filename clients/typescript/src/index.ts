@@ -1,10 +1,11 @@
-// What pages import from `ursula-client`. Other programs get `batching.ts`.
+// What programs import from `ursula-client`, or from its alias `ursula-client/batching`.
 
 export type { AppendOptions } from "./appender.js"
 export { ursula } from "./client.js"
 export type { Ursula } from "./client.js"
 export type { DeletedStream, EraseOptions, Erasure, UndeleteOptions } from "./deletion.js"
 export { ConflictError, Retry, UrsulaError } from "./errors.js"
+export type { Reported } from "./errors.js"
 export type { Event, Message, Snapshot } from "./events.js"
 export type { ClientOptions } from "./http.js"
 export type { Content, Events } from "./iterable.js"

@@ -40,6 +40,8 @@ function mark(json: string): string {
 
 /** @throws TypeError if the value has no JSON */
 export function toJson(value: unknown, bigInts = false): string {
+  // A replacer makes `JSON.stringify` several times slower.
+  if (isFlat(value)) return JSON.stringify(value)
   let hasBigInts = false
   const json: string | undefined = JSON.stringify(value, function (this: Record<string, unknown>, key, member) {
     // The original, because programs give `BigInt` a method `toJSON`.
@@ -51,6 +53,16 @@ export function toJson(value: unknown, bigInts = false): string {
   })
   if (json === undefined) throw new TypeError(`${typeof value} cannot be stored as JSON`)
   return hasBigInts ? json.replace(MARKED, "$1") : json
+}
+
+/** Whether this is a plain object of texts, numbers and booleans, as a token is. */
+function isFlat(value: unknown): boolean {
+  if (typeof value !== "object" || value === null || Object.getPrototypeOf(value) !== Object.prototype) return false
+  for (const key in value) {
+    const member = (value as Record<string, unknown>)[key]
+    if (typeof member !== "string" && typeof member !== "number" && typeof member !== "boolean") return false
+  }
+  return !("toJSON" in value)
 }
 
 /** `JSON.stringify` leaves out all that matters of an error. The stack stays out, because it shows the files of the program. */

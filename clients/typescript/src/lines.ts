@@ -63,8 +63,10 @@ export class EventParser {
   }
 
   #field(line: string): void {
-    const [head, name] = /^([^:]*):? ?/.exec(line)!
-    const value = line.slice(head.length)
+    const colon = line.indexOf(":")
+    const name = colon < 0 ? line : line.slice(0, colon)
+    const rest = line.slice(name.length + 1)
+    const value = rest.startsWith(" ") ? rest.slice(1) : rest
     if (name === "data") {
       this.#data = this.#data === undefined ? value : `${this.#data}\n${value}`
       if (this.#data.length > LENGTH_MAX) throw malformed("an event that is too long")

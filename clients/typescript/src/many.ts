@@ -7,7 +7,6 @@ import type { Message } from "./events.js"
 import { pause } from "./http.js"
 import type { Requests } from "./http.js"
 import { parseObject } from "./json.js"
-import { POLL_MS, SELECTED_MAX, SELECTION_BYTES_MAX } from "./limits.js"
 import { EventParser } from "./lines.js"
 import { sourceOf } from "./names.js"
 import { pages } from "./pages.js"
@@ -52,6 +51,12 @@ export interface StreamChange {
 
 export type StreamEvent<T> = StreamMessage<T> | StreamChange
 
+/** The most names and prefixes of a request, and their size. A server takes 64 KiB for the URL and the headers together. */
+const SELECTED_MAX = 4096
+const SELECTION_BYTES_MAX = 60 << 10
+/** How often streams are read on a server that cannot follow many of them. */
+const POLL_MS = 1000
+
 export async function* followMany<T>(http: Requests, options: FollowManyOptions): AsyncGenerator<StreamEvent<T>, void> {
   const { signal, prefix = "", from = "now" } = options
   const streams = options.streams?.filter((name) => name.startsWith(prefix))
@@ -74,7 +79,7 @@ export async function* followMany<T>(http: Requests, options: FollowManyOptions)
     }
     if (kind === "control") {
       received.clear()
-      options.onUpToDate?.()
+      if (parseObject(data).upToDate) options.onUpToDate?.()
     } else if (kind === "skipped") {
       // No program may miss messages without knowing.
       const { code, message } = parseObject(data)

@@ -3,12 +3,26 @@
 // Batches are numbered without gaps, so the server stores a batch only after all earlier ones. A number belongs to an epoch,
 // which fences earlier writers of the same name.
 
+import { Author } from "./append.js"
+import type { Append, Appended } from "./append.js"
+import { REQUEST_BYTES_MAX, byteLength } from "./encode.js"
 import type { Encoder, Part } from "./encode.js"
 import { UrsulaError, amended, malformed, withOutcome } from "./errors.js"
-import { nextOffset } from "./http.js"
 import type { Http, Source } from "./http.js"
-import { ATTEMPTS_MAX, BATCH_LENGTH, CLOCK, EPOCHS, EPOCHS_OF_CLOCK, IN_FLIGHT_MAX, LINGER_MS, NUMBER_MAX } from "./limits.js"
 import { Watched, hold, release, report } from "./unstored.js"
+
+const IN_FLIGHT_MAX = 4
+/** How long a message waits for others while a batch is in flight. */
+const LINGER_MS = 5
+/** The greatest epoch and sequence number. */
+const NUMBER_MAX = Number.MAX_SAFE_INTEGER
+/** A writer draws its epoch from so many, so that two that start together have different ones. */
+const EPOCHS = 2 ** 24
+/** Other programs use the time in milliseconds as epoch. They can take over again after a minute. */
+const CLOCK = 2 ** 40
+const EPOCHS_OF_CLOCK = 60_000
+/** How often a batch is sent while its stream is replaced again and again. */
+const ATTEMPTS_MAX = 10
 
 export interface WriterOptions {
   /** The most characters and bytes that wait to be stored: 64 Mi by default. A full writer refuses messages. */
@@ -23,6 +37,7 @@ export interface WriterOptions {
 
 /** The stream of a writer. */
 export interface Target extends Source<Http> {
+  name: string
   encoder: Encoder
   url(): string
   /** Creates the stream, if it does not exist. */
@@ -44,26 +59,36 @@ export const BUFFER_BYTES = 64 << 20
 const REPLACED = ["stream_not_found", "producer_gap", "producer_epoch_start"]
 const NEW_WRITER = "the stream of this writer was deleted, has expired or was replaced: use a new writer"
 
-/** A promise that is settled from outside. */
+/** A promise that is settled from outside. It is never an unhandled rejection. */
 class Deferred<R> {
   resolve!: (result: R) => void
-  reject!: (reason: unknown) => void
+  #reject!: (reason: unknown) => void
   readonly promise = new Watched<R>((resolve, reject) => {
     this.resolve = resolve
-    this.reject = reject
+    this.#reject = reject
   })
+
+  reject(reason: unknown): void {
+    this.promise.unwatched().catch(() => {})
+    this.#reject(reason)
+  }
 }
 
 /** What one request contains. */
 class Batch extends Deferred<string> {
   readonly parts: (string | Uint8Array)[] = []
   length = 0
+  /** The size of the body as JSON: a bracket, and each part with the comma or bracket after it. */
+  bytes = 1
   /** The number of messages. */
   count = 0
   closes = false
   /** Whether it is sent without waiting for more. */
   isDue = false
   isSent = false
+  failures = 0
+  /** Whether a failed attempt may have been applied. */
+  isUncertain = false
   timer: unknown
   next: Batch | undefined
 
@@ -76,11 +101,21 @@ class Batch extends Deferred<string> {
   }
 }
 
+interface FailedAttempt {
+  error: unknown
+  /** Negative if the writer could not draw one. */
+  epoch: number
+  /** Whether all earlier batches were stored when it was sent. */
+  isNext: boolean
+}
+
 /** Numbers, batches and repeats the appends of one writer. */
 export class Producer {
   readonly #target: Target
   readonly name: string
-  #epoch = 0
+  readonly #author: Author
+  /** Negative until the writer has drawn one. */
+  #epoch = -1
   /** The index of the batch with the number 0 in this epoch. */
   #base = 0
   /** All batches up to this index are stored. */
@@ -94,7 +129,7 @@ export class Producer {
   /** Whether a call has thrown the failure, or the caller has stopped the writer. */
   #isReported = false
   #isFinished = false
-  /** The first batches that are not known to be stored, and not sent yet, and the last of all. */
+  /** The first batches that are not known to be stored, and not sent yet, and the last that is not stored. */
   #unsettled: Batch | undefined
   #unsent: Batch | undefined
   #last: Batch | undefined
@@ -113,10 +148,11 @@ export class Producer {
     this.#options = options
     this.#recreates = recreates
     this.#fence = fence
-    if (fence) this.#epoch = fence.epoch
     this.name = name ?? randomName()
+    this.#author = new Author(target, this.name)
     // No other writer has a random name, so it can begin with epoch 0.
-    if (name === undefined || fence) this.#starting = READY
+    if (name === undefined) this.#epoch = 0
+    if (fence) this.#epoch = fence.epoch
     const { signal } = options
     const stop = () => {
       this.#isReported = true
@@ -133,7 +169,9 @@ export class Producer {
     if (length === 0) return this.#last?.promise ?? Promise.resolve(this.#tail)
     const { bufferBytes = BUFFER_BYTES } = this.#options
     if (this.#waiting > 0 && this.#waiting + length > bufferBytes) throw writerFull()
-    const batch = this.#batchFor(length)
+    const bytes = byteLength(content) + 1
+    const batch = this.#batchFor(bytes)
+    batch.bytes += bytes
     batch.parts.push(content)
     batch.length += length
     batch.count += count
@@ -201,11 +239,11 @@ export class Producer {
     return !this.#failure && this.#waiting > (this.#options.bufferBytes ?? BUFFER_BYTES) / 2
   }
 
-  /** The batch for a message of this length. Streams of other types keep each message as a record of its own. */
-  #batchFor(length: number): Batch {
+  /** The batch for a message of this size. Streams of other types keep each message as a record of its own. */
+  #batchFor(bytes: number): Batch {
     const last = this.#last
     const { joins } = this.#target.encoder
-    if (last && !last.isSent && last.length + length <= BATCH_LENGTH && joins) return last
+    if (last && !last.isSent && last.bytes + bytes <= REQUEST_BYTES_MAX && joins) return last
     if (last) last.isDue = true
     const batch = this.#push()
     batch.isDue = !joins
@@ -214,9 +252,8 @@ export class Producer {
 
   #push(): Batch {
     const last = this.#last
-    const batch = new Batch(last ? last.index + 1 : 0, last?.promise)
-    // A link from a stored batch would keep all later ones from the garbage collector of young objects.
-    if (this.#unsettled) last!.next = batch
+    const batch = new Batch(last ? last.index + 1 : this.#stored + 1, last?.promise)
+    if (last) last.next = batch
     this.#last = batch
     this.#unsettled ??= batch
     this.#unsent ??= batch
@@ -227,7 +264,8 @@ export class Producer {
 
   /** Messages that are appended together are sent together. */
   #pumpSoon(): void {
-    queueMicrotask(() => this.#pump())
+    // In Node, this costs less than `queueMicrotask`.
+    void READY.then(() => this.#pump())
   }
 
   #pump(): void {
@@ -238,7 +276,7 @@ export class Producer {
       const isAlone = !this.#isConfirmed || this.#isOutOfOrder || batch.closes || this.#recreates
       if (this.#inFlight >= (isAlone ? 1 : IN_FLIGHT_MAX)) return
       if (this.#inFlight > 0 && !batch.isDue) {
-        if (this.#target.http.isBatching?.(this.#target.path)) return
+        if (this.#target.http.sender.isSharing(this.#target.path)) return
         batch.timer ??= setTimeout(() => {
           batch.isDue = true
           this.#pump()
@@ -248,16 +286,47 @@ export class Producer {
       batch.isSent = true
       this.#unsent = batch.next
       this.#inFlight += 1
-      void this.#deliver(batch)
+      this.#attempt(batch)
     }
   }
 
-  async #deliver(batch: Batch): Promise<void> {
+  /** Sends a batch in the current epoch. Each token takes this path, so all that is rare is in `#recover`. */
+  #attempt(batch: Batch): void {
+    const epoch = this.#epoch
+    const isNext = this.#stored >= batch.index - 1
+    const onError = (error: unknown) => void this.#retry(batch, { error, epoch, isNext })
+    if (epoch < 0) {
+      this.#starting ??= this.#start()
+      this.#starting.then(() => this.#attempt(batch), onError)
+      return
+    }
+    const onStored = ({ tail }: Appended) => {
+      this.#isConfirmed ||= epoch === this.#epoch
+      this.#settle(batch, tail)
+      this.#endFlight()
+    }
+    const { http, encoder } = this.#target
     try {
-      this.#settle(batch, await this.#store(batch))
+      this.#fence?.check()
+      const append = this.#appendOf(epoch, batch.index - this.#base, encoder.body(batch.parts), batch.closes)
+      http.sender.submit(append, onStored, onError)
+    } catch (error) {
+      onError(error)
+    }
+  }
+
+  async #retry(batch: Batch, failed: FailedAttempt): Promise<void> {
+    batch.failures += 1
+    try {
+      await this.#recover(batch, failed)
+      if (this.#stored < batch.index) return this.#attempt(batch)
     } catch (error) {
       this.#fail(error, batch)
     }
+    this.#endFlight()
+  }
+
+  #endFlight(): void {
     this.#inFlight -= 1
     if (!this.#isHalfFull()) {
       this.#room?.resolve()
@@ -274,13 +343,18 @@ export class Producer {
     this.#stored = index
     this.#tail = offset
     let batch = this.#unsettled
-    for (; batch && batch.index <= index; batch = batch.next) {
+    while (batch && batch.index <= index) {
+      const next: Batch | undefined = batch.next
+      // The link would keep all later batches alive, for as long as a late answer or the old generation keeps this one.
+      batch.next = undefined
       this.#waiting -= batch.length
-      batch.parts.length = 0
       batch.resolve(offset)
+      batch = next
     }
     this.#unsettled = batch
-    if (!batch) release(this)
+    if (batch) return
+    this.#last = undefined
+    release(this)
   }
 
   /** Rejects a batch and all that were not sent. Batches in flight after it cannot be stored, and fail by themselves. */
@@ -294,50 +368,37 @@ export class Producer {
     if (this.#isReported) release(this)
   }
 
-  async #store(batch: Batch): Promise<string> {
-    const body = this.#target.encoder.body(batch.parts)
-    let isUncertain = false
-    for (let attempts = 1; ; attempts += 1) {
-      let epoch = -1
-      let isNext = false
-      try {
-        await (this.#starting ??= this.#start())
-        epoch = this.#epoch
-        isNext = this.#stored >= batch.index - 1
-        const next = await this.#post(epoch, batch.index - this.#base, body, batch.closes)
-        this.#isConfirmed ||= epoch === this.#epoch
-        return next
-      } catch (error) {
-        if (!(error instanceof UrsulaError)) throw error
-        if (this.#fence && error.code === "producer_epoch_stale") {
-          this.#fence.onStale(error)
-          throw error
-        }
-        // A later batch was stored, so this one was, too.
-        if (this.#stored >= batch.index) return this.#tail
-        isUncertain ||= error.mayBeApplied
-        const { code } = error
-        const isReplaced = epoch >= 0 && REPLACED.includes(code)
-        if (!isNext && isReplaced) {
-          this.#isOutOfOrder = true
-          await batch.previous?.unwatched().catch((earlier) => {
-            throw isUncertain ? amended(error, { mayBeApplied: true }) : earlier
-          })
-        } else if (epoch >= 0 && epoch !== this.#epoch && (isReplaced || code === "producer_epoch_stale")) {
-          // It was sent before the writer began a new epoch.
-        } else if (code === "producer_epoch_stale" && this.#canRestart(error, epoch, attempts)) {
-          this.#restart()
-        } else if (code === "stream_not_found" && !this.#isConfirmed && batch.index === 0 && attempts === 1) {
-          await this.#create(error).catch(withOutcome(isUncertain))
-        } else if (isReplaced && this.#recreates && attempts < ATTEMPTS_MAX) {
-          this.#restart()
-        } else if (code === "stream_closed" && body === undefined) {
-          // There was nothing left to store.
-          return nextOffset(error)
-        } else {
-          throw amended(error, { message: isReplaced ? NEW_WRITER : error.message, mayBeApplied: isUncertain })
-        }
-      }
+  /** Prepares the next attempt, unless the batch is stored. @throws if the writer must stop */
+  async #recover(batch: Batch, { error, epoch, isNext }: FailedAttempt): Promise<void> {
+    if (!(error instanceof UrsulaError)) throw error
+    const { code, reported } = error
+    if (this.#fence && code === "producer_epoch_stale") {
+      this.#fence.onStale(error)
+      throw error
+    }
+    // A later batch was stored, so this one was, too.
+    if (this.#stored >= batch.index) return
+    batch.isUncertain ||= error.mayBeApplied
+    const isReplaced = epoch >= 0 && REPLACED.includes(code)
+    if (!isNext && isReplaced) {
+      this.#isOutOfOrder = true
+      await batch.previous?.unwatched().catch((earlier) => {
+        throw batch.isUncertain ? amended(error, { mayBeApplied: true }) : earlier
+      })
+    } else if (epoch >= 0 && epoch !== this.#epoch && (isReplaced || code === "producer_epoch_stale")) {
+      // It was sent before the writer began a new epoch.
+    } else if (code === "producer_epoch_stale" && reported.epoch === epoch && !error.mayBeApplied) {
+      // The server has forgotten the writer. A higher epoch would fence it for good.
+      this.#restart()
+    } else if (code === "stream_not_found" && !this.#isConfirmed && batch.index === 0 && batch.failures === 1) {
+      await this.#create(error).catch(withOutcome(batch.isUncertain))
+    } else if (isReplaced && this.#recreates && batch.failures < ATTEMPTS_MAX) {
+      this.#restart()
+    } else if (code === "stream_closed" && batch.length === 0 && reported.tail !== undefined) {
+      // There was nothing left to store.
+      this.#settle(batch, reported.tail)
+    } else {
+      throw amended(error, { message: isReplaced ? NEW_WRITER : error.message, mayBeApplied: batch.isUncertain })
     }
   }
 
@@ -351,47 +412,29 @@ export class Producer {
     this.#base = this.#stored + 1
     this.#epoch = -1
     this.#isConfirmed = false
-    this.#starting = this.#start()
+    this.#starting = undefined
   }
 
-  /** Whether nothing speaks against a new epoch after a refusal. */
-  #canRestart(error: UrsulaError, epoch: number, attempts: number): boolean {
-    // Otherwise the append may be stored already.
-    if (error.mayBeApplied) return false
-    // The server has forgotten the writer, or another one has started at the same time.
-    const current = Number(error.headers.get("producer-epoch"))
-    return current === epoch || (!this.#isConfirmed && attempts < ATTEMPTS_MAX)
-  }
-
-  async #post(epoch: number, sequence: number, body?: string | Uint8Array, closes = false): Promise<string> {
-    this.#fence?.check()
-    const { http, path, encoder } = this.#target
-    const headers: Record<string, string> = {
-      "producer-id": this.name,
-      "producer-epoch": String(epoch),
-      "producer-seq": String(sequence),
-    }
-    if (body !== undefined) headers["content-type"] = encoder.type
-    if (closes) headers["stream-closed"] = "true"
+  #appendOf(epoch: number, seq: number, body: Append["body"], closes: boolean): Append {
     const { signal, patienceMs } = this.#options
-    return nextOffset(await http.send(path, { method: "POST", headers, body, signal, patienceMs }))
+    return { author: this.#author, epoch, seq, body, closes, signal, patienceMs }
   }
 
   /** Draws an epoch after the one that the server knows. */
   async #start(): Promise<void> {
+    const { http, encoder } = this.#target
     let first = 0
     try {
       // This number is never the next one, so the server refuses the append, and returns the state of the producer.
-      await this.#post(0, NUMBER_MAX, this.#target.encoder.isJson ? "0" : "?")
+      await http.sender.send(this.#appendOf(0, NUMBER_MAX, encoder.isJson ? "0" : "?", false))
       throw malformed("a success for an append that is out of order")
     } catch (error) {
       if (!(error instanceof UrsulaError)) throw error
-      const epoch = error.headers.get("producer-epoch")
-      const expected = error.headers.get("producer-expected-seq")
+      const { epoch, expectedSeq } = error.reported
       if (error.code === "stream_not_found") await this.#create(error)
-      else if (epoch !== null) first = Number(epoch) + 1
-      else if (expected === null) throw error
-      else if (expected !== "0") first = 1
+      else if (error.code === "producer_epoch_stale" && epoch !== undefined) first = epoch + 1
+      else if (expectedSeq === undefined) throw amended(error, { mayBeApplied: false })
+      else if (expectedSeq > 0) first = 1
     }
     const epochs = first < CLOCK ? EPOCHS : EPOCHS_OF_CLOCK
     this.#epoch = Math.min(first + Math.floor(Math.random() * epochs), NUMBER_MAX)

@@ -7,11 +7,16 @@ import type { Event, RecordJson } from "./events.js"
 import { nextOffset, pause } from "./http.js"
 import type { Answer, Requests, Retries, Source } from "./http.js"
 import { parseObject } from "./json.js"
-import { PAGE, RECONNECT_MAX_MS, RECONNECT_MS } from "./limits.js"
 import { EventParser, Lines } from "./lines.js"
 import { START, begin, end, place, plus, query, text } from "./position.js"
 import type { Place, Position } from "./position.js"
 import { readSnapshot } from "./snapshots.js"
+
+/** Messages of one response. A server without `format=records` takes this for a number of bytes. */
+const PAGE = 1_000_000
+/** The longest pause after a planned end, unless the server names another. */
+const RECONNECT_MS = 150
+const RECONNECT_MAX_MS = 30_000
 
 export interface FollowOptions {
   /** Where to begin: at the start by default. Pass the last event, or its `next`, to continue after it. */

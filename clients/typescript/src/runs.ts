@@ -1,7 +1,7 @@
 // What the modules for agent frameworks share: ids, names, titles, and the way to a client. It imports no framework.
 // clients/testing/vectors/run_names.json tests the names and titles, which are the same in Python.
 
-import { ursula } from "./batching.js"
+import { ursula } from "./client.js"
 import type { Ursula } from "./client.js"
 import { sha256 } from "./sha256.js"
 

@@ -1,94 +1,160 @@
-// Sends the appends of all writers of a client. Those that are due together share a request, with one line for each stream.
+// Sends and repeats the appends of a client. Those that are due together share a request, with a line for each stream.
 //
-// The server answers within a time limit, and leaves out the lines that are not finished. These are sent again in a queue with a
-// longer limit, so a slow stream does not hold up the others. Each line has a producer, so a second copy has no effect.
+// The server answers within a time limit, and leaves out the lines that are not finished. These are sent again in a
+// queue with a longer limit, so a slow stream does not hold up the others.
 
-import { Connection } from "./connection.js"
-import { amended, lost, refusal } from "./errors.js"
-import type { UrsulaError } from "./errors.js"
-import { isJson } from "./events.js"
-import { Http } from "./http.js"
-import type { Answer, Request, Retries } from "./http.js"
-import { LINES_MAX, LINE_LENGTH, LINE_LINGER_MS, REFUSED_MS, REQUEST_LENGTH } from "./limits.js"
+import { isShareable, lineError, lineOf, lineResults, outcomeOf, plainRequest, plainResult } from "./append.js"
+import type { Append, Appended, LineResult } from "./append.js"
+import { REQUEST_BYTES_MAX, byteLength } from "./encode.js"
+import { amended, located, lost } from "./errors.js"
+import type { Http, Retries } from "./http.js"
+import { afterReadyEvents, isolatesRequests } from "./runtime.js"
 
-/** An append that waits for its answer, which is nothing if the server was not finished in time. */
-interface Line {
-  path: string
-  request: Request
-  text: string
-  resolve(answer?: Answer): void
-  reject(reason: unknown): void
-}
+/** How long a line waits for the end of the request before it. */
+const LINGER_MS = 5
+const LINES_MAX = 1000
+/** The time until the next try, after an earlier server or a proxy has refused a shared request. */
+const REFUSED_MS = 60_000
 
-/** What the server says about a line. */
-interface Result {
-  line: number
-  status: number
-  next_offset?: string
-  error?: object
-  [member: string]: unknown
-}
-
-/** The server advises a request for a missing stream that this library sends by itself. */
-const ADVICE = ': create it with PUT"'
-const MISSING = new Error("a result is missing")
-const NO_BODY = new Uint8Array()
-/** The members of a result, and the headers that they stand for. */
-const HEADERS = Object.entries({
-  next_offset: "stream-next-offset",
-  closed: "stream-closed",
-  producer_epoch: "producer-epoch",
-  producer_seq: "producer-seq",
-  producer_expected_seq: "producer-expected-seq",
-  producer_received_seq: "producer-received-seq",
-  retry_after: "retry-after",
-})
-
-/** A client whose appends of JSON with a producer become lines. Its callers get the answers and the errors of plain appends. */
-export class BatchingHttp extends Http {
-  /** Together they leave two of the six connections of a browser free. */
-  readonly #queues = [new Queue(this, "?wait=100", 2), new Queue(this, "?wait=1000", 1), new Queue(this, "", 1)]
+export class Sender {
+  readonly #http: Http
+  /** The first queue, if appends can share requests. */
+  readonly #queue: Queue | undefined
   /** The paths of the streams that have a line. */
   readonly #streams = new Set<string>()
 
-  override isBatching(path: string): boolean {
+  constructor(http: Http) {
+    this.#http = http
+    if (isolatesRequests()) return
+    // Together they leave two of the six connections of a browser free.
+    const unlimited = new Queue(http, "", 1)
+    const slow = new Queue(http, "?wait=1000", 1, unlimited)
+    this.#queue = new Queue(http, "?wait=100", 2, slow)
+  }
+
+  /** Whether this stream shares requests now. Then its writer gains more by waiting than by a request of its own. */
+  isSharing(path: string): boolean {
     return this.#streams.size > 1 && this.#streams.has(path)
   }
 
-  override send(path: string, request: Request = {}): Promise<Answer> {
-    const text = this.#streams.has(path) ? undefined : lineOf(path, request)
-    return text ? this.#sendLine(path, request, text) : super.send(path, request)
+  /** Resolves when the append is stored. */
+  send(append: Append): Promise<Appended> {
+    return new Promise((resolve, reject) => this.submit(append, resolve, reject))
   }
 
-  async #sendLine(path: string, request: Request, text: string): Promise<Answer> {
-    let retries: Retries | undefined
-    const connection = request.signal && new Connection(request.signal)
-    this.#streams.add(path)
-    try {
-      for (let level = 0; ; ) {
-        const sent = new Promise<Answer | undefined>((resolve, reject) => {
-          this.#queues[level]!.add({ path, request, text, resolve, reject })
-        })
-        try {
-          const answer = await (connection?.during(sent) ?? sent)
-          if (answer) return answer
-          level += 1
-        } catch (error) {
-          retries ??= this.retries(request.signal, request.patienceMs)
-          await retries.after(level > 0 ? amended(lost(this.address.origin, error), { mayBeApplied: true }) : error, request)
-        }
-      }
-    } finally {
-      this.#streams.delete(path)
-      connection?.end()
-    }
+  /** The same without the cost of a promise. Calls one of the functions once. @throws if the signal is aborted */
+  submit(append: Append, resolve: (appended: Appended) => void, reject: (reason: unknown) => void): void {
+    append.signal?.throwIfAborted()
+    const isLine = isShareable(append) && !this.#streams.has(append.author.stream.path)
+    new Delivery(this.#http, append, isLine ? this.#queue : undefined, this.#streams, resolve, reject).attempt()
   }
 }
 
-/** The lines with the same time limit. A stream has one line at most, so the writers limit its length. */
+/** One append from its first attempt to its outcome. Without a queue, each attempt is a plain request. */
+class Delivery {
+  isSettled = false
+  /** Whether the server has left out the result of an attempt, and may still apply it. */
+  #wasLate = false
+  #retries: Retries | undefined
+
+  constructor(
+    private readonly http: Http,
+    readonly append: Append,
+    private queue: Queue | undefined,
+    private readonly streams: Set<string>,
+    private readonly resolve: (appended: Appended) => void,
+    private readonly reject: (reason: unknown) => void,
+  ) {
+    if (queue) streams.add(append.author.stream.path)
+    append.signal?.addEventListener("abort", this)
+  }
+
+  attempt(): void {
+    if (this.queue) this.queue.add(this)
+    else void this.attemptPlain()
+  }
+
+  async attemptPlain(): Promise<void> {
+    try {
+      const reply = await this.http.post(this.append.author.stream.path, plainRequest(this.append))
+      this.#succeed(plainResult(reply))
+    } catch (error) {
+      void this.retry(error)
+    }
+  }
+
+  /** Takes what a shared request says about this append. */
+  onResult(result: LineResult | undefined): void {
+    if (!result) {
+      this.#onLate()
+    } else if (result.error || result.next_offset === undefined) {
+      const hasToken = Boolean(this.http.options.token)
+      void this.retry(located(lineError(result), this.append.author.stream.path, hasToken))
+    } else {
+      this.#succeed({ tail: result.next_offset, isDuplicate: result.status === 204 })
+    }
+  }
+
+  #onLate(): void {
+    this.#wasLate = true
+    if (this.queue?.slower) {
+      this.queue = this.queue.slower
+      this.attempt()
+    } else {
+      void this.retry(new Error("a result is missing"))
+    }
+  }
+
+  /** Makes the next attempt after a pause, if the error allows one. */
+  async retry(thrown: unknown): Promise<void> {
+    const { http, append } = this
+    const error = this.#wasLate ? amended(lost(http.address.origin, thrown), { mayBeApplied: true }) : thrown
+    this.#retries ??= http.retries(append.signal, append.patienceMs)
+    try {
+      await this.#retries.after(error, { method: "POST" })
+      this.attempt()
+    } catch (final) {
+      this.#conclude(final)
+    }
+  }
+
+  /** The signal of the append calls this. */
+  handleEvent(): void {
+    this.#fail(this.append.signal?.reason)
+  }
+
+  #conclude(final: unknown): void {
+    try {
+      this.#succeed(outcomeOf(this.append, final))
+    } catch (error) {
+      this.#fail(error)
+    }
+  }
+
+  #succeed(appended: Appended): void {
+    if (this.isSettled) return
+    this.#settle()
+    this.resolve(appended)
+  }
+
+  #fail(error: unknown): void {
+    if (this.isSettled) return
+    this.#settle()
+    this.reject(error)
+  }
+
+  #settle(): void {
+    this.isSettled = true
+    if (this.queue) this.streams.delete(this.append.author.stream.path)
+    this.append.signal?.removeEventListener("abort", this)
+  }
+}
+
+/** The appends with the same time limit. A stream has one at most, so the writers limit its length. */
 class Queue {
-  readonly #lines: Line[] = []
+  readonly #waiting: Delivery[] = []
   #inFlight = 0
+  #isScheduled = false
   #timer: ReturnType<typeof setTimeout> | undefined
   #refusedUntil = 0
 
@@ -96,93 +162,87 @@ class Queue {
     private readonly http: Http,
     private readonly query: string,
     private readonly inFlightMax: number,
+    /** The queue for appends that miss the time limit. */
+    readonly slower?: Queue,
   ) {}
 
-  add(line: Line): void {
-    if (this.#refusedUntil > 0 && Date.now() < this.#refusedUntil) void this.#sendPlain(line)
-    else if (this.#lines.push(line) === 1) queueMicrotask(() => this.#pump())
+  add(delivery: Delivery): void {
+    if (this.#refusedUntil > 0 && Date.now() < this.#refusedUntil) {
+      void delivery.attemptPlain()
+      return
+    }
+    this.#waiting.push(delivery)
+    this.#pump()
   }
 
   #pump(): void {
-    if (this.#lines.length === 0 || this.#inFlight === this.inFlightMax) return
-    if (this.#inFlight === 0) void this.#send()
-    else this.#timer ??= setTimeout(() => this.#send(), LINE_LINGER_MS)
+    if (this.#isScheduled || this.#waiting.length === 0 || this.#inFlight === this.inFlightMax) return
+    if (this.#inFlight === 0) this.#schedule()
+    else this.#timer ??= setTimeout(() => this.#schedule(), LINGER_MS)
+  }
+
+  #schedule(): void {
+    clearTimeout(this.#timer)
+    this.#timer = undefined
+    this.#isScheduled = true
+    afterReadyEvents(() => void this.#send())
   }
 
   async #send(): Promise<void> {
-    clearTimeout(this.#timer)
-    this.#timer = undefined
-    let length = 0
-    const end = this.#lines.findIndex(({ text }, index) => index === LINES_MAX || (length += text.length) > REQUEST_LENGTH)
-    const lines = this.#lines.splice(0, end < 0 ? Infinity : end).filter(({ request }) => !request.signal?.aborted)
+    const { deliveries, body } = this.#take()
+    this.#isScheduled = false
     this.#inFlight += 1
     this.#pump()
     // A plain append has no time limit, so it must leave room for another request.
-    if (lines.length === 1 && this.#inFlight < this.inFlightMax) await this.#sendPlain(lines[0]!)
-    else if (lines.length > 0) await this.#post(lines)
+    if (deliveries.length === 1 && this.#inFlight < this.inFlightMax) await deliveries[0]!.attemptPlain()
+    else if (deliveries.length > 0) await this.#post(deliveries, body)
     this.#inFlight -= 1
     this.#pump()
   }
 
-  #sendPlain({ path, request, resolve, reject }: Line): Promise<void> {
-    return this.http.attempt(path, request).then(resolve, reject)
-  }
-
-  async #post(lines: Line[]): Promise<void> {
-    const headers = { "content-type": "application/x-ndjson" }
-    const body = lines.map(({ text }) => text).join("")
-    try {
-      const answer = await this.http.attempt(`/__ds/append${this.query}`, { method: "POST", headers, body })
-      const results: Result[] = JSON.parse(`[${new TextDecoder().decode(answer.body).trimEnd().replaceAll("\n", ",")}]`)
-      for (const result of results) {
-        const { path, resolve, reject } = lines[result.line - 1]!
-        if (result.error) reject(errorOf(result, path))
-        else resolve({ status: result.status, headers: new Tail(result.next_offset) as unknown as Headers, body: NO_BODY })
+  /** Removes the appends that fit into one request. */
+  #take(): { deliveries: Delivery[]; body: string } {
+    const deliveries: Delivery[] = []
+    let body = ""
+    // A character has up to three bytes, so most requests need no count.
+    let bytes: number | undefined
+    let taken = 0
+    for (const delivery of this.#waiting) {
+      if (!delivery.isSettled) {
+        const line = lineOf(delivery.append)
+        if (bytes === undefined && (body.length + line.length) * 3 > REQUEST_BYTES_MAX) bytes = byteLength(body)
+        if (bytes !== undefined) bytes += byteLength(line)
+        const isTooLarge = bytes !== undefined && bytes > REQUEST_BYTES_MAX
+        if (deliveries.length === LINES_MAX || (deliveries.length > 0 && isTooLarge)) break
+        deliveries.push(delivery)
+        body += line
       }
-      if (results.length === lines.length) return
-      for (const { resolve, reject } of lines) {
-        if (this.query) resolve()
-        else reject(MISSING)
-      }
-    } catch (thrown) {
-      const error = lost(this.http.address.origin, thrown)
-      const isRefused = error.status === 501 || (error.retry === "no" && error.status !== 401)
-      if (isRefused) this.#refusedUntil = Date.now() + REFUSED_MS
-      for (const line of lines) {
-        if (isRefused) void this.#sendPlain(line)
-        else line.reject(error)
-      }
+      taken += 1
     }
+    this.#waiting.splice(0, taken)
+    return { deliveries, body }
   }
-}
 
-/** The line for a request, if that is a short append of JSON with a producer. */
-function lineOf(path: string, { headers, body }: Request): string | undefined {
-  const id = headers?.["producer-id"]
-  if (!id || typeof body !== "string" || body.length > LINE_LENGTH || !isJson(headers["content-type"] ?? "")) return undefined
-  // Other text is not the same in a header and in JSON, or is refused with a better error.
-  if (/[^ -~]/.test(id)) return undefined
-  const { "producer-epoch": epoch, "producer-seq": seq, "stream-closed": closes, "if-match": condition } = headers
-  const stream = path.includes("%") ? quoted(decodeURIComponent(path.slice(1))) : `"${path.slice(1)}"`
-  const more = (closes ? ',"close":true' : "") + (condition ? `,"if_match":${condition}` : "")
-  return `{"stream":${stream},"data":${body},"producer":{"id":${quoted(id)},"epoch":${epoch},"seq":${seq}}${more}}\n`
-}
+  async #post(deliveries: Delivery[], body: string): Promise<void> {
+    const headers = { "content-type": "application/x-ndjson" }
+    const results: LineResult[] = []
+    try {
+      const reply = await this.http.post(`/__ds/append${this.query}`, { headers, body })
+      for (const result of lineResults(reply)) results[result.line - 1] = result
+    } catch (error) {
+      this.#onFailure(deliveries, error)
+      return
+    }
+    deliveries.forEach((delivery, index) => delivery.onResult(results[index]))
+  }
 
-function quoted(text: string): string {
-  return /^[\w-]*$/.test(text) ? `"${text}"` : JSON.stringify(text)
-}
-
-function errorOf(result: Result, path: string): UrsulaError {
-  const headers = new Headers()
-  for (const [member, name] of HEADERS) if (member in result) headers.set(name, String(result[member]))
-  return refusal(result.status, headers, JSON.stringify(result).replace(ADVICE, `: ${path}"`))
-}
-
-/** The only header that writers read after a success. Real `Headers` would cost more than the line. */
-class Tail {
-  constructor(private readonly offset: string | undefined) {}
-
-  get(name: string): string | null {
-    return (name === "stream-next-offset" && this.offset) || null
+  #onFailure(deliveries: Delivery[], thrown: unknown): void {
+    const error = lost(this.http.address.origin, thrown)
+    const isRefused = error.status === 501 || (error.retry === "no" && error.status !== 401)
+    if (isRefused) this.#refusedUntil = Date.now() + REFUSED_MS
+    for (const delivery of deliveries) {
+      if (isRefused) void delivery.attemptPlain()
+      else void delivery.retry(error)
+    }
   }
 }

@@ -24,7 +24,7 @@ const CENSUS_MS = 100
 const GUESS_MS = 30_000
 
 /** The reason with which a live reader loses its connection to another request. It reconnects after `PREEMPTED_MS`. */
-export const PREEMPTED = new Error("preempted")
+export const PREEMPTED = new Error("another request needs the connection")
 
 /** A live reader that has a connection. */
 interface Holder {

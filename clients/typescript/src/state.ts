@@ -4,11 +4,12 @@ import { UrsulaError, isOneOf } from "./errors.js"
 import type { Event, Message } from "./events.js"
 import type { Source } from "./http.js"
 import { parseJson, toJson } from "./json.js"
-import { CHECKPOINT_EVERY } from "./limits.js"
 import { START, begin, text } from "./position.js"
 import type { Place, Position } from "./position.js"
 import { read } from "./reader.js"
 import { readSnapshot } from "./snapshots.js"
+
+const CHECKPOINT_EVERY = 1000
 
 /** Computes the next state from a message. It may change `state` and return it. */
 export type Fold<S, T> = (state: S, data: T, message: Message<T>) => S

@@ -58,7 +58,8 @@ export class Stream<T = unknown, S = never> {
     private readonly options: StreamOptions,
   ) {
     const encoder = new Encoder(options.type ?? JSON_TYPE, http.options.bigInts)
-    this.#target = { ...sourceOf(http, name), encoder, url: () => this.url, create: (signal) => this.#ensure(signal) }
+    const { path } = sourceOf(http, name)
+    this.#target = { http, path, name, encoder, url: () => this.url, create: (signal) => this.#ensure(signal) }
     this.#appender = new Appender(this.#target)
     sources.set(this, this.#target)
   }

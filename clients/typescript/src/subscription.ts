@@ -3,7 +3,6 @@
 import { UrsulaError, isOneOf } from "./errors.js"
 import type { Http } from "./http.js"
 import { parseObject } from "./json.js"
-import { WAKES_MAX_AGE_SECONDS } from "./limits.js"
 import type { StreamOptions } from "./settings.js"
 import { Stream } from "./stream.js"
 import type { RequestOptions } from "./stream.js"
@@ -13,6 +12,8 @@ import type { SubscriptionChanges, SubscriptionInfo, SubscriptionOptions } from 
 import type { LeasedHandler } from "./workers/task.js"
 import { Worker } from "./workers/worker.js"
 import type { WorkOptions } from "./workers/worker.js"
+
+const WAKES_MAX_AGE_SECONDS = 3600
 
 /** One subscription. `T` is the type of its messages, `S` that of snapshots. Creating a handle sends nothing. */
 export class Subscription<T = unknown, S = never> {

@@ -2,7 +2,15 @@
 
 import { Connection } from "./connection.js"
 import { UrsulaError } from "./errors.js"
-import { CALL_MAX_MS, CALL_MIN_MS, REFRESH_AHEAD_MS, REFRESH_GAP_MS } from "./limits.js"
+import { isolatesRequests } from "./runtime.js"
+
+/** The time that a token function may take: the patience of the client, within these limits. */
+const CALL_MIN_MS = 1000
+const CALL_MAX_MS = 30_000
+/** A token is replaced so long before its end, or after half of its time if that is later. */
+const REFRESH_AHEAD_MS = 60_000
+/** The least time between such early calls of a token function. */
+const REFRESH_GAP_MS = 1000
 
 export type TokenSource = string | (() => string | Promise<string>)
 
@@ -27,11 +35,25 @@ export class Tokens {
 
   /** The token for a request. Concurrent requests share one call of the function. */
   get(): Promise<string | undefined> {
+    if (isolatesRequests()) return this.#getAlone()
     if (this.#current && Date.now() >= this.#refreshAt) void this.#refresh(this.#current)
     if (this.#current) return this.#current
     const token = this.#next()
     token.catch(() => this.forget(token))
     return (this.#current = token)
+  }
+
+  /** The same without waiting for the call of another request: a token is shared only after it has arrived. */
+  #getAlone(): Promise<string | undefined> {
+    const old = this.#current
+    if (old && Date.now() < this.#refreshAt) return old
+    const token = this.#next().catch((error) => {
+      if (!old) throw error
+      this.#plan(this.#endsAt - Date.now())
+      return old
+    })
+    token.then(() => (this.#current = token)).catch(() => {})
+    return token
   }
 
   /** The next request gets a new token, unless another request has already asked for one. */

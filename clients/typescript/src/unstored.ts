@@ -1,13 +1,8 @@
 // Reports messages that are not stored, if no caller learns of them. Never changes how a process ends.
 
-/** A promise that knows whether a caller has awaited it, or given it a handler. It is never an unhandled rejection. */
+/** A promise that knows whether a caller has awaited it, or given it a handler. */
 export class Watched<R> extends Promise<R> {
   isWatched = false
-
-  constructor(executor: ConstructorParameters<typeof Promise<R>>[0]) {
-    super(executor)
-    void super.then(undefined, () => {})
-  }
 
   static override get [Symbol.species](): PromiseConstructor {
     return Promise

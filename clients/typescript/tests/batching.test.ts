@@ -20,6 +20,9 @@ const REFUSALS: Fault[] = [
 ].map((fault) => ({ ...fault, path: LINES }))
 const CANCELLED = new Error("cancelled")
 
+/** By stream: what another writer does between two copies of a request for it. */
+type Rivals = Map<string, () => Promise<unknown>>
+
 const range = (length: number) => Array.from({ length }, (_, n) => n)
 const dataOf = async <T>(stream: Stream<T>) => (await stream.read()).map(({ data }) => data)
 
@@ -73,12 +76,38 @@ suite("batching", () => {
     assert.deepEqual([await dataOf(good!), (together[1] as unknown[])[4]], [[2], tail])
   })
 
-  test("a request stays below 1 MB", async () => {
+  test("a shared request has at most 512 KiB", async () => {
     const { u, posts } = watched()
     const streams = await created<string>(u, 20)
     await Promise.all(streams.map((stream) => stream.append("€".repeat(60_000))))
-    assert.ok(posts.length < 20 && posts.every(({ body }) => Buffer.byteLength(body) < 1_000_000))
+    assert.ok(posts.length < 20 && posts.every(({ body }) => Buffer.byteLength(body) <= 512 << 10))
     assert.equal((await dataOf(streams[19]!)).length, 1)
+  })
+
+  test("a batch has at most 512 KiB, with its commas and brackets", async () => {
+    const { u, posts } = watched()
+    const [stream] = await created<string>(u, 1)
+    const writer = stream!.writer()
+    // With quotes and a comma, each has 64 bytes.
+    for (const _ of range(8192)) writer.append(`ü😀x${"熊".repeat(18)}`)
+    await writer.flush()
+    assert.deepEqual(posts.map(({ body }) => Buffer.byteLength(body)), [8191 * 64 + 1, 65])
+  })
+
+  test("on workerd, no append waits for the request, the token or the address of another", async (t) => {
+    const streams = await created<number>(clientOf(server), 3)
+    Reflect.set(globalThis, "WebSocketPair", {})
+    t.after(() => Reflect.deleteProperty(globalThis, "WebSocketPair"))
+    let release!: (token: string) => void
+    let calls = 0
+    const token = () => (calls++ === 0 ? new Promise<string>((resolve) => (release = resolve)) : "token")
+    const plainOnly: typeof fetch = (url, init) => (String(url).includes(LINES) ? assert.fail() : fetch(url, init))
+    const u = clientOf({ url: `${server.url}/default` }, { token, fetch: plainOnly, patienceMs: 0 })
+    const [first, ...others] = streams.map(({ name }) => u.stream(name).append(1))
+    await Promise.all(others)
+    release("token")
+    await first
+    assert.equal(calls, 3)
   })
 
   for (const refusal of REFUSALS) {
@@ -118,9 +147,9 @@ suite("batching", () => {
   })
 
   /** One writer of a random kind. What it was told must agree with its stream. */
-  async function write(u: Ursula, direct: Ursula, hasCopies: boolean, random: (limit: number) => number): Promise<() => Promise<void>> {
-    // Fate 0 is a close, 1 a takeover, 2 a cancellation. No client can know if another writer comes between two copies of a proxy.
-    const [name, kind, count, fate] = [freshName("crowd"), random(4), 1 + random(6), random(30) + (hasCopies ? 2 : 0)]
+  async function write(u: Ursula, direct: Ursula, rivals: Rivals, random: (limit: number) => number) {
+    // Fate 0 is a close, 1 a takeover, 2 a cancellation.
+    const [name, kind, count, fate] = [freshName("crowd"), random(4), 1 + random(6), random(12)]
     const [pauses, stop] = [range(count).map(() => random(3) * random(20)), new AbortController()]
     const messages = range(count).map((n) => `${n}${random(400) === 0 ? "x".repeat(70_000) : ""}`)
     const stream = u.stream<string>(name)
@@ -131,14 +160,23 @@ suite("batching", () => {
       if (kind === 3) return void (tail = await stream.append(message, { ifMatch: tail }))
       await (kind === 2 ? stream.append(message) : writer.append(message))
     }
-    const expected = ["token_expired", ...(fate === 0 ? ["stream_closed"] : fate === 1 ? ["producer_epoch_stale", "offset_mismatch"] : [])]
+    const expected = ["token_expired"]
+    if (fate === 0) expected.push("stream_closed")
+    if (fate < 2) expected.push("producer_epoch_stale")
+    if (fate === 1) expected.push("offset_mismatch")
     const failed = (error: unknown) => {
       assert.ok(error === CANCELLED || (error instanceof UrsulaError && expected.includes(error.code)), error as Error)
       return error === CANCELLED || (error as UrsulaError).mayBeApplied ? "unknown" : "refused"
     }
+    const fateAt = random(3)
+    const isBetweenCopies = random(3) > 0
+    const interfere = () => direct.stream(name).writer("named")[fate === 0 ? "finish" : "append"]("other").catch(failed)
     for (const [n, message] of messages.entries()) {
-      if (n === 2 && fate < 2) await direct.stream(name).writer("named")[fate === 0 ? "finish" : "append"]("other").catch(failed)
-      if (n === 2 && fate === 2) stop.abort(CANCELLED)
+      if (n === fateAt && fate < 2) {
+        if (isBetweenCopies) rivals.set(name, interfere)
+        else await interfere()
+      }
+      if (n === fateAt && fate === 2) stop.abort(CANCELLED)
       outcomes.push(send(message).then(() => "stored", failed))
       // After a failure, the next condition is unknown.
       if (kind !== 3) await sleep(pauses[n])
@@ -159,12 +197,23 @@ suite("batching", () => {
       let requests = 0
       // With the shortest time limit, the server leaves out results.
       const hurry: typeof fetch = (url, init) => fetch(String(url).replace(/wait=100$/, (requests += 1) % 3 ? "$&" : "wait=1"), init)
-      const u = clientOf(proxy, { token: () => "token", fetch: hurry })
+      const rivals: Rivals = new Map()
+      const repeat: typeof fetch = async (url, init) => {
+        const response = await hurry(url, init)
+        const concerns = (name: string) => String(url).endsWith(name) || String(init?.body).includes(`"${name}"`)
+        const due = [...rivals].filter(([name]) => concerns(name) && random(2) === 0)
+        if (due.length === 0) return response
+        for (const [name] of due) rivals.delete(name)
+        await Promise.all([response.arrayBuffer(), ...due.map(([, interfere]) => interfere())])
+        return hurry(url, init)
+      }
+      // Every third client uses `node:http`, and only the proxy repeats its requests.
+      const u = clientOf(proxy, { token: () => "token", fetch: seed % 3 === 0 ? undefined : repeat })
       const faults = range(6).map(() => ({ ...FAULTS[random(FAULTS.length)]!, path: random(3) ? LINES : "", skip: random(3) }))
       await proxy.fail(...faults, ...(random(4) === 0 ? [{ ...REFUSALS[random(3)]!, skip: random(5) }] : []))
       try {
-        const [direct, hasCopies] = [clientOf(server), faults.some(({ fault }) => fault === "duplicate")]
-        const checks = await Promise.all(range(200 + random(100)).map((n) => write(u, direct, hasCopies, generator(seed * 1000 + n))))
+        const direct = clientOf(server)
+        const checks = await Promise.all(range(200 + random(100)).map((n) => write(u, direct, rivals, generator(seed * 1000 + n))))
         for (const check of checks) await check()
       } catch (cause) {
         throw new Error(`URSULA_SEED=${seed}: ${cause}`, { cause })

@@ -14,9 +14,7 @@ import { bundle, install } from "./lib/guides.js"
 import { Server, clientOf, freshName } from "./lib/processes.js"
 
 const folder = fileURLToPath(new URL("..", import.meta.url))
-const MAIN_BYTES_MAX = 24_000
-/** What `ursula-client/batching` adds to that. */
-const BATCHING_ADDED_BYTES_MAX = 1500
+const MAIN_BYTES_MAX = 27_000
 const BUNDLE_BYTES_MAX = 12_000
 /** Alone, with the readers that it shares with the main entry; and what it adds to a program that has these. */
 const FIND_BYTES_MAX = 10_000
@@ -35,8 +33,7 @@ suite("package", () => {
     const size = (...args: Parameters<typeof bundle>) => gzipSync(bundle(...args)).length
     const [main, yjs] = [size("ursula-client"), size("ursula-client/yjs", "--external:yjs", "--external:y-protocols")]
     assert.ok(main < MAIN_BYTES_MAX, `ursula-client has ${main} bytes`)
-    const added = size("ursula-client/batching") - main
-    assert.ok(added < BATCHING_ADDED_BYTES_MAX, `ursula-client/batching adds ${added} bytes`)
+    assert.equal(bundle("ursula-client/batching"), bundle("ursula-client"))
     assert.ok(yjs < BUNDLE_BYTES_MAX, `ursula-client/yjs has ${yjs} bytes`)
     assert.equal(JSON.parse(readFileSync(join(folder, "package.json"), "utf8")).dependencies, undefined)
   })
@@ -141,7 +138,7 @@ suite("package", () => {
 
   test("the writers of a page share requests", { skip: CHROMIUM ? false : "there is no Chromium on PATH" }, async (t) => {
     const [server, pages] = [await Server.start(t), temporary(t)]
-    writeFileSync(join(pages, "ursula.js"), bundle("ursula-client/batching"))
+    writeFileSync(join(pages, "ursula.js"), bundle("ursula-client"))
     writeFileSync(join(pages, "page.html"), `<script type="module">import * as all from "./ursula.js"; window.all = all</script>`)
     const page = await (await Browser.start(t)).open(`${await serve(t, pages)}/page.html`)
     await page.until("window.all")

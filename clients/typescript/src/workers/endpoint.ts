@@ -3,8 +3,14 @@
 import { UrsulaError, isOneOf, lost, malformed } from "../errors.js"
 import type { Http, Request } from "../http.js"
 import { parseObject } from "../json.js"
-import { OLD_GATEWAY_MS } from "../limits.js"
 import { JSON_TYPE } from "../settings.js"
+
+/** The time until a worker tries again what an older gateway lacks. */
+const OLD_GATEWAY_MS = 10_000
+/** A report without an answer is sent again after this time at the latest. */
+export const REPORT_MS = 5000
+/** The time between claims at an older gateway, and after errors. */
+export const CLAIM_POLL_MS = 1000
 
 /** What a worker has claimed. */
 export interface Claim {

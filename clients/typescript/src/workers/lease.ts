@@ -1,9 +1,11 @@
 // One lease: what the server has yet to learn, and whether the worker still holds it. The reporter sends its reports.
 
 import { UrsulaError, isOneOf } from "../errors.js"
-import { RENEWALS, REPORT_MS } from "../limits.js"
-import { NOT_FOUND } from "./endpoint.js"
+import { REPORT_MS, NOT_FOUND } from "./endpoint.js"
 import type { Claim, Failure, Outcome, Report } from "./endpoint.js"
+
+/** A lease is renewed so often during its time. */
+const RENEWALS = 3
 
 /** The server no longer counts the lease. */
 const ENDED = ["FENCED", "TOKEN_EXPIRED", "TOKEN_INVALID", NOT_FOUND]

@@ -6,9 +6,14 @@
 import { Connection } from "../connection.js"
 import { decide, pauseMs } from "../errors.js"
 import type { UrsulaError } from "../errors.js"
-import { HEDGES, REPORTS_MAX, REPORT_MS } from "../limits.js"
+import { REPORT_MS } from "./endpoint.js"
 import type { Claim, Endpoint } from "./endpoint.js"
 import { Lease, REFUSALS } from "./lease.js"
+
+/** A report without an answer is sent again so often during the time of a lease. */
+const HEDGES = 4
+/** The most leases that the server takes in one report. */
+const REPORTS_MAX = 1024
 
 const LOST = "the lease ended before the work was acknowledged, so messages come again"
 

@@ -3,15 +3,24 @@
 import { Connection } from "../connection.js"
 import { UrsulaError, isOneOf } from "../errors.js"
 import { pause } from "../http.js"
-import { CLAIMS_MAX, CLAIM_EVERY_MS, CLAIM_POLL_MS, MISSING_CLAIMS_MAX, WAIT_GAP_MS, WAIT_MS } from "../limits.js"
 import { randomName } from "../producer.js"
-import { NOT_FOUND } from "./endpoint.js"
+import { CLAIM_POLL_MS, NOT_FOUND } from "./endpoint.js"
 import type { Claim, Endpoint } from "./endpoint.js"
 import { Reporter } from "./reporter.js"
 import { Runner } from "./runner.js"
 import type { Assignment } from "./runner.js"
 import { predicateOf } from "./task.js"
 import type { LeasedHandler, Where } from "./task.js"
+
+/** The most leases that the server gives in one claim. */
+const CLAIMS_MAX = 256
+/** A worker with a free slot claims after this time, whatever its waits say. */
+const CLAIM_EVERY_MS = 60_000
+/** A worker outlasts so many claims while its subscription is deleted and created again. */
+const MISSING_CLAIMS_MAX = 5
+/** The time limit of a wait, which the server ends after 20 seconds, and the least time between waits without work. */
+const WAIT_MS = 30_000
+const WAIT_GAP_MS = 250
 
 export interface WorkOptions<T = unknown, S = unknown> {
   /** The name of this worker. Others see it while it holds a lease. Random by default. */

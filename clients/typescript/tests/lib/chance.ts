@@ -8,7 +8,7 @@ export const FAULTS: Fault[] = [
   { fault: "delay", delay_ms: 40 },
   { fault: "drop-before" },
   { fault: "drop-after" },
-  { fault: "duplicate" },
+  { fault: "duplicate", delay_ms: 30 },
   { fault: "cut", bytes: 250 },
   { fault: "status", status: 503, body: refusal("unavailable", "later") },
   { fault: "status", status: 401, body: refusal("token_expired", "no") },

@@ -111,6 +111,7 @@ export interface Fault {
   body?: unknown
   bytes?: number
   delay_ms?: number
+  hold?: boolean
 }
 
 /** A proxy in front of a server that fails as a script says. */

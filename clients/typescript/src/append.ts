@@ -1,0 +1,136 @@
+// An append and its result, and their two forms on the wire: a plain request, and a line of a shared one.
+
+import { UrsulaError, amended, foreign, refusalOf } from "./errors.js"
+import type { ErrorBody } from "./errors.js"
+import type { Post, Reply } from "./http.js"
+import { defined } from "./settings.js"
+
+/** The stream of an append. */
+export interface Destination {
+  name: string
+  /** Below the bucket. */
+  path: string
+  encoder: { type: string; isJson: boolean }
+}
+
+/** A producer of a stream: what all its appends have in common. */
+export class Author {
+  /** How its lines begin. Nothing if its appends cannot be lines. */
+  readonly lineStart: string | undefined
+
+  constructor(
+    readonly stream: Destination,
+    readonly id: string,
+  ) {
+    // Other text is not the same in a header and in JSON, or is refused with a better error.
+    if (!stream.encoder.isJson || !/^[ -~]+$/.test(id)) return
+    this.lineStart = `{"stream":${JSON.stringify(stream.name)},"producer":{"id":${JSON.stringify(id)}`
+  }
+}
+
+/** It has a producer, so a second copy has no effect. */
+export interface Append {
+  author: Author
+  epoch: number
+  seq: number
+  /** Nothing if the append only closes the stream. */
+  body: string | Uint8Array | undefined
+  closes?: boolean
+  /** The offset at which the stream must end. */
+  ifMatch?: string
+  signal?: AbortSignal | undefined
+  patienceMs?: number | undefined
+}
+
+export interface Appended {
+  tail: string
+  /** Whether an earlier copy was stored. Then appends of others may lie before the tail. */
+  isDuplicate: boolean
+}
+
+/** What the server says about a line. */
+export interface LineResult {
+  line: number
+  status: number
+  next_offset?: string
+  closed?: boolean
+  producer_epoch?: number
+  producer_seq?: number
+  producer_expected_seq?: number
+  producer_received_seq?: number
+  retry_after?: number
+  error?: ErrorBody
+}
+
+/** A longer append gains nothing from sharing a request. */
+const LINE_LENGTH_MAX = 64 << 10
+
+export function plainRequest({ author, epoch, seq, body, closes, ifMatch, signal }: Append): Post {
+  const headers: Record<string, string> = {
+    "producer-id": author.id,
+    "producer-epoch": String(epoch),
+    "producer-seq": String(seq),
+  }
+  if (body !== undefined) headers["content-type"] = author.stream.encoder.type
+  if (closes) headers["stream-closed"] = "true"
+  if (ifMatch) headers["if-match"] = `"${ifMatch}"`
+  return { headers, body, signal }
+}
+
+export function plainResult({ status, headers }: Reply): Appended {
+  const tail = headers["stream-next-offset"]
+  if (tail === undefined) throw foreign(status, new Headers(headers))
+  return { tail, isDuplicate: status === 204 }
+}
+
+/** Whether an append can be a line. */
+export function isShareable({ author, body }: Append): boolean {
+  return author.lineStart !== undefined && body !== undefined && body.length <= LINE_LENGTH_MAX
+}
+
+export function lineOf({ author, epoch, seq, body, closes, ifMatch }: Append): string {
+  let line = `${author.lineStart},"epoch":${epoch},"seq":${seq}},"data":${body}`
+  if (closes) line += ',"close":true'
+  if (ifMatch) line += `,"if_match":"${ifMatch}"`
+  return `${line}}\n`
+}
+
+export function lineResults({ status, headers, text }: Reply): LineResult[] {
+  if (!headers["content-type"]?.startsWith("application/x-ndjson")) throw foreign(status, new Headers(headers))
+  return JSON.parse(`[${text.trimEnd().replaceAll("\n", ",")}]`)
+}
+
+/** The error of a line that was not stored. Its headers are those of a plain append, and only programs read them. */
+export function lineError(result: LineResult): UrsulaError {
+  const headers = defined({
+    "stream-next-offset": result.next_offset,
+    "stream-closed": result.closed,
+    "producer-epoch": result.producer_epoch,
+    "producer-seq": result.producer_seq,
+    "producer-expected-seq": result.producer_expected_seq,
+    "producer-received-seq": result.producer_received_seq,
+    "retry-after": result.retry_after,
+  })
+  return refusalOf(result.status, new Headers(headers), result.error ?? {}, {
+    tail: result.next_offset,
+    epoch: result.producer_epoch,
+    seq: result.producer_seq,
+    expectedSeq: result.producer_expected_seq,
+    retryAfterSeconds: result.retry_after,
+  })
+}
+
+/**
+ * The outcome of an append that has ended with an error. A proxy may have repeated the request unseen, so even the
+ * refusal of a first attempt can follow a stored copy.
+ * @throws unless the error proves that the append is stored
+ */
+export function outcomeOf(append: Append, error: unknown): Appended {
+  if (!(error instanceof UrsulaError)) throw error
+  const { tail, epoch = -1, seq = -1 } = error.reported
+  // The server keeps only the newest epoch, so it cannot tell.
+  if (epoch > append.epoch) throw amended(error, { mayBeApplied: true })
+  const isStored = error.code === "stream_closed" && epoch === append.epoch && seq >= append.seq
+  if (isStored && tail !== undefined) return { tail, isDuplicate: true }
+  throw error
+}

@@ -1,3 +1,0 @@
-// The entry of `ursula-client/batching`. `index.ts` explains the name of the folder.
-
-export * from "../batching.js"

@@ -1,0 +1,126 @@
+// Sends appends with `node:http`, which needs far less time than the `fetch` of Node. Decides no retry.
+//
+// It imports no module of Node, so every bundler and runtime can load it. It leaves all that is unusual to `fetch`.
+
+import type { Post, Reply } from "./http.js"
+
+/** The parts of `node:http` and `node:https` that this file uses. The package compiles without the types of Node. */
+interface HttpModule {
+  Agent: new (options: { keepAlive: boolean; timeout: number }) => object
+  request(options: object, onResponse: (response: Incoming) => void): Outgoing
+}
+
+interface Outgoing {
+  writableFinished: boolean
+  socket: { connecting: boolean } | null
+  on(event: "error", listener: (error: unknown) => void): void
+  end(body: Post["body"]): void
+  destroy(): void
+}
+
+interface Incoming {
+  statusCode: number
+  headers: Record<string, string>
+  setEncoding(encoding: "utf8"): void
+  on(event: "data", listener: (text: string) => void): void
+  on(event: "end" | "error", listener: (error?: unknown) => void): void
+}
+
+/** As with `fetch`. Servers and proxies often close a connection that was idle for five seconds. */
+const IDLE_MS = 4000
+const CONNECT_MS = 10_000
+/** Where undici, which implements `fetch`, keeps the global dispatcher. */
+const DISPATCHERS = ["undici.globalDispatcher.1", "undici.globalDispatcher.2"]
+
+/** The connections of all clients. Idle ones do not keep the process alive. */
+const agents = new Map<HttpModule, object>()
+
+export class NodeHttp {
+  readonly #module: HttpModule
+  readonly #agent: object
+  readonly #host: string
+  readonly #port: string
+  readonly #fetch = fetch
+  readonly #dispatchers = DISPATCHERS.map((name) => ({ key: Symbol.for(name), checked: undefined as unknown }))
+  #needsFetch = false
+
+  /** Nothing in other runtimes, before Node 20.16, and if the program has replaced `fetch`. */
+  static to(origin: string): NodeHttp | undefined {
+    if (!String(globalThis.fetch).includes("internal/deps/undici")) return undefined
+    const { process } = globalThis as { process?: { getBuiltinModule?(name: string): unknown } }
+    const url = new URL(origin)
+    const module = process?.getBuiltinModule?.(url.protocol.slice(0, -1))
+    return module ? new NodeHttp(module as HttpModule, url) : undefined
+  }
+
+  private constructor(module: HttpModule, { hostname, port }: URL) {
+    this.#module = module
+    this.#agent = agents.get(module) ?? new module.Agent({ keepAlive: true, timeout: IDLE_MS })
+    agents.set(module, this.#agent)
+    // A URL has brackets around an IPv6 address.
+    this.#host = hostname.replace(/[[\]]/g, "")
+    this.#port = port
+  }
+
+  /** Whether `fetch` would send the same request on the same route. A program can change that at any time. */
+  canSend({ headers }: Post): boolean {
+    if (this.#needsFetch || fetch !== this.#fetch) return false
+    for (const slot of this.#dispatchers) {
+      const dispatcher = Reflect.get(globalThis, slot.key)
+      if (dispatcher && dispatcher !== slot.checked && !isDefaultDispatcher(dispatcher)) return false
+      slot.checked = dispatcher
+    }
+    return Object.values(headers).every((value) => /^[ -~]*$/.test(value))
+  }
+
+  /** The whole response. Nothing if it is a redirect or compressed: then this and all later requests need `fetch`. */
+  post(path: string, post: Post, token: string | undefined, limitMs: number): Promise<Reply | undefined> {
+    const { body, signal } = post
+    // Firewalls often refuse a request without a user agent.
+    const headers: Post["headers"] = { "user-agent": "node", "accept-encoding": "identity", ...post.headers }
+    if (token) headers["authorization"] = `Bearer ${token}`
+    const options = { method: "POST", host: this.#host, port: this.#port, path, headers, agent: this.#agent, signal }
+    return new Promise((resolve, reject) => {
+      signal?.throwIfAborted()
+      const fail = (error: unknown) => {
+        clearTimeout(timer)
+        request.destroy()
+        reject(error)
+      }
+      const request = this.#module.request(options, (response) => {
+        let text = ""
+        response.setEncoding("utf8")
+        response.on("data", (part) => (text += part))
+        response.on("error", fail)
+        response.on("end", () => {
+          clearTimeout(timer)
+          // A proxy can refuse a body, and never read its rest.
+          if (!request.writableFinished) request.destroy()
+          resolve(this.#replyOf(response, text))
+        })
+      })
+      let timer = setTimeout(() => {
+        if (request.socket?.connecting) fail(Object.assign(new Error("no connection"), { code: "CONNECT_TIMEOUT" }))
+        else timer = setTimeout(() => fail(new Error(`nothing within ${limitMs / 1000} s`)), limitMs - CONNECT_MS)
+      }, CONNECT_MS)
+      request.on("error", fail)
+      request.end(body)
+    })
+  }
+
+  #replyOf({ statusCode: status, headers }: Incoming, text: string): Reply | undefined {
+    const isRedirect = status >= 300 && status < 400
+    if (!isRedirect && !headers["content-encoding"]) return { status, headers, text }
+    this.#needsFetch = true
+    return undefined
+  }
+}
+
+/** Whether this is an `Agent` of undici without settings or interceptors. What is not recognised counts as changed. */
+function isDefaultDispatcher(dispatcher: Record<PropertyKey, any>): boolean {
+  if (dispatcher.constructor?.name !== "Agent") return false
+  if (dispatcher["dispatch"] !== Object.getPrototypeOf(dispatcher).dispatch) return false
+  const fields = new Map(Object.getOwnPropertySymbols(dispatcher).map((key) => [key.description, dispatcher[key]]))
+  if (fields.get("factory")?.name !== "defaultFactory" || !fields.get("options")) return false
+  return Object.values(fields.get("options")).every((value) => value === undefined || value === Infinity)
+}

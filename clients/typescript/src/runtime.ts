@@ -1,0 +1,23 @@
+// What differs between Node, browsers and workerd.
+
+interface Globals {
+  process?: { versions?: { node?: string } }
+  setImmediate?: (callback: () => void) => unknown
+}
+
+/** Taken early, so that appends go on while a test of the program fakes the timers. */
+const { process, setImmediate } = globalThis as Globals
+
+/**
+ * Whether this is workerd, the runtime of Cloudflare Workers. It ties I/O to the incoming request that began it, and
+ * cancels a request that waits for the I/O of another. So the callers of a client must not wait for each other.
+ */
+export function isolatesRequests(): boolean {
+  return "WebSocketPair" in globalThis
+}
+
+/** Calls back after the timers and sockets that are ready now. A page cannot wait for these: it may be closing. */
+export function afterReadyEvents(callback: () => void): void {
+  if (setImmediate && process?.versions?.node) setImmediate(callback)
+  else queueMicrotask(callback)
+}
