@@ -40,7 +40,7 @@ if __name__ == "__main__":
     multiprocessing.get_context("fork").Process(target=write_after_the_main_thread, args=(url, f"{prefix}/thread")).start()
 """
 LOOPS = """
-import asyncio, sys
+import asyncio, gc, sys
 from ursula_client import AsyncUrsula, outbox
 
 outbox.LAST_ATTEMPT_SECONDS = 100_000
@@ -62,6 +62,7 @@ async def leave_a_task():
     task = asyncio.create_task(write_when_cancelled())
     await asyncio.sleep(0)
 
+gc.set_threshold(10, 1, 1)
 asyncio.run(leave_a_task())
 asyncio.new_event_loop().run_until_complete(write("stopped"))
 """

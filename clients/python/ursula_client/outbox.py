@@ -194,7 +194,7 @@ class Outbox:
         with self._lock:
             if self not in busy or (self._sender and self._sender.get_loop().is_running()) or self.session.has_own_loop:
                 return
-            self._sender = None
+            self._forget_sender()
         self._start()
 
     def raise_error(self) -> None:
@@ -250,8 +250,14 @@ class Outbox:
         """Whether Ctrl-C has hit the sender, or its event loop was closed without waiting for it. The caller then starts another one."""
         if self._sender is None or not (self._sender.done() or self._sender.get_loop().is_closed()):
             return False
-        self._sender = None
+        self._forget_sender()
         return True
+
+    def _forget_sender(self) -> None:
+        if self._sender and not self._sender.done():
+            # The garbage collector would close the task, and the errors of its closed loop would stop this writer.
+            self.session.stranded.add(self._sender)
+        self._sender = None
 
     # As a member of a cohort
 

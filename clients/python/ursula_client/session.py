@@ -132,6 +132,8 @@ class Session:
         """Set by the client for threads, whose callers have no event loop."""
         self.unnoticed: dict[Any, None] = {}
         """The outboxes of writers whose error no call has raised yet, oldest first."""
+        self.stranded: set[asyncio.Task[None]] = set()
+        """Senders whose event loop has stopped for good."""
         self._tasks: set[asyncio.Task[None]] = set()
         self._resolving: SingleFlight[Failure | None] = SingleFlight()
         self._senders: dict[str, Sender] = {}
