@@ -43,6 +43,15 @@ class Step(TypedDict):
 
 
 class Values(ServerTest):
+    def test_a_value_with_a_cycle_is_refused_and_can_be_written_without_it(self) -> None:
+        stream = self.stream()
+        value: list[object] = [1]
+        value.append(value)
+        self.assertRaisesRegex(ValueError, "Circular", stream.append, value)
+        value.pop()
+        stream.append(value)
+        self.assertEqual(data_of(stream.read()), [[1]])
+
     def test_a_lone_surrogate_is_stored_as_its_escape(self) -> None:
         stream, text = self.stream(), "cut \\\ud83d"
         stream.append(text)

@@ -20,6 +20,8 @@ JSON = "application/json"
 APPEND_BYTES_MAX = 16 << 20
 
 JsonDefault = Callable[[Any], Any] | None
+Serializer = Callable[[Any, int], Iterable[str]]
+"""Takes a value and a level of indentation."""
 
 
 class Encoder:
@@ -27,7 +29,17 @@ class Encoder:
 
     def __init__(self, hook: JsonDefault) -> None:
         self._hook = hook
-        self.to_json = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=self._default).encode
+        self._idle: list[Serializer] = []
+
+    def to_json(self, value: Any) -> str:
+        # A serializer tracks cycles, so it serves one call at a time, and none after an error.
+        try:
+            serializer = self._idle.pop()
+        except IndexError:
+            serializer = new_serializer(self._default)
+        text = "".join(serializer(value, 0))
+        self._idle.append(serializer)
+        return text
 
     def _default(self, value: Any) -> Any:
         if self._hook is None:
@@ -64,6 +76,28 @@ class Encoder:
         return parts
 
 
+def new_serializer(default: Callable[[Any], Any]) -> Serializer:
+    """`JSONEncoder` builds the serializer of CPython anew for each value, which takes as long as encoding a token."""
+    try:
+        make = vars(json.encoder)["c_make_encoder"]
+        serializer: Serializer = make(
+            markers={},
+            default=default,
+            encoder=json.encoder.encode_basestring,
+            indent=None,
+            key_separator=":",
+            item_separator=",",
+            sort_keys=False,
+            skipkeys=False,
+            allow_nan=False,
+        )
+    except (KeyError, TypeError):
+        # It is not a public interface.
+        public = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=default)
+        return lambda value, _: [public.encode(value)]
+    return serializer
+
+
 def within_limit(messages: bytes) -> bytes:
     """Refuses messages that no append can hold together with the brackets of an array."""
     if len(messages) > APPEND_BYTES_MAX - 2:
@@ -73,7 +107,7 @@ def within_limit(messages: bytes) -> bytes:
 
 def body_of(is_json: bool, parts: list[bytes]) -> bytes:
     """The body of an append. JSON messages are always wrapped in an array, so the server does not split a message that is an array."""
-    return b"[" + b",".join(parts) + b"]" if is_json and parts else b"".join(parts)
+    return b"[%b]" % b",".join(parts) if is_json and parts else b"".join(parts)
 
 
 def json_value(value: Any) -> Any:
