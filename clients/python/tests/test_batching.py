@@ -27,13 +27,14 @@ FAULTS: list[dict[str, Any]] = [
     {"fault": "drop-before"},
     {"fault": "drop-after"},
     {"fault": "duplicate"},
-    {"fault": "duplicate", "delay_ms": 30, "times": 5},
     {"fault": "delay", "delay_ms": 15},
     {"fault": "cut", "bytes": 150},
     refusal(503, "unavailable", "later"),
     refusal(401, "token_expired"),
     {**refusal(504, "outcome_unknown", "if_idempotent"), "fault": "status-after"},
 ]
+# Leaves time for a close or a takeover between the copies.
+REPEATING = {"fault": "duplicate", "method": "POST", "delay_ms": 150, "times": 10_000}
 
 
 def posts(proxy: Proxy) -> list[str]:
@@ -161,7 +162,11 @@ class Batching(ServerTest):
 
     async def crowd(self, proxy: Proxy, chance: random.Random) -> None:
         faults = [{**chance.choice(FAULTS), "path": chance.choice([LINES, LINES, ""]), "skip": chance.randrange(3)} for _ in range(6)]
-        proxy.script(*faults, *[{**chance.choice(REFUSALS), "path": LINES, "skip": chance.randrange(5)}] * (chance.random() < 0.25))
+        if chance.random() < 0.25:
+            faults.append({**chance.choice(REFUSALS), "path": LINES, "skip": chance.randrange(5)})
+        if chance.random() < 0.7:
+            faults.append(REPEATING)
+        proxy.script(*faults)
         async with AsyncUrsula(proxy.url, token=lambda: "token") as client, AsyncUrsula(self.server.url) as direct:
             names = [self.name() for _ in range(chance.randrange(200, 300))]
             pairs = [(client.stream(name), direct.stream(name)) for name in names]
@@ -180,6 +185,7 @@ async def write(stream: AsyncStream, direct: AsyncStream, chance: random.Random)
     # Fate 0 is a close, 1 a takeover, 2 and 3 a cancellation.
     kind, fate, tail = chance.choice(["named", None, "handle", "conditional"]), chance.randrange(30), "start"
     expected = ["token_expired", *{0: ["stream_closed"], 1: ["producer_epoch_stale", "offset_mismatch"]}.get(fate, [])]
+    takes_over = fate == 1 or chance.random() < 0.25
     writer = stream.writer(kind)
     outcomes: dict[str, str] = {}
 
@@ -192,7 +198,7 @@ async def write(stream: AsyncStream, direct: AsyncStream, chance: random.Random)
             tail = await stream.append(message, if_match=tail if kind == "conditional" else None)
 
     async def interfere() -> None:
-        other = direct.writer("named")
+        other = direct.writer("named" if takes_over else None)
         await (other.finish("other") if fate == 0 else other.append("other"))
         await other.flush()
 
@@ -202,7 +208,7 @@ async def write(stream: AsyncStream, direct: AsyncStream, chance: random.Random)
             with suppress(NotFoundError):
                 if data_of(await direct.last(1)) == [message]:
                     break
-            await asyncio.wait({sending}, timeout=0.01)
+            await asyncio.wait({sending}, timeout=0.02)
         await interfere()
 
     fateful = chance.randrange(3)
@@ -223,7 +229,9 @@ async def write(stream: AsyncStream, direct: AsyncStream, chance: random.Random)
             # It may be stored later, so the order of further messages is unknown.
             return outcomes | {message: "unknown"}
         if isinstance(error := sending.exception(), UrsulaError) and error.code in expected:
-            return outcomes | {message: "unknown" if error.may_be_applied else "refused"}
+            # An append that was stored before a close succeeds, unless its epoch has ended.
+            is_certain = not error.may_be_applied or (error.code == "stream_closed" and not takes_over)
+            return outcomes | {message: "refused" if is_certain else "unknown"}
         sending.result()
         outcomes[message] = "stored"
         await asyncio.sleep(chance.randrange(3) * chance.random() / 50)
