@@ -1,0 +1,23 @@
+// A backend for workerd. All requests use the same client and the same chats, as in the guides.
+import { env, waitUntil } from "cloudflare:workers"
+import { ursula } from "ursula-client"
+import { UrsulaChats } from "ursula-client/ai-sdk"
+
+import { generate } from "./answer.js"
+import { scenarios } from "./scenarios.js"
+
+const client = ursula(env.URSULA_URL)
+const chats = new UrsulaChats(env.URSULA_URL, { waitUntil })
+
+export default {
+  async fetch(request: Request): Promise<Response> {
+    const { pathname } = new URL(request.url)
+    const body = await request.json()
+    if (pathname === "/ask") return chats.respond(body, generate)
+    if (pathname === "/append") return new Response(await client.stream(body.stream).append(body.message))
+    const scenario = scenarios[body]
+    if (!scenario) return new Response(null, { status: 404 })
+    await scenario(env.URSULA_URL)
+    return new Response("passed")
+  },
+}
