@@ -265,7 +265,9 @@ class Delivery(TracingTest):
     def test_the_end_of_a_program_and_of_its_child_stores_or_reports_the_rest(self) -> None:
         proxy, file = self.proxy(), Path(self.folder()) / "exits.py"
         refused = {"method": "POST", "path": "/refused$", "times": 9, **refusal(403, "forbidden")}
-        proxy.script(refused, {"fault": "delay", "delay_ms": 100, "times": 99})
+        # A line of a shared request would escape that refusal.
+        unshared = {"path": "/__ds/append", "times": 9, **refusal(404, "not_found")}
+        proxy.script(refused, unshared, {"fault": "delay", "delay_ms": 100, "times": 99})
         file.write_text(EXITS, encoding="utf-8")
         program = self.child(str(file), proxy.url, self.prefix)
         program.finish()
