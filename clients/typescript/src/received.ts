@@ -29,9 +29,11 @@ export class Received {
   /** The marks of earlier connections that this one has not repeated yet. */
   #awaited = new Map<string, Mark>()
 
-  constructor({ "\n": gaps, ...marks }: Stored) {
-    this.#gaps = new Gaps(gaps)
-    for (const [key, text] of Object.entries(marks)) {
+  constructor(stored: Stored) {
+    // No destructuring: esbuild minifies this key in a pattern to invalid code.
+    this.#gaps = new Gaps(stored["\n"])
+    for (const [key, text] of Object.entries<string>(stored)) {
+      if (key === "\n") continue
       if (key.startsWith("\n")) {
         const changes = text.split(";").slice(0, -1)
         this.#mark(key.slice(1), { changes: changes.map((change) => change.split(" ") as Change) })
