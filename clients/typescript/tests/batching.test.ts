@@ -213,7 +213,8 @@ suite("batching", () => {
       await proxy.fail(...faults, ...(random(4) === 0 ? [{ ...REFUSALS[random(3)]!, skip: random(5) }] : []))
       try {
         const direct = clientOf(server)
-        const checks = await Promise.all(range(200 + random(100)).map((n) => write(u, direct, rivals, generator(seed * 1000 + n))))
+        const writers = range(200 + random(100)).map((n) => write(u, direct, rivals, generator(seed * 1000 + n)))
+        const checks = await Promise.all(writers)
         for (const check of checks) await check()
       } catch (cause) {
         throw new Error(`URSULA_SEED=${seed}: ${cause}`, { cause })

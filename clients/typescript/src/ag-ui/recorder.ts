@@ -2,14 +2,12 @@
 
 import type { BaseEvent } from "@ag-ui/client"
 
+import { REQUEST_BYTES_MAX, byteLength } from "../encode.js"
 import { UrsulaError, isOneOf } from "../errors.js"
 import { BUFFER_BYTES, writerFull } from "../producer.js"
 import { heartbeat } from "./events.js"
 import { BEATS_PER_LEASE } from "./thread.js"
 import type { Thread } from "./thread.js"
-
-/** Proxies often limit requests to 1 MB. */
-const BATCH_LENGTH = 512 << 10
 
 export class Recorder {
   /** Aborted with the first failure. Nothing is stored after it. */
@@ -64,9 +62,13 @@ export class Recorder {
   }
 
   #takeBatch(): BaseEvent[] {
-    let [count, length] = [0, 0]
+    let count = 0
+    let length = 0
+    // With brackets and commas.
+    let bytes = 1
     for (const json of this.#queue) {
-      if (count > 0 && length + json.length > BATCH_LENGTH) break
+      bytes += byteLength(json) + 1
+      if (count > 0 && bytes > REQUEST_BYTES_MAX) break
       count += 1
       length += json.length
     }

@@ -2,7 +2,7 @@
 
 import type { UIMessage, UIMessageChunk } from "ai"
 
-import { Encoder } from "../encode.js"
+import { Encoder, REQUEST_BYTES_MAX, byteLength } from "../encode.js"
 import { follow } from "../find/readers.js"
 import { JSON_TYPE } from "../settings.js"
 import { messagesOf } from "./assemble.js"
@@ -20,8 +20,8 @@ export type Generate<M extends UIMessage = UIMessage> = (
   options: GenerateOptions<M>,
 ) => ReadableStream<UIMessageChunk> | PromiseLike<ReadableStream<UIMessageChunk>>
 
-/** The model waits while so much waits to be stored. */
-const BATCH_CHARS = 1 << 20
+/** The model waits while so much waits to be stored. The rest of a request is for the records that end a turn. */
+const BATCH_BYTES = REQUEST_BYTES_MAX - 1024
 /** Backends and pages hold the chunks of a running answer in memory. */
 const ANSWER_CHARS_MAX = 64 << 20
 const HEARTBEATS_PER_TIMEOUT = 3
@@ -32,7 +32,7 @@ const ENCODER = new Encoder(JSON_TYPE, false)
 export class Answer {
   readonly #abort = new AbortController()
   #batch: ChatRecord[] = []
-  #batchChars = 0
+  #batchBytes = 0
   /** Why a chunk could not be stored, although the turn could end. */
   #refused: { error: unknown } | undefined
   #wakeWriter = () => {}
@@ -99,7 +99,7 @@ export class Answer {
         if (chunk.type === "start" && chunk.messageMetadata === undefined) continue
         const copy: UIMessageChunk = JSON.parse(json)
         chunks.push(copy)
-        await this.#add(copy, json.length)
+        await this.#add(copy, byteLength(json) + 1)
       }
       if (status !== "failed" && !signal.aborted) await assertAssembles({ ...this.turn, chunks })
     } catch (error) {
@@ -113,16 +113,16 @@ export class Answer {
   }
 
   /** Queues a chunk. One that no append can hold must not take the others of its batch with it. */
-  async #add(chunk: UIMessageChunk, chars: number): Promise<void> {
+  async #add(chunk: UIMessageChunk, bytes: number): Promise<void> {
     try {
       ENCODER.one(chunk)
     } catch (error) {
       this.#refused = { error }
       throw error
     }
-    if (chars >= BATCH_CHARS && this.#batch.length > 0) await this.#batchTaken()
-    this.#push(chunk, chars)
-    if (this.#batchChars >= BATCH_CHARS) await this.#batchTaken()
+    if (this.#batchBytes + bytes > BATCH_BYTES && this.#batch.length > 0) await this.#batchTaken()
+    this.#push(chunk, bytes)
+    if (this.#batchBytes >= BATCH_BYTES) await this.#batchTaken()
   }
 
   async #batchTaken(): Promise<void> {
@@ -140,15 +140,15 @@ export class Answer {
       }
       const batch = this.#batch
       this.#batch = []
-      this.#batchChars = 0
+      this.#batchBytes = 0
       this.#wakeModel()
       while (log.running === turn && !(await log.tryAppend(batch)));
     }
   }
 
-  #push(record: ChatRecord, chars = 0): void {
+  #push(record: ChatRecord, bytes = 0): void {
     this.#batch.push(record)
-    this.#batchChars += chars
+    this.#batchBytes += bytes
     this.#wakeWriter()
   }
 

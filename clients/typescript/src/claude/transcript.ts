@@ -5,6 +5,7 @@
 // The SDK drops a batch after three failures and continues with the next. The session would then resume without those messages, and
 // without an error. Therefore a failed batch stays in a backlog, and no later entry overtakes it.
 
+import { REQUEST_BYTES_MAX, byteLength } from "../encode.js"
 import { UrsulaError, isOneOf } from "../errors.js"
 import type { StoredAttributes } from "../find/attributes.js"
 import { defaultsOf, label } from "../labels.js"
@@ -15,8 +16,6 @@ import type { Entry, FoldSummary, SessionKey } from "./sdk.js"
 import { STALE_OFFSET, patchOf } from "./summaries.js"
 
 export const MISSING_STREAM = ["stream_not_found", "stream_gone"]
-/** A batch is split into appends of this length, which UTF-8 can triple. A longer entry has an append of its own, or parts. */
-const CHUNK_LENGTH = 4 << 20
 
 /** The entries of one append. */
 interface Chunk {
@@ -205,17 +204,26 @@ export function jsonOf(value: unknown): string | undefined {
   }
 }
 
+/** Splits a batch into appends. An entry that exceeds a request has an append of its own, or parts. */
 function chunksOf(batch: Entry[]): Chunk[] {
   const chunks: Chunk[] = []
+  let room = 0
   for (const entry of batch) {
-    const length = isObject(entry) ? jsonOf(entry)?.length : undefined
-    if (length === undefined || length > VALUE_LENGTH_MAX) {
+    const json = isObject(entry) ? jsonOf(entry) : undefined
+    const length = json?.length ?? 0
+    if (json === undefined || length > VALUE_LENGTH_MAX) {
       const invalid = "an entry cannot be stored: it must be an object, without a cycle or a bigint"
-      const error = length === undefined ? new UrsulaError("invalid_json", invalid) : tooLarge("an entry", length)
+      const error = json === undefined ? new UrsulaError("invalid_json", invalid) : tooLarge("an entry", length)
       return [...chunks, { entries: [{ type: "invalid" }], length: 0, error }]
     }
-    let chunk = chunks.at(-1)
-    if (!chunk || chunk.length + length > CHUNK_LENGTH) chunks.push((chunk = { entries: [], length: 0 }))
+    // A bracket begins the body, and a comma or a bracket follows each entry.
+    const bytes = byteLength(json) + 1
+    if (bytes > room) {
+      chunks.push({ entries: [], length: 0 })
+      room = REQUEST_BYTES_MAX - 1
+    }
+    room -= bytes
+    const chunk = chunks.at(-1)!
     chunk.entries.push(entry)
     chunk.length += length
   }
