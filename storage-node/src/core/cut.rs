@@ -1,15 +1,21 @@
 //! Finds record boundaries in stored bytes for forks, trims and snapshots.
 //!
-//! A sub-offset counts bytes or messages within a record, and trims and snapshots end at a record boundary. Only the
+//! A sub-offset counts bytes or messages after an offset, and trims and snapshots end at a record boundary. Only the
 //! stored bytes tell where these are. Stored bytes never change, so the leader looks them up before it proposes, and
 //! all replicas apply the same position.
 
 use bytes::Bytes;
+use tokio::task::yield_now;
 use ursula_common::verb::{AcquireFork, ForkCut, Op, PublishSnapshot, StreamInfo, Trim};
-use ursula_common::{Error, Offset, StreamKey, json};
+use ursula_common::{Error, Offset, StreamKey, json, pieces};
 
 use crate::directory::Directory;
 use crate::group::Group;
+use crate::hot::Ends;
+
+/// How far the messages of a sub-offset are counted, and how much is read at a time.
+const COUNTED_BYTES_MAX: u64 = 64 << 20;
+const PAGE_BYTES: usize = 256 << 10;
 
 /// Adds to an op the positions that it needs.
 ///
@@ -37,11 +43,8 @@ async fn find_cut(group: &Group, acquire: &mut AcquireFork, directory: &Director
     let Some(anchor) = acquire.anchor(info.tail, &info.former).filter(|anchor| *anchor >= info.earliest) else {
         return Ok(());
     };
-    let record = match anchor < info.tail {
-        true => directory.record_of(group, &acquire.fork_ref.source, &info, anchor, None).await?,
-        false => None,
-    };
-    let at = place(&info, anchor, acquire.sub_offset, record)?;
+    let source = Source { group, directory, key: &acquire.fork_ref.source, info: &info };
+    let at = source.place(anchor, acquire.sub_offset).await?;
     acquire.cut = Some(ForkCut { stream: info.id, at });
     Ok(())
 }
@@ -67,21 +70,61 @@ async fn find_record(
     Ok(found.map(|(start, _)| ForkCut { stream: info.id, at: start }))
 }
 
-/// The position `sub_offset` bytes or messages after `anchor`; `record` contains `anchor`.
-fn place(info: &StreamInfo, anchor: Offset, sub_offset: u64, record: Option<(Offset, Bytes)>) -> Result<Offset, Error> {
-    let Some((start, bytes)) = record else {
-        return if sub_offset == 0 { Ok(anchor) } else { Err(Error::ForkSubOffsetInvalid) };
-    };
-    let inside = usize::try_from(anchor.0 - start.0).map_err(|_| Error::ForkSubOffsetInvalid)?;
-    let json = info.content_type.is_json();
-    if json && !json::is_boundary(&bytes, inside) {
-        return Err(Error::ForkOffsetInvalid { tail: info.tail });
+/// The source of a fork.
+struct Source<'a> {
+    group: &'a Group,
+    directory: &'a Directory,
+    key: &'a StreamKey,
+    info: &'a StreamInfo,
+}
+
+impl Source<'_> {
+    /// The position `sub_offset` bytes or messages after `anchor`.
+    async fn place(&self, anchor: Offset, sub_offset: u64) -> Result<Offset, Error> {
+        let tail = self.info.tail;
+        if sub_offset > tail.0 - anchor.0 {
+            return Err(Error::ForkSubOffsetInvalid);
+        }
+        if anchor == tail {
+            return Ok(anchor);
+        }
+        let mut bytes = self.rest_of_record(anchor).await?;
+        if !self.info.content_type.is_json() {
+            return Ok(Offset(anchor.0 + sub_offset));
+        }
+        let mut at = anchor;
+        let mut left = sub_offset;
+        loop {
+            if let Some(length) = json::cut(&bytes, left) {
+                return Ok(Offset(at.0 + length as u64));
+            }
+            left -= json::message_ends(&bytes).count() as u64;
+            at.0 += bytes.len() as u64;
+            if at >= tail || bytes.is_empty() || at.0 - anchor.0 > COUNTED_BYTES_MAX {
+                return Err(Error::ForkSubOffsetInvalid);
+            }
+            yield_now().await;
+            bytes = self.records_from(at).await?;
+        }
     }
-    let rest = &bytes[inside..];
-    let length = if json {
-        json::cut(rest, sub_offset).map(|length| length as u64)
-    } else {
-        (sub_offset <= rest.len() as u64).then_some(sub_offset)
-    };
-    length.map(|length| Offset(anchor.0 + length)).ok_or(Error::ForkSubOffsetInvalid)
+
+    /// Empty if the record was removed meanwhile.
+    async fn rest_of_record(&self, at: Offset) -> Result<Bytes, Error> {
+        let record = self.directory.record_of(self.group, self.key, self.info, at, None).await?;
+        let Some((start, bytes)) = record else { return Ok(Bytes::new()) };
+        let inside = (at.0 - start.0) as usize;
+        if self.info.content_type.is_json() && !json::is_boundary(&bytes, inside) {
+            return Err(Error::ForkOffsetInvalid { tail: self.info.tail });
+        }
+        Ok(bytes.slice(inside..))
+    }
+
+    /// Another group returns inherited records only one at a time.
+    async fn records_from(&self, at: Offset) -> Result<Bytes, Error> {
+        if self.info.fork.as_ref().is_some_and(|fork| at < fork.at) {
+            return self.rest_of_record(at).await;
+        }
+        let range = self.group.bytes(self.key, self.info, at, None, PAGE_BYTES, Ends::Last).await?;
+        Ok(pieces::join(&range.pieces))
+    }
 }
