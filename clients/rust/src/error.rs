@@ -59,6 +59,8 @@ struct Details {
     forks: Vec<String>,
     is_temporary: bool,
     may_be_applied: bool,
+    /// A proxy may have sent a copy that was applied, although no response was seen to be lost.
+    hides_copy: bool,
 }
 
 /// The kind of an [`Error`].
@@ -97,6 +99,7 @@ impl Error {
             forks: Vec::new(),
             is_temporary,
             may_be_applied: false,
+            hides_copy: false,
         }))
     }
 
@@ -159,6 +162,7 @@ impl Error {
             forks,
             is_temporary,
             may_be_applied,
+            hides_copy: false,
         }))
     }
 
@@ -175,6 +179,10 @@ impl Error {
     /// The same error, of a request that may have been applied if `is_uncertain`, or if the error says so.
     pub(crate) fn uncertain_if(self, is_uncertain: bool) -> Error {
         if is_uncertain { self.uncertain() } else { self }
+    }
+
+    pub(crate) fn hiding_copy(self) -> Error {
+        Error(Arc::new(Details { hides_copy: true, ..(*self.0).clone() }))
     }
 
     /// The kind of this error.
@@ -209,6 +217,11 @@ impl Error {
 
     /// Whether the operation may have been applied: look before you repeat it.
     pub fn may_be_applied(&self) -> bool {
+        self.0.may_be_applied || self.0.hides_copy
+    }
+
+    /// Whether an attempt of this client had an unknown outcome. Otherwise only a proxy's copy may have been applied.
+    pub fn had_unknown_outcome(&self) -> bool {
         self.0.may_be_applied
     }
 
@@ -360,7 +373,11 @@ impl Refusal {
                     status if status.is_server_error() => Retry::IfIdempotent,
                     _ => Retry::No,
                 };
-                (None, format!("the response {status} does not come from a gateway: check the URL"), retry, Vec::new())
+                let advice = match status {
+                    StatusCode::PAYLOAD_TOO_LARGE => "raise the body limit of the proxy in front of it",
+                    _ => "check the URL",
+                };
+                (None, format!("the response {status} does not come from a gateway: {advice}"), retry, Vec::new())
             }
         };
         Refusal { code, message, retry, retry_after, status, headers, forks }

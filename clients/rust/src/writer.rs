@@ -13,7 +13,7 @@ use serde::Serialize;
 
 pub(crate) use self::fence::Fence;
 use self::producer::Producer;
-pub(crate) use self::producer::producer_request;
+pub(crate) use self::producer::{producer_request, tail_if_stored};
 use self::queue::{Form, Owner, Queue};
 use crate::message::Encoded;
 use crate::{ContentKind, Error, Offset, Stream};

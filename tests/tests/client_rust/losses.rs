@@ -284,3 +284,35 @@ fn a_lost_response_stays_uncertain_after_the_stream_was_missing() {
         }
     });
 }
+
+#[test]
+#[ignore = "needs Python"]
+fn an_append_that_a_proxy_repeats_after_a_close_or_a_takeover_is_stored_once() {
+    let server = Server::dev();
+    for name in ["closed", "taken"] {
+        let proxy = FaultyProxy::start(&server);
+        // The first request of a named writer asks for its epoch.
+        proxy.set(&json!([{ "fault": "duplicate", "hold": true, "method": "POST", "skip": 1 }]));
+        block(async {
+            let direct = client(&server.base_url).stream(name);
+            direct.create(&json_settings()).await.expect("a stream");
+            let old = client(&proxy.url).stream(name).writer("agent");
+            old.append(&1).await.expect("it is accepted");
+            direct.follow(Position::Start).next().await.expect("the first copy").expect("it is read");
+            ursula_tests::eventually("the second copy", || (proxy.state()["counts"]["held"] == 1).then_some(()));
+            if name == "closed" {
+                direct.close().await.expect("it is closed");
+                proxy.set(&json!([]));
+                assert_eq!(old.flush().await.expect("it is stored").messages, 1);
+                return;
+            }
+            let new = direct.writer("agent");
+            new.append(&2).await.expect("it is accepted");
+            new.flush().await.expect("it is stored");
+            proxy.set(&json!([]));
+            assert!(old.flush().await.expect_err("it is fenced").may_be_applied());
+            new.finish_with(&3).await.expect("the new writer goes on");
+            assert_eq!(messages(&direct, Position::Start).await, [1, 2, 3]);
+        });
+    }
+}

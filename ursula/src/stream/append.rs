@@ -2,12 +2,13 @@
 
 use std::path::PathBuf;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use clap::Args;
 use http::Method;
+use serde_json::Value;
 use serde_json::value::RawValue;
 use ursula_client::request::{Repeat, Request};
-use ursula_client::{Client, ContentKind, Stream, WriterOptions};
+use ursula_client::{Client, ContentKind, Error, EventData, Offset, Stream, WriterOptions};
 use ursula_common::encoding::{self, Decoder, Malformed};
 use ursula_common::limits::APPEND_BYTES_MAX;
 
@@ -16,6 +17,9 @@ use super::lines::{self, Progress, Stored};
 use super::messages::{Found, Messages};
 use super::say;
 use crate::failure::Failure;
+
+/// How often a single record is sent again because a concurrent run has the same producer.
+const RETRIES_MAX: u32 = 10;
 
 #[derive(Debug, Args)]
 pub(super) struct AppendFlags {
@@ -81,19 +85,66 @@ pub(super) async fn append(
         check_text(&record, "the input");
     }
     let next = if flags.producer.is_some() {
-        let writer = stream.writer_with(options);
-        // The elements of an array are messages, as they are without a producer.
-        match serde_json::from_slice::<Vec<&RawValue>>(&record).ok().filter(|_| is_json) {
-            Some(messages) => writer.append_many(messages).await?,
-            None => writer.append_bytes(record.clone()).await?,
-        }
-        writer.flush().await?.next
+        produce(stream, &options, record.freeze(), is_json).await?
     } else {
         let mut request = Request::new(Method::POST, stream.path(), Repeat::Never);
         (request.headers, request.body) = (vec![("content-type", content_type)], record.freeze());
         Some(client.send(&request).await?.next_offset()?)
     };
     Ok(Stored { records: 1, next: next.map(|next| next.to_string()) })
+}
+
+/// Appends one record as a named producer. Runs that start together fence each other, so a run tries again if the
+/// stream shows that its record is not stored.
+async fn produce(
+    stream: &Stream,
+    options: &WriterOptions,
+    record: Bytes,
+    is_json: bool,
+) -> Result<Option<Offset>, Error> {
+    // The elements of an array are messages, as they are without a producer.
+    let messages = serde_json::from_slice::<Vec<&RawValue>>(&record).ok().filter(|_| is_json);
+    let first = messages.iter().flatten().next().map_or(&record[..], |message| message.get().as_bytes());
+    let mut retries = 0;
+    loop {
+        let tail = match stream.properties().await {
+            Ok(properties) => properties.next_offset(),
+            Err(error) if error.is_temporary() => return Err(error),
+            // The token need not permit reading.
+            Err(_) => None,
+        };
+        let writer = stream.writer_with(options.clone());
+        match &messages {
+            Some(messages) => writer.append_many(messages).await?,
+            None => writer.append_bytes(record.clone()).await?,
+        }
+        let error = match writer.flush().await {
+            Ok(stored) => return Ok(stored.next),
+            Err(error) => error,
+        };
+        let is_fenced = error.code() == Some("producer_epoch_stale");
+        match tail {
+            Some(tail) if is_fenced && retries < RETRIES_MAX && is_absent(stream, &tail, first).await => retries += 1,
+            _ => return Err(error),
+        }
+    }
+}
+
+/// Whether a message or record is certainly not stored after an offset.
+async fn is_absent(stream: &Stream, from: &Offset, wanted: &[u8]) -> bool {
+    let wanted_json = serde_json::from_slice::<Value>(wanted).ok();
+    let mut events = stream.read(from);
+    while let Some(event) = events.next().await {
+        let Ok(event) = event else { return false };
+        let is_content = matches!(event.data, EventData::Json(_) | EventData::Binary(_));
+        // Text that is not UTF-8 is read back changed.
+        let is_comparable = matches!(event.data, EventData::Binary(_)) || str::from_utf8(wanted).is_ok();
+        let is_same_json = matches!(event.data, EventData::Json(_)) && event.json::<Value>().ok() == wanted_json;
+        if !is_content || !is_comparable || is_same_json || event.bytes().is_ok_and(|bytes| bytes == wanted) {
+            return false;
+        }
+    }
+    true
 }
 
 fn encoding_of(name: &str) -> Result<String, String> {

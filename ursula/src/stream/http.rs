@@ -100,9 +100,11 @@ impl From<Error> for Failure {
 /// The failure for an error, with a text for users of the command line.
 pub(super) fn reworded(error: &Error, mut text: String) -> Failure {
     let mut end = if error.is_temporary() { End::Late } else { End::Refused };
-    if error.may_be_applied() {
+    if error.had_unknown_outcome() {
         text += "; it may have been applied: check before you repeat it";
         end = End::Unknown;
+    } else if error.may_be_applied() {
+        text += "; behind a proxy that repeats requests, this append may be stored";
     }
     // The output has only codes of the server.
     let code = error.code().filter(|code| error.kind() == ErrorKind::Refused || *code == "invalid_json");

@@ -12,7 +12,7 @@ use serde::Serialize;
 use crate::error::code;
 use crate::message::Encoded;
 use crate::request::{Repeat, encoded};
-use crate::writer::producer_request;
+use crate::writer::{producer_request, tail_if_stored};
 use crate::{ContentKind, Error, EventData, Offset, Position, Stream};
 
 /// How often one append creates a stream that another client keeps deleting.
@@ -152,19 +152,19 @@ impl Stream {
         request.body = messages.body(self.kind());
         let mut creates = if condition.as_ref().is_none_or(|tail| *tail == Offset::start()) { CREATES_MAX } else { 0 };
         let mut is_uncertain = false;
-        let response = loop {
+        let (tail, is_repeated) = loop {
             match self.transport().send(&request).await.map_err(|error| error.uncertain_if(is_uncertain)) {
                 Err(error) if error.has_code(code::STREAM_NOT_FOUND) && creates > 0 => {
                     (creates, is_uncertain) = (creates - 1, error.may_be_applied());
                     self.create_missing(self.content_type()).await.map_err(|error| error.uncertain_if(is_uncertain))?;
                 }
-                response => break response?,
+                Err(refusal) => break (tail_if_stored(refusal, epoch, 0)?, true),
+                Ok(response) => break (response.next_offset()?, response.status == StatusCode::NO_CONTENT),
             }
         };
-        let tail = response.next_offset()?;
         match condition {
             // An earlier attempt was stored, and others may have appended since.
-            Some(begin) if response.status == StatusCode::NO_CONTENT => {
+            Some(begin) if is_repeated => {
                 let events = if self.kind() == ContentKind::Json { messages.count } else { 1 };
                 Ok(self.end_of(&begin, events).await.unwrap_or(begin))
             }

@@ -87,7 +87,7 @@ pub(super) async fn send_all(mut target: impl Target, queue: &Queue) -> Result<(
                 window = window.halved();
             }
             Err(error) => {
-                uncertain = uncertain.max(usize::from(error.may_be_applied()));
+                uncertain = uncertain.max(usize::from(error.had_unknown_outcome()));
                 target.begin(Some(error)).await.map_err(|error| error.uncertain_if(uncertain > 0))?;
                 // What is still in flight belongs to the earlier epoch, and was refused, too.
                 while in_flight.next().await.is_some() {}

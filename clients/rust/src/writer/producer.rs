@@ -23,7 +23,7 @@ const EPOCHS: u64 = 1 << 24;
 const EPOCHS_OF_CLOCK: u64 = 60_000;
 /// The first epoch that is a time in milliseconds: the year 2004.
 const CLOCK: u64 = 1 << 40;
-/// How often an instance that has stored nothing yet draws a new epoch because another instance has fenced it.
+/// How often an instance that has stored nothing yet draws a new epoch because the stream has forgotten it.
 const CLAIMS_MAX: u32 = 10;
 
 /// Headers with the state of a producer: its epoch, or the next number in the epoch 0.
@@ -87,8 +87,8 @@ impl Producer {
         if !refusal.has_code(code::STALE_EPOCH) || refusal.may_be_applied() || self.claims >= CLAIMS_MAX {
             return false;
         }
-        let is_forgotten = refusal.header(EPOCH).and_then(|epoch| epoch.parse().ok()) == Some(self.epoch);
-        is_forgotten || self.claims > 0
+        // The stream has forgotten the producer.
+        refusal.header(EPOCH).and_then(|epoch| epoch.parse().ok()) == Some(self.epoch)
     }
 
     async fn begin_epoch(&mut self, refusal: Option<Error>) -> Result<(), Error> {
@@ -176,6 +176,17 @@ pub(crate) fn producer_request(
     request
 }
 
+/// A proxy can repeat any request, so a refusal may answer the copy of an append that is stored.
+pub(crate) fn tail_if_stored(refusal: Error, epoch: u64, number: u64) -> Result<Offset, Error> {
+    let last = |name| refusal.header(name).and_then(|value| value.parse::<u64>().ok());
+    if refusal.has_code(code::STREAM_CLOSED) && last(EPOCH) == Some(epoch) && last("producer-seq") >= Some(number) {
+        return refusal.next_offset().ok_or(refusal);
+    }
+    // The server remembers nothing of earlier epochs.
+    let is_fenced = last(EPOCH) > Some(epoch);
+    Err(if is_fenced { refusal.hiding_copy() } else { refusal })
+}
+
 /// Checks that a name can be a producer id.
 pub(super) fn check_name(name: &str) -> Result<(), Error> {
     if name.trim().is_empty() || name.len() > NAME_BYTES_MAX || !name.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
@@ -193,7 +204,14 @@ impl Target for Producer {
             request.headers.push(("stream-closed", "true".to_owned()));
         }
         let transport = self.transport.clone();
-        async move { transport.send(&request).await?.next_offset() }.boxed()
+        let epoch = self.epoch;
+        async move {
+            match transport.send(&request).await {
+                Ok(response) => response.next_offset(),
+                Err(refusal) => tail_if_stored(refusal, epoch, number),
+            }
+        }
+        .boxed()
     }
 
     fn begin(&mut self, refusal: Option<Error>) -> BoxFuture<'_, Result<(), Error>> {
