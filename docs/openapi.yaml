@@ -1848,6 +1848,8 @@ components:
         Stream-Next-Offset: { $ref: "#/components/headers/Stream-Next-Offset" }
         Stream-Closed: { $ref: "#/components/headers/Stream-Closed" }
         Stream-Snapshot-Offset: { $ref: "#/components/headers/Stream-Snapshot-Offset" }
+        Producer-Epoch: { $ref: "#/components/headers/Producer-Epoch" }
+        Producer-Seq: { $ref: "#/components/headers/Producer-Seq" }
         Producer-Expected-Seq: { $ref: "#/components/headers/Producer-Expected-Seq" }
         Producer-Received-Seq: { $ref: "#/components/headers/Producer-Received-Seq" }
       content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } }

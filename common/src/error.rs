@@ -93,6 +93,9 @@ pub enum Error {
     StreamClosed {
         /// Its final offset.
         tail: Offset,
+        /// The epoch and the last sequence number of the append's producer, if the stream knows it. They tell whether a
+        /// copy of the append was stored before the close.
+        producer: Option<(u64, u64)>,
     },
     /// The type of the body differs from the type of the stream.
     #[error("the stream has the type {expected}: send this Content-Type")]
@@ -198,8 +201,8 @@ pub enum Error {
         /// The tail of the source.
         tail: Offset,
     },
-    /// The sub-offset is after the end of the record at the fork offset.
-    #[error("Stream-Fork-Sub-Offset is after the end of the append at the fork offset: send a smaller one")]
+    /// The sub-offset is after the end of the source.
+    #[error("Stream-Fork-Sub-Offset is after the end of the source, or counts over 64 MiB of JSON: send a smaller one")]
     ForkSubOffsetInvalid,
     /// The source has too many live forks, or the chain of forks is too long.
     #[error("the stream has too many forks, or its chain of forks is too long: delete forks, or fork another stream")]

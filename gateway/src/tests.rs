@@ -39,3 +39,14 @@ pub(crate) async fn quiet() {
 pub(crate) fn turns() -> Turns {
     Turns::new(Executor::Inline(|| Duration::from_millis(1)), 1)
 }
+
+/// The code in the body of an error response; empty for any other response.
+pub(crate) async fn error_code(response: http::Response<axum::body::Body>) -> String {
+    if response.status().is_success() {
+        return String::new();
+    }
+    let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.expect("a body");
+    let body: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
+    let of_otlp = body["message"].as_str().and_then(|message| message.split(':').next());
+    body["error"]["code"].as_str().or(of_otlp).unwrap_or_default().to_owned()
+}

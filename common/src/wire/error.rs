@@ -33,7 +33,10 @@ impl From<Error> for Failure {
             Error::StreamNotFound => code(32),
             Error::StreamGone => code(33),
             Error::StreamExists { tail, closed } => Failure { b: u64::from(closed), ..number(34, tail.0) },
-            Error::StreamClosed { tail } => number(35, tail.0),
+            Error::StreamClosed { tail, producer: None } => number(35, tail.0),
+            Error::StreamClosed { tail, producer: Some((epoch, seq)) } => {
+                Failure { b: seq, epoch: Some(epoch), ..number(35, tail.0) }
+            }
             Error::ContentTypeMismatch { expected } => Failure { text: expected.to_string(), ..code(36) },
             Error::StaleEpoch { current } => number(37, current),
             Error::EpochStart => code(38),
@@ -72,7 +75,7 @@ impl From<Error> for Failure {
 impl From<Failure> for Error {
     /// An unknown number becomes [`Error::Malformed`].
     fn from(failure: Failure) -> Error {
-        let Failure { error, a, b, text, digest } = failure;
+        let Failure { error, a, b, text, digest, epoch } = failure;
         let content_type = || ContentType::parse(&text);
         match error {
             2 => Error::Unavailable,
@@ -99,7 +102,7 @@ impl From<Failure> for Error {
             32 => Error::StreamNotFound,
             33 => Error::StreamGone,
             34 => Error::StreamExists { tail: Offset(a), closed: b != 0 },
-            35 => Error::StreamClosed { tail: Offset(a) },
+            35 => Error::StreamClosed { tail: Offset(a), producer: epoch.map(|epoch| (epoch, b)) },
             36 => Error::ContentTypeMismatch { expected: content_type() },
             37 => Error::StaleEpoch { current: a },
             38 => Error::EpochStart,

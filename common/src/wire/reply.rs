@@ -130,6 +130,9 @@ pub struct Failure {
     /// A SHA-256, or empty.
     #[prost(bytes = "vec", tag = 5)]
     pub digest: Vec<u8>,
+    /// The epoch of a producer.
+    #[prost(uint64, optional, tag = 6)]
+    pub epoch: Option<u64>,
 }
 
 fields! {

@@ -255,7 +255,7 @@ fn errors() -> Vec<Error> {
         Error::StreamNotFound,
         Error::StreamGone,
         Error::StreamExists { tail, closed: false },
-        Error::StreamClosed { tail },
+        Error::StreamClosed { tail, producer: None },
         Error::ContentTypeMismatch { expected: expected.clone() },
         Error::StaleEpoch { current: 3 },
         Error::EpochStart,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, Response};
+use http::{HeaderMap, HeaderName, Response, StatusCode};
 use ursula_common::limits::{PRODUCER_ID_BYTES_MAX, PRODUCER_NUMBER_MAX, STREAM_SEQ_BYTES_MAX};
 use ursula_common::verb::{Append, Appended, Op, Producer};
 use ursula_common::{ContentType, Offset, StreamKey};
@@ -36,6 +36,22 @@ pub struct AppendOp {
     pub op: Op,
     /// The context for its response.
     pub context: Context,
+}
+
+/// An append that is stored.
+#[derive(Debug, Clone, Copy)]
+pub struct Stored {
+    /// The stream afterwards.
+    pub reply: Appended,
+    /// The context for its response.
+    pub context: Context,
+}
+
+impl Stored {
+    /// Its HTTP status.
+    pub fn status(&self) -> StatusCode {
+        status::appended(&self.reply, self.context)
+    }
 }
 
 impl AppendParts {

@@ -4,10 +4,9 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Response};
 use serde::Serialize;
 use ursula_common::BucketName;
-use ursula_subscriptions::{Renewed, Replayed, SubscriptionError, SubscriptionId, View};
+use ursula_subscriptions::{Renewed, Replayed, SubscriptionId, View};
 
 use crate::headers::{self, CACHE_CONTROL, CONTENT_TYPE};
-use crate::refuse::{self, ErrorCode};
 use crate::{ControlRoute, ProtocolError, WorkerAction, access, query, response, status};
 
 /// Subscriptions in one page of a list.
@@ -158,22 +157,6 @@ enum Renewal<'a> {
     Error { code: &'a str, message: String },
 }
 
-#[derive(Serialize)]
-struct Refused<'a> {
-    error: Detail<'a>,
-}
-
-#[derive(Serialize)]
-struct Detail<'a> {
-    code: &'a str,
-    message: &'a str,
-    retry: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    current_holder: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    generation: Option<u64>,
-}
-
 /// A subscription; `new` if the request created it.
 pub fn subscription(view: &View, new: bool) -> Response<Bytes> {
     response::json(status::created(new), view)
@@ -218,22 +201,6 @@ pub fn jwks(keys: Bytes) -> Response<Bytes> {
     let mut response = response::new(status::OK, keys);
     response.headers_mut().insert(CONTENT_TYPE, JWK_SET);
     response.headers_mut().insert(CACHE_CONTROL, FIVE_MINUTES);
-    response
-}
-
-/// The response for a refused request on a subscription.
-pub fn refused(refusal: &SubscriptionError) -> Response<Bytes> {
-    let (current_holder, generation) = match refusal {
-        // These have a challenge.
-        SubscriptionError::TokenInvalid => return refuse::rejection(&ProtocolError::Subscription(refusal.clone())),
-        SubscriptionError::Unreadable => return refuse::rejection(&ProtocolError::Forbidden { permission: "read" }),
-        SubscriptionError::AlreadyClaimed { holder, generation } => (Some(&**holder), Some(*generation)),
-        _ => (None, None),
-    };
-    let (code, text) = (refusal.code(), refusal.to_string());
-    let error = Detail { code, message: &text, retry: "no", current_holder, generation };
-    let mut response = response::json(status::refused(refusal), &Refused { error });
-    response.extensions_mut().insert(ErrorCode(code));
     response
 }
 

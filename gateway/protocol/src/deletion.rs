@@ -12,7 +12,7 @@ use crate::fold_name::plain_type;
 use crate::headers::{self, STREAM_EARLIEST_OFFSET};
 pub use crate::path::{DeletionRoute, ErasureId};
 use crate::query::{self, list_limit};
-use crate::refuse::error_with_forks;
+use crate::refuse::Refusal;
 use crate::response::{self, offset};
 use crate::{ProtocolError, at, path, status};
 
@@ -186,7 +186,7 @@ pub fn erasure(id: ErasureId, deadline: Millis, is_done: bool, erased: Option<u6
 }
 
 /// The refusal of an erasure because of forks. `forks` are those that the client may know.
-pub fn has_forks(forks: &[StreamKey]) -> Response<Bytes> {
+pub fn has_forks(forks: &[StreamKey]) -> Refusal {
     let names: Vec<String> = forks.iter().take(NAMED_FORKS_MAX).map(ToString::to_string).collect();
     let message = match &names[..] {
         [] => Error::HasForks.to_string(),
@@ -195,7 +195,7 @@ pub fn has_forks(forks: &[StreamKey]) -> Response<Bytes> {
             format!("forks inherit the content ({first}{more}): nothing was erased; erase them too with forks=true")
         }
     };
-    error_with_forks(&Error::HasForks, &message, &names)
+    Refusal::from(Error::HasForks).with_message(message).with_forks(names)
 }
 
 /// The beginning of the stream was removed.

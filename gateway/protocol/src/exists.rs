@@ -1,40 +1,35 @@
 //! The error for a create request that conflicts with an existing stream: names the settings that differ.
 
-use bytes::Bytes;
-use http::Response;
 use ursula_common::verb::{Create, Lifetime, Retention, StreamInfo};
 use ursula_common::{ContentType, Error, Offset, StreamKey};
 
+use crate::Refusal;
 use crate::fold_name::{chosen, plain_type};
-use crate::refuse;
 
 const FORKS_NAMED_MAX: usize = 10;
 
-/// The response to a conflicting create request; `found` is the existing stream, if it can still be read.
-pub fn stream_exists(error: &Error, create: &Create, found: Option<&StreamInfo>) -> Response<Bytes> {
+/// The refusal of a conflicting create request; `found` is the existing stream, if it can still be read.
+pub fn stream_exists(error: &Error, create: &Create, found: Option<&StreamInfo>) -> Refusal {
     let differences = found.map(|found| differences(create, found)).unwrap_or_default();
     if differences.is_empty() {
-        return refuse::error(error, Default::default());
+        return error.clone().into();
     }
     let differences = differences.iter().map(|Difference { name, there, wanted }| {
         let show = |value: &Option<String>| value.clone().unwrap_or_else(|| "none".to_owned());
         format!("{name} is {} there and {} in this request", show(there), show(wanted))
     });
     let differences = differences.collect::<Vec<_>>().join(", ");
-    refuse::error_with_message(
-        error,
-        Default::default(),
-        &format!("a stream of this name exists with other settings: {differences}"),
-    )
+    Refusal::from(error.clone())
+        .with_message(format!("a stream of this name exists with other settings: {differences}"))
 }
 
-/// The response to a create request for the name of a deleted stream that forks still need. `forks` are those that the client
+/// The refusal of a create request for the name of a deleted stream that forks still need. `forks` are those that the client
 /// may read.
-pub fn name_reserved(error: &Error, forks: &[StreamKey]) -> Response<Bytes> {
+pub fn name_reserved(error: &Error, forks: &[StreamKey]) -> Refusal {
     let named: Vec<String> = forks.iter().take(FORKS_NAMED_MAX).map(|fork| format!("/{fork}")).collect();
     let such_as = if named.is_empty() { String::new() } else { format!(", such as {}", named.join(", ")) };
     let message = format!("a deleted stream keeps this name for as long as it has forks{such_as}");
-    refuse::error_with_message(error, Default::default(), &message)
+    Refusal::from(error.clone()).with_message(message)
 }
 
 #[derive(Debug, PartialEq, Eq)]

@@ -58,7 +58,7 @@ pub mod sse;
 mod status;
 
 pub use access::{header_token, take_query_token};
-pub use append::{AppendOp, AppendParts};
+pub use append::{AppendOp, AppendParts, Stored};
 pub use at::in_seconds;
 pub use body::StoredBody;
 pub use bootstrap::{Bootstrap, BootstrapForm, JsonParts};
@@ -79,13 +79,13 @@ pub use path::{ControlRoute, ROUTES, Route, WorkerAction, route};
 pub use query::PARAMETERS;
 pub use quota::add_quotas;
 pub use read::{Live, ReadParts, Reconnect, Until, accepts_events};
-pub use refuse::{ErrorCode, error, missing_stream_or_state, rejection};
+pub use refuse::{Refusal, error, missing_stream_or_state, rejection};
 pub use rejection::ProtocolError;
 pub use rejection::quota::{Quota, QuotaOwner, QuotaUnit};
 pub use request::Request;
 pub use router::{check_host, parse};
 pub use snapshot::{PublishParts, SnapshotParts, WantedSnapshot};
-pub use status::{Context, is_own_failure, is_throttled, status_number};
+pub use status::{Context, is_throttled, status_number};
 
 #[cfg(test)]
 mod tests;

@@ -251,7 +251,7 @@ pub enum ProtocolError {
     /// The request exceeds a quota.
     #[error("{} is at its quota of {} {}: send the request again after Retry-After", .0.owner, .0.max, .0.unit)]
     QuotaExceeded(Quota),
-    /// The id of a subscription is invalid.
+    /// A subscription refuses the request, or its id is invalid.
     #[error(transparent)]
     Subscription(ursula_subscriptions::SubscriptionError),
     /// The chunked encoding is invalid.

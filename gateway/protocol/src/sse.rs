@@ -19,7 +19,7 @@ use ursula_common::{Error, Offset};
 pub use crate::content::DataKind;
 use crate::headers::{CACHE_CONTROL, CONTENT_TYPE, STREAM_SSE_DATA_ENCODING, X_ACCEL_BUFFERING};
 use crate::response::{self, NO_STORE};
-use crate::{Context, Format, ProtocolError, refuse, status};
+use crate::{Format, ProtocolError, Refusal, status};
 
 /// The types of events.
 pub const EVENTS: [&str; 3] = ["data", "control", "error"];
@@ -61,15 +61,15 @@ pub fn position(next: Offset) -> Bytes {
 /// The event that ends a response with an error. An `EventSource` reports it to its error listeners and reconnects with
 /// the id of this event; [`stop_reconnects`] then ends the attempts.
 pub fn error(error: &Error) -> Bytes {
-    last_error(&refuse::error(error, Context::default()))
+    last_error(&error.clone().into())
 }
 
 /// The same for a request that will be refused until something else changes.
 pub fn rejected(rejection: &ProtocolError) -> Bytes {
-    last_error(&refuse::rejection(rejection))
+    last_error(&rejection.clone().into())
 }
 
-fn last_error(refusal: &Response<Bytes>) -> Bytes {
+fn last_error(refusal: &Refusal) -> Bytes {
     let end = format!("\nid:{END_ID}\n\n");
     [b"event: error\ndata:", &refusal.body()[..], end.as_bytes()].concat().into()
 }
@@ -77,7 +77,7 @@ fn last_error(refusal: &Response<Bytes>) -> Bytes {
 /// The event that ends a response whose token has expired. Unlike [`error`], it keeps the position of the client, which
 /// continues there with a new token.
 pub fn refused(rejection: &ProtocolError) -> Bytes {
-    let refusal = refuse::rejection(rejection);
+    let refusal = Refusal::from(rejection.clone());
     [b"event: error\ndata:", &refusal.body()[..], b"\n\n"].concat().into()
 }
 
@@ -118,38 +118,43 @@ pub fn event_bytes(kind: DataKind, stored: &[u8]) -> usize {
 /// The event for `stored`, which is not empty and ends at `next`. JSON begins and ends between messages, text at a
 /// [`boundary`].
 pub fn data(kind: DataKind, stored: &[u8], next: Offset) -> Bytes {
-    let mut event;
+    let mut event = String::new();
+    push_data(&mut event, kind, stored, next);
+    event.into()
+}
+
+/// Appends the event of [`data`].
+pub fn push_data(events: &mut String, kind: DataKind, stored: &[u8], next: Offset) {
     match kind {
         DataKind::Base64 => {
             const LINE: usize = LINE_BYTES / 4 * 3;
             let lines = stored.len().div_ceil(LINE);
-            event = String::with_capacity(FRAME_BYTES + 6 * lines + stored.len().div_ceil(3) * 4);
-            event.push_str("event: data");
+            events.reserve(FRAME_BYTES + 6 * lines + stored.len().div_ceil(3) * 4);
+            events.push_str("event: data");
             for line in stored.chunks(LINE) {
-                event.push_str("\ndata:");
-                STANDARD.encode_string(line, &mut event);
+                events.push_str("\ndata:");
+                STANDARD.encode_string(line, events);
             }
         }
         DataKind::Json => {
             let messages = String::from_utf8_lossy(stored.strip_suffix(b",").unwrap_or(stored));
             let messages = escape_separators(messages);
             let breaks = messages.len() / LINE_BYTES;
-            event = String::with_capacity(FRAME_BYTES + 7 + 6 * breaks + lines_bytes(&messages));
-            event.push_str("event: data\ndata:[");
-            push_messages(&mut event, &messages);
-            event.push(']');
+            events.reserve(FRAME_BYTES + 7 + 6 * breaks + lines_bytes(&messages));
+            events.push_str("event: data\ndata:[");
+            push_messages(events, &messages);
+            events.push(']');
         }
-        DataKind::Text => event = text_event(&String::from_utf8_lossy(stored)),
-        DataKind::Converted(encoding) => event = text_event(&encoding.decode_without_bom_handling(stored).0),
+        DataKind::Text => push_text(events, &String::from_utf8_lossy(stored)),
+        DataKind::Converted(encoding) => push_text(events, &encoding.decode_without_bom_handling(stored).0),
     }
-    finish(event, next)
+    push_id(events, next);
 }
 
-fn text_event(text: &str) -> String {
-    let mut event = String::with_capacity(FRAME_BYTES + 5 + lines_bytes(text));
-    event.push_str("event: data\ndata:");
-    push_lines(&mut event, text);
-    event
+fn push_text(events: &mut String, text: &str) {
+    events.reserve(FRAME_BYTES + 5 + lines_bytes(text));
+    events.push_str("event: data\ndata:");
+    push_lines(events, text);
 }
 
 /// Copies JSON, and splits long lines after commas between tokens.
@@ -172,6 +177,12 @@ pub(crate) fn push_messages(event: &mut String, json: &str) {
 /// `closed` means that the stream is closed and all data was sent. Then the event has no cursor, and the response ends.
 pub fn control(next: Offset, cursor: Option<u64>, up_to_date: bool, closed: bool) -> Bytes {
     let mut event = String::with_capacity(3 * FRAME_BYTES);
+    push_control(&mut event, next, cursor, up_to_date, closed);
+    event.into()
+}
+
+/// Appends the event of [`control`].
+pub fn push_control(event: &mut String, next: Offset, cursor: Option<u64>, up_to_date: bool, closed: bool) {
     event.push_str("event: control\ndata:{\"streamNextOffset\":\"");
     write!(event, "{next}\"").expect("a string takes all");
     if let Some(cursor) = cursor.filter(|_| !closed) {
@@ -187,8 +198,8 @@ pub fn control(next: Offset, cursor: Option<u64>, up_to_date: bool, closed: bool
     event.push('}');
     match closed {
         // A client that reconnects with this id has seen the end.
-        true => (event + "\nid:" + END_ID + "\n\n").into(),
-        false => finish(event, next),
+        true => event.extend(["\nid:", END_ID, "\n\n"]),
+        false => push_id(event, next),
     }
 }
 
@@ -198,8 +209,12 @@ pub fn until_reached(next: Offset) -> Bytes {
 }
 
 pub(crate) fn finish(mut event: String, next: Offset) -> Bytes {
-    write!(event, "\nid:{next}\n\n").expect("a string takes all");
+    push_id(&mut event, next);
     event.into()
+}
+
+fn push_id(event: &mut String, next: Offset) {
+    write!(event, "\nid:{next}\n\n").expect("a string takes all");
 }
 
 /// Escapes characters that some clients treat as line ends, although SSE does not. In valid JSON they only occur in
@@ -231,7 +246,7 @@ fn push_lines(event: &mut String, text: &str) {
         if rest.starts_with(' ') {
             event.push(' ');
         }
-        let Some(at) = rest.find(['\n', '\r']) else { break };
+        let Some(at) = memchr::memchr2(b'\n', b'\r', rest.as_bytes()) else { break };
         event.push_str(&rest[..at]);
         event.push_str("\ndata:");
         let end = if rest[at..].starts_with("\r\n") { 2 } else { 1 };

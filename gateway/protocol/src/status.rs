@@ -20,7 +20,7 @@ pub fn status_number(status: StatusCode) -> u16 {
 
 /// Whether a status reports a failure of the server. That includes 424, which looks like a fault of the client so that
 /// libraries do not repeat the request; see [`error`].
-pub fn is_own_failure(status: StatusCode) -> bool {
+pub(crate) fn is_own_failure(status: StatusCode) -> bool {
     status.is_server_error() || status == StatusCode::FAILED_DEPENDENCY
 }
 

@@ -3,13 +3,12 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use bytes::Bytes;
-use http::{HeaderMap, Response};
+use http::HeaderMap;
 use tokio::sync::Semaphore;
 use tracing::info;
 use ursula_common::{BucketName, Error, Offset, StreamKey};
 use ursula_protocol::deletion::{EraseParts, ErasureId};
-use ursula_protocol::{self as protocol, ControlAction, ControlParts, ErrorCode, Request, headers, status_number};
+use ursula_protocol::{ControlAction, ControlParts, Refusal, Request, headers};
 use ursula_subscriptions::SubscriptionId;
 
 use crate::http::access::Caller;
@@ -17,10 +16,6 @@ use crate::http::failures::RequestInfo;
 
 /// Changes that go on when their clients leave. The outcome of a further one is unknown then.
 const TASKS_MAX: u32 = 4096;
-
-/// Marks a successful response to a request that has changed nothing.
-#[derive(Clone, Copy)]
-pub(crate) struct Unchanged;
 
 /// Finishes audited changes.
 pub(crate) struct AuditLog(Arc<Semaphore>);
@@ -32,27 +27,26 @@ impl AuditLog {
 
     /// Handles a request, and writes its line if it has one. The change runs in a task of its own, because the connection drops
     /// this future when the client leaves.
-    pub(crate) async fn record<B, F>(&self, line: Option<Box<AuditLine>>, answer: F) -> Response<B>
-    where
-        B: From<Bytes> + Send + 'static,
-        F: Future<Output = Response<B>> + Send + 'static,
-    {
-        let Some(mut line) = line else { return answer.await };
+    pub(crate) async fn record<T: Send + 'static, E: From<Error> + Send + 'static>(
+        &self,
+        line: Option<Box<AuditLine>>,
+        change: impl Future<Output = Result<T, E>> + Send + 'static,
+        effect_of: fn(&Result<T, E>) -> Effect,
+    ) -> Result<T, E> {
+        let Some(mut line) = line else { return change.await };
         let place = self.0.clone().try_acquire_owned();
         let has_task = place.is_ok();
-        let change = async move {
-            line.outcome = Outcome::Unknown;
-            let response = answer.await;
-            line.outcome = line.outcome_of(&response);
-            line.change.erasure = response.extensions().get().copied();
+        let recorded = async move {
+            line.effect = Effect::Unknown;
+            let result = change.await;
+            line.effect = effect_of(&result);
             drop((line, place));
-            response
+            result
         };
         if !has_task {
-            return change.await;
+            return recorded.await;
         }
-        let failed = |_| protocol::error(&Error::OutcomeUnknown, Default::default()).map(B::from);
-        tokio::spawn(change).await.unwrap_or_else(failed)
+        tokio::spawn(recorded).await.unwrap_or_else(|_| Err(Error::OutcomeUnknown.into()))
     }
 
     /// The changes that run in tasks.
@@ -66,17 +60,25 @@ impl AuditLog {
     }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Outcome {
+/// What a request has done.
+#[derive(Clone, Copy)]
+pub(crate) enum Effect {
     Unchanged,
-    Changed,
+    /// An erasure has an id.
+    Changed(Option<ErasureId>),
     Unknown,
+}
+
+impl Effect {
+    pub(crate) fn of(refusal: &Refusal) -> Effect {
+        if refusal.may_be_applied() { Effect::Unknown } else { Effect::Unchanged }
+    }
 }
 
 /// The line for a request. It is written when this is dropped, so that no way out of a handler can skip it.
 pub(crate) struct AuditLine {
     change: Change,
-    outcome: Outcome,
+    effect: Effect,
     subject: Option<String>,
     issuer: Option<String>,
     client: Option<IpAddr>,
@@ -97,7 +99,6 @@ struct Change {
     settings: Option<String>,
     /// The source of a fork, or the name of an undeleted stream before.
     source: Option<String>,
-    erasure: Option<ErasureId>,
     /// Where a trim ends, or where a snapshot is.
     offset: Option<Offset>,
 }
@@ -112,36 +113,23 @@ impl AuditLine {
     ) -> Option<Box<AuditLine>> {
         Some(Box::new(AuditLine {
             change: Change::of(request, headers)?,
-            outcome: Outcome::Unchanged,
+            effect: Effect::Unchanged,
             subject: caller.token().and_then(|token| token.subject.clone()),
             issuer: caller.token().and_then(|token| token.issuer.clone()),
             client: info.client(),
             request_id: info.id().map(str::to_owned),
         }))
     }
-
-    /// A resource that existed already was not created: its status is 200.
-    fn outcome_of<B>(&self, response: &Response<B>) -> Outcome {
-        let (status, extensions) = (response.status(), response.extensions());
-        let is_unknown =
-            |code: &ErrorCode| [Error::OutcomeUnknown.code(), Error::ResultForgotten.code()].contains(&code.0);
-        let action = self.change.action;
-        let existed = (action.starts_with("create") || action == "undelete") && status_number(status) == 200;
-        match status.is_success() && !existed && extensions.get::<Unchanged>().is_none() {
-            true => Outcome::Changed,
-            false if extensions.get().is_some_and(is_unknown) => Outcome::Unknown,
-            false => Outcome::Unchanged,
-        }
-    }
 }
 
 impl Drop for AuditLine {
     fn drop(&mut self) {
-        if self.outcome == Outcome::Unchanged {
-            return;
-        }
-        let Change { action, bucket, stream, subscription, fold, prefix, settings, source, erasure, offset } =
-            &self.change;
+        let (erasure, outcome) = match self.effect {
+            Effect::Unchanged => return,
+            Effect::Changed(erasure) => (erasure, None),
+            Effect::Unknown => (None, Some("unknown")),
+        };
+        let Change { action, bucket, stream, subscription, fold, prefix, settings, source, offset } = &self.change;
         // Text of clients is quoted, so that it cannot look like another field or line.
         info!(
             target: ursula_common::logs::AUDIT_TARGET,
@@ -159,7 +147,7 @@ impl Drop for AuditLine {
             source = source.as_ref().map(debug),
             offset = offset.map(display),
             erasure = erasure.map(display),
-            outcome = (self.outcome == Outcome::Unknown).then_some("unknown"),
+            outcome,
             "changed by a client"
         );
     }

@@ -3,15 +3,15 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use http::{HeaderName, HeaderValue, Method, Response, Uri};
+use http::{HeaderName, HeaderValue, Method, Uri};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::warn;
-use ursula_protocol::{ErrorCode, is_own_failure, status_number};
+use ursula_protocol::{Refusal, status_number};
 
 use crate::http::origin::{Peer, TrustedProxies};
 
-const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
+pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 /// Longer request ids of clients are ignored.
 const REQUEST_ID_BYTES_MAX: usize = 128;
 /// Log lines in each interval. The first line of the next interval has the number of lines left out.
@@ -76,26 +76,25 @@ impl FailureLog {
         Some(std::mem::take(&mut interval.left_out))
     }
 
-    /// Adds the request id to a response if the client sent one or the request failed, and logs a failure. `since` is
-    /// when the request arrived.
-    pub(crate) fn note<B>(&self, request: RequestInfo, since: Instant, mut response: Response<B>) -> Response<B> {
-        let failed = is_own_failure(response.status());
-        let Some(id) = request.id.or_else(|| failed.then(new_id)) else { return response };
-        if failed && let Some(left_out) = self.line() {
+    /// Logs a failure of the server. Returns the request id for the response, if the client sent one or the server has
+    /// failed. `since` is when the request arrived.
+    pub(crate) fn note(&self, request: RequestInfo, since: Instant, refusal: Option<&Refusal>) -> Option<HeaderValue> {
+        let Some(failure) = refusal.filter(|refusal| refusal.is_own_failure()) else { return request.id };
+        let id = request.id.unwrap_or_else(new_id);
+        if let Some(left_out) = self.line() {
             warn!(
                 request_id = id.to_str().unwrap_or_default(),
                 client = request.client.map(tracing::field::display),
                 method = %request.method,
                 path = request.uri.path(),
-                status = status_number(response.status()),
-                code = response.extensions().get::<ErrorCode>().map(|code| code.0),
+                status = status_number(failure.status()),
+                code = failure.code(),
                 took_ms = since.elapsed().as_millis() as u64,
                 left_out,
                 "a request failed"
             );
         }
-        response.headers_mut().insert(REQUEST_ID, id);
-        response
+        Some(id)
     }
 }
 

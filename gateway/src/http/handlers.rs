@@ -2,6 +2,7 @@
 //! the response.
 
 mod answer;
+mod appender;
 mod attributes;
 mod buckets;
 pub(crate) mod console;
@@ -37,17 +38,17 @@ use tokio::time::Instant;
 use ursula_common::metrics::OpenGauge;
 use ursula_common::traces::{Span, TRACEPARENT};
 use ursula_protocol::otlp::Encoding;
-use ursula_protocol::{self as protocol, ErrorCode, ProtocolError, Request, RequestOrigin, respond};
+use ursula_protocol::{self as protocol, ProtocolError, Request, RequestOrigin, respond};
 
 use crate::app::App;
 use crate::cluster::traced;
 use crate::http::access::Caller;
 use crate::http::audit::AuditLine;
-use crate::http::failures::RequestInfo;
+use crate::http::failures::{REQUEST_ID, RequestInfo};
 use crate::http::origin::Peer;
 use crate::http::quotas::RequestQuotas;
 use crate::http::requests::Operation;
-use answer::{HandlerError, closing, respond_with};
+use answer::{Answer, HandlerError, closing, effect_of, respond_with};
 use dispatch::{handle, skip_body};
 
 /// Serves one request of the protocol. `peer` is where the request came from.
@@ -61,19 +62,15 @@ pub(crate) async fn serve(gateway: &Arc<App>, peer: Option<Peer>, request: HttpR
     };
     let audited = parsed.as_ref().ok().filter(|_| gateway.config.has_audit_log());
     let line = audited.and_then(|request| AuditLine::of(request, &head.headers, &caller, &exchange.info));
-    let response = match (start_span(gateway, exchange.operation, &head.headers), line) {
+    let answer = match (start_span(gateway, exchange.operation, &head.headers), line) {
         (None, None) => dispatch(gateway, parsed, quotas, peer, &caller, head, body).await,
         (span, line) => {
             let app = gateway.clone();
             let answer = Box::pin(async move { dispatch(&app, parsed, quotas, peer, &caller, head, body).await });
-            Box::pin(gateway.audit.record(line, trace(span, answer))).await
+            Box::pin(gateway.audit.record(line, trace(span, answer), effect_of)).await
         }
     };
-    let response = match exchange.otlp.filter(|_| !response.status().is_success()) {
-        Some(encoding) => Box::pin(otlp::refusal(encoding, response)).await,
-        None => response,
-    };
-    finish(gateway, exchange, response)
+    finish(gateway, exchange, answer)
 }
 
 /// The handler of a fixed path, which needs neither a body nor a storage node.
@@ -94,11 +91,10 @@ pub(crate) async fn serve_fixed(
     let answer = async {
         let is_reusable = skip_body(gateway, &caller, &head.headers, body).await;
         let answer = parsed.and_then(|request| handler(gateway, &request));
-        let response = respond_with(answer.map_err(HandlerError::from));
-        if is_reusable { response } else { closing(response) }
+        let answer = respond_with(answer.map_err(HandlerError::from));
+        if is_reusable { answer } else { closing(answer) }
     };
-    let response = trace(span, answer).await;
-    finish(gateway, exchange, response)
+    finish(gateway, exchange, trace(span, answer).await)
 }
 
 /// What is kept of a request for its response.
@@ -154,9 +150,16 @@ async fn admit(
     }
 }
 
-/// Adds the headers that depend only on the request, and counts the response.
-fn finish(gateway: &App, exchange: Exchange, mut response: Response<Body>) -> Response<Body> {
-    let Exchange { since, info, operation, origin, is_private, chooses_events, needs_sandbox, otlp: _ } = exchange;
+/// Renders a refusal, adds the headers that depend only on the request, and counts the response.
+fn finish(gateway: &App, exchange: Exchange, answer: Answer<Body>) -> Response<Body> {
+    let Exchange { since, info, operation, origin, is_private, chooses_events, needs_sandbox, otlp } = exchange;
+    let refusal = answer.as_ref().err().map(|error| &error.refusal);
+    // A failed readiness probe is not an error, and probes repeat.
+    let request_id = if operation == Operation::Probe { None } else { gateway.failures.note(info, since, refusal) };
+    let mut response = answer.unwrap_or_else(|error| error.render(otlp));
+    if let Some(id) = request_id {
+        response.headers_mut().insert(REQUEST_ID, id);
+    }
     if chooses_events {
         respond::confirm_choice(&mut response);
     }
@@ -170,8 +173,7 @@ fn finish(gateway: &App, exchange: Exchange, mut response: Response<Body>) -> Re
         gateway.cors.apply(origin, response.headers_mut());
     }
     gateway.metrics.answered(operation, response.status(), since.elapsed());
-    // A failed readiness probe is not an error, and probes repeat.
-    if operation == Operation::Probe { response } else { gateway.failures.note(info, since, response) }
+    response
 }
 
 /// Parses a request. Without the console, its paths name nothing.
@@ -205,14 +207,17 @@ fn start_span(gateway: &App, operation: Operation, headers: &HeaderMap) -> Optio
 }
 
 /// Handles a request as a part of a trace, if it has a span.
-async fn trace(span: Option<Span>, answer: impl Future<Output = Response<Body>>) -> Response<Body> {
+async fn trace(span: Option<Span>, answer: impl Future<Output = Answer<Body>>) -> Answer<Body> {
     let Some(mut span) = span else { return answer.await };
-    let response = traced::scope(span.traceparent(), answer).await;
-    span.note("http.response.status_code", i64::from(protocol::status_number(response.status())));
-    if protocol::is_own_failure(response.status()) {
-        span.fail(response.extensions().get::<ErrorCode>().map_or("unknown", |code| code.0));
+    let answer = traced::scope(span.traceparent(), answer).await;
+    let status = answer.as_ref().map_or_else(|error| error.refusal.status(), Response::status);
+    span.note("http.response.status_code", i64::from(protocol::status_number(status)));
+    if let Err(HandlerError { refusal, .. }) = &answer
+        && refusal.is_own_failure()
+    {
+        span.fail(refusal.code());
     }
-    response
+    answer
 }
 
 /// Handles a request within its quotas. Most requests have none. Not an `async fn`, whose future would contain the
@@ -225,7 +230,7 @@ fn dispatch<'a>(
     caller: &'a Caller,
     head: Parts,
     body: Body,
-) -> impl Future<Output = Response<Body>> + 'a {
+) -> impl Future<Output = Answer<Body>> + 'a {
     match (quotas, parsed) {
         (Some(quotas), Ok(request)) => {
             Either::Left(Box::pin(limited::serve(gateway, quotas, request, peer, caller, head, body)))
@@ -236,7 +241,7 @@ fn dispatch<'a>(
 
 /// Refuses a request that came without TLS to an address that needs it, and closes the connection.
 pub(crate) fn require_https() -> Response<Body> {
-    respond_with::<Bytes>(Err(HandlerError::from(ProtocolError::HttpsRequired).closing()))
+    HandlerError::from(ProtocolError::HttpsRequired).closing().render(None)
 }
 
 /// Serves `/health` and `/ready` on the operations listener.
@@ -247,7 +252,7 @@ pub(crate) async fn serve_probe(State(gateway): State<Arc<App>>, request: HttpRe
         Request::Ready => probes::ready(&gateway, &request),
         _ => Err(ProtocolError::NotFound),
     });
-    respond_with(answer.map_err(HandlerError::from))
+    answer.unwrap_or_else(|rejection| protocol::rejection(&rejection)).map(Body::from)
 }
 
 #[cfg(test)]

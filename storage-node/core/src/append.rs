@@ -125,8 +125,16 @@ fn on_closed(stream: &Stream, append: &Append) -> Result<Appended, Error> {
         // The closing append was the last accepted one, so its sequence number is the highest of its producer.
         Some(producer) if Some(producer) == closed_by => Ok(duplicate(stream, Some((producer.epoch, producer.seq)))),
         None if append.body.is_empty() => Ok(duplicate(stream, None)),
-        _ => Err(Error::StreamClosed { tail: stream.tail }),
+        _ => Err(Error::StreamClosed { tail: stream.tail, producer: last_accepted(stream, append) }),
     }
+}
+
+/// The epoch and the last sequence number of the producer of an append.
+fn last_accepted(stream: &Stream, append: &Append) -> Option<(u64, u64)> {
+    let id = &append.producer.as_ref()?.id;
+    let producers = &stream.rare.as_ref()?.producers;
+    let known = &producers[producers.binary_search_by(|known| known.id.cmp(id)).ok()?];
+    Some((known.epoch, known.seq))
 }
 
 fn duplicate(stream: &Stream, producer: Option<(u64, u64)>) -> Appended {

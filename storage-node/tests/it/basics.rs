@@ -22,7 +22,10 @@ async fn creates_appends_reads_and_deletes_a_stream() {
     let expected = ContentType::parse(TEXT);
     assert_eq!(world.submit(append(&key, BINARY, "no")).await, Err(Error::ContentTypeMismatch { expected }));
     assert_eq!(world.submit(close(&key, "")).await, Ok(Reply::Appended(after(7, true))));
-    assert_eq!(world.submit(append(&key, TEXT, "no")).await, Err(Error::StreamClosed { tail: Offset(7) }));
+    assert_eq!(
+        world.submit(append(&key, TEXT, "no")).await,
+        Err(Error::StreamClosed { tail: Offset(7), producer: None })
+    );
 
     let info = world.describe(&key).await.expect("a stream");
     assert_eq!((info.tail, info.closed, info.earliest), (Offset(7), true, Offset::ZERO));

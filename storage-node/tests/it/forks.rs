@@ -35,13 +35,14 @@ async fn a_fork_without_an_offset_begins_at_the_tail() {
 }
 
 #[tokio::test]
-async fn a_sub_offset_counts_bytes_within_the_record() {
+async fn a_sub_offset_counts_bytes_across_records() {
     let mut world = World::start().await;
     let [source, _] = chain(&world, "bytes");
     stream(&mut world, &source, BINARY, &["hello", "world!"]).await;
     let whole = b"helloworld!";
     // Anchor and sub-offset. If the anchor is inside a record, the sub-offset counts from there.
-    let places = [(0, 0, 0), (0, 5, 5), (5, 0, 5), (5, 3, 8), (5, 6, 11), (7, 2, 9), (11, 0, 11)];
+    let places =
+        [(0, 0, 0), (0, 5, 5), (5, 0, 5), (5, 3, 8), (5, 6, 11), (7, 2, 9), (0, 6, 6), (2, 9, 11), (11, 0, 11)];
     for (i, (anchor, sub_offset, at)) in places.into_iter().enumerate() {
         let forked = world.key_in(2, &format!("at-{i}"));
         let made = created(world.submit(fork(&forked, &source, Some(anchor), sub_offset)).await);
@@ -52,7 +53,7 @@ async fn a_sub_offset_counts_bytes_within_the_record() {
         assert!(!created(world.submit(fork(&forked, &source, Some(anchor), sub_offset)).await).new);
     }
     let nowhere = world.key_in(2, "nowhere");
-    for (anchor, sub_offset) in [(0, 6), (5, 7), (7, 5), (11, 1), (0, u64::MAX)] {
+    for (anchor, sub_offset) in [(0, 12), (5, 7), (7, 5), (11, 1), (0, u64::MAX)] {
         let refused = world.submit(fork(&nowhere, &source, Some(anchor), sub_offset)).await;
         assert_eq!(refused, Err(Error::ForkSubOffsetInvalid), "{anchor} and {sub_offset}");
     }
@@ -71,7 +72,18 @@ async fn a_sub_offset_counts_json_messages() {
     let records = ["1,2,3,", r#"{"a":[1,2]},"x,y]",[],"#];
     stream(&mut world, &source, JSON, &records).await;
     let whole = records.concat().into_bytes();
-    let places = [(0, 1, 2), (0, 3, 6), (2, 1, 4), (6, 0, 6), (6, 1, 18), (6, 2, 25), (6, 3, 28), (18, 1, 25)];
+    let places = [
+        (0, 1, 2),
+        (0, 3, 6),
+        (2, 1, 4),
+        (6, 0, 6),
+        (6, 1, 18),
+        (6, 2, 25),
+        (6, 3, 28),
+        (18, 1, 25),
+        (0, 4, 18),
+        (2, 5, 28),
+    ];
     for (i, (anchor, messages, at)) in places.into_iter().enumerate() {
         let forked = world.key_in(2, &format!("at-{i}"));
         let made = created(world.submit(fork(&forked, &source, Some(anchor), messages)).await);
@@ -79,7 +91,7 @@ async fn a_sub_offset_counts_json_messages() {
         assert_eq!(world.content(&forked, 0).await, &whole[..at as usize]);
     }
     let nowhere = world.key_in(2, "nowhere");
-    for (anchor, messages) in [(0, 4), (6, 4), (18, 3), (2, 3)] {
+    for (anchor, messages) in [(0, 7), (6, 4), (18, 3), (2, 6)] {
         let refused = world.submit(fork(&nowhere, &source, Some(anchor), messages)).await;
         assert_eq!(refused, Err(Error::ForkSubOffsetInvalid), "{anchor} and {messages}");
     }
@@ -124,10 +136,16 @@ async fn a_sub_offset_may_lie_in_inherited_records() {
     // The middle stream has the second record cut after five bytes, followed by bytes of its own.
     created(world.submit(fork(&b, &a, Some(5), 5)).await);
     world.append(&b, BINARY, "XYZ").await;
-    for (i, (anchor, sub_offset, content)) in
-        [(5, 3, "firstabc"), (5, 5, "firstabcde"), (10, 2, "firstabcdeXY"), (0, 1, "f"), (7, 1, "firstabc")]
-            .into_iter()
-            .enumerate()
+    for (i, (anchor, sub_offset, content)) in [
+        (5, 3, "firstabc"),
+        (5, 5, "firstabcde"),
+        (10, 2, "firstabcdeXY"),
+        (0, 1, "f"),
+        (5, 6, "firstabcdeX"),
+        (7, 1, "firstabc"),
+    ]
+    .into_iter()
+    .enumerate()
     {
         let forked = world.key_in(3, &format!("inside-{i}"));
         let made = created(world.submit(fork(&forked, &b, Some(anchor), sub_offset)).await);
@@ -135,7 +153,7 @@ async fn a_sub_offset_may_lie_in_inherited_records() {
         assert_eq!(world.content(&forked, 0).await, content.as_bytes());
     }
     // For the fork, the record ends at the cut.
-    assert_eq!(world.submit(fork(&c, &b, Some(5), 6)).await, Err(Error::ForkSubOffsetInvalid));
+    assert_eq!(world.submit(fork(&c, &b, Some(5), 9)).await, Err(Error::ForkSubOffsetInvalid));
     // One more hop: the record is in the source of the source.
     created(world.submit(fork(&c, &b, Some(10), 1)).await);
     let last = world.key_in(4, "last");
@@ -153,7 +171,10 @@ async fn counts_json_messages_in_inherited_records() {
     created(world.submit(fork(&c, &b, Some(4), 2)).await);
     assert_eq!(world.content(&c, 0).await, b"[1],[2],[3],");
     let nowhere = world.key_in(3, "nowhere");
-    assert_eq!(world.submit(fork(&nowhere, &b, Some(4), 3)).await, Err(Error::ForkSubOffsetInvalid));
+    let across = world.key_in(3, "across");
+    created(world.submit(fork(&across, &b, Some(4), 3)).await);
+    assert_eq!(world.content(&across, 0).await, b"[1],[2],[3],5,");
+    assert_eq!(world.submit(fork(&nowhere, &b, Some(4), 4)).await, Err(Error::ForkSubOffsetInvalid));
     let inside = Err(Error::ForkOffsetInvalid { tail: Offset(14) });
     assert_eq!(world.submit(fork(&nowhere, &b, Some(5), 0)).await, inside);
 }
@@ -206,7 +227,7 @@ async fn creates_a_closed_fork_with_content() {
     assert_eq!((made.new, made.closed, made.tail), (true, true, Offset(13)));
     assert_eq!(world.content(&forked, 0).await, b"inherited own");
     assert!(!created(world.submit(op).await).new);
-    let closed = Err(Error::StreamClosed { tail: Offset(13) });
+    let closed = Err(Error::StreamClosed { tail: Offset(13), producer: None });
     assert_eq!(world.submit(append(&forked, BINARY, "x")).await, closed);
     assert_eq!(appended(world.submit(append(&source, BINARY, "more")).await).tail, Offset(14));
 }

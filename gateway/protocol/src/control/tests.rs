@@ -90,7 +90,11 @@ fn no_path_names_an_internal_stream() {
 
 #[test]
 fn a_refused_claim_names_the_holder() {
-    let response = refused(&SubscriptionError::AlreadyClaimed { holder: "w\"1".into(), generation: 3 });
+    let response = crate::Refusal::from(ursula_subscriptions::SubscriptionError::AlreadyClaimed {
+        holder: "w\"1".into(),
+        generation: 3,
+    })
+    .response();
     assert_eq!(status::status_number(response.status()), 409);
     let body: serde_json::Value = serde_json::from_slice(response.body()).expect("JSON");
     let error = &body["error"];

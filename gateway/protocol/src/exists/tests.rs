@@ -16,7 +16,7 @@ fn create() -> Create {
         lifetime: Lifetime::Forever,
         retention: Retention::default(),
         closed: false,
-        body: Bytes::new(),
+        body: bytes::Bytes::new(),
         fork: None,
         numbered: true,
         attributes: None,
@@ -33,7 +33,7 @@ fn found() -> StreamInfo {
 }
 
 fn message(create: &Create, found: Option<&StreamInfo>) -> String {
-    let response = stream_exists(&Error::StreamExists { tail: Offset(9), closed: false }, create, found);
+    let response = stream_exists(&Error::StreamExists { tail: Offset(9), closed: false }, create, found).response();
     assert_eq!(
         (response.status().as_u16(), &response.headers()["stream-next-offset"]),
         (409, &crate::response::offset(Offset(9)))

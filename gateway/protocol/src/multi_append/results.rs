@@ -1,35 +1,30 @@
 //! The response: for each line, what the response to a plain append would say.
 
-use std::io::Write as _;
-
 use bytes::Bytes;
 use http::{Response, StatusCode};
-use ursula_common::json;
-use ursula_common::verb::Appended;
+use serde::Serialize;
+use ursula_common::{Error, Offset};
 
-use crate::headers::{self, CACHE_CONTROL, CONTENT_TYPE};
+use crate::headers::{CACHE_CONTROL, CONTENT_TYPE};
 use crate::response::{self, NDJSON, NO_STORE};
-use crate::{Context, status};
+use crate::{Refusal, Stored, status};
 
 /// About the length of the result of a producer.
 const RESULT_BYTES: usize = 128;
 
 /// What became of a line.
 #[derive(Debug)]
-pub enum Outcome {
-    /// It is stored. This saves the headers of a response.
-    Appended(Appended, Context),
-    /// The response that a plain append would get.
-    Answered(Box<Response<Bytes>>),
+pub struct Outcome {
+    /// The result of its append.
+    pub result: Result<Stored, Refusal>,
+    /// Whether it has created its stream.
+    pub is_created: bool,
 }
 
 impl Outcome {
     /// The status in its result.
     pub fn status(&self) -> StatusCode {
-        match self {
-            Outcome::Appended(reply, context) => status::appended(reply, *context),
-            Outcome::Answered(response) => response.status(),
-        }
+        self.result.as_ref().map_or_else(Refusal::status, Stored::status)
     }
 }
 
@@ -43,17 +38,17 @@ impl Results {
         Results(Vec::with_capacity(lines * RESULT_BYTES))
     }
 
-    /// Adds the result of a line. `is_created` if the line has created its stream.
-    pub fn add(&mut self, line: usize, outcome: &Outcome, is_created: bool) {
+    /// Adds the result of a line.
+    pub fn add(&mut self, line: usize, outcome: &Outcome) {
         self.0.extend_from_slice(b"{\"line\":");
-        self.number(line as u64);
+        self.value(&line);
         self.member("status", outcome.status().as_str().as_bytes());
-        if is_created {
+        if outcome.is_created {
             self.member("created", b"true");
         }
-        match outcome {
-            Outcome::Appended(reply, _) => self.appended(reply),
-            Outcome::Answered(response) => self.answered(response),
+        match &outcome.result {
+            Ok(Stored { reply, .. }) => self.position(reply.tail, reply.closed, reply.producer),
+            Err(refusal) => self.refused(refusal),
         }
         self.0.extend_from_slice(b"}\n");
     }
@@ -65,47 +60,42 @@ impl Results {
         response
     }
 
-    fn appended(&mut self, reply: &Appended) {
-        self.tail(&reply.tail.text());
-        if reply.closed {
+    fn refused(&mut self, refusal: &Refusal) {
+        match refusal.error() {
+            Some(&Error::StreamClosed { tail, producer }) => self.position(tail, true, producer),
+            Some(&(Error::StreamSeqConflict { tail } | Error::OffsetMismatch { tail })) => {
+                self.position(tail, false, None)
+            }
+            Some(&Error::StaleEpoch { current }) => self.number_member("producer_epoch", current),
+            Some(&Error::ProducerGap { expected, received }) => {
+                self.number_member("producer_expected_seq", expected);
+                self.number_member("producer_received_seq", received);
+            }
+            _ => {}
+        }
+        if let Some(seconds) = refusal.retry_after() {
+            self.number_member("retry_after", seconds);
+        }
+        self.member("error", b"");
+        self.value(&refusal.detail());
+    }
+
+    fn position(&mut self, tail: Offset, is_closed: bool, producer: Option<(u64, u64)>) {
+        self.member("next_offset", b"\"");
+        self.0.extend_from_slice(&tail.text());
+        self.0.push(b'"');
+        if is_closed {
             self.member("closed", b"true");
         }
-        if let Some((epoch, seq)) = reply.producer {
-            self.member("producer_epoch", b"");
-            self.number(epoch);
-            self.member("producer_seq", b"");
-            self.number(seq);
+        if let Some((epoch, seq)) = producer {
+            self.number_member("producer_epoch", epoch);
+            self.number_member("producer_seq", seq);
         }
     }
 
-    fn answered(&mut self, response: &Response<Bytes>) {
-        if let Some(tail) = response.headers().get(headers::STREAM_NEXT_OFFSET) {
-            self.tail(tail.as_bytes());
-        }
-        // The values of these headers are valid in JSON.
-        let members = [
-            ("closed", headers::STREAM_CLOSED),
-            ("producer_epoch", headers::PRODUCER_EPOCH),
-            ("producer_seq", headers::PRODUCER_SEQ),
-            ("producer_expected_seq", headers::PRODUCER_EXPECTED_SEQ),
-            ("producer_received_seq", headers::PRODUCER_RECEIVED_SEQ),
-            ("retry_after", headers::RETRY_AFTER),
-        ];
-        for (name, header) in members {
-            if let Some(value) = response.headers().get(header) {
-                self.member(name, value.as_bytes());
-            }
-        }
-        if let error @ [_, ..] = json::inside(response.body(), b'{') {
-            self.0.push(b',');
-            self.0.extend_from_slice(error);
-        }
-    }
-
-    fn tail(&mut self, text: &[u8]) {
-        self.member("next_offset", b"\"");
-        self.0.extend_from_slice(text);
-        self.0.push(b'"');
+    fn number_member(&mut self, name: &str, number: u64) {
+        self.member(name, b"");
+        self.value(&number);
     }
 
     fn member(&mut self, name: &str, value: &[u8]) {
@@ -114,7 +104,7 @@ impl Results {
         }
     }
 
-    fn number(&mut self, number: u64) {
-        write!(self.0, "{number}").expect("a vector takes all bytes");
+    fn value(&mut self, value: &impl Serialize) {
+        serde_json::to_writer(&mut self.0, value).expect("a vector takes all bytes");
     }
 }

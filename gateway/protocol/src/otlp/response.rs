@@ -5,14 +5,14 @@ use http::request::Parts;
 use http::{HeaderValue, Response};
 use opentelemetry_proto::tonic::collector::trace::v1::{ExportTracePartialSuccess, ExportTraceServiceResponse};
 use prost::Message;
-use serde_json::{Value, json};
+use serde_json::json;
 use ursula_common::ContentType;
 
 use super::decode::Encoding;
 use crate::headers::{CONTENT_TYPE, RETRY_AFTER};
 use crate::path::Signal;
 use crate::response::{self, JSON};
-use crate::{ProtocolError, status};
+use crate::{ProtocolError, Refusal, status};
 
 const PROTOBUF: &str = "application/x-protobuf";
 /// Characters of a reason. That of a nested value names each level.
@@ -38,9 +38,9 @@ impl Rejected {
         self.count += count;
     }
 
-    /// Counts the events of an append that got this response.
-    pub fn add_refused(&mut self, count: u64, stream: &str, response: &Response<Bytes>) {
-        self.add(count, &format!("{stream}: {}", message_in(response.body())));
+    /// Counts the events of a refused append.
+    pub fn add_refused(&mut self, count: u64, stream: &str, refusal: &Refusal) {
+        self.add(count, &format!("{stream}: {}", message_of(refusal)));
     }
 
     /// The error for a request of which nothing was stored. Many exporters do not report a partial success.
@@ -78,14 +78,14 @@ struct Status {
     message: String,
 }
 
-/// Turns an error response into that of OTLP, with a status on which exporters try again if that can help.
-pub fn refusal(encoding: Encoding, response: Response<Bytes>) -> Response<Bytes> {
-    let (mut head, body) = response.into_parts();
-    let message = message_in(&body);
-    head.status = status::for_exporters(head.status);
+/// The response of OTLP for a refusal, with a status on which exporters try again if that can help.
+pub fn refusal(encoding: Encoding, refusal: &Refusal) -> Response<Bytes> {
+    let (mut head, ()) = refusal.head().into_parts();
+    let message = message_of(refusal);
+    head.status = status::for_exporters(refusal.status());
     // Exporters have few attempts. Their own growing pauses bridge a longer outage than the second that other clients are told.
-    if status::is_own_failure(head.status) {
-        head.headers.remove(RETRY_AFTER);
+    if let Some(seconds) = refusal.retry_after().filter(|_| !refusal.is_own_failure()) {
+        head.headers.insert(RETRY_AFTER, seconds.into());
     }
     head.headers.insert(CONTENT_TYPE, content_type(encoding));
     let body = match encoding {
@@ -113,9 +113,8 @@ pub fn grpc_refusal() -> Response<Bytes> {
     response
 }
 
-fn message_in(body: &[u8]) -> String {
-    let error = serde_json::from_slice::<Value>(body).unwrap_or_default()["error"].take();
-    format!("{}: {}", error["code"].as_str().unwrap_or_default(), error["message"].as_str().unwrap_or_default())
+fn message_of(refusal: &Refusal) -> String {
+    format!("{}: {}", refusal.code(), refusal.message())
 }
 
 fn content_type(encoding: Encoding) -> HeaderValue {

@@ -46,7 +46,12 @@ fn errors_have_headers_with_their_details() {
     let tail = Offset(42);
     type Row = (Error, u16, &'static str, &'static [(&'static str, &'static str)]);
     let table: [Row; 18] = [
-        (Error::StreamClosed { tail }, 409, "stream_closed", &[("stream-closed", "true"), ("stream-next-offset", AT)]),
+        (
+            Error::StreamClosed { tail, producer: None },
+            409,
+            "stream_closed",
+            &[("stream-closed", "true"), ("stream-next-offset", AT)],
+        ),
         // Clients interpret a conflict with `Stream-Closed` as the response to an append.
         (Error::StreamExists { tail, closed: true }, 409, "stream_exists", &[("stream-next-offset", AT)]),
         (Error::StreamSeqConflict { tail }, 409, "stream_seq_conflict", &[("stream-next-offset", AT)]),

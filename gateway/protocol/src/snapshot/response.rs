@@ -32,7 +32,7 @@ pub fn published(new: bool, at: Offset, digest: &[u8; 32], location: Option<Head
 /// if the client requested that.
 pub fn snapshot(info: &SnapshotInfo, if_none_match: &IfNoneMatch, location: Option<&HeaderValue>) -> Response<()> {
     let part = snapshot_part(info);
-    let is_known = if_none_match.matches(&part[ETAG]);
+    let is_known = if_none_match.has_snapshot(info);
     let mut response = response::new(if is_known { status::NOT_MODIFIED } else { status::OK }, ());
     let headers = response.headers_mut();
     headers.extend(part);
@@ -46,6 +46,13 @@ pub fn snapshot(info: &SnapshotInfo, if_none_match: &IfNoneMatch, location: Opti
         headers.remove(CONTENT_LENGTH);
     }
     response
+}
+
+impl IfNoneMatch {
+    /// Whether the client has this snapshot.
+    pub fn has_snapshot(&self, info: &SnapshotInfo) -> bool {
+        self.matches(&etag::of_digest(&info.digest))
+    }
 }
 
 #[derive(Serialize)]

@@ -31,7 +31,7 @@ fn after(error: &Error) -> Option<Error> {
         Error::NameInUse => Error::HasForks,
         Error::HasForks => Error::AttributesTooLarge,
         Error::AttributesTooLarge => Error::AttributesMismatch,
-        Error::AttributesMismatch => Error::StreamClosed { tail },
+        Error::AttributesMismatch => Error::StreamClosed { tail, producer: None },
         Error::StreamClosed { .. } => Error::ContentTypeMismatch { expected },
         Error::ContentTypeMismatch { .. } => Error::StaleEpoch { current: 7 },
         Error::StaleEpoch { .. } => Error::EpochStart,

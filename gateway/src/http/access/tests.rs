@@ -130,8 +130,7 @@ impl World {
     async fn outcome(&self, method: &str, path: &str, token: Option<&str>) -> (u16, String) {
         let response = self.ask(method, path, token).await;
         let status = response.status().as_u16();
-        let code = response.extensions().get::<ursula_protocol::ErrorCode>().map_or("", |code| code.0);
-        (status, code.to_owned())
+        (status, crate::tests::error_code(response).await)
     }
 }
 
@@ -278,7 +277,7 @@ async fn a_fork_needs_to_read_its_source() {
         let request = Request::put("/demo/fork").header("host", "here").header("stream-forked-from", "/demo/source");
         let request = request.header("authorization", format!("Bearer {token}")).body(Body::empty());
         let response = handlers::serve(world.gateway.app(), None, request.expect("a request")).await;
-        response.extensions().get::<ursula_protocol::ErrorCode>().map_or("", |code| code.0)
+        crate::tests::error_code(response).await
     };
     let source = |permission: &str| json!({ "bucket": "demo", "stream": "source", "permissions": [permission] });
     assert_eq!(fork(source("read")).await, "unavailable");

@@ -2,38 +2,35 @@
 
 use std::time::Duration;
 
-use axum::body::Body;
-use http::{Request, Response, StatusCode};
+use http::Request;
 use tokio::time::{Instant, sleep};
-use ursula_protocol::ErrorCode;
+use ursula_common::Error;
+use ursula_protocol::{Context, Refusal};
 
 use super::{FailureLog, LINES_MAX, RequestInfo};
 use crate::http::origin::TrustedProxies;
 
-fn note(failures: &FailureLog, id: Option<&str>, status: StatusCode) -> Option<String> {
+fn note(failures: &FailureLog, id: Option<&str>, error: Option<Error>) -> Option<String> {
     let request = id.into_iter().fold(Request::get("/b/s"), |request, id| request.header("x-request-id", id));
     let (head, ()) = request.body(()).expect("a request").into_parts();
     let asked = RequestInfo::new(&TrustedProxies::default(), None, &head);
-    let mut response = Response::new(Body::empty());
-    *response.status_mut() = status;
-    response.extensions_mut().insert(ErrorCode("unavailable"));
-    let response = failures.note(asked, Instant::now(), response);
-    response.headers().get("x-request-id").map(|id| id.to_str().expect("ASCII").to_owned())
+    let refusal = error.map(|error| Refusal::of_append(error, Context { repeatable: true, ..Context::default() }));
+    failures.note(asked, Instant::now(), refusal.as_ref()).map(|id| id.to_str().expect("ASCII").to_owned())
 }
 
 #[tokio::test(start_paused = true)]
 async fn returns_request_ids_and_creates_them_for_failures() {
     let failures = FailureLog::default();
-    assert_eq!(note(&failures, Some("a b"), StatusCode::OK).as_deref(), Some("a b"));
-    assert_eq!(note(&failures, Some("mine"), StatusCode::BAD_GATEWAY).as_deref(), Some("mine"));
-    assert_eq!(note(&failures, None, StatusCode::NOT_FOUND), None);
-    assert!(note(&failures, None, StatusCode::FAILED_DEPENDENCY).is_some(), "an append with an unknown outcome");
+    assert_eq!(note(&failures, Some("a b"), None).as_deref(), Some("a b"));
+    assert_eq!(note(&failures, Some("mine"), Some(Error::Unavailable)).as_deref(), Some("mine"));
+    assert_eq!(note(&failures, None, Some(Error::StreamNotFound)), None);
+    assert!(note(&failures, None, Some(Error::OutcomeUnknown)).is_some(), "an append with an unknown outcome");
     for strange in ["", &"x".repeat(129), "ü"] {
-        assert_eq!(note(&failures, Some(strange), StatusCode::OK), None, "{strange}");
-        let own = note(&failures, Some(strange), StatusCode::BAD_GATEWAY).expect("an id");
+        assert_eq!(note(&failures, Some(strange), None), None, "{strange}");
+        let own = note(&failures, Some(strange), Some(Error::Unavailable)).expect("an id");
         assert!(own.len() == 32 && own.bytes().all(|byte| byte.is_ascii_hexdigit()), "{own}");
     }
-    assert_ne!(note(&failures, None, StatusCode::BAD_GATEWAY), note(&failures, None, StatusCode::BAD_GATEWAY));
+    assert_ne!(note(&failures, None, Some(Error::Unavailable)), note(&failures, None, Some(Error::Unavailable)));
 }
 
 #[tokio::test(start_paused = true)]

@@ -7,7 +7,7 @@ use ursula_common::verb::{BucketChange, BucketSettings, ConfigureBucket, Op, Rep
 use ursula_common::{BucketName, Error};
 use ursula_protocol::{BucketsParts, CreateBucketParts, ListParts, respond};
 
-use super::answer::{Answer, HandlerError, location};
+use super::answer::{Answer, HandlerError, changed_if, location};
 use crate::app::App;
 use crate::cluster::bucket_settings::PUBLIC_AGE_MAX;
 use crate::http::access::Caller;
@@ -32,7 +32,7 @@ pub(super) async fn create(gateway: &App, parts: CreateBucketParts, head: &http:
         false => gateway.cluster.describe_bucket(&bucket).await?,
     };
     gateway.cluster.note_bucket_settings(&bucket, settings);
-    Ok(respond::bucket_created(&bucket, settings, new, location(gateway, head)))
+    Ok(changed_if(new, respond::bucket_created(&bucket, settings, new, location(gateway, head))))
 }
 
 pub(super) async fn change(gateway: &App, bucket: BucketName, change: BucketChange) -> Answer {

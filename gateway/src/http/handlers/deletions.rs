@@ -8,7 +8,7 @@ use ursula_protocol::deletion::{self, DeletedParts, DeletedStream, EraseParts, E
 use ursula_protocol::{ProtocolError, respond};
 use ursula_tokens::Permission;
 
-use super::answer::{Answer, HandlerError};
+use super::answer::{Answer, changed_if};
 use crate::app::App;
 use crate::cluster::companions;
 use crate::cluster::stored::{StoredQuery, StoredStream};
@@ -62,7 +62,7 @@ pub(super) async fn undelete(gateway: &App, parts: UndeleteParts, caller: &Calle
         true => created(gateway.cluster.submit(&Op::Undelete(stream)).await?)?,
         false => undelete_as(gateway, &stream, &target).await?,
     };
-    Ok(respond::created(&created, None))
+    Ok(changed_if(created.new, respond::created(&created, None)))
 }
 
 /// Another name may belong to another group, so the stream comes back as a fork of the kept one, with copies of its snapshots.
@@ -123,7 +123,7 @@ pub(super) async fn erase(gateway: &App, parts: EraseParts, caller: &Caller) -> 
         }
         Err(ErasureError::Forks(mut forks)) => {
             forks.retain(|fork| caller.may_read(fork) || may_erase(fork));
-            Err(HandlerError(deletion::has_forks(&forks)))
+            Err(deletion::has_forks(&forks).into())
         }
         Err(ErasureError::Forbidden) => Err(ProtocolError::ForkForbidden.into()),
         Err(ErasureError::Cluster(error)) => Err(error.into()),

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use bytes::Bytes;
-use http::{HeaderMap, Response};
+use http::HeaderMap;
 use ursula_common::limits::APPEND_BYTES_MAX;
 use ursula_protocol::{self as protocol, ProtocolError, Request};
 
@@ -24,7 +23,7 @@ pub(super) async fn handle(
     caller: &Caller,
     mut head: http::request::Parts,
     body: Body,
-) -> Response<Body> {
+) -> Answer<Body> {
     match parsed {
         Ok(Request::Append(parts)) => respond_with(streams::append(gateway, parts, &head, body).await),
         // A future is as large as the largest future that it awaits, and is copied when the request begins. So the
@@ -45,21 +44,19 @@ async fn handle_any(
     caller: &Caller,
     head: http::request::Parts,
     mut body: Body,
-) -> Response<Body> {
+) -> Answer<Body> {
     let is_reusable = match &parsed {
         Ok(Request::Append(_) | Request::Create(_) | Request::PublishSnapshot(_) | Request::PushFold(_)) => true,
         Ok(Request::PatchAttributes(_) | Request::MultiAppend(_) | Request::Otlp(_)) => true,
         Ok(Request::Control(parts)) if parts.takes_body() => true,
         _ => skip_body(gateway, caller, &head.headers, std::mem::take(&mut body)).await,
     };
-    let response = match parsed {
-        Err(_) if ursula_protocol::otlp::is_grpc(&head) => respond_with(Ok(ursula_protocol::otlp::grpc_refusal())),
-        Err(rejection) => respond_with::<Bytes>(Err(rejection.into())),
+    let answer = match parsed {
+        Err(_) if protocol::otlp::is_grpc(&head) => Ok(protocol::otlp::grpc_refusal().map(Body::from)),
+        Err(rejection) => Err(rejection.into()),
         // These have routes in front of the protocol.
-        Ok(Request::Health | Request::Ready | Request::Console(_)) => {
-            respond_with::<Bytes>(Err(ProtocolError::NotFound.into()))
-        }
-        Ok(Request::Preflight) => protocol::preflight(&head.headers).map(Body::from),
+        Ok(Request::Health | Request::Ready | Request::Console(_)) => Err(ProtocolError::NotFound.into()),
+        Ok(Request::Preflight) => Ok(protocol::preflight(&head.headers).map(Body::from)),
         Ok(Request::DescribeCluster) => respond_with(describe_cluster(gateway).await),
         Ok(Request::ListBuckets(parts)) => respond_with(buckets::list_buckets(gateway, &parts, caller).await),
         Ok(Request::CreateBucket(parts)) => respond_with(buckets::create(gateway, parts, &head).await),
@@ -101,7 +98,7 @@ async fn handle_any(
         Ok(Request::Preview(parts)) => respond_with(Box::pin(state::preview(gateway, &parts)).await),
         Ok(Request::Control(parts)) => respond_with(subscriptions::serve(gateway, parts, caller, &head, body).await),
     };
-    if is_reusable { response } else { closing(response) }
+    if is_reusable { answer } else { closing(answer) }
 }
 
 /// Discards the body of a request that takes none. Returns whether the connection can serve another request.

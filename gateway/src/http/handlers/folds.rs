@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use http::request::Parts;
 use ursula_common::BucketName;
+use ursula_protocol::Refusal;
 use ursula_protocol::fold::{FoldName, FoldTable, PushFoldParts};
 use ursula_protocol::{ProtocolError, respond};
 
@@ -16,6 +17,12 @@ use crate::services::folds::FoldRequestError;
 
 impl From<FoldRequestError> for HandlerError {
     fn from(error: FoldRequestError) -> HandlerError {
+        Refusal::from(error).into()
+    }
+}
+
+impl From<FoldRequestError> for Refusal {
+    fn from(error: FoldRequestError) -> Refusal {
         match error {
             FoldRequestError::Stored(error) => error.into(),
             FoldRequestError::Refused(rejection) => rejection.into(),

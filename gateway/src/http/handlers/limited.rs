@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
+use http::HeaderMap;
 use http::request::Parts;
-use http::{HeaderMap, Response};
 use http_body::Body as _;
 use tokio::time::sleep;
 use ursula_common::BucketName;
 use ursula_protocol::{self as protocol, ControlAction, Live, ProtocolError, Quota, Request, sse};
 
-use super::answer::closing;
+use super::answer::{Answer, closing, headers_of};
 use super::dispatch::handle;
 use super::upload;
 use crate::app::App;
@@ -56,7 +56,7 @@ pub(super) async fn serve(
     caller: &Caller,
     mut head: Parts,
     body: Body,
-) -> Response<Body> {
+) -> Answer<Body> {
     let live = match &request {
         Request::Read(parts) => parts.live,
         Request::Follow(_) => Live::Sse,
@@ -69,12 +69,14 @@ pub(super) async fn serve(
         Err(exceeded) => return refuse(gateway, &quotas, exceeded, live, &head, body).await,
     };
     quotas.attach_to(&mut head.extensions);
-    let mut response = handle(gateway, Ok(request), peer, caller, head, body).await;
-    quotas.add_to(response.headers_mut());
-    if !permits.is_empty() {
+    let mut answer = handle(gateway, Ok(request), peer, caller, head, body).await;
+    quotas.add_to(headers_of(&mut answer));
+    if let Ok(response) = &mut answer
+        && !permits.is_empty()
+    {
         response.extensions_mut().insert(permits);
     }
-    response
+    answer
 }
 
 async fn refuse(
@@ -84,7 +86,7 @@ async fn refuse(
     live: Live,
     head: &Parts,
     body: Body,
-) -> Response<Body> {
+) -> Answer<Body> {
     let skipped =
         upload::skip_at_most(upload::SKIPPED_BYTES_MAX, &head.headers, body, gateway.config.body_timeout()).await;
     sleep(REFUSAL_DELAY).await;
@@ -92,12 +94,11 @@ async fn refuse(
     let mut limits = HeaderMap::new();
     quotas.add_exceeded_to(&mut limits, &exceeded);
     let rejection = ProtocolError::QuotaExceeded(exceeded);
-    let refusal = match live == Live::Sse && protocol::accepts_events(&head.headers) {
+    let mut answer = match live == Live::Sse && protocol::accepts_events(&head.headers) {
         // At different times, so that not all of them come back together.
-        true => sse::come_back(wait.mul_f64(rand::random_range(1.0..1.5)), &rejection),
-        false => protocol::rejection(&rejection),
+        true => Ok(sse::come_back(wait.mul_f64(rand::random_range(1.0..1.5)), &rejection).map(Body::from)),
+        false => Err(rejection.into()),
     };
-    let mut response = refusal.map(Body::from);
-    response.headers_mut().extend(limits);
-    if skipped { response } else { closing(response) }
+    headers_of(&mut answer).extend(limits);
+    if skipped { answer } else { closing(answer) }
 }

@@ -6,7 +6,6 @@ mod session;
 mod single;
 pub(super) mod whole;
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -17,7 +16,7 @@ use tower_http::compression::Compression;
 use tower_http::compression::predicate::{NotForContentType, Predicate, SizeAbove};
 use ursula_protocol::{Live, ReadParts};
 
-use super::answer::respond_with;
+use super::answer::{Answer, respond_with};
 use crate::app::App;
 use crate::http::access::Caller;
 use crate::http::quotas::RequestQuotas;
@@ -33,10 +32,8 @@ pub(super) async fn serve(
     parts: ReadParts,
     caller: &Caller,
     head: http::request::Parts,
-) -> Response<Body> {
-    if let Err(rejection) = parts.check_until(gateway.clock.now()) {
-        return respond_with::<Body>(Err(rejection.into()));
-    }
+) -> Answer<Body> {
+    parts.check_until(gateway.clock.now())?;
     let quotas: Option<RequestQuotas> = head.extensions.get().cloned();
     if parts.live == Live::Sse {
         let (session, outlet) = (ReadSession::new(gateway, parts, quotas), head.extensions.get().cloned());
@@ -50,14 +47,12 @@ pub(super) async fn serve(
     let (gateway, caller) = (gateway.clone(), caller.clone());
     let plain = service_fn(move |_: Request<()>| {
         let (session, caller) = (ReadSession::new(&gateway, parts.clone(), quotas.clone()), caller.clone());
-        async move { Ok::<_, Infallible>(respond_with(single::serve(session, &caller).await)) }
+        async move { respond_with(single::serve(session, &caller).await) }
     });
     let worth_it = SizeAbove::new(COMPRESSED_BYTES_MIN).and(NotForContentType::IMAGES);
     let compressing = Compression::new(plain).compress_when(worth_it);
-    match compressing.oneshot(Request::from_parts(head, ())).await {
-        Ok(response) => weak_if_encoded(response.map(Body::new)),
-        Err(never) => match never {},
-    }
+    let response = compressing.oneshot(Request::from_parts(head, ())).await?;
+    Ok(weak_if_encoded(response.map(Body::new)))
 }
 
 /// Makes the entity tag of a compressed body weak, since a strong tag names the exact bytes.

@@ -100,32 +100,29 @@ pub(super) async fn remove(gateway: &App, remove: RemoveSnapshot) -> Answer {
 }
 
 pub(super) async fn head(gateway: &App, parts: &SnapshotParts, head: &Parts) -> Answer {
-    describe(gateway, parts, head, false).await
+    let (_, found) = content::find(gateway, &parts.key, parts.wanted, false, &[]).await?;
+    let info = found.ok_or(Error::SnapshotNotFound)?;
+    let response = respond::snapshot(&info, &parts.if_none_match, chosen_location(gateway, parts, head).as_ref());
+    Ok(response.map(|()| Bytes::new()))
 }
 
 pub(super) async fn list(gateway: &App, key: &StreamKey) -> Answer {
     Ok(respond::snapshots(&gateway.cluster.list_snapshots(key, false).await?.snapshots))
 }
 
-/// The head of a snapshot, or 304 if the client has it.
-async fn describe(gateway: &App, parts: &SnapshotParts, head: &Parts, touch: bool) -> Answer {
-    let (_, found) = content::find(gateway, &parts.key, parts.wanted, touch, &[]).await?;
-    let info = found.ok_or(Error::SnapshotNotFound)?;
-    let response = respond::snapshot(&info, &parts.if_none_match, chosen_location(gateway, parts, head).as_ref());
-    Ok(response.map(|()| Bytes::new()))
-}
-
 pub(super) async fn read(gateway: &Arc<App>, parts: &SnapshotParts, head: &Parts) -> Answer<Body> {
     if !parts.if_none_match.is_empty() {
-        let described = describe(gateway, parts, head, true).await?;
-        if !described.status().is_success() {
-            return Ok(described.map(Body::from));
+        let (_, found) = content::find(gateway, &parts.key, parts.wanted, true, &[]).await?;
+        let info = found.ok_or(Error::SnapshotNotFound)?;
+        if parts.if_none_match.has_snapshot(&info) {
+            let location = chosen_location(gateway, parts, head);
+            return Ok(respond::snapshot(&info, &parts.if_none_match, location.as_ref()).map(|()| Body::empty()));
         }
     }
     let (_, opened) = content::open(gateway, &parts.key, parts.wanted).await?;
     let (info, content) = opened.ok_or(Error::SnapshotNotFound)?;
     let response = respond::snapshot(&info, &parts.if_none_match, chosen_location(gateway, parts, head).as_ref());
-    let is_wanted = response.status().is_success();
+    let is_wanted = !parts.if_none_match.has_snapshot(&info);
     Ok(response.map(|()| if is_wanted { content.into_body() } else { Body::empty() }))
 }
 

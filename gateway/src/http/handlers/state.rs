@@ -13,9 +13,7 @@ use ursula_common::verb::ReadFrom;
 use ursula_common::{Error, StreamKey, StreamName};
 use ursula_protocol::fold::{PreviewParts, StateId, StateParts, events};
 use ursula_protocol::sse::{self, DataKind};
-use ursula_protocol::{
-    self as protocol, ErrorCode, Format, IfNoneMatch, ProtocolError, Reconnect, Request, Route, respond,
-};
+use ursula_protocol::{self as protocol, Format, IfNoneMatch, ProtocolError, Reconnect, Request, Route, respond};
 
 use super::answer::Answer;
 use super::event_stream::{self, End, EventSink};
@@ -68,9 +66,9 @@ pub(super) async fn resolve(
 }
 
 /// The response to a read whose path may name a state. If there is no such stream, it says how to get a state.
-pub(super) fn explain_missing(response: Response<Body>) -> Response<Body> {
-    let is_missing = response.extensions().get() == Some(&ErrorCode(Error::StreamNotFound.code()));
-    if is_missing { protocol::missing_stream_or_state().map(Body::from) } else { response }
+pub(super) fn explain_missing(answer: Answer<Body>) -> Answer<Body> {
+    let is_missing = answer.as_ref().is_err_and(|error| error.refusal.error() == Some(&Error::StreamNotFound));
+    if is_missing { Err(protocol::missing_stream_or_state().into()) } else { answer }
 }
 
 pub(super) async fn read(gateway: &Arc<App>, parts: StateParts, caller: &Caller, head: &Parts) -> Answer<Body> {

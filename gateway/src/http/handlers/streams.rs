@@ -1,17 +1,15 @@
 //! Handlers of streams: create, append, close, trim, delete and describe.
 
 use axum::body::Body;
-use bytes::Bytes;
-use http::Response;
 use http::request::Parts;
 use ursula_common::error::Retry;
-use ursula_common::verb::{Appended, Created, Op, OpResult, Reply, Trim};
+use ursula_common::verb::{Created, Op, OpResult, Reply, Trim};
 use ursula_common::{ContentType, Error, StreamKey};
 use ursula_protocol::fold::chosen;
-use ursula_protocol::{self as protocol, AppendOp, AppendParts, CreateParts, ProtocolError, respond};
+use ursula_protocol::{self as protocol, AppendParts, CreateParts, ProtocolError, respond};
 
-use super::answer::{Answer, HandlerError, location};
-use super::producers;
+use super::answer::{Answer, HandlerError, changed_if, location};
+use super::appender::{self, Arrival, prepare_creation};
 use super::upload::{Upload, read_body};
 use crate::app::App;
 use crate::http::access::Caller;
@@ -22,30 +20,8 @@ pub(super) async fn append(gateway: &App, parts: AppendParts, head: &Parts, body
         Ok(stored) => stored,
         Err(rejection) => return Err(Box::pin(refuse(gateway, &parts, rejection)).await),
     };
-    let append = parts.into_op(stored);
-    let mut answer = gateway.cluster.submit(&append.op).await;
-    if producers::may_succeed_later(&append.op, &answer) {
-        answer = Box::pin(producers::retry(gateway, &append.op, answer)).await;
-    }
-    let reply = count_append(gateway, &append, answer).map_err(|refusal| HandlerError(*refusal))?;
-    Ok(respond::appended(&reply, append.context, &head.headers))
-}
-
-/// The reply to an append, which is counted if it is a success.
-pub(super) fn count_append(
-    gateway: &App,
-    append: &AppendOp,
-    answer: OpResult,
-) -> Result<Appended, Box<Response<Bytes>>> {
-    match answer {
-        Ok(Reply::Appended(appended)) => {
-            gateway.metrics.appends.increment(1);
-            gateway.metrics.appended_bytes.increment(append.op.body_bytes() as u64);
-            Ok(appended)
-        }
-        Ok(_) => Err(HandlerError::unexpected_reply().0.into()),
-        Err(error) => Err(protocol::error(&error, append.context).into()),
-    }
+    let stored = appender::submit(gateway, &parts.into_op(stored), Arrival::AnyOrder).await?;
+    Ok(respond::appended(&stored.reply, stored.context, &head.headers))
 }
 
 /// Errors of the stream take precedence over errors of the body.
@@ -55,7 +31,7 @@ async fn refuse(gateway: &App, parts: &AppendParts, rejection: ProtocolError) ->
     }
     match gateway.cluster.describe(&parts.key).await {
         Err(error) => error.into(),
-        Ok(info) if info.closed => Error::StreamClosed { tail: info.tail }.into(),
+        Ok(info) if info.closed => Error::StreamClosed { tail: info.tail, producer: None }.into(),
         Ok(info) if !same_type(parts.content_type.as_ref(), &info.content_type) => {
             Error::ContentTypeMismatch { expected: info.content_type }.into()
         }
@@ -96,12 +72,12 @@ pub(super) async fn create(gateway: &App, mut parts: CreateParts, caller: &Calle
         Ok(Reply::Created(created)) => {
             let mut response = respond::created(&created, location(gateway, head));
             protocol::attributes::confirm(&head.headers, created.new, response.headers_mut());
-            Ok(response)
+            Ok(changed_if(created.new, response))
         }
         Ok(_) => Err(HandlerError::unexpected_reply()),
         Err(error @ Error::StreamExists { .. }) => {
             let Op::Create(create) = op else { return Err(error.into()) };
-            Err(HandlerError(match gateway.cluster.describe(&create.key).await {
+            Err(HandlerError::from(match gateway.cluster.describe(&create.key).await {
                 Err(Error::StreamGone) => {
                     let mut forks = gateway.cluster.list_forks(&create.key).await.unwrap_or_default();
                     forks.retain(|fork| caller.may_read(fork));
@@ -116,18 +92,6 @@ pub(super) async fn create(gateway: &App, mut parts: CreateParts, caller: &Calle
         }
         Err(error) => Err(error.into()),
     }
-}
-
-/// Checks the settings that depend on the cluster.
-pub(super) async fn prepare_creation(gateway: &App, parts: &mut CreateParts) -> Result<(), HandlerError> {
-    if let Some(fold) = &parts.fold {
-        gateway.folds.check_choice(&parts.key, fold).await?;
-        parts.choose_fold()?;
-    }
-    if parts.has_max_snapshots() {
-        gateway.cluster.await_max_snapshots().await?;
-    }
-    Ok(())
 }
 
 /// Creates a stream. A fork gets the state of its source, too.

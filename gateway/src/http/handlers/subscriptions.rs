@@ -6,18 +6,17 @@ use axum::body::Body;
 use http::request::Parts;
 use tokio::time::sleep;
 use ursula_common::BucketName;
-use ursula_protocol::{ControlAction, ControlParts, ProtocolError, WorkerAction, control, respond};
+use ursula_protocol::{ControlAction, ControlParts, ProtocolError, Refusal, WorkerAction, control, respond};
 use ursula_subscriptions::{
     AckBody, AddBody, ClaimAccess, ClaimBody, Config, Patch, ReleaseBody, RenewBody, ReplayBody, SubscriptionError,
     SubscriptionId,
 };
 use ursula_tokens::Permission;
 
-use super::answer::{Answer, HandlerError};
+use super::answer::{Answer, HandlerError, changed_if};
 use super::upload::read_body;
 use crate::app::App;
 use crate::http::access::Caller;
-use crate::http::audit::Unchanged;
 use crate::services::subscriptions::{RequestError, SubscriptionKey};
 
 /// The longest wait of a worker, also if long polls of readers last longer: libraries rely on it.
@@ -34,7 +33,7 @@ impl From<RequestError> for HandlerError {
 
 impl From<SubscriptionError> for HandlerError {
     fn from(refusal: SubscriptionError) -> HandlerError {
-        HandlerError(control::refused(&refusal))
+        Refusal::from(refusal).into()
     }
 }
 
@@ -98,7 +97,7 @@ pub(super) async fn serve(gateway: &App, parts: ControlParts, caller: &Caller, h
             let config = Config::parse(body)?;
             config.own_streams().try_for_each(|stream| caller.permit_on(Permission::Append, &bucket, stream))?;
             let (is_new, view) = all.create(&key(id), config, may_read).await?;
-            Ok(control::subscription(&view, is_new))
+            Ok(changed_if(is_new, control::subscription(&view, is_new)))
         }
         ControlAction::Update(id) => {
             let patch = Patch::parse(body)?;
@@ -119,13 +118,7 @@ pub(super) async fn serve(gateway: &App, parts: ControlParts, caller: &Caller, h
             }
             Ok(control::subscription(&view, false))
         }
-        ControlAction::Delete(id) => {
-            let mut response = respond::deleted();
-            if !all.delete(&key(id)).await? {
-                response.extensions_mut().insert(Unchanged);
-            }
-            Ok(response)
-        }
+        ControlAction::Delete(id) => Ok(changed_if(all.delete(&key(id)).await?, respond::deleted())),
         ControlAction::Link(id) => {
             all.link(&key(id), &AddBody::parse(body)?, may_read).await?;
             Ok(respond::deleted())

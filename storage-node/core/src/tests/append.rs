@@ -143,7 +143,7 @@ fn a_close_without_a_producer_can_be_repeated() {
         Effect::Appended { .. },
         Effect::Closed { stream }
     ] if *stream == id));
-    let refused = Err(Error::StreamClosed { tail: Offset(3) });
+    let refused = Err(Error::StreamClosed { tail: Offset(3), producer: None });
     assert_eq!(world.run(append("a", "x")), refused);
     assert_eq!(world.run(Append { close: true, ..append("a", "end") }), refused);
     assert_eq!(world.run(close("a")), closed_answer(3, true, None));
@@ -161,9 +161,10 @@ fn a_close_by_a_producer_can_be_repeated() {
     let closing = Append { producer: by("p", 1, 1), close: true, ..append("a", "y") };
     assert_eq!(world.run(closing.clone()), closed_answer(2, false, Some((1, 1))));
     assert_eq!(world.run(closing), closed_answer(2, true, Some((1, 1))));
-    let refused = Err(Error::StreamClosed { tail: Offset(2) });
+    let refused = Err(Error::StreamClosed { tail: Offset(2), producer: None });
+    let with_last = Err(Error::StreamClosed { tail: Offset(2), producer: Some((1, 1)) });
     for (epoch, seq) in [(1, 0), (1, 2), (0, 1), (2, 0)] {
-        assert_eq!(world.run(Append { producer: by("p", epoch, seq), ..close("a") }), refused);
+        assert_eq!(world.run(Append { producer: by("p", epoch, seq), ..close("a") }), with_last);
     }
     assert_eq!(world.run(Append { producer: by("q", 1, 1), ..close("a") }), refused);
     assert_eq!(world.run(close("a")), closed_answer(2, true, None));
@@ -222,6 +223,6 @@ fn creates_a_closed_stream_with_content() {
     let answer = Created { new: true, tail: Offset(5), closed: true, content_type: text() };
     assert_eq!(world.run(op), Ok(Reply::Created(answer)));
     assert_eq!(world.read("a").as_deref(), Ok("first"));
-    assert_eq!(world.run(append("a", "x")), Err(Error::StreamClosed { tail: Offset(5) }));
+    assert_eq!(world.run(append("a", "x")), Err(Error::StreamClosed { tail: Offset(5), producer: None }));
     assert_eq!(world.run(close("a")), closed_answer(5, true, None));
 }

@@ -426,7 +426,10 @@ impl Model {
                     answer(tail, true, true, Some((producer.epoch, producer.seq)))
                 }
                 None if append.body.is_empty() => answer(tail, true, true, None),
-                _ => Err(Error::StreamClosed { tail }),
+                named => {
+                    let producer = named.as_ref().and_then(|named| stream.producers.get(&*named.id)).copied();
+                    Err(Error::StreamClosed { tail, producer })
+                }
             };
         }
         let given = append.content_type.as_ref();

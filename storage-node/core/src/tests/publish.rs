@@ -55,7 +55,10 @@ fn readers_get_the_newest_snapshot() {
     let companion = key("a").companion(7);
     let stored = world.state(GROUP).view().info(&companion, world.now).expect("the stream exists");
     assert_eq!((stored.lifetime, stored.closed, stored.tail), (Lifetime::Forever, true, Offset(8)));
-    assert_eq!(world.run(append("a//0000000000000007", "x")), Err(Error::StreamClosed { tail: Offset(8) }));
+    assert_eq!(
+        world.run(append("a//0000000000000007", "x")),
+        Err(Error::StreamClosed { tail: Offset(8), producer: None })
+    );
     assert_eq!(world.run(Op::Delete(companion.clone())), Ok(Reply::Done));
     world.pass(10_000.0);
     world.run(Op::Expire).expect("swept");

@@ -4,7 +4,6 @@ use async_compression::tokio::bufread::{BrotliEncoder, DeflateEncoder, GzipEncod
 use http::HeaderValue;
 use std::time::Duration;
 use ursula_common::limits::APPEND_BYTES_MAX;
-use ursula_protocol::ErrorCode;
 
 use super::*;
 use crate::http::handlers::upload;
@@ -34,7 +33,7 @@ async fn read(encoding: &'static str, bytes: &[u8], part: usize, budget: &Budget
     let parts: Vec<_> = bytes.chunks(part).map(|part| Ok::<_, io::Error>(Bytes::copy_from_slice(part))).collect();
     let body = decode(&headers, Body::from_stream(stream::iter(parts)), budget, None);
     let read = upload::read(budget, body, TIME).await;
-    read.map(|upload| upload.bytes).map_err(|refusal| refusal.0.extensions().get::<ErrorCode>().expect("a code").0)
+    read.map(|upload| upload.bytes).map_err(|error| error.refusal.code())
 }
 
 #[tokio::test]

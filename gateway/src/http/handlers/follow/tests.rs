@@ -131,7 +131,7 @@ async fn an_upgrade_must_be_complete() {
     world.node.changes().be_old(true);
     let refused = world.get("", None).await;
     assert_eq!(refused.status(), 503);
-    assert_eq!(refused.extensions().get::<ursula_protocol::ErrorCode>().map(|code| code.0), Some("upgrade_pending"));
+    assert_eq!(crate::tests::error_code(refused).await, "upgrade_pending");
     // A browser that was connected comes back until the upgrade is complete.
     let waits = world.follow("", Some("unknown")).await.take().await;
     assert!(waits.starts_with("retry:") && !waits.contains("event:"), "{waits}");
