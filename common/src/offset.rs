@@ -95,7 +95,11 @@ impl FromStr for Offset {
 }
 
 fn write_digits(text: &mut [u8], mut value: u64) {
+    text.fill(b'0');
     for digit in text.iter_mut().rev() {
+        if value == 0 {
+            break;
+        }
         *digit = b'0' + (value % 10) as u8;
         value /= 10;
     }

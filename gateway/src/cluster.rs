@@ -174,7 +174,7 @@ impl Cluster {
             let view = self.view(deadline).await?;
             // A node of an earlier version would end the lane when it receives the op.
             if needed > view.feature_level {
-                level_wait.pause().await?;
+                Box::pin(level_wait.pause()).await?;
                 continue;
             }
             let group = key.map_or(Some(GroupId::META), |key| view.group_of(key));
@@ -185,7 +185,7 @@ impl Cluster {
                 // The group may have a larger part of the quota now.
                 Err(Error::QuotaPending) if Instant::now() + QUOTA_WAIT.min(self.0.op_timeout / 2) < deadline => {}
                 // The leader learns of the level a moment after this gateway.
-                Err(Error::UpgradePending) if needed > FeatureLevel::NONE => level_wait.pause().await?,
+                Err(Error::UpgradePending) if needed > FeatureLevel::NONE => Box::pin(level_wait.pause()).await?,
                 result => return result,
             }
         }
@@ -444,7 +444,8 @@ impl Cluster {
             return Ok(view);
         }
         let mut news = self.0.views.subscribe();
-        let known = timeout_at(deadline, news.wait_for(|view| view.is_known())).await;
+        // Boxed, because the future of every op would otherwise have room for it.
+        let known = Box::pin(timeout_at(deadline, news.wait_for(|view| view.is_known()))).await;
         known.ok().and_then(Result::ok).map(|view| view.clone()).ok_or(Error::Unavailable)
     }
 }

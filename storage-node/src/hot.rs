@@ -259,6 +259,10 @@ impl StreamLog {
 
     /// Index of the chunk that contains the byte at `at`.
     fn chunk_of(&self, at: u64) -> usize {
+        // Live readers want the last chunk, and a search would miss the CPU's cache at each step.
+        if self.chunks.back().is_some_and(|last| last.start() <= at && at < last.end()) {
+            return self.chunks.len() - 1;
+        }
         self.chunks.partition_point(|chunk| chunk.end() <= at)
     }
 

@@ -65,8 +65,8 @@ impl EncodedChunk {
     /// Joins pieces to one chunk. `None` without bytes: an empty chunk would end the response.
     pub(crate) fn new<'a>(pieces: impl Iterator<Item = &'a [u8]> + Clone) -> Option<EncodedChunk> {
         let length = Some(pieces.clone().map(<[u8]>::len).sum::<usize>()).filter(|length| *length > 0)?;
-        let mut chunk = format!("{length:X}\r\n").into_bytes();
-        chunk.reserve_exact(length + 2);
+        let mut chunk = Vec::with_capacity(length + "FFFFFFFF\r\n\r\n".len());
+        io::Write::write_fmt(&mut chunk, format_args!("{length:X}\r\n")).ok()?;
         pieces.for_each(|piece| chunk.extend_from_slice(piece));
         chunk.extend_from_slice(b"\r\n");
         Some(EncodedChunk(chunk.into()))

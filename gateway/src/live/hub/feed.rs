@@ -27,6 +27,8 @@ use crate::platform::Turns;
 
 /// Frames that a feed buffers for readers that are slightly behind.
 const BUFFER_BYTES_MAX: usize = 1 << 20;
+/// Few readers catch up cheaply with pages. Without this limit, some hundred runs of tokens would fill the budget.
+const FRAMES_PER_READER_MAX: usize = 64;
 /// The most bytes that a feed filters at a time. Readers scan more than that themselves, within their budgets.
 const FILTERED_BYTES_MAX: usize = 64 << 10;
 /// How long a feed without readers keeps its tail open.
@@ -249,7 +251,11 @@ impl Feed {
         let closed = frame.closed;
         buffer.reserved.force_grow(frame.memory_bytes());
         buffer.frames.push_back(Arc::new(frame));
-        while buffer.reserved.bytes() > BUFFER_BYTES_MAX || self.budget.is_exceeded() {
+        let frames_max = FRAMES_PER_READER_MAX * self.readers().max(1);
+        while buffer.frames.len() > frames_max
+            || buffer.reserved.bytes() > BUFFER_BYTES_MAX
+            || self.budget.is_exceeded()
+        {
             let needed = usize::from(closed || !self.budget.is_exceeded());
             if buffer.frames.len() <= needed {
                 break;
@@ -358,6 +364,10 @@ impl FeedConsumer for Upstream<'_> {
 impl FrameBuffer {
     /// The index of the first buffered frame that a reader at `from` needs.
     fn index_at(&self, from: Offset) -> usize {
+        // Readers usually lack only the last frame, and a search would miss the CPU's cache at each step.
+        if self.frames.back().is_some_and(|last| last.start == from) {
+            return self.frames.len() - 1;
+        }
         self.frames.partition_point(|frame| frame.next <= from && !frame.closed)
     }
 }

@@ -10,6 +10,8 @@ use ursula_protocol::{Filter, Format};
 /// The most messages or records in a frame with an event for each. The events of more would need many times the memory of
 /// their data.
 const ITEMS_MAX: usize = 16 << 10;
+/// About what a data event and its control event add to the data.
+const FRAMING_BYTES: usize = 224;
 
 /// How events present a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -110,26 +112,31 @@ impl Frame {
     pub(crate) fn new(form: Form, content: Content, cursor: u64, up_to_date: bool, closed: bool) -> Frame {
         let next = content.next();
         let Content { start, data, records } = content;
-        let mut events: Vec<Bytes> = Vec::new();
-        match form.format {
-            _ if data.is_empty() => events.push(sse::control(next, Some(cursor), up_to_date, closed)),
+        let mut events = match form.format {
+            _ if data.is_empty() => sse::control(next, Some(cursor), up_to_date, closed).into(),
             Format::Content => {
+                let mut events = String::with_capacity(data.len() + FRAMING_BYTES);
                 let mut at = 0;
                 while at < data.len() {
                     let from = at;
                     at += sse::event_bytes(form.kind, &data[from..]);
-                    let (next, is_last) = (Offset(start.0 + at as u64), at == data.len());
-                    events.push(sse::data(form.kind, &data[from..at], next));
-                    events.push(sse::control(next, Some(cursor), up_to_date && is_last, closed && is_last));
+                    let next = Offset(start.0 + at as u64);
+                    let is_last = at == data.len();
+                    sse::push_data(&mut events, form.kind, &data[from..at], next);
+                    sse::push_control(&mut events, next, Some(cursor), up_to_date && is_last, closed && is_last);
                 }
+                events.into_bytes()
             }
             Format::Records => {
                 let items = Items::new(form.kind, start, data.clone(), records.clone());
-                events.push(records::events(form.kind, items).into());
-                events.push(sse::control(next, Some(cursor), up_to_date, closed));
+                let mut events = records::events(form.kind, items);
+                sse::push_control(&mut events, next, Some(cursor), up_to_date, closed);
+                events.into_bytes()
             }
-        }
-        Frame { start, next, data, records, up_to_date, closed, events: events.concat().into() }
+        };
+        // The budget counts only the length.
+        events.shrink_to_fit();
+        Frame { start, next, data, records, up_to_date, closed, events: events.into() }
     }
 
     /// Frames the result of [`Content::matches`].

@@ -206,6 +206,17 @@ async fn a_reader_slightly_behind_needs_no_pages() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_feed_with_one_reader_keeps_few_frames() {
+    let world = World::new(BINARY);
+    let mut reader = world.follow(0);
+    for _ in 0..1000 {
+        world.stored.append(b"token");
+        frame(&mut reader).await;
+    }
+    assert!(world.metric("ursula_gateway_tail_frame_bytes") < 32_000.0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_frame_larger_than_the_buffer_reaches_waiting_readers() {
     let world = World::new(BINARY);
     let mut reader = world.follow(0);
