@@ -20,6 +20,8 @@ from . import generation, proxies
 
 USER_AGENT = "user-agent: ursula-python"
 CONNECT_SECONDS = 10.0
+# Thousands of TLS handshakes that begin together would share the CPU, and all exceed their time limit.
+HANDSHAKES_MAX = 32
 HEAD_BYTES_MAX = 64 << 10
 PIECE_BYTES = 256 << 10
 # Idle connections that are kept, and for how long. Servers and load balancers close them later.
@@ -189,6 +191,16 @@ class Response:
             self._connection = None
 
 
+class Handshakes:
+    """Limits the concurrent handshakes of one event loop."""
+
+    def __init__(self) -> None:
+        self.loop = asyncio.get_running_loop()
+        self.permits = asyncio.Semaphore(HANDSHAKES_MAX)
+        self.failures = 0
+        self.last_failure = ""
+
+
 class Http:
     """Sends requests to one server."""
 
@@ -205,11 +217,14 @@ class Http:
         self._proxy = proxies.choose(parts.scheme, self._host, self._port, proxy)
         self._idle: list[Connection] = []
         self._idle_max = IDLE_MAX
+        # By method, so that appends do not wait behind thousands of readers.
+        self._handshakes: dict[str, Handshakes] = {}
 
     def without_connections(self) -> Http:
         """A copy for another event loop."""
         other = copy.copy(self)
         other._idle, other._idle_max = [], IDLE_MAX
+        other._handshakes = {}
         return other
 
     async def send(self, method: str, target: str, headers: Mapping[str, str], body: bytes = b"", seconds: float = 30.0) -> Response:
@@ -227,7 +242,7 @@ class Http:
         head = "\r\n".join((*lines, "", "")).encode("latin-1")
         if head.count(b"\n") != len(lines) + 1:
             raise ValueError("a header contains a line break")
-        connection = self._take() or await self._connect()
+        connection = self._take() or await self._connect_in_turn(method)
         try:
             # An early response arrives while the body is still being sent, so nothing waits for the body.
             connection.writer.write(head + body)
@@ -270,6 +285,24 @@ class Http:
                 return connection
             connection.close()
         return None
+
+    async def _connect_in_turn(self, method: str) -> Connection:
+        if not self._tls:
+            return await self._connect()
+        handshakes = self._handshakes.get(method)
+        if handshakes is None or handshakes.loop is not asyncio.get_running_loop():
+            handshakes = self._handshakes[method] = Handshakes()
+        failures_before = handshakes.failures
+        async with handshakes.permits:
+            # Otherwise each part of the queue would wait for a silent server again.
+            if handshakes.failures > failures_before:
+                raise Unreachable(handshakes.last_failure)
+            try:
+                return self._take() or await self._connect()
+            except Unreachable as error:
+                handshakes.failures += 1
+                handshakes.last_failure = str(error)
+                raise
 
     async def _connect(self) -> Connection:
         try:
