@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+import time
 from collections.abc import AsyncGenerator, Callable
 
 from . import retries
@@ -18,6 +19,8 @@ from .sse import Parser, ServerEvent
 SILENCE_SECONDS = 45.0
 # Between planned disconnects, if the server names no time.
 RECONNECT_MS = 150
+# An event stream that was open for so long has worked, even without events: proxies close idle connections.
+WORKING_SECONDS = 1.0
 
 
 async def connections(
@@ -35,12 +38,15 @@ async def connections(
             await attempts.failed(response)
             continue
         parser, failure, came = Parser(), None, False
+        opened_at = time.monotonic()
+        has_bytes = False
         try:
             if media_type(response.headers.get("content-type", "")) != "text/event-stream":
                 raise UnsupportedError("the server does not offer this as an event stream")
             if is_filtered:
                 has_more(response.headers)
             async for piece in response.pieces():
+                has_bytes = True
                 received = parser.feed(piece)
                 if not received:
                     continue
@@ -53,6 +59,8 @@ async def connections(
             failure = retries.lost(f"the event stream broke off ({error})")
         finally:
             response.close()
+        if has_bytes and time.monotonic() - opened_at >= WORKING_SECONDS:
+            attempts.succeeded()
         if failure or not came:
             await attempts.failed(failure or retries.lost("the event stream ended at once"))
         else:
