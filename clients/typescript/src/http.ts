@@ -8,6 +8,7 @@ import { Connection } from "./connection.js"
 import { byteLength } from "./encode.js"
 import { UrsulaError, amended, decide, foreign, located, lost, pauseMs, refusal, unsent } from "./errors.js"
 import { NodeHttp } from "./node-http.js"
+import { Pacer } from "./pacer.js"
 import { Sender } from "./sender.js"
 import { PREEMPTED, PREEMPTED_MS, watch } from "./sharing.js"
 import { Tokens } from "./tokens.js"
@@ -90,6 +91,7 @@ export interface Reply {
 export class Http {
   readonly address: Address
   readonly sender: Sender = new Sender(this)
+  readonly creations: Pacer = new Pacer()
   readonly #tokens: Tokens
   readonly #node: NodeHttp | undefined
   #hasResponded = false

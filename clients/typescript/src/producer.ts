@@ -404,7 +404,7 @@ export class Producer {
 
   async #create(missing: UrsulaError): Promise<void> {
     if (this.#options.creates === false) throw missing
-    await this.#target.create(this.#options.signal)
+    await this.#target.http.creations.run(() => this.#target.create(this.#options.signal))
   }
 
   /** Begins a new epoch with the first batch that is not stored. */

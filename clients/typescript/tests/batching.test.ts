@@ -191,6 +191,23 @@ suite("batching", () => {
     }
   }
 
+  test("runs that begin together take turns to create their streams, also if the first creations hang", async () => {
+    const waiting: (() => void)[] = []
+    let begun = 0
+    let begunAtOnce = 0
+    const holdFirst: typeof fetch = async (url, init) => {
+      if (init?.method !== "PUT") return fetch(url, init)
+      begun += 1
+      if (begun === 32) setImmediate(() => (begunAtOnce = begun))
+      if (begun <= 32) await new Promise<void>((resolve) => waiting.push(resolve))
+      else for (const resume of waiting) resume()
+      return fetch(url, init)
+    }
+    const u = clientOf(server, { fetch: holdFirst })
+    await Promise.all(range(40).map((n) => u.stream(freshName()).append(n)))
+    assert.deepEqual([begunAtOnce, begun], [32, 40])
+  })
+
   test("hundreds of writers lose nothing without saying so", async () => {
     for (const seed of seedsOf(3)) {
       const random = generator(seed)
