@@ -176,7 +176,7 @@ fn a_refusal_names_the_setting_of_the_exporter() {
 #[test]
 #[ignore = "slow"]
 fn large_requests_take_turns_and_leave_memory_for_appends() {
-    let server = &Server::tiers_with(&["--upload-bytes-max", "67108864", "--body-timeout-ms", "300000"], &[]);
+    let server = &Server::dev_with_settings("[gateway]\nupload_bytes_max = 67108864\nbody_timeout_ms = 300000\n");
     server.request("PUT", "/default/tokens", &[JSON], "");
     let export = |trace: u128| {
         let mut body = ExportTraceServiceRequest::decode(&*request((1..=17).map(|id| (trace, id)))).expect("a request");
