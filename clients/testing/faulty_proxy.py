@@ -32,6 +32,7 @@ FAULTS: dict[str, dict[str, type]] = {
     "delay": {"delay_ms": int},
     "duplicate": {"delay_ms": int, "hold": bool},
     "hang": {},
+    "hang-before": {},
 }
 FIELDS = {"method": str, "path": str, "fault": str, "times": int, "skip": int}
 REQUIRED = {"status": ["status"], "status-after": ["status"], "cut": ["bytes"], "slow": ["bytes", "delay_ms"], "delay": ["delay_ms"]}
@@ -116,6 +117,9 @@ class State:
     counts: Counter[str] = field(default_factory=Counter)
     requests: deque[dict[str, Any]] = field(default_factory=lambda: deque(maxlen=REQUESTS_MAX))
     script_replaced: asyncio.Event = field(default_factory=asyncio.Event)
+    connections: int = 0
+    silent_up_to: int = 0
+    """The number of the last connection that is silent."""
 
     def take(self, method: str, path: str) -> dict[str, Any]:
         """The fault for a request. Only the first element that matches is changed."""
@@ -159,6 +163,8 @@ class Client:
     def __init__(self, state: State, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.state, self.reader, self.writer = state, reader, writer
         self.upstream: tuple[asyncio.StreamReader, asyncio.StreamWriter] | None = None
+        state.connections += 1
+        self.number = state.connections
 
     async def serve(self) -> None:
         try:
@@ -170,6 +176,11 @@ class Client:
             self.writer.close()
             self.disconnect()
 
+    async def hang_if_silent(self) -> None:
+        if self.number <= self.state.silent_up_to:
+            self.state.counts["silent"] += 1
+            await asyncio.Event().wait()
+
     def disconnect(self) -> None:
         if self.upstream:
             self.upstream[1].close()
@@ -178,8 +189,9 @@ class Client:
     async def respond(self, request: Message) -> bool:
         """Whether the connection stays open."""
         method, path, version = request.start.split(" ", 2)
-        if path in ("/_faults", "/_server"):
+        if path in ("/_faults", "/_server", "/_silence"):
             return self.control(method, path, request.body)
+        await self.hang_if_silent()
         if not path.startswith(f"{self.state.prefix}/"):
             return self.answer(404, "<h1>Not Found</h1>", {"content-type": "text/html"})
         path = path.removeprefix(self.state.prefix)
@@ -189,6 +201,7 @@ class Client:
         kind = fault.get("fault")
         note: dict[str, Any] = {"ms": int(time.monotonic() * 1000), "method": method, "path": path, "fault": kind}
         note["headers"] = {name.lower(): value for name, value in request.headers}
+        note["connection"] = self.number
         self.state.counts["requests"] += 1
         self.state.requests.append(note)
         if kind == "delay":
@@ -200,7 +213,7 @@ class Client:
             await script_replaced.wait()
         if kind == "duplicate":
             await asyncio.sleep(fault.get("delay_ms", 0) / 1000)
-        if kind == "hang":
+        if kind in ("hang", "hang-before"):
             await asyncio.Event().wait()
         if kind in ("drop-before", "drop-after"):
             return False
@@ -220,10 +233,12 @@ class Client:
             raise
 
     def control(self, method: str, path: str, body: bytes) -> bool:
-        """Sets or returns the script, or sets the server."""
+        """Sets or returns the script, sets the server, or silences the open connections."""
         try:
             if (method, path) == ("PUT", "/_server"):
                 self.state.server = address(body.decode().strip())
+            elif (method, path) == ("PUT", "/_silence"):
+                self.state.silent_up_to = self.state.connections
             elif method == "PUT":
                 script = json.loads(body)
                 if not isinstance(script, list):
@@ -287,6 +302,7 @@ class Client:
         response, body = await self.send(request)
         note["status"] = int(response.start.split(" ")[1])
         self.state.counts["forwarded"] += 1
+        await self.hang_if_silent()
         length = response.get("content-length")
         framing = ("content-length", length) if length else ("transfer-encoding", "chunked")
         if not has_body(request, response):
@@ -296,6 +312,7 @@ class Client:
         left = fault["bytes"] if fault.get("fault") == "cut" else sys.maxsize
         step = fault["bytes"] if fault.get("fault") == "slow" else PIECE_BYTES
         async for whole in body:
+            await self.hang_if_silent()
             for start in range(0, len(whole), step):
                 piece = whole[start : start + step][:left]
                 left -= len(piece)
@@ -307,6 +324,7 @@ class Client:
                 if fault.get("fault") == "slow":
                     await asyncio.sleep(fault["delay_ms"] / 1000)
         if not length:
+            await self.hang_if_silent()
             self.writer.write(b"0\r\n\r\n")
         return True
 

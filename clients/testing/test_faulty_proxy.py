@@ -120,6 +120,21 @@ class FaultyProxy(unittest.TestCase):
         self.assertEqual(self.ask("GET", "/a"), (200, b"hello world"))
         self.assertEqual(self.ask("POST", "/a", b"x"), (200, b"4 x"))
 
+    def test_swallows_requests_by_script_and_on_silenced_connections(self) -> None:
+        self.script({"fault": "hang-before"})
+        self.ask("PUT", "/_silence")
+        self.addCleanup(self.client.close)
+        for count in ("silent", "hang-before"):
+            self.client.request("POST", "/a", b"x")
+            self.client = http.client.HTTPConnection(self.address, timeout=30)
+            self.addCleanup(self.client.close)
+            deadline = time.monotonic() + 30
+            while count not in json.loads(self.ask("GET", "/_faults")[1])["counts"]:
+                self.assertLess(time.monotonic(), deadline)
+        self.assertEqual(self.ask("POST", "/a", b"x"), (200, b"1 x"))
+        requests = json.loads(self.ask("GET", "/_faults")[1])["requests"]
+        self.assertEqual([request["connection"] for request in requests], [2, 3])
+
     def test_holds_the_second_copy_until_the_next_script(self) -> None:
         self.script({"fault": "duplicate", "hold": True, "delay_ms": 1})
         repeated = http.client.HTTPConnection(self.address, timeout=30)
