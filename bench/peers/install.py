@@ -12,7 +12,12 @@ from servers import LIBRARIES, NATS, PEERS, REDIS, ROOT, TARGET, VERSIONS
 
 def install(package):
     PEERS.mkdir(parents=True, exist_ok=True)
-    {"redis-server": from_conda_forge, "nats-server": from_debian}.get(package, from_crates)(package, VERSIONS[package])
+    if package == "redis-server":
+        from_conda_forge(package, VERSIONS[package])
+    elif package == "nats-server":
+        from_debian(package, VERSIONS[package], NATS)
+    else:
+        from_crates(package, VERSIONS[package])
 
 
 @functools.cache
@@ -44,22 +49,23 @@ def from_conda_forge(package, version):
         run("micromamba", "create", "--quiet", "--yes", "--prefix", REDIS.parents[1], *channel, f"{package}=={version}")
 
 
-def from_debian(package, version):
+def from_debian(package: str, version: str, program: Path) -> None:
     """Unpacks the package of Debian 13, whose program needs only the C library and also runs on Debian 12."""
-    if not NATS.exists():
+    if not program.exists():
         with tempfile.TemporaryDirectory() as folder:
-            apt = apt_for_release("trixie", Path(folder))
+            apt = apt_for_release("trixie", Path(folder), program)
             run(*apt, "update")
             run(*apt, "download", f"{package}={version}-*", cwd=folder)
-            run("dpkg-deb", "--extract", *Path(folder).glob("*.deb"), NATS.parents[2])
+            program.parents[2].mkdir(parents=True, exist_ok=True)
+            run("dpkg-deb", "--extract", *Path(folder).glob("*.deb"), program.parents[2])
 
 
-def apt_for_release(release: str, folder: Path) -> list[str]:
+def apt_for_release(release: str, folder: Path, program: Path) -> list[str]:
     """An apt-get that reads this release from the system's Debian mirror, and keeps its lists in the folder."""
     query = ["apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian"]
     mirrors = subprocess.check_output(query, text=True).split() if shutil.which("apt-get") else []
     if not mirrors:
-        raise SystemExit(f"no Debian mirror is known: run `apt-get update`, or put the program at {NATS}")
+        raise SystemExit(f"no Debian mirror is known: run `apt-get update`, or put the program at {program}")
     sources = folder / "sources.list"
     sources.write_text(f"deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] {mirrors[0]} {release} main\n")
     (folder / "lists/partial").mkdir(parents=True)

@@ -21,7 +21,10 @@ PEERS = TARGET / "peers"
 VERSIONS = {"durable-streams": "0.1.5", "ursula": "0.11.5", "redis-server": "8.8.0", "nats-server": "2.10.27"}
 REDIS = PEERS / f"redis-{VERSIONS['redis-server']}" / "bin" / "redis-server"
 NATS = PEERS / f"nats-{VERSIONS['nats-server']}" / "usr" / "sbin" / "nats-server"
-# Their client libraries, from npm and PyPI.
+# Only bench/freezes.py uses etcd, which is from Debian too.
+ETCD_VERSION = "3.5.16"
+ETCD = PEERS / f"etcd-{ETCD_VERSION}" / "usr" / "bin" / "etcd"
+# Client libraries of Redis and NATS, from npm and PyPI.
 LIBRARIES = {"node": ("redis@6.4.0", "nats@2.29.3"), "python": ("redis[hiredis]==8.2.1", "nats-py==2.17.0")}
 
 START_SECONDS = 30
