@@ -22,9 +22,11 @@ import unittest
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Any, TypeVar
+from unittest import mock
 from urllib.parse import urlsplit
 
 from ursula_client import Event, Stream, Ursula, UrsulaError
+from ursula_client.hedging import policy
 from ursula_client.session import Token
 
 T = TypeVar("T")
@@ -137,6 +139,9 @@ class Proxy:
     def lead_to(self, server: str) -> None:
         self._ask("PUT", "/_server", server)
 
+    def silence(self) -> None:
+        self._ask("PUT", "/_silence")
+
     def report(self) -> dict[str, Any]:
         return self._ask("GET", "/_faults")
 
@@ -180,10 +185,18 @@ def subscribe(server: Server, name: str, **settings: Any) -> None:
     assert ask(server, "PUT", f"/v1/stream/__ds/subscriptions/{name}", json.dumps(body)) == 201
 
 
+def set_hedge_delay(test: unittest.TestCase, seconds: float) -> None:
+    patch = mock.patch.multiple(policy, DELAY_MIN_SECONDS=seconds, FIRST_DELAY_SECONDS=seconds)
+    patch.start()
+    test.addCleanup(patch.stop)
+
+
 class ServerTest(unittest.TestCase):
     """Tests with a server, and a proxy that is started on first use."""
 
     def setUp(self) -> None:
+        # On a busy machine, copies would take the faults that a test has scripted for other requests.
+        set_hedge_delay(self, PATIENCE_SECONDS)
         self.server = shared_server()
         self.client = self.connect(self.server.url)
 

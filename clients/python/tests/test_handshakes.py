@@ -12,7 +12,7 @@ class Handshakes(unittest.IsolatedAsyncioTestCase):
         http = Http("https://127.0.0.1:1", None, None)
         silence_ends = asyncio.Event()
 
-        async def stay_silent() -> None:
+        async def stay_silent(transfer: object) -> None:
             await silence_ends.wait()
             raise Unreachable("silent")
 

@@ -18,9 +18,10 @@ from typing import Any
 from unittest import mock
 
 from ursula_client import AsyncStream, AsyncUrsula, AsyncWriter, Event, NotFoundError, TrimmedError, UrsulaError, ending, retries
+from ursula_client.hedging import policy
 
 from .model import Call, Model
-from .support import PATIENCE_SECONDS, Proxy, ServerTest, gave_up, refusal
+from .support import PATIENCE_SECONDS, Proxy, ServerTest, gave_up, refusal, set_hedge_delay
 
 ROUNDS = 12
 FAULTS: list[dict[str, Any]] = [
@@ -37,6 +38,15 @@ FAULTS: list[dict[str, Any]] = [
     {**refusal(403, "forbidden"), "method": "POST"},
     {**refusal(504, "outcome_unknown", "if_idempotent"), "fault": "status-after"},
 ]
+# Without delays: the loser of a hedged request could arrive after a deletion, where the server cannot recognise it.
+FAULTS_WITH_SILENCE = [
+    *(fault for fault in FAULTS if "delay_ms" not in fault),
+    {"fault": "hang"},
+    {"fault": "hang", "method": "POST"},
+    {"fault": "hang", "method": "POST", "times": 2},
+    {"fault": "hang-before"},
+    {"fault": "hang-before", "method": "POST"},
+]
 
 
 class Losses(logging.Handler):
@@ -51,10 +61,14 @@ class Losses(logging.Handler):
 class Run:
     """Each round writes concurrently under faults, and then changes the stream. Readers and one writer last over many rounds."""
 
-    def __init__(self, seed: int, name: str, server: str, proxy: Proxy, losses: Losses) -> None:
+    def __init__(
+        self, seed: int, name: str, server: str, proxy: Proxy, losses: Losses, faults: list[dict[str, Any]]
+    ) -> None:
+        self.faults = faults
         self.random, self.proxy, self.losses, self.model = random.Random(seed), proxy, losses, Model()
         self.numbers, self.token_calls = itertools.count(), itertools.count(seed)
-        self.client, self.observer = AsyncUrsula(proxy.url, token=self.token), AsyncUrsula(server)
+        self.client = AsyncUrsula(proxy.url, token=self.token, timeout=2 * PATIENCE_SECONDS)
+        self.observer = AsyncUrsula(server)
         self.stream, self.direct = self.client.stream(name), self.observer.stream(name)
         self.writer: tuple[str, AsyncWriter] | None = None
 
@@ -92,7 +106,8 @@ class Run:
 
     async def write(self) -> None:
         choose = self.random
-        self.proxy.script(*({**choose.choice(FAULTS), "skip": choose.randrange(3)} for _ in range(choose.randrange(7))))
+        faults = [{**choose.choice(self.faults), "skip": choose.randrange(3)} for _ in range(choose.randrange(7))]
+        self.proxy.script(*faults)
         tail, first, losses = await self.tail(), len(self.model.calls), self.losses.count
         work = []
         for kind in choose.choices(["append", "condition", "block"], [3, 2, 1], k=choose.randrange(1, 6)):
@@ -247,9 +262,18 @@ def seeds(count: int = 10) -> Sequence[int]:
 
 class Models(ServerTest):
     def test_nothing_is_lost_repeated_or_reordered_silently(self) -> None:
+        self.check(FAULTS, seeds())
+
+    def test_the_same_holds_when_copies_replace_silent_requests(self) -> None:
+        set_hedge_delay(self, 0.05)
+        # A large part of the requests fails here, which no budget is meant for.
+        with mock.patch.object(policy, "BURST", 1000):
+            self.check(FAULTS_WITH_SILENCE, seeds(4))
+
+    def check(self, faults: list[dict[str, Any]], chosen: Sequence[int]) -> None:
         proxy, losses, log = self.proxy(), Losses(), logging.getLogger("ursula_client")
         log.addHandler(losses)
         self.addCleanup(log.removeHandler, losses)
-        for seed in seeds():
+        for seed in chosen:
             with self.subTest(URSULA_SEED=seed), mock.patch.multiple(retries, PAUSE_MIN_MS=2, PAUSE_MAX_MS=20):
-                asyncio.run(in_time(Run(seed, self.name(), self.server.url, proxy, losses).run()))
+                asyncio.run(in_time(Run(seed, self.name(), self.server.url, proxy, losses, faults).run()))

@@ -8,29 +8,24 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import copy
-import ipaddress
-import os
 import socket
 import ssl
-from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import Any
+from collections.abc import AsyncIterator, Mapping
+from time import monotonic
 from urllib.parse import urlsplit
 
-from . import generation, proxies
+from . import proxies
+from .connection import Connection, Interrupted, Transfer, Witness, reason
+from .connection import Lost as Lost
+from .dialer import Dialer
 
 USER_AGENT = "user-agent: ursula-python"
 CONNECT_SECONDS = 10.0
 # Thousands of TLS handshakes that begin together would share the CPU, and all exceed their time limit.
 HANDSHAKES_MAX = 32
 HEAD_BYTES_MAX = 64 << 10
-PIECE_BYTES = 256 << 10
-# Idle connections that are kept, and for how long. Servers and load balancers close them later.
+# Idle connections that are kept.
 IDLE_MAX = 8
-IDLE_SECONDS = 20.0
-
-
-class Lost(Exception):
-    """The connection ended before the whole response."""
 
 
 class Unreachable(Exception):
@@ -84,60 +79,10 @@ class Chunks:
         return b"".join(content)
 
 
-class Connection:
-    """One connection. A request is sent when the response before it is complete."""
-
-    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self.reader, self.writer = reader, writer
-        self.loop = asyncio.get_running_loop()
-        self.idle_since = 0.0
-        self._generation = generation.current
-        generation.resources.add(self)
-
-    @property
-    def is_open(self) -> bool:
-        if self._generation != generation.current:
-            return False
-        closed = self.reader.at_eof() or self.reader.exception() is not None or self.writer.is_closing()
-        return not closed and self.loop.time() - self.idle_since < IDLE_SECONDS
-
-    def close(self) -> None:
-        # The loop is closed if a program uses a client in several calls of `asyncio.run`.
-        if self._generation == generation.current and not self.loop.is_closed():
-            self.writer.transport.abort()
-
-    def close_from_any_thread(self) -> None:
-        if self._generation == generation.current:
-            self.loop.call_soon_threadsafe(self.close)
-
-    async def read(self, seconds: float, line: bool = False) -> bytes:
-        """The next part of the response, or its head. Aborting the connection is cheaper than a task for a timeout."""
-        late = False
-
-        def give_up() -> None:
-            nonlocal late
-            late = True
-            self.close()
-
-        timer = self.loop.call_later(seconds, give_up)
-        try:
-            data = await (self.reader.readuntil(b"\r\n\r\n") if line else self.reader.read(PIECE_BYTES))
-        except (OSError, EOFError, asyncio.LimitOverrunError) as error:
-            if late:
-                raise Lost(f"no response within {seconds:g} s") from None
-            is_end = isinstance(error, EOFError)
-            raise Lost("the server closed the connection" if is_end else reason(error)) from None
-        finally:
-            timer.cancel()
-        if late:
-            raise Lost(f"no response within {seconds:g} s")
-        return data
-
-
 class Response:
     """The head of a response, and its body as it arrives. Must be read to its end or closed."""
 
-    def __init__(self, client: Http, connection: Connection, head: bytes, has_body: bool, seconds: float) -> None:
+    def __init__(self, client: Http, transfer: Transfer, head: bytes, has_body: bool, seconds: float) -> None:
         start, *lines = head.decode("latin-1").split("\r\n")
         version, _, rest = start.partition(" ")
         if not version.startswith("HTTP/1.") or not rest[:3].isdigit():
@@ -157,14 +102,19 @@ class Response:
         self._chunks = Chunks() if is_chunked else None
         is_kept = version != "HTTP/1.0" and self.headers.get("connection", "").lower() != "close"
         self._is_kept = is_kept and (is_chunked or self._left is not None)
-        self._client, self._seconds = client, seconds
-        self._connection: Connection | None = connection
+        self._client = client
+        self._connection = transfer.connection
+        self._body: bytes | None = None
+        self.transfer = transfer
+        self.seconds = seconds
+        self.has_copy = False
+        """Whether the request was also sent on another connection."""
 
     async def pieces(self) -> AsyncIterator[bytes]:
         """The body in parts. The time limit holds for each."""
         try:
             while self._connection and not (self._chunks.is_complete if self._chunks else self._left == 0):
-                data = await self._connection.read(self._seconds)
+                data = await self._connection.read(self.seconds)
                 if not data:
                     if self._chunks or self._left is not None:
                         raise Lost("the connection ended within the response")
@@ -182,7 +132,19 @@ class Response:
             self.close()
 
     async def read(self) -> bytes:
-        return b"".join([piece async for piece in self.pieces()])
+        """The whole body, also in later calls."""
+        if self._body is None:
+            self._body = b"".join([piece async for piece in self.pieces()])
+        return self._body
+
+    def interrupt(self) -> Witness | None:
+        """Makes the wait for the next piece fail. The connection stays open until the caller closes the result."""
+        connection = self._connection
+        if connection is None or connection.writer.is_closing():
+            return None
+        self._connection = None
+        connection.reader.set_exception(Interrupted("the connection is silent"))
+        return Witness(connection)
 
     def close(self) -> None:
         """Abandons the rest of the body."""
@@ -215,10 +177,12 @@ class Http:
         if parts.scheme == "https":
             self._tls = tls if isinstance(tls, ssl.SSLContext) else ssl.create_default_context(cafile=tls)
         self._proxy = proxies.choose(parts.scheme, self._host, self._port, proxy)
+        self._dialer = Dialer(self._proxy.host, self._proxy.port) if self._proxy else Dialer(self._host, self._port)
+        self._retired_at = 0.0
         self._idle: list[Connection] = []
         self._idle_max = IDLE_MAX
-        # By method, so that appends do not wait behind thousands of readers.
-        self._handshakes: dict[str, Handshakes] = {}
+        # By method, so that appends do not wait behind thousands of readers. Nor do copies behind their originals.
+        self._handshakes: dict[tuple[str, bool], Handshakes] = {}
 
     def without_connections(self) -> Http:
         """A copy for another event loop."""
@@ -227,7 +191,15 @@ class Http:
         other._handshakes = {}
         return other
 
-    async def send(self, method: str, target: str, headers: Mapping[str, str], body: bytes = b"", seconds: float = 30.0) -> Response:
+    async def send(
+        self,
+        method: str,
+        target: str,
+        headers: Mapping[str, str],
+        body: bytes = b"",
+        seconds: float = 30.0,
+        transfer: Transfer | None = None,
+    ) -> Response:
         """Sends a request, and returns when the response begins. `seconds` limit each wait for a part of it."""
         # A proxy sees the requests only if they are not encrypted.
         proxy = None if self._tls else self._proxy
@@ -242,20 +214,39 @@ class Http:
         head = "\r\n".join((*lines, "", "")).encode("latin-1")
         if head.count(b"\n") != len(lines) + 1:
             raise ValueError("a header contains a line break")
-        connection = self._take() or await self._connect_in_turn(method)
+        transfer = transfer or Transfer()
+        connection = self._take(transfer) or await self._connect_in_turn(method, transfer)
+        transfer.connection = connection
+        transfer.endpoint = connection.endpoint
+        transfer.sent_at = monotonic()
         try:
             # An early response arrives while the body is still being sent, so nothing waits for the body.
             connection.writer.write(head + body)
+            transfer.on_wait()
             answer = await connection.read(seconds, line=True)
             while answer.startswith(b"HTTP/1.1 1"):
                 answer = await connection.read(seconds, line=True)
-            response = Response(self, connection, answer, method != "HEAD", seconds)
+            response = Response(self, transfer, answer, method != "HEAD", seconds)
             if proxy and response.status == 407:
                 raise refusal(proxy, response.status)
             return response
         except BaseException:
             connection.close()
             raise
+
+    def avoid(self, transfer: Transfer) -> None:
+        """New connections prefer another address than that of this request."""
+        if transfer.endpoint:
+            self._dialer.avoid(transfer.endpoint)
+
+    def retire_connections(self, before: float) -> None:
+        """Connections that were opened before this time get no further request."""
+        self._retired_at = max(self._retired_at, before)
+
+    def fail_over(self, failed: Transfer) -> None:
+        """The next request uses a new connection, if possible to another address."""
+        self.avoid(failed)
+        self.retire_connections(monotonic())
 
     def put_back(self, connection: Connection) -> None:
         """Keeps a connection whose response is complete."""
@@ -276,37 +267,40 @@ class Http:
             with contextlib.suppress(RuntimeError):
                 connection.close_from_any_thread()
 
-    def _take(self) -> Connection | None:
+    def _take(self, transfer: Transfer) -> Connection | None:
+        if transfer.is_copy:
+            return None
         loop = asyncio.get_running_loop()
         while self._idle:
             connection = self._idle.pop()
-            if connection.loop is loop and connection.is_open:
+            if connection.loop is loop and connection.is_open and connection.opened_at > self._retired_at:
                 connection.idle_since = 0.0
                 return connection
             connection.close()
         return None
 
-    async def _connect_in_turn(self, method: str) -> Connection:
+    async def _connect_in_turn(self, method: str, transfer: Transfer) -> Connection:
         if not self._tls:
-            return await self._connect()
-        handshakes = self._handshakes.get(method)
+            return await self._connect(transfer)
+        kind = method, transfer.is_copy
+        handshakes = self._handshakes.get(kind)
         if handshakes is None or handshakes.loop is not asyncio.get_running_loop():
-            handshakes = self._handshakes[method] = Handshakes()
+            handshakes = self._handshakes[kind] = Handshakes()
         failures_before = handshakes.failures
         async with handshakes.permits:
             # Otherwise each part of the queue would wait for a silent server again.
             if handshakes.failures > failures_before:
                 raise Unreachable(handshakes.last_failure)
             try:
-                return self._take() or await self._connect()
+                return self._take(transfer) or await self._connect(transfer)
             except Unreachable as error:
                 handshakes.failures += 1
                 handshakes.last_failure = str(error)
                 raise
 
-    async def _connect(self) -> Connection:
+    async def _connect(self, transfer: Transfer) -> Connection:
         try:
-            return await self._open_in_time()
+            return await self._open_in_time(transfer)
         except TimeoutError:
             raise Unreachable(f"no connection within {CONNECT_SECONDS:g} s") from None
         except OSError as error:
@@ -317,22 +311,26 @@ class Http:
             through = f", through the proxy {self._proxy.host}:{self._proxy.port}" if self._proxy else ""
             raise Unreachable(reason(error) + through) from error
 
-    async def _open_in_time(self) -> Connection:
-        opening = asyncio.ensure_future(self._open())
+    async def _open_in_time(self, transfer: Transfer) -> Connection:
+        opening = transfer.opening = asyncio.create_task(self._open(transfer))
+        transfer.on_wait()
         try:
             # `asyncio.wait_for` can ignore that its caller is cancelled, before Python 3.12.
             await asyncio.wait({opening}, timeout=CONNECT_SECONDS)
+            if transfer.is_aborted:
+                raise Interrupted("the handshake is silent")
             if not opening.done():
                 raise TimeoutError
-            return Connection(*opening.result())
+            return opening.result()
         except BaseException:
             opening.cancel()
             opening.add_done_callback(discard)
             raise
 
-    async def _open(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    async def _open(self, transfer: Transfer) -> Connection:
         proxy = self._proxy
-        connected = await (dial(proxy.host, proxy.port) if proxy else dial(self._host, self._port))
+        connected, endpoint = await self._dialer.dial()
+        transfer.endpoint = endpoint
         try:
             if proxy and self._tls:
                 await tunnel(connected, proxy, f"[{self._host}]:{self._port}" if ":" in self._host else f"{self._host}:{self._port}")
@@ -340,34 +338,8 @@ class Http:
             connected.close()
             raise
         name = self._host if self._tls else None
-        return await asyncio.open_connection(sock=connected, ssl=self._tls, server_hostname=name, limit=HEAD_BYTES_MAX)
-
-
-async def dial(host: str, port: int) -> socket.socket:
-    """A connection to the first address of a host that accepts one."""
-    loop = asyncio.get_running_loop()
-    addresses: Sequence[tuple[Any, ...]]
-    try:
-        family = socket.AF_INET6 if ipaddress.ip_address(host).version == 6 else socket.AF_INET
-        addresses = [(family, socket.SOCK_STREAM, socket.IPPROTO_TCP, "", (host, port))]
-    except ValueError:
-        try:
-            addresses = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-        except RuntimeError:
-            # At the end of the program there are no threads to look up the host, so this one does.
-            addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-    failure = OSError(f"{host} has no address")
-    for family, kind, protocol, _, address in addresses:
-        try:
-            with contextlib.ExitStack() as unless_connected:
-                attempt = unless_connected.enter_context(socket.socket(family, kind, protocol))
-                attempt.setblocking(False)
-                await loop.sock_connect(attempt, address)
-                unless_connected.pop_all()
-                return attempt
-        except OSError as error:
-            failure = error
-    raise failure
+        ends = await asyncio.open_connection(sock=connected, ssl=self._tls, server_hostname=name, limit=HEAD_BYTES_MAX)
+        return Connection(*ends, endpoint)
 
 
 async def tunnel(connected: socket.socket, proxy: proxies.Proxy, authority: str) -> None:
@@ -395,14 +367,7 @@ def refusal(proxy: proxies.Proxy, status: int) -> ProxyRefused:
     return ProxyRefused(f"the proxy {proxy.host}:{proxy.port} refuses with {status}: {advice}")
 
 
-def discard(opening: asyncio.Future[tuple[asyncio.StreamReader, asyncio.StreamWriter]]) -> None:
+def discard(opening: asyncio.Future[Connection]) -> None:
     """Closes a connection that was established too late."""
     if not opening.cancelled() and not opening.exception():
-        opening.result()[1].transport.abort()
-
-
-def reason(error: BaseException) -> str:
-    """The reason of the system, without numbers and addresses."""
-    if isinstance(error, ConnectionError) and error.errno:
-        return os.strerror(error.errno)
-    return getattr(error, "strerror", None) or str(error)
+        opening.result().close()

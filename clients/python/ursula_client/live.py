@@ -6,17 +6,18 @@ import asyncio
 import random
 import time
 from collections.abc import AsyncGenerator, Callable
+from contextlib import closing
 
 from . import retries
+from .connection import Interrupted
 from .errors import UnsupportedError
 from .events import media_type
 from .filters import has_more
+from .hedging.heartbeats import SILENCE_SECONDS, Heartbeats
 from .http import Lost, Response
 from .session import Attempts, Session
 from .sse import Parser, ServerEvent
 
-# Servers send a comment every 15 seconds while nothing happens.
-SILENCE_SECONDS = 45.0
 # Between planned disconnects, if the server names no time.
 RECONNECT_MS = 150
 # An event stream that was open for so long has worked, even without events: proxies close idle connections.
@@ -32,37 +33,55 @@ async def connections(
         UrsulaError: if the server refuses to go on.
         UnsupportedError: if it answers with something else, or ignores the filter.
     """
-    while True:
-        response = await session.attempt("GET", target(), {"accept": "text/event-stream"}, seconds=SILENCE_SECONDS)
-        if not isinstance(response, Response):
-            await attempts.failed(response)
-            continue
-        parser, failure, came = Parser(), None, False
-        opened_at = time.monotonic()
-        has_bytes = False
-        try:
-            if media_type(response.headers.get("content-type", "")) != "text/event-stream":
-                raise UnsupportedError("the server does not offer this as an event stream")
-            if is_filtered:
-                has_more(response.headers)
-            async for piece in response.pieces():
-                has_bytes = True
-                received = parser.feed(piece)
-                if not received:
-                    continue
-                came = True
+    with closing(Heartbeats(session.hedging, session.http)) as heartbeats:
+        while True:
+            response = await connect(session, attempts, target, heartbeats.mode)
+            heartbeats.note_connected(response)
+            parser, failure, came = Parser(), None, False
+            opened_at = time.monotonic()
+            has_bytes = False
+            try:
+                check_head(response, is_filtered)
+                async for piece in response.pieces():
+                    has_bytes = True
+                    received = parser.feed(piece)
+                    heartbeats.note_bytes(parser.heartbeat_ms)
+                    if received:
+                        came = True
+                        attempts.succeeded()
+                        if received[-1].event == "error":
+                            failure = retries.reported(received.pop().data)
+                        yield received
+                    if parser.heartbeat_ms is not None:
+                        heartbeats.watch()
+            except Interrupted:
                 attempts.succeeded()
-                if received[-1].event == "error":
-                    failure = retries.reported(received.pop().data)
-                yield received
-        except Lost as error:
-            failure = retries.lost(f"the event stream broke off ({error})")
-        finally:
-            response.close()
-        if has_bytes and time.monotonic() - opened_at >= WORKING_SECONDS:
-            attempts.succeeded()
-        if failure or not came:
-            await attempts.failed(failure or retries.lost("the event stream ended at once"))
-        else:
-            # Other readers come back at the same time, for example when a server stops.
-            await asyncio.sleep(random.random() * (parser.retry_ms or RECONNECT_MS) / 1000)
+                continue
+            except Lost as error:
+                failure = retries.lost(f"the event stream broke off ({error})")
+            finally:
+                heartbeats.stop()
+                response.close()
+            if has_bytes and time.monotonic() - opened_at >= WORKING_SECONDS:
+                attempts.succeeded()
+            if failure or not came:
+                await attempts.failed(failure or retries.lost("the event stream ended at once"))
+            else:
+                # Other readers come back at the same time, for example when a server stops.
+                await asyncio.sleep(random.random() * (parser.retry_ms or RECONNECT_MS) / 1000)
+
+
+async def connect(session: Session, attempts: Attempts, target: Callable[[], str], mode: str) -> Response:
+    headers = {"accept": "text/event-stream"}
+    while True:
+        response = await session.attempt("GET", f"{target()}&heartbeat={mode}", headers, seconds=SILENCE_SECONDS)
+        if isinstance(response, Response):
+            return response
+        await attempts.failed(response, is_live=True)
+
+
+def check_head(response: Response, is_filtered: bool) -> None:
+    if media_type(response.headers.get("content-type", "")) != "text/event-stream":
+        raise UnsupportedError("the server does not offer this as an event stream")
+    if is_filtered:
+        has_more(response.headers)

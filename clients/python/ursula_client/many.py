@@ -177,10 +177,10 @@ class FeedAttempts(Attempts):
         super().__init__(feed.session)
         self._feed = feed
 
-    async def failed(self, failure: Failure) -> None:
+    async def failed(self, failure: Failure, is_live: bool = False) -> None:
         if failure.code == "upgrade_pending" and not self._feed.has_position:
             raise UnsupportedError(failure.message, code=failure.code)
-        await super().failed(failure)
+        await super().failed(failure, is_live)
 
 
 class Readers:

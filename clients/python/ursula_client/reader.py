@@ -13,8 +13,9 @@ from . import events, retries
 from .errors import NotFoundError, TrimmedError, UnsupportedError, UrsulaError, foreign, malformed, parsing
 from .events import NOW, RECORDS, START, ZERO, Event
 from .filters import has_more
+from .hedging.heartbeats import SILENCE_SECONDS
 from .http import Lost, Response
-from .live import SILENCE_SECONDS, connections
+from .live import connections
 from .session import Attempts, Session
 from .sse import EVENT_BYTES_MAX, ServerEvent
 

@@ -11,6 +11,10 @@ from .errors import KINDS, UnavailableError, UrsulaError, foreign, parsing
 
 PAUSE_MIN_MS = 100
 PAUSE_MAX_MS = 5000
+# A load balancer that has picked a dead gateway probably picks another one next.
+QUICK_RETRIES = 3
+# Among thousands of runs, some are sent to the dead gateway many times in a row.
+QUICK_RETRIES_MAX = 12
 
 
 @dataclass(slots=True)
@@ -22,6 +26,7 @@ class Answer:
     body: bytes
     code: str | None = None
     """That of an expected error."""
+    has_copy: bool = False
 
     def header(self, name: str) -> str:
         """A header that Ursula always sends in this response."""
@@ -47,6 +52,18 @@ class Failure:
     wait_ms: int = 0
     cause: Exception | None = None
     forks: tuple[str, ...] = ()
+    has_copy: bool = False
+    """Whether the request was also sent on another connection, where it may be applied."""
+
+    @property
+    def is_broken_path(self) -> bool:
+        """Whether the connection broke, or that of a proxy to the gateway."""
+        return self.code is None and self.retry == "if_idempotent" and self.status in (None, 502)
+
+    @property
+    def is_unavailable(self) -> bool:
+        """Whether this gateway cannot serve the request, but another one may."""
+        return self.status == 503 and self.code in (None, "unavailable")
 
     def error(self, may_be_applied: bool) -> UrsulaError:
         """The exception for the caller. An earlier attempt may have been applied, too."""
@@ -61,6 +78,31 @@ class Failure:
 class Verdict:
     then: Literal["retry", "renew", "fail"]
     wait_ms: int = 0
+
+
+@dataclass(slots=True)
+class Backoff:
+    """The pauses after failures in a row."""
+
+    unavailable_retries: int = 0
+    quick_retries: int = 0
+    retries: int = 0
+    """Those with growing pauses."""
+
+    def next_ms(self, failure: Failure, random: float, is_live: bool = False, others_succeed: bool = False) -> float:
+        quick_ms = PAUSE_MIN_MS * (0.25 + random / 2)
+        unavailable_max = QUICK_RETRIES_MAX if others_succeed else 1
+        if is_live and failure.is_unavailable and self.unavailable_retries < unavailable_max:
+            # Its `Retry-After` holds only for the gateway that the reader leaves.
+            self.unavailable_retries += 1
+            return quick_ms
+        quick_max = QUICK_RETRIES_MAX if failure.status == 502 else QUICK_RETRIES
+        if failure.is_broken_path and self.quick_retries < quick_max:
+            self.quick_retries += 1
+            return max(failure.wait_ms, quick_ms)
+        pause_ms = backoff_ms(self.retries, random)
+        self.retries += 1
+        return max(failure.wait_ms, pause_ms)
 
 
 def lost(reason: str) -> Failure:

@@ -16,7 +16,7 @@ from enum import Enum
 
 from . import generation, retries
 from .retries import Answer, Failure
-from .wire import REQUEST_BYTES, Result, result_of_line
+from .wire import REQUEST_BYTES, Refused, Result, result_of_line
 
 # How long a line waits for the end of the request before it.
 LINGER_SECONDS = 0.005
@@ -36,7 +36,7 @@ class Next(Enum):
     """What the writer of a line without a result does."""
 
     PLAIN = "sends a plain append"
-    AGAIN = "sends the line again, because the writer that had sent it was cancelled"
+    AGAIN = "sends the line again, because its sender was cancelled or a copy has no answer"
     LATE = "sends the line again in the next queue"
 
 
@@ -160,7 +160,7 @@ class Queue:
             if answer.status != 501 and (answer.retry != "no" or answer.status == 401):
                 return [answer] * len(lines)
             self._refused_until = self._loop.time() + REFUSED_SECONDS
-            return [Next.PLAIN] * len(lines)
+            return [Next.AGAIN if answer.has_copy else Next.PLAIN] * len(lines)
         missing = retries.lost("the response has no result for this append")
         outcomes: list[Outcome] = [Next.LATE if "?" in self._target else missing] * len(lines)
         try:
@@ -168,4 +168,9 @@ class Queue:
                 outcomes[result["line"] - 1] = result_of_line(result)
         except (ValueError, LookupError, TypeError):
             return [missing] * len(lines)
+        if answer.has_copy:
+            for outcome in outcomes:
+                failure = outcome.failure if isinstance(outcome, Refused) else outcome
+                if isinstance(failure, Failure):
+                    failure.has_copy = True
         return outcomes

@@ -4,20 +4,26 @@ from __future__ import annotations
 
 import asyncio
 import copy
+import math
 import random
 import ssl
 from collections.abc import Callable, Collection, Coroutine, Mapping
+from functools import partial
+from time import monotonic
 from typing import Any
 from urllib.parse import unquote
 
 from . import retries
 from .address import Address
 from .cohort import Cohort
+from .connection import Transfer
 from .errors import NotFoundError, foreign, log
 from .events import media_type
+from .hedging.policy import Policy, allowance
+from .hedging.request import HedgedRequest
 from .http import Http, Lost, ProxyRefused, Response, Unreachable, Untrusted
 from .retries import Answer as Answer
-from .retries import Failure
+from .retries import Backoff, Failure
 from .sender import Sender
 from .single_flight import SingleFlight
 from .tokens import Token as Token
@@ -25,6 +31,8 @@ from .tokens import Tokens
 
 # While nothing has ever listened at an address, it is probably wrong.
 FIRST_CONTACT_SECONDS = 5.0
+# A success within this time shows that some gateway works.
+RECENT_SUCCESS_SECONDS = 1.0
 # Shorter disturbances are not worth a line in the log.
 SILENT_RETRIES = 4
 # The time for which the same line is not repeated.
@@ -39,7 +47,7 @@ class Attempts:
     def __init__(self, session: Session, method: str = "GET", repeatable: bool = True) -> None:
         self._session, self._repeatable = session, repeatable
         self._changes = method not in ("GET", "HEAD")
-        self._retries = 0
+        self._backoff: Backoff | None = None
         self._since: float | None = None
         """When the first failure without a success after it happened."""
         self._is_new_token = False
@@ -63,20 +71,21 @@ class Attempts:
         self._is_in_flight = self._changes
 
     def succeeded(self) -> None:
-        self._retries, self._since, self._is_new_token = 0, None, False
+        self._backoff = self._since = None
+        self._is_new_token = False
 
     def reset(self) -> None:
         """The attempts of the next request follow."""
         self._may_be_applied = self._is_in_flight = False
-        if self._retries or self._is_new_token:
+        if self._backoff or self._is_new_token:
             self.succeeded()
 
     def end(self, failure: Failure) -> None:
         """An attempt has ended without success."""
-        self._may_be_applied |= failure.may_be_applied and self._changes
+        self._may_be_applied |= (failure.may_be_applied or failure.has_copy) and self._changes
         self._is_in_flight = False
 
-    async def failed(self, failure: Failure) -> None:
+    async def failed(self, failure: Failure, is_live: bool = False) -> None:
         """Returns when the request should be sent again.
 
         Raises:
@@ -89,16 +98,18 @@ class Attempts:
         if verdict.then == "renew":
             session.tokens.forget()
             return
-        wait = max(verdict.wait_ms, retries.backoff_ms(self._retries, random.random())) / 1000
+        backoff = self._backoff = self._backoff or Backoff()
+        others_succeed = monotonic() - session.succeeded_at < RECENT_SUCCESS_SECONDS
+        wait = backoff.next_ms(failure, random.random(), is_live, others_succeed) / 1000
         self._since = self._since if self._since is not None else now
         patience = session.retry_seconds
         if not session.has_answered and failure.status is None and not failure.may_be_applied:
             patience = min(patience, FIRST_CONTACT_SECONDS)
         if verdict.then == "fail" or now + wait > self._since + patience:
             raise failure.error(self._may_be_applied)
-        self._retries += 1
         # Hundreds of writers can have the same trouble.
-        if self._retries == SILENT_RETRIES and (failure.message != session.warned[0] or now > session.warned[1] + WARN_SECONDS):
+        is_news = failure.message != session.warned[0] or now > session.warned[1] + WARN_SECONDS
+        if backoff.retries == SILENT_RETRIES and is_news:
             session.warned = failure.message, now
             log.warning("%s; trying again for up to %g s", failure.message, patience)
         await asyncio.sleep(wait)
@@ -119,12 +130,14 @@ class Session:
         before_start: Callable[[], None],
     ) -> None:
         self.http = Http(base_url, tls, proxy)
+        self.hedging = Policy()
         self.address = Address(base_url, bucket)
         self.tokens = Tokens(token, timeout)
         self.base_url = base_url.rstrip("/")
         self.retry_seconds = retry_seconds
         self.timeout = timeout
         self.has_answered = False
+        self.succeeded_at = -math.inf
         self.warned = "", 0.0
         """The last warning about retries, and its time."""
         self._before_start = before_start
@@ -150,6 +163,7 @@ class Session:
         other.start_in_own_loop = start
         other.unnoticed, other._tasks, other._resolving, other._senders = {}, set(), SingleFlight(), {}
         other._cohorts = {}
+        other.hedging = Policy()
         return other
 
     def start(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None] | None:
@@ -236,11 +250,29 @@ class Session:
             if isinstance(token, Failure):
                 return token
             headers = {**headers, "authorization": f"Bearer {token}"} if token else headers
+        seconds = seconds or self.timeout
+        send = partial(self._transmit, method, target, headers, body, seconds)
+        self.hedging.note_request()
+        extra_seconds = allowance(method, target, headers, body)
+        if extra_seconds is None:
+            return await send(Transfer())
+        return await HedgedRequest(self.hedging, self.http, send, extra_seconds, method == "PUT").run(seconds)
+
+    async def _transmit(
+        self, method: str, target: str, headers: Mapping[str, str], body: bytes, seconds: float, transfer: Transfer
+    ) -> Response | Failure:
+        """Sends an original or a copy. Only a successful GET counts as answered before the end of its body."""
         try:
-            response = await self.http.send(method, target, headers, body, seconds or self.timeout)
+            response = await self.http.send(method, target, headers, body, seconds, transfer)
             self.has_answered = True
+            is_foreign_success = response.status < 300 and is_foreign(response)
+            if response.status >= 300 or (method != "GET" and not is_foreign_success):
+                await response.read()
+            transfer.latency = monotonic() - transfer.sent_at
             if response.status >= 300:
                 failure = retries.refused(response.status, response.headers, await response.read(), len(body))
+                if failure.is_broken_path or failure.is_unavailable:
+                    self.http.fail_over(transfer)
                 if failure.code == "stream_not_found":
                     failure.message = missing_stream(method, self.address.root, target, "authorization" in headers)
                 return failure
@@ -251,11 +283,14 @@ class Session:
         except ProxyRefused as error:
             return Failure(f"cannot connect to {self.base_url}: {error}", "no", False, "proxy_refused")
         except Lost as error:
+            if not transfer.is_aborted:
+                self.http.fail_over(transfer)
             return retries.lost(f"no complete response from {self.base_url} ({error})")
-        if is_foreign(response):
+        if is_foreign_success:
             response.close()
             # A proxy may have replaced the response of the server.
             return Failure(foreign(response.status).message, "no", True, "foreign_response", response.status, response.headers)
+        self.succeeded_at = transfer.sent_at + transfer.latency
         return response
 
     async def ask(
@@ -291,7 +326,7 @@ class Session:
         if isinstance(response, Failure):
             return response
         try:
-            return Answer(response.status, response.headers, await response.read())
+            return Answer(response.status, response.headers, await response.read(), None, response.has_copy)
         except Lost as error:
             return retries.lost(f"no complete response from {self.base_url} ({error})")
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 
 from .errors import malformed
@@ -9,6 +10,7 @@ from .errors import malformed
 # The longest event or line. A record of 16 MiB has up to six times its size in JSON.
 EVENT_BYTES_MAX = 128 << 20
 BYTE_ORDER_MARK = b"\xef\xbb\xbf"
+ANNOUNCEMENT = re.compile(rb"heartbeat=(\d{1,20})")
 
 
 @dataclass(slots=True)
@@ -24,6 +26,8 @@ class Parser:
     def __init__(self) -> None:
         self.retry_ms: int | None = None
         """The last reconnection time that the server asked for."""
+        self.heartbeat_ms: int | None = None
+        """The last interval of heartbeats that the server announced."""
         self._pieces: list[bytes] = []
         """The start of the current line."""
         self._bytes = 0
@@ -80,3 +84,5 @@ class Parser:
                 self._id = value.decode(errors="replace")
         elif name == b"retry" and value.isdigit():
             self.retry_ms = int(value)
+        elif not name and (announced := ANNOUNCEMENT.fullmatch(value)):
+            self.heartbeat_ms = int(announced[1])

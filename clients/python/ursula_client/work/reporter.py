@@ -50,7 +50,7 @@ class Reporter:
         """Those in flight, oldest first."""
         self._sent_at = -math.inf
         self._backoff_seconds = 0.0
-        self._failures = 0
+        self._backoff = retries.Backoff()
         self._is_hurried = False
         self._timer: asyncio.Handle | None = None
 
@@ -150,7 +150,7 @@ class Reporter:
         if failure:
             self._back_off(failure)
             return
-        self._failures = 0
+        self._backoff = retries.Backoff()
         self._backoff_seconds = 0.0
         for request in earlier:
             request.cancel()
@@ -158,8 +158,7 @@ class Reporter:
     def _back_off(self, failure: Failure) -> None:
         if failure.status == 401:
             self._session.tokens.forget()
-        self._backoff_seconds = max(failure.wait_ms, retries.backoff_ms(self._failures, random.random())) / 1000
-        self._failures += 1
+        self._backoff_seconds = self._backoff.next_ms(failure, random.random()) / 1000
 
     def _apply(self, report: Report, result: Result) -> None:
         lease = report.lease
