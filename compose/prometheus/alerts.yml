@@ -33,6 +33,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reports a group without a leader"
           runbook_url: docs/runbook.md#noleader
+      - alert: GatewayLinkBroken
+        expr: ursula_gateway_node_forwarded == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach node {{ $labels.node }}, and goes through another node"
+          runbook_url: docs/runbook.md#gatewaylinkbroken
       # All nodes report the same values. A cluster passes through such placements while nodes are added or get their zones.
       - alert: WeakPlacement
         expr: max by (job, cause) (ursula_node_placement_problems) > 0

@@ -33,6 +33,22 @@ tests:
               summary: "storage-node-1 is not ready: /ready fails or does not answer"
               runbook_url: docs/runbook.md#notready
 
+  - name: GatewayLinkBroken names both ends, and ignores a short break
+    interval: 5s
+    input_series:
+      - { series: 'ursula_gateway_node_forwarded{job="gateways", instance="a", node="1"}', values: "0x30" }
+      - { series: 'ursula_gateway_node_forwarded{job="gateways", instance="a", node="2"}', values: "1x30" }
+      - { series: 'ursula_gateway_node_forwarded{job="gateways", instance="b", node="2"}', values: "0x18 1x8 0x4" }
+    alert_rule_test:
+      - { alertname: GatewayLinkBroken, eval_time: 55s }
+      - alertname: GatewayLinkBroken
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: gateways, instance: a, node: "2" }
+            exp_annotations:
+              summary: a cannot reach node 2, and goes through another node
+              runbook_url: docs/runbook.md#gatewaylinkbroken
+
   - name: NodeNotReady ignores a restart
     interval: 5s
     input_series:
