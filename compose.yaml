@@ -106,7 +106,7 @@ services:
       URSULA_GATEWAY_NODES: *nodes
       # The networks of Docker. These gateways publish no port, so only containers and this machine reach them.
       URSULA_GATEWAY_TRUSTED_PROXIES: '["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16"]'
-      # Longer than two health checks of the load balancer.
+      # The load balancer notices within a second. The rest is time for long requests to end.
       URSULA_GATEWAY_DRAIN_DELAY_MS: "12000"
     # Not `service_healthy`: gateways must also start while one node is broken or still replaces itself.
     depends_on:
@@ -115,7 +115,7 @@ services:
       storage-node-3: { condition: service_started }
   gateway-2: *gateway-of-three
 
-  # Behaves like the load balancer of a cloud: timeouts, health checks, and TLS on both sides.
+  # Ends the TLS of clients, and moves them away from a gateway that fails.
   load-balancer:
     <<: *service
     image: ${HAPROXY_IMAGE}

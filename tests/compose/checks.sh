@@ -96,7 +96,7 @@ all_healthy() {
 
 # The load balancer uses the container, so that the next one may stop.
 in_service() {
-  healthy "$1" && tests/compose/ask query "haproxy_server_status{server=\"$1\",state=\"UP\"} == 1"
+  healthy "$1" && tests/compose/ask query "min(haproxy_server_status{server=\"$1\",state=\"UP\"}) == 1"
 }
 stopped_well() { [ "$(docker inspect --format '{{.State.ExitCode}}' "$(container "$1")")" = 0 ]; }
 
