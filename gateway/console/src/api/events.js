@@ -3,6 +3,8 @@
 /** @typedef {{ type: string, data: string }} ServerEvent */
 
 export class EventParser {
+  /** The interval of heartbeats that the server has announced last. @type {number | undefined} */
+  heartbeatMs
   #decoder = new TextDecoder()
   #line = ""
   #type = ""
@@ -19,6 +21,7 @@ export class EventParser {
       if (line.startsWith("event:")) this.#type = line.slice(6).trim()
       // The data is always JSON. The server divides long lines, and a line feed there is not part of what is stored.
       else if (line.startsWith("data:")) this.#data += line.slice(5)
+      else if (/^:heartbeat=[1-9]\d{0,8}$/.test(line)) this.heartbeatMs = Number(line.slice(11))
       else if (line === "") {
         if (this.#data) events.push({ type: this.#type, data: this.#data })
         this.#type = this.#data = ""

@@ -3,6 +3,7 @@
 import { join, shellWord } from "../lib/format.js"
 import { nextEvent, sleep } from "../lib/tasks.js"
 import { EventParser } from "./events.js"
+import { SILENCE_MAX_MS, Silence, setAlarm } from "./silence.js"
 
 /**
  * @typedef {Record<string, string | number | string[] | undefined>} Query
@@ -19,8 +20,7 @@ import { EventParser } from "./events.js"
  */
 
 const CONNECTIONS_MAX = 2
-/** A connection without a byte for this time is taken for dead. Event streams have heartbeats. */
-const SILENCE_MAX_MS = 45_000
+const SILENT = "the server does not answer"
 const BACKOFF_MS = { first: 100, max: 2000 }
 const TEMPORARY = new Set([429, 502, 503, 504])
 
@@ -57,6 +57,12 @@ export class ApiError extends Error {
  */
 export const hasStatus = (error, ...statuses) => error instanceof ApiError && statuses.includes(error.status)
 
+/** Whether this is a read that the server normally answers at once. @param {Request} request */
+function isQuick({ method = "GET", path, query = {} }) {
+  const isSearch = [query["where"], query["contains"]].flat().some(Boolean) && !query["live"] && !("list" in query)
+  return ["GET", "HEAD"].includes(method) && !isSearch && !path.includes("__ds/preview/")
+}
+
 /** A server. It emits `status` when `trouble` or `tokenProblem` changes, and `token` when there is another token. */
 export class Server extends EventTarget {
   /** Why requests are being repeated. @type {string | undefined} */
@@ -69,6 +75,7 @@ export class Server extends EventTarget {
   #token = ""
   #connections = 0
   #clockAheadMs = 0
+  #silence = new Silence()
 
   /** @param {URL} base Ends with a slash. */
   constructor(base) {
@@ -154,11 +161,22 @@ export class Server extends EventTarget {
    */
   async listen(request, signal, receive) {
     const parser = new EventParser()
-    await this.#exchange(request, signal, (chunk) => receive(parser.push(chunk)))
+    const query = { ...request.query, heartbeat: this.#silence.heartbeat }
+    try {
+      await this.#exchange({ ...request, query }, signal, (chunk) => receive(parser.push(chunk)), parser)
+    } finally {
+      // After a cancellation, the next event stream belongs to another view.
+      this.#silence.intervalMs = signal.aborted ? 0 : (parser.heartbeatMs ?? this.#silence.intervalMs)
+    }
   }
 
-  /** @param {Request} request @param {AbortSignal} signal @param {(chunk: Uint8Array) => void} receive */
-  async #exchange(request, signal, receive) {
+  /**
+   * @param {Request} request
+   * @param {AbortSignal} signal
+   * @param {(chunk: Uint8Array) => void} receive
+   * @param {EventParser} [parser] Of an event stream.
+   */
+  async #exchange(request, signal, receive, parser) {
     while (this.#connections >= CONNECTIONS_MAX) await nextEvent(this, "released", signal)
     signal.throwIfAborted()
     const headers = new Headers(request.headers)
@@ -170,12 +188,22 @@ export class Server extends EventTarget {
       signal.throwIfAborted()
       throw new ApiError(0, "offline", "the server cannot be reached")
     }
-    let timer = setTimeout(abort, SILENCE_MAX_MS)
+    const onSilence = () => {
+      this.#silence.onAlarm()
+      this.#report("trouble", SILENT)
+      abort()
+    }
+    let cancelAlarm = setAlarm(SILENCE_MAX_MS, abort)
+    /** @param {number} unanswered */
+    const onRepeat = (unanswered) => {
+      cancelAlarm()
+      cancelAlarm = setAlarm(SILENCE_MAX_MS, abort)
+      if (unanswered > 1) this.#report("trouble", SILENT)
+    }
     signal.addEventListener("abort", abort)
     this.#connections += 1
     try {
-      const init = { method: request.method ?? "GET", headers, body: request.body ?? null, signal: exchange.signal }
-      const response = await fetch(this.url(request), { ...init, cache: "no-store", keepalive: request.outlivesPage ?? false }).catch(fail)
+      const response = await this.#open(request, headers, exchange.signal, onRepeat).catch(fail)
       const aheadMs = Date.parse(response.headers.get("date") ?? "") - Date.now()
       this.#clockAheadMs = Math.abs(aheadMs) > 3000 ? aheadMs : 0
       if (!TEMPORARY.has(response.status)) this.#report("trouble", undefined)
@@ -185,17 +213,29 @@ export class Server extends EventTarget {
         const chunk = (await reader?.read().catch(fail))?.value
         signal.throwIfAborted()
         if (!chunk) return response
-        clearTimeout(timer)
-        timer = setTimeout(abort, SILENCE_MAX_MS)
+        cancelAlarm()
         receive(chunk)
+        cancelAlarm = setAlarm(this.#silence.limitMs(parser?.heartbeatMs), onSilence)
       }
     } finally {
-      clearTimeout(timer)
+      cancelAlarm()
       signal.removeEventListener("abort", abort)
       abort()
       this.#connections -= 1
       this.dispatchEvent(new Event("released"))
     }
+  }
+
+  /**
+   * @param {Request} request @param {Headers} headers @param {AbortSignal} ended
+   * @param {(unanswered: number) => void} onRepeat
+   */
+  #open(request, headers, ended, onRepeat) {
+    const { method = "GET", body = null, outlivesPage: keepalive = false } = request
+    /** @param {AbortSignal} signal */
+    const send = (signal) => fetch(this.url(request), { method, headers, body, signal, keepalive, cache: "no-store" })
+    if (!isQuick(request)) return send(ended)
+    return this.#silence.open(send, ended, onRepeat)
   }
 
   /** @param {string} refused @param {ApiError} error @param {AbortSignal} signal */

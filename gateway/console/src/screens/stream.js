@@ -229,6 +229,7 @@ export function streamScreen(context) {
   }
   document.addEventListener("keydown", onKey, { signal })
   addEventListener("resize", redraw, { signal })
+  player.stream.server.addEventListener("status", redraw, { signal })
   log.addEventListener("change", watchDetails)
   log.addEventListener("replaced", () => forking.cancel())
   player.addEventListener("change", redraw)

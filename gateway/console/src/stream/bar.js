@@ -79,9 +79,10 @@ export function timelineBar(player, snapshots, ownTime) {
       iconButton("forward", "Next event", () => player.step(1)),
     )
     const { trouble, tokenProblem } = player.stream.server
+    const isWaiting = trouble || tokenProblem || player.log.isInterrupted
     const label = player.hasEnded
       ? [icon("last"), "End"]
-      : [span("dot"), !isFollowing ? "Go live" : trouble || tokenProblem ? "Waiting" : "Live"]
+      : [span("dot"), !isFollowing ? "Go live" : isWaiting ? "Waiting" : "Live"]
     render(
       end,
       h(

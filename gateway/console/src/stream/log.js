@@ -13,6 +13,8 @@ import { EventWindow } from "./window.js"
 const PAGE = 250
 const DESCRIBE_EVERY_MS = 1500
 const RECONNECT_MS = 200
+/** The server ends each response after a while. That is no interruption if the next one begins within this time. */
+const CONNECT_GRACE_MS = 1000
 /** A follower that has missed more begins again at the tail: the window would drop these events anyway. */
 const CATCH_UP_BYTES_MAX = 8 << 20
 
@@ -30,6 +32,8 @@ export class Log extends EventTarget {
   isFollowing = true
   /** Whether the window receives what is appended. */
   isLive = false
+  /** Whether it lacks a working connection for that. */
+  isInterrupted = false
   #stream
   #filter
   #reads
@@ -161,9 +165,19 @@ export class Log extends EventTarget {
   async #tail(window) {
     const signal = this.#tailing.begin()
     const connection = new Latest(signal)
+    const grace = new Latest(signal)
+    const interrupt = () => {
+      if (signal.aborted) return
+      this.isInterrupted = true
+      this.#changed()
+    }
+    const expectEvents = () => void sleep(CONNECT_GRACE_MS, grace.signal).then(interrupt, () => undefined)
     this.isLive = true
+    expectEvents()
     /** @param {import("../api/stream.js").Entry[]} entries @param {string} end */
     const receive = (entries, end) => {
+      grace.begin()
+      this.isInterrupted = false
       if (!this.isFollowing && !window.hasRoomFor(entries)) this.#leaveTail()
       else window.append(entries, end)
       this.#reached(end)
@@ -175,7 +189,7 @@ export class Log extends EventTarget {
     try {
       while (this.info && !(this.info.isClosed && window.end >= this.info.tail)) {
         // However the response ends, the description says why. It also keeps the events of a new stream out of this window.
-        await this.#stream.follow(window.end, this.#filter, connection.begin(), receive).catch(() => undefined)
+        await this.#stream.follow(window.end, this.#filter, connection.begin(), receive).then(expectEvents, interrupt)
         await sleep(RECONNECT_MS, signal)
         await whenVisible(signal)
         await this.#describe(signal)
@@ -186,6 +200,8 @@ export class Log extends EventTarget {
       if (isAbort(error)) return
       this.#forget()
       this.#fail(error)
+    } finally {
+      grace.cancel()
     }
   }
 
@@ -233,6 +249,7 @@ export class Log extends EventTarget {
   #leaveTail() {
     this.#tailing.cancel()
     this.isLive = false
+    this.isInterrupted = false
   }
 
   #cancel() {

@@ -13,9 +13,40 @@ export function liveTests(stage) {
   async function behindRelay(t, { isDurable, ...options }) {
     const { owner, openTab } = stage(t)
     const dev = await Dev.start(owner, isDurable ? ["--data-dir", owner.folder()] : [])
-    const tab = await openTab((await startRelay(owner, dev, options)).url)
-    return { dev, tab, page: tab.page }
+    const relay = await startRelay(owner, dev, options)
+    const tab = await openTab(relay.url)
+    return { dev, relay, tab, page: tab.page }
   }
+
+  test("a view leaves silent connections, and is not called live until it has an event stream", async (t) => {
+    let isRefusing = false
+    const refuses = (url) => isRefusing && url.includes("live=sse")
+    const { dev, relay, tab, page } = await behindRelay(t, { downStatus: 503, refuses })
+    await dev.create("quiet", numbered(0, 1))
+    await tab.open("quiet")
+    await tab.hasRows(await dev.records("quiet"))
+    await tab.isAt({ next: await dev.append("quiet", numbered(1, 1)) })
+    isRefusing = true
+    const refused = page.waitForResponse((response) => response.status() === 503)
+    relay.silence()
+    await refused
+    await page.getByText("Reconnecting…").waitFor({ state: "hidden" })
+    await tab.sees("Waiting", page.locator(".follow"))
+    isRefusing = false
+    await tab.sees("Live", page.locator(".follow"))
+    await dev.append("quiet", numbered(2, 1))
+    await tab.hasRows(await dev.records("quiet"))
+  })
+
+  test("a list leaves silent connections", async (t) => {
+    const { dev, relay, tab } = await behindRelay(t, {})
+    await dev.create("before", numbered(0, 1))
+    await tab.go()
+    await tab.sees("before")
+    relay.silence()
+    await dev.create("afterwards", numbered(0, 1))
+    await tab.sees("afterwards")
+  })
 
   test("the live demo run has each row once after a restart of the server", async (t) => {
     const { dev, tab, page } = await behindRelay(t, { isDurable: true })
