@@ -48,7 +48,7 @@ export class Appender {
   /** Closes the stream after the earlier appends. */
   close(): Promise<string> {
     const { http, path } = this.#target
-    const request = { method: "POST", headers: { "stream-closed": "true" } }
+    const request = { method: "POST", headers: { "stream-closed": "true" }, isHedged: true }
     return this.#inTurn({ content: "", count: 0 }, true, async () => nextOffset(await http.send(path, request)))
   }
 

@@ -1,7 +1,10 @@
 // One attempt of a request: its time limits, and its end. Sends nothing, and decides no retry.
 
 /** A body that is silent for this time has lost its connection: event streams contain comments more often. */
-const SILENCE_MS = 45_000
+export const SILENCE_MS = 45_000
+
+/** The reason with which a live reader leaves a connection without heartbeats. It reconnects at once. */
+export const SILENT = new Error("the heartbeats have stopped")
 
 /** One attempt, which ends with its caller, in time, or when `abort` is called. */
 export class Connection {

@@ -3,6 +3,11 @@
 /** The first pause before a retry, which doubles each time, and the longest one. */
 const PAUSE_MIN_MS = 100
 const PAUSE_MAX_MS = 5000
+/** So many retries come quickly if the next attempt is likely to reach another gateway. */
+const QUICK_RETRIES = 3
+/** Among thousands of requests, a load balancer sends some to its dead gateway ten times in a row. */
+export const BALANCER_RETRIES = 12
+const QUICK_PAUSE_MS = 50
 const RETRY_AFTER_MAX_MS = 86_400_000
 
 /** The advice of an error response: see docs/errors.md of the server. */
@@ -214,6 +219,23 @@ export function decide(error: UrsulaError, isRepeatable: boolean, isRenewable: b
 export function pauseMs(retries: number, error: UrsulaError): number {
   const longest = Math.min(PAUSE_MAX_MS, PAUSE_MIN_MS * 2 ** retries)
   return Math.max((longest * (1 + Math.random())) / 2, retryAfterMs(error))
+}
+
+/** Whether another gateway may serve what this response refuses. An overload concerns all of them. */
+export function blamesGateway({ status, code }: UrsulaError): boolean {
+  return (status === 502 || status === 503) && (code === "foreign_response" || code === "unavailable")
+}
+
+/**
+ * The pause before a retry that need not back off, by the number of retries before it.
+ * @param whenUnavailable how many retries after a 503 are quick
+ */
+export function quickPauseMs(retries: number, error: UrsulaError, whenUnavailable = 0): number | undefined {
+  let quick = 0
+  if (error.code === "connection_lost") quick = QUICK_RETRIES
+  else if (error.status === 502 && retryAfterMs(error) === 0) quick = BALANCER_RETRIES
+  else if (error.status === 503 && blamesGateway(error)) quick = whenUnavailable
+  return retries < quick ? QUICK_PAUSE_MS * (0.5 + Math.random()) : undefined
 }
 
 /** What the server asks for. */

@@ -4,10 +4,27 @@
 
 import { Address } from "./address.js"
 import type { Paths } from "./address.js"
-import { Connection } from "./connection.js"
+import { Connection, SILENT } from "./connection.js"
 import { byteLength } from "./encode.js"
-import { UrsulaError, amended, decide, foreign, located, lost, pauseMs, refusal, unsent } from "./errors.js"
+import {
+  BALANCER_RETRIES,
+  UrsulaError,
+  amended,
+  blamesGateway,
+  decide,
+  foreign,
+  located,
+  lost,
+  pauseMs,
+  quickPauseMs,
+  refusal,
+  unsent,
+} from "./errors.js"
+import { HedgePolicy } from "./hedge-policy.js"
+import { hedge } from "./hedge.js"
+import type { Hedged, Sent } from "./hedge.js"
 import { NodeHttp } from "./node-http.js"
+import type { Pool } from "./node-pools.js"
 import { Pacer } from "./pacer.js"
 import { Sender } from "./sender.js"
 import { PREEMPTED, PREEMPTED_MS, watch } from "./sharing.js"
@@ -20,6 +37,8 @@ const FIRST_PATIENCE_MS = 5000
 const RESPONSE_MS = 60_000
 /** Uploads may take longer: this is the least speed, in bytes. */
 const BYTES_PER_MS = 16
+/** An upload that is slower gets a copy. */
+const USUAL_BYTES_PER_MS = 250
 /** Browsers send small bodies even if the page is closed, up to 64 KiB at a time. */
 const KEEP_ALIVE_LENGTH = 8 << 10
 
@@ -40,7 +59,7 @@ export interface ClientOptions {
 }
 
 /** What readers need of a client. They ask for messages with `open`, and for everything else with `send`. */
-export type Requests = Pick<Http, "options" | "send" | "open" | "retries" | "forget">
+export type Requests = Pick<Http, "options" | "policy" | "send" | "open" | "retries" | "forget">
 
 /** Where a stream is. */
 export interface Source<H = Requests> {
@@ -66,6 +85,14 @@ export interface Request {
   isBucket?: boolean
   /** Whether a second copy of the request has no effect, which is the default. */
   isRepeatable?: boolean
+  /** Whether it is normally quick, and two copies may be in flight. By default, reads are. */
+  isHedged?: boolean
+  /** How long the server may wait before it answers a hedged request. */
+  extraMs?: number
+  /** Called when a copy is sent. A refusal inside a successful response may then follow an applied request. */
+  onCopy?: () => void
+  /** For a reconnect: when its reader last got bytes. */
+  silentSince?: number | undefined
 }
 
 /** A complete response. */
@@ -76,7 +103,7 @@ export interface Answer {
 }
 
 /** A request with one append or many. A second copy has no effect. */
-export interface Post extends Pick<Request, "body" | "signal"> {
+export interface Post extends Pick<Request, "body" | "signal" | "extraMs" | "onCopy"> {
   headers: Record<string, string>
 }
 
@@ -92,6 +119,7 @@ export class Http {
   readonly address: Address
   readonly sender: Sender = new Sender(this)
   readonly creations: Pacer = new Pacer()
+  readonly policy: HedgePolicy = new HedgePolicy()
   readonly #tokens: Tokens
   readonly #node: NodeHttp | undefined
   #hasResponded = false
@@ -134,7 +162,7 @@ export class Http {
   }
 
   async #postWithFetch(path: string, post: Post): Promise<Reply> {
-    const { status, headers, body } = await this.attempt(path, { ...post, method: "POST" })
+    const { status, headers, body } = await this.attempt(path, { ...post, method: "POST", isHedged: true })
     return { status, headers: Object.fromEntries(headers), text: new TextDecoder().decode(body) }
   }
 
@@ -143,17 +171,41 @@ export class Http {
     const fullPath = root + streams + path
     const pendingToken = this.#tokens.get()
     const token = await pendingToken
-    let reply: Reply | undefined
-    try {
-      reply = await node.post(fullPath, post, token, limitMs(post))
-    } catch (cause) {
-      throw unsent(this.address.origin, cause) ?? cause
+    const check = (reply: Reply | undefined) => {
+      if (!reply) return undefined
+      this.#hasResponded = true
+      if (reply.status < 300) return reply
+      if (reply.status === 401) this.#tokens.forget(pendingToken)
+      throw explained(refusal(reply.status, new Headers(reply.headers), reply.text), fullPath, post, token)
     }
-    if (!reply) return this.#postWithFetch(path, post)
-    this.#hasResponded = true
-    if (reply.status < 300) return reply
-    if (reply.status === 401) this.#tokens.forget(pendingToken)
-    throw explained(refusal(reply.status, new Headers(reply.headers), reply.text), fullPath, post, token)
+    const send = (pool = node.pools.usual) => {
+      const { result, cancel } = node.post(fullPath, post, token, limitMs(post), pool)
+      return { result: result.then(check).catch((cause) => this.#fail(cause, pool)), cancel }
+    }
+    const reply = await this.#hedgeChange({ send, extraMs: extraMsOf(post), signal: post.signal }, post)
+    return reply ?? this.#postWithFetch(path, post)
+  }
+
+  /** After a copy, no error proves that the change was not applied. */
+  async #hedgeChange<R>(hedged: Hedged<R>, { onCopy }: Request): Promise<R> {
+    let wasCopied = false
+    const send = (pool: Pool | undefined, isCopy: boolean) => {
+      wasCopied = isCopy
+      if (isCopy) onCopy?.()
+      return hedged.send(pool, isCopy)
+    }
+    try {
+      return await hedge({ ...hedged, send }, this.policy, this.#node?.pools)
+    } catch (error) {
+      throw wasCopied && error instanceof UrsulaError ? amended(error, { mayBeApplied: true }) : error
+    }
+  }
+
+  /** Throws the error of an attempt, and leads the next one away from a gateway that cannot serve. */
+  #fail(cause: unknown, pool: Pool | undefined): never {
+    if (!(cause instanceof UrsulaError)) throw unsent(this.address.origin, cause) ?? cause
+    if (pool && blamesGateway(cause)) this.#node?.pools.retire(pool, this.policy.delayMs(performance.now()))
+    throw cause
   }
 
   /** Sends a `DELETE`. */
@@ -211,23 +263,48 @@ export class Http {
     const headers = headersOf(request.headers)
     const token = request.token ?? (await connection.during((connection.token = this.#tokens.get())))
     if (token) headers.set("authorization", `Bearer ${token}`)
-    const init: RequestInit = { method, headers, body: body as BodyInit, signal: connection.signal }
+    const init: RequestInit = { method, headers, body: body as BodyInit }
     if (isLive) init.cache = "no-store"
     if (method === "POST" && (body?.length ?? 0) < KEEP_ALIVE_LENGTH) init.keepalive = true
     const onResponse = watch(origin, connection, isLive)
-    const send = this.options.fetch ?? fetch
-    let response: Response
-    try {
-      response = await connection.within(limitMs(request), Promise.resolve(send(origin + path, init)))
-    } catch (cause) {
-      throw unsent(origin, cause) ?? cause
+    const check = async (response: Response) => {
+      onResponse()
+      this.#hasResponded = true
+      if (response.ok) return response
+      const text = await response.text()
+      if (response.status === 401) this.forget(connection)
+      throw explained(refusal(response.status, response.headers, text), path, request, token)
     }
-    onResponse()
-    this.#hasResponded = true
-    if (response.ok) return response
-    const text = await connection.within(RESPONSE_MS, response.text())
-    if (response.status === 401) this.forget(connection)
-    throw explained(refusal(response.status, response.headers, text), path, request, token)
+    const send = (pool: Pool | undefined, isCopy: boolean): Sent<Response> => {
+      const attempt = new Connection(connection.signal)
+      const own: RequestInit = { ...init, signal: attempt.signal }
+      // The cache of a browser would make the copy wait for the original.
+      if (isCopy) own.cache = "no-store"
+      const result = attempt.during(this.#fetchOnce(origin + path, own, pool).then(check)).catch((cause) => {
+        attempt.end()
+        return this.#fail(cause, pool)
+      })
+      return { result, cancel: () => attempt.end() }
+    }
+    return connection.within(limitMs(request), this.#dispatch(request, send, connection.signal))
+  }
+
+  /** Hedges a request if it allows that. */
+  #dispatch(request: Request, send: Hedged<Response>["send"], signal: AbortSignal): Promise<Response> {
+    const { method = "GET", silentSince } = request
+    const pools = this.#node?.pools
+    const isRead = method === "GET" || method === "HEAD"
+    if (!(request.isHedged ?? isRead)) return send(pools?.usual, false).result
+    const hedged: Hedged<Response> = { send, extraMs: extraMsOf(request), signal, silentSince }
+    // The other copy may have created what this one has found.
+    if (method === "PUT") hedged.isTentative = ({ status }) => status !== 201
+    return isRead ? hedge(hedged, this.policy, pools) : this.#hedgeChange(hedged, request)
+  }
+
+  async #fetchOnce(url: string, init: RequestInit, pool: Pool | undefined): Promise<Response> {
+    const send = this.options.fetch ?? fetch
+    const dispatcher = pool && this.#node?.dispatcherOf(pool)
+    return send(url, dispatcher ? ({ ...init, dispatcher } as RequestInit) : init)
   }
 
   /** The next request does not use the token of this connection. */
@@ -248,6 +325,10 @@ export class Http {
 /** The time until the response to a request. */
 function limitMs({ body }: Request): number {
   return RESPONSE_MS + (body?.length ?? 0) / BYTES_PER_MS
+}
+
+function extraMsOf({ body, extraMs = 0 }: Request): number {
+  return extraMs + Math.floor((body?.length ?? 0) / USUAL_BYTES_PER_MS)
 }
 
 /** Adds to a refusal what only the client knows. */
@@ -278,9 +359,12 @@ export function nextOffset({ status, headers }: { status: number; headers: Heade
 
 /** Decides after each failed attempt of an operation whether there is another one, and waits for it. */
 export class Retries {
+  /** Whether the operation is a live reader. */
+  isLive = false
   /** Whether a failed attempt may have been applied. */
   #isUncertain = false
   #count = 0
+  #quickCount = 0
   #since: number | undefined
   #isRenewed = false
 
@@ -293,6 +377,7 @@ export class Retries {
   /** Starts anew, after a response that has helped. */
   reset(): void {
     this.#count = 0
+    this.#quickCount = 0
     this.#since = undefined
     this.#isRenewed = false
   }
@@ -314,12 +399,21 @@ export class Retries {
       this.#isRenewed = true
       return
     }
-    const waitMs = pauseMs(this.#count, error)
-    this.#count += 1
+    const waitMs = thrown === SILENT ? 0 : this.#nextPauseMs(error)
     this.#since ??= Date.now()
     if (Date.now() + waitMs - this.#since > this.http.patienceMs(this.patienceMs)) throw this.#final(error)
     options.onRetry?.(error, waitMs)
-    await pause(waitMs, this.signal)
+    if (waitMs > 0) await pause(waitMs, this.signal)
+  }
+
+  #nextPauseMs(error: UrsulaError): number {
+    // If no gateway can serve, all readers are refused, and must back off.
+    const ofReader = this.http.policy.hasRecentAnswer(performance.now()) ? BALANCER_RETRIES : 1
+    const quickMs = quickPauseMs(this.#count, error, this.isLive ? ofReader : 0)
+    const waitMs = quickMs ?? pauseMs(this.#count - this.#quickCount, error)
+    this.#count += 1
+    if (quickMs !== undefined) this.#quickCount += 1
+    return waitMs
   }
 
   #final(error: UrsulaError): UrsulaError {

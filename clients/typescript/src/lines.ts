@@ -42,6 +42,8 @@ export interface ServerEvent {
 export class EventParser {
   /** How long to wait before the next connection, if the server said so. */
   retryMs: number | undefined
+  /** The interval of heartbeats that the server has announced last. */
+  heartbeatMs: number | undefined
   #lines = new Lines()
   #type = ""
   #data: string | undefined
@@ -76,6 +78,8 @@ export class EventParser {
       this.#id = value
     } else if (name === "retry" && /^\d+$/.test(value)) {
       this.retryMs = Number(value)
+    } else if (name === "" && /^heartbeat=[1-9]\d{0,8}$/.test(value)) {
+      this.heartbeatMs = Number(value.slice("heartbeat=".length))
     }
   }
 }

@@ -4,6 +4,7 @@ import { Connection } from "./connection.js"
 import { UrsulaError, isOneOf } from "./errors.js"
 import { message, recordOf } from "./events.js"
 import type { Message } from "./events.js"
+import { Heartbeats } from "./heartbeats.js"
 import { pause } from "./http.js"
 import type { Requests } from "./http.js"
 import { parseObject } from "./json.js"
@@ -96,17 +97,19 @@ export async function* followMany<T>(http: Requests, options: FollowManyOptions)
     return undefined
   }
   const retries = http.retries(signal)
+  retries.isLive = true
+  const heartbeats = new Heartbeats(http)
   for (let isSupported = !isList(start); isSupported;) {
     const connection = new Connection(signal)
     let waitMs = 0
     try {
-      const response = await http.open(`?live=sse${selection}${after}`, { isLive: true }, connection)
+      const response = await heartbeats.open(`?live=sse${selection}${after}`, connection)
       isSupported = isEventStream(response)
       if (!isSupported) continue
       retries.patienceMs = Infinity
       received.open()
       const parser = new EventParser()
-      for await (const chunk of connection.body(response)) {
+      for await (const chunk of heartbeats.body(response, connection, parser)) {
         for (const { event, data, id } of parser.push(chunk)) {
           retries.reset()
           if (event === "error") throw reported(http, connection, data)

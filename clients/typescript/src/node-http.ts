@@ -2,11 +2,15 @@
 //
 // It imports no module of Node, so every bundler and runtime can load it. It leaves all that is unusual to `fetch`.
 
+import type { Sent } from "./hedge.js"
 import type { Post, Reply } from "./http.js"
+import { Pools } from "./node-pools.js"
+import type { AgentClass, Pool } from "./node-pools.js"
+import { builtin } from "./runtime.js"
 
 /** The parts of `node:http` and `node:https` that this file uses. The package compiles without the types of Node. */
 interface HttpModule {
-  Agent: new (options: { keepAlive: boolean; timeout: number }) => object
+  Agent: AgentClass
   request(options: object, onResponse: (response: Incoming) => void): Outgoing
 }
 
@@ -20,24 +24,23 @@ interface Outgoing {
 
 interface Incoming {
   statusCode: number
+  socket: { remoteAddress?: string }
   headers: Record<string, string>
   setEncoding(encoding: "utf8"): void
   on(event: "data", listener: (text: string) => void): void
   on(event: "end" | "error", listener: (error?: unknown) => void): void
 }
 
-/** As with `fetch`. Servers and proxies often close a connection that was idle for five seconds. */
-const IDLE_MS = 4000
 const CONNECT_MS = 10_000
 /** Where undici, which implements `fetch`, keeps the global dispatcher. */
 const DISPATCHERS = ["undici.globalDispatcher.1", "undici.globalDispatcher.2"]
 
-/** The connections of all clients. Idle ones do not keep the process alive. */
-const agents = new Map<HttpModule, object>()
+/** The connections of all clients. The key is the origin. */
+const allPools = new Map<string, Pools>()
 
 export class NodeHttp {
+  readonly pools: Pools
   readonly #module: HttpModule
-  readonly #agent: object
   readonly #host: string
   readonly #port: string
   readonly #fetch = fetch
@@ -47,16 +50,15 @@ export class NodeHttp {
   /** Nothing in other runtimes, before Node 20.16, and if the program has replaced `fetch`. */
   static to(origin: string): NodeHttp | undefined {
     if (!String(globalThis.fetch).includes("internal/deps/undici")) return undefined
-    const { process } = globalThis as { process?: { getBuiltinModule?(name: string): unknown } }
     const url = new URL(origin)
-    const module = process?.getBuiltinModule?.(url.protocol.slice(0, -1))
-    return module ? new NodeHttp(module as HttpModule, url) : undefined
+    const module = builtin<HttpModule>(url.protocol.slice(0, -1))
+    return module ? new NodeHttp(module, url) : undefined
   }
 
-  private constructor(module: HttpModule, { hostname, port }: URL) {
+  private constructor(module: HttpModule, { origin, hostname, port }: URL) {
     this.#module = module
-    this.#agent = agents.get(module) ?? new module.Agent({ keepAlive: true, timeout: IDLE_MS })
-    agents.set(module, this.#agent)
+    this.pools = allPools.get(origin) ?? new Pools()
+    allPools.set(origin, this.pools)
     // A URL has brackets around an IPv6 address.
     this.#host = hostname.replace(/[[\]]/g, "")
     this.#port = port
@@ -64,23 +66,37 @@ export class NodeHttp {
 
   /** Whether `fetch` would send the same request on the same route. A program can change that at any time. */
   canSend({ headers }: Post): boolean {
-    if (this.#needsFetch || fetch !== this.#fetch) return false
+    if (this.#needsFetch || !this.#hasDefaultFetch()) return false
+    return Object.values(headers).every((value) => /^[ -~]*$/.test(value))
+  }
+
+  /** What makes `fetch` use a pool. Nothing if the program has its own route. */
+  dispatcherOf(pool: Pool): object | undefined {
+    if (!this.#hasDefaultFetch()) return undefined
+    const dispatcher = this.#dispatchers.find(({ checked }) => checked)?.checked
+    return dispatcher ? pool.dispatcher(dispatcher.constructor as AgentClass) : undefined
+  }
+
+  #hasDefaultFetch(): boolean {
+    if (fetch !== this.#fetch) return false
     for (const slot of this.#dispatchers) {
       const dispatcher = Reflect.get(globalThis, slot.key)
       if (dispatcher && dispatcher !== slot.checked && !isDefaultDispatcher(dispatcher)) return false
       slot.checked = dispatcher
     }
-    return Object.values(headers).every((value) => /^[ -~]*$/.test(value))
+    return true
   }
 
   /** The whole response. Nothing if it is a redirect or compressed: then this and all later requests need `fetch`. */
-  post(path: string, post: Post, token: string | undefined, limitMs: number): Promise<Reply | undefined> {
+  post(path: string, post: Post, token: string | undefined, limitMs: number, pool: Pool): Sent<Reply | undefined> {
     const { body, signal } = post
     // Firewalls often refuse a request without a user agent.
     const headers: Post["headers"] = { "user-agent": "node", "accept-encoding": "identity", ...post.headers }
     if (token) headers["authorization"] = `Bearer ${token}`
-    const options = { method: "POST", host: this.#host, port: this.#port, path, headers, agent: this.#agent, signal }
-    return new Promise((resolve, reject) => {
+    const agent = pool.agent(this.#module.Agent)
+    const options = { method: "POST", host: this.#host, port: this.#port, path, headers, agent, signal }
+    let cancel: ((reason: null) => void) | undefined
+    const result = new Promise<Reply | undefined>((resolve, reject) => {
       signal?.throwIfAborted()
       const fail = (error: unknown) => {
         clearTimeout(timer)
@@ -88,6 +104,7 @@ export class NodeHttp {
         reject(error)
       }
       const request = this.#module.request(options, (response) => {
+        pool.address = response.socket.remoteAddress
         let text = ""
         response.setEncoding("utf8")
         response.on("data", (part) => (text += part))
@@ -105,7 +122,9 @@ export class NodeHttp {
       }, CONNECT_MS)
       request.on("error", fail)
       request.end(body)
+      cancel = fail
     })
+    return { result, cancel: () => cancel?.(null) }
   }
 
   #replyOf({ statusCode: status, headers }: Incoming, text: string): Reply | undefined {

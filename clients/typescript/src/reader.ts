@@ -4,6 +4,7 @@ import { Connection } from "./connection.js"
 import { UrsulaError, foreign, isOneOf, malformed, refusal } from "./errors.js"
 import { content, isJson, isText, message, parseRecord, recordOf } from "./events.js"
 import type { Event, RecordJson } from "./events.js"
+import { Heartbeats } from "./heartbeats.js"
 import { nextOffset, pause } from "./http.js"
 import type { Answer, Requests, Retries, Source } from "./http.js"
 import { parseObject } from "./json.js"
@@ -279,6 +280,8 @@ export async function* follow<T, S>(source: Source, options: FollowOptions): Asy
   const { http, path } = source
   const { signal } = options
   const retries = http.retries(signal)
+  retries.isLive = true
+  const heartbeats = new Heartbeats(http)
   let cursor = new Cursor(options.from)
   // A reader may come before the writer that creates the stream.
   let isWaiting = "at" in cursor.at || cursor.isAt("-1") || cursor.isAt("now")
@@ -292,14 +295,14 @@ export async function* follow<T, S>(source: Source, options: FollowOptions): Asy
       // With `-1`, an event stream does not tell that the beginning was trimmed.
       const from = cursor.isAt("-1") ? `offset=${START}` : query(cursor.at)
       const target = `${path}?${from}&live=sse&format=records${isWaiting && !isNow ? "&missing=wait" : ""}`
-      const response = await http.open(target, { isLive: true }, connection)
+      const response = await heartbeats.open(target, connection)
       if (response.status === 204) return
       if (!isEventStream(response)) throw foreign(response.status, response.headers)
       // From now on, the address is known to be right.
       retries.patienceMs = Infinity
       const parser = new EventParser()
       let hasContent = false
-      reading: for await (const chunk of connection.body(response)) {
+      reading: for await (const chunk of heartbeats.body(response, connection, parser)) {
         hasContent = true
         for (const { event, data, id } of parser.push(chunk)) {
           retries.reset()
@@ -357,6 +360,6 @@ async function* poll<T, S>(source: Source, cursor: Cursor, signal?: AbortSignal)
     const { next, isClosed } = yield* read<T, S>(source, { signal }, Infinity, cursor)
     if (isClosed) return
     const target = `${path}?offset=${encodeURIComponent(next)}&live=long-poll`
-    await http.send(target, { signal, isLive: true, patienceMs: Infinity })
+    await http.send(target, { signal, isLive: true, isHedged: false, patienceMs: Infinity })
   }
 }

@@ -1,7 +1,7 @@
 // What differs between Node, browsers and workerd.
 
 interface Globals {
-  process?: { versions?: { node?: string } }
+  process?: { versions?: { node?: string }; getBuiltinModule?(name: string): unknown }
   setImmediate?: (callback: () => void) => unknown
 }
 
@@ -14,6 +14,11 @@ const { process, setImmediate } = globalThis as Globals
  */
 export function isolatesRequests(): boolean {
   return "WebSocketPair" in globalThis
+}
+
+/** A module of Node, without an import that a bundler would follow. Nothing before Node 20.16. */
+export function builtin<Module>(name: string): Module | undefined {
+  return process?.getBuiltinModule?.(name) as Module | undefined
 }
 
 /** Calls back after the timers and sockets that are ready now. A page cannot wait for these: it may be closing. */

@@ -15,6 +15,8 @@ const LINGER_MS = 5
 const LINES_MAX = 1000
 /** The time until the next try, after an earlier server or a proxy has refused a shared request. */
 const REFUSED_MS = 60_000
+/** Lines without a time limit have been late twice, so their request gets its copy later. */
+const UNLIMITED_EXTRA_MS = 2000
 
 export class Sender {
   readonly #http: Http
@@ -27,9 +29,9 @@ export class Sender {
     this.#http = http
     if (isolatesRequests()) return
     // Together they leave two of the six connections of a browser free.
-    const unlimited = new Queue(http, "", 1)
-    const slow = new Queue(http, "?wait=1000", 1, unlimited)
-    this.#queue = new Queue(http, "?wait=100", 2, slow)
+    const unlimited = new Queue(http, undefined, 1)
+    const slow = new Queue(http, 1000, 1, unlimited)
+    this.#queue = new Queue(http, 100, 2, slow)
   }
 
   /** Whether this stream shares requests now. Then its writer gains more by waiting than by a request of its own. */
@@ -53,8 +55,8 @@ export class Sender {
 /** One append from its first attempt to its outcome. Without a queue, each attempt is a plain request. */
 class Delivery {
   isSettled = false
-  /** Whether the server has left out the result of an attempt, and may still apply it. */
-  #wasLate = false
+  /** Whether the server may apply an attempt whose result is unknown: one that was late, or had a copy. */
+  isUncertain = false
   #retries: Retries | undefined
 
   constructor(
@@ -96,7 +98,7 @@ class Delivery {
   }
 
   #onLate(): void {
-    this.#wasLate = true
+    this.isUncertain = true
     if (this.queue?.slower) {
       this.queue = this.queue.slower
       this.attempt()
@@ -108,7 +110,7 @@ class Delivery {
   /** Makes the next attempt after a pause, if the error allows one. */
   async retry(thrown: unknown): Promise<void> {
     const { http, append } = this
-    const error = this.#wasLate ? amended(lost(http.address.origin, thrown), { mayBeApplied: true }) : thrown
+    const error = this.isUncertain ? amended(lost(http.address.origin, thrown), { mayBeApplied: true }) : thrown
     this.#retries ??= http.retries(append.signal, append.patienceMs)
     try {
       await this.#retries.after(error, { method: "POST" })
@@ -160,7 +162,7 @@ class Queue {
 
   constructor(
     private readonly http: Http,
-    private readonly query: string,
+    private readonly waitMs: number | undefined,
     private readonly inFlightMax: number,
     /** The queue for appends that miss the time limit. */
     readonly slower?: Queue,
@@ -226,8 +228,13 @@ class Queue {
   async #post(deliveries: Delivery[], body: string): Promise<void> {
     const headers = { "content-type": "application/x-ndjson" }
     const results: LineResult[] = []
+    const query = this.waitMs === undefined ? "" : `?wait=${this.waitMs}`
+    const extraMs = this.waitMs ?? UNLIMITED_EXTRA_MS
+    const onCopy = () => {
+      for (const delivery of deliveries) delivery.isUncertain = true
+    }
     try {
-      const reply = await this.http.post(`/__ds/append${this.query}`, { headers, body })
+      const reply = await this.http.post(`/__ds/append${query}`, { headers, body, extraMs, onCopy })
       for (const result of lineResults(reply)) results[result.line - 1] = result
     } catch (error) {
       this.#onFailure(deliveries, error)

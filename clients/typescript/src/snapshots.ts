@@ -7,6 +7,9 @@ import type { Answer, Requests, Source } from "./http.js"
 import { parseObject } from "./json.js"
 import type { Place } from "./position.js"
 
+/** The server may have to fold before it answers with a state. */
+const FOLD_MS = 2000
+
 /** A snapshot that a stream has. */
 export interface StoredSnapshot<S> extends Snapshot<S> {
   /** Identifies the content, for `ifMatch`. */
@@ -67,7 +70,7 @@ export async function listSnapshots({ http, path }: Source, signal?: AbortSignal
 
 export async function readState<S>({ http, path }: Source, signal?: AbortSignal): Promise<FoldedState<S> | undefined> {
   try {
-    const answer = await http.send(`/__ds/state${path}`, { signal })
+    const answer = await http.send(`/__ds/state${path}`, { signal, extraMs: FOLD_MS })
     const header = (name: string) => answer.headers.get(`stream-fold-${name}`) ?? undefined
     const [version, problem, start] = ["version", "error", "start"].map(header)
     const skipped = Number(header("skipped") ?? 0)

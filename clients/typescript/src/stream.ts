@@ -189,7 +189,9 @@ export class Stream<T = unknown, S = never> {
     const { http, path, encoder } = this.#target
     const headers = { ...streamHeaders(options, http.options.bigInts), ...more }
     const body = encoder.body([encoder.many(options.messages ?? []).content])
-    const answer = await http.send(path, { method: "PUT", headers, body, signal })
+    // The source of a fork can change between two copies.
+    const isHedged = body === undefined && Object.keys(more).length === 0
+    const answer = await http.send(path, { method: "PUT", headers, body, signal, isHedged })
     nextOffset(answer)
     if (options.attributes && !answer.headers.has("stream-attributes")) {
       throw new UrsulaError("unsupported", "this server does not know attributes", { mayBeApplied: true })

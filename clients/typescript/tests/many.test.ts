@@ -119,7 +119,7 @@ suite("many streams", () => {
       "a data 0 E",
     ])
     const query = "?live=sse&stream=a&stream=b"
-    assert.deepEqual(queries, [query, `${query}&after=B`, `${query}&after=D`])
+    assert.deepEqual(queries, ["", "&after=B", "&after=D"].map((after) => `${query}${after}&heartbeat=active`))
   })
 
   test("returns only the streams of the list that have the prefix, and none for an empty list", async () => {

@@ -51,6 +51,8 @@ class World {
   /** Requests that can change the stream, and what holds back further ones. */
   readonly #changes = new Set<Promise<unknown>>()
   #gate: Promise<unknown> | undefined
+  /** What the connections of the next changes swallow. */
+  readonly #silences: ("request" | "response")[] = []
   #tokenFailures = 0
   #count = 0
 
@@ -82,6 +84,7 @@ class World {
       [3, () => this.#last(1 + this.#random(9), ["", "1", "2"][this.#random(3)]!)],
       [1, () => this.#writers.get(this.#random(2))?.stop.abort(CANCELLED)],
       [10, () => this.#addFaults()],
+      [1, () => this.#silences.push(this.#random(2) === 0 ? "request" : "response")],
       [1, () => (this.#tokenFailures = 2)],
       [3, () => this.#trim(this.#random(3), this.#random(3))],
       [2, () => this.#delete(this.#random(2) === 0)],
@@ -109,10 +112,13 @@ class World {
   async #fetch(url: Parameters<typeof fetch>[0], init: RequestInit = {}): Promise<Response> {
     if (init.method !== "POST" && init.method !== "PUT") return fetch(url, init)
     while (this.#gate) await this.#gate
+    const silence = this.#silences.shift()
+    if (silence === "request") return new Promise(() => {})
     // A request that is under way arrives also if its caller has left.
     const response = fetch(url, { ...init, signal: null })
     this.#changes.add(response)
-    return response.finally(() => this.#changes.delete(response))
+    await response.finally(() => this.#changes.delete(response))
+    return silence ? new Promise(() => {}) : response
   }
 
   /** Captures the stream, and changes it before any other request does. Operations are between their attempts then. */

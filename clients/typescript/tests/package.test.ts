@@ -14,10 +14,10 @@ import { bundle, install } from "./lib/guides.js"
 import { Server, clientOf, freshName } from "./lib/processes.js"
 
 const folder = fileURLToPath(new URL("..", import.meta.url))
-const MAIN_BYTES_MAX = 27_000
+const MAIN_BYTES_MAX = 30_000
 const BUNDLE_BYTES_MAX = 12_000
 /** Alone, with the readers that it shares with the main entry; and what it adds to a program that has these. */
-const FIND_BYTES_MAX = 10_000
+const FIND_BYTES_MAX = 11_000
 const FIND_ADDED_BYTES_MAX = 3000
 
 function temporary(t: TestContext): string {

@@ -38,7 +38,7 @@ export async function readLast<T>(
   let left = count
   const ask = () => {
     const parameters = { last: Math.min(left, COUNT_MAX), [typeof bound === "number" ? "until" : "before"]: bound }
-    return http.send(`${path}?format=records&${query(parameters)}${filter}`, { signal })
+    return http.send(`${path}?format=records&${query(parameters)}${filter}`, { signal, isHedged: !filter })
   }
   let answer: Answer = await ask()
   const next = checkStream(answer)

@@ -115,12 +115,15 @@ function adding(http: Requests, parameters: string): Requests {
   if (!parameters) return http
   return {
     options: http.options,
+    policy: http.policy,
     send: http.send.bind(http),
     retries: http.retries.bind(http),
     forget: http.forget.bind(http),
     async open(path, request, connection) {
       try {
-        const response = await http.open(path + parameters, request, connection)
+        // A page with a filter can take long.
+        const isHedged = request.isLive ?? false
+        const response = await http.open(path + parameters, { ...request, isHedged }, connection)
         if (response.status !== 204) hasMore(response)
         return response
       } catch (error) {

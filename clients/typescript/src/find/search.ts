@@ -61,7 +61,7 @@ async function* matches<T>(http: Requests, options: SearchOptions): AsyncGenerat
   let after: string | undefined
   for (let left = limit; left > 0; ) {
     const path = `?${query({ ...question, limit: Math.min(left, COUNT_MAX), after })}${filter}${havingQuery(options.having)}`
-    const answer = await http.send(path, { signal, isBucket: true })
+    const answer = await http.send(path, { signal, isBucket: true, isHedged: false })
     const isLast = !hasMore(answer)
     for (const json of linesOf(answer.body)) {
       const line: Line = recordOf(json, http.options.bigInts)

@@ -1,4 +1,4 @@
-// The requests of a worker, and their replacements at an older gateway. Sends each request once.
+// The requests of a worker, and their replacements at an older gateway. Retries nothing.
 
 import { UrsulaError, isOneOf, lost, malformed } from "../errors.js"
 import type { Http, Request } from "../http.js"
@@ -86,8 +86,8 @@ export class Endpoint {
   }
 
   /** Renews or ends leases. Each report has an outcome, also if the whole request fails. */
-  renew(reports: Report[], signal: AbortSignal): Promise<Outcome>[] {
-    const shared = this.#postIfKnown("renew", { leases: reports }, { signal })
+  renew(reports: Report[], signal: AbortSignal, onCopy: () => void): Promise<Outcome>[] {
+    const shared = this.#postIfKnown("renew", { leases: reports }, { signal, isHedged: true, onCopy })
     return reports.map(async (report, index) => {
       try {
         const answer = await shared

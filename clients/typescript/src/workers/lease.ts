@@ -160,6 +160,11 @@ export class Lease {
     return { report, settle }
   }
 
+  /** A report was sent twice. If it ends the lease, the server refuses the later copy. */
+  onCopy({ done }: Report): void {
+    if (done) this.#endsSent += 1
+  }
+
   #report(): Report {
     const { wake_id, generation } = this.claim
     const acks = Array.from(this.#done, ([stream, offset]) => ({ stream, offset }))

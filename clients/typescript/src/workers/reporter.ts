@@ -4,7 +4,7 @@
 // hangs nor a slow server costs the leases.
 
 import { Connection } from "../connection.js"
-import { decide, pauseMs } from "../errors.js"
+import { decide, pauseMs, quickPauseMs } from "../errors.js"
 import type { UrsulaError } from "../errors.js"
 import { REPORT_MS } from "./endpoint.js"
 import type { Claim, Endpoint } from "./endpoint.js"
@@ -88,7 +88,7 @@ export class Reporter {
     if (this.#last === request) {
       this.#lastError = error
       if (error) {
-        request.waitMs = pauseMs(this.#failures, error)
+        request.waitMs = quickPauseMs(this.#failures, error) ?? pauseMs(this.#failures, error)
         this.#failures += 1
       } else {
         this.#last = undefined
@@ -107,7 +107,8 @@ export class Reporter {
     const reports = prepared.map(({ report }) => report)
     const hasTokenFunction = typeof this.endpoint.http.options.token === "function"
     let repeated: UrsulaError | undefined
-    const settled = this.endpoint.renew(reports, connection.signal).map(async (pending, index) => {
+    const onCopy = () => leases.forEach((lease, index) => lease.onCopy(reports[index]!))
+    const settled = this.endpoint.renew(reports, connection.signal, onCopy).map(async (pending, index) => {
       const outcome = await pending
       const { error } = outcome
       const lease = leases[index]!

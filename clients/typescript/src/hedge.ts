@@ -1,0 +1,157 @@
+// Hedged requests: one without an answer gets a copy on another connection, and stays open. Decides no retry.
+
+import { Alarm } from "./alarm.js"
+import { UrsulaError } from "./errors.js"
+import type { HedgePolicy } from "./hedge-policy.js"
+import type { Pool, Pools } from "./node-pools.js"
+
+/** A copy can reach the dead gateway too. Each replacement waits so much longer. */
+const GROWTH = 1.5
+
+/** A request that was sent. A refusal rejects its result with an `UrsulaError`. */
+export interface Sent<R> {
+  result: Promise<R>
+  cancel(): void
+}
+
+export interface Hedged<R> {
+  /** Only Node has pools. Elsewhere the runtime chooses the connection. */
+  send(pool: Pool | undefined, isCopy: boolean): Sent<R>
+  /** How much longer than others this request may take. */
+  extraMs: number
+  signal?: AbortSignal | undefined
+  /** For a reconnect: when its reader last got bytes. */
+  silentSince?: number | undefined
+  /** Whether a success is worth a short wait for the other response, which may say more. */
+  isTentative?(result: R): boolean
+}
+
+interface Attempt<R> {
+  sent: Sent<R>
+  sentAt: number
+  pool: Pool | undefined
+}
+
+/** The first success or final refusal. Otherwise the temporary failure of the original. */
+export function hedge<R>(request: Hedged<R>, policy: HedgePolicy, pools: Pools | undefined): Promise<R> {
+  return new Promise((resolve, reject) => new Race(request, policy, pools, resolve, reject).start())
+}
+
+class Race<R> {
+  /** The attempts in flight. */
+  #original: Attempt<R> | undefined
+  #copy: Attempt<R> | undefined
+  #copies = 0
+  #alarm: Alarm | undefined
+  /** The best outcome so far. Once there is one, no further copy is sent. */
+  #outcome: { result: R } | { error: unknown } | undefined
+
+  constructor(
+    private readonly request: Hedged<R>,
+    private readonly policy: HedgePolicy,
+    private readonly pools: Pools | undefined,
+    private readonly resolve: (result: R) => void,
+    private readonly reject: (error: unknown) => void,
+  ) {}
+
+  start(): void {
+    const { silentSince } = this.request
+    if (silentSince === undefined) {
+      this.policy.onRequest()
+      this.#original = this.#send(this.pools?.usual)
+    } else {
+      this.#original = this.#send(this.pools?.newerThan(silentSince, this.#usualDelayMs()))
+    }
+  }
+
+  #usualDelayMs(): number {
+    return this.policy.delayMs(performance.now())
+  }
+
+  #delayMs(): number {
+    return (this.#usualDelayMs() + this.request.extraMs) * GROWTH ** this.#copies
+  }
+
+  #send(pool: Pool | undefined): Attempt<R> {
+    const sent = this.request.send(pool, this.#copies > 0)
+    const attempt = { sent, sentAt: performance.now(), pool }
+    sent.result.then(
+      (result) => this.#onSuccess(attempt, result),
+      (error) => this.#onFailure(attempt, error),
+    )
+    this.#alarm = new Alarm(this.#delayMs(), () => this.#tryCopy(attempt))
+    return attempt
+  }
+
+  #tryCopy({ sentAt, pool }: Attempt<R>): boolean {
+    if (this.request.signal?.aborted) return true
+    const now = performance.now()
+    // The delay may have risen since the alarm was set.
+    if (now - sentAt < this.#delayMs() || !this.policy.trySpend(sentAt, now)) return false
+    this.#copy?.sent.cancel()
+    this.#copies += 1
+    this.#copy = this.#send(this.pools?.newerThan(sentAt, this.#usualDelayMs(), pool))
+    return true
+  }
+
+  #onSuccess(attempt: Attempt<R>, result: R): void {
+    if (!this.#remove(attempt)) return
+    this.#learnFrom(attempt)
+    this.#outcome = { result }
+    if (this.request.isTentative?.(result)) this.#awaitOther()
+    else this.#finish()
+  }
+
+  #onFailure(attempt: Attempt<R>, error: unknown): void {
+    if (!this.#remove(attempt)) return
+    const isRefusal = error instanceof UrsulaError && error.status > 0 && error.retry === "no"
+    if (isRefusal) this.#learnFrom(attempt)
+    if (isRefusal || this.request.signal?.aborted) {
+      if (!this.#outcome || "error" in this.#outcome) this.#outcome = { error }
+      this.#finish()
+    } else if (!this.#original) {
+      this.#outcome ??= { error }
+      this.#awaitOther()
+    }
+  }
+
+  /** Returns false for an attempt that was cancelled. */
+  #remove(attempt: Attempt<R>): boolean {
+    if (attempt === this.#original) this.#original = undefined
+    else if (attempt === this.#copy) this.#copy = undefined
+    else return false
+    return true
+  }
+
+  #learnFrom({ sentAt, pool }: Attempt<R>): void {
+    const now = performance.now()
+    const latencyMs = Math.max(0, now - sentAt - this.request.extraMs)
+    const hasOvertaken = this.#original !== undefined || this.request.silentSince !== undefined
+    if (hasOvertaken && latencyMs < this.policy.delayMs(now)) {
+      this.policy.onEvidence(now)
+      if (pool) this.pools?.adopt(pool)
+    }
+    this.policy.onAnswer(latencyMs, now)
+  }
+
+  /** The other attempt may be silent, so the wait has a limit. */
+  #awaitOther(): void {
+    if (!this.#original && !this.#copy) return this.#finish()
+    this.#alarm?.cancel()
+    this.#alarm = new Alarm(this.#usualDelayMs(), () => {
+      this.#finish()
+      return true
+    })
+  }
+
+  #finish(): void {
+    this.#alarm?.cancel()
+    this.#original?.sent.cancel()
+    this.#copy?.sent.cancel()
+    this.#original = undefined
+    this.#copy = undefined
+    const outcome = this.#outcome!
+    if ("result" in outcome) this.resolve(outcome.result)
+    else this.reject(outcome.error)
+  }
+}

@@ -1,0 +1,122 @@
+// Writers, readers and workers leave silent connections. The long timeouts never fire here, so they cannot help.
+import assert from "node:assert/strict"
+import dns from "node:dns"
+import { before, suite, test } from "node:test"
+import type { TestContext } from "node:test"
+
+import { ursula } from "ursula-client"
+import { follow } from "ursula-client/find"
+
+import { Clock } from "./lib/clock.js"
+import { PATIENCE_MS, Proxy, Server, eventually, freshName, subscribe, suiteOwner } from "./lib/processes.js"
+import { Relay } from "./lib/relay.js"
+
+suite("silent connections", { timeout: 3 * PATIENCE_MS }, () => {
+  const owner = suiteOwner()
+  let server: Server
+  before(async () => (server = await Server.start(owner)))
+
+  const stored = async (name: string) => (await ursula(server.url).stream(name).read()).map(({ data }) => data)
+  const start = (t: TestContext) => {
+    void new Clock(t, 44_000)
+    return Relay.start(t, server.url)
+  }
+
+  for (const [transport, options] of Object.entries({ "node:http": {}, fetch: { fetch } })) {
+    test(`writers go on, although the first copy is silent too: ${transport}`, async (t) => {
+      const relay = await start(t)
+      const client = ursula(relay.url, options)
+      const names = Array.from({ length: 3 }, () => freshName())
+      const writers = names.map((name) => client.stream(name).writer("agent"))
+      for (const writer of writers) await writer.append(1)
+      relay.silence()
+      relay.doomed = 1
+      await Promise.all(writers.map((writer) => writer.finish(2)))
+      for (const name of names) assert.deepEqual(await stored(name), [1, 2])
+    })
+  }
+
+  test("a new run begins, and uses no idle connection from before", async (t) => {
+    const relay = await start(t)
+    const client = ursula(relay.url)
+    await Promise.all(Array.from({ length: 30 }, () => client.stream(freshName()).append(0)))
+    relay.silence()
+    const run = client.stream(freshName())
+    assert.equal(await run.create({}), true)
+    await run.writer("agent").append(1)
+    assert.equal((await run.read()).length, 1)
+  })
+
+  test("a copy prefers another address, and the client stays there", async (t) => {
+    const dead = await start(t)
+    await Relay.start(t, server.url, "127.0.0.2", dead.port)
+    const found = ["127.0.0.1", "127.0.0.2"].map((address) => ({ address, family: 4 }))
+    t.mock.method(dns, "lookup", (_host: string, _options: object, done: Function) => {
+      setImmediate(() => done(null, found))
+    })
+    const run = ursula(`http://localhost:${dead.port}`).stream(freshName())
+    await run.append(1)
+    dead.silence()
+    dead.doomed = Infinity
+    await run.append(2)
+    await Promise.all(Array.from({ length: 10 }, () => run.info()))
+    assert.deepEqual(await stored(run.name), [1, 2])
+  })
+
+  test("live readers of all kinds, far more than the budget, get each event once", async (t) => {
+    const relay = await start(t)
+    const client = ursula(relay.url)
+    const source = ursula(server.url).stream(freshName())
+    const run = client.stream(source.name)
+    await source.append(10)
+    const readers: AsyncIterable<{ data?: unknown }>[] = Array.from({ length: 30 }, () => run.follow())
+    readers.push(client.follow({ streams: [run.name], from: "start" }), follow(run, { contains: "1" }))
+    const iterators = readers.map((reader) => reader[Symbol.asyncIterator]())
+    const next = async () => Promise.all(iterators.map(async (events) => (await events.next()).value.data))
+    assert.deepEqual(new Set(await next()), new Set([10]))
+    relay.silence()
+    await source.append(11)
+    assert.deepEqual(new Set(await next()), new Set([11]))
+    for (const events of iterators) await events.return?.()
+  })
+
+  for (const count of [1, 2]) {
+    test(`a refusal after a copy may be applied: ${count} appends in the request`, async (t) => {
+      const proxy = await Proxy.start(t, server.url)
+      let gate: Promise<void> | undefined
+      const send: typeof fetch = async (url, init) => {
+        if (init?.cache === "no-store") await gate
+        return fetch(url, init)
+      }
+      const client = ursula(proxy.url, { fetch: send })
+      const names = Array.from({ length: count }, () => freshName())
+      const writers = names.map((name) => client.stream(name).writer())
+      for (const writer of writers) await writer.append(1)
+      await proxy.fail({ fault: "hang", method: "POST" })
+      const deleteWhenStored = async () => {
+        for (const name of names) {
+          await eventually(async () => (await stored(name)).length === 2)
+          await ursula(server.url).stream(name).delete()
+        }
+      }
+      gate = deleteWhenStored()
+      const expected = { code: "stream_not_found", mayBeApplied: true }
+      await Promise.all(writers.map((writer) => assert.rejects(writer.append(2), expected)))
+    })
+  }
+
+  test("a worker whose last report gets no answer has not lost its lease", async (t) => {
+    const proxy = await Proxy.start(t, server.url)
+    const warn = t.mock.method(console, "warn")
+    const name = freshName()
+    await ursula(server.url).stream("wakes").create()
+    await subscribe(server, "silent", { type: "pull-wake", pattern: name, wake_stream: "wakes" })
+    await ursula(server.url).stream(name).append(1)
+    await proxy.fail({ fault: "hang", path: "renew" })
+    const handler = t.mock.fn()
+    await ursula(proxy.url).subscription("silent").work(handler, { untilIdle: true })
+    assert.deepEqual((await proxy.report()).left, [])
+    assert.equal(handler.mock.callCount(), 1)
+    assert.equal(warn.mock.callCount(), 0)
+  })
+})
