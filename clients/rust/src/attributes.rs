@@ -60,7 +60,7 @@ impl Stream {
     /// The stream is missing, the token does not permit reading, or the server has no attributes.
     pub async fn attributes(&self) -> Result<TaggedAttributes, Error> {
         let request = Request::new(Method::GET, self.attributes_path().await?, Repeat::Read);
-        let response = self.transport().send(&request).await.map_err(explained)?;
+        let response = self.transport().hedged().send(&request).await.map_err(explained)?;
         let data = serde_json::from_slice(&response.body).map_err(|error| {
             Error::malformed(format!("the server did not return attributes: {error}; check the URL"))
         })?;

@@ -22,7 +22,7 @@ use self::received::Received;
 use self::resume::Resume;
 use self::separate::Separate;
 use crate::event::record;
-use crate::reader::{Batches, Live, LiveEvent, PAUSE, parsed};
+use crate::reader::{Batches, Live, LiveEvent, PAUSE, Watchdog, parsed};
 use crate::request::encoded;
 use crate::{Attributes, Client, Error, Event, EventData, Filter, Offset, Position};
 
@@ -201,6 +201,7 @@ struct Reader {
     /// Connections since something was received.
     attempts: u32,
     received: Received,
+    watchdog: Watchdog,
 }
 
 enum Connection {
@@ -225,7 +226,7 @@ impl Reader {
             received = Received::new(marks, gaps);
             streams.from = Begin::After(after);
         }
-        Reader { client, streams, connection: None, attempts: 0, received }
+        Reader { client, streams, connection: None, attempts: 0, received, watchdog: Watchdog::default() }
     }
 
     async fn next(&mut self) -> Result<Vec<(Event, Place)>, Error> {
@@ -240,7 +241,7 @@ impl Reader {
                     vec![(event, Place::Separate(positions))]
                 }
                 Some(Connection::Live(live)) => {
-                    let received = live.events().await?;
+                    let received = live.events(&mut self.watchdog).await?;
                     if received.is_empty() {
                         self.connection = None;
                     }
@@ -290,7 +291,7 @@ impl Reader {
 
     async fn connect(&mut self) -> Result<Connection, Error> {
         self.attempts += 1;
-        if self.attempts > 1 {
+        if self.attempts > 1 && !self.watchdog.has_alarm() {
             sleep(PAUSE).await;
         }
         let choice = self.streams.choice();
@@ -319,7 +320,7 @@ impl Reader {
         let streams = names::query(&self.streams.streams, choice.len());
         let path = format!("{}?live=sse{streams}{from}{choice}", self.client.bucket_path().await?);
         let transport = self.client.transport();
-        let live = Live::open(transport, path).await?.confirming(!choice.is_empty())?;
+        let live = Live::open(transport, &path, &mut self.watchdog).await?.confirming(!choice.is_empty())?;
         if live.is_event_stream() {
             self.client = self.client.patient();
             self.received.reconnect();

@@ -3,6 +3,7 @@
 mod batches;
 mod contents;
 mod events;
+mod heartbeats;
 mod live;
 mod records;
 mod sse;
@@ -10,4 +11,4 @@ mod sse;
 pub(crate) use batches::Batches;
 pub use contents::{Content, ContentKind, Contents};
 pub use events::Events;
-pub(crate) use live::{Live, LiveEvent, PAUSE, parsed};
+pub(crate) use live::{Live, LiveEvent, PAUSE, Watchdog, parsed};

@@ -1,6 +1,7 @@
 //! A server for tests that sends given responses in order, and remembers the requests.
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -8,7 +9,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::Client;
 
-/// The server. Each response ends its connection.
+/// The server. Each response ends its connection, unless it comes from [`then_silent`].
 pub(crate) struct Scripted {
     pub(crate) client: Client,
     requests: Arc<Mutex<Vec<String>>>,
@@ -16,6 +17,8 @@ pub(crate) struct Scripted {
 
 /// The response after the last one of the script.
 const OVER: &str = r#"{"error":{"code":"over","message":"the script has no more responses","retry":"no"}}"#;
+/// Marks the end of a response after which the connection stays open.
+const SILENT: char = '\0';
 
 impl Scripted {
     pub(crate) async fn start(responses: impl IntoIterator<Item = String>) -> Scripted {
@@ -25,12 +28,17 @@ impl Scripted {
         let mut responses = responses.into_iter().collect::<Vec<_>>().into_iter();
         let seen = requests.clone();
         tokio::spawn(async move {
+            let mut silent = Vec::new();
             while let Ok((mut socket, _)) = listener.accept().await {
                 let Some(request) = read(&mut socket).await else { continue };
                 seen.lock().expect("a lock").push(request);
                 let response = responses.next().unwrap_or_else(|| response(500, &[], OVER));
-                let _ = socket.write_all(response.as_bytes()).await;
-                let _ = socket.shutdown().await;
+                let _ = socket.write_all(response.trim_end_matches(SILENT).as_bytes()).await;
+                if response.ends_with(SILENT) {
+                    silent.push(socket);
+                } else {
+                    let _ = socket.shutdown().await;
+                }
             }
         });
         Scripted { client: Client::new(&url).expect("a client"), requests }
@@ -77,6 +85,16 @@ async fn read(socket: &mut TcpStream) -> Option<String> {
 pub(crate) fn response(status: u16, headers: &[&str], body: &str) -> String {
     let headers: String = headers.iter().map(|header| format!("{header}\r\n")).collect();
     format!("HTTP/1.1 {status} Status\r\ncontent-length: {}\r\nconnection: close\r\n{headers}\r\n{body}", body.len())
+}
+
+/// Sends this text, and then keeps the connection open without reading or writing.
+pub(crate) fn then_silent(text: &str) -> String {
+    format!("{text}{SILENT}")
+}
+
+/// Fails before the long timeouts of the library could end the wait.
+pub(crate) async fn soon<T>(work: impl Future<Output = T>) -> T {
+    tokio::time::timeout(Duration::from_secs(40), work).await.expect("the client is frozen")
 }
 
 /// The cases that all client libraries share.

@@ -98,7 +98,7 @@ impl Stream {
     /// Those of [`Stream::snapshot`].
     pub async fn snapshots(&self) -> Result<Vec<SnapshotInfo>, Error> {
         let request = Request::new(Method::GET, format!("{}/snapshot?list", self.path()), Repeat::Read);
-        let ListBody { snapshots } = serde_json::from_slice(&self.transport().send(&request).await?.body)
+        let ListBody { snapshots } = serde_json::from_slice(&self.transport().hedged().send(&request).await?.body)
             .map_err(|error| Error::malformed(format!("the server did not return a list of snapshots: {error}")))?;
         let info = |InfoBody { offset, time, content_type, bytes, etag }| SnapshotInfo {
             offset,
@@ -187,7 +187,7 @@ pub(crate) async fn read(transport: &Transport, path: &str, until: &Position) ->
     };
     let request = Request::new(Method::GET, format!("{path}/snapshot{query}"), Repeat::Read);
     for _ in 0..READS_MAX {
-        let (head, body) = match transport.open(&request).await {
+        let (head, body) = match transport.hedged().open(&request).await {
             Ok(response) => response.into_parts(),
             Err(error) if error.has_code(code::SNAPSHOT_NOT_FOUND) => return Ok(None),
             Err(error) => return Err(error),

@@ -105,7 +105,7 @@ impl Stream {
     pub async fn close(&self) -> Result<Offset, Error> {
         let mut request = Request::new(Method::POST, self.own_path()?, Repeat::Idempotent);
         request.headers.push(("stream-closed", "true".to_owned()));
-        self.transport().send(&request).await?.next_offset()
+        self.transport().hedged().send(&request).await?.next_offset()
     }
 
     /// Deletes the stream. Returns false if it did not exist.

@@ -1,42 +1,44 @@
-//! Connections to one gateway, with or without TLS. Retries requests if that is safe.
+//! Sends requests to one server, with or without TLS. Retries and hedges them if that is safe.
+
+mod connector;
+mod hedge;
+mod policy;
+mod pools;
+mod retry;
+mod silence;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http::{HeaderValue, Method, Version};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::client::legacy::{Builder, Client};
-use hyper_util::rt::{TokioExecutor, TokioTimer};
 use rustls::ClientConfig;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
+use self::connector::CONNECT_TIMEOUT;
+pub(crate) use self::hedge::{GRACE, Hedger};
+pub(crate) use self::policy::Permit;
+pub(crate) use self::pools::peer;
+use self::pools::{Pools, Protocol, Route};
+use self::retry::{AttemptError, Next, QUICK_FOR_REFUSED_READER};
+pub(crate) use self::retry::{Retries, quick_retries};
+pub(crate) use self::silence::Silence;
 use crate::address::{Address, Root};
-use crate::error::{Refusal, Retry, code};
+use crate::error::{Refusal, code};
 use crate::request::{Repeat, Request, Response, is_web_page};
 use crate::token::Tokens;
 use crate::{Error, ErrorKind, tls};
 
-/// Timeout of a connection.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout of a response, longer than that of a long poll at the server.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The largest response that is read as a whole: a page and one record, with an escape of JSON for each byte.
 const RESPONSE_BYTES_MAX: usize = 128 << 20;
-/// The largest backoff of the first retry, which doubles each time, and that of any retry.
-const BACKOFF_MIN: Duration = Duration::from_millis(100);
-const BACKOFF_MAX: Duration = Duration::from_secs(5);
-/// An HTTP/2 connection is probed after this time without a response, and given up after this time without an answer.
-const PROBE_INTERVAL: Duration = Duration::from_secs(5);
-const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
-
-type HttpClient = Arc<Client<HttpsConnector<HttpConnector>, Full<Bytes>>>;
 
 /// How a transport behaves.
 pub(crate) struct Options {
@@ -51,11 +53,22 @@ pub(crate) struct Options {
 /// A client for one gateway. Cheap to clone; clones share connections.
 #[derive(Debug, Clone)]
 pub(crate) struct Transport {
-    client: HttpClient,
-    keeps_order: bool,
+    protocol: Protocol,
+    mode: Mode,
     retries: bool,
     patience: Duration,
     shared: Arc<Shared>,
+}
+
+/// The kind of requests that a transport sends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Plain,
+    Hedged,
+    /// Event streams: hedged, with quick retries after 503, and on a new connection after an alarm.
+    Live {
+        after_alarm: bool,
+    },
 }
 
 #[derive(Debug)]
@@ -63,40 +76,13 @@ struct Shared {
     address: Address,
     /// Known after the first request.
     root: OnceLock<Root>,
-    tls: ClientConfig,
+    hedger: Hedger,
     tokens: Tokens,
     first_patience: Duration,
     /// Whether the gateway has ever responded.
     has_responded: AtomicBool,
-    /// A client with one HTTP/2 connection; `Some(None)` if the gateway does not speak HTTP/2.
-    in_order: Mutex<Option<Option<HttpClient>>>,
-}
-
-/// Why an attempt failed.
-#[derive(Debug)]
-enum AttemptError {
-    /// The request was not sent.
-    Unreachable(String),
-    /// There is no token, so the request was not sent.
-    NoToken(String),
-    /// The request was sent, and no complete response arrived.
-    Lost(String),
-    /// No retry helps: TLS has failed, or the address is not that of a gateway.
-    Final(Error),
-    /// The request cannot be sent.
-    Invalid(String),
-    /// The server responded with an error.
-    Refused(Box<Refusal>),
-}
-
-/// What to do after a failed attempt.
-#[derive(Debug, PartialEq, Eq)]
-enum Next {
-    /// Wait at least this long, and beside that for the backoff.
-    Retry(Duration),
-    /// Send the request again at once with a new token.
-    Renew,
-    Fail,
+    /// `None` until a writer has asked.
+    speaks_http2: Mutex<Option<bool>>,
 }
 
 /// Takes what the caller needs from a response.
@@ -105,10 +91,35 @@ type Take<T> = fn(http::Response<Incoming>) -> BoxFuture<'static, Result<T, Atte
 impl Transport {
     pub(crate) fn new(address: Address, options: Options) -> Transport {
         let Options { tls, tokens, patience, first_patience } = options;
-        let client = client(Client::builder(TokioExecutor::new()), &tls, false);
-        let (has_responded, in_order) = (AtomicBool::new(false), Mutex::default());
-        let shared = Shared { address, root: OnceLock::new(), tls, tokens, first_patience, has_responded, in_order };
-        Transport { client, keeps_order: false, retries: true, patience, shared: Arc::new(shared) }
+        let hedger = Hedger::new(Pools::new(&tls, !address.url.starts_with("http:")));
+        let shared = Shared {
+            address,
+            root: OnceLock::new(),
+            hedger,
+            tokens,
+            first_patience,
+            has_responded: AtomicBool::new(false),
+            speaks_http2: Mutex::default(),
+        };
+        Transport { protocol: Protocol::Http1, mode: Mode::Plain, retries: true, patience, shared: Arc::new(shared) }
+    }
+
+    /// A transport for requests that are safe to repeat and normally quick. An overdue one gets a copy.
+    pub(crate) fn hedged(&self) -> Transport {
+        self.hedged_if(true)
+    }
+
+    pub(crate) fn hedged_if(&self, is_hedged: bool) -> Transport {
+        Transport { mode: if is_hedged { Mode::Hedged } else { Mode::Plain }, ..self.clone() }
+    }
+
+    /// A transport that opens an event stream.
+    pub(crate) fn live(&self, after_alarm: bool) -> Transport {
+        Transport { mode: Mode::Live { after_alarm }, ..self.clone() }
+    }
+
+    pub(crate) fn hedger(&self) -> &Hedger {
+        &self.shared.hedger
     }
 
     /// A transport that retries without a time limit.
@@ -124,23 +135,20 @@ impl Transport {
     /// A transport that uses one HTTP/2 connection, on which requests arrive in the order in which they were sent. `None` if the
     /// gateway does not serve `path` over HTTP/2.
     pub(crate) async fn in_order(&self, path: &str) -> Option<Transport> {
-        let mut known = self.shared.in_order.lock().await;
-        let with = |client| Transport { client, keeps_order: true, ..self.clone() };
-        if let Some(known) = &*known {
-            return known.clone().map(with);
+        let mut known = self.shared.speaks_http2.lock().await;
+        let transport = Transport { protocol: Protocol::Http2, ..self.clone() };
+        if let Some(speaks_http2) = *known {
+            return speaks_http2.then_some(transport);
         }
-        let mut builder = Client::builder(TokioExecutor::new());
-        // With TLS, the version is negotiated.
-        builder.http2_only(self.base().starts_with("http:"));
-        let transport = with(client(builder, &self.shared.tls, true));
         let token = self.shared.tokens.get(None, self.patience).await.ok()?;
         let url = self.root().await.ok()?.url_of(path);
         let request = Request::new(Method::HEAD, path.to_owned(), Repeat::Read);
+        let send = |route| self.attempt(route, &url, &request, token.as_deref());
+        let probe = self.hedger().race(&request, self.hedger().pools.shared(Protocol::Http2), send);
         // A failure may be temporary, so it is not remembered.
-        let response =
-            timeout(CONNECT_TIMEOUT, transport.attempt(&url, &request, token.as_deref())).await.ok()?.ok()?;
+        let response = timeout(CONNECT_TIMEOUT, probe).await.ok()?.ok()?;
         let is_http2 = response.version() == Version::HTTP_2;
-        *known = Some(is_http2.then(|| transport.client.clone()));
+        *known = Some(is_http2);
         is_http2.then_some(transport)
     }
 
@@ -165,7 +173,7 @@ impl Transport {
         }
         let probe = |url: String| {
             let request = Request::new(Method::GET, String::new(), Repeat::Read);
-            async move { self.persist(&url, &request, whole).await }
+            async move { self.hedged().persist(&url, &request, whole).await }
         };
         // Requests that begin together each ask: the first may be that of a reader that is no longer polled. The box keeps this
         // rare work out of the future of every request.
@@ -175,7 +183,7 @@ impl Transport {
 
     /// Whether requests arrive in the order in which they were sent.
     pub(crate) fn keeps_order(&self) -> bool {
-        self.keeps_order
+        self.protocol == Protocol::Http2
     }
 
     /// Sends a request, with retries, and reads the whole response.
@@ -195,7 +203,7 @@ impl Transport {
         let once = async {
             let url = self.root().await.map_err(AttemptError::Final)?.url_of(&request.path);
             let token = self.shared.tokens.get(None, patience).await.map_err(AttemptError::NoToken)?;
-            whole(self.attempt(&url, request, token.as_deref()).await?).await
+            whole(self.attempt(self.route(false), &url, request, token.as_deref()).await?).await
         };
         let late = || AttemptError::Lost(format!("no response within {} s", patience.as_secs()));
         let sent = timeout(patience, once).await.unwrap_or_else(|_| Err(late()));
@@ -204,26 +212,44 @@ impl Transport {
 
     async fn persist<T>(&self, url: &str, request: &Request, take: Take<T>) -> Result<T, Error> {
         let begin = Instant::now();
-        let (mut retries, mut uncertain, mut refused) = (0, false, None);
+        let mut retries = Retries::default();
+        let mut uncertain = false;
+        let mut refused = None;
+        let mut needs_new_connection = self.mode == Mode::Live { after_alarm: true };
         loop {
+            let mut attempts = 0;
             let (token, error) = match self.shared.tokens.get(refused.as_deref(), self.patience).await {
-                Ok(token) => match self.once(url, request, token.as_deref(), take).await {
-                    Ok(taken) => return Ok(taken),
-                    Err(error) => (token, error),
-                },
+                Ok(token) => {
+                    let send = |route| {
+                        attempts += 1;
+                        self.checked_attempt(route, url, request, token.as_deref())
+                    };
+                    match self.once(request, self.route(needs_new_connection), send, take).await {
+                        Ok(taken) => return Ok(taken),
+                        Err(error) => (token, error),
+                    }
+                }
                 Err(why) => (None, AttemptError::NoToken(why)),
             };
-            uncertain |= error.may_be_applied() && request.repeat != Repeat::Read;
+            let was_copied = attempts > 1;
+            uncertain |= (was_copied || error.may_be_applied()) && request.repeat != Repeat::Read;
+            needs_new_connection |= error.blames_gateway();
             let can_renew = self.shared.tokens.can_renew() && refused.is_none() && !request.has_own_token();
             match error.next(request.repeat, can_renew) {
                 Next::Renew => refused = Some(token.unwrap_or_default()),
                 Next::Retry(least) => {
-                    let pause = backoff(retries, rand::random()).max(least);
+                    let is_refused_reader = matches!(self.mode, Mode::Live { .. }) && error.is_unavailable();
+                    let pause = if is_refused_reader && retries.is_next_quick(QUICK_FOR_REFUSED_READER) {
+                        // `Retry-After` speaks for one gateway, and the retry looks for another.
+                        retries.pause(QUICK_FOR_REFUSED_READER, rand::random())
+                    } else {
+                        retries.pause(error.quick_retries(), rand::random()).max(least)
+                    };
                     if !self.retries || begin.elapsed() + pause > self.patience_after(&error) {
                         return Err(self.error(error, uncertain));
                     }
                     sleep(pause).await;
-                    (retries, refused) = (retries + 1, None);
+                    refused = None;
                 }
                 Next::Fail => return Err(self.error(error, uncertain)),
             }
@@ -240,32 +266,66 @@ impl Transport {
         if may_be_wrong { self.patience.min(self.shared.first_patience) } else { self.patience }
     }
 
-    async fn once<T>(
+    fn route(&self, needs_new_connection: bool) -> Arc<Route> {
+        let pools = &self.hedger().pools;
+        // The pool of HTTP/2 has dropped its only connection then, and the retries share the next.
+        if needs_new_connection && !self.keeps_order() {
+            pools.fresh(self.protocol)
+        } else {
+            pools.shared(self.protocol)
+        }
+    }
+
+    /// Sends a request and its copies, without retries.
+    async fn once<T, F>(
         &self,
+        request: &Request,
+        route: Arc<Route>,
+        mut send: impl FnMut(Arc<Route>) -> F + Send,
+        take: Take<T>,
+    ) -> Result<T, AttemptError>
+    where
+        F: Future<Output = Result<http::Response<Incoming>, AttemptError>> + Send,
+    {
+        self.hedger().count_request();
+        let once = async {
+            let response = match self.mode {
+                Mode::Plain => send(route).await?,
+                Mode::Hedged | Mode::Live { .. } => self.hedger().race(request, route, send).await?,
+            };
+            take(response).await
+        };
+        let late = || AttemptError::Lost(format!("no response within {} s", RESPONSE_TIMEOUT.as_secs()));
+        // The box keeps the futures of all callers small.
+        timeout(RESPONSE_TIMEOUT, once.boxed()).await.unwrap_or_else(|_| Err(late()))
+    }
+
+    /// An attempt for which an error response is an error.
+    async fn checked_attempt(
+        &self,
+        route: Arc<Route>,
         url: &str,
         request: &Request,
         token: Option<&str>,
-        take: Take<T>,
-    ) -> Result<T, AttemptError> {
-        let once = async {
-            let response = self.attempt(url, request, token).await?;
-            if response.status().is_success() && is_web_page(response.headers()) {
-                return Err(AttemptError::Final(Error::foreign(response.status())));
-            }
-            if response.status().is_success()
-                || request.wanted.iter().any(|name| response.headers().contains_key(*name))
-            {
-                return take(response).await;
-            }
-            let Response { status, headers, body } = whole(response).await?;
-            Err(AttemptError::Refused(Box::new(Refusal::parse(status, headers, &body))))
-        };
-        let late = || AttemptError::Lost(format!("no response within {} s", RESPONSE_TIMEOUT.as_secs()));
-        timeout(RESPONSE_TIMEOUT, once).await.unwrap_or_else(|_| Err(late()))
+    ) -> Result<http::Response<Incoming>, AttemptError> {
+        let response = self.attempt(route.clone(), url, request, token).await?;
+        if response.status().is_success() && is_web_page(response.headers()) {
+            return Err(AttemptError::Final(Error::foreign(response.status())));
+        }
+        if response.status().is_success() || request.wanted.iter().any(|name| response.headers().contains_key(*name)) {
+            return Ok(response);
+        }
+        let Response { status, headers, body } = whole(response).await?;
+        let error = AttemptError::Refused(Box::new(Refusal::parse(status, headers, &body)));
+        if error.blames_gateway() {
+            self.hedger().pools.leave(&route);
+        }
+        Err(error)
     }
 
     async fn attempt(
         &self,
+        route: Arc<Route>,
         url: &str,
         ask: &Request,
         token: Option<&str>,
@@ -280,7 +340,7 @@ impl Transport {
         }
         let request =
             request.body(Full::new(ask.body.clone())).map_err(|error| AttemptError::Invalid(error.to_string()))?;
-        let response = self.client.request(request).await.map_err(|error| {
+        let response = self.hedger().pools.send(&route, request).await.map_err(|error| {
             if let Some((problem, cause)) = tls::problem(&error) {
                 let message = format!("no secure connection to {} ({cause})", self.base());
                 return AttemptError::Final(Error::new(ErrorKind::Tls(problem), message));
@@ -314,59 +374,6 @@ impl Transport {
         };
         error.uncertain_if(uncertain && !is_final)
     }
-}
-
-impl AttemptError {
-    /// Whether the request may have been applied.
-    fn may_be_applied(&self) -> bool {
-        match self {
-            AttemptError::Unreachable(_)
-            | AttemptError::NoToken(_)
-            | AttemptError::Final(_)
-            | AttemptError::Invalid(_) => false,
-            AttemptError::Lost(_) => true,
-            AttemptError::Refused(refusal) => matches!(refusal.retry, Retry::IfIdempotent | Retry::Unknown),
-        }
-    }
-
-    /// Decides what to do next. `can_renew`: the token comes from a function that was not called since the last refusal.
-    fn next(&self, repeat: Repeat, can_renew: bool) -> Next {
-        let is_safe = repeat != Repeat::Never || !self.may_be_applied();
-        match self {
-            AttemptError::Refused(refusal) if refusal.status == http::StatusCode::UNAUTHORIZED && can_renew => {
-                Next::Renew
-            }
-            AttemptError::Refused(refusal) if matches!(refusal.retry, Retry::No | Retry::Unknown) => Next::Fail,
-            AttemptError::Final(_) | AttemptError::Invalid(_) => Next::Fail,
-            AttemptError::Refused(refusal) if is_safe => Next::Retry(refusal.retry_after),
-            AttemptError::Unreachable(_) | AttemptError::NoToken(_) => Next::Retry(Duration::ZERO),
-            AttemptError::Lost(_) if is_safe => Next::Retry(Duration::ZERO),
-            AttemptError::Lost(_) | AttemptError::Refused(_) => Next::Fail,
-        }
-    }
-}
-
-/// The time before a retry: between half of a maximum and the maximum, so that clients do not come back all at once. `random` is
-/// at least 0 and less than 1.
-pub(crate) fn backoff(retries: u32, random: f64) -> Duration {
-    let most = BACKOFF_MIN.saturating_mul(1 << retries.min(16)).min(BACKOFF_MAX);
-    most.mul_f64(0.5 + random / 2.0)
-}
-
-fn client(mut builder: Builder, tls: &ClientConfig, is_in_order: bool) -> HttpClient {
-    let mut tcp = HttpConnector::new();
-    tcp.enforce_http(false);
-    tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
-    tcp.set_nodelay(true);
-    let https = HttpsConnectorBuilder::new().with_tls_config(tls.clone()).https_or_http();
-    builder.timer(TokioTimer::new()).pool_timer(TokioTimer::new());
-    // All requests share the connection, also those that repeat what a dead connection has lost.
-    builder.http2_keep_alive_interval(PROBE_INTERVAL).http2_keep_alive_timeout(PROBE_TIMEOUT);
-    let https = match is_in_order {
-        true => https.enable_all_versions().wrap_connector(tcp),
-        false => https.enable_http1().wrap_connector(tcp),
-    };
-    Arc::new(builder.build(https))
 }
 
 fn whole(response: http::Response<Incoming>) -> BoxFuture<'static, Result<Response, AttemptError>> {

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use ursula_tests::{Flow, PATIENCE};
+
 use super::*;
 
 #[test]
@@ -292,7 +294,9 @@ fn an_append_that_a_proxy_repeats_after_a_close_or_a_takeover_is_stored_once() {
     for name in ["closed", "taken"] {
         let proxy = FaultyProxy::start(&server);
         // The first request of a named writer asks for its epoch.
-        proxy.set(&json!([{ "fault": "duplicate", "hold": true, "method": "POST", "skip": 1 }]));
+        let held = json!({ "fault": "duplicate", "hold": true, "method": "POST", "skip": 1 });
+        // A hedged request must not overtake the held one on a slow machine.
+        proxy.set(&json!([held, { "fault": "hang-before", "method": "POST", "times": 100 }]));
         block(async {
             let direct = client(&server.base_url).stream(name);
             direct.create(&json_settings()).await.expect("a stream");
@@ -315,4 +319,36 @@ fn an_append_that_a_proxy_repeats_after_a_close_or_a_takeover_is_stored_once() {
             assert_eq!(messages(&direct, Position::Start).await, [1, 2, 3]);
         });
     }
+}
+
+/// Writers have many appends in flight over HTTP/2, and the server announces heartbeats.
+#[test]
+fn writers_and_readers_leave_connections_that_go_silent() {
+    let server = Server::dev();
+    let link = Arc::new(std::sync::Mutex::new(Arc::new(Link::default())));
+    let identified = link.clone();
+    let proxy = Proxy::start(move |_| Some(identified.lock().expect("a lock").clone()));
+    proxy.lead_to(&[address_of(&server.base_url).0.parse().expect("an address")]);
+    block(async {
+        let stream = client(&format!("http://{}", proxy.address())).stream("run");
+        stream.create(&json_settings()).await.expect("a stream");
+        let writer = stream.writer_with(WriterOptions::default().joins(false));
+        let mut events = stream.follow(Position::Start);
+        for round in 0..3 {
+            if round == 2 {
+                let silent = std::mem::take(&mut *link.lock().expect("a lock"));
+                silent.set(Flow::Stall, Flow::Stall);
+            }
+            let numbers = round * 50..(round + 1) * 50;
+            for number in numbers.clone() {
+                writer.append(&number).await.expect("it is accepted");
+            }
+            for number in numbers {
+                let event = tokio::time::timeout(PATIENCE, events.next()).await.expect("no freeze");
+                assert_eq!(event.expect("an event").expect("no error").json::<u32>().expect("a number"), number);
+            }
+        }
+        writer.flush().await.expect("all are stored");
+        assert_eq!(messages(&stream, Position::Start).await, numbers(150));
+    });
 }

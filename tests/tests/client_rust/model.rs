@@ -141,7 +141,12 @@ impl World {
             7 => error(503, "unavailable", "later", 1),
             _ => error(401, "token_expired", "no", 1 + self.below(2)),
         };
-        let faults: Value = (0..2).map(fault).collect();
+        let mut faults: Value = (0..2).map(fault).collect();
+        // A silent connection is rare, because it costs a hedge delay.
+        if self.below(8) == 0 {
+            let silence = ["hang", "hang-before"][self.below(2)];
+            faults[0] = json!({ "fault": silence, "method": "POST" });
+        }
         self.has_duplicates |= faults.to_string().contains("duplicate");
         self.proxy.set(&faults);
     }

@@ -86,6 +86,7 @@ pub(crate) async fn last(
     if may_be_state(path) {
         properties(transport, path).await?;
     }
+    let transport = transport.hedged_if(options.filter.is_empty());
     let (mut newest_first, mut left) = (Vec::new(), count);
     // The part of the stream that the pages have covered.
     let mut covered: Option<(Offset, Offset)> = None;

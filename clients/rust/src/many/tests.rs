@@ -25,13 +25,13 @@ async fn follows_many_streams_on_one_connection() {
     assert_eq!(next(&mut events).await, r#"a/2 6 Json(b"5")"#);
     assert_eq!(events.resume().as_deref(), Some("81"));
     let follow = "GET /default?live=sse&prefix=a%2F&after=";
-    assert_eq!(server.requests(), [format!("{follow}start"), format!("{follow}71")]);
+    assert_eq!(server.requests(), [format!("{follow}start&heartbeat=active"), format!("{follow}71&heartbeat=active")]);
 
     let server = Scripted::start([self::events(70, &first)]).await;
     let mut events = server.client.follow(Follow::streams(["a/1", "b"]).after("69").with_changes());
     next(&mut events).await;
     assert_eq!(next(&mut events).await, "a/1 2 Closed");
-    assert_eq!(server.requests(), ["GET /default?live=sse&stream=a%2F1&stream=b&after=69"]);
+    assert_eq!(server.requests(), ["GET /default?live=sse&stream=a%2F1&stream=b&after=69&heartbeat=active"]);
 }
 
 /// Messages of the stream `a` that were stored together. Only the last has an id.
@@ -59,7 +59,7 @@ async fn continues_within_any_append_of_a_connection() {
         }
         let resume = events.resume().expect("a position");
         assert_eq!(next(&mut server.client.follow(Follow::prefix("a").after(&resume))).await, r#"a 4 Json(b"1")"#);
-        assert_eq!(server.requests()[1], format!("GET /default?live=sse&prefix=a&{query}"));
+        assert_eq!(server.requests()[1], format!("GET /default?live=sse&prefix=a&{query}&heartbeat=active"));
     }
 }
 
@@ -177,7 +177,7 @@ async fn events_that_are_sent_again_are_left_out() {
     let server = Scripted::start([again]).await;
     let mut events = server.client.follow(Follow::prefix("").after(r#"{"after":"69","streams":{"a":"2"}}"#));
     assert_eq!(next(&mut events).await, r#"b 6 Json(b"5")"#);
-    assert_eq!(server.requests(), ["GET /default?live=sse&prefix=&after=69"]);
+    assert_eq!(server.requests(), ["GET /default?live=sse&prefix=&after=69&heartbeat=active"]);
 }
 
 #[tokio::test]
@@ -244,7 +244,7 @@ async fn follows_more_names_than_fit_into_a_url() {
     let mut events = server.client.follow(Follow::streams((0..5000).map(name).chain(["a".to_owned()])));
     assert_eq!(next(&mut events).await, format!(r#"{} 3 Json(b"2")"#, name(7)));
     let prefixes: String = (0..500).map(|number| format!("&prefix=run%2F{number:03}")).collect();
-    assert_eq!(server.requests(), [format!("GET /default?live=sse&stream=a{prefixes}")]);
+    assert_eq!(server.requests(), [format!("GET /default?live=sse&stream=a{prefixes}&heartbeat=active")]);
 }
 
 #[test]

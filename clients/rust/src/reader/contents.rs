@@ -10,7 +10,7 @@ use bytes::Bytes;
 use http::Method;
 use tokio::time::sleep;
 
-use super::live::{Live, LiveEvent, invalid, retry_pause};
+use super::live::{Live, LiveEvent, Watchdog, invalid, retry_pause};
 use crate::request::{Repeat, Request};
 use crate::stream::refuse_state;
 use crate::transport::Transport;
@@ -68,6 +68,7 @@ pub struct Contents {
     follows: bool,
     page_bytes: u32,
     source: Source,
+    watchdog: Box<Watchdog>,
 }
 
 enum Source {
@@ -88,7 +89,15 @@ enum Source {
 
 impl Contents {
     pub(crate) fn new(transport: Transport, path: String, position: Position, follows: bool) -> Contents {
-        Contents { transport, path, position, follows, page_bytes: PAGE_BYTES, source: Source::Pages }
+        Contents {
+            transport,
+            path,
+            position,
+            follows,
+            page_bytes: PAGE_BYTES,
+            source: Source::Pages,
+            watchdog: Box::default(),
+        }
     }
 
     /// Returns each record on its own, which takes a request for each.
@@ -112,13 +121,13 @@ impl Contents {
                 Source::Polls => Some(self.page(true).await?),
                 Source::Events(kind) => {
                     let (kind, path) = (*kind, format!("{}?{}&live=sse", self.path, self.position.query()));
-                    let connection = Box::new(Live::open(&self.transport, path).await?.checked()?);
+                    let connection = Box::new(Live::open(&self.transport, &path, &mut self.watchdog).await?.checked()?);
                     self.source = Source::Live { connection, events: VecDeque::new(), content: Bytes::new(), kind };
                     None
                 }
                 Source::Live { connection, events, content, kind } => {
                     if events.is_empty() {
-                        events.extend(connection.events().await?);
+                        events.extend(connection.events(&mut self.watchdog).await?);
                     }
                     match events.pop_front().map(|(event, _)| event) {
                         Some(LiveEvent::Data(data)) => {
@@ -133,6 +142,10 @@ impl Contents {
                             Some(Content { kind: *kind, bytes, offset, next, is_end: control.stream_closed })
                         }
                         Some(LiveEvent::Other(..)) => None,
+                        None if self.watchdog.has_alarm() => {
+                            self.source = Source::Events(*kind);
+                            None
+                        }
                         // The next page reports the reason, if there is one.
                         Some(LiveEvent::Error) | None => {
                             sleep(retry_pause(connection)).await;
@@ -164,7 +177,7 @@ impl Contents {
     async fn page(&mut self, waits: bool) -> Result<Content, Error> {
         let how = if waits { "live=long-poll".to_owned() } else { format!("limit={}", self.page_bytes) };
         let path = format!("{}?{}&{how}", self.path, self.position.query());
-        let response = self.transport.send(&Request::new(Method::GET, path, Repeat::Read)).await?;
+        let response = self.transport.hedged_if(!waits).send(&Request::new(Method::GET, path, Repeat::Read)).await?;
         refuse_state(&response.headers)?;
         let kind = response.header("content-type").map_or(ContentKind::Binary, ContentKind::of);
         let (next, is_tail) = (response.next_offset()?, response.is("stream-up-to-date"));

@@ -16,7 +16,7 @@ use tokio::time::sleep;
 use self::unrecorded::ends_within;
 use super::batches::Batches;
 use super::contents::{ContentKind, Contents};
-use super::live::{EVENT_STREAM, Live, LiveEvent, PAUSE};
+use super::live::{EVENT_STREAM, Live, LiveEvent, PAUSE, Watchdog};
 use super::records::Records;
 use crate::error::code;
 use crate::event::record;
@@ -143,6 +143,7 @@ struct Reader {
     attempts: u32,
     snapshots: u32,
     connection: Connection,
+    watchdog: Watchdog,
 }
 
 enum Connection {
@@ -150,7 +151,7 @@ enum Connection {
     /// Records up to the tail.
     Records(Records),
     /// New records as they are stored.
-    Live(Live),
+    Live(Box<Live>),
     /// Content of a server without records.
     Contents(Contents),
     /// The stream is closed, or everything was read.
@@ -178,6 +179,7 @@ impl Reader {
             attempts,
             snapshots,
             connection,
+            watchdog: Watchdog::default(),
         }
     }
 
@@ -232,7 +234,7 @@ impl Reader {
             return Ok(());
         }
         let path = format!("{}?{}&format=records&limit=1", self.plan.path, Position::from(end).query());
-        let response = self.transport.send(&Request::new(Method::GET, path, Repeat::Read)).await?;
+        let response = self.transport.hedged().send(&Request::new(Method::GET, path, Repeat::Read)).await?;
         let current = match record(&response.body, &self.plan.stream) {
             Some(after) => after.offset,
             None => response.next_offset()?,
@@ -285,7 +287,7 @@ impl Reader {
     /// Opens the next connection, or returns the snapshot that replaces the beginning of the stream.
     async fn connect(&mut self) -> Result<Option<Event>, Error> {
         self.attempts += 1;
-        if self.attempts > 1 {
+        if self.attempts > 1 && !self.watchdog.has_alarm() {
             sleep(PAUSE).await;
         }
         if may_be_state(&self.plan.path) {
@@ -310,7 +312,7 @@ impl Reader {
         let wait = if self.waits_for_stream && !is_now { "&missing=wait" } else { "" };
         let path =
             format!("{}?{}&live=sse&format=records{wait}{}", self.plan.path, at.query(), self.plan.filter.query());
-        match Live::open(&self.transport, path).await {
+        match Live::open(&self.transport, &path, &mut self.watchdog).await {
             Err(error) if is_now && (error.has_code(code::STREAM_NOT_FOUND) || error.has_code("bucket_not_found")) => {
                 (self.attempts, self.position) = (0, Position::Start);
             }
@@ -318,7 +320,7 @@ impl Reader {
                 (self.attempts, self.is_live) = (0, false);
             }
             live => {
-                self.connection = Connection::Live(live?.checked()?.confirming(self.is_filtered())?);
+                self.connection = Connection::Live(Box::new(live?.checked()?.confirming(self.is_filtered())?));
                 // The address is right, so a reader that follows a stream waits for the server however long it is away.
                 self.transport = self.transport.patient();
             }
@@ -331,7 +333,8 @@ impl Reader {
         let limit = self.plan.limit.map(|limit| format!("&limit={}", limit.saturating_add(self.skipped.into())));
         let (limit, scan) = (limit.unwrap_or_default(), self.scan_query());
         let path = format!("{}?{}&format=records{limit}{scan}", self.plan.path, self.position.query());
-        let response = match self.transport.open(&Request::new(Method::GET, path, Repeat::Read)).await {
+        let transport = self.transport.hedged_if(!self.is_filtered());
+        let response = match transport.open(&Request::new(Method::GET, path, Repeat::Read)).await {
             Err(error) if error.has_code(code::STREAM_NOT_FOUND) && self.waits_for_stream => {
                 // Every record of a stream that does not exist yet is a new one.
                 (self.is_live, self.attempts, self.position) = (true, 0, Position::Start);
@@ -393,7 +396,7 @@ impl Reader {
     /// The next events of a live connection.
     async fn live(&mut self) -> Result<Vec<Event>, Error> {
         let Connection::Live(live) = &mut self.connection else { return Ok(Vec::new()) };
-        let received = live.events().await?;
+        let received = live.events(&mut self.watchdog).await?;
         if received.is_empty() {
             self.connection = Connection::None;
         }

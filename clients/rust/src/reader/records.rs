@@ -7,7 +7,7 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use tokio::time::timeout;
 
-use super::live::SILENCE;
+use super::heartbeats::SILENCE;
 use crate::event::{lines, record};
 use crate::request::{is, next_offset};
 use crate::{APPEND_BYTES_MAX, Error, Event, Offset};

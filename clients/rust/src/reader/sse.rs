@@ -1,6 +1,7 @@
 //! Parses server-sent events, as the HTML standard defines them, from pieces of a body.
 
 use std::mem::take;
+use std::time::Duration;
 
 use crate::Error;
 
@@ -31,6 +32,8 @@ pub(crate) struct Parser {
     has_begun: bool,
     event: ServerEvent,
     id: Vec<u8>,
+    /// The interval of heartbeats that the server has announced last.
+    pub(crate) heartbeat_interval: Option<Duration>,
 }
 
 impl Parser {
@@ -94,10 +97,18 @@ impl Parser {
                 self.event.data.push(b'\n');
             }
             b"id" if !value.contains(&0) => self.id = value.to_vec(),
-            // Comments have an empty name. Reconnection times are meant for browsers: this library has its own.
+            // Comments have an empty name.
+            b"" => self.heartbeat_interval = announced_interval(value).or(self.heartbeat_interval),
+            // Reconnection times are meant for browsers: this library has its own.
             _ => {}
         }
     }
+}
+
+fn announced_interval(comment: &[u8]) -> Option<Duration> {
+    let digits = comment.strip_prefix(b"heartbeat=")?;
+    let milliseconds: u32 = str::from_utf8(digits).ok()?.parse().ok()?;
+    Some(Duration::from_millis(milliseconds.into()))
 }
 
 #[cfg(test)]

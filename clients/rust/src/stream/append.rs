@@ -153,7 +153,7 @@ impl Stream {
         let mut creates = if condition.as_ref().is_none_or(|tail| *tail == Offset::start()) { CREATES_MAX } else { 0 };
         let mut is_uncertain = false;
         let (tail, is_repeated) = loop {
-            match self.transport().send(&request).await.map_err(|error| error.uncertain_if(is_uncertain)) {
+            match self.transport().hedged().send(&request).await.map_err(|error| error.uncertain_if(is_uncertain)) {
                 Err(error) if error.has_code(code::STREAM_NOT_FOUND) && creates > 0 => {
                     (creates, is_uncertain) = (creates - 1, error.may_be_applied());
                     self.create_missing(self.content_type()).await.map_err(|error| error.uncertain_if(is_uncertain))?;

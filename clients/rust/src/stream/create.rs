@@ -110,7 +110,9 @@ impl Stream {
         request.headers.extend(options.closed.then(|| ("stream-closed", "true".to_owned())));
         request.headers.extend(options.attributes.clone().map(|attributes| ("stream-attributes", attributes)));
         request.body = options.body.clone();
-        let response = self.transport().send(&request).await?;
+        // The source of a fork can grow between the original and a copy.
+        let is_hedged = options.body.is_empty() && options.settings.fork_of.is_none();
+        let response = self.transport().hedged_if(is_hedged).send(&request).await?;
         let created = Created { is_new: response.header("location").is_some(), next: response.next_offset()? };
         if options.attributes.is_some() && response.header("stream-attributes").is_none() {
             // The stream exists now, but without them.

@@ -117,6 +117,7 @@ impl Stream {
 }
 
 pub(crate) async fn properties(transport: &Transport, path: &str) -> Result<Properties, Error> {
+    let transport = transport.hedged();
     let head = Request::new(Method::HEAD, path.to_owned(), Repeat::Read);
     let response = match transport.send(&head).await {
         // A response to HEAD has no body and so no error code. A read at the tail fails for the same reason, with a code.

@@ -1,4 +1,4 @@
-//! The requests of a worker, and their bodies. Each is sent once: the caller knows how long a retry is useful.
+//! The requests of a worker, and their bodies. None is retried: the caller knows how long a retry is useful.
 
 use std::ops::Not;
 use std::sync::Arc;
@@ -15,6 +15,8 @@ use crate::{Client, Error, ErrorKind, Offset};
 
 /// Another worker has the lease, or there is nothing to do.
 const IDLE: [&str; 2] = ["ALREADY_CLAIMED", "NO_PENDING_WORK"];
+/// A copy of `claim` would take further leases, and `wait` is a long poll.
+const HEDGED: [&str; 3] = ["renew", "ack", "release"];
 
 /// The requests of one worker.
 pub(super) struct Api {
@@ -101,7 +103,7 @@ impl Api {
         if let Some(token) = lease_token {
             request.headers.push(("authorization", format!("Bearer {token}")));
         }
-        self.client.send(&request).await
+        self.client.transport().hedged_if(HEDGED.contains(&action)).send(&request).await
     }
 }
 

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::api::{Api, Claim};
 use crate::error::{code, warn};
-use crate::transport::backoff;
+use crate::transport::{Retries, quick_retries};
 use crate::{Error, ErrorKind};
 
 /// The longest time between claims while a slot is free.
@@ -43,7 +43,7 @@ pub(super) struct Claimer<'a> {
 /// Claims that have failed in a row.
 struct Outage {
     since: Instant,
-    retries: u32,
+    retries: Retries,
     retry_at: Instant,
 }
 
@@ -154,13 +154,13 @@ impl<'a> Claimer<'a> {
             return Err(error);
         }
         let now = Instant::now();
-        let outage = self.outage.get_or_insert(Outage { since: self.claimed_at, retries: 0, retry_at: now });
-        outage.retry_at = now + backoff(outage.retries, rand::random()).max(retry_after(&error));
-        outage.retries += 1;
+        let outage =
+            self.outage.get_or_insert(Outage { since: self.claimed_at, retries: Retries::default(), retry_at: now });
+        outage.retry_at = now + outage.retries.pause(quick_retries(&error), rand::random()).max(retry_after(&error));
         self.has_work = true;
         if self.outlasts_outages {
             // A long outage must not fill the log.
-            if outage.retries.is_power_of_two() {
+            if outage.retries.count().is_power_of_two() {
                 warn(&format!("cannot claim work of {}, and will try again: {}", self.api.id, error.message()));
             }
             return Ok(());

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::api::{Accepted, Api, Claim, Report};
 use super::lease::{Lease, RENEWALS};
-use crate::transport::backoff;
+use crate::transport::{Retries, quick_retries};
 use crate::{Error, ErrorKind};
 
 /// The most leases in a request, and also in a subscription.
@@ -37,7 +37,7 @@ impl Reporter {
     }
 
     pub(super) async fn run(&self, api: &Api) -> Infallible {
-        let mut retries = 0;
+        let mut retries = Retries::default();
         loop {
             let leases = self.due().await;
             let limit = self.leases().iter().map(|lease| lease.ttl / RENEWALS).fold(TIMEOUT_MAX, Duration::min);
@@ -45,16 +45,16 @@ impl Reporter {
             let since = Instant::now();
             let is_older = leases.iter().all(|lease| lease.is_from_older_gateway());
             let results = send(api, &reports, is_older, limit).await;
+            let quick_max = results.iter().find_map(|result| result.as_ref().err()).map_or(0, quick_retries);
             let mut needs_retry = false;
             for ((lease, report), result) in leases.iter().zip(&reports).zip(results) {
                 needs_retry |= lease.apply(report, since, result);
             }
             self.leases().retain(|lease| !lease.has_ended());
             if needs_retry {
-                sleep_until(since + backoff(retries, rand::random()).min(limit / RETRIES_MIN)).await;
-                retries += 1;
+                sleep_until(since + retries.pause(quick_max, rand::random()).min(limit / RETRIES_MIN)).await;
             } else {
-                retries = 0;
+                retries = Retries::default();
             }
         }
     }

@@ -3,8 +3,9 @@
 use http::{HeaderMap, HeaderName, StatusCode};
 use serde_json::Value;
 
+use super::retry::backoff;
 use super::*;
-use crate::scripted::{Scripted, described, error, response, vectors};
+use crate::scripted::{Scripted, described, error, response, soon, then_silent, vectors};
 use crate::{Offset, Position, Settings};
 
 fn failure(failure: &Value) -> AttemptError {
@@ -141,4 +142,50 @@ async fn an_error_is_debugged_without_headers() {
     let server = Scripted::start([response(403, &["x-header: 1"], body)]).await;
     let refused = server.client.stream("a").close().await.expect_err("a refusal");
     assert_eq!(format!("{refused:?}"), "Refused: no (forbidden)");
+}
+
+#[test]
+fn quick_retries_precede_the_backoff_after_a_broken_connection() {
+    let refused = |status| AttemptError::Refused(Box::new(Refusal::parse(status, HeaderMap::new(), b"")));
+    let cases = [
+        (AttemptError::Lost(String::new()), 3),
+        (refused(StatusCode::BAD_GATEWAY), 12),
+        (refused(StatusCode::TOO_MANY_REQUESTS), 0),
+    ];
+    for (error, quick) in cases {
+        let mut retries = Retries::default();
+        for expected in (0..quick).map(|_| 50).chain([75, 150]) {
+            assert_eq!(retries.pause(error.quick_retries(), 0.5).as_millis(), expected, "{error:?}");
+        }
+        assert_eq!(quick_retries(&transport().error(error, false)), quick);
+    }
+}
+
+#[tokio::test]
+async fn a_refusal_of_a_copy_may_hide_a_stored_append() {
+    let stored = response(200, &["stream-next-offset: 1"], "");
+    let server = Scripted::start([stored, then_silent(""), error(409, "stream_closed")]).await;
+    let stream = server.client.stream("a");
+    stream.append(&1).await.expect("it is stored");
+    assert!(soon(stream.append(&2)).await.expect_err("a refusal").may_be_applied());
+    assert_eq!(server.bodies(), ["[1]", "[2]", "[2]"]);
+}
+
+#[tokio::test]
+async fn an_append_creates_its_stream_despite_a_silent_connection() {
+    let stored = response(201, &["stream-next-offset: 1"], "");
+    let server = Scripted::start([error(404, "stream_not_found"), then_silent(""), stored.clone(), stored]).await;
+    soon(server.client.stream("a").append(&1)).await.expect("it is stored");
+    assert_eq!(server.requests(), ["POST a", "PUT a", "PUT a", "POST a"]);
+}
+
+#[tokio::test]
+async fn no_request_uses_a_connection_again_after_502_or_503() {
+    for status in [502, 503] {
+        let kept_alive = then_silent(&format!("HTTP/1.1 {status} Status\r\ncontent-length: 0\r\n\r\n"));
+        let server = Scripted::start([kept_alive, response(204, &[], ""), response(204, &[], "")]).await;
+        for _ in 0..2 {
+            soon(server.client.stream("a").delete()).await.expect("it is deleted");
+        }
+    }
 }

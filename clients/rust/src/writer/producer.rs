@@ -59,7 +59,8 @@ impl Producer {
     ) -> Producer {
         let is_shared = name.is_some();
         let name = name.unwrap_or_else(|| format!("ursula-{:032x}", rand::random::<u128>()));
-        let (transport, path) = (stream.transport().clone(), stream.path());
+        let transport = stream.transport().hedged();
+        let path = stream.path();
         Producer {
             stream,
             transport,

@@ -7,7 +7,8 @@ use super::*;
 use crate::scripted::{Scripted, error, events, record, records, response};
 use crate::{Client, time};
 
-const FROM_START: &str = "GET a?offset=0000000000000000_0000000000000000&live=sse&format=records&missing=wait";
+const FROM_START: &str =
+    "GET a?offset=0000000000000000_0000000000000000&live=sse&format=records&missing=wait&heartbeat=active";
 
 /// The data and the positions of all events.
 async fn read(events: Events) -> Result<Vec<String>, Error> {
@@ -66,7 +67,7 @@ async fn follows_until_the_stream_is_closed() {
     let server = Scripted::start([records(1, &["1"]), first, second]).await;
     let read = read(server.client.stream("a").follow(Position::Start)).await;
     assert_eq!(read.expect("events"), ["1..2 1", "2..3 2", "3..4 3"]);
-    let live = |at| format!("GET a?offset={at}&live=sse&format=records");
+    let live = |at| format!("GET a?offset={at}&live=sse&format=records&heartbeat=active");
     assert_eq!(server.requests()[1..], [live(2), live(3)]);
 }
 
@@ -159,7 +160,7 @@ async fn follows_a_stream_that_is_missing_now_from_its_start() {
     let live = events(2, &[("data", record(1, "1")), control(2, true)]);
     let server = Scripted::start([error(404, "stream_not_found"), live]).await;
     assert_eq!(read(server.client.stream("a").follow(Position::Now)).await.expect("events"), ["1..2 1"]);
-    let expected = ["GET a?offset=now&live=sse&format=records", FROM_START];
+    let expected = ["GET a?offset=now&live=sse&format=records&heartbeat=active", FROM_START];
     assert_eq!(server.requests(), expected);
 }
 

@@ -5,6 +5,8 @@ use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::rc::Rc;
 
 use super::*;
+use crate::scripted::{soon, then_silent};
+use crate::subscription::api::Api;
 
 /// A claim of the stream `a` from offset 1 on.
 fn claim(tail: u32, attempt: u32, lease_ttl_ms: u32) -> String {
@@ -98,4 +100,13 @@ fn handlers_need_not_be_send_and_events_keep_their_auto_traits() {
         drop(local.clone());
         ready(Ok::<_, Box<dyn std::error::Error>>(()))
     }));
+}
+
+#[tokio::test]
+async fn a_renewal_on_a_silent_connection_gets_a_copy() {
+    let answer = response(200, &[], r#"{"leases":[],"next_wake":false}"#);
+    let server = Scripted::start([claim(1, 1, LONG_MS), then_silent(""), answer]).await;
+    let api = Api::new(&server.client, "mail".into(), "worker".into());
+    api.claim(1).await.expect("a lease");
+    soon(api.renew(&[])).await.expect("the answer to the copy");
 }
