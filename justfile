@@ -79,7 +79,7 @@ bench-peers *flags:
 bench-against revision *flags:
     python3 bench/peers --against {{ revision }} {{ flags }}
 
-# Run a script in bench/ with a release build: access, costs, finding, fold_costs, runs, scrapes, subscriptions, tenants or times
+# Run a script in bench/ with a release build: access, costs, finding, fold_costs, freezes, runs, scrapes, subscriptions, tenants or times
 measure script *flags:
     cargo build --release -p ursula
     python3 -B bench/{{ script }}.py {{ flags }}
@@ -121,6 +121,10 @@ compose *flags: build
 # Test the Helm chart against a real control plane, with pods as processes: `just helm`, or `just helm --quick`
 helm *flags: build
     tests/helm/run {{ flags }}
+
+# Apply the module for AWS to moto with OpenTofu, and follow docs/aws.md
+test-aws *tests:
+    tests/terraform/run {{ tests }}
 
 _install-garage:
     cargo install garage --version 2.5.0 --locked --no-default-features --features bundled-libs,sqlite \

@@ -8,6 +8,16 @@ resource "aws_launch_template" "gateway" {
   iam_instance_profile {
     name = aws_iam_instance_profile.this["gateway"].name
   }
+  # The root volume of Amazon Linux, which has the secrets.
+  block_device_mappings {
+    device_name = "/dev/xvda"
+    ebs {
+      encrypted             = true
+      volume_type           = "gp3"
+      volume_size           = 16
+      delete_on_termination = true
+    }
+  }
   metadata_options {
     http_tokens = "required"
   }
@@ -15,6 +25,13 @@ resource "aws_launch_template" "gateway" {
   tag_specifications {
     resource_type = "instance"
     tags          = { Name = "${var.name}-gateway" }
+  }
+  lifecycle {
+    # The auto-scaling group skips a zone without the type.
+    precondition {
+      condition     = length(local.zones_offering[var.gateway_instance]) >= 2
+      error_message = "Fewer than two of the zones offer ${var.gateway_instance}: set gateway_instance."
+    }
   }
 }
 
@@ -91,16 +108,18 @@ resource "aws_lb_target_group" "gateway" {
   vpc_id      = aws_vpc.this.id
   port        = 4437
   # The load balancer accepts any certificate of a gateway.
-  protocol                      = var.tls == "required" ? "HTTPS" : "HTTP"
-  protocol_version              = "HTTP1"
-  load_balancing_algorithm_type = "least_outstanding_requests"
+  protocol         = var.tls == "required" ? "HTTPS" : "HTTP"
+  protocol_version = "HTTP1"
+  # Live readers count as open requests, so a crashed gateway would have the fewest, and attract all new ones.
+  load_balancing_algorithm_type = "round_robin"
   deregistration_delay          = 30
+  # The lowest values that an ALB allows.
   health_check {
     path                = "/ready"
     port                = 4436
     protocol            = "HTTP"
     interval            = 5
-    timeout             = 3
+    timeout             = 2
     healthy_threshold   = 2
     unhealthy_threshold = 2
     matcher             = "200"

@@ -6,12 +6,18 @@ data "aws_ssm_parameter" "ami" {
 resource "aws_instance" "node" {
   for_each               = local.nodes
   ami                    = data.aws_ssm_parameter.ami.value
-  instance_type          = var.node_instance
+  instance_type          = local.node_instance
   subnet_id              = aws_subnet.private[each.value.place].id
   private_ip             = each.value.address
   vpc_security_group_ids = [aws_security_group.node.id]
   iam_instance_profile   = aws_iam_instance_profile.this["node"].name
   user_data              = local.node_scripts[each.key]
+  # This volume has the secrets. The hardware always encrypts the local disk.
+  root_block_device {
+    encrypted   = true
+    volume_type = "gp3"
+    volume_size = 16
+  }
   metadata_options {
     http_tokens = "required"
     # Requests of containers have an additional hop.
@@ -32,7 +38,7 @@ resource "aws_instance" "node" {
     prevent_destroy = true
     # A change of these would replace or stop the instance, which erases its disk. They apply to new nodes only. The tag says how
     # the node was created.
-    ignore_changes = [ami, instance_type, user_data, subnet_id, private_ip, tags["Tls"]]
+    ignore_changes = [ami, instance_type, user_data, subnet_id, private_ip, root_block_device, tags["Tls"]]
     # Gateways with TLS would not reach the nodes of an older cluster.
     postcondition {
       condition     = var.tls != "required" || lookup(self.tags, "Tls", "off") != "off"

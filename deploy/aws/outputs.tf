@@ -3,6 +3,20 @@ output "url" {
   value       = var.public_url != null ? var.public_url : "${var.certificate_arn == null ? "http" : "https"}://${aws_lb.this.dns_name}"
 }
 
+output "load_balancer" {
+  description = "Target of the DNS record for the host of public_url. An alias in Route 53 also needs zone_id."
+  value       = { dns_name = aws_lb.this.dns_name, zone_id = aws_lb.this.zone_id }
+}
+
+output "node_instance" {
+  description = "Instance type of new storage nodes."
+  value       = local.node_instance
+  precondition {
+    condition     = contains(local.offered_node_instances, local.node_instance)
+    error_message = "Not all zones offer ${join(" or ", local.node_instances)}: set node_instance, or zones."
+  }
+}
+
 output "nodes" {
   description = "Addresses of the storage nodes, for `ursula cluster status --address`."
   value       = [for position, id in var.nodes : "${local.node_addresses[position]}:4438" if id != null]
@@ -31,6 +45,16 @@ output "token" {
 output "store" {
   description = "Object store of the cluster, for `ursula backup verify` and `ursula restore`."
   value       = local.store
+}
+
+output "bucket" {
+  description = "Name of the bucket."
+  value       = aws_s3_bucket.store.id
+}
+
+output "secrets" {
+  description = "Ids of the secrets in Secrets Manager, by tier."
+  value       = { for tier, secret in aws_secretsmanager_secret.this : tier => secret.id }
 }
 
 output "store_secrets" {

@@ -35,15 +35,15 @@ variable "nodes" {
 }
 
 variable "node_instance" {
-  description = "Instance type of new storage nodes; must have a local NVMe disk."
+  description = "Instance type of new storage nodes; must have a local NVMe disk. By default an arm64 type that the zones offer."
   type        = string
-  default     = "i4g.large"
+  default     = null
 }
 
 variable "gateway_instance" {
   description = "Instance type of gateways."
   type        = string
-  default     = "c7g.medium"
+  default     = "m6g.large"
 }
 
 variable "gateways" {
