@@ -119,6 +119,7 @@ gateway:
   # Further settings of docs/configuration.md, such as `public_url`. They override those that follow from `resources`.
   settings:
     # Longer than the Service, and a load balancer in front of it, need to notice that a gateway stops.
+    # Behind an ALB, set 15000.
     drain_delay_ms: 5000
     drain_timeout_ms: 10000
   spread: { zones: preferred, machines: preferred }
@@ -134,6 +135,14 @@ gateway:
     className: ""
     host: ""
     tlsSecret: ""
+    # See docs/servers.md#behind-a-proxy. For ingress-nginx, with the prefix nginx.ingress.kubernetes.io/:
+    #   proxy-connect-timeout: "1"
+    #   proxy-buffering: "off"
+    # For an ALB, with the prefix alb.ingress.kubernetes.io/:
+    #   target-type: ip
+    #   healthcheck-path: /ready
+    #   healthcheck-interval-seconds: "5"
+    #   healthcheck-timeout-seconds: "2"
     annotations: {}
   disruptionBudget: { enabled: true }
   serviceAccount:

@@ -115,7 +115,8 @@ readinessProbe:
   httpGet: { path: /ready, port: operations }
   periodSeconds: 1
   timeoutSeconds: 2
-  failureThreshold: 3
+  {{- /* A gateway has already waited for 2 s when it fails /ready, and its readers need another one. */}}
+  failureThreshold: {{ eq (last .) "node" | ternary "3" "2" }}
 {{- /* Whole folders, because a file that is mounted with subPath does not follow its secret. */}}
 volumeMounts:
   {{- if eq (last .) "node" }}
