@@ -15,8 +15,8 @@ use ursula_common::{ClusterId, NodeId};
 use crate::v1::node_client;
 use crate::v1::node_server::{Node, NodeServer};
 
-type Request = http::Request<Body>;
-type Response = http::Response<Body>;
+pub(crate) type Request = http::Request<Body>;
+pub(crate) type Response = http::Response<Body>;
 
 /// A boxed service that sends gRPC requests to one node. Cheap to clone.
 pub type NodeChannel = tower::util::BoxCloneSyncService<Request, Response, ChannelError>;

@@ -7,6 +7,7 @@ mod channel;
 mod connection;
 mod convert;
 mod dialer;
+mod forward;
 mod handshake;
 pub mod in_process;
 mod starts;
@@ -23,6 +24,7 @@ pub use channel::{
 pub use connection::Connection;
 pub use convert::{TargetRef, read_from, slot_table};
 pub use dialer::Dialer;
+pub use forward::{Forwarding, NextHop, forwarded_by};
 pub use handshake::{Handshake, PeerClient, peer_client, peer_server};
 pub use starts::{ProcessRun, Start, Starts};
 pub use status::{explain, from_status, is_unknown_call, needs_tls, refusal, to_status};

@@ -127,6 +127,7 @@ impl v1::admin_server::Admin for AdminService {
             unfit: fitness.reasons(),
             clock_ms: Some(fitness.now().0),
             damaged_groups,
+            sync_us: fitness.usual_sync().map(|time| time.as_micros() as u64),
         }))
     }
 

@@ -26,6 +26,7 @@ use ursula_wal::RecoveredGroup;
 
 use crate::data_dir::DataDir;
 use crate::directory::{Directory, Request};
+use crate::fitness::syncs::Slowness;
 use crate::group::Group;
 use crate::hot::HotBuffer;
 use crate::journal::Journal;
@@ -85,6 +86,9 @@ pub(crate) struct Core {
     log: Option<Log>,
     /// When a sync of the log last took too long.
     hung_at: Cell<Option<Instant>>,
+    slowness: RefCell<Slowness>,
+    /// When the syncs were last much slower than those of other nodes.
+    slow_at: Cell<Option<Instant>>,
     directory: Directory,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
@@ -144,6 +148,8 @@ impl Core {
             scrub_bytes_per_second: scrub.as_ref().map_or(0, |(_, rate)| rate.div_ceil(data_groups.into())),
             log,
             hung_at: Cell::default(),
+            slowness: RefCell::default(),
+            slow_at: Cell::default(),
             directory,
             clock,
             metrics,

@@ -4,6 +4,8 @@
 //! Takes no action: `cluster/reconciler.rs` transfers leadership, `core/disk_hangs.rs` mutes replicas.
 
 mod clocks;
+pub(crate) mod muting;
+pub(crate) mod syncs;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,6 +28,8 @@ const REPORT_VALID_FOR: Duration = Duration::from_secs(4);
 pub(crate) enum Reason {
     /// A sync of the log hangs.
     DiskHangs,
+    /// Syncs of the log take much longer than on other nodes.
+    DiskSlow,
     /// The node refuses appends; other nodes may accept them.
     DiskFull,
     /// The clock differs from those of most other nodes, and streams of its groups would expire by it.
@@ -35,13 +39,14 @@ pub(crate) enum Reason {
 }
 
 impl Reason {
-    pub(crate) const ALL: [Reason; 4] =
-        [Reason::DiskHangs, Reason::DiskFull, Reason::ClockWrong, Reason::HistoryUnreachable];
+    pub(crate) const ALL: [Reason; 5] =
+        [Reason::DiskHangs, Reason::DiskSlow, Reason::DiskFull, Reason::ClockWrong, Reason::HistoryUnreachable];
 
     /// The label in metrics.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Reason::DiskHangs => "disk_hangs",
+            Reason::DiskSlow => "disk_slow",
             Reason::DiskFull => "disk_full",
             Reason::ClockWrong => "clock_wrong",
             Reason::HistoryUnreachable => "history_unreachable",
@@ -64,6 +69,8 @@ struct Inner {
     clock_jumped_seconds: Gauge,
     /// The clock jump that was logged last.
     jumped_ms: AtomicI64,
+    /// Of each core.
+    usual_syncs: Mutex<BTreeMap<usize, Option<Duration>>>,
     peers: Mutex<Peers>,
 }
 
@@ -76,16 +83,22 @@ struct Peers {
 }
 
 /// The last report of another node.
-struct PeerReport {
-    at: Instant,
-    fit: bool,
+pub(crate) struct PeerReport {
+    pub(crate) at: Instant,
+    pub(crate) fit: bool,
     /// How many milliseconds its clock is ahead of the clock of this node. Earlier versions do not report it.
-    ahead_ms: Option<i64>,
+    pub(crate) ahead_ms: Option<i64>,
     /// The groups whose replicas there have lost data.
-    damaged: BTreeSet<GroupId>,
+    pub(crate) damaged: BTreeSet<GroupId>,
+    pub(crate) usual_sync: Option<Duration>,
 }
 
 impl PeerReport {
+    /// A report of now without details.
+    pub(crate) fn new(fit: bool) -> PeerReport {
+        PeerReport { at: Instant::now(), fit, ahead_ms: None, damaged: BTreeSet::new(), usual_sync: None }
+    }
+
     fn is_valid(&self) -> bool {
         self.at.elapsed() < REPORT_VALID_FOR
     }
@@ -107,6 +120,7 @@ impl Fitness {
             clock_jumped_seconds: registry
                 .gauge("ursula_node_clock_jumped_seconds", "Jump of the machine's clock that the node does not follow"),
             jumped_ms: AtomicI64::default(),
+            usual_syncs: Mutex::default(),
             peers: Mutex::default(),
         }))
     }
@@ -178,12 +192,11 @@ impl Fitness {
         self.peers().ahead_ms
     }
 
-    /// Records the report of another node: whether it is fit, and how many milliseconds its clock is ahead of this
-    /// one.
-    pub(crate) fn record_report(&self, node: NodeId, fit: bool, ahead_ms: Option<i64>) {
+    /// Records the report of another node.
+    pub(crate) fn record_report(&self, node: NodeId, report: PeerReport) {
         let now = {
             let mut peers = self.peers();
-            peers.reports.insert(node, PeerReport { at: Instant::now(), fit, ahead_ms, damaged: BTreeSet::new() });
+            peers.reports.insert(node, report);
             let clocks = peers.reports.values().filter(|report| report.is_valid()).filter_map(|report| report.ahead_ms);
             peers.ahead_ms = clocks::ahead_of_most(peers.ahead_ms, clocks.collect());
             peers.ahead_ms
@@ -198,11 +211,27 @@ impl Fitness {
         self.set_reason(Reason::ClockWrong, 0, clocks::is_wrong(now).then(why));
     }
 
-    /// Adds the groups whose replicas have lost data to the last report of a node.
-    pub(crate) fn record_damage(&self, node: NodeId, groups: BTreeSet<GroupId>) {
-        if let Some(report) = self.peers().reports.get_mut(&node) {
-            report.damaged = groups;
-        }
+    /// Records how long the syncs of a core usually take.
+    pub(crate) fn set_usual_sync(&self, core: usize, time: Option<Duration>) {
+        self.0.usual_syncs.lock().insert(core, time);
+    }
+
+    /// The usual time of a sync on the slowest core, unless all are idle.
+    pub(crate) fn usual_sync(&self) -> Option<Duration> {
+        self.0.usual_syncs.lock().values().flatten().max().copied()
+    }
+
+    /// The same as other nodes have reported it recently.
+    pub(crate) fn usual_syncs_of_others(&self) -> Vec<Duration> {
+        let peers = self.peers();
+        peers.reports.values().filter(|report| report.is_valid()).filter_map(|report| report.usual_sync).collect()
+    }
+
+    /// Whether other nodes have reported recently, and none of them has syncs that take longer than this.
+    pub(crate) fn others_sync_within(&self, time: Duration) -> bool {
+        let peers = self.peers();
+        let slowest = peers.reports.values().filter(|report| report.is_valid()).map(|report| report.usual_sync).max();
+        slowest.is_some_and(|slowest| slowest.unwrap_or_default() <= time)
     }
 
     /// Whether another node reported recently that its replica of a group has lost data.

@@ -70,6 +70,8 @@ pub(crate) struct Group {
     queue: RefCell<Queue>,
     queued: Notify,
     closed: Cell<bool>,
+    /// See [`Group::set_stalled`].
+    stalled: Cell<bool>,
     expiring: Cell<bool>,
     /// Receivers of results that come when their saga finishes.
     waiting: RefCell<BTreeMap<SagaId, Vec<SagaWaiter>>>,
@@ -129,6 +131,7 @@ impl Group {
             queue: RefCell::default(),
             queued: Notify::new(),
             closed: Cell::new(false),
+            stalled: Cell::new(false),
             expiring: Cell::new(false),
             waiting: RefCell::default(),
             held: RefCell::default(),
@@ -275,6 +278,15 @@ impl Group {
         waiting.into_values().flatten().for_each(|(reply, _)| reply.send(Err(Error::OutcomeUnknown)));
         self.refuse_held(None);
         self.refuse_waiting_ops();
+    }
+
+    /// Records regularly whether the replica cannot apply what its group commits. Then no tail or feed may wait here:
+    /// its gateway could not tell that from a quiet stream.
+    pub(crate) fn set_stalled(&self, stalled: bool) {
+        self.stalled.set(stalled);
+        if stalled {
+            self.state.borrow_mut().end_waiting_tails();
+        }
     }
 
     /// Refuses new and queued ops.

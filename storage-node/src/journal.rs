@@ -12,16 +12,17 @@ use bytes::Bytes;
 use metrics::Histogram;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::yield_now;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 use tracing::error;
 use ursula_common::task::spawn_local;
 use ursula_common::{GroupId, Offset, StreamId};
 use ursula_wal::{Appender, Location, LogDir, Metadata, ReadError, SegmentId};
 
+use crate::fitness::syncs::RecentSyncs;
 use crate::runtime::{LogWriter, Runtime, Work};
 
-/// New entries wait this long at most for the current batch: other replicas may commit them meanwhile.
-const IDLE_WAIT_MAX: Duration = Duration::from_millis(500);
+/// New entries wait for the current batch only until it has taken this long: other replicas may commit them meanwhile.
+const IDLE_WAIT_MAX: Duration = Duration::from_millis(20);
 /// They wait longer if this many bytes are pending already.
 const IDLE_PENDING_MAX: usize = 64 << 20;
 /// The process ends when a batch takes this long: a restart or another machine may help, waiting does not.
@@ -40,6 +41,7 @@ struct Inner {
     /// When the write of the current batch began.
     writing: Cell<Option<Instant>>,
     idle: Notify,
+    recent_syncs: RefCell<RecentSyncs>,
     /// The first and last record that this process appended, and the last that is on disk.
     first: Cell<Option<Location>>,
     last: Cell<Option<Location>>,
@@ -82,6 +84,7 @@ impl Journal {
             wake: Notify::new(),
             writing: Cell::default(),
             idle: Notify::new(),
+            recent_syncs: RefCell::default(),
             first: Cell::default(),
             last: Cell::default(),
             synced: Cell::default(),
@@ -141,22 +144,18 @@ impl Journal {
         self.0.wake.notify_one();
     }
 
-    /// Waits until no batch is being written: an entry appended earlier would be in the next batch anyway. A disk that
-    /// hangs ends the wait; see [`IDLE_WAIT_MAX`].
-    pub(crate) async fn wait_idle(&self) {
-        while self.0.writing.get().is_some() {
-            if self.sync_age() >= IDLE_WAIT_MAX && self.pending_bytes() < IDLE_PENDING_MAX {
+    /// Waits until no batch is being written: an entry appended earlier would be in the next batch anyway. If other
+    /// replicas can commit the entry, a slow disk ends the wait; see [`IDLE_WAIT_MAX`].
+    pub(crate) async fn wait_idle(&self, is_replicated: bool) {
+        while let Some(began) = self.0.writing.get() {
+            if !is_replicated || self.pending_bytes() >= IDLE_PENDING_MAX {
+                self.0.idle.notified().await;
+            } else if began.elapsed() >= IDLE_WAIT_MAX {
                 return;
+            } else {
+                // The next round finds out which came first.
+                let _ = timeout_at(began + IDLE_WAIT_MAX, self.0.idle.notified()).await;
             }
-            self.0.idle.notified().await;
-        }
-    }
-
-    /// Wakes waiters of [`Journal::wait_idle`] if the current batch is overdue. The core calls this regularly, so that
-    /// an append needs no timer.
-    pub(crate) fn wake_overdue_waiters(&self) {
-        if self.sync_age() >= IDLE_WAIT_MAX {
-            self.0.idle.notify_waiters();
         }
     }
 
@@ -243,6 +242,11 @@ impl Journal {
         self.0.writing.get().map_or(Duration::ZERO, |begin| begin.elapsed())
     }
 
+    /// How long the write of a batch usually takes now; `None` while the log is idle.
+    pub(crate) fn usual_sync(&self) -> Option<Duration> {
+        self.0.recent_syncs.borrow().usual(Instant::now())
+    }
+
     /// Bytes that are appended and not written yet.
     pub(crate) fn pending_bytes(&self) -> usize {
         self.0.appender.borrow().pending_bytes()
@@ -284,6 +288,7 @@ impl Journal {
                 self.0.writing.set(Some(begin));
                 let written = writer.write(batch).await;
                 self.0.sync_seconds.record(begin.elapsed().as_secs_f64());
+                self.0.recent_syncs.borrow_mut().record(begin, Instant::now());
                 self.0.writing.set(None);
                 self.0.idle.notify_waiters();
                 if let Err(error) = written {

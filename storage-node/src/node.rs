@@ -1,5 +1,6 @@
 //! A storage node: starts its cores and services, and tells whether it is ready.
 
+mod routes;
 mod single;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,8 +11,6 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
-use tonic::service::Routes;
-use tonic::service::interceptor::InterceptedService;
 use ursula_common::cluster::NodeState;
 use ursula_common::operations_token::OperationsToken;
 use ursula_common::traces::Traces;
@@ -21,7 +20,7 @@ use ursula_proto::{Dialer, NodeChannel};
 use ursula_tls::ClusterTls;
 use ursula_wal::RecoveredGroup;
 
-use crate::admin::{AdminService, FoldReports};
+use crate::admin::FoldReports;
 use crate::cluster::{ClusterController, Identity};
 use crate::config::{Formation, NodeConfig, StoreLocation};
 use crate::core::{Core, CoreConfig, CoreDisk, NodeSignals};
@@ -38,7 +37,6 @@ use crate::purge::{Deadlines, Purger, PurgerParts};
 use crate::remote_groups::RemoteGroups;
 use crate::replicas::Leads;
 use crate::runtime::{self, CoreRuntime, Ended, core_of};
-use crate::service::{NodeService, PeerService, for_this_node};
 use crate::tables::SharedTables;
 
 /// A running storage node. Cheap to clone; clones share one node.
@@ -412,29 +410,6 @@ impl Node {
             true => Err(io::Error::other("the log cannot be written any more")),
             false => Ok(()),
         }
-    }
-
-    /// The gRPC services of this node, for its listener and for [`Node::channel`].
-    pub(crate) fn routes(&self) -> Routes {
-        let Inner { directory, metrics, peers, cluster, dir, object_store, connect, traces, .. } = &*self.0;
-        let (reports, purger) = (self.0.fold_reports.clone(), self.0.purger.clone());
-        let erase_deadline = purger.deadlines().erase;
-        let admin = AdminService::new(
-            cluster.clone(),
-            dir.clone(),
-            object_store.clone(),
-            connect.clone(),
-            reports,
-            self.tls(),
-            Some(purger),
-        )
-        .with_peers(self.0.self_formation.as_ref().map(SelfFormation::peers).unwrap_or_default());
-        let node =
-            NodeService::new(directory.clone(), cluster.clone(), metrics.clone(), traces.clone(), erase_deadline);
-        let for_us = for_this_node(cluster.clone());
-        Routes::new(InterceptedService::new(ursula_proto::node_server(node), for_us))
-            .add_service(ursula_proto::peer_server(PeerService::new(peers.clone(), directory.clone())))
-            .add_service(ursula_proto::admin_server(admin))
     }
 }
 

@@ -146,9 +146,26 @@ impl Peers {
         &self.0.workers
     }
 
+    /// Whether this node cannot connect to a known node. That proves nothing about the process there.
+    pub(crate) fn is_down(&self, node: NodeId) -> bool {
+        self.read().peers.get(&node).is_some_and(|peer| peer.urgent.is_down())
+    }
+
     /// A client for unary calls to a node, if its address is known.
     pub(crate) fn client(&self, node: NodeId) -> Option<PeerClient> {
         Some(ursula_proto::peer_client(self.read().peers.get(&node)?.calls.clone()?))
+    }
+
+    /// The same, but through a third node while the link is down.
+    pub(crate) fn client_on_any_route(&self, node: NodeId) -> Option<PeerClient> {
+        if !self.is_down(node) {
+            return self.client(node);
+        }
+        let third = self.read().peers.values().find(|peer| !peer.urgent.is_down()).and_then(|peer| peer.calls.clone());
+        match third {
+            Some(channel) => Some(ursula_proto::peer_client(ursula_proto::forwarded_by(channel))),
+            None => self.client(node),
+        }
     }
 
     /// A request to a node, with the introduction of this one.

@@ -11,6 +11,7 @@ mod checkpoints;
 pub(crate) mod codec;
 mod config;
 mod disk;
+mod early_election;
 mod log;
 mod machine;
 mod members;
@@ -53,6 +54,7 @@ use catch_up::CatchUp;
 use checkpoints::Disk;
 use config::{CONFIRM_TIMEOUT, READ_LEASE, config};
 use disk::DiskLog;
+use early_election::EarlyElection;
 use log::MemoryLog;
 use machine::Machine;
 use network::Network;
@@ -109,6 +111,7 @@ pub(crate) struct Replica<M: StateMachine> {
     muted: Rc<Cell<bool>>,
     /// When the leader last sent a request.
     leader_heard_at: Cell<Option<Instant>>,
+    early_election: Rc<EarlyElection>,
     catch_up: Cell<CatchUp>,
     /// The entry that the log must reach before the replica votes: it lacks entries that were acknowledged here.
     forgotten: Rc<Cell<Option<Tombstone>>>,
@@ -185,6 +188,7 @@ impl<M: StateMachine> Replica<M> {
             transferred: Rc::default(),
             muted,
             leader_heard_at,
+            early_election: Rc::default(),
             // A new replica is a learner until its leader knows that it has caught up, or its group is new.
             catch_up: Cell::new(if was_here { CatchUp::Waiting } else { CatchUp::Done }),
             forgotten,
@@ -246,7 +250,7 @@ impl<M: StateMachine> Replica<M> {
     /// be written sooner, and ops that arrive meanwhile would need another entry.
     pub(crate) async fn log_idle(&self) {
         if let Some(disk) = &self.disk {
-            disk.log.wait_idle().await;
+            disk.log.wait_idle(!self.is_alone()).await;
         }
     }
 

@@ -117,7 +117,7 @@ impl RemoteGroups {
     async fn send(&self, node: NodeId, request: RemoteRequest) -> Result<RemoteReply, Error> {
         // The request is idempotent, so an unknown outcome needs no special error.
         let failed = |status: tonic::Status| from_status(&status);
-        let mut client = self.peers.client(node).ok_or(Error::Unavailable)?;
+        let mut client = self.peers.client_on_any_route(node).ok_or(Error::Unavailable)?;
         match request {
             RemoteRequest::Deliver(delivery) => {
                 let delivered = client.deliver(self.peers.request(node, delivery)?).await.map_err(failed)?;

@@ -3,6 +3,7 @@
 mod buckets;
 mod exchange;
 mod follow;
+mod forward;
 mod lane;
 mod peers;
 mod stored;
@@ -28,11 +29,13 @@ use ursula_proto::{TargetRef, read_from, to_status, v1};
 use ursula_stream_core::{ChangedQuery, FindQuery};
 
 use crate::cluster::{self, ClusterController};
+use crate::core::NodeSignals;
 use crate::directory::{Directory, Request as CoreRequest};
 use crate::group::Group;
 use crate::hot::Ends;
 use crate::metrics::Metrics;
 use crate::reads::{self, Read, ReadDone};
+pub(crate) use forward::next_hop;
 pub(crate) use peers::PeerService;
 
 /// Bytes in one message of a read. Each message is encoded and decoded in its own buffer. With its head the buffer
@@ -46,6 +49,7 @@ const PIECE_BYTES_MIN: usize = 4 << 10;
 pub(crate) struct NodeService {
     directory: Directory,
     cluster: ClusterController,
+    signals: NodeSignals,
     metrics: Arc<Metrics>,
     traces: Traces,
     erase_deadline: Duration,
@@ -55,11 +59,12 @@ impl NodeService {
     pub(crate) fn new(
         directory: Directory,
         cluster: ClusterController,
+        signals: NodeSignals,
         metrics: Arc<Metrics>,
         traces: Traces,
         erase_deadline: Duration,
     ) -> NodeService {
-        NodeService { directory, cluster, metrics, traces, erase_deadline }
+        NodeService { directory, cluster, signals, metrics, traces, erase_deadline }
     }
 
     /// A span in the trace of the caller, if the request has one.
@@ -285,6 +290,15 @@ impl v1::node_server::Node for NodeService {
     ) -> Result<Response<Self::WatchTopologyStream>, Status> {
         let topologies = cluster::watch_topology(&self.cluster).map_err(to_status)?;
         Ok(Response::new(topologies.map(Ok).boxed()))
+    }
+
+    async fn ping(&self, _: Request<v1::PingRequest>) -> Result<Response<v1::PingReply>, Status> {
+        let me = self.cluster.hosting().identity().node;
+        let leads = self.cluster.hosting().leads().borrow().clone();
+        let has_quorum = self.signals.is_any_led(leads.keys().copied());
+        let own = leads.into_iter().filter(|(_, lead)| lead.leader == Some(me));
+        let led = own.map(|(group, lead)| v1::LedGroup { group: group.0, term: lead.term }).collect();
+        Ok(Response::new(v1::PingReply { has_quorum, led }))
     }
 }
 

@@ -458,6 +458,11 @@ impl v1::node_server::Node for Service {
         }))
     }
 
+    async fn ping(&self, _: Request<v1::PingRequest>) -> Result<Response<v1::PingReply>, Status> {
+        self.alive().await?;
+        Err(Status::unimplemented("a node of an earlier version"))
+    }
+
     async fn watch_topology(
         &self,
         _: Request<v1::WatchTopologyRequest>,

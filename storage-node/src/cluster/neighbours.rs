@@ -7,6 +7,7 @@ use ursula_common::{Error, GroupId, NodeId};
 use ursula_proto::{admin, admin_client, from_status, node_client, v1};
 
 use super::ClusterController;
+use crate::fitness::PeerReport;
 use crate::replicas::Lead;
 
 /// Pause between attempts to reach a node.
@@ -31,17 +32,22 @@ async fn follow_condition(controller: &ClusterController, node: NodeId) {
             let answer = timeout(CONDITION_TIMEOUT, client.condition(admin::v1::ConditionRequest {})).await;
             match answer.map(|answer| answer.map_err(|status| from_status(&status))) {
                 Ok(Ok(condition)) => {
-                    let admin::v1::ConditionReply { unfit, clock_ms, damaged_groups } = condition.into_inner();
+                    let admin::v1::ConditionReply { unfit, clock_ms, damaged_groups, sync_us } = condition.into_inner();
                     let answered = fitness.now();
                     // The other clock was read between `asked` and `answered`. If this process was paused meanwhile,
                     // the comparison is useless.
                     let there = clock_ms.filter(|_| answered.since(asked) <= CONDITION_TIMEOUT);
                     let here = u64::midpoint(asked.0, answered.0);
-                    fitness.record_report(node, unfit.is_empty(), there.map(|there| there.wrapping_sub(here) as i64));
-                    fitness.record_damage(node, damaged_groups.into_iter().map(GroupId).collect());
+                    let report = PeerReport {
+                        ahead_ms: there.map(|there| there.wrapping_sub(here) as i64),
+                        damaged: damaged_groups.into_iter().map(GroupId).collect(),
+                        usual_sync: sync_us.map(Duration::from_micros),
+                        ..PeerReport::new(unfit.is_empty())
+                    };
+                    fitness.record_report(node, report);
                 }
                 // An earlier version without this call.
-                Ok(Err(Error::Malformed)) => fitness.record_report(node, true, None),
+                Ok(Err(Error::Malformed)) => fitness.record_report(node, PeerReport::new(true)),
                 // No reply: its last report expires by itself.
                 Ok(Err(_)) | Err(_) => {}
             }

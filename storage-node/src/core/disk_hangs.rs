@@ -1,4 +1,4 @@
-//! Reaction of a core to a hanging disk: it gives up leadership, and after `SYNC_MAX` the process ends.
+//! Reaction of a core to a slow or hanging disk: it gives up leadership, and after `SYNC_MAX` the process ends.
 //!
 //! A leader with a hanging disk still sends heartbeats, so its followers do not elect. The node therefore transfers
 //! leadership. If that takes too long, the core mutes its replicas and the followers elect. Neither step needs the
@@ -11,28 +11,24 @@ use tracing::debug;
 
 use super::{Core, Hosted, Log};
 use crate::fitness::Reason;
-use crate::journal::SYNC_MAX;
+use crate::fitness::muting::{LEADERLESS_MAX, SLOW_SYNC, SLOW_SYNC_FOR_VOTE, should_mute};
+use crate::journal::{Journal, SYNC_MAX};
 
-/// A sync that takes longer means that the disk hangs.
-const SLOW_SYNC: Duration = Duration::from_secs(3);
-/// A replica starts no election while a sync takes longer than this. It would have to store its own vote first, and
-/// it handles no messages until then.
-const SLOW_SYNC_FOR_VOTE: Duration = Duration::from_secs(1);
-/// Time for leadership transfers before leaders are muted.
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
-/// For this time after a hang the node does not lead: the disk may hang again.
+/// A disk hangs sooner if those of the other nodes are fast. Its groups stand still whenever they must read from it.
+const LONE_SLOW_SYNC: Duration = Duration::from_secs(2);
+/// For this time after its disk was slow or hung, the node does not lead: that may happen again.
 const PROBATION: Duration = Duration::from_secs(30);
-/// After this time without a leader, a replica of an unfit node starts elections, too. The fit voters have had many
-/// election timeouts by then. They may be unable to elect: a fit node can have lost its replica of the group.
-const LEADERLESS_MAX: Duration = Duration::from_secs(10);
+/// A replica without a working leader for this long is stalled. Its tails outlast a vote or a transfer.
+const STALLED_AFTER: Duration = Duration::from_millis(500);
 
 impl Core {
-    /// Checks the age of the running sync and mutes or unmutes the replicas.
+    /// Checks the age of the running sync, mutes or unmutes the replicas, and finds those that cannot apply.
     pub(super) fn watch_disk(&self, hosted: &[Hosted]) {
         let Some(Log { dir, journal, .. }) = &self.log else { return };
-        journal.wake_overdue_waiters();
+        self.compare_syncs(journal);
         let (fitness, sync_age) = (&self.signals.fitness, journal.sync_age());
-        if sync_age >= SLOW_SYNC {
+        let hangs_alone = sync_age >= LONE_SLOW_SYNC && fitness.others_sync_within(LONE_SLOW_SYNC / 10);
+        if sync_age >= SLOW_SYNC || hangs_alone {
             self.hung_at.set(Some(Instant::now()));
         }
         let hangs = self.hung_at.get().is_some_and(|at| at.elapsed() < PROBATION);
@@ -63,29 +59,27 @@ impl Core {
                 debug!(situation = "unfit_candidates", group = %group.id, "the fit nodes elect no leader");
             }
             replica.mute(should_mute(replica.leads(), sync_age, leaderless, fitness.is_fit(), can_be_spared));
+            // A leader applies what a quorum of others has. A follower may be waiting to store a vote.
+            let waits_for_disk = !replica.leads() && sync_age >= SLOW_SYNC_FOR_VOTE;
+            group.set_stalled(leaderless >= STALLED_AFTER || waits_for_disk);
         }
         if sync_age >= SYNC_MAX {
             self.signals.must_exit.send_if_modified(|must_exit| !std::mem::replace(must_exit, true));
         }
     }
-}
 
-/// Whether a replica must send neither heartbeats nor vote requests. `leaderless` is how long its group has had no
-/// leader.
-fn should_mute(
-    leads: bool,
-    sync_age: Duration,
-    leaderless: Duration,
-    is_fit: bool,
-    can_be_spared: impl FnOnce() -> bool,
-) -> bool {
-    match leads {
-        true => sync_age >= SLOW_SYNC + TRANSFER_TIMEOUT && can_be_spared(),
-        false if sync_age >= SLOW_SYNC_FOR_VOTE => true,
-        false if leaderless >= LEADERLESS_MAX => false,
-        false => !is_fit && can_be_spared(),
+    /// Makes the node unfit while the syncs of this core take much longer than those of other nodes.
+    fn compare_syncs(&self, journal: &Journal) {
+        let fitness = &self.signals.fitness;
+        let usual = journal.usual_sync();
+        // Other nodes must learn of a sync that has not ended: their own disks may hang for the same reason.
+        let running = Some(journal.sync_age()).filter(|age| !age.is_zero());
+        fitness.set_usual_sync(self.index, usual.max(running));
+        if self.slowness.borrow_mut().compare(usual, fitness.usual_syncs_of_others(), Instant::now()) {
+            self.slow_at.set(Some(Instant::now()));
+        }
+        let is_slow = self.slow_at.get().is_some_and(|at| at.elapsed() < PROBATION);
+        let why = || "its disk is ten times slower than those of other nodes, or was a moment ago".into();
+        fitness.set_reason(Reason::DiskSlow, self.index, is_slow.then(why));
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -93,6 +93,12 @@ impl NodeSignals {
         }
     }
 
+    /// Whether one of these hosted groups has a working leader.
+    pub(crate) fn is_any_led(&self, mut groups: impl Iterator<Item = GroupId>) -> bool {
+        let lost = self.lost.lock();
+        groups.any(|group| !lost.contains_key(&group))
+    }
+
     /// Groups that had no leader for longer than an election takes.
     pub(crate) fn lost(&self) -> Vec<GroupId> {
         let lost = self.lost.lock();

@@ -79,6 +79,7 @@ impl Core {
                 group.touch_tailed(&left);
             } else {
                 group.clear_leader_state();
+                group.replica.watch_leader(group.id, &self.peers);
             }
         }
         self.watch_disk(&hosted);

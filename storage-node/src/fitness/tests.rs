@@ -39,10 +39,10 @@ async fn can_spare_a_node_while_others_have_a_fit_quorum() {
     let fitness = fitness();
     let (me, voters) = (NodeId(1), [set(&[1, 2, 3])]);
     assert!(!fitness.can_spare(me, &voters), "no reports yet");
-    fitness.record_report(NodeId(2), true, None);
-    fitness.record_report(NodeId(3), false, None);
+    fitness.record_report(NodeId(2), PeerReport::new(true));
+    fitness.record_report(NodeId(3), PeerReport::new(false));
     assert!(!fitness.can_spare(me, &voters) && fitness.is_unfit(NodeId(3)));
-    fitness.record_report(NodeId(3), true, None);
+    fitness.record_report(NodeId(3), PeerReport::new(true));
     assert!(fitness.can_spare(me, &voters) && !fitness.is_unfit(NodeId(3)));
     assert!(!fitness.can_spare(me, &[set(&[1, 2, 3]), set(&[1, 2, 4])]), "a joint configuration");
     assert!(!fitness.can_spare(me, &[set(&[1])]) && !fitness.can_spare(me, &[]));

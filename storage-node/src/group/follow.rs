@@ -145,6 +145,9 @@ impl Group {
                 }
                 changes.news()
             };
+            if self.stalled.get() {
+                return Err(Error::Unavailable);
+            }
             // No entry is applied before this waits, because both happen on the same thread.
             let _ = timeout_at(deadline, news.notified()).await;
         }

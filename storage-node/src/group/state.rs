@@ -319,6 +319,11 @@ impl GroupState {
         self.tails.sliding().cloned().collect()
     }
 
+    /// Makes the gateways open their tails again, at another replica if there is one.
+    pub(crate) fn end_waiting_tails(&mut self) {
+        self.tails.end_all(&Error::Unavailable);
+    }
+
     /// See [`Tails::forget_abandoned`].
     pub(crate) fn forget_abandoned_tails(&mut self) -> Vec<StreamKey> {
         self.tails.forget_abandoned()

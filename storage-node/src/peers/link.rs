@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -60,6 +61,7 @@ pub(crate) struct Link {
     queue: mpsc::UnboundedSender<QueuedRequest>,
     space: Arc<Semaphore>,
     queue_bytes: Gauge,
+    is_down: Arc<AtomicBool>,
 }
 
 struct QueuedRequest {
@@ -113,10 +115,24 @@ impl Link {
     ) -> Link {
         let (queue, requests) = mpsc::unbounded_channel();
         let space = Arc::new(Semaphore::new(QUEUE_BYTES_MAX));
-        let task =
-            LinkTask { peers: Arc::downgrade(peers), to, address, priority, requests, failure: None, next_id: 1 };
+        let is_down = Arc::<AtomicBool>::default();
+        let task = LinkTask {
+            peers: Arc::downgrade(peers),
+            to,
+            address,
+            priority,
+            requests,
+            failure: None,
+            is_down: is_down.clone(),
+            next_id: 1,
+        };
         peers.workers.next().spawn(task.run(stop));
-        Link { queue, space, queue_bytes: peers.metrics.peer_queue_bytes.clone() }
+        Link { queue, space, queue_bytes: peers.metrics.peer_queue_bytes.clone(), is_down }
+    }
+
+    /// Whether the link has lost its connection, or failed to open one.
+    pub(super) fn is_down(&self) -> bool {
+        self.is_down.load(Ordering::Relaxed)
     }
 
     /// Reserves space for a request with this many bytes of entries, unless the queue is full.
@@ -151,6 +167,7 @@ struct LinkTask {
     requests: mpsc::UnboundedReceiver<QueuedRequest>,
     /// Why there is no connection, as logged last.
     failure: Option<String>,
+    is_down: Arc<AtomicBool>,
     next_id: u64,
 }
 
@@ -323,6 +340,7 @@ impl LinkTask {
                 None => info!(peer = %self.to, address = %self.address, "a node is reachable again"),
             }
         }
+        self.is_down.store(failure.is_some(), Ordering::Relaxed);
         self.failure = failure;
     }
 }

@@ -93,8 +93,12 @@ impl<M: StateMachine> Replica<M> {
             Err(error) => return reply.refuse(Reason::Unknown, error.to_string()),
         };
         let raft = self.raft.clone();
+        let early_election = self.early_election.clone();
         self.spawn_in_order(async move {
             let voted = if is_pre_vote { raft.pre_vote(request).await } else { raft.vote(request).await };
+            if voted.as_ref().is_ok_and(|response| response.vote_granted) {
+                early_election.give_way();
+            }
             match voted {
                 Ok(response) => reply.send(Body::Voted(voted_to_wire(&response))),
                 Err(error) => reply.refuse(Reason::Unavailable, error.to_string()),

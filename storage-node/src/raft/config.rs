@@ -4,9 +4,9 @@
 //! heartbeat 150   <   read lease 400   <   election 500..800   =   what a follower promises 800
 //! ```
 //! After each message of its leader a follower promises no vote for 800 ms, and stands for election 500 to 800 ms
-//! later. So a dead leader is replaced after 1.2 to 1.6 s. A leader trusts its lease for 400 ms after it sent the
-//! request that renewed it: less than a follower keeps its promise, also one of version 0.2.0 after a restart
-//! (docs/adr/0010-own-read-lease.md).
+//! later. So a silent leader is replaced after 1.2 to 1.6 s, and a crashed one earlier (`early_election.rs`). A leader
+//! trusts its lease for 400 ms after it sent the request that renewed it: less than a follower keeps its promise, also
+//! one of version 0.2.0 after a restart (docs/adr/0010-own-read-lease.md).
 
 use std::time::Duration;
 
@@ -28,6 +28,8 @@ const ELECTION_MAX_MS: u64 = 800;
 /// can elect another.
 const QUORUM_PROBE_MS: u64 = 2 * ELECTION_MAX_MS;
 
+/// How long a follower gives no vote after a request of its leader.
+pub(super) const PROMISE: Duration = Duration::from_millis(ELECTION_MAX_MS);
 /// How long an acknowledged request proves, from its sending on, that no other replica leads.
 pub(super) const READ_LEASE: Duration = Duration::from_millis(400);
 /// Longest wait of a read for proof of leadership.

@@ -97,9 +97,9 @@ impl DiskLog {
         self.inner.borrow().place(index)
     }
 
-    /// Waits until the journal is idle.
-    pub(super) async fn wait_idle(&self) {
-        self.journal.wait_idle().await;
+    /// See [`Journal::wait_idle`].
+    pub(super) async fn wait_idle(&self, is_replicated: bool) {
+        self.journal.wait_idle(is_replicated).await;
     }
 
     /// The last entry that was purged.

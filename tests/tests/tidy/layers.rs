@@ -11,7 +11,7 @@ const LAYERS: [(&str, &[&str]); 3] = [
     (
         "storage-node/src",
         &[
-            "runtime platform config sections versioned",
+            "runtime platform config sections versioned fitness/syncs",
             "tables journal record_index checkpoint data_dir",
             "hot changes tails replicas fitness",
             "compaction/purge object_store restore compaction",

@@ -81,6 +81,9 @@ impl v1::node_server::Node for TopologyOnly {
     ) -> Result<Response<v1::DescribeBucketReply>, Status> {
         no()
     }
+    async fn ping(&self, _: Request<v1::PingRequest>) -> Result<Response<v1::PingReply>, Status> {
+        no()
+    }
     async fn watch_topology(
         &self,
         _: Request<v1::WatchTopologyRequest>,

@@ -31,7 +31,7 @@ async fn elects_a_leader_and_commits() {
 
 /// Only the timers count here; real processes are measured end to end elsewhere.
 #[tokio::test(start_paused = true)]
-async fn replaces_a_dead_leader_within_two_seconds() {
+async fn replaces_a_dead_leader_when_the_promises_end() {
     for nodes in [3, 5] {
         with_voters(nodes, 1, async |world| {
             let leader = world.leader().await;
@@ -40,8 +40,8 @@ async fn replaces_a_dead_leader_within_two_seconds() {
             world.kill(leader).await;
             world.append(2).await;
             let gap = began.elapsed();
-            assert!(gap < Duration::from_secs(2), "{gap:?}");
-            assert!(gap > Duration::from_millis(600), "a promise was broken after {gap:?}");
+            assert!(gap < Duration::from_secs(1), "{gap:?}");
+            assert!(gap > Duration::from_millis(750), "a promise was broken after {gap:?}");
             let living: Vec<u64> = world.nodes.keys().copied().collect();
             assert_eq!(world.agreed(&living, 2).await, [1, 2]);
         })

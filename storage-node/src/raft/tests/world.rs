@@ -380,10 +380,12 @@ impl World {
             }
         });
         let kept = replicas.clone();
+        let watched = peers.clone();
         let upkeep = spawn_local(async move {
             loop {
                 sleep(UPKEEP_INTERVAL).await;
-                for replica in &kept {
+                for (group, replica) in (0..).zip(&kept) {
+                    replica.watch_leader(GroupId(group), &watched);
                     replica.run_maintenance().await;
                 }
             }
