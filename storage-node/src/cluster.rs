@@ -2,7 +2,7 @@
 //! it hosts the groups that belong here, creates new groups, moves members and leaders of the groups that are led
 //! here, and reports the leaders to gateways.
 //!
-//! Uses the engine only through [`Hosting`]. Decisions are pure (`step.rs`); loops carry them out.
+//! Uses the engine only through [`Hosting`]. Decisions are pure (`step.rs`, `successor.rs`); loops carry them out.
 
 mod agent;
 mod alone;
@@ -10,10 +10,12 @@ mod feature_level;
 mod hosting;
 mod join;
 mod leave;
+mod members;
 mod neighbours;
 mod reconciler;
 mod retire;
 mod step;
+mod successor;
 mod topology;
 mod zone;
 

@@ -52,6 +52,8 @@ pub(crate) struct ReplicaStatus {
 pub(crate) struct Progress {
     /// Index of the last entry that the member is known to have.
     pub(crate) matched: u64,
+    /// Whether its next entry has left the log of the leader.
+    pub(crate) needs_snapshot: bool,
     /// Time since its last reply; `None` if it never replied.
     pub(crate) silent: Option<Duration>,
 }

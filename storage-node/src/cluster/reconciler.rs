@@ -5,10 +5,11 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 use ursula_common::cluster::{ClusterChange, ClusterOp};
-use ursula_common::{GroupId, NodeId};
+use ursula_common::{Error, GroupId, NodeId};
 
-use super::step::{Goal, SILENT_MAX, Step, has_fit_quorum, next, successors, transfer_candidates};
-use super::{ClusterController, Task, retire};
+use super::step::{Goal, Step, next};
+use super::successor::SILENT_MAX;
+use super::{ClusterController, Task};
 use crate::replicas::ReplicaCommand;
 
 /// Pause between steps while there is work, and while there is none.
@@ -19,12 +20,15 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 /// A leader moves to a preferred node after that node has been ready for this time. Each transfer costs a moment
 /// without a leader, so an unstable node must not attract leaders again and again.
 const BALANCE_AFTER: Duration = Duration::from_secs(10);
+/// How long a failed transfer counts against its target.
+const FAILURE_COUNTS_FOR: Duration = Duration::from_secs(20);
 
 /// Runs as long as the group is hosted here.
 pub(super) async fn run(controller: ClusterController, group: GroupId) {
     let (mut cluster, mut leads) = (controller.hosting().cluster(), controller.hosting().leads());
     let mut fitness = controller.hosting().fitness().subscribe();
-    let mut reconciler = Reconciler { controller, group, preferred: None, learner_added: None, failed_transfers: 0 };
+    let mut reconciler =
+        Reconciler { controller, group, preferred: None, learner_added: None, failed_transfers: Vec::new() };
     loop {
         let pause = if reconciler.step().await { SETTLED_PAUSE } else { BUSY_PAUSE };
         let running = tokio::select! {
@@ -46,13 +50,14 @@ struct Reconciler {
     preferred: Option<(NodeId, Instant)>,
     /// When this node last added a learner, which needs time for its first reply.
     learner_added: Option<Instant>,
-    /// Transfers of leadership that failed in a row.
-    failed_transfers: usize,
+    /// The targets and times of recent transfers of leadership that failed.
+    failed_transfers: Vec<(NodeId, Instant)>,
 }
 
 impl Reconciler {
     /// Carries out the next step. Returns whether the group is settled.
     async fn step(&mut self) -> bool {
+        self.failed_transfers.retain(|(_, at)| at.elapsed() < FAILURE_COUNTS_FOR);
         let step = self.decide().await;
         if !matches!(step, Step::Balance(_)) {
             self.preferred = None;
@@ -96,47 +101,12 @@ impl Reconciler {
                 Err(error) => Step::Wait(format!("the meta group must record that the group exists: {error}")),
             };
         }
-        let is_unfit = |node| self.is_unfit(node);
-        // An exclusion can begin while other nodes are asked below.
-        let goal = || {
-            goal.clone().excluding(self.controller.excluded(self.group, status.lead.term)).with_fit_leaders(is_unfit)
-        };
-        // A leader with lost data must go first: other members may need that data from it.
-        let has_lost = hosting.refused().contains_key(&self.group);
-        if has_lost || !hosting.fitness().is_fit() {
-            let candidates = if has_lost { transfer_candidates(me, &status) } else { successors(&goal(), me, &status) };
-            let (unfit, fit): (Vec<_>, Vec<_>) = candidates.into_iter().partition(|node| is_unfit(*node));
-            let candidates: Vec<_> = fit.into_iter().chain(unfit.into_iter().filter(|_| has_lost)).collect();
-            // They take turns: one that lags by a few entries may need a snapshot that this replica cannot send.
-            for candidate in candidates.iter().copied().cycle().skip(self.failed_transfers).take(candidates.len()) {
-                if !self.has_lost(candidate).await {
-                    return Step::Do(ReplicaCommand::TransferLeader(candidate));
-                }
-            }
+        let goal = goal.excluding(self.controller.excluded(self.group, status.lead.term));
+        let mut members = self.controller.members(&cluster, &status);
+        for (node, _) in &self.failed_transfers {
+            members.health.entry(*node).and_modify(|health| health.failed_transfers += 1);
         }
-        match next(&goal(), me, &status) {
-            Step::Do(ReplicaCommand::TransferLeader(candidate)) if self.has_lost(candidate).await => {
-                Step::Stuck(format!("node {candidate} should lead, but has lost data: repair it"))
-            }
-            Step::Do(ReplicaCommand::TransferLeader(node))
-                if is_unfit(node) && has_fit_quorum(me, &status, is_unfit) =>
-            {
-                Step::Stuck(format!("node {node} should lead, but is unfit: its `/ready` says why"))
-            }
-            step => step,
-        }
-    }
-
-    /// Whether a node should not lead.
-    fn is_unfit(&self, node: NodeId) -> bool {
-        let fitness = self.controller.hosting().fitness();
-        if node == self.controller.me() { !fitness.is_fit() } else { fitness.is_unfit(node) }
-    }
-
-    /// Whether the replica on another node reports lost data. It would not keep the leadership.
-    async fn has_lost(&self, node: NodeId) -> bool {
-        let answer = retire::ask(&self.controller, node).await;
-        answer.is_some_and(|status| status.refused.iter().any(|refused| refused.group == self.group.0))
+        next(&goal, &members)
     }
 
     async fn balance(&mut self, node: NodeId) {
@@ -148,17 +118,17 @@ impl Reconciler {
         self.controller.set_task(self.group, None);
         if since.elapsed() >= BALANCE_AFTER {
             self.preferred = None;
-            if !self.has_lost(node).await {
-                self.command(ReplicaCommand::TransferLeader(node)).await;
-            }
+            self.command(ReplicaCommand::TransferLeader(node)).await;
         }
     }
 
     async fn command(&mut self, command: ReplicaCommand) {
-        let (text, transfers) = (text_of(&command), matches!(command, ReplicaCommand::TransferLeader(_)));
-        let result = timeout(COMMAND_TIMEOUT, self.controller.hosting().command(self.group, command)).await;
-        if transfers {
-            self.failed_transfers = if matches!(result, Ok(Ok(()))) { 0 } else { self.failed_transfers + 1 };
+        let text = text_of(&command);
+        let result = timeout(COMMAND_TIMEOUT, self.controller.hosting().command(self.group, command.clone())).await;
+        if let ReplicaCommand::TransferLeader(node) = command
+            && !matches!(result, Ok(Ok(()) | Err(Error::NotLeader { .. })))
+        {
+            self.failed_transfers.push((node, Instant::now()));
         }
         match result {
             Ok(Ok(())) => info!(group = %self.group, "{text}: done"),

@@ -4,17 +4,13 @@
 //! A voter is removed only after its replacement has caught up. Each step changes one thing.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-use ursula_common::cluster::{Cluster, NodeState};
+use ursula_common::cluster::Cluster;
 use ursula_common::{GroupId, NodeId};
 
-use crate::replicas::{Progress, ReplicaCommand, ReplicaStatus};
+use super::successor::{LAG_MAX, Members, Obstacle};
+use crate::replicas::ReplicaCommand;
 
-/// A member without a reply for several heartbeats may be down.
-pub(super) const SILENT_MAX: Duration = Duration::from_secs(2);
-/// Largest replication lag of a member that counts as caught up.
-const LAG_MAX: u64 = 256;
 /// Largest lag of a learner that gets a vote; one entry may be in flight. The learner has everything that existed when
 /// it was added, so it may vote at once even if a replica was deleted there; see `Tombstone`.
 const NEW_VOTER_LAG_MAX: u64 = 1;
@@ -22,10 +18,9 @@ const NEW_VOTER_LAG_MAX: u64 = 1;
 /// The desired members of a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Goal {
-    pub(super) voters: BTreeSet<NodeId>,
+    /// The voters, the preferred leader first.
+    pub(super) placement: Vec<NodeId>,
     pub(super) learners: BTreeSet<NodeId>,
-    /// Voters that may lead, the preferred one first.
-    pub(super) leaders: Vec<NodeId>,
 }
 
 /// The next step.
@@ -46,159 +41,138 @@ pub(super) enum Step {
 impl Goal {
     /// The goal of a group; `None` if the cluster has no such group.
     pub(super) fn of(cluster: &Cluster, group: GroupId) -> Option<Goal> {
-        let replicas = &cluster.groups.get(&group)?.replicas;
-        let active = |node: &&NodeId| cluster.nodes.get(node).is_some_and(|known| known.state == NodeState::Active);
-        Some(Goal {
-            voters: replicas.iter().copied().collect(),
-            learners: cluster.learners(group),
-            leaders: replicas.iter().filter(active).copied().collect(),
-        })
-    }
-
-    /// The goal without unfit leaders. If none is left, leadership stays where it is.
-    pub(super) fn with_fit_leaders(mut self, is_unfit: impl Fn(NodeId) -> bool) -> Goal {
-        self.leaders.retain(|node| !is_unfit(*node));
-        self
+        Some(Goal { placement: cluster.groups.get(&group)?.replicas.clone(), learners: cluster.learners(group) })
     }
 
     /// The goal without an excluded node.
     pub(super) fn excluding(mut self, node: Option<NodeId>) -> Goal {
         if let Some(node) = node {
-            self.voters.remove(&node);
+            self.placement.retain(|voter| *voter != node);
             self.learners.remove(&node);
-            self.leaders.retain(|leader| *leader != node);
         }
         self
     }
+
+    fn voters(&self) -> BTreeSet<NodeId> {
+        self.placement.iter().copied().collect()
+    }
+
+    /// The voters whose nodes should lead, the preferred one first. If there is none, leadership stays where it is.
+    fn leaders(&self, members: &Members) -> Vec<NodeId> {
+        let should_lead = |node: &NodeId| !members.health(*node).unfit && !members.health(*node).draining;
+        self.placement.iter().copied().filter(should_lead).collect()
+    }
 }
 
-/// The next step of the leader `me`.
-pub(super) fn next(goal: &Goal, me: NodeId, status: &ReplicaStatus) -> Step {
-    let view = View { me, status };
-    let Some(voters) = status.voters.last() else { return Step::Wait("the group does not exist yet".to_owned()) };
-    if status.voters.len() > 1 {
+/// The next step of the leader.
+pub(super) fn next(goal: &Goal, members: &Members) -> Step {
+    let planned = towards_goal(goal, members);
+    match urgent_successor(goal, members, &planned) {
+        Some(successor) => Step::Do(ReplicaCommand::TransferLeader(successor)),
+        None => planned,
+    }
+}
+
+/// The voter to which a damaged or unfit leader gives way before anything else.
+fn urgent_successor(goal: &Goal, members: &Members, planned: &Step) -> Option<NodeId> {
+    let own = members.health(members.me);
+    let mut successors = members.successors(&goal.placement).into_iter();
+    if own.damaged {
+        // Other members may need the lost data from their leader, so even an unfit one is better.
+        return successors.next();
+    }
+    if !own.unfit {
+        return None;
+    }
+    // If only this leader can remove a voter, that voter would hand the leadership back.
+    let must_finish = *planned == Step::Do(ReplicaCommand::ChangeVoters(goal.voters()))
+        && goal.leaders(members).iter().all(|node| members.obstacle(*node).is_some());
+    successors.find(|node| !members.health(*node).unfit && (!must_finish || goal.placement.contains(node)))
+}
+
+fn towards_goal(goal: &Goal, members: &Members) -> Step {
+    let Some(voters) = members.voters.last() else { return Step::Wait("the group does not exist yet".to_owned()) };
+    if members.voters.len() > 1 {
         // An earlier leader began this joint change: it must be finished first.
         return Step::Do(ReplicaCommand::ChangeVoters(voters.clone()));
     }
-    let members = status.members();
-    if let Some(node) = goal.voters.iter().chain(&goal.learners).find(|node| !members.contains(node)) {
+    let wanted_voters = goal.voters();
+    if let Some(node) = wanted_voters.iter().chain(&goal.learners).find(|node| !members.health.contains_key(node)) {
         return Step::Do(ReplicaCommand::AddLearner(*node));
     }
-    if goal.voters != *voters {
-        return towards_voters(goal, &view, voters);
+    if wanted_voters != *voters {
+        return towards_voters(goal, members, voters);
     }
-    let wanted = |node: &NodeId| goal.voters.contains(node) || goal.learners.contains(node);
-    let surplus: BTreeSet<NodeId> = members.into_iter().filter(|node| !wanted(node)).collect();
+    let is_wanted = |node: &NodeId| wanted_voters.contains(node) || goal.learners.contains(node);
+    let surplus: BTreeSet<NodeId> = members.health.keys().copied().filter(|node| !is_wanted(node)).collect();
     if !surplus.is_empty() {
         return Step::Do(ReplicaCommand::RemoveLearners(surplus));
     }
-    towards_leader(goal, &view)
-}
-
-/// Voters other than `me` that have caught up.
-pub(super) fn transfer_candidates(me: NodeId, status: &ReplicaStatus) -> Vec<NodeId> {
-    let view = View { me, status };
-    let [voters] = &status.voters[..] else { return Vec::new() };
-    voters.iter().copied().filter(|node| *node != me && view.is_caught_up(*node)).collect()
-}
-
-/// The candidates of an unfit leader. If only this leader can remove a voter, that voter is not among them: it would
-/// hand the leadership back.
-pub(super) fn successors(goal: &Goal, me: NodeId, status: &ReplicaStatus) -> Vec<NodeId> {
-    let view = View { me, status };
-    let must_finish = !goal.leaders.iter().any(|node| view.is_caught_up(*node))
-        && next(goal, me, status) == Step::Do(ReplicaCommand::ChangeVoters(goal.voters.clone()));
-    transfer_candidates(me, status).into_iter().filter(|node| !must_finish || goal.voters.contains(node)).collect()
-}
-
-/// Whether the fit voters are a quorum. The others refuse to lead then, and a transfer to them only costs an election.
-pub(super) fn has_fit_quorum(me: NodeId, status: &ReplicaStatus, is_unfit: impl Fn(NodeId) -> bool) -> bool {
-    let view = View { me, status };
-    let is_fit = |node: &&NodeId| !is_unfit(**node) && view.answers(**node);
-    status.voters.iter().all(|voters| voters.iter().filter(is_fit).count() > voters.len() / 2)
+    towards_leader(goal, members)
 }
 
 /// The step from the current voters to those of the goal, all of which are members.
-fn towards_voters(goal: &Goal, view: &View<'_>, now: &BTreeSet<NodeId>) -> Step {
-    if let Some(node) = goal.voters.difference(now).find(|node| !view.is_within(**node, NEW_VOTER_LAG_MAX)) {
-        return view.wait_for(*node);
+fn towards_voters(goal: &Goal, members: &Members, now: &BTreeSet<NodeId>) -> Step {
+    let wanted = goal.voters();
+    if let Some(node) = wanted.difference(now).find(|node| !members.health(**node).is_within(NEW_VOTER_LAG_MAX)) {
+        return wait_for(members, *node);
     }
-    let answering = goal.voters.iter().filter(|node| view.answers(**node)).count();
-    if answering <= goal.voters.len() / 2 {
-        let text = format!("only {answering} of the {} new voters reply: no quorum", goal.voters.len());
-        return Step::Stuck(text);
+    let answering = wanted.iter().filter(|node| members.health(**node).reachable).count();
+    if answering <= wanted.len() / 2 {
+        return Step::Stuck(format!("only {answering} of the {} new voters reply: no quorum", wanted.len()));
     }
-    if goal.voters.contains(&view.me) {
-        return Step::Do(ReplicaCommand::ChangeVoters(goal.voters.clone()));
+    if wanted.contains(&members.me) {
+        return Step::Do(ReplicaCommand::ChangeVoters(wanted));
     }
-    // The leader leaves the group: a voter that stays must lead the change. If that would be none of the preferred
-    // leaders, the new voters get their votes first, because the others may refuse to lead.
-    let candidates = || goal.leaders.iter().chain(&goal.voters).filter(|node| now.contains(node));
-    let lack_votes = !goal.leaders.is_empty() && goal.leaders.iter().all(|node| !now.contains(node));
-    let ready = candidates().find(|node| view.is_caught_up(**node));
-    let may_refuse = ready.is_some_and(|node| !goal.leaders.contains(node));
-    if lack_votes || candidates().next().is_none() || may_refuse && !goal.voters.is_subset(now) {
-        return Step::Do(ReplicaCommand::ChangeVoters(now.union(&goal.voters).copied().collect()));
+    // The leader leaves the group: a voter that stays must lead the change.
+    let leaders = goal.leaders(members);
+    let successor = members.successors(&goal.placement).into_iter().find(|node| wanted.contains(node));
+    // If that would be none of the preferred leaders, the new voters get their votes first. Unless a remaining voter
+    // has caught up, that is the last resort, because the quorum grows.
+    let lacks_preferred = !wanted.is_subset(now) && successor.is_none_or(|node| !leaders.contains(&node));
+    let has_caught_up = wanted.intersection(now).any(|node| members.health(*node).is_within(LAG_MAX));
+    let preferred_are_new = !leaders.is_empty() && leaders.iter().all(|node| !now.contains(node));
+    if lacks_preferred && (has_caught_up || preferred_are_new || wanted.is_disjoint(now)) {
+        return Step::Do(ReplicaCommand::ChangeVoters(now.union(&wanted).copied().collect()));
     }
-    match ready {
-        Some(candidate) => Step::Do(ReplicaCommand::TransferLeader(*candidate)),
-        None => Step::Stuck("no remaining voter has caught up: leadership cannot be transferred".to_owned()),
+    match successor {
+        Some(successor) => Step::Do(ReplicaCommand::TransferLeader(successor)),
+        None => no_successor(members, &goal.placement),
     }
 }
 
 /// The step towards the preferred leader. The members are already right.
-fn towards_leader(goal: &Goal, view: &View<'_>) -> Step {
-    match goal.leaders.first() {
-        None => Step::Settled,
-        Some(best) if *best == view.me => Step::Settled,
-        Some(best) if goal.leaders.contains(&view.me) => {
-            if view.is_caught_up(*best) {
-                Step::Balance(*best)
-            } else {
-                Step::Settled
-            }
-        }
-        // This node drains.
-        Some(_) => match goal.leaders.iter().find(|node| view.is_caught_up(**node)) {
-            Some(candidate) => Step::Do(ReplicaCommand::TransferLeader(*candidate)),
-            None => Step::Stuck("no other voter has caught up: leadership cannot be transferred".to_owned()),
-        },
+fn towards_leader(goal: &Goal, members: &Members) -> Step {
+    let leaders = goal.leaders(members);
+    let Some(preferred) = leaders.first() else { return Step::Settled };
+    let successors = members.successors(&goal.placement);
+    if leaders.contains(&members.me) {
+        return if successors.contains(preferred) { Step::Balance(*preferred) } else { Step::Settled };
+    }
+    // This node drains, or is unfit.
+    match successors.into_iter().find(|node| leaders.contains(node)) {
+        Some(successor) => Step::Do(ReplicaCommand::TransferLeader(successor)),
+        None => no_successor(members, &leaders),
     }
 }
 
-/// The members as the leader sees them.
-struct View<'a> {
-    me: NodeId,
-    status: &'a ReplicaStatus,
+/// Tells the operator why none of these nodes can take over.
+fn no_successor(members: &Members, candidates: &[NodeId]) -> Step {
+    let reason = candidates.iter().find_map(|node| match members.obstacle(*node)? {
+        Obstacle::Behind => None,
+        Obstacle::Damaged => Some(format!("node {node} should lead, but has lost data: repair it")),
+        Obstacle::Refuses => Some(format!("node {node} should lead, but is unfit: its `/ready` says why")),
+        Obstacle::TransfersFail => Some(format!("node {node} should lead, but does not take over: see its log")),
+    });
+    Step::Stuck(reason.unwrap_or_else(|| "no other voter has caught up: leadership cannot be transferred".to_owned()))
 }
 
-impl View<'_> {
-    fn progress(&self, node: NodeId) -> Option<&Progress> {
-        self.status.progress.get(&node)
+fn wait_for(members: &Members, node: NodeId) -> Step {
+    let health = members.health(node);
+    if !health.reachable {
+        return Step::Stuck(format!("node {node} does not answer: if that lasts, start it or replace it"));
     }
-
-    fn answers(&self, node: NodeId) -> bool {
-        let silent = self.progress(node).and_then(|progress| progress.silent);
-        node == self.me || silent.is_some_and(|silent| silent <= SILENT_MAX)
-    }
-
-    fn is_caught_up(&self, node: NodeId) -> bool {
-        self.is_within(node, LAG_MAX)
-    }
-
-    fn is_within(&self, node: NodeId, lag_max: u64) -> bool {
-        let is_near = |progress: &Progress| progress.matched.saturating_add(lag_max) >= self.status.last;
-        node == self.me || self.answers(node) && self.progress(node).is_some_and(is_near)
-    }
-
-    fn wait_for(&self, node: NodeId) -> Step {
-        if !self.answers(node) {
-            return Step::Stuck(format!("node {node} does not answer: if that lasts, start it or replace it"));
-        }
-        let matched = self.progress(node).map_or(0, |progress| progress.matched);
-        let lag = self.status.last.saturating_sub(matched);
-        Step::Wait(format!("node {node} is catching up: {lag} entries behind"))
-    }
+    Step::Wait(format!("node {node} is catching up: {} entries behind", health.lag))
 }
 
 #[cfg(test)]

@@ -211,7 +211,8 @@ impl<M: StateMachine> Replica<M> {
         let silent = |node: &u64| Some((*metrics.heartbeat.as_ref()?.get(node)?)?.elapsed());
         let progress = |(node, matched): (&u64, &Option<LogIdOf<TypeConfig>>)| {
             let matched = matched.as_ref().map_or(0, |id| id.index);
-            (NodeId(*node), Progress { matched, silent: silent(node) })
+            let needs_snapshot = metrics.purged.is_some_and(|purged| matched < purged.index);
+            (NodeId(*node), Progress { matched, needs_snapshot, silent: silent(node) })
         };
         ReplicaStatus {
             group,

@@ -393,7 +393,7 @@ impl Hosting for Engine {
         let progress = |node: &NodeId| {
             let silent = nodes[node].up && nodes[node].hosted.contains(&id);
             let matched = group.has.get(node).copied().unwrap_or_default();
-            (*node, Progress { matched, silent: silent.then_some(Duration::from_millis(100)) })
+            (*node, Progress { matched, needs_snapshot: false, silent: silent.then_some(Duration::from_millis(100)) })
         };
         let leads = group.lead.leader == Some(self.node);
         let others = group.voters.iter().chain(&group.learners).filter(|_| leads);
