@@ -205,6 +205,7 @@ paths:
           in: query
           description: Returns each message or record as a JSON object with its positions and its time.
           schema: { type: string, enum: [records] }
+        - $ref: "#/components/parameters/heartbeat"
         - name: live
           in: query
           description: Waits for new records at the tail, for one response or as server-sent events. Needs `offset`, `at` or `last`.
@@ -598,6 +599,7 @@ paths:
           in: query
           description: The state at this time, as a date or in milliseconds since 1970.
           schema: { type: string, examples: ["2030-01-31T12:00:00Z", "1896091200000"] }
+        - $ref: "#/components/parameters/heartbeat"
         - name: live
           in: query
           description: Sends the state, and again after each change, as events.
@@ -1068,6 +1070,7 @@ paths:
           in: query
           description: With `live`, adds `attributes` events.
           schema: { type: boolean }
+        - $ref: "#/components/parameters/heartbeat"
         - name: live
           in: query
           description: Follows the streams of the bucket with server-sent events.
@@ -1637,6 +1640,11 @@ components:
       description: For an `EventSource`, which sends no headers.
 
   parameters:
+    heartbeat:
+      name: heartbeat
+      in: query
+      description: With `live=sse`, the server announces the interval of its heartbeats, and shortens it while events flow.
+      schema: { type: string, enum: [active, idle] }
     bucket:
       name: bucket
       in: path

@@ -3,6 +3,7 @@
 pub(crate) mod bucket_settings;
 mod changes;
 pub(crate) mod companions;
+mod contact;
 mod feed;
 mod hedged_read;
 pub(crate) mod jitter;
@@ -12,6 +13,7 @@ pub(crate) mod listing;
 mod outage;
 pub(crate) mod pages;
 mod recent;
+mod routes;
 pub(crate) mod stored;
 mod topology;
 pub(crate) mod traced;
@@ -24,7 +26,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 use ursula_common::limits::QUOTA_WAIT;
@@ -39,11 +41,14 @@ use ursula_protocol::BucketsParts;
 use crate::metrics::Metrics;
 use bucket_settings::SettingsCache;
 pub(crate) use changes::WantedChanges;
+pub(crate) use contact::Contact;
+use contact::ContactWatch;
 pub(crate) use feed::{AfterFeed, FeedConsumer, FeedEvents};
 use hedged_read::{GroupRead, ReadCandidate};
 use jitter::Jitter;
 use lanes::{Lanes, SessionClass};
 use link::{NewFeature, NodeLink, RangeRequest, ReadRange, StreamSnapshots};
+use routes::Routes;
 use topology::TopologyFollower;
 use upgrade::UpgradeWait;
 use view::{Connect, SharedView, View};
@@ -64,10 +69,11 @@ struct Inner {
     views: SharedView,
     lanes: Lanes,
     settings: SettingsCache,
-    is_following: Arc<AtomicBool>,
+    contact: Arc<ContactWatch>,
     /// Whether every group has had a leader at the same moment since the gateway started.
     had_all_leaders: AtomicBool,
     follower: JoinHandle<()>,
+    routes: JoinHandle<()>,
     op_timeout: Duration,
     jitter: Jitter,
     metrics: Arc<Metrics>,
@@ -84,6 +90,8 @@ pub(crate) struct Tail<E = v1::TailEvent> {
 pub(crate) struct TailSource {
     group: GroupId,
     pub(crate) node: NodeId,
+    /// The node that forwards the tail.
+    via: Option<NodeId>,
     /// The believed leader and its term when the tail was opened.
     leader: (Option<NodeId>, u64),
 }
@@ -108,15 +116,12 @@ impl Cluster {
         metrics: Arc<Metrics>,
     ) -> Cluster {
         let (views, jitter) = (SharedView::new(connect), Jitter::new(seed));
-        let (is_following, leaderless) = (Arc::new(AtomicBool::new(false)), Arc::new(Notify::new()));
+        let leaderless = Arc::new(Notify::new());
         let seeds = seeds.into_iter().map(|seed| NodeLink::new(seed.name, seed.channel)).collect();
-        let follower = TopologyFollower {
-            seeds,
-            views: views.clone(),
-            is_following: is_following.clone(),
-            leaderless: leaderless.clone(),
-        };
+        let follower = TopologyFollower { seeds, views: views.clone(), leaderless: leaderless.clone() };
         let follower = spawn(follower.run());
+        let contact = Arc::new(ContactWatch::new());
+        let routes = spawn(Routes { views: views.clone(), contact: contact.clone(), metrics: metrics.clone() }.run());
         let lanes = Lanes::start(views.clone(), op_bytes_max, leaderless, jitter.clone(), metrics.clone());
         let settings = SettingsCache::new();
         let had_all_leaders = AtomicBool::new(false);
@@ -124,16 +129,17 @@ impl Cluster {
             views,
             lanes,
             settings,
-            is_following,
+            contact,
             had_all_leaders,
             follower,
+            routes,
             op_timeout,
             jitter,
             metrics,
         }))
     }
 
-    /// Whether the gateway follows a topology in which every group has had a leader.
+    /// Whether the gateway reaches a node, and every group has had a leader.
     ///
     /// A group that loses its leader later does not make gateways unready: all of them would be unready at once, and
     /// the other groups would be unreachable too.
@@ -142,12 +148,21 @@ impl Cluster {
         if view.is_known() && view.leaderless() == 0 {
             self.0.had_all_leaders.store(true, Ordering::Relaxed);
         }
-        self.0.is_following.load(Ordering::Relaxed) && view.is_known() && self.0.had_all_leaders.load(Ordering::Relaxed)
+        !self.is_disconnected() && self.0.had_all_leaders.load(Ordering::Relaxed)
     }
 
     /// Whether the gateway has found its cluster, and now reaches none of its nodes.
     pub(crate) fn is_disconnected(&self) -> bool {
-        self.0.views.get().is_known() && !self.0.is_following.load(Ordering::Relaxed)
+        self.contact() == Contact::Lost
+    }
+
+    /// What the gateway reaches now. Before its first topology it assumes the best.
+    pub(crate) fn contact(&self) -> Contact {
+        self.0.contact.get()
+    }
+
+    pub(crate) fn contact_changes(&self) -> watch::Receiver<Contact> {
+        self.0.contact.subscribe()
     }
 
     /// Updates the metrics of groups and pending ops.
@@ -275,27 +290,28 @@ impl Cluster {
         let open = |candidate: ReadCandidate| {
             // The avoided node is used if every other node fails.
             let skip = avoid == Some(candidate.node) && !skipped.swap(true, Ordering::Relaxed);
+            let via = candidate.link.via();
             let opening = (!skip).then(|| open(candidate.link));
             async move {
                 let events = match opening {
                     Some(opening) => opening.await?,
                     None => return Err(Error::Unavailable),
                 };
-                Ok((candidate.node, events))
+                Ok((candidate.node, via, events))
             }
         };
-        let (node, events) = self.ask(group, open).await?;
-        Ok(Tail { events, source: TailSource { group, node, leader } })
+        let (node, via, events) = self.ask(group, open).await?;
+        Ok(Tail { events, source: TailSource { group, node, via, leader } })
     }
 
-    /// Returns when a node other than the one that serves the tail became leader.
-    async fn leader_changed(&self, tail: &TailSource) {
+    /// Returns when a node other than the one that serves the tail became leader, or the route to that one changed.
+    async fn leader_or_route_changed(&self, tail: &TailSource) {
         let mut news = self.0.views.subscribe();
         let moved = |view: &Arc<View>| {
             let leader = view.placement(tail.group).map(|placement| (placement.leader, placement.term));
             leader.is_some_and(|leader| leader != tail.leader && leader.0.is_some_and(|leader| leader != tail.node))
         };
-        if news.wait_for(moved).await.is_err() {
+        if news.wait_for(|view| moved(view) || view.via(tail.node) != tail.via).await.is_err() {
             std::future::pending().await
         }
     }
@@ -453,6 +469,7 @@ impl Cluster {
 impl Drop for Inner {
     fn drop(&mut self) {
         self.follower.abort();
+        self.routes.abort();
     }
 }
 

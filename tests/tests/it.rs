@@ -24,6 +24,7 @@ mod finding;
 mod fold_modules;
 mod folds;
 mod follow;
+mod forwarding;
 mod health;
 mod history;
 mod https;

@@ -26,6 +26,8 @@ pub struct FollowParts {
     pub from: FollowFrom,
     /// Whether the client reconnects.
     pub reconnect: Reconnect,
+    /// Whether the client of an event stream wants announced heartbeats.
+    pub heartbeat: Option<sse::Heartbeat>,
 }
 
 /// Where the events begin.
@@ -92,7 +94,8 @@ impl FollowParts {
         }
         let selection = Selection::new(bucket, parts);
         let choice = EventChoice { filter: Filter::parse(text)?, has_attributes: query::flag(text, "attributes")? };
-        Ok(FollowParts { selection, choice, from: from.unwrap_or(FollowFrom::Now), reconnect })
+        let heartbeat = sse::Heartbeat::parse(text)?;
+        Ok(FollowParts { selection, choice, from: from.unwrap_or(FollowFrom::Now), reconnect, heartbeat })
     }
 }
 

@@ -108,6 +108,7 @@ impl Request {
             }
             Request::Follow(_) => only!(
                 "live",
+                "heartbeat",
                 "prefix",
                 "stream",
                 "after",
@@ -131,7 +132,9 @@ impl Request {
             Request::ListSnapshots(_) => only!("list"),
             Request::Bootstrap(..) => only!("format"),
             Request::PushFold(_) => only!("prefix", "opt-in", "skip-refused"),
-            Request::State(parts) if parts.is_live => only!("live", "offset", "patch", "cursor", "lastEventId"),
+            Request::State(parts) if parts.is_live => {
+                only!("live", "heartbeat", "offset", "patch", "cursor", "lastEventId")
+            }
             Request::State(_) => only!("offset", "at", "live", "patch"),
             Request::Preview(_) => only!("fold", "offset", "at", "skip-refused"),
             Request::Control(parts) => match parts.action {

@@ -8,7 +8,7 @@ use ursula_common::limits::LIST_ITEMS_MAX;
 use crate::{ProtocolError, headers, query};
 
 /// The query parameters that the server reads. It ignores all others.
-pub const PARAMETERS: [&str; 34] = [
+pub const PARAMETERS: [&str; 35] = [
     ACCESS_TOKEN,
     "after",
     "all",
@@ -23,6 +23,7 @@ pub const PARAMETERS: [&str; 34] = [
     "forks",
     "format",
     "having",
+    "heartbeat",
     "id",
     "ignore-case",
     "join",

@@ -33,6 +33,8 @@ pub struct ReadParts {
     pub limit: Option<u64>,
     /// Whether the client reconnects to an event stream.
     pub reconnect: Reconnect,
+    /// Whether the client of an event stream wants announced heartbeats.
+    pub heartbeat: Option<sse::Heartbeat>,
     /// Whether the response waits until the stream exists.
     pub waits_for_stream: bool,
     /// The cursor of the client's last response.
@@ -168,6 +170,7 @@ impl ReadParts {
             format,
             limit,
             reconnect,
+            heartbeat: if live == Live::Sse { sse::Heartbeat::parse(text)? } else { None },
             waits_for_stream,
             cursor: client_cursor,
             if_none_match: IfNoneMatch::from_headers(headers),

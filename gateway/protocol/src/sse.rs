@@ -5,6 +5,8 @@
 //! last event of a stream has the id [`END_ID`]. It is the `control` event of a closed stream, or an `error` event with
 //! another reason.
 
+mod heartbeat;
+
 use std::borrow::Cow;
 use std::fmt::Write;
 use std::time::Duration;
@@ -20,6 +22,7 @@ pub use crate::content::DataKind;
 use crate::headers::{CACHE_CONTROL, CONTENT_TYPE, STREAM_SSE_DATA_ENCODING, X_ACCEL_BUFFERING};
 use crate::response::{self, NO_STORE};
 use crate::{Format, ProtocolError, Refusal, status};
+pub use heartbeat::{Heartbeat, announcement, has_news};
 
 /// The types of events.
 pub const EVENTS: [&str; 3] = ["data", "control", "error"];

@@ -92,11 +92,12 @@ impl Cluster {
         }
     }
 
-    /// Returns when another node has become leader, or when a replica has served the feed for long enough.
+    /// Returns when another node has become leader, when the route has changed, or when a replica has served the feed
+    /// for long enough.
     async fn should_move(&self, source: &TailSource) {
         tokio::select! {
             biased;
-            () = self.leader_changed(source) => {}
+            () = self.leader_or_route_changed(source) => {}
             () = sleep(RETURN_TO_LEADER_AFTER), if source.is_replica() => {}
         }
     }

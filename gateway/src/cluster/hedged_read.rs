@@ -89,6 +89,7 @@ impl<T> GroupRead<'_, T> {
         let mut round = Round::default();
         let mut running = FuturesUnordered::new();
         let mut next_at = Instant::now();
+        let mut led_term = self.views.get().led_term(self.group);
         loop {
             tokio::select! {
                 biased;
@@ -141,11 +142,26 @@ impl<T> GroupRead<'_, T> {
                         self.metrics.reads_hedged.increment(1);
                     }
                     next_at = now + HEDGE_DELAY;
-                    let node = candidate.node;
-                    let answer = (self.call)(candidate);
-                    running.push(async move { (node, answer.await) });
+                    running.push(self.attempt(candidate));
+                }
+                // The read need not wait for the silent predecessor.
+                term = self.views.elected_after(self.group, led_term) => {
+                    led_term = term;
+                    round.refused.clear();
+                    next_at = Instant::now();
                 }
             }
+        }
+    }
+
+    /// Asks one node, for as long as the route to it stays.
+    async fn attempt(&self, candidate: ReadCandidate) -> (NodeId, Result<T, Error>) {
+        let node = candidate.node;
+        let via = candidate.link.via();
+        tokio::select! {
+            biased;
+            answer = (self.call)(candidate) => (node, answer),
+            () = self.views.rerouted(node, via) => (node, Err(Error::Unavailable)),
         }
     }
 }

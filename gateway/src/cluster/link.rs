@@ -15,7 +15,10 @@ use ursula_common::{
 };
 use ursula_proto::admin::v1::{DescribeRequest, FoldReport, NodeStatus};
 use ursula_proto::in_process::{self, Messages};
-use ursula_proto::{NodeChannel, NodeClient, TargetRef, admin_client, from_status, is_unknown_call, node_client, v1};
+use ursula_proto::{
+    NodeChannel, NodeClient, TargetRef, addressed_to, admin_client, forwarded_by, from_status, is_unknown_call,
+    node_client, v1,
+};
 
 use crate::cluster::traced;
 pub(crate) use reported::ReportedInfo;
@@ -27,8 +30,10 @@ pub(crate) struct NodeLink(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     address: String,
+    /// The direct channel to the address.
     channel: NodeChannel,
     client: NodeClient,
+    via: Option<NodeId>,
 }
 
 /// A range of stored bytes, with the stream as the replica knew it.
@@ -86,7 +91,7 @@ pub(crate) struct RangeRequest {
 
 impl NodeLink {
     pub(crate) fn new(address: String, channel: NodeChannel) -> NodeLink {
-        NodeLink(Arc::new(Inner { address, client: node_client(channel.clone()), channel }))
+        NodeLink(Arc::new(Inner { address, client: node_client(channel.clone()), channel, via: None }))
     }
 
     pub(crate) fn address(&self) -> &str {
@@ -96,8 +101,28 @@ impl NodeLink {
     /// A link over the same channel that only reaches this node of this cluster, and fails if the address belongs to
     /// another one.
     pub(crate) fn with_identity(&self, cluster: ClusterId, node: NodeId) -> NodeLink {
-        let channel = ursula_proto::addressed_to(self.0.channel.clone(), cluster, node);
-        NodeLink::new(self.0.address.clone(), channel)
+        self.with_client(addressed_to(self.0.channel.clone(), cluster, node), None)
+    }
+
+    /// The same, but the node `via` forwards the calls. Those of the admin service stay direct.
+    pub(crate) fn forwarded(&self, cluster: ClusterId, node: NodeId, via: NodeId, via_link: &NodeLink) -> NodeLink {
+        let channel = forwarded_by(via_link.0.channel.clone());
+        self.with_client(addressed_to(channel, cluster, node), Some(via))
+    }
+
+    fn with_client(&self, calls: NodeChannel, via: Option<NodeId>) -> NodeLink {
+        let Inner { address, channel, .. } = &*self.0;
+        NodeLink(Arc::new(Inner {
+            address: address.clone(),
+            channel: channel.clone(),
+            client: node_client(calls),
+            via,
+        }))
+    }
+
+    /// The node that forwards the calls, if they are not direct.
+    pub(crate) fn via(&self) -> Option<NodeId> {
+        self.0.via
     }
 
     pub(crate) fn client(&self) -> NodeClient {
@@ -107,6 +132,15 @@ impl NodeLink {
     /// Whether both are clones of one link.
     pub(crate) fn is(&self, other: &NodeLink) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
+    }
+
+    pub(crate) async fn ping(&self) -> Result<v1::PingReply, Error> {
+        match self.client().ping(v1::PingRequest {}).await {
+            Ok(reply) => Ok(reply.into_inner()),
+            // The refusal of an earlier version is an answer, too.
+            Err(status) if is_unknown_call(&status) => Ok(v1::PingReply { has_quorum: true, led: Vec::new() }),
+            Err(status) => Err(from_status(&status)),
+        }
     }
 
     pub(crate) async fn describe(&self, target: TargetRef, touch: bool) -> Result<StreamInfo, Error> {
@@ -134,6 +168,11 @@ impl NodeLink {
         while let Some(chunk) = next(&mut chunks).await? {
             pieces.extend(chunk.pieces);
             records.extend(chunk.records);
+        }
+        // A call that is reset on its way can look as if it had ended.
+        let bytes: u64 = pieces.iter().map(|piece| piece.len() as u64).sum();
+        if bytes < head.next.saturating_sub(head.start) {
+            return Err(Error::Unavailable);
         }
         pieces.retain(|piece| !piece.is_empty());
         let info: StreamInfo = head.info.ok_or(Error::Malformed)?.try_into()?;

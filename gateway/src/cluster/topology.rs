@@ -1,7 +1,6 @@
 //! Follows the topology at one storage node, and switches to another node when that one is gone, silent or stale.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::sync::Notify;
@@ -38,8 +37,6 @@ enum FollowResult {
 pub(super) struct TopologyFollower {
     pub(super) seeds: Vec<NodeLink>,
     pub(super) views: SharedView,
-    /// Whether a node reports changes at this moment.
-    pub(super) is_following: Arc<AtomicBool>,
     /// Notified when a group has had no leader for a while.
     pub(super) leaderless: Arc<Notify>,
 }
@@ -70,7 +67,6 @@ impl TopologyFollower {
                 self.views.forget_version();
                 stale = 0;
             }
-            self.is_following.store(false, Ordering::Relaxed);
             last = Some(link);
             sleep(PAUSE).await;
         }
@@ -123,7 +119,6 @@ impl TopologyFollower {
                 Ok(()) => {
                     result = FollowResult::Fresh;
                     outage.end();
-                    self.is_following.store(true, Ordering::Relaxed);
                     if message.version > known {
                         info!(node = link.address(), message.version, groups = message.groups.len(), "topology");
                     }

@@ -61,9 +61,16 @@ impl SharedView {
     /// # Errors
     /// [`Error::Malformed`] if it is inconsistent, [`Error::ClusterRefused`] if it belongs to another cluster.
     pub(crate) fn merge(&self, message: &v1::Topology, sender: &NodeLink) -> Result<(), Error> {
-        let merged = self.get().merged(message, sender, &*self.connect)?;
-        self.current.send_replace(Arc::new(merged));
-        Ok(())
+        let mut result = Ok(());
+        // Under the lock, so that it overwrites no new route or leader.
+        self.current.send_if_modified(|view| {
+            match view.merged(message, sender, &*self.connect) {
+                Ok(merged) => *view = Arc::new(merged),
+                Err(error) => result = Err(error),
+            }
+            result.is_ok()
+        });
+        result
     }
 
     /// Makes the next topology replace the current one, whatever its version.
@@ -80,6 +87,32 @@ impl SharedView {
     pub(crate) fn confirm_leader(&self, group: GroupId, node: NodeId) -> u64 {
         self.change(group, |placement| placement.leader = Some(node));
         self.get().placement(group).map_or(0, |placement| placement.term)
+    }
+
+    /// Records that `node` believes to lead a group in this term.
+    pub(crate) fn observe_claim(&self, group: GroupId, node: NodeId, term: u64) {
+        let claim = Placement { replicas: Vec::new(), leader: Some(node), term };
+        self.change(group, |placement| placement.take_newer_leader(&claim));
+    }
+
+    /// Sends the calls to `node` through `via`, or directly. Returns whether that is a change.
+    pub(crate) fn set_route(&self, node: NodeId, via: Option<NodeId>) -> bool {
+        self.current.send_if_modified(|view| {
+            let Some(link) = view.route(node, via).filter(|_| view.via(node) != via) else { return false };
+            Arc::make_mut(view).nodes.insert(node, link);
+            true
+        })
+    }
+
+    /// Returns when the route to `node` is no longer `via`. Calls on the old route may never be answered.
+    pub(crate) async fn rerouted(&self, node: NodeId, via: Option<NodeId>) {
+        // Cannot fail, because this holds the sender.
+        drop(self.subscribe().wait_for(|view| view.via(node) != via).await);
+    }
+
+    /// Waits until [`View::led_term`] is later than `known`, and returns it.
+    pub(crate) async fn elected_after(&self, group: GroupId, known: Option<u64>) -> Option<u64> {
+        self.subscribe().wait_for(|view| view.led_term(group) > known).await.ok()?.led_term(group)
     }
 
     /// Reconnects because the address now belongs to another node: machines and containers reuse addresses, sometimes
@@ -148,8 +181,29 @@ impl View {
         self.groups.get(&group)
     }
 
+    /// The term of a group, if its leader is known.
+    pub(crate) fn led_term(&self, group: GroupId) -> Option<u64> {
+        let placement = self.placement(group)?;
+        placement.leader.map(|_| placement.term)
+    }
+
     pub(crate) fn link(&self, node: NodeId) -> Option<&NodeLink> {
         self.nodes.get(&node)
+    }
+
+    /// The node that forwards the calls to `node`, if they are not direct.
+    pub(crate) fn via(&self, node: NodeId) -> Option<NodeId> {
+        self.link(node)?.via()
+    }
+
+    /// A link to `node` through `via`, or a direct one. `None` if a node or the id of the cluster is unknown.
+    pub(crate) fn route(&self, node: NodeId, via: Option<NodeId>) -> Option<NodeLink> {
+        let link = self.link(node)?;
+        Some(match via {
+            _ if via == link.via() => link.clone(),
+            Some(via) => link.forwarded(self.cluster?, node, via, self.link(via)?),
+            None => link.with_identity(self.cluster?, node),
+        })
     }
 
     pub(crate) fn links(&self) -> impl Iterator<Item = (NodeId, &NodeLink)> {

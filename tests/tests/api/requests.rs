@@ -228,7 +228,7 @@ fn reads() -> Vec<Request> {
         read("long", 200).with("Accept-Encoding: gzip"),
         read("text?offset=<5>&live=long-poll&cursor=1", 200),
         read("closed?offset=now&live=long-poll", 204),
-        read("closed?offset=-1&live=sse&missing=wait", 200),
+        read("closed?offset=-1&live=sse&missing=wait&heartbeat=active", 200),
         read("closed?offset=-1&live=sse&lastEventId=<2>", 200),
         read("closed?offset=-1&live=sse", 204).with("Last-Event-ID: end"),
         read("binary?offset=-1&live=sse", 200),
@@ -351,8 +351,8 @@ fn folds() -> Vec<Request> {
         request("pushFold", "/missing/__ds/folds/sum?prefix=", 404).body("sum"),
         request("createStream", "/shop/kept-closed", 201).with(JSON).with("Stream-Closed: true").body("[1,2]"),
         request("createStream", "/shop/kept-wrong", 201).with(JSON).body("[1,\"two\"]"),
-        request("readState", "/shop/__ds/state/kept-closed?live=sse&patch=true", 200),
-        request("describeState", "/shop/__ds/state/kept-closed?live=sse&patch=true", 200),
+        request("readState", "/shop/__ds/state/kept-closed?live=sse&patch=true&heartbeat=idle", 200),
+        request("describeState", "/shop/__ds/state/kept-closed?live=sse&patch=true&heartbeat=idle", 200),
         request("createStream", "/shop/lacking", 201).with(JSON).with("Stream-Retention-Max-Bytes: 1").body("[1]"),
         request("append", "/shop/lacking", 204).with(JSON).body("[\"two\"]"),
         push("skipping?prefix=lacking&skip-refused=true", 201).body("sum"),
@@ -409,7 +409,7 @@ fn finds() -> Vec<Request> {
         in_bucket("list&order=recent&where=/a&limit=1"),
         in_bucket("list&delimiter=/"),
         in_bucket("contains=L&ignore-case=true&join=none&having=!/b&last=1&until=2100-01-31T12:00:00Z&limit=1"),
-        request("describeBucket", "/shop?live=sse&attributes=true", 204).with("Last-Event-ID: end"),
+        request("describeBucket", "/shop?live=sse&attributes=true&heartbeat=idle", 204).with("Last-Event-ID: end"),
     ];
     requests.extend(on_attributes("missing", 404));
     requests

@@ -20,6 +20,8 @@ pub struct StateParts {
     pub is_live: bool,
     /// Whether the client reconnects to an event stream.
     pub reconnect: Reconnect,
+    /// Whether the client of an event stream wants announced heartbeats.
+    pub heartbeat: Option<sse::Heartbeat>,
     /// For a live request: the state that the client has.
     pub seen: Option<StateId>,
     /// For a live request: whether the client applies patches.
@@ -80,7 +82,8 @@ impl StateParts {
         }
         let at = if is_live { ReadFrom::Now } else { from.unwrap_or(ReadFrom::Now) };
         let if_none_match = IfNoneMatch::from_headers(headers);
-        Ok(StateParts { key, at, is_live, reconnect, seen, accepts_patches, if_none_match })
+        let heartbeat = if is_live { sse::Heartbeat::parse(text)? } else { None };
+        Ok(StateParts { key, at, is_live, reconnect, heartbeat, seen, accepts_patches, if_none_match })
     }
 }
 

@@ -36,6 +36,7 @@ fn values(name: &str) -> &'static [&'static str] {
         "delimiter" => &["/"],
         "fold" => &["count"],
         "format" => &["json", "records"],
+        "heartbeat" => &["idle"],
         "lastEventId" => &["end"],
         "list" => &[""],
         "live" => &["sse", "long-poll"],

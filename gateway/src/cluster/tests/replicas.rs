@@ -105,6 +105,8 @@ async fn follows_another_node_when_one_dies_or_freezes() {
     // Without a reachable node the gateway is not ready until a node returns.
     nodes.node(3).turn(Mode::Dead);
     tokio::time::sleep(Duration::from_secs(1)).await;
+    assert!(nodes.cluster.is_ready(), "a short outage changes nothing");
+    tokio::time::sleep(Duration::from_millis(1010)).await;
     assert!(!nodes.cluster.is_ready());
     nodes.node(2).turn(Mode::Alive);
     nodes.node(2).announce(topology_of(2, &[2, 3], Some(3), 2));

@@ -22,9 +22,10 @@ use tokio::time::Instant;
 use ursula_common::Error;
 use ursula_common::backoff::Temporary as _;
 use ursula_protocol::Format;
-use ursula_protocol::sse::{self, DataKind};
+use ursula_protocol::sse::{self, DataKind, Heartbeat};
 
 use crate::app::App;
+use crate::cluster::Contact;
 use crate::cluster::pages::SpanError;
 use crate::http::access::Admission;
 use timers::{Due, Timers};
@@ -37,10 +38,21 @@ pub(super) fn reconnect_delay() -> Duration {
     rand::random_range(RECONNECT)
 }
 
-/// The response with the events of a source. It ends with the source, with the admission, or when its lifetime is over.
+/// Refuses a reader that detects silence if this gateway reaches no quorum, so that it tries another one at once. Other
+/// readers wait, because an `EventSource` gives up after any status but 200.
+pub(super) fn check_contact(gateway: &App, heartbeat: Option<Heartbeat>) -> Result<(), Error> {
+    if heartbeat.is_some() && gateway.cluster.contact() != Contact::Quorum {
+        return Err(Error::Unavailable);
+    }
+    Ok(())
+}
+
+/// The response with the events of a source. It ends with the source, with the admission, when its lifetime is over, or
+/// when the gateway stops or reaches no quorum.
 pub(super) fn respond<F>(
     gateway: &Arc<App>,
     admission: Admission,
+    heartbeat: Option<Heartbeat>,
     kind: DataKind,
     format: Format,
     source: impl FnOnce(EventSink) -> F,
@@ -49,8 +61,13 @@ where
     F: Future<Output = Result<(), End>> + Send + 'static,
 {
     let slot = Slot::default();
-    let sink = EventSink { slot: slot.clone(), timers: Timers::new(gateway, admission) };
-    let body = EventBody { source: Some(Box::pin(source(sink))), slot, is_open: false };
+    let timers = Timers::new(gateway, admission, heartbeat);
+    let mut opening = sse::retry(reconnect_delay());
+    if heartbeat.is_some() {
+        opening += &sse::announcement(timers.interval());
+    }
+    let sink = EventSink { slot: slot.clone(), timers };
+    let body = EventBody { source: Some(Box::pin(source(sink))), slot, opening: Some(opening) };
     sse::response(kind, format).map(|()| Body::new(body))
 }
 
@@ -77,7 +94,10 @@ impl EventSink {
         if let Some(last) = self.timers.refusal() {
             return Err(End(Some(last)));
         }
-        self.timers.sent();
+        let events = match self.timers.sent(sse::has_news(&events)) {
+            Some(interval) => [sse::announcement(interval).as_bytes(), &events].concat().into(),
+            None => events,
+        };
         *self.slot.lock() = Some(events);
         // Needs no waker: the body returns the events, and so is polled again.
         poll_fn(|_| if self.slot.lock().is_some() { Poll::Pending } else { Poll::Ready(()) }).await;
@@ -112,9 +132,14 @@ impl EventSink {
         self.send(heartbeat).await
     }
 
+    /// Whether the next event comes with an announcement, which a relay cannot write.
+    pub(super) fn will_announce(&self) -> bool {
+        self.timers.will_announce()
+    }
+
     /// Notes that a relay has written to the connection.
     pub(super) fn relayed_at(&mut self, time: Instant) {
-        self.timers.sent_at(time);
+        self.timers.sent_news_at(time);
     }
 }
 
@@ -132,8 +157,8 @@ struct EventBody<F> {
     /// `None` once it has ended.
     source: Option<Pin<Box<F>>>,
     slot: Slot,
-    /// Whether the opening was sent.
-    is_open: bool,
+    /// The first lines, until they are sent.
+    opening: Option<String>,
 }
 
 impl<F: Future<Output = Result<(), End>>> EventBody<F> {
@@ -156,13 +181,13 @@ impl<F: Future<Output = Result<(), End>>> http_body::Body for EventBody<F> {
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         let mut events = self.poll_source(cx);
-        if !std::mem::replace(&mut self.is_open, true) {
+        if let Some(opening) = self.opening.take() {
             // The response head is sent together with the first bytes, so these must not wait for the source.
             let first = match events {
                 Poll::Ready(Some(events)) => events,
                 Poll::Ready(None) | Poll::Pending => sse::HEARTBEAT,
             };
-            events = Poll::Ready(Some([sse::retry(reconnect_delay()).as_bytes(), &first].concat().into()));
+            events = Poll::Ready(Some([opening.as_bytes(), &first].concat().into()));
         }
         events.map(|events| events.map(|events| Ok(Frame::data(events))))
     }

@@ -28,7 +28,8 @@ pub(super) async fn events(gateway: &Arc<App>, parts: FollowParts, caller: &Call
     if let Reconnect::AfterEnd { is_polyfill } = parts.reconnect {
         return Ok(sse::stop_reconnects(is_polyfill).map(Body::from));
     }
-    let FollowParts { selection, choice, from, reconnect } = parts;
+    let FollowParts { selection, choice, from, reconnect, heartbeat } = parts;
+    event_stream::check_contact(gateway, heartbeat)?;
     let (selection, admission) = gateway.access.select(caller, selection, gateway.clock.now()).await?;
     match gateway.cluster.describe_bucket(selection.bucket()).await {
         Err(error) if error.retry() == Retry::Later => {}
@@ -60,7 +61,7 @@ pub(super) async fn events(gateway: &Arc<App>, parts: FollowParts, caller: &Call
     }
     // Not an `async fn`, whose future would contain the reader a second time.
     let source = |mut sink| async move { send_changes(&mut sink, &mut reader, opening).await };
-    Ok(event_stream::respond(gateway, admission, DataKind::Text, Format::Records, source))
+    Ok(event_stream::respond(gateway, admission, heartbeat, DataKind::Text, Format::Records, source))
 }
 
 /// The response to a request that fails now. An `EventSource` that reconnects shows no status to its program, and would give up

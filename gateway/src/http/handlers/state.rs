@@ -92,6 +92,7 @@ async fn follow(gateway: &Arc<App>, parts: StateParts, caller: &Caller) -> Answe
     if let Reconnect::AfterEnd { is_polyfill } = parts.reconnect {
         return Ok(sse::stop_reconnects(is_polyfill).map(Body::from));
     }
+    event_stream::check_contact(gateway, parts.heartbeat)?;
     let first = gateway.folds.read(&parts.key, ReadFrom::Now, true).await.map(Box::new);
     let kind = match &first {
         Ok(read) => DataKind::of(&read.state.content_type),
@@ -99,10 +100,10 @@ async fn follow(gateway: &Arc<App>, parts: StateParts, caller: &Caller) -> Answe
         Err(_) if parts.reconnect == Reconnect::EventSourceClient => DataKind::Text,
         Err(error) => return Err(error.clone().into()),
     };
-    let StateParts { key, seen, accepts_patches, .. } = parts;
+    let StateParts { key, seen, accepts_patches, heartbeat, .. } = parts;
     let live = LiveState { gateway: gateway.clone(), key, seen, accepts_patches, is_base64: kind == DataKind::Base64 };
     let admission = gateway.access.admission(caller, gateway.clock.now());
-    Ok(event_stream::respond(gateway, admission, kind, Format::Content, |sink| live.run(sink, first)))
+    Ok(event_stream::respond(gateway, admission, heartbeat, kind, Format::Content, |sink| live.run(sink, first)))
 }
 
 /// The source of a response with live states.

@@ -25,6 +25,8 @@ pub(super) async fn serve(mut session: ReadSession, admission: Admission, outlet
     if let Reconnect::AfterEnd { is_polyfill } = session.parts.reconnect {
         return Ok(sse::stop_reconnects(is_polyfill).map(Body::from));
     }
+    let heartbeat = session.parts.heartbeat;
+    event_stream::check_contact(&session.gateway, heartbeat)?;
     let first = match session.read().await {
         Err(error) if is_reported(&error, &session.parts) => return Err(error.into()),
         first => Box::new(first),
@@ -36,7 +38,7 @@ pub(super) async fn serve(mut session: ReadSession, admission: Admission, outlet
     };
     let outlet = outlet.filter(|_| session.left.is_none() && !session.scans());
     let (gateway, Form { kind, format }) = (session.gateway.clone(), session.form);
-    let mut response = event_stream::respond(&gateway, admission, kind, format, |sink| {
+    let mut response = event_stream::respond(&gateway, admission, heartbeat, kind, format, |sink| {
         let mut source = StreamSource { session, sink, outlet };
         async move { source.run(first).await }
     });
@@ -84,7 +86,7 @@ impl StreamSource {
     /// Sends batches up to the tail.
     async fn catch_up(&mut self) -> Result<Reader, End> {
         loop {
-            let batch = match self.session.scans() {
+            let batch = match self.session.scans() || self.session.parts.heartbeat.is_some() {
                 true => self.sink.wait(Box::pin(self.session.read())).await??,
                 false => self.session.read().await?,
             };
@@ -226,7 +228,8 @@ impl StreamSource {
     /// released the connection by then, so the two never write at the same time.
     async fn next_step(&mut self, reader: &mut Reader) -> Option<Step> {
         let is_in_step = reader.next() == self.session.position && self.session.form.is_shared();
-        if let Some(outlet) = self.outlet.as_ref().filter(|_| is_in_step && !self.has_own_cursor()) {
+        let can_relay = is_in_step && !self.has_own_cursor() && !self.sink.will_announce();
+        if let Some(outlet) = self.outlet.as_ref().filter(|_| can_relay) {
             let relayed = reader.relay(outlet, self.sink.interrupted()).await;
             self.session.position = reader.next();
             if let Some(time) = relayed.sent_at {

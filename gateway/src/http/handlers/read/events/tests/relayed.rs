@@ -5,9 +5,11 @@ use hyper_util::rt::TokioIo;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufWriter, DuplexStream, duplex};
+use ursula_common::BucketName;
 
 use super::*;
 use crate::http::server::serve_socket;
+use crate::tests::Mode;
 
 const PATH: &str = "/v1/stream/stream?live=sse&offset=-1";
 
@@ -135,4 +137,60 @@ async fn http_1_0_gets_no_chunks() {
     within(socket.read_to_string(&mut response)).await.expect("a response");
     let (_, body) = response.split_once("\r\n\r\n").expect("a body");
     assert!(data_of(body) == "one" && !body.contains('\r'), "{body}");
+}
+
+/// Reads until the slow interval is announced, and returns how long that took.
+async fn frequent_heartbeats(client: &mut Client) -> u64 {
+    let since = Instant::now();
+    loop {
+        let before = Instant::now();
+        let piece = client.piece().await.expect("a heartbeat");
+        assert!(before.elapsed() <= Duration::from_millis(502), "{:?}", before.elapsed());
+        if piece.contains(":heartbeat=15000\n") {
+            return since.elapsed().as_secs_f64().round() as u64;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn announced_heartbeats_are_frequent_only_while_events_flow() {
+    let world = World::new(TEXT);
+    for (mode, seconds) in [("active", 5), ("idle", 0)] {
+        let path = format!("/v1/stream/stream?live=sse&offset=now&heartbeat={mode}");
+        let request = Request::get(path).header("host", "here").body(Body::empty()).expect("a request");
+        let response = world.connect(4096).await.send_request(request).await.expect("a response");
+        let mut client = Client { body: Body::new(response.into_body()), ended: false };
+        assert_eq!(frequent_heartbeats(&mut client).await, seconds);
+        let since = Instant::now();
+        assert_eq!(client.piece().await.map(Bytes::from), Some(sse::HEARTBEAT));
+        assert_eq!(since.elapsed().as_secs_f64().round(), 15.0);
+
+        world.stored.append(b"one");
+        let first = client.piece().await.expect("an event");
+        assert!(first.starts_with(":heartbeat=500\nevent: data"), "{first}");
+        for _ in 0..20 {
+            sleep(Duration::from_millis(400)).await;
+            world.stored.append(b"more");
+            assert!(client.piece().await.expect("an event").starts_with("event: data"));
+        }
+        assert_eq!(frequent_heartbeats(&mut client).await, 5);
+    }
+    assert!(world.metric("tail_relayed_total") >= 30);
+    assert_eq!(world.get("live=sse&offset=-1&heartbeat=often").await.status(), 400);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_gateway_without_nodes_ends_its_event_streams() {
+    let world = World::new(TEXT);
+    world.node.set_bucket(&BucketName::default_bucket(), Some(Default::default()));
+    let mut client = follow(&mut world.connect(4096).await).await;
+    quiet().await;
+    world.node.turn(Mode::Frozen);
+    let since = Instant::now();
+    while client.piece().await.is_some() {}
+    assert_eq!(world.get("live=sse&offset=-1&heartbeat=active").await.status(), 503);
+    assert!((1500..2100).contains(&since.elapsed().as_millis()), "{:?}", since.elapsed());
+    world.node.turn(Mode::Alive);
+    quiet().await;
+    assert_eq!(world.get("live=sse&offset=-1&heartbeat=active").await.status(), 200);
 }
