@@ -48,7 +48,11 @@ pub fn report(
     let situations = Situations::default();
     let marks = filter::filter_fn(Situations::is_mark).with_max_level_hint(LevelFilter::DEBUG);
     let marked = situations.clone().with_filter(marks);
-    tracing_subscriber::registry().with(messages).with(traced).with(heard).with(marked).init();
+    // An absent layer would enable all spans, which cost a tenth of the time.
+    let needed = filter::filter_fn(move |metadata| {
+        verbose || trace || *metadata.level() == Level::ERROR || Situations::is_mark(metadata)
+    });
+    tracing_subscriber::registry().with(messages).with(traced).with(heard).with(marked).with(needed).init();
     let mut show = |plan: &dyn Debug| {
         if verbose {
             tell(&format!("{plan:#?}"));
