@@ -18,6 +18,8 @@ const PARALLEL_DIGITS: Range<u64> = 50..65;
 const TIMES_DIGITS: Range<u64> = 56..59;
 /// Seeds with these last two digits have [`Load::Erasures`].
 const ERASURE_DIGITS: Range<u64> = 65..95;
+/// Seeds with these last two digits start with [`AccidentKind::LastingFault`].
+const LASTING_DIGITS: Range<u64> = 30..34;
 
 /// Every 200th seed starts with an accident.
 const ACCIDENT_EVERY: u64 = 200;
@@ -41,6 +43,9 @@ pub struct Choice {
     /// An accident before the other faults.
     #[arg(long, value_enum)]
     pub(crate) accident: Option<AccidentKind>,
+    /// The fault of the accident lasting-fault. Without it, the seeds take all in turn.
+    #[arg(long, value_enum)]
+    pub(crate) lasting: Option<LastingFault>,
     /// Only these kinds of faults, instead of those that the seed draws.
     #[arg(long, value_enum, value_delimiter = ',')]
     pub(crate) faults: Vec<Kind>,
@@ -88,9 +93,47 @@ pub(crate) enum AccidentKind {
     DamagedRecords,
     /// A follower misses trims and compaction while a gateway reads from it.
     LaggingFollower,
+    /// One fault stays in place, and tokens must go on flowing.
+    LastingFault,
+}
+
+/// A single fault that stays in place. Its node is the one that leads most groups.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum LastingFault {
+    /// The node is killed.
+    Crash,
+    /// All its messages wait once, for half a second.
+    Pause,
+    /// It is cut off from all hosts.
+    SilentNode,
+    /// Messages to it are lost.
+    DeafNode,
+    /// Messages from it are lost.
+    MuteNode,
+    /// It is cut off from one other node.
+    NodeFromNode,
+    /// It reaches only the gateways.
+    NodeFromNodes,
+    /// It reaches only the other nodes.
+    NodeFromGateways,
+    /// Its messages to the gateways are lost.
+    MuteToGateways,
+    /// A gateway reaches no node.
+    GatewayFromNodes,
+    /// The node and a gateway reach only each other and clients.
+    Island,
+    /// Syncs of its log are slow.
+    SlowDisk,
+    /// Syncs of its log hang.
+    HungDisk,
 }
 
 impl Choice {
+    pub(crate) fn lasting_fault(&self, seed: u64) -> LastingFault {
+        let all = LastingFault::value_variants();
+        self.lasting.unwrap_or(all[seed as usize % all.len()])
+    }
+
     /// The loads and the accident of a seed.
     pub(crate) fn of(&self, seed: u64) -> (Vec<Load>, Option<AccidentKind>) {
         if !self.loads.is_empty() || self.accident.is_some() {
@@ -106,6 +149,9 @@ impl Choice {
         ];
         let accident = ACCIDENTS[(seed / ACCIDENT_EVERY) as usize % ACCIDENTS.len()];
         let loads = loads.into_iter().filter_map(|(load, is_chosen)| is_chosen.then_some(load));
+        if LASTING_DIGITS.contains(&(seed % 100)) {
+            return (loads.collect(), Some(AccidentKind::LastingFault));
+        }
         (loads.collect(), (seed % ACCIDENT_EVERY == ACCIDENT_FIRST).then_some(accident))
     }
 
@@ -113,7 +159,8 @@ impl Choice {
     pub fn flags(&self) -> Vec<String> {
         let loads = self.loads.iter().map(|load| flag("load", load));
         let accident = self.accident.iter().map(|accident| flag("accident", accident));
-        loads.chain(accident).chain(self.faults.iter().map(|kind| flag("faults", kind))).collect()
+        let lasting = self.lasting.iter().map(|fault| flag("lasting", fault));
+        loads.chain(accident).chain(lasting).chain(self.faults.iter().map(|kind| flag("faults", kind))).collect()
     }
 }
 

@@ -8,6 +8,7 @@ mod follower;
 mod island;
 mod kind;
 mod laggard;
+mod lasting;
 mod zone;
 
 use std::collections::BTreeMap;

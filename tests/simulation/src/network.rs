@@ -16,7 +16,9 @@ use tower::service_fn;
 use turmoil::net::{TcpListener, TcpStream};
 use ursula_gateway::{Network, Socket};
 use ursula_proto::{ChannelError, NodeChannel};
-use ursula_soak::{Listener, Opening};
+use ursula_soak::{Gateways, Listener, Opening};
+
+use crate::gateway;
 
 /// The port of storage nodes and gateways.
 pub(crate) const PORT: u16 = 4438;
@@ -36,6 +38,15 @@ pub(crate) fn connect(address: &str) -> Result<NodeChannel, ChannelError> {
         TcpStream::connect(authority).await.map(TokioIo::new)
     });
     Ok(ursula_proto::over(ursula_proto::endpoint(address)?.connect_with_connector_lazy(connector)))
+}
+
+/// The first gateways, as clients reach them.
+pub(crate) fn gateways(count: usize) -> Gateways {
+    let gateways = Gateways::new(Box::new(|address| {
+        Box::pin(async move { Ok(Box::new(TcpStream::connect(address).await?) as Box<dyn ursula_soak::Socket>) })
+    }));
+    gateways.set((0..count).map(|index| Some(address(&gateway::host(index)))).collect());
+    gateways
 }
 
 /// A listener on this host.

@@ -8,7 +8,7 @@ use rand::seq::IndexedRandom as _;
 use ursula_soak::{DeletionOptions, FeatureOptions, LoadOptions};
 use ursula_storage_node::Work;
 
-use crate::choice::{AccidentKind, Choice, Load};
+use crate::choice::{AccidentKind, Choice, LastingFault, Load};
 use crate::clock;
 use crate::nemesis::Kind;
 
@@ -113,6 +113,8 @@ pub enum Accident {
     DamagedRecords,
     /// A follower misses trims and compaction while a gateway reads from it.
     LaggingFollower,
+    /// One fault stays in place, and tokens must go on flowing.
+    Lasting(LastingFault),
 }
 
 /// A selection of disks.
@@ -186,7 +188,6 @@ impl Plan {
             lifetimes: 0,
             seekers: 0,
             times: false,
-            new_questions: true,
             parallel: loads.contains(&Load::Parallel),
             time_of_day: clock::time_of_day,
             offloaded: false,
@@ -271,6 +272,7 @@ impl Plan {
                 AccidentKind::UnfitSurvivor => Accident::UnfitSurvivor,
                 AccidentKind::DamagedRecords => Accident::DamagedRecords,
                 AccidentKind::LaggingFollower => Accident::LaggingFollower,
+                AccidentKind::LastingFault => Accident::Lasting(choice.lasting_fault(seed)),
             });
             plan.loss = None;
             plan.time = TIME_AFTER_ACCIDENT;
@@ -324,7 +326,17 @@ impl Plan {
         if accident == Some(AccidentKind::LaggingFollower) {
             plan = plan.with_lagging_follower();
         }
+        if accident == Some(AccidentKind::LastingFault) {
+            plan.gateways = 3;
+            // The other load makes room for the live runs.
+            plan.load = LoadOptions { rate: Some(10.0), probes: 1, ..plan.load };
+        }
         plan
+    }
+
+    /// How many gateways the load uses. With a lasting fault, the last one has only live readers.
+    pub(crate) fn loaded_gateways(&self) -> usize {
+        self.gateways - usize::from(matches!(self.accident, Some(Accident::Lasting(_))))
     }
 
     /// Prepares [`Accident::LaggingFollower`]: one group on three nodes, and a second gateway for the faults.

@@ -6,10 +6,9 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use tokio::sync::watch;
 use turmoil::Sim;
-use turmoil::net::TcpStream;
 use ursula_cold::store::Name;
 use ursula_common::metrics::Registry;
-use ursula_soak::{Ended, Found, Gateways, Socket, Tasks};
+use ursula_soak::{Ended, Found, Tasks};
 
 use crate::clock::SimulatedClock;
 use crate::loss::LossPlan;
@@ -174,10 +173,7 @@ fn run(plan: &Plan) -> Outcome {
 
 pub(crate) async fn run_load(plan: Plan, desk: Arc<LoadControl>) -> turmoil::Result {
     let _ = desk.begin.subscribe().wait_for(|begin| *begin).await;
-    let gateways = Gateways::new(Box::new(|address| {
-        Box::pin(async move { Ok(Box::new(TcpStream::connect(address).await?) as Box<dyn Socket>) })
-    }));
-    gateways.set((0..plan.gateways).map(|index| Some(network::address(&gateway::host(index)))).collect());
+    let gateways = network::gateways(plan.loaded_gateways());
     let load = Tasks::start(plan.load, Arc::new(gateways), network::listen_for_webhooks().await?).await;
     let _ = desk.found.set(load.found());
     let mut end = desk.end.subscribe();

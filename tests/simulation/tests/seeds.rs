@@ -103,6 +103,14 @@ fn hides_a_killed_leader_from_clients_and_serves_them_within_four_seconds() {
 
 #[test]
 #[ignore = "slow"]
+fn tokens_flow_while_each_single_fault_lasts() {
+    for seed in 1..=13 {
+        pinned("--accident lasting-fault", seed, &["lasting_faults"]);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
 fn passes_when_the_disk_of_a_follower_hangs() {
     pinned("--accident follower-disk-hangs", 300, &["service_beside_a_hanging_disk"]);
 }

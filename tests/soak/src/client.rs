@@ -63,7 +63,7 @@ impl Gateways {
     }
 
     /// The address of gateway `at`, counted round.
-    fn get(&self, at: usize) -> Option<String> {
+    pub(crate) fn get(&self, at: usize) -> Option<String> {
         let addresses = self.addresses.read().unwrap_or_else(PoisonError::into_inner);
         addresses.get(at % addresses.len().max(1)).cloned().flatten()
     }

@@ -4,6 +4,7 @@ mod acks;
 mod answer;
 mod client;
 mod ledger;
+mod live_runs;
 mod load;
 mod model;
 mod nemesis;
@@ -15,6 +16,7 @@ mod violation;
 
 pub use client::{Connect, Gateways, Opening, Socket};
 pub use ledger::{Ledger, Limits, Page, Promised, Restored, Shot, Since};
+pub use live_runs::{Freeze, LiveRuns};
 pub use load::{
     DeletionOptions, Ended, FOLD_SNAPSHOT_AFTER_BYTES, FeatureOptions, Found, Listener, LoadOptions, OFFLOADED, Packed,
     Tasks,

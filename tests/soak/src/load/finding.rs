@@ -142,17 +142,12 @@ impl Seeker {
         let texts = [Text("Timeout"), Text("ü"), TextInAnyCase("ZÜRICH"), Text("none"), City("Köln")];
         let conditions = [Tools, NoTokens, Errors, SlowTools(500), ToolsOrFailures, CallsOf("search")];
         let filters = if allows_conditions && self.random.random() { &conditions[..] } else { &texts };
-        // The last release knows the first four of each.
-        self.pick(if self.asks_new() { filters } else { &filters[..4] })
-    }
-
-    fn asks_new(&self) -> bool {
-        self.caller.shared.options.new_questions
+        self.pick(filters)
     }
 
     /// The same for a request without `live`, which can join messages.
     fn some_scan_filter(&mut self, allows_conditions: bool) -> Filter {
-        match self.asks_new() && self.random.random_ratio(1, 3) {
+        match self.random.random_ratio(1, 3) {
             true => Filter::Streamed(self.pick(&["réfund", "dréf", "und"])),
             false => self.some_filter(allows_conditions),
         }

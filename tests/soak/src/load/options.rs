@@ -31,8 +31,6 @@ pub struct LoadOptions {
     pub lifetimes: usize,
     /// Connections that write streams of their own, and ask for last messages, filters, searches and lists.
     pub seekers: usize,
-    /// Whether seekers also use the forms of questions that gateways of the last release do not know.
-    pub new_questions: bool,
     /// Whether recent records are read by time and by offset while a large stream pushes them out of memory and out of the log.
     pub times: bool,
     /// Whether writers also send lines of one request, and every second round of features has leases for single streams.
@@ -88,7 +86,6 @@ impl Default for LoadOptions {
             keepers: 1,
             lifetimes: 0,
             seekers: 0,
-            new_questions: true,
             times: false,
             parallel: false,
             time_of_day: OffsetDateTime::now_utc,

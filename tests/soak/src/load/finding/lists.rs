@@ -18,8 +18,7 @@ impl Seeker {
         let [from, until] =
             [(); 2].map(|()| if has_times && self.random.random() { self.some_time(&run) } else { Bound::Open });
         let question = Question { filter: self.some_scan_filter(true), from, until };
-        let (having, runs) =
-            if self.asks_new() { self.some_status("having") } else { (String::new(), self.runs.clone()) };
+        let (having, runs) = self.some_status("having");
         let (last, limit) = (self.pick(&[None, None, Some(1), Some(3)]), self.pick(&[2, 5, 1000]));
         let path = [
             format!("{BUCKET}?prefix={}&limit={limit}{having}{}", self.prefix, question.filter.query()),
@@ -48,12 +47,12 @@ impl Seeker {
         let (order, limit) = (self.pick(&["recent", "recent", "name"]), self.pick(&[1, 2, 1000]));
         let (condition, mut runs) = self.some_status("where");
         let mut path = format!("{BUCKET}?list&prefix={}&order={order}&limit={limit}{condition}", self.prefix);
-        if self.asks_new() && self.random.random_ratio(1, 4) {
+        if self.random.random_ratio(1, 4) {
             path += "&contains=A/&ignore-case=true";
             runs.retain(|name, _| name.contains("a/"));
         }
         // An append would move a stream out of a range of times.
-        let has_times = self.asks_new() && self.random.random_ratio(1, 3);
+        let has_times = self.random.random_ratio(1, 3);
         if has_times {
             path += &self.some_times(&mut runs).await?;
         }
@@ -70,7 +69,7 @@ impl Seeker {
     /// Perhaps a condition on the attributes, as this parameter, and the streams that meet it.
     fn some_status(&mut self, parameter: &str) -> (String, Runs) {
         let statuses = [&[][..], &[], &["running"], &["failed"], &["running", "failed"]];
-        let statuses = self.pick(if self.asks_new() { &statuses } else { &statuses[..4] });
+        let statuses = self.pick(&statuses);
         let mut runs = self.runs.clone();
         runs.retain(|_, run| statuses.is_empty() || statuses.iter().any(|status| run.attributes["status"] == *status));
         match statuses {
