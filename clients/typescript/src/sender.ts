@@ -15,8 +15,6 @@ const LINGER_MS = 5
 const LINES_MAX = 1000
 /** The time until the next try, after an earlier server or a proxy has refused a shared request. */
 const REFUSED_MS = 60_000
-/** Lines without a time limit have been late twice, so their request gets its copy later. */
-const UNLIMITED_EXTRA_MS = 2000
 
 export class Sender {
   readonly #http: Http
@@ -229,7 +227,8 @@ class Queue {
     const headers = { "content-type": "application/x-ndjson" }
     const results: LineResult[] = []
     const query = this.waitMs === undefined ? "" : `?wait=${this.waitMs}`
-    const extraMs = this.waitMs ?? UNLIMITED_EXTRA_MS
+    // A gateway without nodes keeps each time limit. Only the request without one reveals it, by being overdue.
+    const extraMs = this.waitMs ?? 0
     const onCopy = () => {
       for (const delivery of deliveries) delivery.isUncertain = true
     }
