@@ -122,7 +122,9 @@ def refused(status: int, headers: Mapping[str, str], body: bytes, sent_bytes: in
         return of_server(json.loads(body)["error"], status, headers, wait_ms)
     except (ValueError, LookupError, TypeError):
         message = f"the response {status} does not come from an Ursula server: check the URL"
-        if status == 413:
+        if status in (502, 503, 504):
+            message = f"a proxy has reached no gateway, and answers with {status}"
+        elif status == 413:
             message = f"a proxy refuses a request of {sent_bytes} bytes with 413: raise the body limit of the proxy"
         retry: Literal["no", "later", "if_idempotent"]
         # A proxy refuses with 429 what it does not pass on. After another error it may have done so.

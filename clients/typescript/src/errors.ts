@@ -152,7 +152,9 @@ export function isOneOf(error: unknown, codes: string[]): error is UrsulaError {
 export function foreign(status: number, headers: Headers): UrsulaError {
   // A proxy has answered. Only a rate limit says that the server did not get the request.
   const retry = status === 429 ? "later" : status >= 500 || status === 408 ? "if_idempotent" : "no"
-  const text = `the response with status ${status} does not come from Ursula: check the URL`
+  const text = [502, 503, 504].includes(status)
+    ? `a proxy has reached no gateway, and answers with status ${status}`
+    : `the response with status ${status} does not come from Ursula: check the URL`
   return new UrsulaError("foreign_response", text, { status, headers, retry })
 }
 
