@@ -8,13 +8,15 @@ import socket
 import unittest
 from collections.abc import Awaitable
 from dataclasses import dataclass
+from time import monotonic
 from typing import Any, TypeVar
 from unittest import mock
 
 from ursula_client import AsyncUrsula, ClosedError, UnavailableError, Ursula, dialer, live
 from ursula_client.hedging import heartbeats
+from ursula_client.work import claims
 
-from .support import PATIENCE_SECONDS, ServerTest, data_of, in_background, set_hedge_delay
+from .support import PATIENCE_SECONDS, ServerTest, data_of, eventually, in_background, set_hedge_delay, subscribe
 
 T = TypeVar("T")
 NEVER_SECONDS = 10 * PATIENCE_SECONDS
@@ -250,3 +252,34 @@ class DeadGateway(ServerTest):
         proxy.script({"method": "POST", "fault": "hang"}, {"method": "PUT", "fault": "hang"})
         in_background(lambda: new.writer("agent").finish(3))()
         self.assertEqual([data_of(old.read()), data_of(new.read())], [[1, 2], [3]])
+
+    def test_evidence_moves_the_wait_of_an_idle_worker(self) -> None:
+        asyncio.run(self.work_through_silence(is_busy=False))
+
+    def test_a_busy_worker_leaves_a_silent_wait_and_a_silent_claim(self) -> None:
+        asyncio.run(self.work_through_silence(is_busy=True))
+
+    @mock.patch.multiple(claims, WAIT_SECONDS=NEVER_SECONDS, CLAIM_SECONDS=NEVER_SECONDS)
+    async def work_through_silence(self, is_busy: bool) -> None:
+        set_hedge_delay(self, 0.5)
+        name = self.name("work").replace("/", "-")
+        subscribe(self.server, name, pattern=f"{name}/*", lease_ttl_ms=600_000)
+        proxy = self.proxy()
+        client = AsyncUrsula(proxy.url, timeout=NEVER_SECONDS)
+        jobs = self.client.stream(f"{name}/a")
+        faults: list[dict[str, Any]] = [{"path": "/wait$", "fault": "hang-before"}]
+        if is_busy:
+            jobs.append(1)
+            faults.append({"path": "/claim$", "fault": "hang-before", "skip": 1})
+        proxy.script(*faults)
+        seen: asyncio.Queue[int] = asyncio.Queue()
+        working = asyncio.create_task(client.subscription(name).work(lambda event: seen.put(event.data)))
+        await asyncio.to_thread(eventually, lambda: not proxy.report()["left"])
+        jobs.append(2)
+        if is_busy:
+            self.assertEqual(await soon(seen.get()), 1)
+        else:
+            client._session.hedging.note_overtaken(0, 1, 0, monotonic())
+        self.assertEqual(await soon(seen.get()), 2)
+        working.cancel()
+        client._session.http.close()

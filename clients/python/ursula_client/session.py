@@ -19,6 +19,7 @@ from .cohort import Cohort
 from .connection import Transfer
 from .errors import NotFoundError, foreign, log
 from .events import media_type
+from .hedging.long_poll import is_long_poll, long_poll
 from .hedging.policy import Policy, allowance
 from .hedging.request import HedgedRequest
 from .http import Http, Lost, ProxyRefused, Response, Unreachable, Untrusted
@@ -255,6 +256,8 @@ class Session:
         self.hedging.note_request()
         extra_seconds = allowance(method, target, headers, body)
         if extra_seconds is None:
+            if is_long_poll(method, target):
+                return await long_poll(self.hedging, send)
             return await send(Transfer())
         return await HedgedRequest(self.hedging, self.http, send, extra_seconds, method == "PUT").run(seconds)
 

@@ -4,6 +4,7 @@
 //! with a `delivery`, and one `reporter` renews and ends all leases. `api` has their requests.
 
 mod api;
+mod checks;
 mod claimer;
 mod delivery;
 mod handler;

@@ -65,6 +65,7 @@ pub(crate) struct Transport {
 enum Mode {
     Plain,
     Hedged,
+    LongPoll,
     /// Event streams: hedged, with quick retries after 503, and on a new connection after an alarm.
     Live {
         after_alarm: bool,
@@ -111,6 +112,11 @@ impl Transport {
 
     pub(crate) fn hedged_if(&self, is_hedged: bool) -> Transport {
         Transport { mode: if is_hedged { Mode::Hedged } else { Mode::Plain }, ..self.clone() }
+    }
+
+    /// A transport for long polls that are safe to repeat. They start again after evidence of a dead gateway.
+    pub(crate) fn long_polling(&self) -> Transport {
+        Transport { mode: Mode::LongPoll, ..self.clone() }
     }
 
     /// A transport that opens an event stream.
@@ -291,6 +297,7 @@ impl Transport {
         let once = async {
             let response = match self.mode {
                 Mode::Plain => send(route).await?,
+                Mode::LongPoll => self.hedger().long_poll(route, send).await?,
                 Mode::Hedged | Mode::Live { .. } => self.hedger().race(request, route, send).await?,
             };
             take(response).await

@@ -15,6 +15,8 @@ export const BURST = 4
 const PROBE_GAP_MS = 1000
 
 export class HedgePolicy {
+  /** Each is called once, at the next evidence. */
+  readonly listeners: Set<() => void> = new Set()
   #latencyMs: number | undefined
   #sampledAt = 0
   #tokens = BURST
@@ -47,6 +49,8 @@ export class HedgePolicy {
     this.#evidenceAt = now
     this.#probeGapMs = PROBE_GAP_MS
     this.#earn(1)
+    for (const listener of this.listeners) listener()
+    this.listeners.clear()
   }
 
   /** Pays for a copy or a reconnect, if the budget allows one. It is free if evidence came during the silence. */

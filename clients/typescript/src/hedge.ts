@@ -37,6 +37,30 @@ export function hedge<R>(request: Hedged<R>, policy: HedgePolicy, pools: Pools |
   return new Promise((resolve, reject) => new Race(request, policy, pools, resolve, reject).start())
 }
 
+/** Starts a long poll again after evidence, which has retired the connections from before. */
+export async function longPoll<R extends object>(send: () => Sent<R>, policy: HedgePolicy): Promise<R> {
+  for (;;) {
+    const sent = send()
+    const sentAt = performance.now()
+    // One dead gateway gives evidence many times, so each attempt lasts for the hedge delay at least.
+    const earliest = sentAt + policy.delayMs(sentAt)
+    let timer: ReturnType<typeof setTimeout> | undefined
+    let listener!: () => void
+    const suspected = new Promise<void>((resolve) => {
+      listener = () => (timer = setTimeout(resolve, Math.max(0, earliest - performance.now())))
+    })
+    policy.listeners.add(listener)
+    try {
+      const result = await Promise.race([sent.result, suspected])
+      if (result) return result
+      sent.cancel()
+    } finally {
+      policy.listeners.delete(listener)
+      clearTimeout(timer)
+    }
+  }
+}
+
 class Race<R> {
   /** The attempts in flight. */
   #original: Attempt<R> | undefined

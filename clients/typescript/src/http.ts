@@ -21,7 +21,7 @@ import {
   unsent,
 } from "./errors.js"
 import { HedgePolicy } from "./hedge-policy.js"
-import { hedge } from "./hedge.js"
+import { hedge, longPoll } from "./hedge.js"
 import type { Hedged, Sent } from "./hedge.js"
 import { NodeHttp } from "./node-http.js"
 import type { Pool } from "./node-pools.js"
@@ -87,6 +87,8 @@ export interface Request {
   isRepeatable?: boolean
   /** Whether it is normally quick, and two copies may be in flight. By default, reads are. */
   isHedged?: boolean
+  /** It gets no copy, but starts again after evidence of a dead gateway. */
+  isLongPoll?: boolean
   /** How long the server may wait before it answers a hedged request. */
   extraMs?: number
   /** Called when a copy is sent. A refusal inside a successful response may then follow an applied request. */
@@ -293,6 +295,7 @@ export class Http {
   #dispatch(request: Request, send: Hedged<Response>["send"], signal: AbortSignal): Promise<Response> {
     const { method = "GET", silentSince } = request
     const pools = this.#node?.pools
+    if (request.isLongPoll) return longPoll(() => send(pools?.usual, false), this.policy)
     const isRead = method === "GET" || method === "HEAD"
     if (!(request.isHedged ?? isRead)) return send(pools?.usual, false).result
     const hedged: Hedged<Response> = { send, extraMs: extraMsOf(request), signal, silentSince }

@@ -360,6 +360,6 @@ async function* poll<T, S>(source: Source, cursor: Cursor, signal?: AbortSignal)
     const { next, isClosed } = yield* read<T, S>(source, { signal }, Infinity, cursor)
     if (isClosed) return
     const target = `${path}?offset=${encodeURIComponent(next)}&live=long-poll`
-    await http.send(target, { signal, isLive: true, isHedged: false, patienceMs: Infinity })
+    await http.send(target, { signal, isLive: true, isLongPoll: true, patienceMs: Infinity })
   }
 }

@@ -1,6 +1,7 @@
 // Writers, readers and workers leave silent connections. The long timeouts never fire here, so they cannot help.
 import assert from "node:assert/strict"
 import dns from "node:dns"
+import { once } from "node:events"
 import { before, suite, test } from "node:test"
 import type { TestContext } from "node:test"
 
@@ -102,6 +103,57 @@ suite("silent connections", { timeout: 3 * PATIENCE_MS }, () => {
       gate = deleteWhenStored()
       const expected = { code: "stream_not_found", mayBeApplied: true }
       await Promise.all(writers.map((writer) => assert.rejects(writer.append(2), expected)))
+    })
+  }
+
+  test("writers leave a gateway without nodes, which keeps the time limits of shared requests", async (t) => {
+    let isCutOff = false
+    const send: typeof fetch = async (url, init) => {
+      if (!isCutOff || init?.cache === "no-store") return fetch(url, init)
+      if (!String(url).includes("?wait=")) return new Promise(() => {})
+      return new Response("", { headers: { "content-type": "application/x-ndjson" } })
+    }
+    const client = ursula(server.url, { fetch: send })
+    // Without latency, the hedge delay is the least one on any machine.
+    const frozen = t.mock.method(performance, "now", () => 0)
+    const writers = [freshName(), freshName()].map((name) => client.stream(name).writer())
+    for (const writer of writers) await writer.append(1)
+    frozen.mock.restore()
+    void new Clock(t, 2500)
+    isCutOff = true
+    await Promise.all(writers.map((writer) => writer.append(2)))
+  })
+
+  for (const isBusy of [false, true]) {
+    const title = isBusy ? "a busy worker leaves a silent wait and an overdue claim" : "evidence moves an idle worker"
+    test(title, async (t) => {
+      const name = freshName()
+      const jobs = ursula(server.url).stream(name)
+      await ursula(server.url).subscription(`busy-${isBusy}`).create({ pattern: name })
+      if (isBusy) await jobs.append(1)
+      void new Clock(t, 29_000)
+      const stop = new AbortController()
+      const stopped = once(stop.signal, "abort")
+      const silent = isBusy ? ["/wait", "/claim"] : ["/wait"]
+      const send: typeof fetch = async (url, init) => {
+        if (silent[0] && String(url).endsWith(silent[0])) {
+          silent.shift()
+          await stopped
+        }
+        return fetch(url, init)
+      }
+      const client = ursula(server.url, { fetch: send })
+      const subscription = client.subscription(`busy-${isBusy}`)
+      const working = subscription.work(() => stop.abort(), { where: ({ data }) => data === 2, signal: stop.signal })
+      await eventually(async () => silent.length === 0)
+      await jobs.append(2)
+      // On a slow machine, a copy may be too late to be evidence.
+      const needsEvidence = () => !isBusy && !stop.signal.aborted
+      while (needsEvidence()) {
+        silent.push(name)
+        await client.stream(name).info()
+      }
+      await working
     })
   }
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 
 DELAY_MIN_SECONDS = 0.75
 FIRST_DELAY_SECONDS = 2.0
@@ -30,6 +30,8 @@ class Policy:
     """The usual latency of one client, and its token bucket for copies and alarms."""
 
     def __init__(self) -> None:
+        self.on_evidence: set[Callable[[], None]] = set()
+        """Each is called once, at the next evidence."""
         self._latency: float | None = None
         self._sampled_at = 0.0
         self._tokens = BURST
@@ -82,6 +84,9 @@ class Policy:
                 self._grace_until = now + GRACE_SECONDS
             self._evidence_at = now
             self._delay_at_evidence = delay_at_alarm
+            while self.on_evidence:
+                notify = self.on_evidence.pop()
+                notify()
 
 
 def allowance(method: str, target: str, headers: Mapping[str, str], body: bytes) -> float | None:

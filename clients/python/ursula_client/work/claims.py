@@ -7,10 +7,12 @@ import json
 import math
 import secrets
 import time
+from collections.abc import Callable
 
 from ..errors import UnavailableError, log, parsing
 from ..retries import Answer, Failure
 from ..session import Attempts, Session
+from .checks import Checks, ClaimWatchdog
 from .lease import Lease
 from .options import Options
 from .renewals import JSON_HEADERS, is_unknown_route
@@ -32,6 +34,7 @@ UPGRADE_SECONDS = 30.0
 
 class Claims:
     def __init__(self, session: Session, path: str, options: Options) -> None:
+        self.checks = Checks()
         self._session = session
         self._path = path
         self._worker = options.worker or secrets.token_hex(8)
@@ -39,24 +42,29 @@ class Claims:
         self._claimed_at = -math.inf
         self._next_wait_at = -math.inf
         self._polls_until = -math.inf
-        self._is_in_flight = False
+        self._in_flight: set[asyncio.Task[object] | None] = set()
+        """The tasks whose claim is on its way."""
         self._is_stopped = False
 
     def stop(self, claiming: asyncio.Task[None]) -> None:
         """Ends the retries of a claim. A request in flight goes on: its leases would expire, and count as attempts."""
         self._is_stopped = True
-        if not self._is_in_flight:
+        if claiming not in self._in_flight:
             claiming.cancel()
 
-    async def claim(self, slots: int) -> list[Lease]:
+    async def claim(self, slots: int, on_overtaken: Callable[[], None]) -> list[Lease]:
+        """After `on_overtaken`, the request stays open, because it may have taken leases. It is not retried."""
         body = json.dumps({"worker": self._worker, "pending_only": True, "max_streams": min(slots, STREAMS_PER_CLAIM)})
         attempts = Attempts(self._session)
+        watchdog = ClaimWatchdog(self._session, self._path, on_overtaken)
         while True:
-            outcome = await self._claim_once(body.encode())
+            outcome, since = await self._claim_once(body.encode(), watchdog)
             if isinstance(outcome, Answer):
                 self._next_wait_at = -math.inf
-                return leases_of(outcome, self._claimed_at)
-            if outcome.code in IDLE or self._is_stopped:
+                self.checks.earn()
+                self.checks.note_job(time.monotonic())
+                return leases_of(outcome, since)
+            if outcome.code in IDLE or self._is_stopped or watchdog.is_overtaken:
                 return []
             try:
                 await attempts.failed(outcome)
@@ -67,17 +75,21 @@ class Claims:
                 await asyncio.sleep(max(POLL_SECONDS, outcome.wait_ms / 1000))
                 attempts = Attempts(self._session)
 
-    async def _claim_once(self, body: bytes) -> Answer | Failure:
+    async def _claim_once(self, body: bytes, watchdog: ClaimWatchdog) -> tuple[Answer | Failure, float]:
+        """The outcome, and when the request began."""
         # A slow token function must not use up the time of the lease.
         token = await self._session.tokens.current()
         if isinstance(token, Failure):
-            return token
-        self._claimed_at = time.monotonic()
-        self._is_in_flight = True
+            return token, time.monotonic()
+        since = self._claimed_at = time.monotonic()
+        task = asyncio.current_task()
+        self._in_flight.add(task)
+        watchdog.watch()
         try:
-            return await self._session.exchange("POST", f"{self._path}/claim", JSON_HEADERS, body)
+            return await self._session.exchange("POST", f"{self._path}/claim", JSON_HEADERS, body), since
         finally:
-            self._is_in_flight = False
+            watchdog.stop()
+            self._in_flight.remove(task)
 
     async def wait(self) -> None:
         """Returns when a claim is due. That includes a failed request, whose cause the claim retries or reports."""

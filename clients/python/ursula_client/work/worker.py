@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Coroutine
+from time import monotonic
 from typing import Any
 
 from ..errors import UnavailableError, log
@@ -33,10 +34,11 @@ class Worker:
         """Those that the server may still count."""
         self._just_ended: set[Lease] = set()
         self._queued: deque[tuple[Lease, Link]] = deque()
-        """The streams of one claim that have no slot yet."""
+        """The streams that have no slot yet."""
         self._jobs: set[Job] = set()
         self._tasks: set[asyncio.Task[None]] = set()
         self._claiming: asyncio.Task[None] | None = None
+        self._overdue_claims: set[asyncio.Task[None]] = set()
         self._waiting: asyncio.Task[None] | None = None
         self._stop_timer: asyncio.TimerHandle | None = None
         self._changed = asyncio.Event()
@@ -108,7 +110,7 @@ class Worker:
 
     def _find_work(self) -> None:
         is_claiming = self._claiming in self._tasks
-        is_idle = not (self._leases or self._jobs or is_claiming or self._is_claim_due)
+        is_idle = not (self._leases or self._jobs or is_claiming or self._overdue_claims or self._is_claim_due)
         if not self._is_stopped and (self.is_stopped or (self.options.until_idle and is_idle)):
             self.stop()
         slots = self._free_slots()
@@ -130,7 +132,7 @@ class Worker:
         return self.options.concurrency - len(self._jobs)
 
     async def _claim(self, slots: int) -> None:
-        for lease in await self._claims.claim(slots):
+        for lease in await self._claims.claim(slots, self._note_overtaken):
             self._leases.add(lease)
             self._queued.extend((lease, link) for link in lease.links)
             if lease.links:
@@ -138,8 +140,27 @@ class Worker:
             else:
                 self.reporter.end(lease)
 
+    def _note_overtaken(self) -> None:
+        assert self._claiming, "only the last claim is watched"
+        self._overdue_claims.add(self._claiming)
+        self._claiming = None
+        self._is_claim_due = True
+        self._changed.set()
+
     async def _wait(self) -> None:
-        await self._claims.wait()
+        limit = self._claims.checks.wait_limit(monotonic())
+        timer = asyncio.get_running_loop().call_later(limit, self._check_connection) if limit else None
+        try:
+            await self._claims.wait()
+        finally:
+            if timer:
+                timer.cancel()
+        self._is_claim_due = True
+
+    def _check_connection(self) -> None:
+        assert self._waiting, "the timer ends with its wait"
+        self._waiting.cancel()
+        self._claims.checks.spend()
         self._is_claim_due = True
 
     def _start(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
@@ -150,6 +171,7 @@ class Worker:
 
     def _note_task_done(self, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
+        self._overdue_claims.discard(task)
         self._changed.set()
         if not task.cancelled() and (error := task.exception()):
             self.fail_request(error)
@@ -174,6 +196,7 @@ class Worker:
         def note_done(task: asyncio.Task[None]) -> None:
             self._note_task_done(task)
             self._jobs.remove(job)
+            self._claims.checks.note_job(monotonic())
             self._leave(lease)
 
         job.task.add_done_callback(note_done)

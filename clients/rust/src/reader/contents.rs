@@ -177,7 +177,8 @@ impl Contents {
     async fn page(&mut self, waits: bool) -> Result<Content, Error> {
         let how = if waits { "live=long-poll".to_owned() } else { format!("limit={}", self.page_bytes) };
         let path = format!("{}?{}&{how}", self.path, self.position.query());
-        let response = self.transport.hedged_if(!waits).send(&Request::new(Method::GET, path, Repeat::Read)).await?;
+        let transport = if waits { self.transport.long_polling() } else { self.transport.hedged() };
+        let response = transport.send(&Request::new(Method::GET, path, Repeat::Read)).await?;
         refuse_state(&response.headers)?;
         let kind = response.header("content-type").map_or(ContentKind::Binary, ContentKind::of);
         let (next, is_tail) = (response.next_offset()?, response.is("stream-up-to-date"));

@@ -11,12 +11,11 @@ use serde_json::{Value, json};
 use super::info::Leases;
 use crate::error::{code, warn};
 use crate::request::{Repeat, Request, Response, encoded};
+use crate::transport::Silence;
 use crate::{Client, Error, ErrorKind, Offset};
 
 /// Another worker has the lease, or there is nothing to do.
 const IDLE: [&str; 2] = ["ALREADY_CLAIMED", "NO_PENDING_WORK"];
-/// A copy of `claim` would take further leases, and `wait` is a long poll.
-const HEDGED: [&str; 3] = ["renew", "ack", "release"];
 
 /// The requests of one worker.
 pub(super) struct Api {
@@ -47,6 +46,16 @@ impl Api {
         }
         claims.insert(0, first);
         Ok(claims)
+    }
+
+    /// Completes when a claim that begins now is overdue, and a hedged request has looked for a working connection.
+    pub(super) async fn overtake_claim(&self) {
+        let hedger = self.client.transport().hedger();
+        let mut silence = Silence::begin();
+        silence.reaches(|| hedger.delay()).await;
+        hedger.permit(silence.since).await;
+        // The next claim reports any error.
+        let _ = self.renew(&[]).await;
     }
 
     /// A long poll that says whether there is unclaimed work. `None` from an older gateway.
@@ -103,7 +112,13 @@ impl Api {
         if let Some(token) = lease_token {
             request.headers.push(("authorization", format!("Bearer {token}")));
         }
-        self.client.transport().hedged_if(HEDGED.contains(&action)).send(&request).await
+        let transport = match action {
+            "wait" => self.client.transport().long_polling(),
+            // A cancelled copy could take leases that nobody knows of.
+            "claim" => self.client.transport().clone(),
+            _ => self.client.transport().hedged(),
+        };
+        transport.send(&request).await
     }
 }
 

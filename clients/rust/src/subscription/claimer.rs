@@ -3,11 +3,14 @@
 use std::future::pending;
 use std::time::Duration;
 
-use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
-use tokio::time::{Instant, sleep_until};
+use futures_util::future::{BoxFuture, OptionFuture};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use tokio::time::error::Elapsed;
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::api::{Api, Claim};
+use super::checks::Checks;
 use crate::error::{code, warn};
 use crate::transport::{Retries, quick_retries};
 use crate::{Error, ErrorKind};
@@ -23,12 +26,24 @@ const WAIT_INTERVAL_MIN: Duration = Duration::from_millis(200);
 /// The longest `Retry-After` that a worker honours.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(300);
 
-/// At most one claim and one wait in flight.
+type Claimed = Result<Vec<Claim>, Error>;
+type Waited = Result<Option<bool>, Error>;
+
+/// At most one wait in flight, and one claim that is not overdue.
 pub(super) struct Claimer<'a> {
+    /// The claims in flight, and when each began. Overdue ones stay open, because they may have taken leases.
+    claims: FuturesUnordered<BoxFuture<'a, (Claimed, Instant)>>,
+    /// Present while the last claim holds up the next.
+    overtaking: Option<BoxFuture<'a, ()>>,
+    schedule: Schedule<'a>,
+}
+
+/// Decides when the next claim is due.
+struct Schedule<'a> {
     api: &'a Api,
     outlasts_outages: bool,
-    claim: Option<BoxFuture<'a, Result<Vec<Claim>, Error>>>,
-    wait: Option<BoxFuture<'a, Result<Option<bool>, Error>>>,
+    wait: Option<BoxFuture<'a, Result<Waited, Elapsed>>>,
+    checks: Checks,
     /// Whether there may be work that the last claim did not see.
     has_work: bool,
     /// When the last claim began.
@@ -50,30 +65,35 @@ struct Outage {
 impl<'a> Claimer<'a> {
     pub(super) fn new(api: &'a Api, outlasts_outages: bool) -> Claimer<'a> {
         let now = Instant::now();
-        Claimer {
+        let schedule = Schedule {
             api,
             outlasts_outages,
-            claim: None,
+            checks: Checks::new(),
             wait: None,
             has_work: true,
             claimed_at: now,
             wait_at: now,
             polls: false,
             outage: None,
-        }
+        };
+        Claimer { claims: FuturesUnordered::new(), overtaking: None, schedule }
     }
 
     /// Claims as soon as a slot is free.
     pub(super) fn expect_work(&mut self) {
-        self.has_work = true;
+        self.schedule.has_work = true;
+    }
+
+    pub(super) fn note_end_of_job(&mut self) {
+        self.schedule.checks.note_job(Instant::now());
     }
 
     pub(super) fn has_work(&self) -> bool {
-        self.has_work
+        self.schedule.has_work
     }
 
     pub(super) fn is_claiming(&self) -> bool {
-        self.claim.is_some()
+        !self.claims.is_empty()
     }
 
     /// The leases of the next claim, which may be none, and when it began. Without `slots`, only completes a claim in
@@ -81,25 +101,46 @@ impl<'a> Claimer<'a> {
     pub(super) async fn next(&mut self, slots: usize) -> Result<(Vec<Claim>, Instant), Error> {
         if slots == 0 {
             // The server tells one waiting worker at a time, which must be able to take the work.
-            self.wait = None;
+            self.schedule.wait = None;
         }
         loop {
-            if let Some(claim) = &mut self.claim {
-                let result = claim.await;
-                self.claim = None;
-                return Ok((self.claimed(result)?, self.claimed_at));
+            let is_held_up = self.overtaking.is_some();
+            tokio::select! {
+                biased;
+                Some((result, since)) = self.claims.next() => {
+                    if is_held_up && since == self.schedule.claimed_at {
+                        self.overtaking = None;
+                    } else if result.is_err() {
+                        // A later claim speaks for the server.
+                        return Ok((Vec::new(), since));
+                    }
+                    return Ok((self.schedule.claimed(result)?, since));
+                }
+                Some(()) = OptionFuture::from(self.overtaking.as_mut()), if slots > 0 => {
+                    self.overtaking = None;
+                    self.schedule.has_work = true;
+                }
+                since = self.schedule.next_claim(), if slots > 0 && !is_held_up => {
+                    let api = self.schedule.api;
+                    self.claims.push(api.claim(slots).map(move |result| (result, since)).boxed());
+                    self.overtaking = Some(api.overtake_claim().boxed());
+                }
+                else => return pending().await,
             }
-            if slots == 0 {
-                return pending().await;
-            }
-            self.wait_for_work().await;
-            if let Some(outage) = &self.outage {
-                sleep_until(outage.retry_at).await;
-            }
-            self.has_work = false;
-            self.claimed_at = Instant::now();
-            self.claim = Some(self.api.claim(slots).boxed());
         }
+    }
+}
+
+impl Schedule<'_> {
+    /// Waits until a claim is due, and notes its beginning. Safe to cancel.
+    async fn next_claim(&mut self) -> Instant {
+        self.wait_for_work().await;
+        if let Some(outage) = &self.outage {
+            sleep_until(outage.retry_at).await;
+        }
+        self.has_work = false;
+        self.claimed_at = Instant::now();
+        self.claimed_at
     }
 
     async fn wait_for_work(&mut self) {
@@ -121,8 +162,14 @@ impl<'a> Claimer<'a> {
             self.wait_at = Instant::now() + WAIT_INTERVAL_MIN;
             self.polls = false;
         }
-        let result = self.wait.get_or_insert_with(|| self.api.wait().boxed()).await;
+        let limit = self.checks.wait_limit(Instant::now());
+        let result = self.wait.get_or_insert_with(|| timeout(limit, self.api.wait()).boxed()).await;
         self.wait = None;
+        let Ok(result) = result else {
+            self.checks.spend();
+            self.has_work = true;
+            return;
+        };
         match result {
             Ok(Some(has_work)) => self.has_work = has_work,
             Ok(None) => self.poll_for(PROBE_INTERVAL),
@@ -142,6 +189,10 @@ impl<'a> Claimer<'a> {
             Err(error) => return self.plan_retry(error).map(|()| Vec::new()),
         };
         self.outage = None;
+        if !claims.is_empty() {
+            self.checks.earn();
+            self.checks.note_job(Instant::now());
+        }
         if !claims.is_empty() && !self.polls {
             self.wait_at = Instant::now();
         }

@@ -64,6 +64,7 @@ where
             }
             Some((slots, outcome)) = ending.next() => {
                 free += slots;
+                claimer.note_end_of_job();
                 match outcome {
                     Ok(true) => claimer.expect_work(),
                     Ok(false) => {}
@@ -76,6 +77,11 @@ where
                     let slots = if claim.leases == Leases::Stream { free.min(1) } else { free };
                     free -= slots;
                     let lease = reporter.add(claim, since);
+                    if slots == 0 {
+                        // An overdue claim and its successor have both brought work.
+                        ending.push(end(Job { lease, slots }, true, stop));
+                        continue;
+                    }
                     handling.push(async move {
                         let is_readable = handler.handle_lease(&lease, slots).await;
                         (Job { lease, slots }, is_readable)

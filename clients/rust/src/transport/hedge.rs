@@ -7,9 +7,10 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use futures_util::future::join;
 use http::{Method, StatusCode};
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::policy::{Permit, Policy, prompt_latency, upload_time};
 use super::pools::{Pools, Route};
@@ -81,6 +82,24 @@ impl Hedger {
         self.pools.retire();
         if latency <= prompt_latency(hedge_delay) {
             self.add_evidence(permit);
+        }
+    }
+
+    /// Calls `send` on `route`, and after evidence again on a new connection.
+    pub(super) async fn long_poll<F: Future>(
+        &self,
+        mut route: Arc<Route>,
+        mut send: impl FnMut(Arc<Route>) -> F,
+    ) -> F::Output {
+        let protocol = route.protocol;
+        loop {
+            // One dead gateway gives evidence many times, so each attempt lasts for the hedge delay at least.
+            let suspected = join(self.evidence.notified(), sleep(self.delay()));
+            tokio::select! {
+                biased;
+                outcome = send(route) => return outcome,
+                _ = suspected => route = self.pools.fresh(protocol),
+            }
         }
     }
 

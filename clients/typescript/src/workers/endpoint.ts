@@ -1,5 +1,6 @@
 // The requests of a worker, and their replacements at an older gateway. Retries nothing.
 
+import { Alarm } from "../alarm.js"
 import { UrsulaError, isOneOf, lost, malformed } from "../errors.js"
 import type { Http, Request } from "../http.js"
 import { parseObject } from "../json.js"
@@ -79,9 +80,30 @@ export class Endpoint {
     }
   }
 
+  /** The result of a claim. Nothing if it is overdue, and a hedged request has looked for a working connection. */
+  unlessOverdue(claiming: Promise<Claim[]>): Promise<Claim[] | undefined> {
+    const { policy } = this.http
+    const since = performance.now()
+    return new Promise((resolve, reject) => {
+      let probe: AbortController | undefined
+      const alarm = new Alarm(policy.delayMs(since), () => {
+        if (!policy.trySpend(since, performance.now())) return false
+        probe = new AbortController()
+        // The next claim reports any error.
+        const overtake = () => resolve(undefined)
+        this.#post("renew", { leases: [] }, { signal: probe.signal, isHedged: true }).then(overtake, overtake)
+        return true
+      })
+      void claiming.then(resolve, reject).finally(() => {
+        alarm.cancel()
+        probe?.abort()
+      })
+    })
+  }
+
   /** A long poll for whether there is unclaimed work. Nothing at an older gateway. */
   async wait(signal: AbortSignal): Promise<boolean | undefined> {
-    const answer = await this.#postIfKnown("wait", {}, { signal, isLive: true })
+    const answer = await this.#postIfKnown("wait", {}, { signal, isLive: true, isLongPoll: true })
     return answer?.has_work
   }
 

@@ -4,6 +4,7 @@ import { Connection } from "../connection.js"
 import { UrsulaError, isOneOf } from "../errors.js"
 import { pause } from "../http.js"
 import { randomName } from "../producer.js"
+import { BUSY_WAIT_MS, Checks } from "./checks.js"
 import { CLAIM_POLL_MS, NOT_FOUND } from "./endpoint.js"
 import type { Claim, Endpoint } from "./endpoint.js"
 import { Reporter } from "./reporter.js"
@@ -44,6 +45,8 @@ export class Worker<T, S> {
   readonly #reporter: Reporter
   readonly #runners = new Set<Runner<T, S>>()
   readonly #stopped = new AbortController()
+  readonly #checks = new Checks()
+  #overdueClaims = 0
   #failure: { error: unknown } | undefined
   #freeSlots: number
   #isClaimDue = true
@@ -82,7 +85,7 @@ export class Worker<T, S> {
         await this.#claim().catch((error) => this.#recover(error))
         continue
       }
-      if (this.#runners.size === 0 && (isStopped || this.#untilIdle)) break
+      if (this.#runners.size === 0 && this.#overdueClaims === 0 && (isStopped || this.#untilIdle)) break
       // The server tells one waiting worker at a time, so the wait of a full worker would delay the others.
       if (hasRoom) this.#beginWait()
       else this.#endWait()
@@ -121,16 +124,40 @@ export class Worker<T, S> {
       this.#isClaimDue = false
       const since = performance.now()
       const wanted = Math.min(this.#freeSlots, CLAIMS_MAX)
-      const claims = await endpoint.claim(this.#name, wanted).catch((error) => retries.after(error))
-      if (!claims) continue
+      // An overdue claim may have filled the slots during the pause before a retry.
+      if (wanted === 0) return
+      const claiming = endpoint.claim(this.#name, wanted)
+      let claims: Claim[] | undefined
+      try {
+        claims = await endpoint.unlessOverdue(claiming)
+      } catch (error) {
+        await retries.after(error)
+        continue
+      }
+      if (!claims) {
+        void this.#awaitOverdue(claiming, since)
+        return this.#claimSoon()
+      }
       for (const claim of claims) void this.#work(claim, since)
       if (claims.length === CLAIMS_MAX) this.#isClaimDue = true
-      if (claims.length > 0) this.#nextWaitAt = 0
+      if (claims.length > 0) {
+        this.#nextWaitAt = 0
+        this.#checks.earn()
+      }
       this.#missesLeft = MISSING_CLAIMS_MAX
       clearTimeout(this.#claimTimer)
       this.#claimTimer = setTimeout(() => this.#claimSoon(), CLAIM_EVERY_MS)
       return
     }
+  }
+
+  /** An overdue claim stays open, because it may have taken leases. */
+  async #awaitOverdue(claiming: Promise<Claim[]>, since: number): Promise<void> {
+    this.#overdueClaims += 1
+    const claims = await claiming.catch(() => [])
+    for (const claim of claims) void this.#work(claim, since)
+    this.#overdueClaims -= 1
+    this.#notify()
   }
 
   /** Ends the worker after a failed claim, or pauses before the next one. */
@@ -151,12 +178,15 @@ export class Worker<T, S> {
   }
 
   async #work(claim: Claim, since: number): Promise<void> {
-    const slots = claim.leases === "stream" ? 1 : this.#freeSlots
+    const slots = claim.leases === "stream" ? Math.min(1, this.#freeSlots) : this.#freeSlots
     const runner = new Runner(this.#assignment, this.#reporter.hold(claim, since))
-    if (this.#stopped.signal.aborted) runner.stop()
+    // No slot may be left if an overdue claim and its successor have both brought work.
+    if (this.#stopped.signal.aborted || slots === 0) runner.stop()
     this.#runners.add(runner)
     this.#freeSlots -= slots
+    this.#checks.onJob(performance.now())
     const hasMoreWork = await runner.run(slots)
+    this.#checks.onJob(performance.now())
     this.#freeSlots += slots
     this.#runners.delete(runner)
     if (hasMoreWork || this.#untilIdle) this.#isClaimDue = true
@@ -188,7 +218,10 @@ export class Worker<T, S> {
       this.#nextWaitAt = since + WAIT_GAP_MS
       const connection = new Connection(signal)
       const answer = this.#assignment.endpoint.wait(connection.signal)
-      const hasWork = await connection.within(WAIT_MS, answer).catch(() => undefined)
+      const isShort = this.#checks.shortensWait(since)
+      const hasWork = await connection.within(isShort ? BUSY_WAIT_MS : WAIT_MS, answer).catch(() => undefined)
+      const isExpired = connection.signal.aborted && !signal.aborted
+      if (isShort && isExpired) this.#checks.spend()
       connection.end()
       if (hasWork) return
       // The gateway is older, or the request has failed. A claim finds the work, or reports the error.

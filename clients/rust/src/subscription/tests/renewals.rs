@@ -7,6 +7,7 @@ use std::rc::Rc;
 use super::*;
 use crate::scripted::{soon, then_silent};
 use crate::subscription::api::Api;
+use crate::subscription::claimer::Claimer;
 
 /// A claim of the stream `a` from offset 1 on.
 fn claim(tail: u32, attempt: u32, lease_ttl_ms: u32) -> String {
@@ -109,4 +110,35 @@ async fn a_renewal_on_a_silent_connection_gets_a_copy() {
     let api = Api::new(&server.client, "mail".into(), "worker".into());
     api.claim(1).await.expect("a lease");
     soon(api.renew(&[])).await.expect("the answer to the copy");
+}
+
+#[tokio::test]
+async fn evidence_moves_a_wait() {
+    let answer = response(200, &[], r#"{"leases":[],"next_wake":false}"#);
+    let has_work = response(200, &[], r#"{"has_work":true}"#);
+    let server = Scripted::start([then_silent(""), then_silent(""), answer, has_work]).await;
+    let api = Api::new(&server.client, "mail".into(), "worker".into());
+    let renewal = async {
+        while server.requests().is_empty() {
+            tokio::task::yield_now().await;
+        }
+        api.renew(&[]).await.expect("the answer to the copy");
+    };
+    let (waited, ()) = tokio::join!(soon(api.wait()), renewal);
+    assert_eq!(waited.expect("the second wait"), Some(true));
+}
+
+#[tokio::test]
+async fn a_busy_worker_leaves_a_silent_wait_and_a_silent_claim() {
+    let answer = response(200, &[], r#"{"leases":[],"next_wake":false}"#);
+    let job = || claim(2, 1, LONG_MS);
+    let server = Scripted::start([job(), then_silent(""), then_silent(""), answer, job()]).await;
+    let api = Api::new(&server.client, "mail".into(), "worker".into());
+    let mut claimer = Claimer::new(&api, false);
+    for _ in 0..2 {
+        let (claims, _) = soon(claimer.next(1)).await.expect("a lease");
+        assert_eq!(claims.len(), 1);
+    }
+    assert_eq!(requests(&server), ["POST /claim", "POST /wait", "POST /claim", "POST /renew", "POST /claim"]);
+    assert!(claimer.is_claiming(), "the silent claim stays open");
 }
