@@ -204,3 +204,13 @@ fn the_lease_of_a_worker_without_access_passes_on_at_once() {
     }
     assert!(world.claim("b").is_ok());
 }
+
+#[test]
+fn accepts_an_ack_of_trimmed_messages_that_a_horizon_has_passed() {
+    let mut world = World::new(pull(r#""pattern":"events/*""#), &[]);
+    world.put("events/a", 20);
+    let claimed = world.claim("w").expect("a lease");
+    world.tails.insert("events/a".into(), Tail { earliest: Offset(20), ..tail(20) });
+    world.state.skip_before(Millis(5));
+    assert_eq!(world.ack(&claimed, &[("events/a", 10)], true), Ok(false));
+}
