@@ -84,9 +84,10 @@ fn urgent_successor(goal: &Goal, members: &Members, planned: &Step) -> Option<No
     if !own.unfit {
         return None;
     }
-    // If only this leader can remove a voter, that voter would hand the leadership back.
+    // A voter that this step removes would hand the leadership back, unless it can promote a better leader first.
+    let can_be_promoted = |node: &NodeId| !members.voters[0].contains(node) && members.obstacle(*node).is_none();
     let must_finish = *planned == Step::Do(ReplicaCommand::ChangeVoters(goal.voters()))
-        && goal.leaders(members).iter().all(|node| members.obstacle(*node).is_some());
+        && !goal.leaders(members).iter().any(can_be_promoted);
     successors.find(|node| !members.health(*node).unfit && (!must_finish || goal.placement.contains(node)))
 }
 

@@ -82,13 +82,25 @@ fn check(placement: &[u64], states: [(Link, ReplicaHealth); 4]) {
 
 #[test]
 #[ignore = "slow"]
-fn every_state_of_health_settles_or_is_reported_as_stuck() {
+fn every_state_of_the_voters_settles_or_is_reported_as_stuck() {
+    check_all(7);
+}
+
+#[test]
+#[ignore = "nightly"]
+fn nightly_every_state_of_voters_and_learner_settles_or_is_reported_as_stuck() {
+    check_all(usize::MAX);
+}
+
+/// Combines each state of the voters with this many states of the learner, which take turns.
+fn check_all(learners_max: usize) {
     let all = states(&[Link::CaughtUp, Link::Lagging, Link::NeedsSnapshot, Link::Down, Link::FailsTransfers]);
+    let mut learners = all.iter().cycle();
     for leader in states(&[Link::CaughtUp]) {
         for second in &all {
             for third in &all {
                 check(&[2, 1, 3], [leader, *second, *third, all[0]]);
-                for learner in &all {
+                for learner in learners.by_ref().take(learners_max.min(all.len())) {
                     check(&[4, 2, 3], [leader, *second, *third, *learner]);
                     check(&[1, 2, 4], [leader, *second, *third, *learner]);
                 }
