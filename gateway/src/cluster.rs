@@ -139,7 +139,7 @@ impl Cluster {
         }))
     }
 
-    /// Whether the gateway reaches a node, and every group has had a leader.
+    /// Whether the gateway reaches a node with a quorum, and every group has had a leader.
     ///
     /// A group that loses its leader later does not make gateways unready: all of them would be unready at once, and
     /// the other groups would be unreachable too.
@@ -151,9 +151,13 @@ impl Cluster {
         !self.is_disconnected() && self.0.had_all_leaders.load(Ordering::Relaxed)
     }
 
-    /// Whether the gateway has found its cluster, and now reaches none of its nodes.
+    /// Whether the gateway has found its cluster, and now reaches none of its nodes, or no longer a quorum.
     pub(crate) fn is_disconnected(&self) -> bool {
-        self.contact() == Contact::Lost
+        match self.contact() {
+            Contact::Quorum => false,
+            Contact::Minority => self.0.had_all_leaders.load(Ordering::Relaxed),
+            Contact::Lost => true,
+        }
     }
 
     /// What the gateway reaches now. Before its first topology it assumes the best.
@@ -170,7 +174,8 @@ impl Cluster {
         self.0.lanes.report(&self.0.metrics);
         let view = self.0.views.get();
         self.0.metrics.groups.set(view.groups().count() as f64);
-        self.0.metrics.groups_leaderless.set(view.leaderless() as f64);
+        let leaderless = if self.contact() == Contact::Quorum { view.leaderless() } else { view.groups().count() };
+        self.0.metrics.groups_leaderless.set(leaderless as f64);
         self.0.metrics.bucket_settings.set(self.0.settings.len() as f64);
     }
 

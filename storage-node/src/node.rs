@@ -272,7 +272,9 @@ impl Node {
             Some(_) if self.is_joining() && waits_for.is_some() => waits_for.unwrap_or_default(),
             Some(_) => match (list(self.0.signals.lost().iter()), list(self.0.signals.catching_up.borrow().iter())) {
                 (Some(lost), _) => {
-                    format!("no leader with a majority in group {lost}: start the nodes that are down\n")
+                    format!(
+                        "no leader with a majority in group {lost}: start the nodes that are down, or repair the network\n"
+                    )
                 }
                 (None, Some(behind)) => format!("catching up with the leader of group {behind}\n"),
                 (None, None) => waits_for.unwrap_or_else(|| "waiting for the leaders of its groups\n".to_owned()),

@@ -1,6 +1,6 @@
 //! What `/ready`, `ursula cluster status --check` and the metrics say about a storage node that is not healthy.
 
-use ursula_tests::{Cluster, Http, Member, Metrics, Options, Server, eventually, run, tree};
+use ursula_tests::{Cluster, Flow, Http, Member, Metrics, Options, Server, eventually, run, tree};
 
 const THIRD: Member = Member::Node(3);
 const STREAM: &str = "/v1/stream/health";
@@ -158,6 +158,25 @@ fn a_node_that_learns_late_of_its_rollback_says_to_start_it_again() {
     process.line_with("error: the data directory is an outdated copy: start the node again");
     cluster.restart(THIRD);
     wait_until_healthy(&cluster);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_node_and_a_gateway_that_are_cut_off_together_are_not_healthy() {
+    let cluster = cluster(&[]);
+    for other in [1, 2] {
+        for link in
+            [cluster.link(THIRD, other), cluster.link(Member::Node(other), 3), cluster.link(Member::Gateway(1), other)]
+        {
+            link.set(Flow::Stall, Flow::Stall);
+        }
+    }
+    let readiness = || client(&cluster).request("GET", "/ready", &[], "").text();
+    eventually("a disconnected gateway", || readiness().contains("disconnected").then_some(()));
+    wait_for_problem(&cluster, "node 3 runs, but does not reply to node");
+    cluster.heal();
+    wait_until_healthy(&cluster);
+    eventually("a ready gateway", || readiness().contains("ready").then_some(()));
 }
 
 #[test]

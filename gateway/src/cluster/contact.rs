@@ -77,8 +77,8 @@ impl ContactWatch {
         }
         match contact {
             Contact::Quorum => info!("a quorum of storage nodes is reachable again"),
-            Contact::Minority => warn!("no reachable storage node has a quorum: event streams end"),
-            Contact::Lost => warn!("no storage node answers: this gateway is not ready, and event streams end"),
+            Contact::Minority => warn!("no reachable storage node has a quorum: this gateway is not ready"),
+            Contact::Lost => warn!("no storage node answers: this gateway is not ready"),
         }
     }
 }

@@ -106,7 +106,11 @@ fn describe(view: &View, survey: &Survey) -> ClusterHealth {
             let verb = if leaderless == 1 { "has" } else { "have" };
             let cause =
                 if first.runbook == Runbook::TargetDown { format!(", and {}", first.message) } else { String::new() };
-            (Verdict::Unavailable, format!("{leaderless} of {} groups {verb} no leader{cause}.", groups.len()))
+            let mut summary = format!("{leaderless} of {} groups {verb} no leader{cause}.", groups.len());
+            if !cause.is_empty() {
+                summary += " That is the view of this gateway, which may be cut off itself.";
+            }
+            (Verdict::Unavailable, summary)
         }
     };
     ClusterHealth { status, summary, problems: problems.into_iter().map(problem).collect(), nodes, groups }

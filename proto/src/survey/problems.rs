@@ -1,10 +1,15 @@
 //! Everything that is wrong with a cluster, in sentences.
 
+use std::collections::BTreeSet;
+
 use ursula_common::{GroupId, NodeId};
 
 use super::zones::Findings;
 use super::{Survey, erasures};
 use crate::admin::v1::NodeStatus;
+
+/// A leader has lost a member that has not replied for this long.
+const SILENT_MS: u64 = 2000;
 
 /// Something that is wrong.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -75,6 +80,7 @@ impl Survey {
         for (node, status) in self.nodes.iter().filter_map(|(node, answer)| Some((node, answer.as_ref().ok()?))) {
             reports.extend(of_node(*node, status));
             reports.extend(self.catching_up(*node));
+            reports.extend(self.cut_off(*node));
         }
         reports
     }
@@ -99,6 +105,25 @@ impl Survey {
         let groups: Vec<String> = self.cluster.groups.keys().filter(is_behind).map(GroupId::to_string).collect();
         let groups = (!groups.is_empty()).then(|| groups.join(", "))?;
         let message = format!("node {node} is catching up in group {groups}: wait before you stop another node");
+        Some(Runbook::NodeNotReady.problem(message))
+    }
+
+    /// Names the leaders that a running node does not hear, and that do not hear it.
+    fn cut_off(&self, node: NodeId) -> Option<Problem> {
+        let lost_leader = |group: &GroupId| {
+            let replica = self.replica(node, *group).filter(|replica| replica.lost && !replica.catching_up)?;
+            let (leader, status) = self.leader(*group)?;
+            let progress = status.progress.iter().find(|progress| progress.node == node.0)?;
+            let is_silent = match progress.silent_ms {
+                Some(silent_ms) => silent_ms > SILENT_MS,
+                // It has missed the election, unless it is a new member.
+                None => (1..status.term).contains(&replica.term),
+            };
+            is_silent.then(|| leader.to_string())
+        };
+        let leaders: BTreeSet<String> = self.cluster.groups.keys().filter_map(lost_leader).collect();
+        let leaders = (!leaders.is_empty()).then(|| Vec::from_iter(leaders).join(", "))?;
+        let message = format!("node {node} runs, but does not reply to node {leaders}: check its network and its disk");
         Some(Runbook::NodeNotReady.problem(message))
     }
 }
