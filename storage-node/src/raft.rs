@@ -163,7 +163,15 @@ impl<M: StateMachine> Replica<M> {
             Storage::Memory => (LogStorage::Memory(MemoryLog::default()), Machine::in_memory(state.clone()), None),
             Storage::Disk { dir, journal, record_index, tables, found } => {
                 let log = DiskLog::open(group, journal, dir.sizes(), found).await?;
-                let disk = Disk { group, dir, record_index, log, tables, written: Rc::default() };
+                let disk = Disk {
+                    group,
+                    dir,
+                    record_index,
+                    log,
+                    tables,
+                    written: Rc::default(),
+                    released_before: Rc::default(),
+                };
                 let machine = Machine::open(state.clone(), disk.clone()).await?;
                 (LogStorage::Disk(disk.log.clone()), machine, Some(disk))
             }
@@ -358,6 +366,11 @@ impl<M: StateMachine> Replica<M> {
     /// The last entry in the checkpoint.
     pub(crate) fn checkpointed(&self) -> Option<u64> {
         self.raft.metrics().borrow_watched().snapshot.map(|id| id.index)
+    }
+
+    /// The last checkpoint of this process knows that the segments before this one are released.
+    pub(crate) fn checkpointed_release(&self) -> u64 {
+        self.disk.as_ref().map_or(0, |disk| disk.released_before.get())
     }
 
     /// Starts a checkpoint.

@@ -112,6 +112,12 @@ impl Group {
         while self.replica.checkpointed() < applied {
             self.checkpoint_until(applied).await?;
         }
+        // That includes offloaded bytes, whose release is no entry of the log.
+        while self.replica.checkpointed_release() < chains.spans.first && index.restored(self.id) == restored {
+            debug!(situation = "releases_during_purges", group = %self.id, "the checkpoint refers to released bytes");
+            self.replica.checkpoint().await;
+            self.pause().await?;
+        }
         while self.replica.oldest_entry().is_some_and(|oldest| oldest < before) || index.is_held(self.id) {
             self.replica.purge(last).await;
             self.pause().await?;

@@ -1,5 +1,6 @@
 //! Reads and writes the checkpoint of a replica, with the files of its tables.
 
+use std::cell::Cell;
 use std::io;
 use std::rc::Rc;
 
@@ -32,6 +33,8 @@ pub(super) struct Disk {
     pub(super) tables: Tables,
     /// The last entry of the last checkpoint that was written. Held while one is written.
     pub(super) written: Rc<Mutex<u64>>,
+    /// See [`Replica::checkpointed_release`](super::Replica::checkpointed_release).
+    pub(super) released_before: Rc<Cell<u64>>,
 }
 
 impl Disk {
@@ -76,6 +79,7 @@ impl Disk {
         }
         let (dir, group, store) = (self.dir.clone(), self.group, self.tables.store().clone());
         let meta: Bytes = codec::encode_snapshot_meta(meta).into();
+        let released_before = places.chains.spans.first;
         let write = move || {
             let stored = places.stored(tables.is_some())?;
             let draft =
@@ -86,6 +90,7 @@ impl Disk {
         };
         let bytes = self.dir.blocking(write).await?;
         *written = index;
+        self.released_before.set(released_before);
         self.log.checkpointed(index, bytes);
         Ok(())
     }
