@@ -118,7 +118,8 @@ class OneStream(ServerTest):
         proxy.script(progress)
         self.assertEqual(data_of(follow), [4])
         queries = [request["path"].partition("?")[2] for request in proxy.report()["requests"]]
-        self.assertEqual(queries, [f"format=records&live=sse&offset={offset}&where=%3E0" for offset in (passed, skipped)])
+        query = "format=records&live=sse&offset={}&where=%3E0&heartbeat=active"
+        self.assertEqual(queries, [query.format(passed), query.format(skipped)])
 
     def test_a_follower_reads_a_stream_that_was_missing_from_its_start(self) -> None:
         stream, proxy = self.stream(), self.proxy()

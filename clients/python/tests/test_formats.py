@@ -84,7 +84,7 @@ class Formats(ServerTest):
         first, second = ({"stream": "s", **record} for record in RECORDS)
         control = ("control", {"upToDate": True}, "t1")
         closed = ("closed", {"stream": "s", "offset": PLACES[2]}, "t2")
-        script = [events(created, ("data", first, "t1"), control), {**events(("data", second, None), closed), "path": "after=t1$"}]
+        script = [events(created, ("data", first, "t1"), control), {**events(("data", second, None), closed), "path": "after=t1&"}]
         self.scripted.script(*script)
         found = take(self.client.follow("a b/", "start", changes=True), 4)
         after_created = f'-1{{"\\ns": "created {PLACES[0]};"}}'
@@ -93,7 +93,7 @@ class Formats(ServerTest):
         between = f't1{{"s": "{PLACES[2]}"}}'
         self.assertEqual([(event.kind, event.token) for event in found[2:]], [("data", between), ("closed", "t2")])
         self.assertEqual([event.data for event in found], [None, {"n": 1}, b"\xff\0", None])
-        self.assertEqual(self.paths()[0], "/default?live=sse&prefix=a%20b%2F&after=start")
+        self.assertEqual(self.paths()[0], "/default?live=sse&prefix=a%20b%2F&after=start&heartbeat=active")
         self.scripted.script(*script)
         self.assertEqual([event.kind for event in take(self.client.follow("a b/", "start"), 2)], ["data", "data"])
         self.scripted.script(script[1])
@@ -105,7 +105,7 @@ class Formats(ServerTest):
             EVENTS[0]._place = Place("t8")
             self.scripted.script(events(("data", {"stream": "s", **RECORDS[0]}, "t9")))
             self.assertEqual(next(self.client.follow("p", start)).token, "t9")
-            self.assertEqual(self.paths()[0], f"/default?live=sse&prefix=p{query}")
+            self.assertEqual(self.paths()[0], f"/default?live=sse&prefix=p{query}&heartbeat=active")
         EVENTS[0]._place = None
 
     def test_missing_changes_of_many_streams_are_an_error(self) -> None:
