@@ -89,6 +89,8 @@ pub(crate) enum AccidentKind {
     Failovers,
     /// Only a node that is unfit to lead has the whole log.
     UnfitSurvivor,
+    /// A leader loses data while one follower is unfit to lead, and the other needs a snapshot.
+    DamagedLeader,
     /// Bits flip in records that a follower has applied, and has no reason to read again.
     DamagedRecords,
     /// A follower misses trims and compaction while a gateway reads from it.

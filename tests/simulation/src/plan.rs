@@ -109,6 +109,8 @@ pub enum Accident {
     Failovers,
     /// Only a node that is unfit to lead has the whole log.
     UnfitSurvivor,
+    /// A leader loses data while one follower is unfit to lead, and the other needs a snapshot.
+    DamagedLeader,
     /// Bits flip in records that a follower has applied, and has no reason to read again.
     DamagedRecords,
     /// A follower misses trims and compaction while a gateway reads from it.
@@ -270,6 +272,7 @@ impl Plan {
                 AccidentKind::Clocks => Accident::Clocks,
                 AccidentKind::Failovers => Accident::Failovers,
                 AccidentKind::UnfitSurvivor => Accident::UnfitSurvivor,
+                AccidentKind::DamagedLeader => Accident::DamagedLeader,
                 AccidentKind::DamagedRecords => Accident::DamagedRecords,
                 AccidentKind::LaggingFollower => Accident::LaggingFollower,
                 AccidentKind::LastingFault => Accident::Lasting(choice.lasting_fault(seed)),
@@ -325,6 +328,11 @@ impl Plan {
         }
         if accident == Some(AccidentKind::LaggingFollower) {
             plan = plan.with_lagging_follower();
+        }
+        if accident == Some(AccidentKind::DamagedLeader) {
+            // A follower soon needs a snapshot, whose bytes only the log has.
+            plan = Plan { nodes: 3, groups: 1, checkpoint_log_bytes: 8 << 10, entries_kept: 4, packs: None, ..plan };
+            plan.load.offloaded = false;
         }
         if accident == Some(AccidentKind::LastingFault) {
             plan.gateways = 3;

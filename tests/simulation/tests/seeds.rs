@@ -142,7 +142,7 @@ fn passes_when_a_group_needs_an_unfit_node_as_its_leader() {
 #[test]
 #[ignore = "slow"]
 fn passes_when_only_an_unfit_node_can_follow_a_damaged_leader() {
-    pinned("--load parallel,times", 1_798_715_756, &["unfit_successors"]);
+    pinned("--accident damaged-leader", 1, &["unfit_successors"]);
 }
 
 #[test]

@@ -45,6 +45,7 @@ impl Nemesis {
             Accident::LaggingFollower => self.leave_followers_behind(world, desk),
             Accident::Lasting(fault) => return self.leave_fault(world, desk, fault),
             // The cluster cannot lose another node until the replica is repaired.
+            Accident::DamagedLeader => return self.damage_leader(world, desk),
             Accident::DamagedRecords => return self.damage_records(world),
         };
         if !world.is_good() || !desk.is_good() {

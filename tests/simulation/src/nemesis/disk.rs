@@ -211,6 +211,12 @@ impl Nemesis {
     /// Flips a bit in each record in the log of a follower, and leaves time for a purge to find that.
     pub(super) fn damage_records(&mut self, world: &mut World) {
         let index = usize::from(self.find_leader(world) == Some(0));
+        self.flip_records(world, index);
+        self.pass(world, PROVEN_AFTER + Duration::from_millis(self.plan.erasures.map_or(0, |it| it.deadline_ms)));
+    }
+
+    /// Flips a bit in each record in the log of a machine.
+    pub(super) fn flip_records(&mut self, world: &World, index: usize) {
         (self.victim, self.damaged) = (Some(index), true);
         self.note(world, format!("the records in the log of node {} are damaged", index + 1));
         let disk = &world.machines[index].disk;
@@ -219,7 +225,6 @@ impl Nemesis {
             let places = (0..used_bits(disk, file) / 8).zip(contents.windows(IN_EVERY_RECORD.len()));
             places.filter(|(_, bytes)| *bytes == IN_EVERY_RECORD).for_each(|(at, _)| disk.flip(file, at * 8));
         }
-        self.pass(world, PROVEN_AFTER + Duration::from_millis(self.plan.erasures.map_or(0, |it| it.deadline_ms)));
     }
 
     /// Flips a few bits of a file. The machine should notice, even if it stops first.

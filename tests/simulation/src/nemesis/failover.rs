@@ -19,6 +19,8 @@ const HANG: Duration = Duration::from_secs(4);
 const LAG: Duration = Duration::from_millis(500);
 /// Timeout until an unfit node leads. It leaves the first 10 s to the others.
 const UNFIT_LEADS_MAX: Duration = Duration::from_secs(20);
+/// Time for a leader to find its damage, and to give way.
+const GIVES_WAY: Duration = Duration::from_secs(8);
 
 impl Nemesis {
     /// Kills leaders, one after the other. Gateways must hide that: every append succeeds, and soon.
@@ -65,5 +67,25 @@ impl Nemesis {
             self.heal(world, desk, leader, "it was restored from an older copy");
         }
         vec![leader, unfit]
+    }
+
+    /// Damages the leader while only an unfit follower has caught up. Needs three nodes and one group with streams.
+    pub(super) fn damage_leader(&mut self, world: &mut World, desk: &LoadControl) {
+        let Some(leader) = self.find_leader(world) else { return };
+        let unfit = (leader + 1) % 3;
+        self.note(world, format!("the log of node {} hangs for {HANG:?}", unfit + 1));
+        world.machines[unfit].hang(&[Work::Log], world.sim.elapsed() + HANG);
+        self.pass(world, HANG + LAG);
+
+        let (lagging, others) = self.alone(world, (leader + 2) % 3);
+        pairs(&lagging, &others, |one, other| world.sim.partition(one, other));
+        self.pass(world, HANG);
+        self.flip_records(world, leader);
+        self.run_action(world, Action::Repair(lagging, others));
+        self.pass(world, GIVES_WAY);
+        if self.find_leader(world).is_none_or(|now| now == leader) {
+            world.add_violation(&format!("a damaged leader has no successor after {GIVES_WAY:?}"));
+        }
+        self.wait_until_served(world, desk, SERVED_MAX, "after a leader was damaged");
     }
 }
