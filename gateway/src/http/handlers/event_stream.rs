@@ -21,9 +21,10 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 use ursula_common::Error;
 use ursula_common::backoff::Temporary as _;
-use ursula_protocol::Format;
 use ursula_protocol::sse::{self, DataKind, Heartbeat};
+use ursula_protocol::{Format, Reconnect};
 
+use super::answer::Answer;
 use crate::app::App;
 use crate::cluster::Contact;
 use crate::cluster::pages::SpanError;
@@ -32,19 +33,29 @@ use timers::{Due, Timers};
 
 /// Reconnect delay that event streams send to clients, spread at random.
 pub(super) const RECONNECT: Range<Duration> = Duration::from_millis(50)..Duration::from_millis(200);
+/// The same at a gateway without a quorum. It is longer, because all gateways may have none.
+const COME_BACK: Range<Duration> = Duration::from_millis(300)..Duration::from_millis(900);
 
 /// How long a client should wait before it reconnects.
 pub(super) fn reconnect_delay() -> Duration {
     rand::random_range(RECONNECT)
 }
 
-/// Refuses a reader that detects silence if this gateway reaches no quorum, so that it tries another one at once. Other
-/// readers wait, because an `EventSource` gives up after any status but 200.
-pub(super) fn check_contact(gateway: &App, heartbeat: Option<Heartbeat>) -> Result<(), Error> {
-    if heartbeat.is_some() && gateway.cluster.contact() != Contact::Quorum {
-        return Err(Error::Unavailable);
+/// Sends a reader away at once if this gateway reaches no quorum, so that it tries another one. Only readers that are
+/// known to come back get this answer; the others wait.
+pub(super) fn turn_away(gateway: &App, heartbeat: Option<Heartbeat>, reconnect: Reconnect) -> Option<Answer<Body>> {
+    if gateway.cluster.contact() == Contact::Quorum {
+        return None;
     }
-    Ok(())
+    if heartbeat.is_some() {
+        return Some(Err(Error::Unavailable.into()));
+    }
+    // It gives up after any status but 200, also after the 502 of a load balancer that cuts a waiting request.
+    if reconnect == Reconnect::EventSourceClient {
+        let body = format!("{}:{}\n", sse::retry(rand::random_range(COME_BACK)), Error::Unavailable);
+        return Some(Ok(sse::response(DataKind::Text, Format::Content).map(|()| Body::from(body))));
+    }
+    None
 }
 
 /// The response with the events of a source. It ends with the source, with the admission, when its lifetime is over, or

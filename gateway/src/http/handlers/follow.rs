@@ -29,7 +29,9 @@ pub(super) async fn events(gateway: &Arc<App>, parts: FollowParts, caller: &Call
         return Ok(sse::stop_reconnects(is_polyfill).map(Body::from));
     }
     let FollowParts { selection, choice, from, reconnect, heartbeat } = parts;
-    event_stream::check_contact(gateway, heartbeat)?;
+    if let Some(answer) = event_stream::turn_away(gateway, heartbeat, reconnect) {
+        return answer;
+    }
     let (selection, admission) = gateway.access.select(caller, selection, gateway.clock.now()).await?;
     match gateway.cluster.describe_bucket(selection.bucket()).await {
         Err(error) if error.retry() == Retry::Later => {}

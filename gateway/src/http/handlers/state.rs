@@ -92,7 +92,9 @@ async fn follow(gateway: &Arc<App>, parts: StateParts, caller: &Caller) -> Answe
     if let Reconnect::AfterEnd { is_polyfill } = parts.reconnect {
         return Ok(sse::stop_reconnects(is_polyfill).map(Body::from));
     }
-    event_stream::check_contact(gateway, parts.heartbeat)?;
+    if let Some(answer) = event_stream::turn_away(gateway, parts.heartbeat, parts.reconnect) {
+        return answer;
+    }
     let first = gateway.folds.read(&parts.key, ReadFrom::Now, true).await.map(Box::new);
     let kind = match &first {
         Ok(read) => DataKind::of(&read.state.content_type),

@@ -26,7 +26,9 @@ pub(super) async fn serve(mut session: ReadSession, admission: Admission, outlet
         return Ok(sse::stop_reconnects(is_polyfill).map(Body::from));
     }
     let heartbeat = session.parts.heartbeat;
-    event_stream::check_contact(&session.gateway, heartbeat)?;
+    if let Some(answer) = event_stream::turn_away(&session.gateway, heartbeat, session.parts.reconnect) {
+        return answer;
+    }
     let first = match session.read().await {
         Err(error) if is_reported(&error, &session.parts) => return Err(error.into()),
         first => Box::new(first),

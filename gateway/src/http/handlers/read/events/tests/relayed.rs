@@ -189,6 +189,7 @@ async fn a_gateway_without_nodes_ends_its_event_streams() {
     let since = Instant::now();
     while client.piece().await.is_some() {}
     assert_eq!(world.get("live=sse&offset=-1&heartbeat=active").await.status(), 503);
+    assert_eq!(world.resume(Offset::ZERO).await.status(), 200, "an EventSource does not wait here either");
     assert!((1500..2100).contains(&since.elapsed().as_millis()), "{:?}", since.elapsed());
     world.node.turn(Mode::Alive);
     quiet().await;
