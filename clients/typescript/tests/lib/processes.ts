@@ -169,7 +169,7 @@ export function clientOfOldServer({ url }: { url: string }): Ursula {
     fetch: (input, init) => {
       const address = new URL(String(input))
       const isBucket = address.pathname.split("/").length === 2
-      const unknown = isBucket ? ["live", "prefix", "stream", "after", "at"] : ["format", "at"]
+      const unknown = isBucket ? ["live", "heartbeat", "prefix", "stream", "after", "at"] : ["format", "at"]
       if (!address.searchParams.has("list")) for (const name of unknown) address.searchParams.delete(name)
       return fetch(address, init)
     },
