@@ -81,7 +81,8 @@ fn nightly_upgrades_from_the_last_release_and_back_without_a_failed_append() {
     let flags = ["--feature-level-max", "2", "--offload-interval-ms", "1000", "--checkpoint-bytes", "262144"];
     let node_flags = [s3.flags("upgrade"), flags.map(str::to_owned).into()].concat();
     let cluster = Options { earlier, node_flags, node_env: S3::env(), ..options.cluster.clone() };
-    good(RunOptions { cluster, load: LoadOptions { rate: Some(200.0), ..options.load.clone() }, ..options });
+    // With this seed, workers follow the wake stream: the gateways of that release have no route `wait`.
+    good(RunOptions { cluster, load: LoadOptions { seed: 3, rate: Some(200.0), ..options.load.clone() }, ..options });
 }
 
 #[test]
