@@ -309,7 +309,7 @@ impl Cluster {
         Ok(Tail { events, source: TailSource { group, node, via, leader } })
     }
 
-    /// Returns when a node other than the one that serves the tail became leader, or the route to that one changed.
+    /// Returns when the tail must move: another node has become leader, or the route to its node has changed.
     async fn leader_or_route_changed(&self, tail: &TailSource) {
         let mut news = self.0.views.subscribe();
         let moved = |view: &Arc<View>| {
