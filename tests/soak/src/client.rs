@@ -118,6 +118,7 @@ pub(crate) struct Client {
 }
 
 struct Open {
+    host: String,
     socket: Box<dyn Socket>,
     decoder: Decoder,
 }
@@ -189,12 +190,13 @@ impl Client {
             self.turn();
             return Err(Failure::NotSent);
         };
-        if self.open.is_none() {
+        // A gateway with another address has restarted, and has closed the connection while it was idle.
+        if self.open.as_ref().is_none_or(|open| open.host != host) {
             let Ok(Ok(socket)) = timeout(CONNECT_PATIENCE, (self.gateways.connect)(host.clone())).await else {
                 self.turn();
                 return Err(Failure::NotSent);
             };
-            self.open = Some(Open { socket, decoder: Decoder::default() });
+            self.open = Some(Open { host: host.clone(), socket, decoder: Decoder::default() });
         }
         let sent = match &mut self.open {
             Some(open) => open.socket.write_all(&request.bytes(&host)).await,
