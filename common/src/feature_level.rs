@@ -14,8 +14,10 @@ impl FeatureLevel {
     pub const FIRST: FeatureLevel = FeatureLevel(1);
     /// Checkpoints and Raft snapshots refer to tables of streams.
     pub const TABLES: FeatureLevel = FeatureLevel(2);
+    /// Upkeep in pieces, default lifetimes of buckets, and erasures with conditions.
+    pub const UPKEEP: FeatureLevel = FeatureLevel(3);
     /// The level of this build.
-    pub const LATEST: FeatureLevel = FeatureLevel::TABLES;
+    pub const LATEST: FeatureLevel = FeatureLevel::UPKEEP;
 }
 
 impl fmt::Display for FeatureLevel {

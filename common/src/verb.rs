@@ -21,7 +21,7 @@ use crate::packs::PackRef;
 use crate::{AttributePatch, Attributes, BucketName, ContentType, Error, Millis, Offset, SagaId, StreamId, StreamKey};
 
 pub use bucket::{BucketChange, BucketLimits, BucketSettings, ConfigureBucket};
-pub use erase::{Incarnation, PurgeStep};
+pub use erase::{EraseUnchanged, Incarnation, PurgeStep};
 pub use find::{ListEntry, ListOrder, ListPart, ListPosition, Sieve};
 pub use fork::{AcquireFork, ForkCut, ForkFrom, ForkLink, ForkPoint, ForkRef};
 pub use info::{ReadFrom, StreamInfo};
@@ -49,6 +49,8 @@ pub enum Op {
     Undelete(Incarnation),
     /// Removes a stream without forks at once, also a kept one.
     Erase(Incarnation),
+    /// Like [`Op::Erase`], if the stream is still as the gateway has selected it.
+    EraseUnchanged(EraseUnchanged),
     /// Asks for a purge of everything that was removed before (meta group).
     RequestPurge,
     /// Records the progress of a purge. Proposed by the leader to its own group.
@@ -63,6 +65,9 @@ pub enum Op {
     Touch(StreamKey),
     /// Removes expired streams. Proposed by the leader to its own group.
     Expire,
+    /// Does a piece of the work that concerns any number of streams: at most this many, and at least 1. From then on
+    /// no other op does more. Proposed by the leader to its own group.
+    Upkeep(u16),
     /// Announces a bucket to a group that holds streams. Sent by the meta group.
     InstallBucket(BucketStep),
     /// Like [`Op::InstallBucket`], for a bucket with quotas: the group needs an [`Allotment`] before it can add anything.
@@ -232,6 +237,8 @@ pub struct BucketStep {
     pub ack: Ack,
     /// See [`BucketSettings::keep_deleted`].
     pub keep_deleted: Option<u32>,
+    /// See [`BucketSettings::default_ttl`].
+    pub default_ttl: Option<u32>,
 }
 
 impl Op {
@@ -241,6 +248,7 @@ impl Op {
             Op::Create(create) => Some(&create.key),
             Op::Append(append) => Some(&append.key),
             Op::Delete(key) | Op::Undelete(Incarnation { key, .. }) | Op::Erase(Incarnation { key, .. }) => Some(key),
+            Op::EraseUnchanged(erase) => Some(&erase.stream.key),
             Op::PatchAttributes(patch) => Some(&patch.key),
             Op::Trim(trim) => Some(&trim.key),
             Op::PublishSnapshot(publish) => Some(&publish.key),
@@ -266,7 +274,7 @@ pub struct Create {
     pub key: StreamKey,
     /// The type; `None` means the default, or for a fork the type of its source.
     pub content_type: Option<ContentType>,
-    /// The lifetime; for a fork, `Forever` means that of its source.
+    /// The lifetime. `Forever` means the default of the bucket, or for a fork the lifetime of its source.
     pub lifetime: Lifetime,
     /// The retention; for a fork, no limits means that of its source.
     pub retention: Retention,
@@ -300,6 +308,8 @@ pub enum Lifetime {
     /// Until it is deleted.
     #[default]
     Forever,
+    /// Only in a [`Create`]: like `Forever`, whatever the bucket or the source of a fork has.
+    NoDefault,
     /// Until this many seconds have passed without a read or a write.
     Ttl(u64),
     /// Until a point in time.

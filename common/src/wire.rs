@@ -28,7 +28,7 @@ pub use bucket::{
     BucketChange, BucketConfig, BucketLimits, BucketSettings, BucketStep, ConfigureBucket, Limit, decode_settings,
     encode_settings,
 };
-pub use erase::{Incarnation, PurgeStep};
+pub use erase::{EraseUnchanged, Incarnation, PurgeStep};
 use field::{Field, fields, message};
 pub use op::{Kind, Op};
 pub use quota::{Allotment, AskAllotment, CollectAllotment, SetAllotment, decode_quota, encode_quota};
@@ -104,7 +104,8 @@ pub struct AnyKey {
     pub name: String,
 }
 
-/// `ttl_seconds`, or both of the others. A stream that lives for ever has no such message.
+/// `ttl_seconds`, both of `expires_at` and `expires_at_ms`, or `no_default`.
+/// A stream that lives for ever has no such message.
 #[derive(Clone, PartialEq, Message)]
 pub struct Lifetime {
     /// Sliding.
@@ -116,6 +117,9 @@ pub struct Lifetime {
     /// Absolute, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = 3)]
     pub expires_at_ms: u64,
+    /// See [`verb::Lifetime::NoDefault`].
+    #[prost(bool, tag = 4)]
+    pub no_default: bool,
 }
 
 message! {
@@ -246,9 +250,10 @@ fields! {
 fn lifetime_into_wire(lifetime: verb::Lifetime) -> Option<Lifetime> {
     match lifetime {
         verb::Lifetime::Forever => None,
+        verb::Lifetime::NoDefault => Some(Lifetime { no_default: true, ..Lifetime::default() }),
         verb::Lifetime::Ttl(seconds) => Some(Lifetime { ttl_seconds: Some(seconds), ..Lifetime::default() }),
         verb::Lifetime::ExpiresAt { text, at } => {
-            Some(Lifetime { ttl_seconds: None, expires_at: Some(text.to_string()), expires_at_ms: at.0 })
+            Some(Lifetime { expires_at: Some(text.to_string()), expires_at_ms: at.0, ..Lifetime::default() })
         }
     }
 }
@@ -256,6 +261,7 @@ fn lifetime_into_wire(lifetime: verb::Lifetime) -> Option<Lifetime> {
 fn lifetime_from_wire(lifetime: Option<Lifetime>) -> Option<verb::Lifetime> {
     let Some(lifetime) = lifetime else { return Some(verb::Lifetime::Forever) };
     match (lifetime.ttl_seconds, lifetime.expires_at) {
+        (None, None) if lifetime.no_default => Some(verb::Lifetime::NoDefault),
         (Some(seconds), None) if seconds <= TTL_SECONDS_MAX => Some(verb::Lifetime::Ttl(seconds)),
         (None, Some(text)) if text.len() <= EXPIRES_AT_BYTES_MAX => {
             Some(verb::Lifetime::ExpiresAt { text: text.into(), at: Millis(lifetime.expires_at_ms) })

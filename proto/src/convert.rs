@@ -50,7 +50,7 @@ impl TryFrom<Option<v1::Target>> for TargetRef {
 impl From<StreamInfo> for v1::StreamInfo {
     fn from(info: StreamInfo) -> v1::StreamInfo {
         let (ttl_seconds, expires_at, expires_at_ms) = match info.lifetime {
-            Lifetime::Forever => (None, None, 0),
+            Lifetime::Forever | Lifetime::NoDefault => (None, None, 0),
             Lifetime::Ttl(seconds) => (Some(seconds), None, 0),
             Lifetime::ExpiresAt { text, at } => (None, Some(text.to_string()), at.0),
         };

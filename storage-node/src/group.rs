@@ -18,6 +18,7 @@ pub(crate) mod state;
 pub(crate) mod store_check;
 mod stored;
 mod tables;
+mod upkeep;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -72,7 +73,10 @@ pub(crate) struct Group {
     closed: Cell<bool>,
     /// See [`Group::set_stalled`].
     stalled: Cell<bool>,
+    /// Whether an op is about to be proposed that moves the time of the group.
     expiring: Cell<bool>,
+    /// Whether the task of [`Group::start_upkeep`] runs.
+    is_in_upkeep: Cell<bool>,
     /// Receivers of results that come when their saga finishes.
     waiting: RefCell<BTreeMap<SagaId, Vec<SagaWaiter>>>,
     /// Replies that wait for an offload.
@@ -133,6 +137,7 @@ impl Group {
             closed: Cell::new(false),
             stalled: Cell::new(false),
             expiring: Cell::new(false),
+            is_in_upkeep: Cell::new(false),
             waiting: RefCell::default(),
             held: RefCell::default(),
             offload_wanted: Notify::new(),
@@ -240,14 +245,6 @@ impl Group {
         self.dir.as_ref().is_some_and(DataDir::is_disk_full)
     }
 
-    /// Proposes the expiry of due streams, unless that is in flight.
-    pub(crate) fn expire_if_due(&self) {
-        let due = self.state.borrow().streams().next_expiry().is_some_and(|at| at <= self.clock.now());
-        if due && !self.expiring.get() {
-            self.expiring.set(self.enqueue_own(Op::Expire));
-        }
-    }
-
     /// Renews the sliding time to live of a stream, unless it was renewed recently.
     pub(crate) fn touch(&self, key: &StreamKey, info: &StreamInfo) {
         if matches!(info.lifetime, Lifetime::Ttl(_)) {
@@ -339,7 +336,7 @@ impl Group {
         let mut replies = Vec::with_capacity(batch.len());
         let mut commands = Vec::with_capacity(batch.len());
         for Proposal { origin, op, encoded, reply, .. } in batch {
-            if op == Op::Expire {
+            if matches!(op, Op::Expire | Op::Upkeep(_)) {
                 self.expiring.set(false);
             }
             if matches!(op, Op::CommitPack(_)) && self.offload_term.get() != self.replica.led_term() {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ursula_cold::store::Store;
 use ursula_common::Clock;
+use ursula_common::limits::SEARCHED_STREAMS_MAX;
 use ursula_proto::{ChannelError, NodeChannel};
 use ursula_wal::{Io, SystemIo};
 
@@ -28,7 +29,12 @@ pub struct Sizes {
     pub block_bytes: usize,
     /// Memory that the changed streams of a group get, however small `table_cache_bytes` is.
     pub changed_bytes_min: usize,
-    /// Whether each replica also keeps all its streams in memory, and asserts that both agree. For tests.
+    /// Streams that an entry of upkeep handles, at least 1. Appends wait for the entry.
+    pub piece_streams: u16,
+    /// Streams that a page of a list looks at, at least 1.
+    pub page_streams: usize,
+    /// Whether each replica also keeps all its streams in memory, and asserts that both agree, and that entries and
+    /// pages touch few of them. For tests.
     pub has_twin: bool,
 }
 
@@ -41,6 +47,8 @@ impl Default for Sizes {
             section_bytes: 1 << 20,
             block_bytes: 4 << 10,
             changed_bytes_min: 256 << 10,
+            piece_streams: 128,
+            page_streams: SEARCHED_STREAMS_MAX,
             has_twin: false,
         }
     }

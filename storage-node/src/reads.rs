@@ -107,8 +107,18 @@ pub(crate) async fn list(
 ) -> Result<Vec<(StreamName, StreamInfo)>, Error> {
     let now = group.now();
     group.replica.confirm_leadership().await?;
-    let (own, prefix, after) = (bucket.clone(), prefix.to_owned(), after.to_owned());
-    group.list(bucket, move |streams| streams.list(&own, &prefix, &after, limit, now)).await
+    let mut listed = Vec::new();
+    let mut next = Some(after.to_owned());
+    // The reply cannot say where a page has stopped. Other lists get their turns between the pages.
+    while let Some(after) = next {
+        let bucket = bucket.clone();
+        let prefix = prefix.to_owned();
+        let wanted = limit - listed.len();
+        let page = group.list(move |streams| streams.list(&bucket, &prefix, &after, wanted, now)).await?;
+        listed.extend(page.streams);
+        next = page.next.map(|name| name.to_string());
+    }
+    Ok(listed)
 }
 
 /// Lists streams with details.
@@ -116,14 +126,14 @@ pub(crate) async fn find(group: &Group, query: &FindQuery) -> Result<ListPart, E
     let now = group.now();
     group.replica.confirm_leadership().await?;
     let own = query.clone();
-    group.list(query.selection.bucket(), move |streams| streams.find(&own, now)).await
+    group.list(move |streams| streams.find(&own, now)).await
 }
 
 /// Lists selected streams that changed.
 pub(crate) async fn changed(group: &Group, query: &ChangedQuery) -> Result<ChangedStreams, Error> {
     let (now, own) = (group.now(), query.clone());
     group.replica.confirm_leadership().await?;
-    group.list(query.selection.bucket(), move |streams| streams.changed(&own, now)).await
+    group.list(move |streams| streams.changed(&own, now)).await
 }
 
 /// Streams that changed, as they are now; `None` for those that no longer exist.
@@ -175,7 +185,7 @@ pub(crate) async fn stored(group: &Group, query: &StoredQuery) -> Result<StoredP
     let now = group.now();
     group.replica.confirm_leadership().await?;
     let own = query.clone();
-    group.list(&query.bucket, move |streams| streams.list_stored(&own, now)).await
+    group.list(move |streams| streams.list_stored(&own, now)).await
 }
 
 /// Returns the purges of the cluster.

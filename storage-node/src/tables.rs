@@ -101,7 +101,13 @@ impl Tables {
     /// See [`Tables::cursor`](ursula_stream_core::Tables::cursor).
     pub(crate) fn cursor(&self, prefix: &[u8], since: Millis) -> LiveCursor {
         let first = self.stack.iter().position(|table| table.time() >= since).unwrap_or(self.stack.len());
-        LiveCursor::new(&self.stack[first..], prefix)
+        let mut tables = self.stack[first..].to_vec();
+        // The companions of a name share their entry in filters. Each removal of a stream looks for them.
+        if let Some(key) = filter_key(prefix).filter(|key| key.ends_with(b"//")) {
+            let hash = filter::hash(key);
+            tables.retain(|table| table.may_have(key, hash));
+        }
+        LiveCursor::new(&tables, prefix)
     }
 }
 

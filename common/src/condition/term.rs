@@ -15,16 +15,6 @@ impl Condition {
         self.equality().map(|(key, operand)| term(key, operand.as_bytes()))
     }
 
-    /// What an index would answer for attributes that it does not have yet: `false` only if they lack the [term](Condition::term).
-    pub fn may_match(&self, attributes: &str) -> bool {
-        let Some((key, operand)) = self.equality() else { return true };
-        // Only numbers and escapes have several spellings.
-        if Decimal::parse(operand.as_bytes()).is_none() && !attributes.contains('\\') {
-            return attributes.contains(operand);
-        }
-        terms(attributes).is_none_or(|terms| terms.contains(&term(key, operand.as_bytes())))
-    }
-
     /// The key and the operand.
     fn equality(&self) -> Option<(&str, &str)> {
         let ([key], Some(comparison), false) = (&self.path[..], &self.comparison, self.is_negated) else { return None };

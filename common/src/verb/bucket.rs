@@ -14,6 +14,8 @@ pub struct BucketSettings {
     pub limits: BucketLimits,
     /// For how many seconds deleted streams can be undeleted; at least 1.
     pub keep_deleted: Option<u32>,
+    /// The time to live in seconds of new streams of clients that name no lifetime, except forks; at least 1.
+    pub default_ttl: Option<u32>,
 }
 
 /// The quotas of a bucket. `None` is unlimited.
@@ -48,6 +50,8 @@ pub struct BucketChange {
     pub readers: Option<Option<u32>>,
     /// See [`BucketSettings::keep_deleted`].
     pub keep_deleted: Option<Option<u32>>,
+    /// See [`BucketSettings::default_ttl`].
+    pub default_ttl: Option<Option<u32>>,
 }
 
 /// Changes the settings of a bucket, or creates a bucket with settings.
@@ -71,8 +75,16 @@ impl BucketSettings {
     /// The settings after a change.
     #[must_use]
     pub fn changed(self, change: BucketChange) -> BucketSettings {
-        let BucketChange { is_public, streams, bytes, requests_per_second, bytes_per_second, readers, keep_deleted } =
-            change;
+        let BucketChange {
+            is_public,
+            streams,
+            bytes,
+            requests_per_second,
+            bytes_per_second,
+            readers,
+            keep_deleted,
+            default_ttl,
+        } = change;
         let limits = BucketLimits {
             streams: streams.unwrap_or(self.limits.streams),
             bytes: bytes.unwrap_or(self.limits.bytes),
@@ -80,9 +92,13 @@ impl BucketSettings {
             bytes_per_second: bytes_per_second.unwrap_or(self.limits.bytes_per_second),
             readers: readers.unwrap_or(self.limits.readers),
         };
-        let (is_public, keep_deleted) =
-            (is_public.unwrap_or(self.is_public), keep_deleted.unwrap_or(self.keep_deleted));
-        BucketSettings { ack: self.ack, is_public, limits, keep_deleted }
+        BucketSettings {
+            ack: self.ack,
+            is_public: is_public.unwrap_or(self.is_public),
+            limits,
+            keep_deleted: keep_deleted.unwrap_or(self.keep_deleted),
+            default_ttl: default_ttl.unwrap_or(self.default_ttl),
+        }
     }
 }
 
@@ -99,7 +115,7 @@ impl BucketChange {
 impl From<BucketSettings> for BucketChange {
     /// The change that gives a new bucket these settings, except the acknowledgement.
     fn from(settings: BucketSettings) -> BucketChange {
-        let BucketSettings { ack: _, is_public, limits, keep_deleted } = settings;
+        let BucketSettings { ack: _, is_public, limits, keep_deleted, default_ttl } = settings;
         let BucketLimits { streams, bytes, requests_per_second, bytes_per_second, readers } = limits;
         BucketChange {
             is_public: Some(is_public),
@@ -108,8 +124,9 @@ impl From<BucketSettings> for BucketChange {
             requests_per_second: Some(requests_per_second),
             bytes_per_second: Some(bytes_per_second),
             readers: Some(readers),
-            // Naming it needs a feature level.
+            // Naming these needs a feature level.
             keep_deleted: keep_deleted.map(Some),
+            default_ttl: default_ttl.map(Some),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Undeleting and erasing streams, and the purges that remove erased data from files and objects.
 
-use crate::{Millis, StreamId, StreamKey};
+use crate::{Millis, Offset, StreamId, StreamKey};
 
 /// One of the streams that have or had a name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -9,6 +9,18 @@ pub struct Incarnation {
     pub key: StreamKey,
     /// The stream.
     pub id: StreamId,
+}
+
+/// Erases a stream that was selected by its attributes or its age. Fails with
+/// [`AttributesMismatch`](crate::Error::AttributesMismatch) if either has changed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct EraseUnchanged {
+    /// The stream.
+    pub stream: Incarnation,
+    /// Must equal the [tag](crate::Attributes::tag) of its attributes, or of empty ones.
+    pub attributes_tag: Option<u64>,
+    /// Must equal its tail. Not the time of its last append, about which replicas can disagree after an upgrade.
+    pub tail: Option<Offset>,
 }
 
 /// Progress of a purge. Its number is the time at which it began, made unique. A step of an earlier purge changes nothing.

@@ -1,6 +1,6 @@
 //! The feature level that each op needs.
 
-use super::Op;
+use super::{Lifetime, Op};
 use crate::FeatureLevel;
 
 impl Op {
@@ -8,6 +8,9 @@ impl Op {
     pub fn feature_level(&self) -> FeatureLevel {
         match self {
             Op::Cluster(op) => op.change.feature_level(),
+            Op::Upkeep(_) | Op::EraseUnchanged(_) => FeatureLevel::UPKEEP,
+            Op::Create(create) if create.lifetime == Lifetime::NoDefault => FeatureLevel::UPKEEP,
+            Op::ConfigureBucket(configure) if configure.change.default_ttl.is_some() => FeatureLevel::UPKEEP,
             Op::StopWrites | Op::ResumeWrites | Op::OffloadAll | Op::MergePacksKeepingMore(_) => FeatureLevel::FIRST,
             Op::Undelete(_) | Op::Erase(_) | Op::RequestPurge | Op::Purge(_) => FeatureLevel::FIRST,
             Op::PatchAttributes(_) => FeatureLevel::FIRST,

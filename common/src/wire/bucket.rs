@@ -11,6 +11,7 @@ message! {
         order: u64 = 2 (uint64),
         ack: u32 = 3 (uint32),
         keep_deleted: Option<u32> = 4 (uint32, optional),
+        default_ttl: Option<u32> = 5 (uint32, optional),
     }
 }
 
@@ -43,6 +44,7 @@ message! {
         bytes_per_second: Option<Limit> = 5 (message, optional),
         readers: Option<Limit> = 6 (message, optional),
         keep_deleted: Option<Limit> = 7 (message, optional),
+        default_ttl: Option<Limit> = 8 (message, optional),
     }
 }
 
@@ -61,6 +63,7 @@ message! {
         is_public: bool = 2 (bool),
         limits: Option<BucketLimits> = 3 (message, optional),
         keep_deleted: Option<u32> = 4 (uint32, optional),
+        default_ttl: Option<u32> = 5 (uint32, optional),
     }
 }
 

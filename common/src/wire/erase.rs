@@ -13,6 +13,14 @@ message! {
     } if |incarnation| matches!(incarnation.key.name.kind(), StreamKind::Client | StreamKind::Companion)
 }
 
+message! {
+    EraseUnchanged = verb::EraseUnchanged {
+        stream: Incarnation = 1 (message, required),
+        attributes_tag: Option<u64> = 2 (fixed64, optional),
+        tail: Option<u64> = 3 (uint64, optional),
+    }
+}
+
 /// The message for [`verb::PurgeStep`].
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct PurgeStep {

@@ -5,8 +5,8 @@ use prost::{Message, Oneof};
 use super::field::Field;
 use super::{
     AcquireFork, AnyKey, Append, AskAllotment, BucketConfig, BucketStep, CollectAllotment, ConfigureBucket, Create,
-    Empty, ForkRef, Incarnation, PatchAttributes, PurgeStep, SagaStep, SetAllotment, Trim, cluster, decode_quota,
-    encode_quota, import, packs, snapshot,
+    Empty, EraseUnchanged, ForkRef, Incarnation, PatchAttributes, PurgeStep, SagaStep, SetAllotment, Trim, cluster,
+    decode_quota, encode_quota, import, packs, snapshot,
 };
 use crate::verb::{self, Ack};
 use crate::{BucketName, Error};
@@ -19,8 +19,8 @@ pub struct Op {
     /// Present in every valid op.
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 13, 14, 15, 16, 17, 18, 19, 20, 32, 33, 34, 35, 36, 37, 38, 64, 65, 66, 67, \
-                68, 71, 72, 75, 76, 77, 80, 81, 82, 83, 85, 86, 87, 92, 93, 94, 95, 96"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 13, 14, 15, 16, 17, 18, 19, 20, 21, 32, 33, 34, 35, 36, 37, 38, 64, 65, 66, \
+                67, 68, 71, 72, 75, 76, 77, 80, 81, 82, 83, 85, 86, 87, 92, 93, 94, 95, 96, 97"
     )]
     pub kind: Option<Kind>,
 }
@@ -64,6 +64,8 @@ pub enum Kind {
     Erase(Incarnation),
     #[prost(message, tag = 20)]
     RequestPurge(Empty),
+    #[prost(message, tag = 21)]
+    EraseUnchanged(EraseUnchanged),
     #[prost(message, tag = 32)]
     InstallBucket(BucketStep),
     #[prost(message, tag = 33)]
@@ -123,6 +125,8 @@ pub enum Kind {
     MergePacksKeepingMore(packs::MergePacks),
     #[prost(message, tag = 96)]
     Purge(PurgeStep),
+    #[prost(uint32, tag = 97)]
+    Upkeep(u32),
 }
 
 impl From<verb::Op> for Op {
@@ -144,6 +148,8 @@ impl From<verb::Op> for Op {
             verb::Op::Delete(key) => Kind::Delete(key.into_wire()),
             verb::Op::Undelete(stream) => Kind::Undelete(stream.into_wire()),
             verb::Op::Erase(stream) => Kind::Erase(stream.into_wire()),
+            verb::Op::EraseUnchanged(erase) => Kind::EraseUnchanged(erase.into_wire()),
+            verb::Op::Upkeep(streams) => Kind::Upkeep(streams.into()),
             verb::Op::RequestPurge => Kind::RequestPurge(Empty {}),
             verb::Op::Purge(step) => Kind::Purge(step.into_wire()),
             verb::Op::Touch(key) => Kind::Touch(key.into_wire()),
@@ -203,6 +209,9 @@ impl TryFrom<Op> for verb::Op {
             Kind::Delete(key) => verb::Op::Delete(Field::from_wire(key)?),
             Kind::Undelete(stream) => verb::Op::Undelete(Field::from_wire(stream)?),
             Kind::Erase(stream) => verb::Op::Erase(Field::from_wire(stream)?),
+            Kind::EraseUnchanged(erase) => verb::Op::EraseUnchanged(Field::from_wire(erase)?),
+            Kind::Upkeep(0) => return Err(Error::Malformed),
+            Kind::Upkeep(streams) => verb::Op::Upkeep(streams.try_into().map_err(|_| Error::Malformed)?),
             Kind::RequestPurge(Empty {}) => verb::Op::RequestPurge,
             Kind::Purge(step) => verb::Op::Purge(Field::from_wire(step)?),
             Kind::Touch(key) => verb::Op::Touch(Field::from_wire(key)?),

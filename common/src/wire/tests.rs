@@ -101,8 +101,20 @@ fn ops() -> Vec<Op> {
         Op::Trim(Trim { key: key("a"), to: Offset(300), cut }),
         Op::CreateBucket(bucket(), Ack::Quorum),
         Op::DeleteBucket(bucket()),
-        Op::InstallBucket(BucketStep { bucket: bucket(), order: 4, ack: Ack::Quorum, keep_deleted: None }),
-        Op::DropBucket(BucketStep { bucket: bucket(), order: 5, ack: Ack::Quorum, keep_deleted: None }),
+        Op::InstallBucket(BucketStep {
+            bucket: bucket(),
+            order: 4,
+            ack: Ack::Quorum,
+            keep_deleted: None,
+            default_ttl: None,
+        }),
+        Op::DropBucket(BucketStep {
+            bucket: bucket(),
+            order: 5,
+            ack: Ack::Quorum,
+            keep_deleted: None,
+            default_ttl: None,
+        }),
         Op::AcquireFork(acquire),
         Op::ReleaseFork(fork_ref()),
         Op::Expire,
@@ -117,7 +129,13 @@ fn ops() -> Vec<Op> {
     .chain([Op::CommitPack(Box::new(naming))])
     .chain([
         Op::CreateBucket(bucket(), Ack::Offloaded),
-        Op::InstallBucket(BucketStep { bucket: bucket(), order: 4, ack: Ack::Offloaded, keep_deleted: None }),
+        Op::InstallBucket(BucketStep {
+            bucket: bucket(),
+            order: 4,
+            ack: Ack::Offloaded,
+            keep_deleted: None,
+            default_ttl: None,
+        }),
         Op::EvictProducers,
         Op::EnableBucketSettings,
     ])
@@ -403,7 +421,13 @@ fn refuses_values_that_break_a_limit_or_a_rule() {
         op::Kind::Delete(any_key("bk", &long)),
         op::Kind::CreateBucket("health".into()),
         op::Kind::CreateBucketWith(super::BucketConfig { bucket: "bk".into(), ack: 2 }),
-        op::Kind::InstallBucket(super::BucketStep { bucket: "bk".into(), order: 1, ack: 2, keep_deleted: None }),
+        op::Kind::InstallBucket(super::BucketStep {
+            bucket: "bk".into(),
+            order: 1,
+            ack: 2,
+            keep_deleted: None,
+            default_ttl: None,
+        }),
         append(|a| (a.body, a.close) = (Bytes::new(), false)),
         append(|a| a.body = vec![0; crate::limits::APPEND_BYTES_MAX + 1].into()),
         append(|a| a.expected_offset = Some(u64::MAX)),

@@ -19,7 +19,7 @@ pub(crate) fn append(state: &mut State, append: Append, effects: &mut Vec<Effect
 /// that, and makes a second one.
 fn try_append(state: &mut State, append: Append, is_first: bool, effects: &mut Vec<Effect>) -> Result<Reply, Error> {
     let (now, evicts, counting) = (state.now, state.eviction.is_enabled, state.counting);
-    let Bucket { shares, .. } = state.buckets.get_mut(&append.key.bucket).ok_or(Error::BucketNotFound)?;
+    let Bucket { shares, usage, .. } = state.buckets.get_mut(&append.key.bucket).ok_or(Error::BucketNotFound)?;
     let stream = state.streams.live(&append.key);
     if is_first && stream.as_ref().map_or(true, |stream| stream.due(now) || stream.has_expired_records(now)) {
         state.expire_if_due(&append.key, effects);
@@ -43,12 +43,14 @@ fn try_append(state: &mut State, append: Append, is_first: bool, effects: &mut V
         }
         shares.add_bytes(bytes);
     }
+    usage.add_bytes(&state.upkeep, &append.key, bytes);
 
     (stream.tail, stream.touched) = (tail, now);
     let is_retained = tail > at && stream.retained().is_some_and(Retained::has_limits);
     if let Some(packs) = &mut state.packs {
         packs.mark_changed(&append.key, stream, bytes);
     }
+    let stamp_before = stream.appended;
     if bytes > 0 {
         stream.appended = state.last_stamp.advance(now);
     }
@@ -76,6 +78,9 @@ fn try_append(state: &mut State, append: Append, is_first: bool, effects: &mut V
         effects.push(Effect::Closed { stream: id });
     }
     state.streams.changed.bytes += added_bytes;
+    if bytes > 0 {
+        state.streams.post_append(&append.key, stamp_before, state.last_stamp);
+    }
     if is_retained {
         trim::apply_retention(state, &append.key, at, effects);
     }

@@ -21,6 +21,7 @@ pub(crate) fn patch(state: &mut State, change: &PatchAttributes, effects: &mut V
         stream.set_attributes(Some(after));
         effects.extend(Effect::event(key, stream.id, StreamEvent::Attributes));
         state.streams.changed.bytes += added_bytes;
+        state.streams.post(key);
         state.mark_changed(key);
     }
     Ok(Reply::AttributesPatched(tag))

@@ -8,7 +8,6 @@ use std::ops::Bound;
 use ursula_common::verb::{Ack, BucketChange, BucketSettings, BucketStep, ClusterQuota, ConfigureBucket, Reply};
 use ursula_common::{BucketName, Error, GroupId, SagaId, StreamKey};
 
-use crate::expire::EXPIRE_STREAMS_MAX;
 use crate::quota::pool::{self, Pools};
 use crate::quota::share::{Share, Shares};
 use crate::saga::{BucketSaga, Phase, Saga};
@@ -62,7 +61,8 @@ pub(crate) fn configure(
     if bucket.busy {
         return Answer::Done(Err(Error::BucketBusy));
     }
-    if (!quotas.is_empty() || change.keep_deleted.is_some()) && !has_room {
+    let concerns_groups = change.keep_deleted.is_some() || change.default_ttl.is_some();
+    if (!quotas.is_empty() || concerns_groups) && !has_room {
         return Answer::Done(Err(Error::Overloaded));
     }
     bucket.settings = settings;
@@ -71,7 +71,7 @@ pub(crate) fn configure(
     // The caller waits for the quotas if they change, too.
     let counts = pool::change(state, name.clone(), &quotas, caller, effects);
     let caller = caller.filter(|_| counts.is_none());
-    let tells = change.keep_deleted.map(|_| send_steps(state, name, Phase::Change, caller, effects));
+    let tells = concerns_groups.then(|| send_steps(state, name, Phase::Change, caller, effects));
     match counts.or(tells) {
         Some(saga) => Answer::Pending(saga),
         None => Answer::Done(Ok(Reply::BucketSettings(settings))),
@@ -105,7 +105,7 @@ fn start(
     if !state.sagas.has_room(0) {
         return Answer::Done(Err(Error::Overloaded));
     }
-    let known = state.buckets.entry(bucket.clone()).or_default();
+    let known = state.buckets.get_or_insert_with(&bucket, Bucket::default);
     (known.busy, known.settings) = (true, settings);
     // The groups of a new bucket need not count.
     known.pools.follow(&settings.limits, &BTreeSet::new());
@@ -122,9 +122,20 @@ fn send_steps(
 ) -> SagaId {
     let known = state.buckets.get(&bucket);
     let is_limited = known.is_some_and(|known| known.pools != Pools::default());
-    let BucketSettings { ack, keep_deleted, .. } = known.map(|known| known.settings).unwrap_or_default();
+    let BucketSettings { ack, keep_deleted, default_ttl, .. } = known.map(|known| known.settings).unwrap_or_default();
     let (waiting, order) = (state.all_groups(), state.sagas.new_number());
-    let saga = BucketSaga { bucket, ack, keep_deleted, is_limited, phase, order, waiting, refused: false, caller };
+    let saga = BucketSaga {
+        bucket,
+        ack,
+        keep_deleted,
+        default_ttl,
+        is_limited,
+        phase,
+        order,
+        waiting,
+        refused: false,
+        caller,
+    };
     state.send(Saga::Bucket(saga), effects)
 }
 
@@ -191,11 +202,13 @@ pub(crate) fn install(state: &mut State, step: BucketStep, is_limited: bool) -> 
     // If the bucket has only one quota, the other share is removed when it would refuse something.
     let share = is_limited.then(|| Share::closed(step.order, 0));
     let new = || Bucket { shares: Shares { streams: share, bytes: share }, ..Bucket::default() };
-    let bucket = state.buckets.entry(step.bucket.clone()).or_insert_with(new);
+    let bucket = state.buckets.get_or_insert_with(&step.bucket, new);
     if bucket.order < step.order {
         (bucket.order, bucket.settings.ack) = (step.order, step.ack);
-        if std::mem::replace(&mut bucket.settings.keep_deleted, step.keep_deleted) != step.keep_deleted {
-            keep::reschedule(state, &step.bucket, step.keep_deleted);
+        bucket.settings.default_ttl = step.default_ttl;
+        let before = std::mem::replace(&mut bucket.settings.keep_deleted, step.keep_deleted);
+        if before != step.keep_deleted {
+            keep::reschedule(state, &step.bucket, before, step.keep_deleted);
         }
     }
     state.mark_group_changed();
@@ -212,7 +225,15 @@ pub(crate) fn drop(state: &mut State, step: BucketStep, effects: &mut Vec<Effect
         if bucket.order >= order {
             return Ok(Reply::Done);
         }
-        expire_due_streams(state, &name, effects)?;
+        // The job may end its kept streams: the meta group asks again.
+        if state.upkeep.reschedules.contains_key(&name) {
+            return Err(Error::Overloaded);
+        }
+        // A walk would pass the tombstones of all its streams.
+        let is_empty = state.upkeep.has_counted_all(&name) && bucket.usage.records == 0;
+        if !is_empty {
+            expire_due_streams(state, &name, effects)?;
+        }
         state.buckets.remove(&name);
     }
     state.dropped_buckets.insert(order, name);
@@ -228,7 +249,7 @@ fn expire_due_streams(state: &mut State, name: &BucketName, effects: &mut Vec<Ef
     let now = state.now;
     // Companions end with their stream.
     let streams = state.streams.all(name, Bound::Unbounded).filter(|(name, _)| !name.is_companion());
-    let due = streams.take_while(|(_, stream)| stream.due(now)).take(EXPIRE_STREAMS_MAX);
+    let due = streams.take_while(|(_, stream)| stream.due(now)).take(state.expire_streams_max());
     let due: Vec<_> = due.map(|(stream, _)| stream).collect();
     for stream in due {
         state.end_stream(&StreamKey { bucket: name.clone(), name: stream }, Presence::Expired, effects);

@@ -13,6 +13,7 @@ use crate::cluster::is_sound;
 use crate::fork::RELEASED_MAX;
 use crate::keep::KeptIndex;
 use crate::offload::Queued;
+use crate::quota::usage::Usage;
 use crate::retained::{MARKS_MAX, Retained};
 use crate::saga::{Phase, Saga};
 use crate::state::Bucket;
@@ -60,7 +61,7 @@ impl State {
             }
             match stream.deadline_entry() {
                 Some(entry) if is_changed => drop(indexed.insert(entry, key)),
-                Some((at, _)) => {
+                Some(at) => {
                     assert!(self.stored.first_deadline.is_some_and(|first| first <= at), "no deadline is missed")
                 }
                 None => {}
@@ -77,7 +78,8 @@ impl State {
             let kept =
                 self.streams.walk_kept(&key.bucket, &Part::name(owner.name.as_str()), Bound::Unbounded, Millis(0));
             let live = self.stream(&owner).filter(|owner| owner.presence == Presence::Live);
-            let is_named = kept.map(|(_, kept)| kept).chain(live.clone()).any(|owner| owner.names_upload(&key.name));
+            let is_named =
+                kept.filter_map(|(_, kept)| kept).chain(live.clone()).any(|owner| owner.names_upload(&key.name));
             assert!(is_named || live.is_some(), "an upload belongs to a live or a kept stream");
             assert_eq!(stream.life == Life::Forever, is_named, "an upload lives for ever exactly if it is published");
             assert!(
@@ -126,7 +128,11 @@ impl State {
         };
         let (mut waiting, mut bytes, mut ids) = (BTreeMap::new(), 0, BTreeSet::new());
         for (key, stream) in self.all_streams() {
-            let offload = stream.offload.as_ref().expect("offload is enabled");
+            let Some(offload) = &stream.offload else {
+                let from = self.upkeep.offload_from.as_ref();
+                assert!(from.is_some_and(|from| !from.has_passed(&key)), "{key} will join the queue");
+                continue;
+            };
             assert!(stream.own_start() <= offload.end && offload.end <= stream.tail, "start <= offloaded end <= tail");
             assert!(offload.pack == 0 || offload.end > stream.own_start(), "a pack has bytes of the stream");
             assert!(offload.pack > 0 || offload.end <= stream.floor(), "needed bytes that are offloaded are in a pack");
@@ -161,7 +167,12 @@ impl State {
     }
 
     fn check_quotas(&self) {
-        for (name, bucket) in &self.buckets {
+        for (name, bucket) in self.buckets.iter() {
+            let mut usage = Usage::default();
+            for (stream_name, stream) in self.streams.all(name, Bound::Unbounded) {
+                usage.add(&self.upkeep, &StreamKey { bucket: name.clone(), name: stream_name }, &stream);
+            }
+            assert_eq!(usage, bucket.usage, "the usage has the streams that were counted");
             for quota in ClusterQuota::ALL {
                 let pool = bucket.pools.get(quota);
                 let limit = bucket.settings.limits.cluster_quota(quota);

@@ -7,7 +7,7 @@ use ursula_common::{ContentType, Error, Offset, StreamId, StreamKey};
 
 use crate::saga::{ForkSaga, Saga};
 use crate::state::Caller;
-use crate::stream::{Presence, Stream};
+use crate::stream::{Life, Presence, Seconds, Stream};
 use crate::{Answer, Effect, State, StreamEvent};
 
 /// Creates a stream. For a fork, asks the source first.
@@ -26,12 +26,23 @@ pub(crate) fn create(state: &mut State, create: Create, caller: Caller, effects:
     }
     let first = if create.numbered { state.first_offset() } else { Offset::ZERO };
     let id = state.new_stream_id();
+    let default_ttl = default_ttl(state, &create);
     let mut stream = Stream::new(id, create.content_type.unwrap_or_default(), create.lifetime, state.now);
+    if let Some(seconds) = default_ttl {
+        stream.life = Life::DefaultTtl(Seconds::new(seconds));
+    }
     stream.tail = first;
     stream.keep(first, create.retention);
     stream.set_attributes(create.attributes);
     let added = add(state, &create.key, stream, create.body, create.closed, effects);
     Answer::Done(added.map(Reply::Created))
+}
+
+/// The time to live that a new stream gets from its bucket.
+fn default_ttl(state: &State, create: &Create) -> Option<u64> {
+    let seconds = state.buckets.get(&create.key.bucket)?.settings.default_ttl.filter(|seconds| *seconds > 0)?;
+    let applies = create.lifetime == Lifetime::Forever && create.fork.is_none() && create.key.name.kind().is_visible();
+    applies.then_some(seconds.into())
 }
 
 /// An upload belongs to a live stream and must have a time to live, so that it ends by itself unless it is
@@ -40,7 +51,7 @@ fn check_companion(state: &mut State, create: &Create, effects: &mut Vec<Effect>
     if !create.key.name.is_companion() {
         return Ok(());
     }
-    if create.lifetime == Lifetime::Forever || create.retention != Retention::default() {
+    if matches!(create.lifetime, Lifetime::Forever | Lifetime::NoDefault) || create.retention != Retention::default() {
         return Err(Error::Malformed);
     }
     state.live_stream(&create.key.owner(), effects).map(drop)
@@ -64,7 +75,7 @@ pub(crate) fn existing_reply(
     state.expire_if_due(&create.key, effects);
     let stream = state.stream(&create.key)?;
     let (tail, closed) = (stream.tail, stream.closed);
-    if stream.presence == Presence::Live && same_configuration(&stream, create) {
+    if stream.presence == Presence::Live && same_configuration(&stream, create, default_ttl(state, create)) {
         Some(Ok(Reply::Created(Created { new: false, tail, closed, content_type: stream.content_type.clone() })))
     } else {
         Some(Err(Error::StreamExists { tail, closed }))
@@ -73,7 +84,7 @@ pub(crate) fn existing_reply(
 
 /// Whether a request matches the existing stream. A fork that names no type, lifetime or retention matches what
 /// it inherited.
-fn same_configuration(stream: &Stream, create: &Create) -> bool {
+fn same_configuration(stream: &Stream, create: &Create, default_ttl: Option<u64>) -> bool {
     let same_fork = match (stream.fork(), &create.fork) {
         (None, None) => true,
         (Some(link), Some(wanted)) => {
@@ -89,7 +100,9 @@ fn same_configuration(stream: &Stream, create: &Create) -> bool {
         Some(wanted) => stream.content_type.same_media_type(wanted),
     };
     let is_fork = create.fork.is_some();
-    let same_lifetime = is_fork && create.lifetime == Lifetime::Forever || stream.has_lifetime(&create.lifetime);
+    let same_lifetime = is_fork && create.lifetime == Lifetime::Forever
+        || stream.has_lifetime(&create.lifetime)
+        || default_ttl.is_some_and(|seconds| stream.has_lifetime(&Lifetime::Ttl(seconds)));
     let same_retention = is_fork && create.retention == Retention::default() || stream.retention() == create.retention;
     same_fork && same_type && same_lifetime && same_retention && stream.closed == create.closed
 }

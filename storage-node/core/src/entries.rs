@@ -42,6 +42,19 @@ pub(crate) enum Term<'a> {
     Open,
 }
 
+impl Term<'_> {
+    pub(crate) fn hash(self) -> u64 {
+        match self {
+            Term::Folder(folder) => xxh3_64(folder.as_bytes()),
+            Term::Attribute(hash) => hash,
+            Term::ManyAttributes => 1,
+            Term::Fork => 2,
+            Term::Large => 3,
+            Term::Open => 4,
+        }
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Message)]
 struct BoundsRecord {
     #[prost(uint64, tag = "1")]
@@ -60,8 +73,8 @@ pub(crate) fn add(entries: &mut Vec<Entry>, key: &StreamKey, stream: &Stream) {
     let name = || named(&[], &key.bucket, key.name.as_str());
     entries.push((name_key(&key.bucket, key.name.as_str()), snapshot::encode_stream(stream)));
     entries.push((number_key(ID, stream.id.0), encode_bounds(stream.bounds())));
-    if let Some((at, id)) = stream.deadline_entry() {
-        entries.push(([number_key(DEADLINE, at.0), id.0.to_be_bytes().to_vec()].concat(), name()));
+    if let Some(deadline) = stream.deadline_entry() {
+        entries.push((deadline_key(deadline), name()));
     }
     entries.extend(stream.turn().map(|turn| (number_key(TURN, turn), name())));
     if key.name.is_kept() {
@@ -75,16 +88,26 @@ pub(crate) fn add(entries: &mut Vec<Entry>, key: &StreamKey, stream: &Stream) {
         entries.push((posting(&term_prefix(&key.bucket, term), stamp, key.name.as_str()), Vec::new()));
     };
     folders(key.name.as_str()).map(Term::Folder).for_each(&mut post);
-    match stream.attributes().map_or(Some(Vec::new()), |attributes| attributes.terms(ATTRIBUTE_TERMS_MAX)) {
-        Some(terms) => terms.into_iter().map(Term::Attribute).for_each(&mut post),
-        None => post(Term::ManyAttributes),
-    }
+    attribute_terms(stream).into_iter().for_each(&mut post);
     let others = [
         (Term::Fork, stream.fork().is_some()),
         (Term::Large, stream.is_large(LARGE_BYTES)),
         (Term::Open, !stream.closed),
     ];
     others.into_iter().filter(|(_, has)| *has).for_each(|(term, _)| post(term));
+}
+
+/// The terms for the attributes of a stream.
+pub(crate) fn attribute_terms(stream: &Stream) -> Vec<Term<'static>> {
+    let Some(attributes) = stream.attributes() else { return Vec::new() };
+    match attributes.terms(ATTRIBUTE_TERMS_MAX) {
+        Some(terms) => terms.into_iter().map(Term::Attribute).collect(),
+        None => vec![Term::ManyAttributes],
+    }
+}
+
+pub(crate) fn deadline_key((at, id): (Millis, StreamId)) -> Vec<u8> {
+    [number_key(DEADLINE, at.0), id.0.to_be_bytes().to_vec()].concat()
 }
 
 /// The part of a key that filters of tables have; `None` for keys that they leave out. The companions of a name share theirs.
@@ -110,14 +133,7 @@ pub(crate) fn source_key((key, id): &ForkId) -> Vec<u8> {
 /// The beginning of the keys of a term. Terms may collide, so readers check the records.
 pub(crate) fn term_prefix(bucket: &BucketName, term: Term<'_>) -> Vec<u8> {
     let mut key = named(&[TERM], bucket, "");
-    key.put_u64(match term {
-        Term::Folder(folder) => xxh3_64(folder.as_bytes()),
-        Term::Attribute(hash) => hash,
-        Term::ManyAttributes => 1,
-        Term::Fork => 2,
-        Term::Large => 3,
-        Term::Open => 4,
-    });
+    key.put_u64(term.hash());
     key
 }
 

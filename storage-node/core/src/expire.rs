@@ -6,9 +6,9 @@ use ursula_common::{Error, Millis, StreamKey};
 
 use crate::indexes::stored_deadlines;
 use crate::stream::{Life, Presence};
-use crate::{Effect, State, keep, trim};
+use crate::{Effect, State, View, keep, trim};
 
-/// Largest number of deadlines that one command handles. The rest stays due, and the leader proposes again.
+/// Largest number of deadlines that one command handles before the group [works in pieces](State::works_in_pieces).
 pub(crate) const EXPIRE_STREAMS_MAX: usize = 1000;
 
 /// Deletes a stream. A published upload stays: it ends with its snapshot.
@@ -35,12 +35,13 @@ pub(crate) fn touch(state: &mut State, key: &StreamKey, effects: &mut Vec<Effect
 /// Removes expired streams, expired records of other streams, and idle sessions.
 pub(crate) fn expire(state: &mut State, effects: &mut Vec<Effect>) -> Result<Reply, Error> {
     let mut stored = stored_deadlines(&state.streams.reader, state.stored.first_deadline);
-    for _ in 0..EXPIRE_STREAMS_MAX {
+    for _ in 0..state.expire_streams_max() {
         state.pull_due(&mut stored);
         let Some((&(at, id), _)) = state.deadlines.first().filter(|((at, _), _)| *at <= state.now) else { break };
         let Some(key) = state.deadlines.remove(&(at, id)) else { break };
+        keep::catch_up(state, &key);
         let now = state.now;
-        let Some(stream) = state.stream_mut(&key) else { continue };
+        let Some(stream) = state.streams.changed_mut(&key) else { continue };
         if stream.due(now) {
             state.end_stream(&key, Presence::Expired, effects);
             continue;
@@ -48,8 +49,10 @@ pub(crate) fn expire(state: &mut State, effects: &mut Vec<Effect>) -> Result<Rep
         if stream.has_expired_records(now) {
             trim::trim_expired(state, &key, effects);
         }
-        let Some(stream) = state.stream_mut(&key) else { continue };
+        let Some(stream) = state.streams.changed_mut(&key) else { continue };
         if let Some(at) = stream.due_at() {
+            // Catching up may have given it another entry.
+            state.deadlines.remove(&(stream.indexed, id));
             stream.indexed = at;
             state.deadlines.insert((at, id), key);
         }
@@ -63,6 +66,25 @@ impl State {
     /// When the leader should propose `Op::Expire` next. It may be too early, never too late.
     pub fn next_expiry(&self) -> Option<Millis> {
         let streams = self.deadlines.first().map(|((at, _), _)| *at);
-        streams.into_iter().chain(self.stored.first_deadline).chain(self.sessions.next_expiry()).min()
+        let stored = self.stored.first_deadline.map(|(at, _)| at);
+        streams.into_iter().chain(stored).chain(self.sessions.next_expiry()).min()
+    }
+
+    /// Largest number of deadlines that one command handles. The rest stays due, and the leader proposes again.
+    pub(crate) fn expire_streams_max(&self) -> usize {
+        self.upkeep.piece_streams().unwrap_or(EXPIRE_STREAMS_MAX)
+    }
+}
+
+impl View<'_> {
+    /// The streams that the next `Op::Expire` would read from tables, for the leader to load them first.
+    pub fn expiring_streams(&self, now: Millis) -> Vec<StreamKey> {
+        let now = self.now.max(now);
+        let due =
+            stored_deadlines(&self.streams.reader, self.stored.first_deadline).take_while(|((at, _), _)| *at <= now);
+        let keys = due.filter_map(|(_, key)| key).filter(|key| self.streams.changed.get(key).is_none());
+        // The op also pulls the first stream that it leaves.
+        let next = keys.take(self.expire_streams_max() + 1);
+        next.filter(|key| self.streams.in_memory(key).is_none()).collect()
     }
 }

@@ -10,6 +10,7 @@ use ursula_common::{BucketName, Millis, StreamKey, StreamName};
 use crate::entries::{self, Entry};
 use crate::indexes::StoredOrders;
 use crate::offload::Queued;
+use crate::quota::usage::Usage;
 use crate::streams::{Evicted, Reading, Slot, Streams, Walk};
 use crate::{Change, Changes, SharedMap, State, Tables};
 
@@ -91,10 +92,11 @@ impl State {
         assert!(self.has_tables_of(copy), "invariant: changes are flushed once");
         let (waiting, changed) = (self.queue_len(), std::mem::take(&mut self.streams.changed));
         let deadlines =
-            [self.stored.first_deadline, std::mem::take(&mut self.deadlines).first().map(|((at, _), _)| *at)];
+            [self.stored.first_deadline, std::mem::take(&mut self.deadlines).first().map(|(first, _)| *first)];
         let (first_deadline, first_turn) =
             (deadlines.into_iter().flatten().min(), self.first_turn().unwrap_or_default());
         self.kept.sources = SharedMap::default();
+        let postings = std::mem::take(&mut self.streams.postings);
         if let Some(packs) = &mut self.packs {
             let removed = packs.queue.iter().filter(|(_, waiting)| matches!(waiting, Queued::Removed(_)));
             packs.queue = removed.map(|(turn, waiting)| (*turn, waiting.clone())).collect();
@@ -108,6 +110,7 @@ impl State {
                     Some(stream) => self.add_changed(&key, stream.clone()),
                     None => drop(self.streams.changed.set(&key, None)),
                 }
+                self.streams.post(&key);
             }
         }
         assert!(flushed.next().is_none(), "invariant: a name stays among the changed ones until it is flushed");
@@ -117,7 +120,8 @@ impl State {
         self.streams.removed = removed.map(|(id, ())| (*id, ())).collect();
         self.streams.reader.renew(tables);
         let mut evicted = self.streams.add_generation(copy.streams.changed.clone());
-        evicted.0.push(Arc::new(changed));
+        evicted.layers.push(Arc::new(changed));
+        evicted.postings = postings;
         evicted
     }
 
@@ -147,6 +151,7 @@ impl State {
     }
 
     /// Changes any number of streams of a bucket in the order of their names, in bounded memory. `walk` begins at a name.
+    /// Only for groups that do not [work in pieces](State::works_in_pieces) yet.
     pub(crate) fn change_each(
         &mut self,
         bucket: &BucketName,
@@ -169,8 +174,11 @@ impl State {
         }
     }
 
-    /// Forgets all streams, but no counter.
+    /// Forgets all streams and their usage, but no other counter.
     pub(crate) fn forget_streams(&mut self) {
+        for bucket in self.buckets.values_mut() {
+            bucket.usage = Usage::default();
+        }
         let mut streams = Streams::default();
         streams.budget_bytes = self.streams.budget_bytes;
         streams.reader = std::mem::take(&mut self.streams.reader);

@@ -17,19 +17,23 @@ use crate::streams::{Reader, merged};
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct StoredOrders {
     /// No deadline is earlier; `None` if there is none.
-    pub(crate) first_deadline: Option<Millis>,
+    pub(crate) first_deadline: Option<Deadline>,
     /// The number of streams that wait for a pack.
     pub(crate) turns: usize,
     /// None of them has an earlier turn.
     pub(crate) first_turn: u64,
 }
 
-/// The streams in tables with a deadline, in its order.
-pub(crate) type StoredDeadlines = std::iter::Peekable<Box<dyn Iterator<Item = ((Millis, StreamId), StreamKey)>>>;
+/// A place in the order of deadlines.
+pub(crate) type Deadline = (Millis, StreamId);
+
+/// The streams in tables with a deadline, in its order. A tombstone has no key.
+pub(crate) type StoredDeadlines = std::iter::Peekable<Box<dyn Iterator<Item = (Deadline, Option<StreamKey>)>>>;
 
 impl State {
     /// Makes a stream one of the changed ones, which changes no counter. Returns whether it exists and was not among them.
     pub(crate) fn pull(&mut self, key: &StreamKey) -> bool {
+        self.streams.reader.touched.add_record(&key.name);
         if self.streams.reader.tables().is_none() || self.streams.changed.get(key).is_some() {
             return false;
         }
@@ -53,13 +57,15 @@ impl State {
     pub(crate) fn pull_due(&mut self, stored: &mut StoredDeadlines) {
         while let Some((entry, key)) = stored.peek() {
             let is_next = entry.0 <= self.now && self.deadlines.first().is_none_or(|(first, _)| entry < first);
-            if !is_next && self.streams.changed.get(key).is_none() {
+            if !is_next {
                 break;
             }
-            self.pull(key);
+            if let Some(key) = key.as_ref().filter(|key| self.streams.changed.get(key).is_none()) {
+                self.pull(key);
+            }
             stored.next();
         }
-        self.stored.first_deadline = stored.peek().map(|((at, _), _)| *at);
+        self.stored.first_deadline = stored.peek().map(|(first, _)| *first);
     }
 
     /// What waits for packs, by turn.
@@ -96,10 +102,11 @@ impl State {
     }
 
     fn stored_turns(&self) -> impl Iterator<Item = (u64, StreamKey)> {
-        let decode = |turn: &[u8], key: &[u8]| Some((entries::split_number(turn)?.0, entries::decode_key(key)?));
+        let decode = |turn: &[u8], key: Option<&[u8]>| Some((entries::split_number(turn)?.0, decode_value(key)?));
         let scan =
             || self.streams.reader.scan(&[TURN], &entries::number_key(TURN, self.stored.first_turn), Millis(0), decode);
         let stored = (self.stored.turns > 0).then(scan).into_iter().flatten();
+        let stored = stored.filter_map(|(turn, key)| Some((turn, key?)));
         stored.filter(|(_, key)| self.streams.changed.get(key).is_none()).take(self.stored.turns)
     }
 
@@ -112,15 +119,23 @@ impl State {
 }
 
 /// The deadlines in the tables of `reader`. Commands may change the state while they go through these.
-pub(crate) fn stored_deadlines(reader: &Reader, first: Option<Millis>) -> StoredDeadlines {
-    let decode = |entry: &[u8], key: &[u8]| Some((entries::decode_deadline(entry)?, entries::decode_key(key)?));
-    let scan = first.map(|first| reader.scan(&[DEADLINE], &entries::number_key(DEADLINE, first.0), Millis(0), decode));
+pub(crate) fn stored_deadlines(reader: &Reader, first: Option<Deadline>) -> StoredDeadlines {
+    let decode = |entry: &[u8], key: Option<&[u8]>| Some((entries::decode_deadline(entry)?, decode_value(key)?));
+    let scan = first.map(|first| reader.scan(&[DEADLINE], &entries::deadline_key(first), Millis(0), decode));
     (Box::new(scan.into_iter().flatten()) as Box<dyn Iterator<Item = _>>).peekable()
+}
+
+/// The stream that an entry names, unless it is a tombstone. `None` for damage.
+fn decode_value(value: Option<&[u8]>) -> Option<Option<StreamKey>> {
+    match value {
+        Some(value) => entries::decode_key(value).map(Some),
+        None => Some(None),
+    }
 }
 
 impl Stream {
     /// Its place in the order of deadlines.
-    pub(crate) fn deadline_entry(&self) -> Option<(Millis, StreamId)> {
+    pub(crate) fn deadline_entry(&self) -> Option<Deadline> {
         (self.presence == Presence::Live && self.due_at().is_some()).then_some((self.indexed, self.id))
     }
 

@@ -4,17 +4,16 @@
 //! Links between forks and sources, and the companions of snapshots, always have the names that clients know.
 
 use std::borrow::Cow;
-use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ursula_common::limits::{LIST_ITEMS_MAX, SEARCHED_STREAMS_MAX};
 use ursula_common::selection::Part;
-use ursula_common::verb::{Created, Incarnation, Reply, StreamInfo};
-use ursula_common::{BucketName, Error, Millis, StreamId, StreamKey, StreamKind, StreamName};
+use ursula_common::verb::{Created, EraseUnchanged, Incarnation, Reply};
+use ursula_common::{BucketName, Error, Millis, StreamId, StreamKey};
 
 use crate::stream::{ForkId, Presence, Stream};
-use crate::{Effect, SharedMap, State, StreamEvent, View, publish};
+use crate::streams::present;
+use crate::{Effect, SharedMap, State, StreamEvent, publish};
 
 /// The deletion of a kept stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,6 +28,16 @@ impl Deletion {
     fn new(at: Millis, keep_seconds: Option<u32>) -> Deletion {
         Deletion { at, kept_until: at.after(Duration::from_secs(keep_seconds.unwrap_or(0).into())) }
     }
+}
+
+/// Changes of the setting of a bucket that the records of some kept streams do not have yet. They hold all the same,
+/// and bring back no stream whose time was over.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Reschedule {
+    /// The time of the first change.
+    pub(crate) since: Millis,
+    /// The time of earlier deletions was over at one of the later changes.
+    pub(crate) first_kept: Millis,
 }
 
 /// An index of the kept streams of a group. Derived from the streams.
@@ -105,12 +114,56 @@ pub(crate) fn erase(state: &mut State, wanted: &Incarnation, effects: &mut Vec<E
     Ok(Reply::Done)
 }
 
+/// Removes a stream unless it has changed since it was selected.
+pub(crate) fn erase_unchanged(
+    state: &mut State,
+    op: &EraseUnchanged,
+    effects: &mut Vec<Effect>,
+) -> Result<Reply, Error> {
+    let (_, stream) = state.incarnation(&op.stream.key, op.stream.id).ok_or(Error::StreamNotFound)?;
+    let tag = stream.attributes().cloned().unwrap_or_default().tag();
+    let is_patched = op.attributes_tag.is_some_and(|expected| expected != tag);
+    let has_grown = op.tail.is_some_and(|expected| expected != stream.tail);
+    if is_patched || has_grown {
+        return Err(Error::AttributesMismatch);
+    }
+    erase(state, &op.stream, effects)
+}
+
 /// Applies a new setting of a bucket to the streams that it keeps.
-pub(crate) fn reschedule(state: &mut State, bucket: &BucketName, seconds: Option<u32>) {
+pub(crate) fn reschedule(state: &mut State, bucket: &BucketName, old_seconds: Option<u32>, seconds: Option<u32>) {
+    if !state.works_in_pieces() {
+        return reschedule_at_once(state, bucket, seconds);
+    }
+    if state.kept.count == 0 {
+        return;
+    }
+    let now = state.now;
+    match state.upkeep.reschedules.get_mut(bucket) {
+        Some(pending) => {
+            let age_max = old_seconds.map_or(0, |seconds| (u64::from(seconds) * 1000).saturating_sub(1));
+            pending.first_kept = pending.first_kept.max(Millis(now.0.saturating_sub(age_max)));
+            state.upkeep.reschedule_from.take_if(|from| from.bucket == *bucket);
+        }
+        None => _ = state.upkeep.reschedules.insert(bucket.clone(), Reschedule { since: now, first_kept: Millis(0) }),
+    }
+}
+
+/// Writes a pending [`Reschedule`] into the record of a stream.
+pub(crate) fn catch_up(state: &mut State, key: &StreamKey) {
+    if key.name.is_kept()
+        && let Some(deletion) = state.stream(key).and_then(|stream| state.rescheduled(&key.bucket, &stream))
+    {
+        rename(state, key, key, |stream| stream.set_deletion(Some(deletion)));
+    }
+}
+
+/// What releases before feature level 3 do.
+fn reschedule_at_once(state: &mut State, bucket: &BucketName, seconds: Option<u32>) {
     let all = Part::prefix("");
     state.change_each(
         bucket,
-        |streams, from| streams.walk_kept(bucket, &all, from, Millis(0)),
+        |streams, from| present(streams.walk_kept(bucket, &all, from, Millis(0))),
         |state, key| {
             let stream = state.stream(key).filter(|stream| stream.presence == Presence::Live && !stream.due(state.now));
             if let Some(Deletion { at, .. }) = stream.and_then(|stream| stream.deletion()) {
@@ -125,6 +178,10 @@ fn rename(state: &mut State, from: &StreamKey, to: &StreamKey, change: impl FnOn
     state.pull(from);
     let Some(mut shared) = state.streams.take(from) else { return };
     let stream = Arc::make_mut(&mut shared);
+    if let Some(bucket) = state.buckets.get_mut(&from.bucket) {
+        bucket.usage.remove(&state.upkeep, from, stream);
+        bucket.usage.add(&state.upkeep, to, stream);
+    }
     state.kept.remove_sources(from, stream);
     state.kept.count = state.kept.count + usize::from(to.name.is_kept()) - usize::from(from.name.is_kept());
     state.deadlines.remove(&(stream.indexed, stream.id));
@@ -135,50 +192,26 @@ fn rename(state: &mut State, from: &StreamKey, to: &StreamKey, change: impl FnOn
         packs.mark_changed(to, stream, 0);
     }
     state.add_changed(to, shared);
-}
-
-/// A question for the streams that have or had some names.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StoredQuery {
-    /// The bucket.
-    pub bucket: BucketName,
-    /// The names that clients know.
-    pub part: Part,
-    /// Whether kept streams are wanted, or else the others.
-    pub kept: bool,
-    /// The stored name after which the answer begins.
-    pub after: String,
-    /// Only this stream of the name, kept or not.
-    pub id: Option<StreamId>,
-    /// The most streams of the answer.
-    pub limit: usize,
-    /// Streams without an append since this time are left out.
-    pub since: Millis,
-}
-
-/// A stream as it is stored.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StoredStream {
-    /// The stored name.
-    pub name: StreamName,
-    /// Its metadata.
-    pub info: StreamInfo,
-    /// If it can be undeleted: its deletion, and the time at which it ends.
-    pub deletion: Option<Deletion>,
-    /// Its first forks; at least one if it has any.
-    pub forks: Vec<Incarnation>,
-}
-
-/// A part of the answer to a [`StoredQuery`].
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct StoredPage {
-    /// In the order of their stored names.
-    pub streams: Vec<StoredStream>,
-    /// Where the next part begins; `None` at the end.
-    pub next: Option<StreamName>,
+    state.streams.post(to);
 }
 
 impl State {
+    /// A stream as it will be after [`catch_up`].
+    pub(crate) fn as_rescheduled<'a>(&self, bucket: &BucketName, mut stream: Cow<'a, Stream>) -> Cow<'a, Stream> {
+        if let Some(deletion) = self.rescheduled(bucket, &stream) {
+            stream.to_mut().set_deletion(Some(deletion));
+        }
+        stream
+    }
+
+    /// The deletion of a kept stream, if that in its record is outdated.
+    fn rescheduled(&self, bucket: &BucketName, stream: &Stream) -> Option<Deletion> {
+        let stored = stream.deletion().filter(|_| stream.presence == Presence::Live)?;
+        let pending = self.upkeep.reschedules.get(bucket).filter(|pending| stored.kept_until > pending.since)?;
+        let seconds = self.buckets.get(bucket)?.settings.keep_deleted.filter(|_| stored.at >= pending.first_kept);
+        Some(Deletion::new(stored.at, seconds)).filter(|deletion| *deletion != stored)
+    }
+
     /// The stream with this id that has or had the name, and the key under which it is stored.
     pub(crate) fn incarnation(&self, key: &StreamKey, id: StreamId) -> Option<(StreamKey, Cow<'_, Stream>)> {
         let at = |key: StreamKey| self.stream(&key).filter(|stream| stream.id == id).map(|stream| (key, stream));
@@ -190,48 +223,4 @@ impl State {
         let undeleted = || Some(named.owner()).filter(|key| self.stream(key).is_some_and(|it| it.has_fork(fork)));
         self.kept_source(fork).or_else(undeleted).unwrap_or_else(|| named.clone())
     }
-}
-
-impl View<'_> {
-    /// Lists streams of clients, including those that only forks need. Looks at a limited number of them.
-    ///
-    /// # Errors
-    /// [`Error::BucketNotFound`]; [`Error::Restoring`].
-    pub fn list_stored(&self, query: &StoredQuery, now: Millis) -> Result<StoredPage, Error> {
-        self.check_open()?;
-        let StoredQuery { bucket, part, kept, after, id, limit, since } = query;
-        let streams = self.streams_of(bucket)?;
-        let (now, mut page, mut room) = (self.now.max(now), StoredPage::default(), LIST_ITEMS_MAX as usize);
-        if let Some(id) = id {
-            let key = StreamKey::parse(bucket.as_str(), &part.text).map_err(|_| Error::Malformed)?;
-            let found = self.incarnation(&key, *id);
-            page.streams.extend(found.map(|(key, stream)| stored(&key.name, &stream, now, &mut room)));
-            return Ok(page);
-        }
-        let (kind, walk) = match kept {
-            true => (StreamKind::Kept, streams.walk_kept(bucket, part, Bound::Excluded(after), *since)),
-            false => (StreamKind::Client, streams.walk(bucket, part, Bound::Excluded(after))),
-        };
-        for (searched, (name, stream)) in (1..).zip(walk) {
-            if name.kind() == kind && stream.appended.time() >= *since {
-                page.streams.push(stored(&name, &stream, now, &mut room));
-            }
-            if page.streams.len() >= *limit || searched == SEARCHED_STREAMS_MAX {
-                page.next = Some(name.clone());
-                break;
-            }
-        }
-        Ok(page)
-    }
-}
-
-/// `room` counts the forks that the answer can still name.
-fn stored(name: &StreamName, stream: &Stream, now: Millis, room: &mut usize) -> StoredStream {
-    let forks = stream.forks().take((*room).max(1));
-    let forks: Vec<Incarnation> = forks.map(|(key, id)| Incarnation { key: key.clone(), id: *id }).collect();
-    *room = room.saturating_sub(forks.len());
-    let deletion = stream.deletion().zip(stream.deadline());
-    let deletion = deletion.filter(|(_, end)| stream.presence == Presence::Live && *end > now);
-    let deletion = deletion.map(|(deletion, kept_until)| Deletion { kept_until, ..deletion });
-    StoredStream { name: name.clone(), info: stream.info(stream.earliest(now)), deletion, forks }
 }

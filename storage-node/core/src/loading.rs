@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use ursula_common::verb::{Lifetime, Op};
-use ursula_common::{BucketName, Millis, StreamKey};
+use ursula_common::{Millis, StreamKey};
 
 use crate::streams::{Evicted, Reader, Reading, Slot};
 use crate::{Command, State, View, entries};
@@ -106,13 +106,13 @@ impl State {
         if is_current { self.streams.cache(loaded.slots) } else { Evicted::default() }
     }
 
-    /// A copy for lists of one bucket. It is cheaper than a clone.
-    pub fn of_bucket(&self, bucket: &BucketName) -> State {
-        let buckets = self.buckets.get_key_value(bucket).map(|(name, known)| (name.clone(), known.clone()));
+    /// A copy for lists. It is cheaper than a clone.
+    pub fn for_lists(&self) -> State {
         State {
             now: self.now,
-            buckets: buckets.into_iter().collect(),
-            streams: self.streams.of_bucket(bucket),
+            buckets: self.buckets.clone(),
+            streams: self.streams.clone(),
+            upkeep: self.upkeep.clone(),
             import: self.import.clone(),
             ..State::new(self.group, self.data_groups)
         }
@@ -124,13 +124,14 @@ fn only_stream(op: &Op, now: Millis) -> Option<&StreamKey> {
     match op {
         Op::Create(create) => {
             let is_over = match &create.lifetime {
-                Lifetime::Forever => false,
+                Lifetime::Forever | Lifetime::NoDefault => false,
                 Lifetime::Ttl(seconds) => *seconds == 0,
                 Lifetime::ExpiresAt { at, .. } => *at <= now,
             };
             (!is_over && !create.key.name.is_companion()).then_some(&create.key)
         }
-        Op::Touch(key) => Some(key),
+        // The record of a kept stream may not show that it has expired.
+        Op::Touch(key) => Some(key).filter(|key| !key.name.is_kept()),
         Op::Append(_) | Op::PatchAttributes(_) | Op::Trim(_) => op.stream_key(),
         _ => None,
     }

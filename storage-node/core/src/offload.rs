@@ -74,7 +74,7 @@ impl StreamOffload {
     }
 }
 
-/// What is not offloaded yet.
+/// What is not offloaded yet. No number is 0 while streams from before the store still have to join the queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OffloadLag {
     /// Number of streams in the queue, including removed ones.
@@ -109,9 +109,9 @@ impl Packs {
     }
 
     /// Notes a change of a stream that adds this many bytes. Every append comes here, so a stream that already
-    /// waits is not looked up.
+    /// waits is not looked up. A stream from before the store is added, if the job for that has not come to it yet.
     pub(crate) fn mark_changed(&mut self, key: &StreamKey, stream: &mut Stream, bytes: u64) {
-        let Some(offload) = &mut stream.offload else { return };
+        let Some(offload) = &mut stream.offload else { return self.add(key, stream) };
         self.bytes += bytes;
         offload.changed = self.number();
         if offload.turn == 0 {
@@ -122,7 +122,9 @@ impl Packs {
 
     /// Notes a change of a stream after which this many bytes less must be offloaded.
     pub(crate) fn trimmed(&mut self, key: &StreamKey, stream: &mut Stream, bytes: u64) {
-        self.bytes -= bytes;
+        if stream.offload.is_some() {
+            self.bytes -= bytes;
+        }
         self.mark_changed(key, stream, 0);
     }
 
@@ -169,11 +171,12 @@ impl State {
     /// What is not offloaded yet; `None` until offload is enabled.
     pub fn offload_lag(&self) -> Option<OffloadLag> {
         let packs = self.packs.as_ref()?;
+        let has_more = self.upkeep.offload_from.is_some();
         Some(OffloadLag {
-            streams: self.queue_len(),
-            bytes: packs.bytes,
+            streams: self.queue_len().max(has_more.into()),
+            bytes: packs.bytes.max(has_more.into()),
             next: packs.catalogue.next(),
-            due: self.queue_len() > 0 || packs.group_changed > 0,
+            due: has_more || self.queue_len() > 0 || packs.group_changed > 0,
         })
     }
 
@@ -209,17 +212,12 @@ pub(crate) fn enable(state: &mut State) -> Result<Reply, Error> {
         return Ok(Reply::Done);
     }
     state.packs = Some(Box::default());
-    for bucket in state.buckets.keys().cloned().collect::<Vec<_>>() {
-        state.change_each(
-            &bucket,
-            |streams, from| streams.all(&bucket, from),
-            |state, key| {
-                state.pull(key);
-                if let (Some(packs), Some(stream)) = (&mut state.packs, state.streams.changed_mut(key)) {
-                    packs.add(key, stream);
-                }
-            },
-        );
+    if state.works_in_pieces() {
+        state.upkeep.offload_from = state.first_position();
+    } else {
+        for bucket in state.buckets.clone().keys() {
+            state.change_each(bucket, |streams, from| streams.all(bucket, from), State::mark_changed);
+        }
     }
     state.mark_group_changed();
     Ok(Reply::Done)

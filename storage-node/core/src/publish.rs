@@ -173,7 +173,7 @@ impl State {
         let Some(stream) = self.stream(key).filter(|_| !key.name.is_companion()) else { return };
         let is_own = |name: &StreamName, companion: &Stream| match companion.life {
             Life::Forever => stream.names_upload(name),
-            Life::Ttl(_) | Life::Until => !key.name.is_kept(),
+            Life::Ttl(_) | Life::DefaultTtl(_) | Life::Until => !key.name.is_kept(),
         };
         for companion in self.companions(key, is_own) {
             self.remove_stream(&companion, effects);

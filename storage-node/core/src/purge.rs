@@ -9,7 +9,7 @@ use ursula_common::{Error, FeatureLevel, GroupId, Millis, SagaId};
 
 use crate::saga::Saga;
 use crate::stream::{ForkId, Stream};
-use crate::{State, fork};
+use crate::{State, fork, upkeep};
 
 /// The purges of a cluster. Requests and purges are numbered by their times, made unique.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -154,6 +154,7 @@ pub(crate) fn step(state: &mut State, step: PurgeStep) -> Result<Reply, Error> {
             let has_objects = step == PurgeStep::MarkWithStore(number) && state.packs.is_some();
             *own = GroupPurge { number, store: if has_objects { StorePurge::Rewrite } else { StorePurge::Done } };
             Arc::make_mut(&mut state.released_forks).iter_mut().for_each(|id| *id = fork::anonymous(id));
+            upkeep::forget_removed_names(state);
         }
         PurgeStep::Rewritten(number) if *own == (GroupPurge { number, store: StorePurge::Rewrite }) => {
             own.store = StorePurge::Delete(now);

@@ -2,7 +2,7 @@
 
 use std::ops::Bound;
 
-use ursula_common::limits::{LIST_ITEMS_MAX, SEARCHED_STREAMS_MAX};
+use ursula_common::limits::LIST_ITEMS_MAX;
 use ursula_common::selection::Part;
 use ursula_common::verb::{Ack, BucketSettings, Lifetime, Sieve, SnapshotInfo, StreamInfo};
 use ursula_common::{BucketName, Error, Millis, Offset, Selection, StreamId, StreamKey, StreamName};
@@ -53,6 +53,15 @@ pub struct ChangedStreams {
     pub next: Option<StreamName>,
 }
 
+/// A part of a list by names.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct ListedStreams {
+    /// The streams.
+    pub streams: Vec<(StreamName, StreamInfo)>,
+    /// The name after which the list continues, if it has stopped before its limit and its end.
+    pub next: Option<StreamName>,
+}
+
 /// What a group holds, in numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Stats {
@@ -66,6 +75,8 @@ pub struct Stats {
     pub sessions: usize,
     /// Running sagas.
     pub sagas: usize,
+    /// Jobs in pieces that are not finished.
+    pub upkeep_jobs: usize,
 }
 
 impl View<'_> {
@@ -78,6 +89,7 @@ impl View<'_> {
         self.check_open()?;
         let now = self.now.max(now);
         let stream = self.streams_of(&key.bucket)?.get(key).ok_or(Error::StreamNotFound)?;
+        let stream = self.as_rescheduled(&key.bucket, stream);
         match stream.presence {
             Presence::Deleted | Presence::Expired => Err(Error::StreamGone),
             Presence::Live if !stream.due(now) => Ok(stream.info(stream.earliest(now))),
@@ -161,14 +173,25 @@ impl View<'_> {
         after: &str,
         limit: usize,
         now: Millis,
-    ) -> Result<Vec<(StreamName, StreamInfo)>, Error> {
+    ) -> Result<ListedStreams, Error> {
         self.check_open()?;
         let streams = self.streams_of(bucket)?;
         let now = self.now.max(now);
         let part = Part::prefix(prefix);
-        let live =
-            streams.walk(bucket, &part, Bound::Excluded(after)).filter(|(name, stream)| is_listed(name, stream, now));
-        Ok(live.take(limit).map(|(name, stream)| (name, stream.info(stream.earliest(now)))).collect())
+        let mut page = ListedStreams::default();
+        for (searched, (name, stream)) in (1..).zip(streams.walk(bucket, &part, Bound::Excluded(after))) {
+            if page.streams.len() == limit {
+                break;
+            }
+            if let Some(stream) = stream.filter(|stream| is_listed(&name, stream, now)) {
+                page.streams.push((name.clone(), stream.info(stream.earliest(now))));
+            }
+            if searched == self.page_streams {
+                page.next = Some(name);
+                break;
+            }
+        }
+        Ok(page)
     }
 
     /// The selected streams that changed. Looks at a limited number of streams.
@@ -186,10 +209,11 @@ impl View<'_> {
             _ => streams.walk_since(bucket, part, Bound::Included(from), since),
         };
         for (searched, (name, stream)) in selection.parts().iter().flat_map(walk).enumerate() {
-            if searched == SEARCHED_STREAMS_MAX || found.streams.len() == LIST_ITEMS_MAX as usize {
+            if searched == self.page_streams || found.streams.len() == LIST_ITEMS_MAX as usize {
                 found.next = Some(name);
                 break;
             }
+            let Some(stream) = stream else { continue };
             let is_wanted = match sieve {
                 Sieve::All => true,
                 Sieve::Large(bytes_min) => name.kind().is_visible() && stream.is_large(bytes_min),
@@ -204,7 +228,7 @@ impl View<'_> {
 }
 
 impl State {
-    /// The settings of a bucket. Groups other than the meta group know only the acknowledgement and `keep_deleted`.
+    /// The settings of a bucket. Groups other than the meta group know neither its limits nor whether it is public.
     ///
     /// # Errors
     /// [`Error::BucketNotFound`]; [`Error::BucketBusy`] while a saga creates or removes the bucket, which only
@@ -257,6 +281,7 @@ impl State {
             buckets: self.buckets.len(),
             sessions: self.sessions.known.len(),
             sagas: self.sagas.running.len(),
+            upkeep_jobs: self.upkeep.jobs(),
         }
     }
 }

@@ -16,6 +16,7 @@
 
 pub(crate) mod pool;
 pub(crate) mod share;
+pub(crate) mod usage;
 
 use ursula_common::verb::ClusterQuota;
 

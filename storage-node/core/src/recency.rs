@@ -1,158 +1,192 @@
-//! Finds streams of clients through their [terms](Term): the latest ones of a folder, and those with an attribute. The results are
-//! candidates, whose records the caller checks. See `docs/adr/0047-recent-streams.md`.
+//! Finds streams of clients through their [terms](Term): the latest ones of a folder, and those with an attribute. The
+//! results are candidates, whose records the caller checks. See `docs/adr/0047-recent-streams.md`.
+//!
+//! Several sources have all results among their entries, and it is not known which is the shortest. So they race: all
+//! take a step in turn, and the one that has come furthest counts. No step takes long, so a page can end after any.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeSet, BinaryHeap};
-use std::ops::Bound::{self, Unbounded};
+use std::collections::BTreeSet;
+use std::iter::{from_fn, once, repeat_n, successors};
+use std::ops::Bound::{self, Excluded, Unbounded};
+use std::rc::Rc;
 
 use ursula_common::selection::Part;
-use ursula_common::{Attributes, BucketName, Condition, Millis, Selection, Stamp, StreamName};
+use ursula_common::{BucketName, Condition, Millis, Selection, Stamp, StreamName};
 
 use crate::entries::{self, Term};
-use crate::stream::{Presence, Stream};
-use crate::streams::{Streams, Walk, merged};
+use crate::stream::Stream;
+use crate::streams::{Place, Postings, Steps, Streams, later, merged};
 
-/// Of several terms, the one whose entry with this number is oldest counts as the rarest.
-const PROBED: usize = if cfg!(test) { 2 } else { 256 };
-/// A term with more streams is frequent: a walk by names meets them often enough.
-const RARE_MAX: usize = if cfg!(test) { 4 } else { 16 << 10 };
 /// Reading a record takes about as long as passing this many entries of a term.
 const POSTINGS_PER_RECORD: usize = if cfg!(test) { 2 } else { 8 };
-/// The places that a walk by names keeps.
-const SORTED_MAX: usize = if cfg!(test) { 3 } else { 8 << 10 };
+/// The first step of a walk by names reads a block of each table, which takes as long as passing this many.
+const POSTINGS_PER_SEEK: usize = if cfg!(test) { 2 } else { 256 };
 
-/// A place in the order of recent appends.
-pub(crate) type Place = (Reverse<Stamp>, StreamName);
+/// Places in order, each with whether it is a candidate. Others only show how far the search has come.
+pub(crate) type Places<'a> = Box<dyn Iterator<Item = (Place, bool)> + 'a>;
 
-/// Places in order.
-type Places<'a> = Box<dyn Iterator<Item = Place> + 'a>;
+/// The same with `None` for each step that a source takes before it knows its first place.
+type Source<'a> = Box<dyn Iterator<Item = Option<(Place, bool)>> + 'a>;
 
 /// A question for the latest streams.
 #[derive(Clone, Copy)]
 pub(crate) struct Latest<'a> {
     pub(crate) streams: &'a Streams,
+    /// See [`Streams::postings_of`].
+    pub(crate) postings: &'a Postings,
     pub(crate) selection: &'a Selection,
     /// The place after which the answer begins.
     pub(crate) after: Option<(Stamp, &'a str)>,
 }
 
 impl<'a> Latest<'a> {
-    /// The selected live streams of clients. Leaves out some whose attributes do not meet these conditions.
+    /// The selected streams of clients. Leaves out some whose attributes do not meet these conditions.
     pub(crate) fn places(self, conditions: &[Condition]) -> Places<'a> {
-        let mut sources = vec![self.selected()];
-        sources.extend(self.indexed(conditions));
-        let stored = if sources.len() == 1 { sources.remove(0) } else { rarest(sources) };
-        union(in_order(self.changed_with(conditions)), self.unchanged(stored))
+        self.with_terms(conditions.iter().filter_map(Condition::term).map(Term::Attribute))
     }
 
-    /// The stamp of the first of all [places](Latest::places).
-    pub(crate) fn last_stamp(self) -> Option<Stamp> {
-        let stored = self.unchanged(self.selected()).next().map(|(stamp, _)| stamp.0);
-        self.changed().map(|(_, stream)| stream.appended).chain(stored).max()
-    }
-
-    /// The forks among the selected live streams.
+    /// The same, but it leaves out some that are no forks.
     pub(crate) fn forks(self) -> Places<'a> {
-        let changed = self.changed().filter(|(_, stream)| stream.fork().is_some());
-        union(in_order(changed), self.unchanged(self.postings(Term::Fork)))
+        self.with_terms(once(Term::Fork))
     }
 
-    /// The names of all streams that may meet these conditions, in order. `None` unless the term of one is rare.
-    pub(crate) fn names_with(self, conditions: &[Condition]) -> Option<BTreeSet<StreamName>> {
-        self.streams.reader.tables()?;
-        let sources = Some(self.indexed(conditions)).filter(|sources| !sources.is_empty())?;
-        let stored: Vec<Place> = rarest(sources).take(RARE_MAX + 1).collect();
-        let is_rare = stored.len() <= RARE_MAX;
-        let changed = self.changed_with(conditions).map(|(name, _)| name.clone());
-        is_rare.then(|| stored.into_iter().map(|(_, name)| name).chain(changed).collect())
+    fn with_terms(self, terms: impl Iterator<Item = Term<'a>>) -> Places<'a> {
+        let mut changed = vec![self.changed_by_stamp(), self.changed_by_name()];
+        let mut stored = vec![ordered(self.stored_with(self.folder())), self.stored_by_name()];
+        for term in terms {
+            let streams = self.changed_with(term).map(move |name| self.streams.named(self.selection.bucket(), name));
+            changed.push(sorted(streams.map(move |(name, stream)| self.place(name, stream.as_deref()))));
+            stored.push(ordered(self.stored_with(term)));
+        }
+        Box::new(merged(race(changed), race(stored)))
     }
 
-    /// The candidates in tables for each condition that has a term.
-    fn indexed(self, conditions: &[Condition]) -> Vec<Places<'a>> {
-        let places = |term| union(self.postings(Term::Attribute(term)), self.postings(Term::ManyAttributes));
-        conditions.iter().filter_map(Condition::term).map(places).collect()
+    fn changed_by_stamp(self) -> Source<'a> {
+        let places = self.postings.latest(self.after).filter(move |place| self.is_after(place));
+        ordered(places.map(move |place| {
+            self.streams.reader.touched.add_entry();
+            let is_selected = self.selection.contains(place.1.as_str());
+            (place, is_selected)
+        }))
     }
 
-    fn changed(self) -> impl Iterator<Item = (&'a StreamName, &'a Stream)> {
-        let changed = self.selection.parts().iter().flat_map(move |part| {
-            let names = self.streams.changed_in(self.selection.bucket(), &part.text, Unbounded);
-            names.take_while(|(name, _)| part.contains(name.as_str()))
+    fn changed_by_name(self) -> Source<'a> {
+        let steps = self.selection.parts().iter().flat_map(move |part| {
+            let steps = self.streams.changed_in(self.selection.bucket(), &part.text, Unbounded);
+            steps.take_while(|(name, _)| part.contains(name.as_str()))
         });
-        changed.filter_map(move |(name, stream)| Some((name, stream.filter(|stream| self.is_listed(name, stream))?)))
+        sorted(steps.map(move |(name, stream)| self.place(name, stream.as_deref())))
     }
 
-    /// Memory has no index. But a list that had to look at all changed streams would need many answers, and each sorts them again.
-    fn changed_with(self, conditions: &[Condition]) -> impl Iterator<Item = (&'a StreamName, &'a Stream)> {
-        self.changed().filter(|(_, stream)| {
-            let attributes = || stream.attributes().map_or(Attributes::NONE, Attributes::as_str);
-            conditions.iter().all(|condition| condition.may_match(attributes()))
-        })
+    /// With this, a quiet prefix in a busy folder costs no more than its own streams.
+    fn stored_by_name(self) -> Source<'a> {
+        let walk = move |part| self.streams.walk(self.selection.bucket(), part, Unbounded);
+        let steps = self.selection.parts().iter().flat_map(walk);
+        let places = steps.map(move |(name, stream)| self.place(name, stream.as_deref()));
+        let paced = places.flat_map(|place| once(place).chain(repeat_n(None, POSTINGS_PER_RECORD - 1)));
+        sorted(repeat_n(None, POSTINGS_PER_SEEK).chain(paced))
     }
 
-    fn is_listed(self, name: &StreamName, stream: &Stream) -> bool {
-        let is_later = |(stamp, last)| (Reverse(stream.appended), name.as_str()) > (Reverse(stamp), last);
-        stream.presence == Presence::Live && self.after.is_none_or(is_later) && name.kind().is_visible()
+    /// The changed streams of the bucket that may have a term.
+    fn changed_with(self, term: Term<'a>) -> impl Iterator<Item = StreamName> + use<'a> {
+        let terms = once(term).chain(substitute(term));
+        let names = terms.flat_map(move |term| self.postings.names(term)).cloned();
+        names.inspect(move |_| self.streams.reader.touched.add_entry())
     }
 
-    fn unchanged(self, stored: Places<'a>) -> Places<'a> {
-        Box::new(stored.filter(move |(_, name)| !self.streams.changed.has(self.selection.bucket(), name)))
+    /// The same as tables have them.
+    fn stored_with(self, term: Term<'a>) -> Places<'a> {
+        let own = self.scan(term);
+        let Some(substitute) = substitute(term) else { return own };
+        // Where one term has a tombstone, the other may have the stream. The place then comes twice.
+        let candidates_first = |(place, is_candidate): (Place, bool)| ((place, !is_candidate), ());
+        let both = merged(own.map(candidates_first), self.scan(substitute).map(candidates_first));
+        Box::new(both.map(|((place, is_passed), ())| (place, !is_passed)))
     }
 
-    /// The selected streams with a term, as tables have them.
-    fn postings(self, term: Term<'_>) -> Places<'a> {
-        Box::new(self.all_postings(term).flatten())
-    }
-
-    /// The same, with `None` for each stream that is not selected.
-    fn all_postings(self, term: Term<'_>) -> Box<dyn Iterator<Item = Option<Place>> + 'a> {
+    fn scan(self, term: Term<'_>) -> Places<'a> {
         let prefix = entries::term_prefix(self.selection.bucket(), term);
         let from = self.after.map(|(stamp, name)| [entries::posting(&prefix, stamp, name), vec![0]].concat());
-        let decode = move |rest: &[u8], _: &[u8]| match entries::decode_posting(rest)? {
-            (stamp, name) if self.selection.contains(name) => {
-                Some(Some((Reverse(stamp), entries::decode_name(name.as_bytes())?)))
-            }
-            _ => Some(None),
+        let decode = move |rest: &[u8], value: Option<&[u8]>| {
+            let (stamp, name) = entries::decode_posting(rest)?;
+            let place = (Reverse(stamp), entries::decode_name(name.as_bytes())?);
+            Some((place, value.is_some() && self.selection.contains(name)))
         };
         Box::new(self.streams.reader.scan(&prefix, &from.unwrap_or_default(), Millis(0), decode))
     }
 
-    /// The selected streams, from the term of the folder around them. While that has only others, a walk over the selected names runs
-    /// beside it, and takes over if it ends first. So a quiet prefix in a busy folder costs no more than its own streams.
-    fn selected(self) -> Places<'a> {
+    /// The folder around all selected names.
+    fn folder(self) -> Term<'a> {
         let parts = self.selection.parts();
-        let (first, last) = (parts.first().map_or("", |part| &part.text), parts.last().map_or("", |part| &part.text));
-        let common = first
-            .char_indices()
-            .zip(last.chars())
-            .find(|((_, a), b)| a != b)
-            .map_or(first, |((at, _), _)| &first[..at]);
-        let mut postings = self.all_postings(Term::Folder(entries::folder_of(common)));
-        let mut names =
-            parts.iter().flat_map(move |part| self.streams.walk(self.selection.bucket(), part, Unbounded)).fuse();
-        let (mut sorted, mut is_cut, mut is_walked) = (BTreeSet::<Place>::new(), false, false);
-        let mut done: Option<Place> = None;
-        Box::new(std::iter::from_fn(move || {
-            for passed in 1.. {
-                let next = match is_walked && !(is_cut && sorted.is_empty()) {
-                    true => Some(sorted.pop_first()?),
-                    false => postings.next()?,
+        let first = parts.first().map_or("", |part| &part.text);
+        let last = parts.last().map_or("", |part| &part.text);
+        let difference = first.char_indices().zip(last.chars()).find(|((_, a), b)| a != b);
+        Term::Folder(entries::folder_of(difference.map_or(first, |((at, _), _)| &first[..at])))
+    }
+
+    /// The place of a stream, if it is a candidate.
+    fn place(self, name: StreamName, stream: Option<&Stream>) -> Option<Place> {
+        let is_selected = name.kind().is_visible() && self.selection.contains(name.as_str());
+        let place = (Reverse(stream?.appended), name);
+        (is_selected && self.is_after(&place)).then_some(place)
+    }
+
+    fn is_after(self, (stamp, name): &Place) -> bool {
+        self.after.is_none_or(|(last_stamp, last_name)| (*stamp, name.as_str()) > (Reverse(last_stamp), last_name))
+    }
+}
+
+/// The race of a walk by names with the terms of its conditions. Once a term is read to its end, the walk needs only the
+/// names that have it.
+pub(crate) struct Shortcut<'a> {
+    all: Latest<'a>,
+    terms: Vec<TermNames<'a>>,
+    /// The names of the first term that has ended.
+    candidates: Option<Rc<BTreeSet<StreamName>>>,
+}
+
+struct TermNames<'a> {
+    read: Vec<StreamName>,
+    /// `None` for an entry that is no candidate.
+    rest: Box<dyn Iterator<Item = Option<StreamName>> + 'a>,
+}
+
+impl<'a> Shortcut<'a> {
+    pub(crate) fn new(all: Latest<'a>, conditions: &[Condition]) -> Shortcut<'a> {
+        let names = |term| {
+            let stored = all.stored_with(term).map(|((_, name), is_candidate)| is_candidate.then_some(name));
+            TermNames { read: Vec::new(), rest: Box::new(all.changed_with(term).map(Some).chain(stored)) }
+        };
+        let terms = conditions.iter().filter_map(Condition::term).map(Term::Attribute).map(names).collect();
+        Shortcut { all, terms, candidates: None }
+    }
+
+    /// Reads the terms for as long as the walk took for a stream that it did not need. Returns whether a new
+    /// [walk](Shortcut::walk) is shorter now.
+    pub(crate) fn missed(&mut self) -> bool {
+        for term in &mut self.terms {
+            for _ in 0..POSTINGS_PER_RECORD {
+                let Some(name) = term.rest.next() else {
+                    self.candidates = Some(Rc::new(term.read.drain(..).collect()));
+                    self.terms.clear();
+                    return true;
                 };
-                if next > done {
-                    done = next;
-                    break;
-                }
-                if is_walked || passed % POSTINGS_PER_RECORD != 0 {
-                    continue;
-                }
-                let Some((name, stream)) = names.next() else {
-                    is_walked = true;
-                    continue;
-                };
-                sorted.extend(self.is_listed(&name, &stream).then_some((Reverse(stream.appended), name)));
-                is_cut |= sorted.len() > SORTED_MAX && sorted.pop_last().is_some();
+                term.read.extend(name);
             }
-            done.clone()
-        }))
+        }
+        false
+    }
+
+    /// Like [`Streams::walk_since`], but it may leave out streams that do not meet the conditions.
+    pub(crate) fn walk(&self, part: &'a Part, from: Bound<&str>, since: Millis) -> Steps<'a> {
+        let streams = self.all.streams;
+        let bucket = self.all.selection.bucket();
+        let Some(candidates) = self.candidates.clone() else { return streams.walk_since(bucket, part, from, since) };
+        let first = candidates.range::<str, _>((later(&part.text, from), Unbounded)).next().cloned();
+        let next =
+            move |name: &StreamName| candidates.range::<str, _>((Excluded(name.as_str()), Unbounded)).next().cloned();
+        let names = successors(first, next).take_while(|name| part.contains(name.as_str()));
+        Box::new(names.map(|name| streams.named(bucket, name)))
     }
 }
 
@@ -164,38 +198,59 @@ impl Streams {
         term: Term<'_>,
         part: &'a Part,
         from: &str,
-    ) -> Walk<'a> {
+    ) -> Steps<'a> {
         let prefix = entries::term_prefix(bucket, term);
-        let decode =
-            |rest: &[u8], _: &[u8]| Some((entries::decode_name(entries::decode_posting(rest)?.1.as_bytes())?, ()));
+        let decode = |rest: &[u8], value: Option<&[u8]>| {
+            let (_, name) = entries::decode_posting(rest)?;
+            Some((entries::decode_name(name.as_bytes())?, value.is_some()))
+        };
         let start = entries::posting(&prefix, Stamp(0), from.max(&part.text));
-        let changed = self.changed_in(bucket, &part.text, Bound::Included(from)).map(|(name, _)| (name.clone(), ()));
-        let names = merged(changed, self.reader.scan(&prefix, &start, Millis(0), decode)).map(|(name, ())| name);
-        Box::new(names.take_while(|name| part.contains(name.as_str())).filter_map(|name| self.named(bucket, name)))
+        let changed = self.changed_in(bucket, &part.text, Bound::Included(from)).map(|(name, _)| (name, true));
+        let names = merged(changed, self.reader.scan(&prefix, &start, Millis(0), decode));
+        let names = names.take_while(|(name, _)| part.contains(name.as_str()));
+        Box::new(names.map(|(name, is_candidate)| if is_candidate { self.named(bucket, name) } else { (name, None) }))
     }
 }
 
-/// Sorts only as far as the caller reads.
-fn in_order<'a>(streams: impl Iterator<Item = (&'a StreamName, &'a Stream)>) -> Places<'a> {
-    let mut heap: BinaryHeap<_> = streams.map(|(name, stream)| (stream.appended, Reverse(name))).collect();
-    Box::new(std::iter::from_fn(move || heap.pop().map(|(stamp, Reverse(name))| (Reverse(stamp), name.clone()))))
+/// The term that a stream may have instead of this one.
+fn substitute(term: Term<'_>) -> Option<Term<'_>> {
+    matches!(term, Term::Attribute(_)).then_some(Term::ManyAttributes)
 }
 
-fn union<'a>(one: Places<'a>, other: Places<'a>) -> Places<'a> {
-    Box::new(merged(one.map(|place| (place, ())), other.map(|place| (place, ()))).map(|(place, ())| place))
+/// A source that is in the order of places.
+fn ordered<'a>(places: impl Iterator<Item = (Place, bool)> + 'a) -> Source<'a> {
+    Box::new(places.map(Some))
 }
 
-/// The source that has the fewest streams among the next ones. Later sources are probed first, and one that ends is taken at once.
-fn rarest(sources: Vec<Places<'_>>) -> Places<'_> {
-    let mut best: (Vec<Place>, Places<'_>) = (Vec::new(), Box::new(std::iter::empty()));
-    for mut source in sources.into_iter().rev() {
-        let probed: Vec<Place> = source.by_ref().take(PROBED).collect();
-        if probed.len() < PROBED {
-            return Box::new(probed.into_iter());
+/// A source in another order, which must be read to its end first. The budget of a page bounds its memory.
+fn sorted<'a>(candidates: impl Iterator<Item = Option<Place>> + 'a) -> Source<'a> {
+    let mut candidates = candidates.fuse();
+    let mut places = BTreeSet::new();
+    Box::new(from_fn(move || match candidates.next() {
+        Some(place) => {
+            places.extend(place);
+            Some(None)
         }
-        if probed.last() > best.0.last() {
-            best = (probed, source);
+        None => places.pop_first().map(|place| Some((place, true))),
+    }))
+}
+
+/// The furthest place after each round. Its source has no entry since the round before, so no result lies in between.
+/// For the same reason the race ends with any source. One of them must be [`ordered`].
+fn race(mut sources: Vec<Source<'_>>) -> Places<'_> {
+    let mut reached: Option<Place> = None;
+    let rounds = from_fn(move || {
+        loop {
+            let mut furthest = None;
+            for source in &mut sources {
+                furthest = furthest.max(source.next()?);
+            }
+            // A source can have a place twice: see `Latest::stored_with`.
+            if let Some((place, is_candidate)) = furthest.filter(|(place, _)| Some(place) > reached.as_ref()) {
+                reached = Some(place.clone());
+                return Some((place, is_candidate));
+            }
         }
-    }
-    Box::new(best.0.into_iter().chain(best.1))
+    });
+    Box::new(rounds.fuse())
 }

@@ -48,6 +48,7 @@ pub(crate) struct BucketSaga {
     pub(crate) ack: Ack,
     /// For how many seconds it keeps deleted streams.
     pub(crate) keep_deleted: Option<u32>,
+    pub(crate) default_ttl: Option<u32>,
     /// Whether the bucket has a quota of streams or stored bytes.
     pub(crate) is_limited: bool,
     pub(crate) phase: Phase,
@@ -168,6 +169,7 @@ impl BucketSaga {
             order: self.order,
             ack: self.ack,
             keep_deleted: self.keep_deleted,
+            default_ttl: self.default_ttl,
         };
         let install = if self.is_limited { Op::InstallLimitedBucket } else { Op::InstallBucket };
         let (message, op) = match self.phase {

@@ -10,11 +10,11 @@ const CHUNK_MAX: usize = if cfg!(test) { 4 } else { 64 };
 /// A chunk grows by this many entries. Doubling would waste memory.
 const GROWTH: usize = 8;
 
-/// A sorted map. A clone costs a pointer for each chunk of entries, and a change then copies one chunk.
+/// A sorted map. A clone costs nothing. A change then copies one chunk of entries, and a pointer for each other one.
 #[derive(Debug, Clone)]
 pub struct SharedMap<K, V> {
     /// In order; none is empty.
-    chunks: Vec<Chunk<K, V>>,
+    chunks: Arc<Vec<Chunk<K, V>>>,
     len: usize,
 }
 
@@ -27,7 +27,7 @@ struct Chunk<K, V> {
 
 impl<K, V> Default for SharedMap<K, V> {
     fn default() -> Self {
-        SharedMap { chunks: Vec::new(), len: 0 }
+        SharedMap { chunks: Arc::default(), len: 0 }
     }
 }
 
@@ -51,25 +51,38 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     /// The same for a change.
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         let (chunk, place) = self.locate(key);
-        place.ok().map(|place| &mut Arc::make_mut(&mut self.chunks[chunk].entries)[place].1)
+        place.ok().map(|place| self.value_mut(chunk, place))
+    }
+
+    /// The same, after adding the key if it is missing.
+    pub fn get_or_insert_with(&mut self, key: &K, new: impl FnOnce() -> V) -> &mut V {
+        if let (chunk, Ok(place)) = self.locate(key) {
+            return self.value_mut(chunk, place);
+        }
+        self.insert(key.clone(), new());
+        self.get_mut(key).expect("invariant: the key was just added")
+    }
+
+    /// Whether there is an entry with this key.
+    pub fn contains_key(&self, key: &K) -> bool {
+        self.get(key).is_some()
     }
 
     /// Sets the value of a key, and returns the earlier one.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         let (number, place) = self.locate(&key);
         let place = match place {
-            Ok(place) => {
-                return Some(std::mem::replace(&mut Arc::make_mut(&mut self.chunks[number].entries)[place].1, value));
-            }
+            Ok(place) => return Some(std::mem::replace(self.value_mut(number, place), value)),
             Err(place) => place,
         };
         self.len += 1;
+        let chunks = Arc::make_mut(&mut self.chunks);
         // Ascending keys fill their chunks.
-        if self.chunks.is_empty() || (number + 1 == self.chunks.len() && place == CHUNK_MAX) {
-            self.chunks.push(Chunk::new(vec![(key, value)]));
+        if chunks.is_empty() || (number + 1 == chunks.len() && place == CHUNK_MAX) {
+            chunks.push(Chunk::new(vec![(key, value)]));
             return None;
         }
-        let chunk = &mut self.chunks[number];
+        let chunk = &mut chunks[number];
         if place == 0 {
             chunk.first = key.clone();
         }
@@ -81,7 +94,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         if entries.len() > CHUNK_MAX {
             let second = Chunk::new(entries.split_off(CHUNK_MAX / 2));
             entries.shrink_to_fit();
-            self.chunks.insert(number + 1, second);
+            chunks.insert(number + 1, second);
         }
         None
     }
@@ -89,11 +102,12 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     /// Removes a key, and returns its value.
     pub fn remove(&mut self, key: &K) -> Option<V> {
         let (number, Ok(place)) = self.locate(key) else { return None };
-        let chunk = &mut self.chunks[number];
+        let chunks = Arc::make_mut(&mut self.chunks);
+        let chunk = &mut chunks[number];
         let (_, value) = Arc::make_mut(&mut chunk.entries).remove(place);
         self.len -= 1;
         match chunk.entries.first() {
-            None => drop(self.chunks.remove(number)),
+            None => drop(chunks.remove(number)),
             Some((first, _)) if place == 0 => chunk.first = first.clone(),
             Some(_) => {}
         }
@@ -103,6 +117,22 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     /// All entries in order.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&K, &V)> {
         self.chunks.iter().flat_map(|chunk| chunk.entries.iter().map(|(key, value)| (key, value)))
+    }
+
+    /// All keys in order.
+    pub fn keys(&self) -> impl Iterator<Item = &K> {
+        self.iter().map(|(key, _)| key)
+    }
+
+    /// All values in the order of their keys.
+    pub fn values(&self) -> impl Iterator<Item = &V> {
+        self.iter().map(|(_, value)| value)
+    }
+
+    /// The same for changes. Copies all that is shared.
+    pub fn values_mut(&mut self) -> impl Iterator<Item = &mut V> {
+        let chunks = Arc::make_mut(&mut self.chunks).iter_mut();
+        chunks.flat_map(|chunk| Arc::make_mut(&mut chunk.entries)).map(|(_, value)| value)
     }
 
     /// The entry with the lowest key.
@@ -130,6 +160,11 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
             .flat_map(|chunk| chunk.entries.iter())
             .skip(skipped)
             .map(|(key, value)| (key, value))
+    }
+
+    fn value_mut(&mut self, chunk: usize, place: usize) -> &mut V {
+        let chunk = &mut Arc::make_mut(&mut self.chunks)[chunk];
+        &mut Arc::make_mut(&mut chunk.entries)[place].1
     }
 
     /// The chunk that has or would get a key, and the place in it.

@@ -1,7 +1,7 @@
 //! The encoding of a group's state; `docs/formats/snapshot.md` describes it. The meaning of a field number must
 //! never change.
 //!
-//! A version byte, then records, each with its length before it: the head, packs, every bucket followed by its
+//! A version byte, then records, each with its length before it: the head, upkeep, packs, every bucket followed by its
 //! streams, sessions, sagas, recent removals, the cluster (meta group), an import, and the end. If tables have the streams, a summary
 //! of them follows the buckets instead.
 
@@ -11,6 +11,7 @@ mod purge;
 mod quota;
 mod record;
 mod summary;
+mod upkeep;
 
 #[cfg(test)]
 mod tests;

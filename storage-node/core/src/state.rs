@@ -8,6 +8,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use ursula_common::cluster::Cluster;
+use ursula_common::limits::SEARCHED_STREAMS_MAX;
 use ursula_common::verb::{BucketChange, BucketSettings, ForkRef, Op, Reply};
 use ursula_common::{
     BucketName, Error, GroupId, Millis, Offset, SagaId, SessionId, Stamp, StreamId, StreamKey, StreamName,
@@ -21,10 +22,12 @@ use crate::producers::{self, Eviction};
 use crate::purge::{self, GroupPurge, Purges};
 use crate::quota::pool::{self, Pools};
 use crate::quota::share::{self, Counting, Shares};
+use crate::quota::usage::Usage;
 use crate::saga::{self, Saga, Sagas};
 use crate::session::Sessions;
 use crate::stream::{ContentTypes, ForkId, Presence, Stream};
 use crate::streams::Streams;
+use crate::upkeep::{self, Upkeep};
 use crate::{
     Answer, Command, Effect, SharedMap, StreamEvent, append, attributes, bucket, cluster, create, expire, fork,
     publish, trim, writes,
@@ -47,7 +50,7 @@ pub struct State {
     pub(crate) first_stream: u64,
     /// Number of streams, including hidden ones that only forks need.
     pub(crate) stream_count: usize,
-    pub(crate) buckets: BTreeMap<BucketName, Bucket>,
+    pub(crate) buckets: SharedMap<BucketName, Bucket>,
     pub(crate) streams: Streams,
     pub(crate) stored: StoredOrders,
     /// Recently removed buckets, by the order of the step that removed each: a delayed older step must not
@@ -84,6 +87,9 @@ pub struct State {
     pub(crate) purges: Purges,
     /// Only outside the meta group.
     pub(crate) purge: GroupPurge,
+    pub(crate) upkeep: Upkeep,
+    /// See [`State::with_page_streams`]. Not replicated.
+    pub(crate) page_streams: usize,
 }
 
 /// A bucket, without its streams.
@@ -93,10 +99,11 @@ pub(crate) struct Bucket {
     pub(crate) busy: bool,
     /// The order of the step that created the bucket; only outside the meta group.
     pub(crate) order: u64,
-    /// Outside the meta group only the acknowledgement and `keep_deleted`. `Offloaded` requires that offload is enabled.
+    /// Outside the meta group without limits and public access. `Offloaded` requires that offload is enabled.
     pub(crate) settings: BucketSettings,
     /// What this group may use of the quotas; empty in the meta group.
     pub(crate) shares: Shares,
+    pub(crate) usage: Usage,
     /// What each group may use of the quotas; only in the meta group.
     pub(crate) pools: Pools,
 }
@@ -120,7 +127,7 @@ impl State {
             next_stream: 1,
             first_stream: 1,
             stream_count: 0,
-            buckets: BTreeMap::from([(BucketName::default_bucket(), Bucket::default())]),
+            buckets: SharedMap::from_iter([(BucketName::default_bucket(), Bucket::default())]),
             dropped_buckets: BTreeMap::new(),
             deadlines: SharedMap::default(),
             streams: Streams::default(),
@@ -140,6 +147,8 @@ impl State {
             kept: KeptIndex::default(),
             purges: Purges::default(),
             purge: GroupPurge::default(),
+            upkeep: Upkeep::default(),
+            page_streams: SEARCHED_STREAMS_MAX,
         }
     }
 
@@ -190,6 +199,7 @@ impl State {
             Op::Cluster(op) if meta => cluster::apply(self, *op),
             Op::RequestPurge if meta => Ok(purge::request(self)),
             Op::Purge(step) => purge::step(self, step),
+            Op::Upkeep(streams) => upkeep::step(self, streams),
             _ if self.is_importing() && !import::is_allowed_during_import(&op) => Err(Error::Restoring),
             Op::StopWrites => Ok(writes::set_stopped(self, true)),
             Op::ResumeWrites => Ok(writes::set_stopped(self, false)),
@@ -214,6 +224,7 @@ impl State {
             Op::Delete(key) => expire::delete(self, &key, effects),
             Op::Undelete(stream) => keep::undelete(self, &stream, effects),
             Op::Erase(stream) => keep::erase(self, &stream, effects),
+            Op::EraseUnchanged(erase) => keep::erase_unchanged(self, &erase, effects),
             Op::Touch(key) => expire::touch(self, &key, effects),
             Op::Trim(trim) => trim::trim(self, trim, effects),
             Op::PublishSnapshot(publish) => publish::publish(self, publish, effects),
@@ -275,6 +286,7 @@ impl State {
     /// depend on when the sweep runs. The stream is [pulled](State::pull).
     pub(crate) fn expire_if_due(&mut self, key: &StreamKey, effects: &mut Vec<Effect>) {
         self.pull(key);
+        keep::catch_up(self, key);
         let Some(stream) = self.stream(key) else { return };
         if stream.due(self.now) {
             self.end_stream(key, Presence::Expired, effects);
@@ -297,10 +309,12 @@ impl State {
         stream.content_type = self.content_types.share(stream.content_type);
         if let Some(bucket) = self.buckets.get_mut(&key.bucket) {
             bucket.shares.add(self.counting, &key.name, &stream);
+            bucket.usage.add(&self.upkeep, key, &stream);
             self.kept.count += usize::from(key.name.is_kept());
             self.last_stamp = self.last_stamp.max(stream.appended);
             self.stream_count += 1;
             self.add_changed(key, Arc::new(stream));
+            self.streams.post(key);
         }
     }
 
@@ -326,6 +340,7 @@ impl State {
         let Some(stream) = self.streams.take(key) else { return };
         self.streams.removed.extend(self.streams.reader.is_attached().then_some((stream.id, ())));
         bucket.shares.remove(self.counting, &key.name, &stream);
+        bucket.usage.remove(&self.upkeep, key, &stream);
         self.stream_count -= 1;
         self.kept.count -= usize::from(key.name.is_kept());
         self.kept.remove_sources(key, &stream);

@@ -29,7 +29,7 @@ pub(crate) struct Stream {
     pub(crate) indexed: Millis,
     pub(crate) content_type: ContentType,
     pub(crate) rare: Option<Box<RareState>>,
-    /// The offload state; `Some` once offload is enabled.
+    /// The offload state; `Some` once it has been in the queue for packs.
     pub(crate) offload: Option<Box<StreamOffload>>,
     pub(crate) life: Life,
     pub(crate) closed: bool,
@@ -41,6 +41,8 @@ pub(crate) struct Stream {
 pub(crate) enum Life {
     Forever,
     Ttl(Seconds),
+    /// Its creator named no lifetime, so it got that of its bucket.
+    DefaultTtl(Seconds),
     Until,
 }
 
@@ -49,7 +51,7 @@ pub(crate) enum Life {
 pub(crate) struct Seconds([u8; 4]);
 
 impl Seconds {
-    fn new(seconds: u64) -> Seconds {
+    pub(crate) fn new(seconds: u64) -> Seconds {
         const _: () = assert!(limits::TTL_SECONDS_MAX <= u32::MAX as u64);
         Seconds((seconds.min(limits::TTL_SECONDS_MAX) as u32).to_ne_bytes())
     }
@@ -135,7 +137,7 @@ impl Stream {
     /// An open, empty stream.
     pub(crate) fn new(id: StreamId, content_type: ContentType, lifetime: Lifetime, now: Millis) -> Stream {
         let (life, expires_at) = match lifetime {
-            Lifetime::Forever => (Life::Forever, None),
+            Lifetime::Forever | Lifetime::NoDefault => (Life::Forever, None),
             Lifetime::Ttl(seconds) => (Life::Ttl(Seconds::new(seconds)), None),
             Lifetime::ExpiresAt { text, at } => (Life::Until, Some((text, at))),
         };
@@ -349,7 +351,9 @@ impl Stream {
         match self.life {
             Life::Forever => kept_until,
             // No client can renew the time to live of a kept stream.
-            Life::Ttl(seconds) => kept_until.or(Some(Millis(self.touched.0.saturating_add(seconds.get() * 1000)))),
+            Life::Ttl(seconds) | Life::DefaultTtl(seconds) => {
+                kept_until.or(Some(Millis(self.touched.0.saturating_add(seconds.get() * 1000))))
+            }
             Life::Until => self.rare.as_ref()?.expires_at.iter().map(|(_, at)| *at).chain(kept_until).min(),
         }
     }
@@ -371,12 +375,12 @@ impl Stream {
         self.presence == Presence::Live && self.deadline().is_some_and(|deadline| deadline <= now)
     }
 
-    /// The lifetime, as the creator of the stream gave it.
+    /// The lifetime, as the creator or the bucket of the stream gave it.
     pub(crate) fn lifetime(&self) -> Lifetime {
         let expires_at = || self.rare.as_ref()?.expires_at.clone();
         match self.life {
             Life::Forever => Lifetime::Forever,
-            Life::Ttl(seconds) => Lifetime::Ttl(seconds.get()),
+            Life::Ttl(seconds) | Life::DefaultTtl(seconds) => Lifetime::Ttl(seconds.get()),
             Life::Until => expires_at().map_or(Lifetime::Forever, |(text, at)| Lifetime::ExpiresAt { text, at }),
         }
     }
@@ -384,8 +388,8 @@ impl Stream {
     /// Whether the stream has this lifetime. Absolute times are compared as text.
     pub(crate) fn has_lifetime(&self, wanted: &Lifetime) -> bool {
         match (self.life, wanted) {
-            (Life::Forever, Lifetime::Forever) => true,
-            (Life::Ttl(seconds), Lifetime::Ttl(wanted)) => seconds == Seconds::new(*wanted),
+            (Life::Forever, Lifetime::Forever | Lifetime::NoDefault) | (Life::DefaultTtl(_), Lifetime::Forever) => true,
+            (Life::Ttl(seconds) | Life::DefaultTtl(seconds), Lifetime::Ttl(wanted)) => seconds == Seconds::new(*wanted),
             (Life::Until, Lifetime::ExpiresAt { text: wanted, .. }) => {
                 self.rare.as_ref().and_then(|rare| rare.expires_at.as_ref()).is_some_and(|(text, _)| text == wanted)
             }

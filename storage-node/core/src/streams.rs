@@ -1,11 +1,11 @@
 //! Where the streams of a group are: in memory if they changed since the last flush, otherwise in tables, with a cache. That is a local
 //! matter: no result depends on it. See `docs/adr/0058-streams-live-in-tables.md`.
 
+mod postings;
 mod reader;
 mod walk;
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ursula_common::{BucketName, Error, StreamId, StreamKey, StreamName};
@@ -13,8 +13,9 @@ use ursula_common::{BucketName, Error, StreamId, StreamKey, StreamName};
 use crate::SharedMap;
 use crate::entries::ATTRIBUTE_TERMS_MAX;
 use crate::stream::{Presence, Stream};
+pub(crate) use postings::{Place, Postings};
 pub(crate) use reader::{Reader, Reading, damaged};
-pub(crate) use walk::{Walk, later, merged};
+pub(crate) use walk::{Steps, Walk, later, merged, present};
 
 /// Estimates of the memory of a producer without its id, and of the reference of a fork.
 pub(crate) const PRODUCER_BYTES: usize = 80;
@@ -28,6 +29,8 @@ pub(crate) type Slot = Option<Arc<Stream>>;
 pub(crate) struct Streams {
     /// What tables may have in another state.
     pub(crate) changed: Layer,
+    /// What the terms in tables lack, for each bucket.
+    pub(crate) postings: SharedMap<BucketName, Postings>,
     /// The streams that were removed since the last flush.
     pub(crate) removed: SharedMap<StreamId, ()>,
     /// What tables have, in two generations. The first is newer, and hides the second.
@@ -40,19 +43,22 @@ pub(crate) struct Streams {
 /// Some names with their streams.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Layer {
-    buckets: BTreeMap<BucketName, SharedMap<StreamName, Slot>>,
+    buckets: SharedMap<BucketName, SharedMap<StreamName, Slot>>,
     /// An estimate of their memory. Commands that let a stream grow add to it, and nothing is subtracted.
     pub(crate) bytes: usize,
 }
 
 /// Memory that is no longer needed. Freeing it takes long, so the host drops it on another thread.
 #[derive(Debug, Default)]
-pub struct Evicted(pub(crate) Vec<Arc<Layer>>);
+pub struct Evicted {
+    pub(crate) layers: Vec<Arc<Layer>>,
+    pub(crate) postings: SharedMap<BucketName, Postings>,
+}
 
 impl Evicted {
     /// Whether there is nothing to free.
     pub fn is_empty(&self) -> bool {
-        self.0.iter().all(|layer| layer.bytes == 0)
+        self.postings.is_empty() && self.layers.iter().all(|layer| layer.bytes == 0)
     }
 }
 
@@ -61,13 +67,9 @@ impl Layer {
         self.buckets.get(&key.bucket)?.get(&key.name)
     }
 
-    pub(crate) fn has(&self, bucket: &BucketName, name: &StreamName) -> bool {
-        self.buckets.get(bucket).is_some_and(|names| names.get(name).is_some())
-    }
-
     pub(crate) fn set(&mut self, key: &StreamKey, slot: Slot) -> Option<Slot> {
         let bytes = weight(&key.name, slot.as_deref());
-        let before = self.buckets.entry(key.bucket.clone()).or_default().insert(key.name.clone(), slot);
+        let before = self.buckets.get_or_insert_with(&key.bucket, SharedMap::default).insert(key.name.clone(), slot);
         self.bytes += if matches!(before, Some(Some(_))) { 0 } else { bytes };
         before
     }
@@ -135,24 +137,17 @@ impl Streams {
         let is_too_large = layer.bytes > self.budget_bytes.saturating_mul(2);
         let mut evicted = vec![std::mem::replace(&mut self.cached[0], Arc::new(layer))];
         if is_too_large {
-            evicted.extend(self.drop_cache().0);
+            evicted.extend(self.drop_cache().layers);
         }
-        Evicted(evicted)
+        Evicted { layers: evicted, ..Evicted::default() }
     }
 
     pub(crate) fn drop_cache(&mut self) -> Evicted {
-        Evicted(std::mem::take(&mut self.cached).into())
+        Evicted { layers: std::mem::take(&mut self.cached).into(), ..Evicted::default() }
     }
 
     pub(crate) fn cached_bytes(&self) -> usize {
         self.cached.iter().map(|layer| layer.bytes).sum()
-    }
-
-    /// The same for those that read only one bucket.
-    pub(crate) fn of_bucket(&self, bucket: &BucketName) -> Streams {
-        let buckets = self.changed.buckets.get_key_value(bucket).map(|(name, names)| (name.clone(), names.clone()));
-        let changed = Layer { buckets: buckets.into_iter().collect(), bytes: 0 };
-        Streams { changed, cached: self.cached.clone(), reader: self.reader.clone(), ..Streams::default() }
     }
 }
 

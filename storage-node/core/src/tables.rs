@@ -50,8 +50,14 @@ pub trait Cursor: Send {
     /// If a table cannot be read.
     fn advance(&mut self) -> io::Result<()>;
 
-    /// The key and its value; `None` at the end.
+    /// The key and its value; `None` at the end, and at a tombstone.
     fn entry(&self) -> Option<(&[u8], &[u8])>;
+
+    /// Makes later moves stop at removed keys that tables still have. Any number of them may follow each other.
+    fn stop_at_tombstones(&mut self);
+
+    /// The removed key at which the cursor has stopped.
+    fn tombstone(&self) -> Option<&[u8]>;
 }
 
 /// Changes of keys.

@@ -23,6 +23,7 @@ mod replica;
 mod session;
 mod tables;
 mod trim;
+mod upkeep;
 mod world;
 mod writes;
 

@@ -56,7 +56,7 @@ pub(crate) fn trim_expired(state: &mut State, key: &StreamKey, effects: &mut Vec
 /// the deadline.
 pub(crate) fn change(state: &mut State, key: &StreamKey, effects: &mut Vec<Effect>, change: impl FnOnce(&mut Stream)) {
     state.pull(key);
-    let Some(Bucket { shares, .. }) = state.buckets.get_mut(&key.bucket) else { return };
+    let Some(Bucket { shares, usage, .. }) = state.buckets.get_mut(&key.bucket) else { return };
     let Some(stream) = state.streams.changed_mut(key) else { return };
     let (floor, left, begins) = (stream.floor(), stream.not_offloaded_bytes(), stream.begins());
     let was_due = stream.due_at().map(|_| stream.indexed);
@@ -69,6 +69,7 @@ pub(crate) fn change(state: &mut State, key: &StreamKey, effects: &mut Vec<Effec
     }
     if stream.floor() > floor {
         shares.remove_bytes(state.counting, &key.name, stream.floor().0 - floor.0);
+        usage.remove_bytes(&state.upkeep, key, stream.floor().0 - floor.0);
         effects.push(Effect::Trimmed { stream: stream.id, to: stream.floor() });
     }
     // Never later than the true deadline. An earlier entry costs one look.

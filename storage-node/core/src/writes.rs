@@ -5,6 +5,7 @@ use ursula_common::Error;
 use ursula_common::verb::{BucketChange, ConfigureBucket, Op, Reply};
 
 use crate::State;
+use crate::saga::{Phase, Saga};
 
 impl State {
     /// Whether the group refuses the changes of clients.
@@ -36,8 +37,9 @@ pub(crate) fn offload_all(state: &mut State) -> Result<Reply, Error> {
         let reason = format!("writes to group {} were resumed meanwhile: stop them again", state.group);
         return Err(Error::ClusterRefused { reason: reason.into() });
     }
-    // The saga of a bucket would be acknowledged after the pack.
-    if state.buckets.values().any(|bucket| bucket.busy) {
+    // The saga of a bucket would be acknowledged after the pack, and a job would change streams after it.
+    let is_busy = |saga: &Saga| matches!(saga, Saga::Bucket(saga) if saga.phase != Phase::Change);
+    if state.sagas.running.values().any(is_busy) || state.upkeep.jobs() > 0 {
         return Err(Error::BucketBusy);
     }
     if state.packs.is_none() {

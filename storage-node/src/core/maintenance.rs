@@ -71,7 +71,7 @@ impl Core {
             group.state.borrow_mut().drop_unused_changes();
             // Only leaders propose maintenance ops.
             if group.replica.leads() {
-                group.expire_if_due();
+                group.start_upkeep();
                 group.start_wanted_rules(&self.peers);
                 outbox.send_again();
                 group.drop_abandoned_held();
@@ -102,6 +102,7 @@ impl Core {
         gauges.waiting_tails.set(sum(|group| group.state.borrow().waiting_tails()));
         gauges.recent_changes.set(sum(|group| group.state.borrow().changes().map_or(0, RecentChanges::len)));
         gauges.streams.set(sum(|group| group.state.borrow().streams().stats().streams));
+        gauges.upkeep_jobs.set(sum(|group| group.state.borrow().streams().stats().upkeep_jobs));
         gauges.kept_streams.set(sum(|group| group.state.borrow().streams().stats().kept));
         gauges.changed_streams_bytes.set(sum(|group| group.state.borrow().streams().memory().changed));
         gauges.cached_streams_bytes.set(sum(|group| group.state.borrow().streams().memory().cached));

@@ -5,7 +5,7 @@ use std::io;
 use tokio::sync::Semaphore;
 use tracing::{debug, warn};
 use ursula_common::verb::StreamInfo;
-use ursula_common::{BucketName, Error, Millis, StreamId, StreamKey};
+use ursula_common::{Error, Millis, StreamId, StreamKey};
 use ursula_stream_core::{State, View};
 
 use super::Group;
@@ -61,7 +61,7 @@ impl Group {
         }
     }
 
-    async fn load(&self, keys: Vec<StreamKey>) -> Result<(), Error> {
+    pub(super) async fn load(&self, keys: Vec<StreamKey>) -> Result<(), Error> {
         debug!(situation = "loads_for_readers", group = %self.id, "a reader waits for its streams");
         let _turn = self.turns.loads.acquire().await;
         let (loader, background) = (self.state.borrow().streams().loader(), self.state.borrow().background());
@@ -70,17 +70,19 @@ impl Group {
         Ok(())
     }
 
-    /// Runs a query that looks at many streams of a bucket.
+    /// Runs a query that makes one page of a list.
     ///
     /// # Errors
     /// Those of `query`; [`Error::Unavailable`] if a table cannot be read.
     pub(crate) async fn list<T: Send + 'static>(
         &self,
-        bucket: &BucketName,
         query: impl FnOnce(&View<'_>) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
         let _turn = self.turns.lists.acquire().await;
-        self.on_copy(|streams| streams.of_bucket(bucket), query).await.map_err(|error| self.unreadable(&error))?
+        let sizes = self.state.borrow().tables().store().shared.sizes;
+        let copy = |streams: &State| streams.for_lists().with_page_streams(sizes.page_streams);
+        let query = move |streams: &View<'_>| if sizes.has_twin { streams.page_checked(query) } else { query(streams) };
+        self.on_copy(copy, query).await.map_err(|error| self.unreadable(&error))?
     }
 
     /// Runs work of the group itself that looks at any streams, on the state as it is at the first poll.
@@ -109,7 +111,7 @@ impl Group {
         background.read(move || streams.read(query)).await
     }
 
-    fn unreadable(&self, error: &io::Error) -> Error {
+    pub(super) fn unreadable(&self, error: &io::Error) -> Error {
         warn!(group = %self.id, %error, "cannot read a table of streams");
         Error::Unavailable
     }

@@ -123,17 +123,8 @@ impl Offloader {
         }
     }
 
-    /// The most streams of a pack.
-    fn streams_max(&self) -> u64 {
-        (self.object_store.pack_sizes().bytes / 2 / RECORD_BYTES).max(1)
-    }
-
-    fn waiting_streams(&self) -> u64 {
-        self.group.state.borrow().streams().offload_lag().map_or(0, |lag| lag.streams as u64)
-    }
-
     fn has_many_streams(&self) -> bool {
-        self.waiting_streams() * DUE_PART >= self.streams_max() && self.group.state.borrow().streams().can_plan_pack()
+        self.group.has_many_waiting_streams() && self.group.state.borrow().streams().can_plan_pack()
     }
 
     /// Stores the next pack. Returns whether this step succeeded.
@@ -154,9 +145,10 @@ impl Offloader {
         let Some(OffloadLag { bytes, streams, .. }) = packing else {
             return self.group.propose_own(Op::EnableOffload).await;
         };
+        let streams_max = streams_max(&self.object_store);
         let bytes_max = self.object_store.pack_sizes().bytes;
         let bytes = bytes.max(BYTES_MIN).min(bytes_max);
-        let streams = (streams as u64).max(STREAMS_MIN).min(self.streams_max());
+        let streams = (streams as u64).max(STREAMS_MIN).min(streams_max);
         // Memory for the records and for the object that is built from them.
         let memory = self.object_store.memory(2 * (bytes + streams * RECORD_BYTES) as usize).await;
         let Some(term) = self.group.replica.led_term() else { return false };
@@ -204,7 +196,7 @@ impl Offloader {
             self.group.metrics.object_store.pack_bytes.record(bytes as f64);
             let offloaded = self.group.state.borrow().streams().offload_progress(&plan, &ends);
             self.group.release_held(&offloaded);
-            let is_behind = self.waiting_streams() > LAG_PACKS_MAX * self.streams_max().max(STREAMS_AT_ONCE as u64);
+            let is_behind = self.group.waiting_streams() > LAG_PACKS_MAX * streams_max.max(STREAMS_AT_ONCE as u64);
             self.group.creations_left.set(is_behind.then(|| (plan.streams.len() / 2, Instant::now() + LIMIT_TIME)));
         }
         committed
@@ -267,6 +259,16 @@ impl Offloader {
 }
 
 impl Group {
+    /// Whether so many streams wait that a pack is due.
+    pub(super) fn has_many_waiting_streams(&self) -> bool {
+        let Some(object_store) = &self.object_store else { return false };
+        self.waiting_streams() * DUE_PART >= streams_max(object_store)
+    }
+
+    fn waiting_streams(&self) -> u64 {
+        self.state.borrow().streams().offload_lag().map_or(0, |lag| lag.streams as u64)
+    }
+
     /// Whether an op would create a stream beyond the limit that a lagging offload has set. Counts it otherwise.
     pub(super) fn outruns_offload(&self, op: &Op) -> bool {
         let limit =
@@ -282,6 +284,11 @@ impl Group {
         self.pack_health.wants_pack.set(!is_complete);
         is_complete
     }
+}
+
+/// The most streams of a pack.
+fn streams_max(object_store: &ObjectStore) -> u64 {
+    (object_store.pack_sizes().bytes / 2 / RECORD_BYTES).max(1)
 }
 
 /// Builds the pack of a plan; `parts` are in the order of its streams.

@@ -118,7 +118,8 @@ async fn a_deposed_leader_refuses_held_replies() {
     with_group(usize::MAX, async |world| {
         world.serve();
         let bucket = BucketName::parse("safe").expect("a name");
-        let step = BucketStep { bucket: bucket.clone(), order: 9, ack: Ack::Offloaded, keep_deleted: None };
+        let step =
+            BucketStep { bucket: bucket.clone(), order: 9, ack: Ack::Offloaded, keep_deleted: None, default_ttl: None };
         for op in [Op::EnableOffload, Op::InstallBucket(step), create(Lifetime::Forever)] {
             assert!(matches!(world.enqueue(op).await, Ok(Ok(_))));
         }
@@ -234,28 +235,23 @@ async fn limits_queued_bytes_by_queue_and_by_memory() {
 async fn retries_a_refused_expiry() {
     with_group(usize::MAX, async |world| {
         let created = world.enqueue(create(Lifetime::Ttl(10)));
-        world.serve();
+        world.group.propose(world.group.take_batch()).await;
         created.await.expect("an answer").expect("created");
-        // Without an await from here on, the queue is not served.
-        world.group.expire_if_due();
+        let start = async || {
+            world.group.start_upkeep();
+            while world.group.is_in_upkeep.get() && !world.group.expiring.get() {
+                tokio::task::yield_now().await;
+            }
+        };
+        start().await;
         assert_eq!(world.group.queue_len(), 0, "nothing is due");
         world.clock.advance(Duration::from_secs(10));
-        world.group.expire_if_due();
-        world.group.expire_if_due();
-        assert_eq!(world.group.queue_len(), 1);
-        assert_eq!(world.group.take_batch().len(), 1);
-    })
-    .await;
-    with_group(usize::MAX, async |world| {
-        let created = world.enqueue(create(Lifetime::Ttl(10)));
-        world.serve();
-        created.await.expect("an answer").expect("created");
-        world.clock.advance(Duration::from_secs(10));
         let _full: Vec<_> = (0..QUEUE_OPS_MAX).map(|_| world.enqueue(Op::Touch(key()))).collect();
-        world.group.expire_if_due();
+        start().await;
         while !world.group.take_batch().is_empty() {}
-        world.group.expire_if_due();
-        assert_eq!(world.group.queue_len(), 1, "a sweep that found no place is tried again");
+        start().await;
+        start().await;
+        assert_eq!(world.group.queue_len(), 1, "a sweep that found no place is tried again, once");
     })
     .await;
 }

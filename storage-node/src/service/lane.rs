@@ -154,6 +154,7 @@ fn client_op(bytes: Bytes) -> Result<(Op, Option<Bytes>), Error> {
         | Op::PatchAttributes(_)
         | Op::Undelete(_)
         | Op::Erase(_)
+        | Op::EraseUnchanged(_)
         | Op::RequestPurge
         | Op::Trim(_)
         | Op::PublishSnapshot(_)

@@ -121,6 +121,8 @@ fn decode_group_op(op: Bytes) -> Result<Op, Error> {
         | Op::PatchAttributes(_)
         | Op::Undelete(_)
         | Op::Erase(_)
+        | Op::EraseUnchanged(_)
+        | Op::Upkeep(_)
         | Op::RequestPurge
         | Op::Purge(_)
         | Op::Trim(_)

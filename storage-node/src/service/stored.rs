@@ -3,18 +3,30 @@
 use ursula_common::limits::LIST_ITEMS_MAX;
 use ursula_common::selection::Part;
 use ursula_common::verb::Incarnation;
-use ursula_common::{BucketName, Error, GroupId, Millis, StreamId};
+use ursula_common::{BucketName, Condition, Error, GroupId, Millis, StreamId};
 use ursula_proto::v1;
 use ursula_stream_core::{StoredPage, StoredQuery, StoredStream};
 
 pub(super) fn query(request: v1::ListStoredRequest) -> Result<(GroupId, StoredQuery), Error> {
-    let v1::ListStoredRequest { group, bucket, part, kept, after, id, limit, since_ms } = request;
+    let v1::ListStoredRequest { group, bucket, part, kept, after, id, limit, since_ms, conditions, before_ms } =
+        request;
     let bucket = BucketName::parse(&bucket).map_err(|_| Error::Malformed)?;
     let v1::SelectionPart { text, is_name } = part.ok_or(Error::Malformed)?;
     let (part, limit) = (Part { text, is_name }, limit.clamp(1, LIST_ITEMS_MAX) as usize);
+    let conditions = conditions.iter().map(|text| Condition::parse(text).map_err(|_| Error::Malformed));
     Ok((
         GroupId(group),
-        StoredQuery { bucket, part, kept, after, id: id.map(StreamId), limit, since: Millis(since_ms) },
+        StoredQuery {
+            bucket,
+            part,
+            kept,
+            after,
+            id: id.map(StreamId),
+            limit,
+            since: Millis(since_ms),
+            before: before_ms.map(Millis),
+            conditions: conditions.collect::<Result<_, _>>()?,
+        },
     ))
 }
 

@@ -32,6 +32,7 @@ pub(super) struct MergedCursor {
 pub(crate) struct LiveCursor {
     merged: MergedCursor,
     prefix: Vec<u8>,
+    stops_at_tombstones: bool,
 }
 
 impl TableCursor {
@@ -128,15 +129,14 @@ impl MergedCursor {
 
 impl LiveCursor {
     pub(super) fn new(tables: &[Arc<Table>], prefix: &[u8]) -> LiveCursor {
-        LiveCursor { merged: MergedCursor::new(tables), prefix: prefix.to_vec() }
+        LiveCursor { merged: MergedCursor::new(tables), prefix: prefix.to_vec(), stops_at_tombstones: false }
     }
 
     /// Passes over tombstones. A later seek to one of their keys need not do that again.
     fn skip_tombstones(&mut self) -> io::Result<()> {
-        let is_tombstone = |(key, value): (&[u8], Value<'_>)| value.bytes.is_none() && key.starts_with(&self.prefix);
-        if self.merged.entry().is_some_and(is_tombstone) {
+        if !self.stops_at_tombstones && self.tombstone().is_some() {
             let from = self.merged.lower.clone();
-            while self.merged.entry().is_some_and(is_tombstone) {
+            while self.tombstone().is_some() {
                 self.merged.advance()?;
             }
             self.merged.lower = from;
@@ -159,5 +159,14 @@ impl Cursor for LiveCursor {
     fn entry(&self) -> Option<(&[u8], &[u8])> {
         let (key, value) = self.merged.entry().filter(|(key, _)| key.starts_with(&self.prefix))?;
         Some((key, value.bytes?))
+    }
+
+    fn stop_at_tombstones(&mut self) {
+        self.stops_at_tombstones = true;
+    }
+
+    fn tombstone(&self) -> Option<&[u8]> {
+        let (key, value) = self.merged.entry()?;
+        (value.bytes.is_none() && key.starts_with(&self.prefix)).then_some(key)
     }
 }

@@ -26,6 +26,7 @@ async fn refuses_internal_ops_from_gateways() {
         order: 9,
         ack: Ack::Quorum,
         keep_deleted: None,
+        default_ttl: None,
     };
     let fork_ref = ForkRef { source: stream.clone(), fork: other.clone(), fork_id };
     let acquire = AcquireFork {
@@ -42,6 +43,7 @@ async fn refuses_internal_ops_from_gateways() {
             order: u64::MAX,
             ack: Ack::Quorum,
             keep_deleted: None,
+            default_ttl: None,
         }),
         Op::AcquireFork(acquire),
         Op::ReleaseFork(fork_ref),

@@ -37,7 +37,6 @@ fn attributes_that_meet_an_equality_have_its_term() {
             let has_term = attributes.terms(9).expect("few").contains(&condition.term().expect("an equality"));
             let is_met = work::finish(condition.matches(attributes.as_str().as_bytes(), &mut Meter::default()));
             assert!(has_term || !is_met, "{operand} and {value}");
-            assert!(condition.may_match(attributes.as_str()) || !is_met, "{operand} and {value}");
             matches += usize::from(is_met);
         }
     }
@@ -54,15 +53,6 @@ fn terms_tell_keys_and_values_apart_and_never_change() {
         [Some(13_152_454_431_762_518_380), Some(5_491_901_060_755_428_161)]
     );
     assert_eq!(["/a!=1", "/a<=1", "/a", "!/a", "/a/b=1", "=1"].map(term), [None; 6]);
-}
-
-#[test]
-fn rules_out_attributes_without_the_term() {
-    let may_match = |condition, attributes| Condition::parse(condition).expect("a condition").may_match(attributes);
-    assert!(!may_match("/user=ada", r#"{"user":"bob"}"#));
-    assert!(!may_match("/user=ada", r#"{"title":"ada\n"}"#));
-    assert!(!may_match("/user=12", r#"{"user":120}"#));
-    assert!(may_match("/user!=ada", "{}"));
 }
 
 #[test]

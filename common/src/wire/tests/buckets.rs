@@ -17,7 +17,7 @@ pub(super) fn settings() -> BucketSettings {
         bytes_per_second: Some(6),
         readers: Some(7),
     };
-    BucketSettings { ack: Ack::Offloaded, is_public: true, limits, keep_deleted: None }
+    BucketSettings { ack: Ack::Offloaded, is_public: true, limits, keep_deleted: None, default_ttl: None }
 }
 
 pub(super) fn allotment() -> Allotment {
@@ -30,7 +30,13 @@ pub(super) fn ops() -> [Op; 11] {
         configure(Some(Ack::Offloaded), settings().into()),
         configure(None, BucketSettings::default().into()),
         configure(None, BucketChange { streams: Some(Some(300)), ..BucketChange::default() }),
-        Op::InstallLimitedBucket(BucketStep { bucket: bucket(), order: 4, ack: Ack::Offloaded, keep_deleted: None }),
+        Op::InstallLimitedBucket(BucketStep {
+            bucket: bucket(),
+            order: 4,
+            ack: Ack::Offloaded,
+            keep_deleted: None,
+            default_ttl: None,
+        }),
         Op::AskAllotment(AskAllotment {
             bucket: bucket(),
             quota: ClusterQuota::Bytes,

@@ -1,7 +1,7 @@
 //! Ops about kept streams, erasures and purges.
 
 use super::*;
-use crate::verb::{BucketChange, ConfigureBucket, Incarnation, PurgeStep};
+use crate::verb::{BucketChange, ConfigureBucket, EraseUnchanged, Incarnation, PurgeStep};
 
 pub(super) fn ops() -> impl Iterator<Item = Op> {
     let stream = Incarnation { key: key("a"), id: StreamId(9) };
@@ -13,7 +13,13 @@ pub(super) fn ops() -> impl Iterator<Item = Op> {
         Op::Undelete(stream.clone()),
         Op::Erase(stream),
         Op::RequestPurge,
-        Op::InstallBucket(BucketStep { bucket: bucket(), order: 4, ack: Ack::Quorum, keep_deleted: Some(60) }),
+        Op::InstallBucket(BucketStep {
+            bucket: bucket(),
+            order: 4,
+            ack: Ack::Quorum,
+            keep_deleted: Some(60),
+            default_ttl: None,
+        }),
         keep(Some(60)),
         keep(None),
         Op::Purge(PurgeStep::Begin),
@@ -29,4 +35,26 @@ fn only_streams_of_clients_are_undeleted_and_erased() {
         let op = Op::Erase(Incarnation { key, id: StreamId(9) });
         assert_eq!(decode_op(encode_op(&op).into()), Err(Error::Malformed), "{op:?}");
     }
+}
+
+#[test]
+fn ops_of_level_3_have_these_bytes() {
+    let stream = Incarnation { key: key("a"), id: StreamId(9) };
+    let erase = EraseUnchanged { stream, attributes_tag: Some(1), tail: Some(Offset(2)) };
+    let change = BucketChange { default_ttl: Some(Some(60)), ..BucketChange::default() };
+    let configure = ConfigureBucket { bucket: bucket(), create: None, change };
+    let cases: [(Op, &[u8]); 3] = [
+        (Op::Upkeep(128), b"\x88\x06\x80\x01"),
+        (
+            Op::EraseUnchanged(erase),
+            b"\xaa\x01\x18\x0a\x0b\x0a\x07\x0a\x02bk\x12\x01a\x10\x09\x11\x01\0\0\0\0\0\0\0\x18\x02",
+        ),
+        (Op::ConfigureBucket(configure), b"\x82\x01\x0a\x0a\x02bk\x1a\x04\x42\x02\x08\x3c"),
+    ];
+    for (op, bytes) in cases {
+        assert_eq!(op.feature_level(), crate::FeatureLevel::UPKEEP);
+        assert_eq!(encode_op(&op), bytes);
+        assert_eq!(decode_op(bytes.into()), Ok(op));
+    }
+    assert_eq!(decode_op(encode_op(&Op::Upkeep(0)).into()), Err(Error::Malformed));
 }

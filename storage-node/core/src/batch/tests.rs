@@ -31,7 +31,13 @@ fn commands() -> Vec<Command> {
         attributes: None,
         retention: Retention::default(),
     };
-    let step = BucketStep { bucket: BucketName::default_bucket(), order: 3, ack: Ack::Quorum, keep_deleted: None };
+    let step = BucketStep {
+        bucket: BucketName::default_bucket(),
+        order: 3,
+        ack: Ack::Quorum,
+        keep_deleted: None,
+        default_ttl: None,
+    };
     let saga = |outcome| SagaStep { saga: SagaId(5), message: 2, outcome };
     let ops = [
         Op::Append(append),

@@ -123,7 +123,7 @@ pub fn merge_metadata(
         packs.queue = removed;
     }
     for (key, stream) in streams {
-        merged.buckets.entry(key.bucket.clone()).or_default();
+        merged.buckets.get_or_insert_with(&key.bucket, Default::default);
         merged.insert_unchanged(&key, Arc::unwrap_or_clone(stream));
     }
     merged.drop_fork_names();

@@ -54,7 +54,7 @@ impl Counting {
     }
 
     /// The same for a stored stream. Bytes count for as long as readers or forks need them, where they were appended.
-    fn size(self, quota: ClusterQuota, name: &StreamName, stream: &Stream) -> u64 {
+    pub(super) fn size(self, quota: ClusterQuota, name: &StreamName, stream: &Stream) -> u64 {
         self.amount(quota, name, stream.tail.0 - stream.floor().0)
     }
 
@@ -214,23 +214,37 @@ impl State {
     }
 }
 
-/// Gives back what the group does not use of its allotment. The first time, the group begins to count.
+/// Gives back what the group does not use of its allotment.
 pub(crate) fn collect(state: &mut State, collect: CollectAllotment, effects: &mut Vec<Effect>) -> Result<Reply, Error> {
     let CollectAllotment { bucket, quota, order } = collect;
     // What has expired is not used. During an import nothing expires.
     if !state.is_importing() {
         expire::expire(state, effects)?;
-        if state.deadlines.first().is_some_and(|((at, _), _)| *at <= state.now) {
+        if may_hold_expired(state, &bucket) {
             // One command may not be enough: the meta group asks again.
             return Err(Error::Overloaded);
         }
     }
-    let share = state.buckets.get_mut(&bucket).ok_or(Error::BucketNotFound)?.shares.get_mut(quota);
-    let share = share.get_or_insert_with(|| Share::closed(0, state.counting.used(quota, &state.streams, &bucket)));
+    let works_in_pieces = state.works_in_pieces();
+    let known = state.buckets.get_mut(&bucket).ok_or(Error::BucketNotFound)?;
+    let used = match known.shares.get(quota) {
+        Some(share) => share.used,
+        None if !works_in_pieces => state.counting.used(quota, &state.streams, &bucket),
+        None if state.upkeep.has_counted_all(&bucket) => *known.usage.used.get(quota),
+        None => return Err(Error::Overloaded),
+    };
+    let share = known.shares.get_mut(quota).get_or_insert(Share::closed(0, used));
     if share.order < order {
         *share = Share::closed(order, share.used);
     }
     Ok(Reply::Allotment(share.allotment()))
+}
+
+/// Whether a collection should wait for the sweep. It does not wait while that is busy with the streams of another tenant.
+fn may_hold_expired(state: &State, bucket: &BucketName) -> bool {
+    let due = state.deadlines.first().filter(|((at, _), _)| *at <= state.now);
+    due.is_some_and(|(_, key)| key.bucket == *bucket || !state.works_in_pieces())
+        || state.upkeep.reschedules.contains_key(bucket)
 }
 
 /// Takes an allotment, unless a later one is known.
@@ -247,8 +261,10 @@ pub(crate) fn set(state: &mut State, set: SetAllotment) -> Result<Reply, Error> 
 
 /// Stops counting the server's own streams. Every replica supports that.
 pub(crate) fn exempt_internal(state: &mut State) -> Result<Reply, Error> {
-    state.counting.exempts_internal = true;
-    for (name, bucket) in &mut state.buckets {
+    if std::mem::replace(&mut state.counting.exempts_internal, true) {
+        return Ok(Reply::Done);
+    }
+    for (name, bucket) in state.buckets.clone().keys().zip(state.buckets.values_mut()) {
         for quota in ClusterQuota::ALL {
             if let Some(share) = bucket.shares.get_mut(quota) {
                 share.release(share.used.saturating_sub(state.counting.used(quota, &state.streams, name)));

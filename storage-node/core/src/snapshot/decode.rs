@@ -21,9 +21,9 @@ use crate::retained::{MARKS_MAX, Mark, Retained};
 use crate::saga::{BucketSaga, ForkSaga, Phase, Saga};
 use crate::session::Session;
 use crate::state::{Bucket, Caller, DATA_GROUPS_MAX};
-use crate::stream::{ForkId, ForkStart, Presence, ProducerState, Stream};
+use crate::stream::{ForkId, ForkStart, Life, Presence, ProducerState, Stream};
 use crate::stream_snapshots::{PublishedSnapshot, RETIRED_MAX, StreamSnapshots};
-use crate::{Answer, CodecError, Deletion, Replaced, State, cluster};
+use crate::{Answer, CodecError, Deletion, Replaced, SharedMap, State, cluster};
 
 /// A state that grows record by record.
 pub(super) struct Decoder {
@@ -38,7 +38,7 @@ impl Decoder {
         // Far below the numbers where counters could overflow.
         check(head.next_stream >= 1 && head.next_stream.max(head.last_saga) < 1 << 62)?;
         let mut state = prepare(State::new(GroupId(head.group), head.data_groups));
-        state.buckets.clear();
+        state.buckets = SharedMap::default();
         state.now = Millis(head.now);
         state.last_stamp = Stamp(head.last_stamp);
         state.next_stream = head.next_stream;
@@ -70,6 +70,10 @@ impl Decoder {
             Kind::Cluster(cluster) | Kind::ClusterWithLevel(cluster) => self.add_cluster(cluster)?,
             Kind::Purges(purges) => purges.add_to(state)?,
             Kind::Summary(summary) => summary.add_to(state)?,
+            Kind::Upkeep(upkeep) => {
+                check(self.bucket.is_none())?;
+                state.upkeep = upkeep.into_upkeep()?;
+            }
             Kind::Packs(packs) => self.add_packs(&packs)?,
             Kind::Pack(pack) => {
                 let pack = PackRef::try_from(pack)?;
@@ -110,15 +114,16 @@ impl Decoder {
 
     fn add_bucket(&mut self, bucket: record::Bucket) -> Result<(), CodecError> {
         let name = bucket_name(&bucket.name)?;
-        let record::Bucket { name: _, order, busy, ack, is_public, limits, shares, pools, keep_deleted } = bucket;
+        let record::Bucket { name: _, order, busy, ack, is_public, limits, shares, pools, keep_deleted, default_ttl } =
+            bucket;
         let limits = limits.map_or(Ok(BucketLimits::default()), TryInto::try_into)?;
-        let settings = BucketSettings { ack: wire::decode_ack(ack)?, is_public, limits, keep_deleted };
+        let settings = BucketSettings { ack: wire::decode_ack(ack)?, is_public, limits, keep_deleted, default_ttl };
         check(settings.ack == Ack::Quorum || self.state.packs.is_some())?;
         self.bucket = Some(name.clone());
         let (shares, pools) = (quota::shares_in(shares)?, quota::pools_in(pools)?);
         let is_pooled = |quota| pools.get(quota).is_some() == settings.limits.cluster_quota(quota).is_some();
         check(ClusterQuota::ALL.into_iter().all(is_pooled))?;
-        let bucket = Bucket { busy, order, settings, shares, pools };
+        let bucket = Bucket { busy, order, settings, shares, pools, ..Bucket::default() };
         let old = self.state.buckets.insert(name, bucket);
         check(old.is_none())
     }
@@ -151,6 +156,7 @@ impl Decoder {
     fn add_offload(&mut self, key: &StreamKey, stream: &Stream) -> Result<(), CodecError> {
         let (offload, packs) = match (&stream.offload, &mut self.state.packs) {
             (None, None) => return Ok(()),
+            (None, Some(_)) if self.state.upkeep.offload_from.is_some() => return Ok(()),
             (Some(offload), Some(packs)) => (offload, packs),
             (Some(_), None) | (None, Some(_)) => return Err(CodecError::Damaged),
         };
@@ -183,6 +189,9 @@ pub(super) fn stream_in(record: record::Stream) -> Result<Stream, CodecError> {
     let lifetime = lifetime_in(record.lifetime)?;
     let content_type = ContentType::parse(&record.content_type);
     let mut stream = Stream::new(StreamId(record.id), content_type, lifetime, Millis(record.touched));
+    if let (Life::Ttl(seconds), true) = (stream.life, record.has_default_ttl) {
+        stream.life = Life::DefaultTtl(seconds);
+    }
     stream.tail = offset(record.tail)?;
     stream.indexed = Millis(record.indexed);
     stream.closed = record.closed;
@@ -284,7 +293,7 @@ fn add_retained(stream: &mut Stream, record: record::Retained) -> Result<(), Cod
 }
 
 fn lifetime_in(lifetime: Option<wire::Lifetime>) -> Result<Lifetime, CodecError> {
-    let Some(wire::Lifetime { ttl_seconds, expires_at, expires_at_ms }) = lifetime else {
+    let Some(wire::Lifetime { ttl_seconds, expires_at, expires_at_ms, no_default: _ }) = lifetime else {
         return Ok(Lifetime::Forever);
     };
     match (ttl_seconds, expires_at) {
@@ -338,9 +347,20 @@ fn saga_in(record: record::Saga) -> Result<Saga, CodecError> {
             check(!bucket.waiting.is_empty())?;
             check(bucket.waiting.iter().all(|group| (1..=DATA_GROUPS_MAX).contains(group)))?;
             let waiting = bucket.waiting.into_iter().map(GroupId).collect();
-            let record::BucketSaga { order, refused, is_limited, keep_deleted, .. } = bucket;
+            let record::BucketSaga { order, refused, is_limited, keep_deleted, default_ttl, .. } = bucket;
             let (ack, bucket) = (wire::decode_ack(bucket.ack)?, bucket_name(&bucket.bucket)?);
-            Saga::Bucket(BucketSaga { bucket, ack, keep_deleted, is_limited, phase, order, waiting, refused, caller })
+            Saga::Bucket(BucketSaga {
+                bucket,
+                ack,
+                keep_deleted,
+                default_ttl,
+                is_limited,
+                phase,
+                order,
+                waiting,
+                refused,
+                caller,
+            })
         }
         _ => return Err(CodecError::Damaged),
     })

@@ -10,13 +10,14 @@ use super::purge::PurgeRecord;
 use super::quota;
 use super::record::{self, Kind};
 use super::summary::Summary;
+use super::upkeep::UpkeepRecord;
 use crate::import::Import;
 use crate::offload::{Packs, Queued};
 use crate::retained::Retained;
 use crate::saga::{Phase, Saga};
 use crate::session::Session;
 use crate::state::{Bucket, Caller};
-use crate::stream::{ForkId, ForkStart, Presence, Stream};
+use crate::stream::{ForkId, ForkStart, Life, Presence, Stream};
 use crate::stream_snapshots::PublishedSnapshot;
 use crate::{Answer, PackPlan, PlannedStream, Replaced, State, fork as forks};
 
@@ -38,6 +39,7 @@ pub(super) fn head_records(state: &State) -> impl Iterator<Item = Kind> {
 
 fn around(state: &State, buckets: impl Iterator<Item = Kind>) -> impl Iterator<Item = Kind> {
     std::iter::once(head(state))
+        .chain(UpkeepRecord::of(&state.upkeep).map(Kind::Upkeep))
         .chain(state.packs.iter().flat_map(|known| packs(known)))
         .chain(buckets)
         .chain(others(state, true))
@@ -135,8 +137,8 @@ fn replaced(replaced: &Replaced) -> record::Replaced {
 }
 
 fn bucket(name: &BucketName, bucket: &Bucket) -> Kind {
-    let Bucket { busy, order, settings, shares, pools } = bucket;
-    let BucketSettings { ack, is_public, limits, keep_deleted } = settings;
+    let Bucket { busy, order, settings, shares, usage: _, pools } = bucket;
+    let BucketSettings { ack, is_public, limits, keep_deleted, default_ttl } = settings;
     Kind::Bucket(record::Bucket {
         name: name.to_string(),
         order: *order,
@@ -147,6 +149,7 @@ fn bucket(name: &BucketName, bucket: &Bucket) -> Kind {
         shares: quota::shares(shares),
         pools: quota::pools(pools),
         keep_deleted: *keep_deleted,
+        default_ttl: *default_ttl,
     })
 }
 
@@ -200,6 +203,7 @@ pub(super) fn stream(name: &str, stream: &Stream) -> record::Stream {
         indexed: stream.indexed.0,
         content_type: stream.content_type.to_string(),
         lifetime: lifetime(stream.lifetime()),
+        has_default_ttl: matches!(stream.life, Life::DefaultTtl(_)),
         closed: stream.closed,
         presence: match stream.presence {
             Presence::Live => 0,
@@ -265,10 +269,10 @@ fn retained(retained: &Retained) -> record::Retained {
 
 fn lifetime(lifetime: Lifetime) -> Option<wire::Lifetime> {
     match lifetime {
-        Lifetime::Forever => None,
+        Lifetime::Forever | Lifetime::NoDefault => None,
         Lifetime::Ttl(seconds) => Some(wire::Lifetime { ttl_seconds: Some(seconds), ..Default::default() }),
         Lifetime::ExpiresAt { text, at } => {
-            Some(wire::Lifetime { ttl_seconds: None, expires_at: Some(text.to_string()), expires_at_ms: at.0 })
+            Some(wire::Lifetime { expires_at: Some(text.to_string()), expires_at_ms: at.0, ..Default::default() })
         }
     }
 }
@@ -323,6 +327,7 @@ fn saga(id: u64, saga: &Saga) -> record::Saga {
                 ack: wire::encode_ack(bucket.ack),
                 is_limited: bucket.is_limited,
                 keep_deleted: bucket.keep_deleted,
+                default_ttl: bucket.default_ttl,
             }),
             ..record::Saga::default()
         },

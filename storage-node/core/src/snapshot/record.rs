@@ -6,7 +6,7 @@ use ursula_common::wire;
 /// One record.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Record {
-    #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 14, 15, 16, 17, 18")]
+    #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 14, 15, 16, 17, 18, 19")]
     pub(super) kind: Option<Kind>,
 }
 
@@ -48,6 +48,8 @@ pub(super) enum Kind {
     Purges(super::purge::PurgeRecord),
     #[prost(message, tag = "18")]
     Summary(super::summary::Summary),
+    #[prost(message, tag = "19")]
+    Upkeep(super::upkeep::UpkeepRecord),
 }
 
 /// The first record.
@@ -101,6 +103,8 @@ pub(super) struct Bucket {
     pub(super) pools: Vec<Pool>,
     #[prost(uint32, optional, tag = "9")]
     pub(super) keep_deleted: Option<u32>,
+    #[prost(uint32, optional, tag = "10")]
+    pub(super) default_ttl: Option<u32>,
 }
 
 /// What a group may use of a quota.
@@ -200,6 +204,9 @@ pub(super) struct Stream {
     pub(super) appended: Option<u64>,
     #[prost(string, optional, tag = "23")]
     pub(super) attributes: Option<String>,
+    /// Whether its time to live came from its bucket.
+    #[prost(bool, tag = "24")]
+    pub(super) has_default_ttl: bool,
 }
 
 /// A snapshot of a stream; the bytes are in the stream `<name>//<upload>`.
@@ -393,6 +400,8 @@ pub(super) struct BucketSaga {
     pub(super) is_limited: bool,
     #[prost(uint32, optional, tag = "8")]
     pub(super) keep_deleted: Option<u32>,
+    #[prost(uint32, optional, tag = "9")]
+    pub(super) default_ttl: Option<u32>,
 }
 
 /// Unused parts of a quota that groups give back.

@@ -2,9 +2,11 @@
 //! numbers are never reused or changed.
 
 use prost::Message;
-use ursula_common::Millis;
+use ursula_common::{Millis, StreamId};
 
 use crate::indexes::StoredOrders;
+use crate::quota::PerQuota;
+use crate::quota::usage::Usage;
 use crate::{CodecError, State};
 
 #[derive(Clone, PartialEq, Message)]
@@ -24,24 +26,29 @@ pub(super) struct Summary {
     /// For each bucket in order, the use of its shares: streams before bytes.
     #[prost(uint64, repeated, tag = "7")]
     used: Vec<u64>,
+    /// If the group works in pieces, for each bucket in order: its records, streams and bytes.
+    #[prost(uint64, repeated, tag = "8")]
+    usage: Vec<u64>,
 }
 
 impl Summary {
     pub(super) fn of(state: &State) -> Summary {
         let shares = state.buckets.values().flat_map(|bucket| [bucket.shares.streams, bucket.shares.bytes]);
+        let usage = state.buckets.values().filter(|_| state.works_in_pieces()).map(|bucket| &bucket.usage);
         Summary {
             streams: state.stream_count as u64,
             kept: state.kept.count as u64,
             unoffloaded_bytes: state.packs.as_ref().map_or(0, |packs| packs.bytes),
             turns: state.stored.turns as u64,
             first_turn: state.stored.first_turn,
-            first_deadline: state.stored.first_deadline.map(|at| at.0),
+            first_deadline: state.stored.first_deadline.map(|(at, _)| at.0),
             used: shares.flatten().map(|share| share.used).collect(),
+            usage: usage.flat_map(|usage| [usage.records, usage.used.streams, usage.used.bytes]).collect(),
         }
     }
 
     pub(super) fn add_to(self, state: &mut State) -> Result<(), CodecError> {
-        let Summary { streams, kept, unoffloaded_bytes, turns, first_turn, first_deadline, used } = self;
+        let Summary { streams, kept, unoffloaded_bytes, turns, first_turn, first_deadline, used, usage } = self;
         let has_tables = state.needs_tables() || (streams == 0 && state.tables().is_some());
         if !has_tables
             || state.stream_count > 0
@@ -51,8 +58,15 @@ impl Summary {
             return Err(CodecError::Damaged);
         }
         (state.stream_count, state.kept.count) = (streams as usize, kept as usize);
-        state.stored = StoredOrders { first_deadline: first_deadline.map(Millis), turns: turns as usize, first_turn };
+        let first_deadline = first_deadline.map(|at| (Millis(at), StreamId(0)));
+        state.stored = StoredOrders { first_deadline, turns: turns as usize, first_turn };
         state.packs.iter_mut().for_each(|packs| packs.bytes = unoffloaded_bytes);
+        if state.works_in_pieces() && usage.len() != 3 * state.buckets.len() {
+            return Err(CodecError::Damaged);
+        }
+        for (bucket, &[records, streams, bytes]) in state.buckets.values_mut().zip(usage.as_chunks().0) {
+            bucket.usage = Usage { records, used: PerQuota { streams, bytes } };
+        }
         let mut used = used.into_iter();
         for share in state
             .buckets

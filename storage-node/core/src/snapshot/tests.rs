@@ -77,8 +77,20 @@ fn rich() -> State {
             Op::Append(Append { close: true, ..append("b") }),
             fork("c", "a"),
             fork("d", "elsewhere"),
-            Op::InstallBucket(BucketStep { bucket: bucket("other"), order: 4, ack: Ack::Quorum, keep_deleted: None }),
-            Op::DropBucket(BucketStep { bucket: bucket("other"), order: 5, ack: Ack::Quorum, keep_deleted: None }),
+            Op::InstallBucket(BucketStep {
+                bucket: bucket("other"),
+                order: 4,
+                ack: Ack::Quorum,
+                keep_deleted: None,
+                default_ttl: None,
+            }),
+            Op::DropBucket(BucketStep {
+                bucket: bucket("other"),
+                order: 5,
+                ack: Ack::Quorum,
+                keep_deleted: None,
+                default_ttl: None,
+            }),
         ],
     );
     // The source of `c` is here: its request comes back, and the source is deleted.

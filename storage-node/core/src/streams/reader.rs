@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 use ursula_common::{Millis, StreamKey};
 
 use crate::stream::Stream;
+use crate::work::Touched;
 use crate::{Cursor, Tables, entries, snapshot};
 
 /// Whether a copy of the state may block.
@@ -33,6 +34,7 @@ pub(crate) struct Reader {
     pub(crate) missed: RefCell<Vec<StreamKey>>,
     /// Shared with the scans of this reader.
     pub(crate) failure: Arc<Failure>,
+    pub(crate) touched: Arc<Touched>,
 }
 
 /// The first read or write of a table that has failed. It is never cleared, because the state may be wrong since then.
@@ -86,8 +88,9 @@ impl Reader {
         self.failure.record(decode(&value).ok_or_else(damaged))
     }
 
-    /// The entries with a prefix from a key on. `decode` gets the rest of each key, and the value. See [`Tables::cursor`] for `since`.
-    pub(crate) fn scan<T, D: FnMut(&[u8], &[u8]) -> Option<T>>(
+    /// The entries with a prefix from a key on. `decode` gets the rest of each key, and the value unless the entry is a
+    /// tombstone. See [`Tables::cursor`] for `since`.
+    pub(crate) fn scan<T, D: FnMut(&[u8], Option<&[u8]>) -> Option<T>>(
         &self,
         prefix: &[u8],
         from: &[u8],
@@ -96,14 +99,22 @@ impl Reader {
     ) -> impl Iterator<Item = T> + use<T, D> {
         let mut cursor: Option<Box<dyn Cursor>> = self.readable().map(|tables| tables.cursor(prefix, since));
         let (mut from, skipped) = (Some(from.max(prefix).to_vec()), prefix.len());
+        if let Some(cursor) = &mut cursor {
+            cursor.stop_at_tombstones();
+        }
         let failure = self.failure.clone();
+        let touched = self.touched.clone();
         let next = move || {
             let cursor = cursor.as_mut()?;
             failure.record(match from.take() {
                 Some(from) => cursor.seek(&from),
                 None => cursor.advance(),
             })?;
-            let (key, value) = cursor.entry()?;
+            let (key, value) = match cursor.entry() {
+                Some((key, value)) => (key, Some(value)),
+                None => (cursor.tombstone()?, None),
+            };
+            touched.add_entry();
             failure.record(decode(&key[skipped..], value).ok_or_else(damaged))
         };
         std::iter::from_fn(next).fuse()

@@ -18,15 +18,18 @@ pub(crate) type Named<'a> = (StreamName, Cow<'a, Stream>);
 /// Streams in order.
 pub(crate) type Walk<'a> = Box<dyn Iterator<Item = Named<'a>> + 'a>;
 
+/// Names in order, also some that have no stream any more. Each step takes little work, so a page can end in time.
+pub(crate) type Steps<'a> = Box<dyn Iterator<Item = (StreamName, Option<Cow<'a, Stream>>)> + 'a>;
+
 impl Streams {
     /// The streams of all kinds, from a stored name on.
     pub(crate) fn all<'a>(&'a self, bucket: &BucketName, from: Bound<&str>) -> Walk<'a> {
-        self.range(bucket, "", from, Millis(0))
+        present(self.range(bucket, "", from, Millis(0)))
     }
 
     /// The streams of a part from a name on, except kept ones. Callers choose the [kinds](StreamName::kind), because those that they
     /// pass over count as work, too.
-    pub(crate) fn walk<'a>(&'a self, bucket: &BucketName, part: &Part, from: Bound<&str>) -> Walk<'a> {
+    pub(crate) fn walk<'a>(&'a self, bucket: &BucketName, part: &Part, from: Bound<&str>) -> Steps<'a> {
         self.walk_since(bucket, part, from, Millis(0))
     }
 
@@ -37,13 +40,13 @@ impl Streams {
         part: &Part,
         from: Bound<&str>,
         since: Millis,
-    ) -> Walk<'a> {
+    ) -> Steps<'a> {
         let from = later(FIRST_NAME, from);
         if !part.is_name {
             return self.range(bucket, &part.text, from, since);
         }
         let name = StreamName::parse_any(&part.text).ok().filter(|_| later(&part.text, from) == Included(&part.text));
-        Box::new(name.and_then(|name| self.named(bucket, name)).into_iter())
+        Box::new(name.map(|name| self.named(bucket, name)).into_iter())
     }
 
     /// The kept streams whose names were in a part, from a stored name on. `since` is as in [`Streams::walk_since`].
@@ -53,7 +56,7 @@ impl Streams {
         part: &Part,
         from: Bound<&str>,
         since: Millis,
-    ) -> Walk<'a> {
+    ) -> Steps<'a> {
         self.range(bucket, &kept_prefix(&part.text, part.is_name), from, since)
     }
 
@@ -61,31 +64,29 @@ impl Streams {
     pub(crate) fn companions<'a>(&'a self, owner: &StreamKey) -> Walk<'a> {
         let (bucket, prefix) = (&owner.bucket, format!("{}//", owner.name.owner()));
         match self.reader.tables().is_some_and(|tables| tables.may_have(&entries::name_key(bucket, &prefix))) {
-            true => self.range(bucket, &prefix, Unbounded, Millis(0)),
-            false => Box::new(self.changed_in(bucket, &prefix, Unbounded).filter_map(present)),
+            true => present(self.range(bucket, &prefix, Unbounded, Millis(0))),
+            false => present(self.changed_in(bucket, &prefix, Unbounded)),
         }
     }
 
     /// The stream of a name, with that name.
-    pub(crate) fn named(&self, bucket: &BucketName, name: StreamName) -> Option<Named<'_>> {
+    pub(crate) fn named(&self, bucket: &BucketName, name: StreamName) -> (StreamName, Option<Cow<'_, Stream>>) {
         let key = StreamKey { bucket: bucket.clone(), name };
-        self.get(&key).map(|stream| (key.name, stream))
+        self.reader.touched.add_entry();
+        let stream = self.get(&key);
+        (key.name, stream)
     }
 
     /// The changed names with a prefix, from a name on.
-    pub(crate) fn changed_in<'a>(
-        &'a self,
-        bucket: &BucketName,
-        prefix: &str,
-        from: Bound<&str>,
-    ) -> impl Iterator<Item = (&'a StreamName, Option<&'a Stream>)> + use<'a> {
+    pub(crate) fn changed_in<'a>(&'a self, bucket: &BucketName, prefix: &str, from: Bound<&str>) -> Steps<'a> {
         let changed = self.changed.buckets.get(bucket).map(|names| names.iter_from(later(prefix, from)));
         let prefix = prefix.to_owned();
         let changed = changed.into_iter().flatten().take_while(move |(name, _)| name.as_str().starts_with(&prefix));
-        changed.map(|(name, slot)| (name, slot.as_deref()))
+        let changed = changed.inspect(|_| self.reader.touched.add_entry());
+        Box::new(changed.map(|(name, slot)| (name.clone(), slot.as_deref().map(Cow::Borrowed))))
     }
 
-    fn range<'a>(&'a self, bucket: &BucketName, prefix: &str, from: Bound<&str>, since: Millis) -> Walk<'a> {
+    fn range<'a>(&'a self, bucket: &BucketName, prefix: &str, from: Bound<&str>, since: Millis) -> Steps<'a> {
         let start = match from {
             Included(name) => entries::name_key(bucket, name),
             Excluded(name) => [entries::name_key(bucket, name), vec![0]].concat(),
@@ -93,14 +94,21 @@ impl Streams {
         };
         let mut name = prefix.as_bytes().to_vec();
         let prefix_bytes = name.len();
-        let decode = move |rest: &[u8], record: &[u8]| {
+        let decode = move |rest: &[u8], record: Option<&[u8]>| {
             name.splice(prefix_bytes.., rest.iter().copied());
-            Some((entries::decode_name(&name)?, Some(Cow::Owned(snapshot::decode_stream(record)?))))
+            let stream = match record {
+                Some(record) => Some(Cow::Owned(snapshot::decode_stream(record)?)),
+                None => None,
+            };
+            Some((entries::decode_name(&name)?, stream))
         };
         let stored = self.reader.scan(&entries::name_key(bucket, prefix), &start, since, decode);
-        let changed =
-            self.changed_in(bucket, prefix, from).map(|(name, stream)| (name.clone(), stream.map(Cow::Borrowed)));
-        Box::new(merged(changed, stored).filter_map(|(name, stream)| Some((name, stream?))))
+        let steps = merged(self.changed_in(bucket, prefix, from), stored);
+        Box::new(steps.inspect(|(name, stream)| {
+            if stream.is_some() {
+                self.reader.touched.add_record(name);
+            }
+        }))
     }
 }
 
@@ -117,8 +125,9 @@ pub(crate) fn merged<K: Ord, V>(
     })
 }
 
-fn present<'a>((name, stream): (&StreamName, Option<&'a Stream>)) -> Option<Named<'a>> {
-    Some((name.clone(), Cow::Borrowed(stream?)))
+/// Leaves out the names without a stream.
+pub(crate) fn present(steps: Steps<'_>) -> Walk<'_> {
+    Box::new(steps.filter_map(|(name, stream)| Some((name, stream?))))
 }
 
 /// `first`, or `from` if that is later.

@@ -44,7 +44,8 @@ fn the_default_bucket_cannot_be_deleted() {
     let mut world = World::new();
     assert_eq!(world.run(Op::CreateBucket(bucket("default"), Ack::Quorum)), Ok(Reply::Bucket(false)));
     assert_eq!(world.run(Op::DeleteBucket(bucket("default"))), Err(Error::BucketProtected));
-    let step = BucketStep { bucket: bucket("default"), order: 9, ack: Ack::Quorum, keep_deleted: None };
+    let step =
+        BucketStep { bucket: bucket("default"), order: 9, ack: Ack::Quorum, keep_deleted: None, default_ttl: None };
     assert_eq!(world.apply(GroupId(1), Op::DropBucket(step), None), Answer::Done(Err(Error::BucketProtected)));
 }
 
@@ -228,7 +229,8 @@ fn rejects_ops_in_the_wrong_group() {
     for op in [new(), gone(), configure(None, BucketChange::default()), Op::EnableBucketSettings] {
         assert_eq!(apply(&mut data, op), malformed);
     }
-    let step = BucketStep { bucket: bucket("bucket"), order: 1, ack: Ack::Quorum, keep_deleted: None };
+    let step =
+        BucketStep { bucket: bucket("bucket"), order: 1, ack: Ack::Quorum, keep_deleted: None, default_ttl: None };
     let wrong = [create("a").op(), append("a", "x").op(), delete("a"), touch("a"), Op::InstallBucket(step)];
     for op in wrong {
         assert_eq!(apply(&mut meta, op), malformed);
@@ -255,7 +257,8 @@ fn a_bucket_with_offloaded_acks_enables_offload() {
     assert_eq!(world.run(gone()), Err(Error::BucketNotEmpty));
     assert_eq!(known(&world), everywhere);
     // A delayed step changes nothing.
-    let late = BucketStep { bucket: bucket("bucket"), order: 0, ack: Ack::Quorum, keep_deleted: None };
+    let late =
+        BucketStep { bucket: bucket("bucket"), order: 0, ack: Ack::Quorum, keep_deleted: None, default_ttl: None };
     world.apply(GroupId(1), Op::InstallBucket(late), None);
     assert_eq!(known(&world), everywhere);
 }

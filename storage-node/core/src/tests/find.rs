@@ -9,8 +9,8 @@ use ursula_common::{AttributePatch, Attributes, Condition, Error, GroupId, Milli
 
 use super::dice::{Dice, run_walks};
 use super::replica::{ModelTables, Replica};
-use super::world::{World, append, bucket, close, create, fork, key};
-use crate::{Answer, ChangedQuery, Command, FindQuery, State};
+use super::world::{World, append, bucket, close, create, fork, key, stored_query};
+use crate::{Answer, ChangedQuery, Command, FindQuery, State, StoredQuery};
 
 #[derive(Default)]
 struct Stream {
@@ -126,9 +126,12 @@ impl Walk {
         let mut expected: Vec<String> = expected.into_iter().map(|(name, _)| shown(name)).collect();
         expected.dedup();
         assert_eq!(all_pages(&self.state, query.clone()), expected, "{query:?}");
-        let copy = self.replica.state.of_bucket(&bucket("default"));
+        let copy = self.replica.state.for_lists();
         let view = copy.view();
         assert_eq!(all_pages(&view, query.clone()), expected, "with tables: {query:?}");
+        if let (ListOrder::Name, [part]) = (query.order, query.selection.parts()) {
+            assert_eq!(all_stored(&copy, part, &query), expected, "stored: {query:?}");
+        }
         let sieve = self.dice.pick(&[Sieve::All, Sieve::Open, Sieve::Large(1), Sieve::Large(8)]);
         let changed = ChangedQuery { selection: query.selection, since: query.since, from: self.text(length), sieve };
         assert_eq!(view.changed(&changed, Millis(0)), self.state.view().changed(&changed, Millis(0)), "{changed:?}");
@@ -140,10 +143,11 @@ fn value(colour: u64) -> &'static str {
     ["0.0", r#"["1",7]"#, "[5,6,7,2]"][colour as usize]
 }
 
-fn all_pages(state: &State, mut query: FindQuery) -> Vec<String> {
+pub(super) fn all_pages(state: &State, mut query: FindQuery) -> Vec<String> {
+    let state = state.for_lists().with_page_streams(2 * query.limit);
     let mut names = Vec::new();
     loop {
-        let part = state.view().find(&query, Millis(0)).expect("a list");
+        let part = state.view().page_checked(|view| view.find(&query, Millis(0))).expect("a list");
         assert!(part.entries.len() <= query.limit && (part.next.is_none() || part.next != query.after));
         assert!(part.entries.iter().all(|entry| entry.info.is_none() == entry.position.name.ends_with('/')));
         names.extend(part.entries.into_iter().map(|entry| entry.position.name));
@@ -154,8 +158,22 @@ fn all_pages(state: &State, mut query: FindQuery) -> Vec<String> {
     }
 }
 
+/// What an erasure finds.
+pub(super) fn all_stored(state: &State, part: &Part, find: &FindQuery) -> Vec<String> {
+    let state = state.for_lists().with_page_streams(2 * find.limit);
+    let mut query =
+        StoredQuery { conditions: find.conditions.clone(), limit: find.limit, ..stored_query(part.clone(), false) };
+    let mut names = Vec::new();
+    loop {
+        let page = state.view().page_checked(|view| view.list_stored(&query, Millis(0))).expect("a list");
+        names.extend(page.streams.into_iter().map(|stream| stream.name.to_string()));
+        let Some(next) = page.next else { return names };
+        query.after = next.to_string();
+    }
+}
+
 /// The first page of the latest streams with a prefix.
-fn recent(prefix: &str, limit: usize) -> FindQuery {
+pub(super) fn recent(prefix: &str, limit: usize) -> FindQuery {
     let selection = Selection::new(bucket("default"), vec![Part::prefix(prefix)]);
     FindQuery { selection, conditions: Vec::new(), order: ListOrder::Recent, after: None, since: Millis(0), limit }
 }

@@ -10,7 +10,7 @@ use ursula_common::{Error, GroupId, Millis, StreamId, StreamKey};
 
 use super::dice::{Dice, run_walks};
 use super::world::*;
-use crate::{State, StoredQuery, merge_metadata};
+use crate::{State, merge_metadata};
 
 const NAMES: [&str; 5] = ["a-name", "a-name/1", "a-name-2", "b-name", "b-name-2"];
 const GROUPS: [GroupId; 2] = [GroupId(1), GroupId(2)];
@@ -100,7 +100,15 @@ impl Walk {
     }
 
     fn expire(&mut self) {
-        GROUPS.into_iter().for_each(|group| drop(self.world.apply(group, Op::Expire, None)));
+        for group in GROUPS {
+            while !self.world.state(group).upkeep.reschedules.is_empty() {
+                self.world.apply(group, Op::Upkeep(2), None);
+            }
+            self.world.apply(group, Op::Expire, None);
+            while self.world.state(group).next_expiry().is_some_and(|at| at <= self.world.now) {
+                self.world.apply(group, Op::Expire, None);
+            }
+        }
         let end = u64::from(self.keep.unwrap_or(0)) * 1000;
         for index in 0..self.streams.len() {
             if matches!(self.streams[index].life, Life::Kept(at) if at.0 + end <= self.world.now.0) {
@@ -250,6 +258,7 @@ impl Walk {
             (30..38, _, Some(index)) => self.publish(index),
             (23..62, ..) => self.rename(),
             (62..70, Some(index), _) => self.erase(index),
+            (70, ..) if self.streams.len() > 20 => drop(self.world.apply(group, Op::Upkeep(2), None)),
             (70..75, ..) => self.settle(),
             (75..80, ..) => {
                 self.world.pass(self.dice.below(3000) as f64 / 1000.0);
@@ -282,8 +291,7 @@ impl Walk {
             assert_eq!(newest, live.and_then(|stream| stream.snapshot), "{name}");
             assert!(newest.is_none_or(|upload| state.stream(&key(name).companion(upload)).is_some()));
 
-            let (bucket, part, after) = (bucket("default"), Part::name(name), String::new());
-            let query = StoredQuery { bucket, part, kept: true, after, id: None, limit: 1000, since: Millis(0) };
+            let query = stored_query(Part::name(name), true);
             let listed = state.view().list_stored(&query, now).expect("a list").streams.into_iter();
             let listed: Vec<_> = listed.filter_map(|it| Some((it.info.id, Life::Kept(it.deletion?.at)))).collect();
             let kept = self.streams.iter().filter(|it| it.name == name && matches!(it.life, Life::Kept(_)));

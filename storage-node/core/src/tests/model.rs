@@ -121,7 +121,7 @@ impl Model {
     fn due(&self, stream: &Stream) -> bool {
         stream.hidden.is_none()
             && match &stream.lifetime {
-                Lifetime::Forever => false,
+                Lifetime::Forever | Lifetime::NoDefault => false,
                 Lifetime::Ttl(seconds) => stream.touched + seconds * 1000 <= self.now,
                 Lifetime::ExpiresAt { at, .. } => at.0 <= self.now,
             }
@@ -238,7 +238,7 @@ impl Model {
             _ => false,
         };
         let text = |lifetime: &Lifetime| match lifetime {
-            Lifetime::Forever => String::new(),
+            Lifetime::Forever | Lifetime::NoDefault => String::new(),
             Lifetime::Ttl(seconds) => seconds.to_string(),
             Lifetime::ExpiresAt { text, .. } => text.to_string(),
         };

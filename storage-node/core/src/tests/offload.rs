@@ -338,7 +338,8 @@ fn packs_changes_of_references() {
 #[test]
 fn packs_changes_outside_of_streams() {
     let mut world = with_offload();
-    let step = |order| BucketStep { bucket: bucket("other"), order, ack: Ack::Quorum, keep_deleted: None };
+    let step =
+        |order| BucketStep { bucket: bucket("other"), order, ack: Ack::Quorum, keep_deleted: None, default_ttl: None };
     for op in [Op::InstallBucket(step(1)), Op::DropBucket(step(2))] {
         pack(&mut world);
         assert!(!packing(&world).due);
@@ -416,7 +417,8 @@ fn a_commit_lists_everything_planned_by_turn() {
 #[test]
 fn records_every_removal_in_buckets_with_offloaded_acks() {
     let mut world = with_offload();
-    let step = BucketStep { bucket: bucket("safe"), order: 9, ack: Ack::Offloaded, keep_deleted: None };
+    let step =
+        BucketStep { bucket: bucket("safe"), order: 9, ack: Ack::Offloaded, keep_deleted: None, default_ttl: None };
     assert_eq!(world.apply(GROUP, Op::InstallBucket(step), None), DONE);
     pack(&mut world);
     for (name, waits) in [("a3", false), ("safe:a3", true)] {

@@ -261,12 +261,13 @@ fn uploads_do_not_count_as_streams_of_a_bucket() {
     let listed = |world: &World, prefix: &str, after: &str| -> Vec<String> {
         let listed =
             world.state(GROUP).view().list(&bucket("bucket-1"), prefix, after, 10, world.now).expect("a bucket");
-        listed.into_iter().map(|(name, _)| name.to_string()).collect()
+        listed.streams.into_iter().map(|(name, _)| name.to_string()).collect()
     };
     assert_eq!((listed(&world, "", ""), listed(&world, "a1", "")), (vec!["a1".into(), "a2".into()], vec!["a1".into()]));
     assert_eq!((listed(&world, "a1/", ""), listed(&world, "", "a1")), (vec![], vec!["a2".to_owned()]));
     let drop = |world: &mut World, order| {
-        let step = BucketStep { bucket: bucket("bucket-1"), order, ack: Ack::Quorum, keep_deleted: None };
+        let step =
+            BucketStep { bucket: bucket("bucket-1"), order, ack: Ack::Quorum, keep_deleted: None, default_ttl: None };
         world.apply(GROUP, Op::DropBucket(step), None)
     };
     assert_eq!(drop(&mut world, 100), Answer::Done(Err(Error::BucketNotEmpty)));

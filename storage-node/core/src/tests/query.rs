@@ -19,7 +19,7 @@ fn a_listing_is_ordered_and_comes_in_pages() {
     world.pass(1.0);
     let list = |prefix, after, limit| {
         let names = world.state(GroupId(1)).view().list(&bucket("default"), prefix, after, limit, world.now);
-        names.expect("listed").into_iter().map(|(name, _)| name.to_string()).collect::<Vec<_>>()
+        names.expect("listed").streams.into_iter().map(|(name, _)| name.to_string()).collect::<Vec<_>>()
     };
     assert_eq!(list("", "", 100), ["a/1", "a/10", "a/2", "a/3", "aa", "c"]);
     assert_eq!(list("a/", "", 2), ["a/1", "a/10"]);
@@ -40,7 +40,7 @@ fn counts_hidden_streams_but_does_not_list_them() {
     world.run(create("a")).expect("created");
     world.run(fork("b", "a")).expect("forked");
     world.run(delete("a")).expect("deleted");
-    let list = world.state(GroupId(1)).view().list(&bucket("default"), "", "", 9, world.now).expect("listed");
+    let list = world.state(GroupId(1)).view().list(&bucket("default"), "", "", 9, world.now).expect("listed").streams;
     assert!(list.is_empty());
     let stats = world.state(GroupId(1)).stats();
     assert_eq!((stats.streams, stats.buckets, stats.sagas, stats.sessions), (1, 1, 0, 0));

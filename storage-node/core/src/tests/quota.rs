@@ -16,7 +16,7 @@ const FULL: Result<Reply, Error> = Err(Error::StreamQuotaExceeded);
 const TOO_LONG: Result<Reply, Error> = Err(Error::ByteQuotaExceeded);
 const FOLDS: &str = "~ds/folds/table/bootstrap";
 const MODULE: &str = "~ds/fold-modules/1/bootstrap";
-const SUBSCRIPTION: &str = "~ds/subscriptions/1/bootstrap";
+pub(super) const SUBSCRIPTION: &str = "~ds/subscriptions/1/bootstrap";
 
 impl World {
     /// Submits an op like a leader, which asks for larger allotments first.
@@ -138,7 +138,8 @@ fn an_expired_stream_leaves_room() {
 fn stored_bytes_are_those_that_can_be_read() {
     let mut world = limited(bytes(20));
     let used = |world: &World| -> u64 {
-        let shares = [1, 2].map(|group| world.state(GroupId(group)).buckets[&bucket("default")].shares.bytes);
+        let shares = [1, 2]
+            .map(|group| world.state(GroupId(group)).buckets.get(&bucket("default")).expect("it exists").shares.bytes);
         shares.into_iter().flatten().map(|share| share.used).sum()
     };
     world.submit(create("a1")).expect("created");
@@ -185,7 +186,7 @@ fn a_limit_below_the_use_refuses_new_data_and_deletes_nothing() {
     assert_eq!(world.submit(create("a2")), FULL);
     world.limit(streams(None));
     assert!((0..9).all(|n| world.submit(create(&format!("a-{n}"))).is_ok()));
-    let shares = |group| world.state(GroupId(group)).buckets[&bucket("default")].shares.clone();
+    let shares = |group| world.state(GroupId(group)).buckets.get(&bucket("default")).expect("it exists").shares.clone();
     assert_eq!(shares(1), Default::default(), "the group counts no more");
 }
 
@@ -211,7 +212,9 @@ fn a_new_bucket_is_limited_from_its_first_moment() {
 fn delayed_messages_change_nothing() {
     let mut world = limited(streams(9));
     world.submit(create("a1")).expect("created");
-    let share = |world: &World| world.state(GroupId(1)).buckets[&bucket("default")].shares.streams.expect("a share");
+    let share = |world: &World| {
+        world.state(GroupId(1)).buckets.get(&bucket("default")).expect("it exists").shares.streams.expect("a share")
+    };
     let before = share(&world);
     assert!(before.allotted > before.used && before.is_reusable);
     let late = Allotment { order: before.order - 1, amount: Some(100) };

@@ -1,7 +1,7 @@
 //! A state that keeps its streams in tables, driven as a host would: with almost no memory, with flushes that end some commands after
 //! they began, and with restarts. Tests compare it with a state that has everything in memory.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
@@ -16,11 +16,14 @@ type Entries = BTreeMap<Vec<u8>, (Vec<u8>, Millis)>;
 #[derive(Debug, Clone, Default)]
 pub(super) struct ModelTables {
     pub(super) entries: Arc<Entries>,
+    /// Removed keys that no merge has dropped yet.
+    pub(super) tombstones: Arc<BTreeSet<Vec<u8>>>,
     pub(super) is_broken: bool,
 }
 
 struct ModelCursor {
-    entries: Vec<(Vec<u8>, Vec<u8>)>,
+    entries: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    tombstones: Vec<Vec<u8>>,
     at: usize,
     is_broken: bool,
 }
@@ -46,21 +49,36 @@ impl Tables for ModelTables {
     fn cursor(&self, prefix: &[u8], since: Millis) -> Box<dyn Cursor> {
         let entries = self.entries.range(prefix.to_vec()..).take_while(|(key, _)| key.starts_with(prefix));
         let entries =
-            entries.filter(|(_, (_, time))| *time >= since).map(|(key, (value, _))| (key.clone(), value.clone()));
-        Box::new(ModelCursor { entries: entries.collect(), at: usize::MAX, is_broken: self.is_broken })
+            entries.filter(|(_, (_, time))| *time >= since).map(|(key, (value, _))| (key.clone(), Some(value.clone())));
+        let tombstones = self.tombstones.range(prefix.to_vec()..).take_while(|key| key.starts_with(prefix));
+        Box::new(ModelCursor {
+            entries: entries.collect(),
+            tombstones: tombstones.cloned().collect(),
+            at: usize::MAX,
+            is_broken: self.is_broken,
+        })
     }
 
     fn with(&self, changes: Changes) -> io::Result<Arc<dyn Tables>> {
         assert!(changes.entries.is_sorted_by(|a, b| a.key < b.key));
         let mut entries = BTreeMap::clone(&self.entries);
+        let is_merged = self.tombstones.len() > 4 * self.entries.len();
+        let mut tombstones = if is_merged { BTreeSet::new() } else { BTreeSet::clone(&self.tombstones) };
         for change in changes.entries {
+            match change.value {
+                Some(_) => tombstones.remove(&change.key),
+                None => tombstones.insert(change.key.clone()),
+            };
             let before = match change.value {
                 Some(value) => entries.insert(change.key, (value, changes.time)),
                 None => entries.remove(&change.key),
             };
             assert_eq!(before.is_none(), change.is_new);
         }
-        result(self.is_broken, Arc::new(ModelTables { entries: entries.into(), is_broken: false }))
+        result(
+            self.is_broken,
+            Arc::new(ModelTables { entries: entries.into(), tombstones: tombstones.into(), is_broken: false }),
+        )
     }
 
     fn emptied(&self) -> Arc<dyn Tables> {
@@ -80,7 +98,16 @@ impl Cursor for ModelCursor {
     }
 
     fn entry(&self) -> Option<(&[u8], &[u8])> {
-        self.entries.get(self.at).map(|(key, value)| (&key[..], &value[..]))
+        self.entries.get(self.at).and_then(|(key, value)| Some((&key[..], value.as_deref()?)))
+    }
+
+    fn stop_at_tombstones(&mut self) {
+        self.entries.extend(self.tombstones.drain(..).map(|key| (key, None)));
+        self.entries.sort();
+    }
+
+    fn tombstone(&self) -> Option<&[u8]> {
+        self.entries.get(self.at).filter(|(_, value)| value.is_none()).map(|(key, _)| &key[..])
     }
 }
 
@@ -148,7 +175,7 @@ impl Replica {
         }
         let mut copy = self.state.clone();
         copy.spill().expect("flushed");
-        let answer = copy.apply(command, effects).expect("applied");
+        let answer = copy.apply_checked(command, effects).expect("applied");
         copy.forbid_reads();
         self.state = copy;
         answer

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ursula_common::selection::Part;
 use ursula_common::verb::{
     Append, Appended, Create, Created, ForkCut, ForkFrom, Lifetime, Op, Producer, PublishSnapshot, Reply, Retention,
     SagaStep, SnapshotCondition, StreamInfo, Trim,
@@ -12,7 +13,7 @@ use ursula_common::verb::{
 use ursula_common::{BucketName, ContentType, Error, GroupId, Millis, Offset, SagaId, StreamId, StreamKey};
 
 use super::replica::Replica;
-use crate::{Answer, Command, Destination, Effect, Message, Origin, State, StreamEvent};
+use crate::{Answer, Command, Destination, Effect, Message, Origin, State, StoredQuery, StreamEvent};
 
 pub(super) const START: Millis = Millis(1_700_000_000_000);
 
@@ -73,7 +74,7 @@ impl World {
         let command = Command { at: self.now, origin, op };
         self.effects.clear();
         let state = &mut self.groups[group.0 as usize];
-        let answer = state.apply(command.clone(), &mut self.effects).expect("applied");
+        let answer = state.apply_checked(command.clone(), &mut self.effects).expect("applied");
         state.view().check();
         if let Some(replica) = self.replicas.get_mut(group.0 as usize) {
             replica.follow(command, state, (&answer, &self.effects));
@@ -219,10 +220,12 @@ pub(super) fn group_of(op: &Op) -> GroupId {
         Op::Append(append) => home(&append.key),
         Op::Delete(key) | Op::Touch(key) | Op::Trim(Trim { key, .. }) => home(key),
         Op::Undelete(stream) | Op::Erase(stream) => home(&stream.key),
+        Op::EraseUnchanged(erase) => home(&erase.stream.key),
         Op::PublishSnapshot(publish) => home(&publish.key),
         Op::RemoveSnapshot(remove) => home(&remove.key),
         Op::CreateBucket(..) | Op::ConfigureBucket(_) | Op::DeleteBucket(_) => GroupId::META,
         Op::Expire
+        | Op::Upkeep(_)
         | Op::EnableOffload
         | Op::EnablePackTimes
         | Op::CommitPack(_)
@@ -325,6 +328,21 @@ pub(super) fn publish(name: &str, at: u64, upload: u64, bytes: u64) -> PublishSn
 
 pub(super) fn touch(name: &str) -> Op {
     Op::Touch(key(name))
+}
+
+/// The first page of the kept streams of the default bucket, or of the others.
+pub(super) fn stored_query(part: Part, kept: bool) -> StoredQuery {
+    StoredQuery {
+        bucket: bucket("default"),
+        part,
+        kept,
+        after: String::new(),
+        id: None,
+        limit: 1000,
+        since: Millis(0),
+        before: None,
+        conditions: Vec::new(),
+    }
 }
 
 /// What [`World::run`] accepts.

@@ -7,7 +7,8 @@ use super::*;
 #[test]
 fn golden_bytes_of_a_kept_stream_and_a_purge() {
     let mut state = State::new(GroupId(1), 2);
-    let keeps = BucketStep { bucket: bucket("default"), order: 4, ack: Ack::Quorum, keep_deleted: Some(60) };
+    let keeps =
+        BucketStep { bucket: bucket("default"), order: 4, ack: Ack::Quorum, keep_deleted: Some(60), default_ttl: None };
     let mark = Op::Purge(PurgeStep::Mark(NOW));
     for op in [Op::InstallBucket(keeps), Op::Create(create("a")), Op::Delete(key("a")), mark] {
         state.apply(Command { at: NOW, origin: None, op }, &mut Vec::new()).expect("applied");

@@ -84,6 +84,7 @@ impl Walk {
                 order: number as u64 + 1,
                 ack: Ack::Quorum,
                 keep_deleted: None,
+                default_ttl: None,
             };
             assert_eq!(target.apply(Op::InstallBucket(step)), DONE);
         }

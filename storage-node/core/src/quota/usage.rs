@@ -1,0 +1,58 @@
+//! What the streams of a bucket use in a group. It is counted with or without a quota, so that the first quota of a big
+//! bucket costs nothing. Streams from before feature level 3 are counted once, by a job of `upkeep.rs`.
+
+use ursula_common::StreamKey;
+use ursula_common::verb::ClusterQuota;
+
+use super::PerQuota;
+use super::share::Counting;
+use crate::stream::Stream;
+use crate::upkeep::Upkeep;
+
+/// The rule of every group that works in pieces.
+const COUNTING: Counting = Counting { exempts_internal: true };
+
+/// The sums for the streams that the job [has counted](Upkeep::has_counted). Changes of others are ignored.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Usage {
+    /// Streams of all kinds, also those that no quota counts.
+    pub(crate) records: u64,
+    pub(crate) used: PerQuota<u64>,
+}
+
+impl Usage {
+    pub(crate) fn add(&mut self, upkeep: &Upkeep, key: &StreamKey, stream: &Stream) {
+        self.change(upkeep, key, stream, u64::saturating_add);
+    }
+
+    pub(crate) fn remove(&mut self, upkeep: &Upkeep, key: &StreamKey, stream: &Stream) {
+        self.change(upkeep, key, stream, u64::saturating_sub);
+    }
+
+    pub(crate) fn add_bytes(&mut self, upkeep: &Upkeep, key: &StreamKey, bytes: u64) {
+        if counts_bytes(upkeep, key) {
+            self.used.bytes = self.used.bytes.saturating_add(bytes);
+        }
+    }
+
+    pub(crate) fn remove_bytes(&mut self, upkeep: &Upkeep, key: &StreamKey, bytes: u64) {
+        if counts_bytes(upkeep, key) {
+            self.used.bytes = self.used.bytes.saturating_sub(bytes);
+        }
+    }
+
+    fn change(&mut self, upkeep: &Upkeep, key: &StreamKey, stream: &Stream, change: fn(u64, u64) -> u64) {
+        if !upkeep.has_counted(key) {
+            return;
+        }
+        self.records = change(self.records, 1);
+        for quota in ClusterQuota::ALL {
+            let used = self.used.get_mut(quota);
+            *used = change(*used, COUNTING.size(quota, &key.name, stream));
+        }
+    }
+}
+
+fn counts_bytes(upkeep: &Upkeep, key: &StreamKey) -> bool {
+    upkeep.has_counted(key) && COUNTING.counts(ClusterQuota::Bytes, &key.name)
+}

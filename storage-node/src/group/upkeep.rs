@@ -1,0 +1,117 @@
+//! Paces the expiry and the jobs of a group on its leader. All appends wait while an entry is applied, so the streams of
+//! such work are loaded before it is proposed. See `docs/adr/0067-upkeep-comes-in-pieces.md`.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use ursula_common::task::spawn_local;
+use ursula_common::verb::{EraseUnchanged, Op};
+use ursula_common::{Error, FeatureLevel, GroupId, StreamKey};
+use ursula_stream_core::View;
+
+use super::Group;
+use crate::proposal::Proposal;
+
+/// After a piece, clients have the group for this many times as long as the piece took.
+const PAUSE_FACTOR: u32 = 7;
+/// The longest pause, so that upkeep proceeds under any load.
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+/// Pause after a table has failed.
+const FAILED_PAUSE: Duration = Duration::from_secs(2);
+
+impl Group {
+    /// Starts to propose the upkeep that is due, unless that is in progress.
+    pub(crate) fn start_upkeep(self: &Rc<Self>) {
+        if self.due_upkeep().is_empty() || self.is_in_upkeep.replace(true) {
+            return;
+        }
+        let group = self.clone();
+        spawn_local(async move {
+            let result = group.run_upkeep().await;
+            group.expiring.set(false);
+            if result.is_err() {
+                sleep(FAILED_PAUSE).await;
+            }
+            group.is_in_upkeep.set(false);
+        });
+    }
+
+    /// Queues an op once memory has the streams that it removes. Such ops come by the million, and for old streams.
+    pub(crate) fn load_and_enqueue(self: Rc<Self>, proposal: Proposal) {
+        let is_retry = proposal.origin.is_some_and(|origin| self.state.borrow().streams().has_result(&origin));
+        if is_retry || !self.replica.leads() || !self.state.borrow().streams().needs_tables() {
+            return self.enqueue(proposal);
+        }
+        spawn_local(async move {
+            match self.load_for(&proposal.op).await {
+                Ok(()) => self.enqueue(proposal),
+                // This replica could not apply the entry, nor any after it.
+                Err(error) => proposal.reply.send(Err(error)),
+            }
+        });
+    }
+
+    /// Proposes pieces until none is left, or one is refused.
+    async fn run_upkeep(&self) -> Result<(), Error> {
+        loop {
+            let began = Instant::now();
+            for op in self.due_upkeep() {
+                self.expiring.set(true);
+                self.load_for(&op).await?;
+                if !self.propose_own(op).await {
+                    return Ok(());
+                }
+            }
+            if !self.has_upkeep_left() {
+                return Ok(());
+            }
+            // Each piece adds to the next pack, and the commit of a large one would make appends wait.
+            let pause = if self.has_many_waiting_streams() { PAUSE_MAX } else { began.elapsed() * PAUSE_FACTOR };
+            self.expiring.set(true);
+            sleep(pause.min(PAUSE_MAX)).await;
+        }
+    }
+
+    fn due_upkeep(&self) -> Vec<Op> {
+        let state = self.state.borrow();
+        let streams = state.streams();
+        let mut ops = Vec::new();
+        let can_begin = self.id != GroupId::META && self.feature_level() >= FeatureLevel::UPKEEP;
+        if can_begin && (!streams.works_in_pieces() || streams.stats().upkeep_jobs > 0) {
+            ops.push(Op::Upkeep(state.tables().store().shared.sizes.piece_streams));
+        }
+        if streams.next_expiry().is_some_and(|at| at <= self.now()) {
+            ops.push(Op::Expire);
+        }
+        ops
+    }
+
+    /// Deadlines after the last entry wait for the next start, so that they share an entry.
+    fn has_upkeep_left(&self) -> bool {
+        let state = self.state.borrow();
+        let has_expired = state.streams().next_expiry().is_some_and(|at| at <= state.streams().now());
+        self.due_upkeep().iter().any(|op| *op != Op::Expire || has_expired)
+    }
+
+    async fn load_for(&self, op: &Op) -> Result<(), Error> {
+        let now = self.now();
+        match op {
+            Op::Expire | Op::CollectAllotment(_) => self.load_found(move |streams| streams.expiring_streams(now)).await,
+            Op::Upkeep(_) => self.load_found(|streams| streams.upkeep_streams()).await,
+            Op::Delete(key) => self.ask(|streams| drop(streams.info(key, now))).await,
+            Op::Erase(stream) | Op::EraseUnchanged(EraseUnchanged { stream, .. }) => {
+                self.ask(|streams| drop(streams.info_for_fork(&stream.key, stream.id))).await
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn load_found(&self, find: impl FnOnce(&View<'_>) -> Vec<StreamKey> + Send + 'static) -> Result<(), Error> {
+        let keys = self.inspect(find).await.map_err(|error| self.unreadable(&error))?;
+        if keys.is_empty() {
+            return Ok(());
+        }
+        self.load(keys).await
+    }
+}
