@@ -47,6 +47,7 @@ class OpenTelemetry(FrameworkTest):
         self.assertEqual((run.name, run.attributes["model"]), (name, "test"))
         shown = [(turn["title"], turn.get("result") or turn["text"]) for turn in self.conversation(name, server.url)]
         self.assertEqual(shown, [("user", "Where is my parcel?"), ("parcel", "in Vienna"), ("assistant", '{"parcel":"in Vienna"}')])
+        self.assertEqual(client.erase(within="traces/", where={"/user": "ada"}).streams, 1)
 
     def test_spans_logs_and_metrics_are_accepted(self) -> None:
         endpoint = f"{self.server.url}/default/__ds/otlp/{(folder := self.name())}"

@@ -4,15 +4,20 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Any
 
-from ursula_client import AsyncUrsula, HasForksError, NotFoundError, UnavailableError, Ursula, UrsulaError
+from ursula_client import AsyncUrsula, HasForksError, NotFoundError, UnavailableError, UnsupportedError, Ursula, UrsulaError
 
 from .support import ServerTest, data_of
 
 # Has everything that means something in a path or a query.
 ODD = "ü/a b+c%2F?id=1&all=true#/state"
+
+
+def refusal(method: str, status: int, code: str) -> dict[str, Any]:
+    body = {"error": {"code": code, "message": code, "retry": "no"}}
+    return {"method": method, "path": "^/kept", "fault": "status", "status": status, "body": body}
 
 
 class Deletion(ServerTest):
@@ -110,6 +115,70 @@ class Deletion(ServerTest):
         self.assertRaises(ValueError, self.client.erase, prefix="")
         self.assertRaises(ValueError, self.client.erase, "")
         self.assertEqual(list(self.client.list()), ["a"])
+
+    def test_previews_and_erases_by_attributes_and_age(self) -> None:
+        for name, user in (("a/1", ODD), ("a/2", "alan"), ("b", ODD)):
+            self.client.stream(name, attributes={"user": user}).append(1)
+        hour = timedelta(hours=1)
+        valid: dict[str, Any] = {"where": {"/user": ODD}, "before": datetime.now() + hour, "within": "a/"}
+        empty: list[Any] = [None, "", [], {}]
+        unclear = [{name: value} for name in valid for value in empty]
+        unclear += [{"where": iter([])}, {"where": {"/user": None}}, {"all": True}, {"prefix": "a/"}, {"wehre": "/a"}]
+        for change in unclear:
+            self.assertRaises((TypeError, ValueError), self.client.erase, **{**valid, **change})
+        self.assertRaises(TypeError, self.client.erase, within="a/")
+        self.assertRaisesRegex(UrsulaError, "invalid_query", self.client.erase, where="user")
+        self.assertEqual(self.client.erase(before=datetime.now() - hour).streams, 0)
+        self.assertEqual([stream.name for stream in self.client.preview_erasure(where={"/user": ODD})], ["a/1", "b"])
+        self.assertEqual(self.client.erase(**valid).streams, 1)
+        self.assertEqual(list(self.client.list()), ["a/2", "b"])
+
+    def test_erases_in_pieces_and_retries_one(self) -> None:
+        proxy = self.proxy()
+
+        def piece(path: str, **fields: Any) -> dict[str, Any]:
+            time = "2030-01-31T12:00:00Z"
+            body = {"id": "early", "status": "pending", "requested_at": time, "deadline": time, **fields}
+            return {"path": path, "fault": "status", "status": 202, "body": body}
+
+        async def erase_with_asyncio(**options: Any) -> Any:
+            async with AsyncUrsula(proxy.url, bucket="kept") as client:
+                return await client.erase(**options)
+
+        first = piece("limit=", streams=3, next="a")
+        lost = {"path": "after=a", "fault": "drop-before"}
+        calls: list[Any] = [self.keeping(proxy.url).erase, lambda **options: asyncio.run(erase_with_asyncio(**options))]
+        for erase in calls:
+            proxy.script(first, lost, piece("after=a", streams=0, next="b"), piece("after=b", streams=2, id="last"))
+            counts: list[int] = []
+            erasure = erase(all=True, on_progress=counts.append)
+            self.assertEqual((erasure.id, erasure.streams, counts), ("last", 5, [3, 3]))
+            proxy.script(first, refusal("POST", 403, "forbidden"))
+            with self.assertRaises(UrsulaError) as raised:
+                erase(all=True)
+            self.assertTrue(raised.exception.may_be_applied)
+
+    def test_a_default_lifetime_spares_the_streams_of_subscriptions(self) -> None:
+        self.assertEqual(self.client.update_bucket(default_ttl=600).default_ttl, 600)
+        self.client.stream("run").append(1)
+        self.client.stream("chat", ttl="none").append(1)
+        self.client.subscription("jobs").create(pattern="jobs/*", dead_letter="failed")
+        lifetimes = [self.client.stream(name).info().ttl for name in ("run", "chat", "wakes", "failed")]
+        self.assertEqual(lifetimes, [600, None, None, None])
+        self.assertIsNone(self.client.update_bucket(default_ttl=None).default_ttl)
+
+    def test_names_what_an_older_gateway_lacks(self) -> None:
+        proxy = self.proxy()
+        client = self.keeping(proxy.url)
+        client.bucket_settings()
+        proxy.script(refusal("POST", 400, "invalid_query"), refusal("GET", 405, "method_not_allowed"))
+        self.assertRaises(UnsupportedError, client.erase, where="/user=ada")
+        proxy.script({**refusal("POST", 400, "invalid_query"), "path": "limit=", "times": 2})
+        self.assertEqual(client.erase(all=True).streams, 0)
+        proxy.script(refusal("PATCH", 400, "missing_setting"))
+        self.assertRaises(UnsupportedError, client.update_bucket, default_ttl=600)
+        proxy.script({"fault": "status", "status": 201, "headers": {"Bucket-Ack": "quorum"}, "body": {"bucket": "a"}})
+        self.assertRaises(UnsupportedError, client.create_bucket, default_ttl=600)
 
     def test_a_wait_ends_at_its_timeout(self) -> None:
         proxy, time = self.proxy(), "2030-01-31T12:00:00Z"

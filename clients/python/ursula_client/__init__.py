@@ -5,7 +5,7 @@
 
 from .aio import AsyncState, AsyncStream, AsyncSubscription, AsyncUrsula, AsyncWriter
 from .attributes import Attributes
-from .deletion import DeletedStream, Erasure
+from .deletion import DeletedStream, Erasure, SelectedStream
 from .descriptions import BucketSettings, Folded, SnapshotInfo, StreamDetails, StreamInfo
 from .errors import (
     ClosedError,
@@ -55,6 +55,7 @@ __all__ = [
     "NotFoundError",
     "Position",
     "Retry",
+    "SelectedStream",
     "SnapshotInfo",
     "State",
     "Stream",

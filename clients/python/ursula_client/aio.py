@@ -17,11 +17,12 @@ from .address import OWN_BUCKET, bucket_path
 from .aio_state import AsyncState
 from .aio_stream import AsyncStream, AsyncWriter, Shared, checked_limit, flatten
 from .appends import Appends
-from .deletion import DeletedStream, Erasure
+from .deletion import DeletedStream, EraseConditions, Erasure, SelectedStream
 from .descriptions import BucketSettings, StreamDetails, StreamInfo
 from .encoding import JSON, Encoder, JsonDefault
+from .errors import UrsulaError
 from .events import Event, Position, T
-from .filters import Filter, Where, filter_query
+from .filters import Filter, Where, filter_query, unsupported
 from .finding import Folder, ListOptions, Order, Time
 from .many import Selection
 from .producer import Target
@@ -163,7 +164,7 @@ class AsyncUrsula:
     async def create_bucket(self, name: str | None = None, *, ack: Ack | None = None, **settings: Unpack[BucketOptions]) -> BucketSettings:
         """Creates a bucket, by default that of the client, unless it exists with these settings."""
         headers = {**bucket_headers(settings), **({"bucket-ack": header_text("ack", ack)} if ack else {})}
-        return descriptions.bucket_settings(await self._session.ask("PUT", self._bucket_path(name), headers))
+        return await self._configure_bucket("PUT", name, headers)
 
     async def bucket_settings(self, name: str | None = None) -> BucketSettings:
         """The settings of a bucket, by default that of the client."""
@@ -171,7 +172,7 @@ class AsyncUrsula:
 
     async def update_bucket(self, name: str | None = None, **settings: Unpack[BucketOptions]) -> BucketSettings:
         """Changes these settings of a bucket, by default that of the client, and keeps the others."""
-        return descriptions.bucket_settings(await self._session.ask("PATCH", self._bucket_path(name), bucket_headers(settings)))
+        return await self._configure_bucket("PATCH", name, bucket_headers(settings))
 
     async def delete_bucket(self, name: str | None = None) -> None:
         """Deletes an empty bucket, by default that of the client."""
@@ -190,12 +191,43 @@ class AsyncUrsula:
         """
         return await deletion.undelete(self._session, self._bucket_path(), name, id, as_name)
 
-    async def erase(self, stream: str | None = None, *, prefix: str | None = None, all: bool = False, forks: bool = False) -> Erasure:
-        """Removes for good the streams that have or had a name, those with a `prefix`, or `all` of the bucket.
+    async def erase(
+        self,
+        stream: str | None = None,
+        *,
+        prefix: str | None = None,
+        all: bool = False,
+        forks: bool = False,
+        on_progress: Callable[[int], object] | None = None,
+        **conditions: Unpack[EraseConditions],
+    ) -> Erasure:
+        """Removes streams for good: those of a name, those with a `prefix`, `all`, or those that meet conditions.
 
         Returns when they are gone for all clients. With `forks` their forks are erased, too; otherwise a fork is a `HasForksError`.
+        Many streams take several requests, between which `on_progress` gets the count so far. After a failure, a
+        repeated call erases the rest.
         """
-        return await deletion.erase(self._session, self._bucket_path(), stream, prefix, all, forks)
+        selector = deletion.selector_of(stream, prefix, all, forks, conditions, self._shared.encoder)
+        piece = None
+        while True:
+            piece = await deletion.erase_piece(self._session, self._bucket_path(), selector, piece)
+            if piece.next is None:
+                return piece.erasure
+            if on_progress:
+                on_progress(piece.erased)
+
+    def preview_erasure(
+        self,
+        stream: str | None = None,
+        *,
+        prefix: str | None = None,
+        all: bool = False,
+        forks: bool = False,
+        **conditions: Unpack[EraseConditions],
+    ) -> AsyncGenerator[SelectedStream, None]:
+        """The streams that `erase` would select now. Erases nothing, but needs the same permission."""
+        selector = deletion.selector_of(stream, prefix, all, forks, conditions, self._shared.encoder)
+        return flatten(deletion.preview(self._session, self._bucket_path(), selector))
 
     async def erasure(self, id: str) -> Erasure:
         """The erasure with this id, as it is now."""
@@ -239,6 +271,22 @@ class AsyncUrsula:
     def _bucket_path(self, name: str | None = None) -> str:
         name = self._other_bucket if name is None else name
         return OWN_BUCKET if name is None else bucket_path(name)
+
+    async def _configure_bucket(self, method: str, name: str | None, headers: Mapping[str, str]) -> BucketSettings:
+        # An older gateway ignores this header.
+        default_ttl = headers.get("bucket-default-ttl")
+        too_old = unsupported("a default lifetime for buckets")
+        try:
+            settings = descriptions.bucket_settings(await self._session.ask(method, self._bucket_path(name), headers))
+        except UrsulaError as error:
+            if default_ttl and error.code == "missing_setting":
+                raise too_old from None
+            raise
+        if default_ttl not in (None, "none") and settings.default_ttl is None:
+            # The bucket has the other settings now.
+            too_old.may_be_applied = True
+            raise too_old
+        return settings
 
     async def _follow(self, selection: Selection, start: Position) -> AsyncGenerator[builtins.list[Event], None]:
         position = start.token if isinstance(start, Event) else start

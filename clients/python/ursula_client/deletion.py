@@ -3,19 +3,48 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator
-from dataclasses import dataclass
+from collections.abc import AsyncGenerator, Iterable, Mapping
+from dataclasses import dataclass, replace
 from datetime import datetime
+from typing import Any, TypedDict
 from urllib.parse import quote
 
-from .errors import UnavailableError, malformed, parsing
-from .events import parse_time
+from .encoding import Encoder
+from .errors import UnavailableError, UrsulaError, malformed, parsing
+from .events import parse_time, to_ms
+from .filters import filter_query, unsupported
 from .producer import stream_path
 from .session import Answer, Attempts, Session
 
 # The first pause between two requests for the status of an erasure, which doubles each time, and the longest one.
 POLL_MIN_SECONDS = 0.1
 POLL_MAX_SECONDS = 5.0
+# The most streams that one request erases or lists. The server also limits its time.
+PIECE_STREAMS = 10_000
+PAGE_STREAMS = 1000
+# An older gateway refuses this selector. Beside `prefix` or `all`, it could ignore the conditions.
+MATCHING = "matching=true"
+
+
+class EraseConditions(TypedDict, total=False):
+    """Selects the streams to erase. An option that is None or empty is an error, because it would select more."""
+
+    where: str | Iterable[str] | Mapping[str, Any]
+    """Conditions on their attributes, as in a list."""
+    before: datetime
+    """Their last append is before this time."""
+    within: str
+    """Their names begin with this text. Needs `where` or `before`."""
+
+
+@dataclass(slots=True)
+class SelectedStream:
+    """A stream that an erasure would remove."""
+
+    name: str
+    is_deleted: bool
+    bucket: str | None
+    """Only for a fork in another bucket."""
 
 
 @dataclass(slots=True)
@@ -41,7 +70,17 @@ class Erasure:
     requested_at: datetime
     deadline: datetime
     streams: int | None
-    """Only from `erase`: how many streams its last attempt has removed."""
+    """Only from `erase`: how many streams it has removed, without those of requests that had to be retried."""
+
+
+@dataclass(slots=True)
+class Piece:
+    """How far an erasure has come."""
+
+    erasure: Erasure
+    erased: int
+    """The streams of this piece and of all earlier ones."""
+    next: str | None
 
 
 async def list_deleted(session: Session, bucket: str, prefix: str) -> AsyncGenerator[list[DeletedStream], None]:
@@ -68,16 +107,103 @@ async def undelete(session: Session, bucket: str, name: str, id: str | None, as_
     return (await session.ask("POST", target, attempts=attempts)).header("stream-next-offset")
 
 
-async def erase(session: Session, bucket: str, stream: str | None, prefix: str | None, all: bool, forks: bool) -> Erasure:
+def selector_of(
+    stream: str | None, prefix: str | None, all: bool, forks: bool, conditions: Mapping[str, Any], encoder: Encoder
+) -> str:
+    """The parameters that say what to erase."""
     # A text such as "false" would count as true.
     if not isinstance(all, bool) or not isinstance(forks, bool):
         raise TypeError("all and forks must be True or False")
-    if [stream is not None, prefix is not None, all].count(True) != 1:
-        raise TypeError("exactly one of stream, prefix and all=True must say what to erase")
+    for name in conditions.keys() - EraseConditions.__annotations__.keys():
+        raise TypeError(f"an erasure has no option {name!r}")
+    if [stream is not None, prefix is not None, all, bool(conditions)].count(True) != 1:
+        choices = "stream, prefix, all=True and conditions (where, before, within)"
+        raise TypeError(f"exactly one of {choices} must say what to erase")
     if "" in (stream, prefix):
         raise ValueError("the stream or prefix is empty: all=True erases a whole bucket")
-    names = query(stream=stream, prefix=prefix, all="true" if all else None, forks="true" if forks else None)
-    return erasure_of(await session.ask("POST", f"{bucket}/__ds/erasures?{names}"))
+    if conditions:
+        selector = MATCHING + conditions_query(conditions, encoder)
+    else:
+        selector = query(stream=stream, prefix=prefix, all="true" if all else None)
+    return f"{selector}&forks=true" if forks else selector
+
+
+def conditions_query(conditions: Mapping[str, Any], encoder: Encoder) -> str:
+    parameters = ""
+    if "where" in conditions:
+        where = conditions["where"]
+        parameters = filter_query({"where": where}, encoder)
+        values = where.values() if isinstance(where, Mapping) else [where]
+        if not parameters or any(value in (None, "") for value in values):
+            raise ValueError("where or one of its values is empty: nothing was erased")
+    if "before" in conditions:
+        before = conditions["before"]
+        if not isinstance(before, datetime):
+            raise TypeError(f"before is a datetime, not {before!r}")
+        parameters += f"&before={to_ms(before.astimezone())}"
+    if not parameters:
+        raise TypeError("within needs where or before: prefix erases all streams with a prefix")
+    if "within" in conditions:
+        if not conditions["within"]:
+            raise ValueError("within is empty: leave it out to select in the whole bucket")
+        parameters += f"&{query(within=conditions['within'])}"
+    return parameters
+
+
+async def erase_piece(session: Session, bucket: str, selector: str, previous: Piece | None) -> Piece:
+    after = previous.next if previous else None
+    try:
+        answer = await ask_to_erase(session, bucket, selector, after)
+        erasure = erasure_of(answer)
+        following = answer.json().get("next")
+        if following is not None and following == after and not erasure.streams:
+            raise malformed("the erasure does not advance")
+    except UrsulaError as error:
+        if previous:
+            error.may_be_applied = True
+        raise
+    erased = (previous.erased if previous else 0) + (erasure.streams or 0)
+    return Piece(replace(erasure, streams=erased), erased, following)
+
+
+async def ask_to_erase(session: Session, bucket: str, selector: str, after: str | None) -> Answer:
+    target = f"{bucket}/__ds/erasures?{selector}"
+    try:
+        return await session.ask("POST", f"{target}&{query(limit=str(PIECE_STREAMS), after=after)}")
+    except UrsulaError as error:
+        if error.code != "invalid_query":
+            raise
+        if selector.startswith(MATCHING):
+            # A gateway without conditions has no previews either, which tells it from a malformed condition.
+            await ask_for_preview(session, target)
+            raise
+    # Some older gateways refuse `limit`, and erase everything in one request.
+    return await session.ask("POST", target)
+
+
+async def preview(session: Session, bucket: str, selector: str) -> AsyncGenerator[list[SelectedStream], None]:
+    after: str | None = None
+    while True:
+        target = f"{bucket}/__ds/erasures?{selector}&{query(limit=str(PAGE_STREAMS), after=after)}"
+        page = (await ask_for_preview(session, target)).json()
+        with parsing("preview of the erasure"):
+            streams = [SelectedStream(it["name"], it["deleted"], it.get("bucket")) for it in page["streams"]]
+            following = page.get("next")
+        yield streams
+        if following is None:
+            return
+        if following == after:
+            raise malformed("the preview does not advance")
+        after = following
+
+
+async def ask_for_preview(session: Session, target: str) -> Answer:
+    try:
+        return await session.ask("GET", target)
+    except UrsulaError as error:
+        if error.status == 405:
+            raise unsupported("conditions and previews of erasures") from None
+        raise
 
 
 async def describe(session: Session, bucket: str, id: str) -> Erasure:

@@ -103,6 +103,8 @@ class BucketSettings:
     max_readers: int | None
     keep_deleted: int | None = None
     """For how many seconds deleted streams can be undeleted."""
+    default_ttl: int | None = None
+    """The `ttl` of new streams that name no lifetime, except forks."""
 
 
 def stream_info(answer: Answer) -> StreamInfo:
@@ -181,6 +183,7 @@ def bucket_settings(answer: Answer) -> BucketSettings:
             number(headers, "bucket-max-bytes-per-second"),
             number(headers, "bucket-max-readers"),
             number(headers, "bucket-keep-deleted"),
+            number(headers, "bucket-default-ttl"),
         )
 
 

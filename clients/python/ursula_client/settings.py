@@ -13,8 +13,8 @@ from .events import to_text
 class StreamOptions(TypedDict, total=False):
     """The settings with which a stream is created. Times are in seconds. None leaves a setting out."""
 
-    ttl: int | None
-    """The stream is deleted after this time without a read or an append."""
+    ttl: int | Literal["none"] | None
+    """The stream is deleted after this time without a read or an append. "none" overrides the bucket's default."""
     expires_at: datetime | None
     """The stream is deleted at this time."""
     max_age: int | None
@@ -42,6 +42,8 @@ class BucketOptions(TypedDict, total=False):
     public: bool
     keep_deleted: int | None
     """For how many seconds deleted streams can be undeleted. None keeps none, and ends those that are kept."""
+    default_ttl: int | None
+    """The `ttl` of new streams that name no lifetime, except forks. None removes it."""
     max_streams: int | None
     max_bytes: int | None
     max_requests_per_second: int | None

@@ -167,12 +167,16 @@ async def patch(session: Session, path: str, fields: Mapping[str, Any], feature:
 async def create_streams(session: Session, bucket: str, fields: Mapping[str, Any]) -> None:
     dead_letter = fields.get("dead_letter") or {}
     if "stream" in dead_letter:
-        await create_missing(session, stream_path(bucket, dead_letter["stream"]), JSON_HEADERS)
+        await create_missing(session, bucket, dead_letter["stream"], JSON_HEADERS)
     if "wake_stream" in fields:
-        await create_missing(session, stream_path(bucket, fields["wake_stream"]), WAKE_STREAM_HEADERS)
+        await create_missing(session, bucket, fields["wake_stream"], WAKE_STREAM_HEADERS)
 
 
-async def create_missing(session: Session, path: str, headers: Mapping[str, str]) -> None:
+async def create_missing(session: Session, bucket: str, name: str, headers: Mapping[str, str]) -> None:
+    path = stream_path(bucket, name)
+    # The stream must never expire. An older server has no default, and refuses "none".
+    if "bucket-default-ttl" in (await session.ask("GET", bucket)).headers:
+        headers = {**headers, "stream-ttl": "none"}
     try:
         await session.ask("PUT", path, headers, expected=["stream_exists"])
     except UrsulaError as error:

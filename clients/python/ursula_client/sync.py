@@ -8,10 +8,10 @@ from datetime import datetime
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, overload
 
-from . import finding
+from . import deletion, finding
 from .aio import AsyncSubscription, AsyncUrsula
 from .aio_stream import checked_limit
-from .deletion import DeletedStream, Erasure, list_deleted
+from .deletion import DeletedStream, EraseConditions, Erasure, SelectedStream
 from .descriptions import BucketSettings, StreamDetails
 from .encoding import JSON, JsonDefault
 from .events import Event, Position, T
@@ -174,7 +174,7 @@ class Ursula:
 
     def list_deleted(self, prefix: str = "") -> Generator[DeletedStream, None, None]:
         """The deleted streams that the bucket keeps and whose names begin with `prefix`, in order."""
-        return portal.iterate(list_deleted(self._client._session, self._client._bucket_path(), prefix))
+        return portal.iterate(deletion.list_deleted(self._client._session, self._client._bucket_path(), prefix))
 
     def undelete(self, name: str, *, id: str | None = None, as_name: str | None = None) -> str:
         """Brings a deleted stream back, under its name or `as_name`. Returns its tail.
@@ -183,12 +183,43 @@ class Ursula:
         """
         return portal.call(self._client.undelete(name, id=id, as_name=as_name))
 
-    def erase(self, stream: str | None = None, *, prefix: str | None = None, all: bool = False, forks: bool = False) -> Erasure:
-        """Removes for good the streams that have or had a name, those with a `prefix`, or `all` of the bucket.
+    def erase(
+        self,
+        stream: str | None = None,
+        *,
+        prefix: str | None = None,
+        all: bool = False,
+        forks: bool = False,
+        on_progress: Callable[[int], object] | None = None,
+        **conditions: Unpack[EraseConditions],
+    ) -> Erasure:
+        """Removes streams for good: those of a name, those with a `prefix`, `all`, or those that meet conditions.
 
         Returns when they are gone for all clients. With `forks` their forks are erased, too; otherwise a fork is a `HasForksError`.
+        Many streams take several requests, between which `on_progress` gets the count so far. After a failure, a
+        repeated call erases the rest.
         """
-        return portal.call(self._client.erase(stream, prefix=prefix, all=all, forks=forks))
+        selector = deletion.selector_of(stream, prefix, all, forks, conditions, self._client._shared.encoder)
+        piece = None
+        while True:
+            piece = portal.call(deletion.erase_piece(self._client._session, self._client._bucket_path(), selector, piece))
+            if piece.next is None:
+                return piece.erasure
+            if on_progress:
+                on_progress(piece.erased)
+
+    def preview_erasure(
+        self,
+        stream: str | None = None,
+        *,
+        prefix: str | None = None,
+        all: bool = False,
+        forks: bool = False,
+        **conditions: Unpack[EraseConditions],
+    ) -> Generator[SelectedStream, None, None]:
+        """The streams that `erase` would select now. Erases nothing, but needs the same permission."""
+        selector = deletion.selector_of(stream, prefix, all, forks, conditions, self._client._shared.encoder)
+        return portal.iterate(deletion.preview(self._client._session, self._client._bucket_path(), selector))
 
     def erasure(self, id: str) -> Erasure:
         """The erasure with this id, as it is now."""

@@ -9,6 +9,10 @@ use serde::{Deserialize, Deserializer};
 use crate::request::{Repeat, Request};
 use crate::{Client, Error};
 
+const DEFAULT_TTL: &str = "bucket-default-ttl";
+/// The value that removes a setting.
+const NONE: &str = "none";
+
 /// When changes in a bucket are acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -32,6 +36,9 @@ pub struct BucketSettings {
     /// For how long deleted streams can be undeleted.
     #[serde(default, deserialize_with = "seconds")]
     pub keep_deleted: Option<Duration>,
+    /// The time to live of new streams that name no lifetime, except forks.
+    #[serde(default, deserialize_with = "seconds")]
+    pub default_ttl: Option<Duration>,
     /// How many streams it can have.
     pub max_streams: Option<u64>,
     /// How many stored bytes it can have.
@@ -73,6 +80,12 @@ impl BucketOptions {
         self.quota("bucket-keep-deleted", time.into().map(|time| time.as_secs()))
     }
 
+    /// The time to live of new streams that name no lifetime, except forks, in whole seconds. `None` removes it.
+    /// Streams that exist keep their lifetime.
+    pub fn default_ttl(self, time: impl Into<Option<Duration>>) -> BucketOptions {
+        self.quota(DEFAULT_TTL, time.into().map(|time| time.as_secs()))
+    }
+
     /// How many streams it can have.
     pub fn max_streams(self, quota: impl Into<Option<u64>>) -> BucketOptions {
         self.quota("bucket-max-streams", quota.into())
@@ -99,7 +112,7 @@ impl BucketOptions {
     }
 
     fn quota(self, header: &'static str, quota: Option<u64>) -> BucketOptions {
-        self.with(header, quota.map_or_else(|| "none".to_owned(), |quota| quota.to_string()))
+        self.with(header, quota.map_or_else(|| NONE.to_owned(), |quota| quota.to_string()))
     }
 
     fn with(mut self, header: &'static str, value: String) -> BucketOptions {
@@ -153,8 +166,20 @@ impl Client {
     ) -> Result<BucketSettings, Error> {
         let mut request = Request::new(method, self.bucket_path().await?, repeat);
         request.headers = options.0.clone().into_iter().collect();
-        serde_json::from_slice(&self.send(&request).await?.body).map_err(|error| {
+        // An older gateway ignores this header.
+        let default_ttl = options.0.get(DEFAULT_TTL);
+        let too_old = || Error::unsupported("a default lifetime for buckets");
+        let response = match self.send(&request).await {
+            Err(error) if default_ttl.is_some() && error.has_code("missing_setting") => return Err(too_old()),
+            response => response?,
+        };
+        let settings: BucketSettings = serde_json::from_slice(&response.body).map_err(|error| {
             Error::malformed(format!("the server did not return the settings of a bucket: {error}; check the URL"))
-        })
+        })?;
+        if default_ttl.is_some_and(|sent| sent != NONE) && settings.default_ttl.is_none() {
+            // The bucket has the other settings now.
+            return Err(too_old().uncertain());
+        }
+        Ok(settings)
     }
 }

@@ -2,22 +2,32 @@
 
 use std::time::{Duration, SystemTime};
 
-use http::Method;
+use futures_util::stream::{StreamExt, try_unfold};
+use http::{Method, StatusCode};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 use tokio::time::sleep;
 
+use crate::error::code;
 use crate::request::{Repeat, Request, encoded};
-use crate::{Client, Error, time};
+use crate::{Client, Error, Filter, Found, time};
 
 /// The first pause between two requests for the status of an erasure, which doubles each time, and the longest one.
 const POLL_MIN: Duration = Duration::from_millis(100);
 const POLL_MAX: Duration = Duration::from_secs(5);
+/// The most streams that one request erases. The server also limits its time.
+const PIECE_STREAMS: u32 = 10_000;
+/// The sizes of the pages of a preview. The first is small, because many callers want only a sample.
+const FIRST_PAGE_STREAMS: u32 = 100;
+const PAGE_STREAMS: u32 = 1000;
 
 /// The streams to erase.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[must_use]
 pub struct Erase {
     names: Names,
+    filters: Vec<Filter>,
+    before: Option<SystemTime>,
     forks: bool,
 }
 
@@ -31,17 +41,28 @@ enum Names {
 impl Erase {
     /// The streams that have or had this name.
     pub fn stream(name: &str) -> Erase {
-        Erase { names: Names::Stream(name.to_owned()), forks: false }
+        Erase::of(Names::Stream(name.to_owned()))
     }
 
     /// The streams whose names begin with this text, which must not be empty.
     pub fn prefix(prefix: &str) -> Erase {
-        Erase { names: Names::Prefix(prefix.to_owned()), forks: false }
+        Erase::of(Names::Prefix(prefix.to_owned()))
     }
 
     /// All streams of the bucket.
     pub fn all() -> Erase {
-        Erase { names: Names::All, forks: false }
+        Erase::of(Names::All)
+    }
+
+    /// Of a prefix or of all streams, only those whose attributes match. The filter must have conditions, and no texts.
+    pub fn matching(mut self, filter: Filter) -> Erase {
+        self.filters.push(filter);
+        self
+    }
+
+    /// Of a prefix or of all streams, only those whose last append is before this time.
+    pub fn before(self, time: SystemTime) -> Erase {
+        Erase { before: Some(time), ..self }
     }
 
     /// Whether their forks are erased, too, in any bucket. Otherwise a fork prevents the erasure.
@@ -49,17 +70,71 @@ impl Erase {
         Erase { forks, ..self }
     }
 
+    fn of(names: Names) -> Erase {
+        Erase { names, filters: Vec::new(), before: None, forks: false }
+    }
+
+    fn has_conditions(&self) -> bool {
+        !self.filters.is_empty() || self.before.is_some()
+    }
+
     fn query(&self) -> Result<String, Error> {
-        let names = match &self.names {
+        let mut query = match &self.names {
             Names::Stream(text) | Names::Prefix(text) if text.is_empty() => {
                 return Err(Error::invalid("the name or prefix is empty: Erase::all() erases a whole bucket"));
             }
+            Names::Stream(_) if self.has_conditions() => {
+                return Err(Error::invalid("conditions need Erase::prefix() or Erase::all(), not one stream"));
+            }
+            // An older gateway refuses this selector. Beside `prefix` or `all`, it could ignore the conditions.
+            Names::Prefix(prefix) if self.has_conditions() => format!("matching=true&within={}", encoded(prefix)),
+            Names::All if self.has_conditions() => "matching=true".to_owned(),
             Names::Stream(name) => format!("stream={}", encoded(name)),
             Names::Prefix(prefix) => format!("prefix={}", encoded(prefix)),
             Names::All => "all=true".to_owned(),
         };
-        Ok(format!("{names}&forks={}", self.forks))
+        for filter in &self.filters {
+            if filter.is_empty() || filter.has_texts() {
+                return Err(Error::invalid("the filter of an erasure must have conditions, and no texts"));
+            }
+            query += &filter.query();
+        }
+        if let Some(before) = self.before {
+            query += &format!("&before={}", time::milliseconds(before));
+        }
+        Ok(format!("?{query}&forks={}", self.forks))
     }
+
+    fn page(&self, limit: u32, after: &str) -> Result<String, Error> {
+        let after = if after.is_empty() { String::new() } else { format!("&after={}", encoded(after)) };
+        Ok(format!("{}&limit={limit}{after}", self.query()?))
+    }
+}
+
+/// A stream that an erasure would remove.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct SelectedStream {
+    /// The name that it has or had.
+    pub name: String,
+    /// Whether it is deleted, but still stored.
+    #[serde(rename = "deleted")]
+    pub is_deleted: bool,
+    /// Only for a fork in another bucket.
+    pub bucket: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct PreviewPage {
+    streams: Vec<SelectedStream>,
+    next: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Piece {
+    #[serde(flatten)]
+    erasure: Erasure,
+    next: Option<String>,
 }
 
 /// An erasure, whose streams are gone for all clients.
@@ -77,7 +152,7 @@ pub struct Erasure {
     /// When it should be done.
     #[serde(deserialize_with = "time::deserialize")]
     pub deadline: SystemTime,
-    /// Only from [`Client::erase`]: how many streams its last attempt has removed.
+    /// Only from [`Client::erase`]: how many streams it has removed, without those of requests that had to be retried.
     pub streams: Option<u64>,
 }
 
@@ -87,11 +162,43 @@ fn is_done<'de, D: Deserializer<'de>>(status: D) -> Result<bool, D::Error> {
 
 impl Client {
     /// Removes streams for good, with the deleted streams of the same names. Returns when they are gone for all clients.
+    /// Many streams take several requests. If the call fails or is dropped, a repeated call erases the rest.
     ///
     /// # Errors
-    /// The name or prefix is empty, the streams have forks ([`Error::forks`]), or the token lacks the permission `erase`.
+    /// The name, the prefix or a filter is empty, the streams have forks ([`Error::forks`]), the token lacks the
+    /// permission `erase`, or the server is too old for conditions.
     pub async fn erase(&self, streams: &Erase) -> Result<Erasure, Error> {
-        self.ask_erasures(Method::POST, &format!("?{}", streams.query()?), Repeat::Idempotent).await
+        self.erase_with_progress(streams, |_| {}).await
+    }
+
+    /// Like [`Client::erase`]. Between two pieces, `progress` gets the number of streams that are erased so far.
+    ///
+    /// # Errors
+    /// Those of [`Client::erase`].
+    pub async fn erase_with_progress(&self, streams: &Erase, mut progress: impl FnMut(u64)) -> Result<Erasure, Error> {
+        let mut erased = 0;
+        let mut after = String::new();
+        loop {
+            let piece = self.erase_piece(streams, &after).await;
+            let Piece { erasure, next } = piece.map_err(|error| error.uncertain_if(!after.is_empty()))?;
+            erased += erasure.streams.unwrap_or(0);
+            let Some(next) = next else { return Ok(Erasure { streams: Some(erased), ..erasure }) };
+            if next == after && erasure.streams == Some(0) {
+                return Err(Error::malformed("the erasure does not advance: check the URL").uncertain());
+            }
+            progress(erased);
+            after = next;
+        }
+    }
+
+    /// The streams that [`Client::erase`] would select now. Erases nothing, but needs the same permission.
+    pub fn preview_erasure(&self, streams: &Erase) -> Found<SelectedStream> {
+        let next = async |(client, streams, after): (Client, Erase, Option<String>)| {
+            let Some(after) = after else { return Ok(None) };
+            let page = client.preview_page(&streams, &after).await?;
+            Ok(Some((page.streams, (client, streams, page.next))))
+        };
+        Found::new(try_unfold((self.clone(), streams.clone(), Some(String::new())), next).boxed())
     }
 
     /// The erasure with this id.
@@ -119,9 +226,42 @@ impl Client {
         }
     }
 
-    async fn ask_erasures(&self, method: Method, rest: &str, repeat: Repeat) -> Result<Erasure, Error> {
+    async fn erase_piece(&self, streams: &Erase, after: &str) -> Result<Piece, Error> {
+        match self.ask_erasures(Method::POST, &streams.page(PIECE_STREAMS, after)?, Repeat::Idempotent).await {
+            // A gateway without conditions has no previews either, which tells it from a malformed condition.
+            Err(refusal) if streams.has_conditions() && refusal.has_code("invalid_query") => {
+                match self.preview_page(streams, "").await {
+                    Err(error) if error.has_code(code::UNSUPPORTED) => Err(error),
+                    _ => Err(refusal),
+                }
+            }
+            // Some older gateways refuse `limit`, and erase everything in one request.
+            Err(refusal) if refusal.has_code("invalid_query") => {
+                self.ask_erasures(Method::POST, &streams.query()?, Repeat::Idempotent).await
+            }
+            piece => piece,
+        }
+    }
+
+    async fn preview_page(&self, streams: &Erase, after: &str) -> Result<PreviewPage, Error> {
+        let limit = if after.is_empty() { FIRST_PAGE_STREAMS } else { PAGE_STREAMS };
+        match self.ask_erasures::<PreviewPage>(Method::GET, &streams.page(limit, after)?, Repeat::Read).await {
+            Err(error) if error.status() == Some(StatusCode::METHOD_NOT_ALLOWED) => {
+                Err(Error::unsupported("conditions and previews of erasures"))
+            }
+            Ok(page) if page.next.as_deref() == Some(after) => {
+                Err(Error::malformed("the preview does not advance: check the URL"))
+            }
+            page => page,
+        }
+    }
+
+    async fn ask_erasures<T: DeserializeOwned>(&self, method: Method, rest: &str, repeat: Repeat) -> Result<T, Error> {
         let path = format!("{}/__ds/erasures{rest}", self.bucket_path().await?);
         serde_json::from_slice(&self.send(&Request::new(method, path, repeat)).await?.body)
             .map_err(|error| Error::malformed(format!("the server did not return an erasure: {error}; check the URL")))
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -25,7 +25,7 @@ pub struct Found<T> {
 }
 
 impl<T: Unpin> Found<T> {
-    fn new(pages: BoxStream<'static, Result<Vec<T>, Error>>) -> Found<T> {
+    pub(crate) fn new(pages: BoxStream<'static, Result<Vec<T>, Error>>) -> Found<T> {
         Found { batches: Batches::reading(pages) }
     }
 

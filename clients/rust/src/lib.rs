@@ -42,7 +42,7 @@ pub use attributes::{Attributes, TaggedAttributes};
 pub use bucket::{Ack, BucketOptions, BucketSettings};
 pub use client::{Client, ClientBuilder, Names, base_url};
 pub use deleted::{DeletedPage, DeletedStream, UndeleteOptions};
-pub use erasure::{Erase, Erasure};
+pub use erasure::{Erase, Erasure, SelectedStream};
 pub use error::{ConflictError, Error, ErrorKind};
 pub use event::{Event, EventData};
 pub use filter::Filter;

@@ -1,7 +1,7 @@
 // The client for one bucket of a server.
 
-import { erase, erasure, listDeleted, undelete, waitForErasure } from "./deletion.js"
-import type { DeletedStream, EraseOptions, Erasure, UndeleteOptions } from "./deletion.js"
+import { erase, erasure, listDeleted, preview, selectorOf, undelete, waitForErasure } from "./deletion.js"
+import type { DeletedStream, EraseOptions, Erasure, SelectedStream, UndeleteOptions } from "./deletion.js"
 import { isOneOf, malformed } from "./errors.js"
 import { Http, sources } from "./http.js"
 import type { ClientOptions, Request } from "./http.js"
@@ -16,6 +16,7 @@ import { Stream } from "./stream.js"
 import type { RequestOptions } from "./stream.js"
 import { Subscription } from "./subscription.js"
 import { reportAtExit } from "./unstored.js"
+import { needsUpgrade } from "./workers/endpoint.js"
 
 /**
  * A client for the server at `url`. A path in the URL is a bucket, such as `https://streams.example.com/shop`, the prefix of a
@@ -58,7 +59,7 @@ export class Ursula {
 
   /** Creates the bucket of this client, unless it exists with these settings. */
   createBucket(options: BucketOptions = {}): Promise<BucketSettings> {
-    return this.#settings({ method: "PUT", headers: bucketHeaders(options) })
+    return this.#configure("PUT", options)
   }
 
   /** The settings of the bucket. */
@@ -68,7 +69,7 @@ export class Ursula {
 
   /** Changes these settings of the bucket, and keeps the others. */
   updateBucket(options: Omit<BucketOptions, "ack">): Promise<BucketSettings> {
-    return this.#settings({ method: "PATCH", headers: bucketHeaders(options) })
+    return this.#configure("PATCH", options)
   }
 
   /** Deletes the bucket, if it exists. It must be empty. */
@@ -96,6 +97,11 @@ export class Ursula {
     return erase(this.#http, options)
   }
 
+  /** The streams that `erase` would select now: an array if you await it, or one after the other. Erases nothing. */
+  previewErasure(options: EraseOptions): Content<SelectedStream> {
+    return new Content(options.signal, (signal) => preview(this.#http, selectorOf(options), signal))
+  }
+
   /** The erasure with this id, as it is now. */
   erasure(id: string, { signal }: RequestOptions = {}): Promise<Erasure> {
     return erasure(this.#http, id, signal)
@@ -104,6 +110,17 @@ export class Ursula {
   /** Waits until an erasure is done, which can take hours. A signal ends the wait, but not the erasure. */
   waitForErasure(id: string, { signal }: RequestOptions = {}): Promise<Erasure> {
     return waitForErasure(this.#http, id, signal)
+  }
+
+  /** Fails if the gateway has ignored the default lifetime, as older ones do. */
+  async #configure(method: "PUT" | "PATCH", options: BucketOptions): Promise<BucketSettings> {
+    const { defaultTtlSeconds } = options
+    const settings = await this.#settings({ method, headers: bucketHeaders(options) }).catch((error) => {
+      const isIgnored = defaultTtlSeconds !== undefined && isOneOf(error, ["missing_setting"])
+      throw isIgnored ? needsUpgrade("`defaultTtlSeconds`") : error
+    })
+    if (defaultTtlSeconds && !settings.defaultTtlSeconds) throw needsUpgrade("`defaultTtlSeconds`", true)
+    return settings
   }
 
   async #settings(request: Request): Promise<BucketSettings> {

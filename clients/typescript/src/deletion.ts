@@ -1,8 +1,10 @@
 // Requests about the deleted streams that a bucket keeps, and about erasures.
 
-import { malformed } from "./errors.js"
+import { UrsulaError, isOneOf, malformed, withOutcome } from "./errors.js"
+import { filterQuery } from "./find/filter.js"
+import type { Conditions } from "./find/filter.js"
 import { nextOffset, pause } from "./http.js"
-import type { Http, Request } from "./http.js"
+import type { Http } from "./http.js"
 import { parseObject } from "./json.js"
 import { encodeName } from "./names.js"
 import { pages, query } from "./pages.js"
@@ -10,6 +12,12 @@ import { pages, query } from "./pages.js"
 /** The first pause between two requests for the status of an erasure, which doubles each time, and the longest one. */
 const POLL_MIN_MS = 100
 const POLL_MAX_MS = 5000
+/** The most streams that one request erases or lists. The server also limits its time. */
+const PIECE_STREAMS = 10_000
+const PAGE_STREAMS = 1000
+/** An older gateway refuses this selector. Beside `prefix` or `all`, it could ignore the conditions. */
+const MATCHING = "matching=true"
+const OPTIONS_OF_MATCHING = ["where", "before", "within", "forks", "onProgress", "signal"]
 
 /** A deleted stream that its bucket keeps. */
 export interface DeletedStream {
@@ -29,14 +37,39 @@ export interface UndeleteOptions {
   asName?: string
 }
 
-/** The streams to erase: those that have or had a name, those with a prefix that is not empty, or all of the bucket. */
+/** Selects the streams to erase. An option that is `undefined` or empty is an error, because it would select more. */
+interface EraseConditions {
+  /** Conditions on their attributes, as in a list. */
+  where?: Conditions
+  /** Their last append is before this time. */
+  before?: Date
+  /** Their names begin with this text. Needs `where` or `before`. */
+  within?: string
+}
+
+type Without<Names extends string> = Partial<Record<Names, never>>
+
+/** The streams to erase: those that have or had a name, those with a prefix, all, or those that meet conditions. */
 export type EraseOptions = (
-  | { stream: string; prefix?: never; all?: never }
-  | { stream?: never; prefix: string; all?: never }
-  | { stream?: never; prefix?: never; all: true }
+  | ({ stream: string } & Without<"prefix" | "all" | keyof EraseConditions>)
+  | ({ prefix: string } & Without<"stream" | "all" | keyof EraseConditions>)
+  | ({ all: true } & Without<"stream" | "prefix" | keyof EraseConditions>)
+  | (EraseConditions & ({ where: Conditions } | { before: Date }) & Without<"stream" | "prefix" | "all">)
 ) & {
   /** Also erases their forks, in any bucket. Otherwise a fork prevents the erasure. */
   forks?: boolean
+  /** Many streams take several requests. Between them, this gets the number of streams that are erased so far. */
+  onProgress?: (streams: number) => void
+  /** Ends the call. A repeated call erases the rest. */
+  signal?: AbortSignal
+}
+
+/** A stream that an erasure would remove. */
+export interface SelectedStream {
+  name: string
+  isDeleted: boolean
+  /** Only for a fork in another bucket. */
+  bucket: string | undefined
 }
 
 /** An erasure, whose streams are gone for all clients. */
@@ -46,7 +79,7 @@ export interface Erasure {
   isDone: boolean
   requestedAt: Date
   deadline: Date
-  /** Only from `erase`: how many streams its last attempt has removed. */
+  /** Only from `erase`: how many streams it has removed, without those of requests that had to be retried. */
   streams: number | undefined
 }
 
@@ -64,14 +97,69 @@ export async function undelete(http: Http, name: string, { id, asName }: Undelet
   return nextOffset(await http.send(path, { method: "POST", isRepeatable: !!id }))
 }
 
-export async function erase(http: Http, { stream, prefix, all, forks }: EraseOptions): Promise<Erasure> {
-  // The server refuses every other selection that is unclear.
-  if (!(stream || prefix || all)) throw new TypeError("erase needs a stream, a prefix or all: true")
-  return ask(http, `?${query({ stream, prefix, all, forks })}`, { method: "POST" })
+export async function erase(http: Http, options: EraseOptions): Promise<Erasure> {
+  const selector = selectorOf(options)
+  let streams = 0
+  let piece = await erasePiece(http, selector, undefined, options.signal)
+  for (;;) {
+    streams += piece.streams
+    if (!piece.next) return { ...erasureOf(piece), streams }
+    options.onProgress?.(streams)
+    piece = await erasePiece(http, selector, piece.next, options.signal).catch(withOutcome(true))
+  }
+}
+
+async function erasePiece(http: Http, selector: string, after?: string, signal?: AbortSignal) {
+  const send = (paging: string) => http.send(`/__ds/erasures?${selector}${paging}`, { method: "POST", signal })
+  const { body } = await send(`&${query({ limit: PIECE_STREAMS, after })}`).catch(async (error) => {
+    if (!isOneOf(error, ["invalid_query"])) throw error
+    // Some older gateways refuse `limit`, and erase everything in one request.
+    if (!selector.startsWith(MATCHING)) return send("")
+    // A gateway without conditions has no previews either, which tells it from a malformed condition.
+    await preview(http, selector, signal).next()
+    throw error
+  })
+  const piece = parseObject(body)
+  if (after && piece.next === after && !piece.streams) throw malformed("an erasure that does not advance")
+  return piece
+}
+
+export async function* preview(http: Http, selector: string, signal?: AbortSignal): AsyncGenerator<SelectedStream> {
+  try {
+    for await (const page of pages(http, `/__ds/erasures?${selector}&limit=${PAGE_STREAMS}&`, undefined, signal)) {
+      for (const { name, deleted, bucket } of page.streams) yield { name, isDeleted: deleted, bucket }
+    }
+  } catch (error) {
+    if (!isOneOf(error, ["method_not_allowed"])) throw error
+    throw new UrsulaError("unsupported", "the gateway must be upgraded for conditions and previews of erasures")
+  }
+}
+
+/** The parameters that say what to erase. The server refuses every other selection that is unclear. */
+export function selectorOf(options: EraseOptions): string {
+  if (["where", "before", "within"].some((name) => name in options)) return matching(options)
+  const { stream, prefix, all, forks } = options
+  if (!(stream || prefix || all)) throw new TypeError("erase needs a stream, a prefix, all: true, where or before")
+  return query({ stream, prefix, all, forks })
+}
+
+function matching(options: EraseOptions): string {
+  const other = Object.keys(options).find((name) => !OPTIONS_OF_MATCHING.includes(name))
+  if (other) throw new TypeError(`\`${other}\` cannot be combined with where, before or within`)
+  const { where, before, within, forks = false } = options
+  const conditions = filterQuery({ where })
+  const hasEmptyValue = Object.values(where ?? {}).some((value) => value === null || value === "")
+  if ("where" in options && (!where || !conditions || hasEmptyValue)) {
+    throw new TypeError("`where` or one of its values is empty")
+  }
+  if ("before" in options && !(before instanceof Date)) throw new TypeError("`before` must be a Date")
+  if ("within" in options && (typeof within !== "string" || !within)) throw new TypeError("`within` must be a prefix")
+  return `${MATCHING}${conditions}&${query({ before: before?.getTime(), within, forks })}`
 }
 
 export async function erasure(http: Http, id: string, signal?: AbortSignal): Promise<Erasure> {
-  return ask(http, `/${encodeName(id)}`, { signal })
+  const { body } = await http.send(`/__ds/erasures/${encodeName(id)}`, { signal })
+  return erasureOf(parseObject(body))
 }
 
 export async function waitForErasure(http: Http, id: string, signal?: AbortSignal): Promise<Erasure> {
@@ -82,8 +170,7 @@ export async function waitForErasure(http: Http, id: string, signal?: AbortSigna
   }
 }
 
-async function ask(http: Http, rest: string, request: Request): Promise<Erasure> {
-  const { id, status, requested_at, deadline, streams } = parseObject((await http.send(`/__ds/erasures${rest}`, request)).body)
+function erasureOf({ id, status, requested_at, deadline, streams }: Record<string, any>): Erasure {
   if (!id || !status) throw malformed("no erasure")
   return { id, isDone: status === "done", requestedAt: new Date(requested_at), deadline: new Date(deadline), streams }
 }

@@ -3,7 +3,7 @@
 export type { AppendOptions } from "./appender.js"
 export { ursula } from "./client.js"
 export type { Ursula } from "./client.js"
-export type { DeletedStream, EraseOptions, Erasure, UndeleteOptions } from "./deletion.js"
+export type { DeletedStream, EraseOptions, Erasure, SelectedStream, UndeleteOptions } from "./deletion.js"
 export { ConflictError, Retry, UrsulaError } from "./errors.js"
 export type { Reported } from "./errors.js"
 export type { Event, Message, Snapshot } from "./events.js"

@@ -12,7 +12,7 @@ export interface Page {
 }
 
 /** All pages. `path` ends with `?` or `&`. */
-export async function* pages(http: Requests, path: string, prefix: string, signal?: AbortSignal): AsyncGenerator<Page, void> {
+export async function* pages(http: Requests, path: string, prefix?: string, signal?: AbortSignal): AsyncGenerator<Page, void> {
   let after: string | undefined
   do {
     const { body } = await http.send(path + query({ prefix, after }), { signal })

@@ -6,8 +6,8 @@ import { toJson } from "./json.js"
 export interface StreamOptions {
   /** The media type: `application/json` by default. Streams of `text/...` contain strings, all others bytes. */
   type?: string
-  /** The stream expires after this time without a read or an append. */
-  ttlSeconds?: number
+  /** The stream expires after this time without a read or an append. `"none"` overrides the default of its bucket. */
+  ttlSeconds?: number | "none"
   /** The stream expires at this time. */
   expiresAt?: Date
   /** Older messages are trimmed. */
@@ -27,6 +27,7 @@ export interface StreamOptions {
 /** What the server says about a stream. Settings that are not set are absent. */
 export interface StreamInfo extends Omit<StreamOptions, "attributes"> {
   type: string
+  ttlSeconds?: number
   /** The end of the stream. */
   next: string
   isClosed: boolean
@@ -52,6 +53,8 @@ export interface BucketOptions {
   public?: boolean
   /** For how long deleted streams can be undeleted. `null` keeps none, and ends those that are kept. */
   keepDeletedSeconds?: number | null
+  /** The `ttlSeconds` of new streams that name no lifetime, except forks. `null` removes it. */
+  defaultTtlSeconds?: number | null
   maxStreams?: number | null
   maxBytes?: number | null
   maxRequestsPerSecond?: number | null
@@ -80,6 +83,7 @@ const TEXTS = { fold: "stream-fold", forkedFrom: "stream-source", forkOffset: "s
 /** The settings of a bucket that are numbers, with their names in JSON. Those of the headers follow from them. */
 const BUCKET_NUMBERS = {
   keepDeletedSeconds: "keep_deleted",
+  defaultTtlSeconds: "default_ttl",
   maxStreams: "max_streams",
   maxBytes: "max_bytes",
   maxRequestsPerSecond: "max_requests_per_second",

@@ -99,7 +99,10 @@ export class Subscription<T = unknown, S = never> {
   }
 
   async #ensure(name: string, options: StreamOptions = {}): Promise<void> {
-    const stream = new Stream(this.#http, name, options)
+    // The stream must never expire. An older server has no default, and refuses "none".
+    const bucket = await this.#http.send("", { isBucket: true })
+    const ttlSeconds = parseObject(bucket.body).default_ttl ? "none" : undefined
+    const stream = new Stream(this.#http, name, { ...options, ttlSeconds })
     try {
       await stream.create()
     } catch (refusal) {

@@ -18,6 +18,16 @@ async function deleteWith(u: Ursula, name: string, message: number): Promise<str
   return tail
 }
 
+function refused(method: string, status: number, code: string) {
+  return { method, fault: "status", status, body: { error: { code, message: code, retry: "no" } } }
+}
+
+function piece(path: string, fields: object) {
+  const time = "2030-01-31T12:00:00Z"
+  const body = { id: "early", status: "pending", requested_at: time, deadline: time, ...fields }
+  return { path, fault: "status", status: 202, body }
+}
+
 suite("deletion", () => {
   const owner = suiteOwner()
   let server: Server
@@ -115,6 +125,61 @@ suite("deletion", () => {
       await assert.rejects(u.erase(options as never), { code: "invalid_query" })
     }
     assert.deepEqual(await u.list(), ["null", "undefined"])
+  })
+
+  test("previews and erases by attributes and age", async () => {
+    const u = await keeping("conditions")
+    for (const [name, user] of Object.entries({ "a/1": ODD, "a/2": "alan", b: ODD })) {
+      await u.stream(name, { attributes: { user } }).append(1)
+    }
+    const valid = { where: { "/user": ODD }, before: new Date(Date.now() + 3_600_000), within: "a/" }
+    const empty = Object.keys(valid).flatMap((name) => [undefined, null, "", [], {}].map((it) => ({ [name]: it })))
+    const unset = [undefined, null, ""].map((user) => ({ where: { "/user": user } }))
+    for (const change of [...empty, ...unset, { all: true }, { prefix: undefined }, { wehre: "/a" }]) {
+      await assert.rejects(u.erase({ ...valid, ...change } as never), TypeError)
+    }
+    for (const options of [{ where: "user" }, { within: "a/" }, { before: new Date(NaN) }]) {
+      await assert.rejects(u.erase(options as never), { code: "invalid_query" })
+    }
+    assert.equal((await u.erase({ before: new Date(Date.now() - 3_600_000) })).streams, 0)
+    assert.deepEqual(await u.previewErasure(valid), [{ name: "a/1", isDeleted: false, bucket: undefined }])
+    assert.equal((await u.erase(valid)).streams, 1)
+    assert.deepEqual(await u.list(), ["a/2", "b"])
+  })
+
+  test("erases in pieces, and retries one", async () => {
+    const u = await keeping("pieces", proxy)
+    const first = piece("limit=", { streams: 3, next: "a" })
+    const rest = [piece("after=a", { streams: 0, next: "b" }), piece("after=b", { streams: 2, id: "last" })]
+    await proxy.fail(first, { path: "after=a", fault: "drop-before" }, ...rest)
+    const counts: number[] = []
+    const { id, streams } = await u.erase({ all: true, onProgress: (count) => counts.push(count) })
+    assert.deepEqual([id, streams, counts], ["last", 5, [3, 3]])
+    await proxy.fail(first, refused("POST", 403, "forbidden"))
+    await assert.rejects(u.erase({ all: true }), { code: "forbidden", mayBeApplied: true })
+  })
+
+  test("a default lifetime spares the streams of subscriptions", async () => {
+    const u = await keeping("lifetime")
+    assert.equal((await u.updateBucket({ defaultTtlSeconds: 600 })).defaultTtlSeconds, 600)
+    await u.stream("run").append(1)
+    await u.stream("chat", { ttlSeconds: "none" }).append(1)
+    await u.subscription("jobs").create({ pattern: "jobs/*", deadLetter: "failed" })
+    assert.equal((await u.stream("run").info()).ttlSeconds, 600)
+    for (const name of ["chat", "wakes", "failed"]) assert.equal((await u.stream(name).info()).ttlSeconds, undefined)
+    assert.equal((await u.updateBucket({ defaultTtlSeconds: null })).defaultTtlSeconds, undefined)
+  })
+
+  test("names what an older gateway lacks", async () => {
+    const u = await keeping("older", proxy)
+    await proxy.fail(refused("POST", 400, "invalid_query"), refused("GET", 405, "method_not_allowed"))
+    await assert.rejects(u.erase({ where: "/user=ada" }), { code: "unsupported", mayBeApplied: false })
+    await proxy.fail({ ...refused("POST", 400, "invalid_query"), path: "limit=", times: 2 })
+    assert.equal((await u.erase({ all: true })).streams, 0)
+    await proxy.fail(refused("PATCH", 400, "missing_setting"))
+    await assert.rejects(u.updateBucket({ defaultTtlSeconds: 600 }), { code: "unsupported", mayBeApplied: false })
+    await proxy.fail({ fault: "status", status: 201, body: { bucket: "older", ack: "quorum" } })
+    await assert.rejects(u.createBucket({ defaultTtlSeconds: 600 }), { code: "unsupported", mayBeApplied: true })
   })
 
   test("a signal ends a wait", async () => {

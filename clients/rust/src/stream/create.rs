@@ -16,7 +16,7 @@ use crate::{ContentKind, Error, Offset, Position, Stream, attributes};
 pub struct Settings {
     /// Media type. A stream of `application/json` has messages.
     pub content_type: Option<String>,
-    /// Deletes the stream when it was not used for this time, in whole seconds.
+    /// Deletes the stream when it was not used for this time, in whole seconds. See also [`Settings::NO_TTL`].
     pub ttl: Option<Duration>,
     /// Deletes the stream at this time, such as `2030-01-31T12:00:00Z`.
     pub expires_at: Option<String>,
@@ -168,12 +168,16 @@ impl Stream {
 }
 
 impl Settings {
+    /// The `ttl` of a stream that never expires, whatever the default of its bucket or the lifetime of its source.
+    pub const NO_TTL: Duration = Duration::MAX;
+
     fn headers(&self, bucket: Option<&str>) -> Vec<(&'static str, String)> {
         let seconds = |time: Option<Duration>| time.map(|time| time.as_secs().to_string());
+        let ttl = if self.ttl == Some(Settings::NO_TTL) { Some("none".to_owned()) } else { seconds(self.ttl) };
         let fork = self.fork_offset.as_ref();
         present([
             ("content-type", self.content_type.clone()),
-            ("stream-ttl", seconds(self.ttl)),
+            ("stream-ttl", ttl),
             ("stream-expires-at", self.expires_at.clone()),
             ("stream-retention-max-age", seconds(self.max_age)),
             ("stream-retention-max-bytes", self.max_bytes.map(|bytes| bytes.to_string())),

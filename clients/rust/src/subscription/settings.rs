@@ -158,9 +158,11 @@ async fn patch(client: &Client, id: &str, body: &Value, feature: &str) -> Result
     }
 }
 
-/// Creates a JSON stream, unless a stream has this name.
+/// Creates a JSON stream that never expires, unless a stream has this name.
 async fn create_missing(client: &Client, name: &str, max_age: Option<Duration>) -> Result<(), Error> {
-    let stream = client.stream(name).with_settings(Settings { max_age, ..Settings::default() });
+    // An older server has no default, and refuses `NO_TTL`.
+    let ttl = client.bucket_settings().await?.default_ttl.map(|_| Settings::NO_TTL);
+    let stream = client.stream(name).with_settings(Settings { ttl, max_age, ..Settings::default() });
     match stream.create_missing(JSON).await {
         // A subscriber needs only the permission to append to a stream that exists.
         Err(refusal) if refusal.status() == Some(StatusCode::FORBIDDEN) => match stream.info().await {

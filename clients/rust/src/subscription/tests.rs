@@ -134,7 +134,8 @@ async fn a_subscription_from_the_start_is_refused_before_anything_is_created() {
 #[tokio::test]
 async fn an_ignored_setting_is_an_error() {
     let echo = json!({ "id": "mail", "lease_ttl_ms": 30_000, "status": "active" });
-    let server = Scripted::start([error(409, "stream_exists"), response(201, &[], &echo.to_string())]).await;
+    let bucket = response(200, &[], r#"{"ack":"quorum"}"#);
+    let server = Scripted::start([bucket, error(409, "stream_exists"), response(201, &[], &echo.to_string())]).await;
     let options = SubscriptionOptions::default().pattern("*").leases(Leases::Stream);
     let failed = server.client.subscription("mail").create(&options).await.expect_err("no echo");
     assert!(failed.message().contains("the setting leases") && failed.may_be_applied(), "{failed}");
