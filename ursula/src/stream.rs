@@ -163,6 +163,7 @@ async fn dispatch(arguments: &StreamArguments, output: &Output) -> Result<(), Fa
             ("deleted".to_owned(), json!({ "deleted": true }))
         }
         StreamCommand::Undelete { flags, .. } => deleted::undelete(client, flags).await?,
+        StreamCommand::Erase { flags, .. } if flags.dry_run => return erase::list(client, flags, output).await,
         StreamCommand::Erase { flags, .. } => erase::erase(client, flags, output).await?,
         StreamCommand::Erasure { id, wait, .. } => erase::show(client, id, wait, output).await?,
         StreamCommand::Trim { name, before, .. } => {

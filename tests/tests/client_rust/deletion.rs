@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ursula_client::{BucketOptions, Erase, ErrorKind, UndeleteOptions};
+use ursula_client::{BucketOptions, Erase, ErrorKind, SubscriptionOptions, UndeleteOptions};
 
 use super::*;
 
@@ -256,6 +256,65 @@ fn a_command_that_stops_waiting_says_how_to_continue() {
     waiting.interrupt();
     assert_eq!(waiting.wait().code(), Some(130));
     eventually("the advice", || waiting.output().contains(advice).then_some(()));
+}
+
+#[test]
+fn commands_show_and_erase_streams_by_attributes_and_age() {
+    let server = Server::dev();
+    let url = &server.base_url;
+    block(keeping(url));
+    for (name, user) in [("a/1", "ada"), ("a/2", "ada"), ("a/3", "alan"), ("b", "ada")] {
+        done(url, &["create", name, "--attributes", &json!({ "user": user }).to_string()]);
+    }
+    done(url, &["delete", "a/2"]);
+    // What a script passes when a variable is not set.
+    for condition in ["", "/user=", "/user!=", "user"] {
+        fails(url, &["erase", "--prefix", "a/", "--where", condition], 1, "--where");
+    }
+    fails(url, &["erase", "--prefix", "", "--where", "/user=ada"], 1, "--prefix is empty");
+    for age in ["", "d"] {
+        fails(url, &["erase", "--prefix", "a/", "--before", age], 2, "--before");
+    }
+    fails(url, &["erase", "--all", "--where", "/user=ada"], 2, "--all");
+    assert_eq!(object(url, &["erase", "--before", "1h"])["streams"], 0);
+
+    let listed = done(url, &["erase", "--where", "/user=ada", "--dry-run"]);
+    let mut listed: Vec<&str> = listed.lines().collect();
+    listed.sort_unstable();
+    assert_eq!(listed, ["a/1", "a/2 (deleted)", "b"]);
+    let (code, out, err) = command(url, &["erase", "--prefix", "a/", "--where", "/user=ada"]);
+    assert!(code == 0 && out.lines().count() == 1 && out.contains(" of 2 streams "), "{out}{err}");
+    assert!(err.starts_with("selected the streams with the prefix a/ where /user=ada\n"), "{err}");
+    assert!(err.contains("\n  a/1\n"), "{err}");
+    assert_eq!(done(url, &["ls"]), "a/3\nb\n");
+    assert_eq!(object(url, &["erase", "--before", "0s"])["streams"], 2);
+}
+
+#[test]
+fn a_default_lifetime_spares_imports_and_the_streams_of_subscriptions() {
+    let server = Server::dev();
+    let url = &server.base_url;
+    block(async {
+        let kept = keeping(url).await;
+        let settings = kept.update_bucket(&BucketOptions::default().default_ttl(HOUR)).await.expect("settings");
+        assert_eq!(settings.default_ttl, Some(HOUR));
+        let options = SubscriptionOptions::default().pattern("jobs/*");
+        kept.subscription("jobs").create(&options).await.expect("a subscription");
+    });
+    done(url, &["create", "a/default"]);
+    done(url, &["create", "a/none", "--ttl", "none"]);
+    let folder = TempDir::new().expect("a folder");
+    let file = folder.path().join("export");
+    std::fs::write(&file, done(url, &["export", "--prefix", "a/"])).expect("a file");
+    let file = file.to_str().expect("a path of text");
+    done(url, &["import", file, "--as", "copy/"]);
+    done(url, &["import", file, "--as", "plain/", "--no-settings"]);
+    for name in ["a/default", "copy/default", "plain/none"] {
+        assert_eq!(object(url, &["head", name])["ttl_seconds"], 3600, "{name}");
+    }
+    for name in ["a/none", "copy/none", "wakes"] {
+        assert_eq!(object(url, &["head", name])["ttl_seconds"], Value::Null, "{name}");
+    }
 }
 
 #[test]

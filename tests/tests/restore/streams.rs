@@ -61,8 +61,10 @@ fn deleted_streams_return_under_new_names() {
         assert!(!restored && report.to_string().contains(why), "{report}");
     }
     assert_eq!(http.request("HEAD", "/safe/taken/a", &[], "").status, 404, "a refusal creates nothing");
+    assert_eq!(http.request("PATCH", "/safe", &[("Bucket-Default-TTL", "3600")], "").status, 200);
     let (restored, report) = restore(&["run/", "back/", "--prefix", "--at", at]);
     assert!(restored && report["streams"][0]["records"] == 2, "{report}");
+    assert_eq!(http.request("HEAD", "/safe/back/a", &[], "").header("stream-ttl"), None, "it gets no default");
     for (name, content) in [("back/a", "[[1],2,3]"), ("back/b", "[[1],4]"), ("back/c", "text,"), ("taken/c", "mine")] {
         assert_eq!(read(&mut http, &format!("/safe/{name}")), content);
     }

@@ -1,5 +1,6 @@
 //! The subcommands of `ursula stream` and their flags. Runs nothing.
 
+use std::num::ParseIntError;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -199,9 +200,9 @@ pub(super) struct Settings {
     /// Content type. A stream of application/json has messages, any other stream has bytes.
     #[arg(long, value_name = "TYPE")]
     content_type: Option<String>,
-    /// Delete the stream when it was not used for this time.
-    #[arg(long, value_name = "SECONDS")]
-    ttl: Option<u64>,
+    /// Delete the stream when it was not used for this time. With `none` it stays, whatever the default of its bucket.
+    #[arg(long, value_name = "SECONDS", value_parser = ttl_of)]
+    ttl: Option<Duration>,
     /// Delete the stream at this time, such as 2030-01-31T12:00:00Z, 14:32 (UTC) or 10m (from now).
     #[arg(long, value_name = "TIME", conflicts_with = "ttl", value_parser = time_flag::future)]
     expires_at: Option<String>,
@@ -232,7 +233,7 @@ impl Settings {
     pub(super) fn for_client(&self) -> Result<CreateOptions, Error> {
         let options = CreateOptions::new(ursula_client::Settings {
             content_type: self.content_type.clone(),
-            ttl: self.ttl.map(Duration::from_secs),
+            ttl: self.ttl,
             expires_at: self.expires_at.clone(),
             max_age: self.max_age.map(Duration::from_secs),
             max_bytes: self.max_bytes,
@@ -243,6 +244,13 @@ impl Settings {
             ..ursula_client::Settings::default()
         });
         self.attributes.iter().try_fold(options, CreateOptions::attributes)
+    }
+}
+
+fn ttl_of(text: &str) -> Result<Duration, ParseIntError> {
+    match text {
+        "none" => Ok(ursula_client::Settings::NO_TTL),
+        seconds => seconds.parse().map(Duration::from_secs),
     }
 }
 

@@ -8,6 +8,7 @@ mod source;
 mod target;
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
 use serde_json::{Value, json};
@@ -17,6 +18,7 @@ use self::parse::{Activity, Item, Parser};
 use self::source::{Place, Source};
 use self::target::{Pass, Target};
 use super::archive::Totals;
+use super::copy::unlimited_ttl;
 use super::terminal::{Meter, counted, printable};
 use crate::failure::{End, Failure};
 
@@ -44,6 +46,8 @@ struct Run<'a> {
     /// What the first pass has found; `None` during that pass.
     total: Option<Totals>,
     counts: Counts,
+    /// The `ttl` for streams that had no lifetime.
+    unlimited_ttl: Option<Duration>,
 }
 
 /// The result of a pass.
@@ -63,7 +67,7 @@ pub(super) async fn import(client: &Client, flags: &ImportFlags) -> Result<(Stri
     let unchanged = |failure| ending(failure, "nothing was imported");
     let source = Source::open(flags.file.as_deref(), meter).await.map_err(unchanged)?;
     let parser = &mut Parser::new(source, flags.new_prefix.clone(), !flags.no_settings);
-    let mut run = Run { client, parser, meter, total: None, counts: Counts::default() };
+    let mut run = Run { client, parser, meter, total: None, counts: Counts::default(), unlimited_ttl: None };
     run.items(Pass::Check).await.map_err(unchanged)?;
     let Counts { read: total, trimmed, mut streams, .. } = std::mem::take(&mut run.counts);
     if trimmed > 0 && !run.parser.has_snapshots() {
@@ -72,6 +76,9 @@ pub(super) async fn import(client: &Client, flags: &ImportFlags) -> Result<(Stri
              you need them",
             counted(trimmed, "trimmed stream")
         ));
+    }
+    if !flags.no_settings && !streams.is_empty() {
+        run.unlimited_ttl = unlimited_ttl(client).await.map_err(unchanged)?;
     }
     run.total = Some(total);
     streams.sort_unstable();
@@ -109,7 +116,10 @@ impl Run<'_> {
             let within = |name: &str, failure| about(&format!("line {}: {name}", place.line), failure);
             match item {
                 None => return Ok(()),
-                Some(Item::Stream(wanted)) => {
+                Some(Item::Stream(mut wanted)) => {
+                    if wanted.settings.ttl.is_none() && wanted.settings.expires_at.is_none() {
+                        wanted.settings.ttl = self.unlimited_ttl;
+                    }
                     counts.streams.extend((pass == Pass::Check).then_some((wanted.activity, place)));
                     counts.trimmed += u64::from(wanted.positions.start > 0);
                     let name = wanted.name.clone();

@@ -13,6 +13,7 @@ use ursula_storage_node::restore::{ExtractError, Extraction};
 use self::erasures::Candidate;
 use self::target::Target;
 use super::ServerFlags;
+use super::copy::unlimited_ttl;
 use super::spool::Spool;
 use crate::backup::{Found, Source, damages_text};
 use crate::failure::Failure;
@@ -77,6 +78,10 @@ pub(super) async fn restore(
         let streams = extraction.streams().iter();
         let streams = streams.map(|it| Candidate { name: it.key().name.as_str(), created: it.created().time() });
         erasures::check(client, found.backup.cluster, bucket, &streams.collect::<Vec<_>>()).await?;
+    }
+    let ttl = unlimited_ttl(client).await?;
+    for target in &mut targets {
+        target.settings.ttl = ttl;
     }
     if let Err(mut failure) = copy(&found, extraction, &mut targets).await {
         let created: Vec<&str> = targets.iter().filter(|target| target.is_created).map(Target::name).collect();

@@ -28,7 +28,7 @@ pub(super) struct Target<'a> {
     pub(super) appended: Stamp,
     pub(super) is_created: bool,
     copier: Copier<'a>,
-    settings: Settings,
+    pub(super) settings: Settings,
     attributes: Option<Attributes>,
     is_closed: bool,
     /// Whether it is a fork that begins after a trim of its source.
