@@ -289,4 +289,5 @@ def main() -> None:
         (one_process if options.nodes == 1 else three_nodes)(options, stack, folder)
 
 
-main()
+if __name__ == "__main__":
+    main()
