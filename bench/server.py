@@ -126,7 +126,7 @@ def serve(folder: Path, *node_flags: str) -> Iterator[Server]:
     address = saved.read_text() if saved.exists() else ANY_PORT
     with process(address, "storage-node", "--node-id", "1", "--data-dir", str(folder), *node_flags) as (node, operations):
         if not saved.exists():
-            ursula("cluster", "init", "--node", f"1={node}")
+            ursula("cluster", "init", "--node", f"1={node}", program=URSULA)
             saved.write_text(node)
         with process(ANY_PORT, "gateway", "--node", node) as (gateway, _):
             wait_for("the gateway", lambda: Client(gateway).attempt("GET", "/ready").status == 200)
