@@ -265,6 +265,9 @@ impl Dispatcher {
         };
         for node in self.lanes.iter().filter_map(changed).collect::<Vec<_>>() {
             self.lanes.remove(&node);
+            for session in &mut self.sessions {
+                session.queued.take_if(|queued| *queued == node);
+            }
             self.requeue_ops_of(node, now);
         }
         for (node, link) in self.view.links() {

@@ -353,3 +353,21 @@ async fn reconnects_when_the_address_belongs_to_another_node() {
     lane.answer_op(&frame[0], answer(7));
     assert_eq!(caller.await.expect("no panic"), answer(7));
 }
+
+/// A new route replaces the lane, and with it the queue in which the session waits.
+#[tokio::test(start_paused = true)]
+async fn sends_an_op_that_waited_at_a_replaced_lane() {
+    let [mut node, seed] = [1, 2].map(FakeNode::numbered);
+    let channel = node.channel();
+    let views = SharedView::new(Arc::new(move |_| Ok(channel.clone())));
+    let cluster = ursula_proto::cluster_id_bytes(ClusterId(1));
+    let topology = v1::Topology { cluster, ..topology_of(1, &[1], Some(1), 1) };
+    views.merge(&topology, &seed.link()).expect("a topology");
+    let lanes = start(views.clone());
+    let deadline = Instant::now() + PATIENCE;
+    tokio::spawn(async move { lanes.submit((GROUP, SessionClass::Local), &append(1), deadline).await });
+    let _unanswered = node.lane_call().await;
+    quiet().await;
+    views.reconnect(NodeId(1));
+    assert_eq!(sent(&mut node.lane(10).await).await, [0]);
+}
