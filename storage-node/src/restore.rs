@@ -4,10 +4,12 @@
 mod copy;
 mod drive;
 mod extract;
+mod place_map;
 mod plan;
 mod point;
 mod scan;
 mod scratch;
+mod spool;
 mod streams;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,8 +22,9 @@ use ursula_cold::history::{self, Object};
 use ursula_cold::pack::{Pack, PackId};
 use ursula_cold::retry::{RetryOptions, RetryingStore};
 use ursula_cold::store::{DirectoryStore, StoreError};
+use ursula_common::cluster::Cluster;
 use ursula_common::verb::{Ack, BucketSettings};
-use ursula_common::{BucketName, ClusterId, GroupId, Millis, StreamId};
+use ursula_common::{BucketName, ClusterId, FeatureLevel, GroupId, Millis, StreamId};
 use ursula_stream_core::PackMetadata;
 
 use crate::config::{NodeConfig, StoreLocation};
@@ -32,7 +35,7 @@ pub use extract::{ExtractError, Extraction};
 pub use plan::{Plan, SkippedStream};
 pub(crate) use scan::BufferedObject;
 pub use scan::{MissingBytes, Objects, Piece, Scan, Tracker};
-use scratch::Scratch;
+use streams::Catalogue;
 pub use ursula_cold::history::History;
 pub use ursula_cold::store::Store;
 
@@ -141,8 +144,10 @@ pub struct Backup {
     pub damages: Vec<Damage>,
     /// If compaction has removed the state of the wanted time: the next time that may have it.
     next_point: Option<Millis>,
+    /// Its nodes, groups and feature level, according to the newest pack of the meta group.
+    layout: Option<Arc<Cluster>>,
     /// Its streams: see `restore/streams.rs`.
-    scratch: Arc<Scratch>,
+    catalogue: Arc<Catalogue>,
 }
 
 impl Backup {
@@ -159,7 +164,8 @@ impl Backup {
             next_stream: StreamId(1),
             damages: Vec::new(),
             next_point: None,
-            scratch: Arc::default(),
+            catalogue: Arc::default(),
+            layout: None,
         };
         for (group, history) in history::read(store, cluster, at).await? {
             let missing = history.missing.iter();
@@ -210,8 +216,31 @@ impl Backup {
         self.offloaded.extend(offloaded.map(|(bucket, _)| bucket.clone()));
         if images.group == GroupId::META {
             self.buckets.clone_from(&images.buckets);
+            self.layout.clone_from(&images.cluster);
         }
         self.groups.entry(images.group).or_default().writes_stopped = images.writes_stopped;
+    }
+
+    /// The settings of a single server with the store at `url` that takes these streams. What a data directory
+    /// remembers is as in the old server, so that its settings fit the new directory.
+    pub fn server_config(&self, url: &str, options: &LocationOptions) -> NodeConfig {
+        let mut config = options.config(url);
+        let Some(layout) = &self.layout else {
+            config.groups = self.groups.keys().next_back().map(|last| last.0.max(1));
+            return config;
+        };
+        config.groups = Some(layout.data_groups());
+        config.feature_level_max = Some(layout.feature_level.max(self.feature_level()).0);
+        if let Some(node) = layout.nodes.keys().next().filter(|_| layout.nodes.len() == 1) {
+            config.node_id = node.0;
+        }
+        config
+    }
+
+    /// The feature level that the new cluster needs.
+    pub fn feature_level(&self) -> FeatureLevel {
+        let has_default_ttl = self.buckets.values().any(|settings| settings.default_ttl.is_some());
+        if has_default_ttl { FeatureLevel::UPKEEP } else { FeatureLevel::FIRST }
     }
 
     /// The size of all objects.

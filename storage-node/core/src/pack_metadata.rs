@@ -87,11 +87,13 @@ impl StreamMetadata {
 
     /// Decodes what [`StreamMetadata::encode`] wrote.
     pub fn decode(bytes: &[u8]) -> Option<StreamMetadata> {
-        let (end, _) = bytes.iter().enumerate().filter(|(_, byte)| **byte == 0).nth(1)?;
-        Some(StreamMetadata {
-            key: entries::decode_key(&bytes[..end])?,
-            stream: Arc::new(snapshot::decode_stream(&bytes[end + 1..])?),
-        })
+        let (key, stream) = split_encoded(bytes)?;
+        Some(StreamMetadata { key: entries::decode_key(key)?, stream: Arc::new(snapshot::decode_stream(stream)?) })
+    }
+
+    /// Decodes only the name in what [`StreamMetadata::encode`] wrote.
+    pub fn decode_key(bytes: &[u8]) -> Option<StreamKey> {
+        entries::decode_key(split_encoded(bytes)?.0)
     }
 
     /// Its stored name.
@@ -244,6 +246,12 @@ impl StreamMetadata {
             rare.forks = forks;
         }
     }
+}
+
+/// The name and the record in what [`StreamMetadata::encode`] wrote.
+fn split_encoded(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (end, _) = bytes.iter().enumerate().filter(|(_, byte)| **byte == 0).nth(1)?;
+    Some((&bytes[..end], &bytes[end + 1..]))
 }
 
 /// The metadata of a pack with only these streams.

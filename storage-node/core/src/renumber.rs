@@ -16,11 +16,16 @@ impl StreamMetadata {
         stream.set_former(former);
     }
 
+    /// Where [`StreamMetadata::renumber`] moves an offset.
+    pub fn renumbered_offset(offset: Offset, random: u64) -> Offset {
+        offset.renumbered(Offset::first_of(next_number(offset.number(), random)))
+    }
+
     /// Moves all offsets to a number that `random` chooses. A fork and its source have the same number, and
     /// get the same one.
     pub fn renumber(&mut self, random: u64) {
         let stream = Arc::make_mut(&mut self.stream);
-        let first = Offset::first_of(next_number(stream.tail.number(), random));
+        let first = StreamMetadata::renumbered_offset(stream.tail.first(), random);
         // Clients compare offsets, and might drop records whose offsets are lower than the one that they asked for.
         if first < stream.tail.first() {
             stream.set_former(Box::default());

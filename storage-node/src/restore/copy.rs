@@ -1,8 +1,10 @@
 //! Copies the bytes of a backup into packs of a new cluster. Memory is bounded: after each round everything is
 //! stored.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -14,8 +16,9 @@ use ursula_common::packs::PackRef;
 use ursula_common::{ClusterId, GroupId, Millis, Offset, Record, StreamId};
 use ursula_stream_core::{StreamMetadata, encode_stream_metadata};
 
+use super::place_map::PlaceMap;
 use super::scan::Piece;
-use super::scratch::{Scratch, place_key};
+use super::spool::Spool;
 use super::{BackupError, Plan};
 use crate::runtime;
 
@@ -27,9 +30,10 @@ const RECORD_BYTES: u64 = 128;
 const PACK_BYTES: usize = 64 << 20;
 /// Groups whose packs are built and stored concurrently.
 const GROUPS_MAX: usize = 4;
-/// The size and the number of stream records in one step of an import.
-const STEP_BYTES: usize = 1 << 20;
-const STEP_STREAMS: usize = 1024;
+/// The size and the number of stream records in one step of an import. A node copies most of its memtable for each step,
+/// so small steps are expensive.
+const STEP_BYTES: usize = 2 << 20;
+const STEP_STREAMS: usize = 4096;
 /// The stream records in a pack.
 const PACK_STREAMS: usize = 16 << 10;
 
@@ -39,6 +43,8 @@ pub struct Copier<'a> {
     plan: &'a Plan,
     groups: BTreeMap<GroupId, NewPacks>,
     held: u64,
+    /// The stream records of all import steps.
+    steps: Spool,
 }
 
 /// A new group that has begun to import.
@@ -61,7 +67,9 @@ struct NewPacks {
     /// Records for the next packs.
     parts: BTreeMap<StreamId, (Offset, Vec<Record>)>,
     /// The newest pack of each stream.
-    newest: Arc<Scratch>,
+    newest: Arc<PlaceMap<1>>,
+    /// Where its import steps are.
+    steps: Vec<Range<u64>>,
 }
 
 impl<'a> Copier<'a> {
@@ -72,14 +80,26 @@ impl<'a> Copier<'a> {
         begun: BTreeMap<GroupId, ImportTarget>,
         now: Millis,
     ) -> Copier<'a> {
-        let newest_packs = Arc::<Scratch>::default();
+        let newest_packs = Arc::<PlaceMap<1>>::default();
         let packs = |(group, ImportTarget { newest, version }): (GroupId, ImportTarget)| {
             let prev = newest.map(|newest| Link { id: PackId::of(group, &newest), hash: newest.hash });
             let next = newest.map_or(1, |newest| newest.last + 1);
-            let (made, parts) = Default::default();
-            (group, NewPacks { group, version, now, prev, next, made, parts, newest: newest_packs.clone() })
+            (
+                group,
+                NewPacks {
+                    group,
+                    version,
+                    now,
+                    prev,
+                    next,
+                    made: Vec::new(),
+                    parts: BTreeMap::new(),
+                    steps: Vec::new(),
+                    newest: newest_packs.clone(),
+                },
+            )
         };
-        Copier { store, plan, groups: begun.into_iter().map(packs).collect(), held: 0 }
+        Copier { store, plan, groups: begun.into_iter().map(packs).collect(), held: 0, steps: Spool::default() }
     }
 
     /// Deletes the packs of an earlier attempt. They count in no group, because none has ended its import.
@@ -101,12 +121,18 @@ impl<'a> Copier<'a> {
     ///
     /// # Errors
     /// If a temporary file fails.
-    pub fn take(&mut self, group: GroupId, (piece, image): (Piece, StreamMetadata)) -> Result<(), BackupError> {
-        let Some((group, id)) = self.plan.place((group, piece.stream))? else { return Ok(()) };
+    pub fn take(&mut self, group: GroupId, piece: Piece) -> Result<(), BackupError> {
+        let Some(((group, id), start)) = self.plan.translate((group, piece.stream), piece.start)? else {
+            return Ok(());
+        };
         let Some(packs) = self.groups.get_mut(&group) else { return Ok(()) };
-        let start = piece.start.renumbered(self.plan.renumbered(image).tail());
         self.held += RECORD_BYTES * piece.records.len() as u64;
-        packs.parts.entry(id).or_insert((start, Vec::new())).1.extend(piece.records);
+        match packs.parts.entry(id) {
+            Entry::Vacant(slot) => {
+                slot.insert((start, piece.records));
+            }
+            Entry::Occupied(part) => part.into_mut().1.extend(piece.records),
+        }
         Ok(())
     }
 
@@ -143,8 +169,12 @@ impl<'a> Copier<'a> {
         self.flush().await?;
         let Plan { cluster, data_groups, next_stream, .. } = *self.plan;
         for (group, packs) in &mut self.groups {
-            for some in images(self.plan, *group, packs.newest.clone(), PACK_STREAMS) {
-                let records = encode_stream_metadata(*group, data_groups, next_stream, &some?);
+            for some in images(self.plan, *group, packs.newest.clone()) {
+                let some = some?;
+                for step in some.chunks(STEP_STREAMS).flat_map(|step| encode_steps(*group, data_groups, step)) {
+                    packs.steps.push(self.steps.push(&step)?);
+                }
+                let records = encode_stream_metadata(*group, data_groups, next_stream, &some);
                 packs.store(&*self.store, cluster, Vec::new(), records).await?;
             }
         }
@@ -154,41 +184,37 @@ impl<'a> Copier<'a> {
     /// The import steps of a group, after [`Copier::finish`]: its packs, and then its streams.
     pub fn steps(&self, group: GroupId) -> impl Iterator<Item = Result<(Vec<PackRef>, Bytes), BackupError>> {
         self.groups.get(&group).into_iter().flat_map(move |packs| {
-            let encode = move |some: io::Result<Vec<StreamMetadata>>| match some {
-                Ok(some) => self.encode(group, &some).into_iter().map(|records| Ok((Vec::new(), records))).collect(),
-                Err(error) => vec![Err(error.into())],
-            };
-            let streams = images(self.plan, group, packs.newest.clone(), STEP_STREAMS).flat_map(encode);
+            let streams = packs.steps.iter().map(|step| Ok((Vec::new(), self.steps.get(step)?)));
             packs.made.chunks(STEP_STREAMS).map(|packs| Ok((packs.to_vec(), Bytes::new()))).chain(streams)
         })
     }
-
-    /// Splits stream records into steps of limited size.
-    fn encode(&self, group: GroupId, images: &[StreamMetadata]) -> Vec<Bytes> {
-        let next = images.last().map_or(StreamId(1), |last| StreamId(last.id().0 + 1));
-        let records = encode_stream_metadata(group, self.plan.data_groups, next, images);
-        if records.len() <= STEP_BYTES || images.len() == 1 {
-            return vec![records.into()];
-        }
-        let (first, second) = images.split_at(images.len() / 2);
-        [self.encode(group, first), self.encode(group, second)].concat()
-    }
 }
 
-/// The streams of a new group with their newest packs, `count` at a time.
+/// Splits stream records into steps of limited size.
+fn encode_steps(group: GroupId, data_groups: u32, images: &[StreamMetadata]) -> Vec<Bytes> {
+    let next = images.last().map_or(StreamId(1), |last| StreamId(last.id().0 + 1));
+    let records = encode_stream_metadata(group, data_groups, next, images);
+    if records.len() <= STEP_BYTES || images.len() == 1 {
+        return vec![records.into()];
+    }
+    let (first, second) = images.split_at(images.len() / 2);
+    [encode_steps(group, data_groups, first), encode_steps(group, data_groups, second)].concat()
+}
+
+/// The streams of a new group with their newest packs, as many at a time as fit into a pack.
 fn images(
     plan: &Plan,
     group: GroupId,
-    newest: Arc<Scratch>,
-    count: usize,
+    newest: Arc<PlaceMap<1>>,
 ) -> impl Iterator<Item = io::Result<Vec<StreamMetadata>>> {
     let mut all = plan.images(group).map(move |image| {
         let mut image = image?;
-        image.relocate(image.id(), newest.number(0, &place_key((group, image.id())))?.unwrap_or(0));
+        let [pack] = newest.get((group, image.id()))?.unwrap_or([0]);
+        image.relocate(image.id(), pack);
         Ok(image)
     });
     std::iter::from_fn(move || {
-        Some(all.by_ref().take(count).collect::<io::Result<Vec<_>>>())
+        Some(all.by_ref().take(PACK_STREAMS).collect::<io::Result<Vec<_>>>())
             .filter(|some| !some.as_ref().is_ok_and(Vec::is_empty))
     })
 }
@@ -222,9 +248,9 @@ impl NewPacks {
     ) -> Result<(), BackupError> {
         let id = PackId { group: self.group, first: self.next, last: self.next, nonce: runtime::random() };
         let head = Head { cluster, id, made: self.now, as_of: 0, prev: self.prev, merged: None };
-        let ids: BTreeSet<StreamId> = rows.iter().map(|(id, ..)| *id).collect();
+        let ids: Vec<StreamId> = rows.iter().map(|(id, ..)| *id).collect();
         let with_prev =
-            |(id, start, parts)| Ok((id, start, self.newest.number(0, &place_key((self.group, id)))?, parts));
+            |(id, start, parts)| Ok((id, start, self.newest.get((self.group, id))?.map(|[pack]| pack), parts));
         let rows = rows.into_iter().map(with_prev).collect::<io::Result<Vec<_>>>()?;
         let version = self.version;
         let built = tokio::spawn(async move {
@@ -238,8 +264,9 @@ impl NewPacks {
         let bytes = body.len() as u64;
         store.put(&id.name(), body).await?;
         self.made.push(PackRef { first: id.first, last: id.last, nonce: id.nonce, bytes, hash });
-        ids.into_iter()
-            .try_for_each(|stream| self.newest.put(0, &place_key((self.group, stream)), &id.last.to_be_bytes()))?;
+        for stream in ids {
+            self.newest.put((self.group, stream), [id.last])?;
+        }
         (self.prev, self.next) = (Some(Link { id, hash }), self.next + 1);
         Ok(())
     }

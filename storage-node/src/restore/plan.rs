@@ -11,7 +11,9 @@ use ursula_common::verb::ForkLink;
 use ursula_common::{BucketName, ClusterId, FeatureLevel, GroupId, Offset, StreamId, StreamKey};
 use ursula_stream_core::StreamMetadata;
 
+use super::place_map::PlaceMap;
 use super::scratch::{Place, Scratch, place_key, place_of};
+use super::streams::Summary;
 use super::{Backup, BackupError};
 
 /// Ids that stay unused, for lost streams that are newer than the newest pack: clients may remember them.
@@ -21,13 +23,11 @@ const LOST_IDS: u64 = 1 << 20;
 const ROUND: u64 = Offset::NUMBERS - 1;
 
 /// Kinds of keys, which begin with an old place: whether a fork can be restored; a restored fork, after the place of its source; a source
-/// of such forks; an upload that is a restored snapshot; the new place. The last has the old place of a new one.
+/// of such forks; an upload that is a restored snapshot.
 const IS_RESTORABLE: u8 = 0;
 const FORK: u8 = 1;
 const SOURCE: u8 = 2;
 const SNAPSHOT: u8 = 3;
-const NEW_PLACE: u8 = 4;
-const OLD_PLACE: u8 = 5;
 
 /// The plan of a restore.
 #[derive(Debug, Clone)]
@@ -47,6 +47,10 @@ pub struct Plan {
     backup: Backup,
     damaged: BTreeSet<Place>,
     scratch: Arc<Scratch>,
+    /// For the old place of each restored stream: its new group, its new id, and 1 if it is an upload.
+    new_places: Arc<PlaceMap<3>>,
+    /// For each new place: the old group and id.
+    old_places: Arc<PlaceMap<2>>,
     /// The feature level of the new cluster.
     level: FeatureLevel,
     /// The random number of [`Plan::renumber`].
@@ -84,6 +88,8 @@ impl Plan {
             backup: backup.clone(),
             damaged: damaged.clone(),
             scratch: Arc::default(),
+            new_places: Arc::default(),
+            old_places: Arc::default(),
             level: target.feature_level,
             renumbering: None,
         };
@@ -112,8 +118,8 @@ impl Plan {
             let newest = cut.history.objects.last().map(|object| object.head.id);
             text += &format!(" {group} {newest:?}");
         }
-        let pair = |(from, to): (Vec<u8>, Vec<u8>)| Ok(format!(" {:?} {:?}", place_of(&from)?, place_of(&to)?));
-        let places = self.scratch.scan(NEW_PLACE, &[]).map(|entry| entry.and_then(pair));
+        let pair = |(old, [group, id, _]): (Place, [u64; 3])| format!(" {old:?} {:?}", to_place(group, id));
+        let places = self.new_places.scan(None).map(|entry| entry.map(pair));
         let end = self.renumbering.map(|_| Ok(" renumbered".to_owned()));
         Ok(short(hash_pieces([Ok(text)].into_iter().chain(places).chain(end))?))
     }
@@ -125,20 +131,28 @@ impl Plan {
 
     /// The new group and id of a stream of the old cluster; `None` unless it is restored.
     pub(super) fn place(&self, old: Place) -> io::Result<Option<Place>> {
-        self.scratch.get(NEW_PLACE, &place_key(old))?.map(|new| place_of(&new)).transpose()
+        Ok(self.new_places.get(old)?.map(|[group, id, _]| to_place(group, id)))
+    }
+
+    /// Like [`Plan::place`], with what an offset of the stream becomes.
+    pub(super) fn translate(&self, old: Place, mut offset: Offset) -> io::Result<Option<(Place, Offset)>> {
+        let Some([group, id, is_upload]) = self.new_places.get(old)? else { return Ok(None) };
+        if let Some(random) = self.renumbering.filter(|_| is_upload == 0) {
+            offset = StreamMetadata::renumbered_offset(offset, random);
+        }
+        Ok(Some((to_place(group, id), offset)))
     }
 
     /// The streams of a new group by their ids, as packs require.
     pub(super) fn images(&self, group: GroupId) -> impl Iterator<Item = io::Result<StreamMetadata>> {
-        let image = move |(id, old): (Vec<u8>, Vec<u8>)| {
-            let (new, old) = (place_of(&[&group.0.to_be_bytes(), &id[..]].concat())?, place_of(&old)?);
-            self.connected(old, new.1)
-        };
-        self.scratch.scan(OLD_PLACE, &group.0.to_be_bytes()).map(move |entry| entry.and_then(image))
+        self.old_places.scan(Some(group)).map(|entry| {
+            let ((_, id), [old_group, old_id]) = entry?;
+            self.connected(to_place(old_group, old_id), id)
+        })
     }
 
     /// Gives a stream the offsets that it has in the new cluster.
-    pub(super) fn renumbered(&self, mut image: StreamMetadata) -> StreamMetadata {
+    fn renumbered(&self, mut image: StreamMetadata) -> StreamMetadata {
         if let Some(random) = self.renumbering.filter(|_| !image.key().name.is_companion()) {
             image.renumber(random);
         }
@@ -148,8 +162,12 @@ impl Plan {
     /// Notes what the live streams need, and which of them cannot be restored. Only forks could read a hidden one.
     fn choose(&mut self) -> io::Result<()> {
         let mut skipped = Vec::new();
-        for stream in self.backup.all() {
-            let (group, image) = stream?;
+        for stream in self.backup.summaries() {
+            let (place @ (group, _), summary) = stream?;
+            if summary.is_independent && !self.damaged.contains(&place) {
+                continue;
+            }
+            let image = self.backup.record(&summary)?;
             match self.obstacle(group, &image)? {
                 _ if !image.is_live() => {}
                 Some(why) => {
@@ -220,25 +238,33 @@ impl Plan {
     }
 
     /// Leaves out deleted streams without restored forks, and uploads that are no snapshot.
+    fn is_restored(&self, old: Place, summary: &Summary) -> io::Result<bool> {
+        if summary.is_independent {
+            return Ok(!self.damaged.contains(&old));
+        }
+        let image = self.backup.record(summary)?;
+        match image.key().name.is_companion() {
+            true => self.scratch.has(SNAPSHOT, &place_key(old)),
+            false if image.is_live() => self.is_restorable(old.0, &image),
+            false => self.scratch.has(SOURCE, &place_key(old)),
+        }
+    }
+
     fn give_places(&mut self, slots: &SlotTable) -> io::Result<()> {
         let first = self.next_stream.0;
-        for stream in self.backup.all() {
-            let (old_group, image) = stream?;
-            let old = place_key((old_group, image.id()));
-            let is_restored = match image.key().name.is_companion() {
-                true => self.scratch.has(SNAPSHOT, &old)?,
-                false if image.is_live() => self.is_restorable(old_group, &image)?,
-                false => self.scratch.has(SOURCE, &old)?,
-            };
-            if is_restored {
-                let group = slots.group_of(image.key());
-                let count = self.groups.entry(group).or_default();
-                let new = place_key((group, StreamId(first + *count as u64)));
-                *count += 1;
-                self.scratch.put(NEW_PLACE, &old, &new)?;
-                self.scratch.put(OLD_PLACE, &new, &old)?;
-                self.buckets.insert(image.key().bucket.clone());
+        for stream in self.backup.summaries() {
+            let (old @ (old_group, old_id), summary) = stream?;
+            if !self.is_restored(old, &summary)? {
+                continue;
             }
+            let key = self.backup.key(&summary)?;
+            let group = slots.group_of(&key);
+            let count = self.groups.entry(group).or_default();
+            let id = StreamId(first + *count as u64);
+            *count += 1;
+            self.new_places.put(old, [group.0.into(), id.0, key.name.is_companion().into()])?;
+            self.old_places.put((group, id), [old_group.0.into(), old_id.0])?;
+            self.buckets.insert(key.bucket);
         }
         // The new incarnation numbers begin half a round after those of the old cluster, so the first new streams
         // share none with recent or lost streams.
@@ -277,6 +303,10 @@ impl Plan {
         image.relocate(id, 0);
         Ok(self.renumbered(image))
     }
+}
+
+fn to_place(group: u64, id: u64) -> Place {
+    (GroupId(group as u32), StreamId(id))
 }
 
 fn depth(image: &StreamMetadata) -> u32 {

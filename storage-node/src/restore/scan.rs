@@ -8,12 +8,11 @@ use bytes::Bytes;
 use futures_util::future::ready;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use ursula_cold::history::Object;
-use ursula_cold::pack::{Pack, Row, hash};
+use ursula_cold::pack::{Block, Pack, Row, hash};
 use ursula_cold::store::{Answer, Listed, Name, Put, Store, StoreError};
 use ursula_common::{GroupId, Offset, Record, StreamId, StreamKey};
-use ursula_stream_core::StreamMetadata;
 
-use super::scratch::{Scratch, place_key};
+use super::place_map::PlaceMap;
 use super::{Backup, BackupError, Damage, damage};
 
 /// The most objects that are read concurrently; each is in memory.
@@ -58,6 +57,13 @@ pub struct MissingBytes {
     pub id: StreamId,
     /// The missing ranges.
     pub ranges: Vec<Range<Offset>>,
+}
+
+/// The page of block positions that was read last. Many rows share one.
+#[derive(Default)]
+struct BlockPage {
+    number: Option<usize>,
+    blocks: Vec<Block>,
 }
 
 /// The objects of a backup, in the order of packs within each group.
@@ -117,11 +123,12 @@ impl Scan {
     }
 
     async fn take(&mut self, whole: &BufferedObject, pack: &Pack) {
+        let mut positions = BlockPage::default();
         for page in 0..pack.pages() {
             match pack.rows(whole, page).await {
                 Ok(rows) => {
                     for row in rows {
-                        self.take_row(whole, pack, &row).await;
+                        self.take_row(whole, pack, &row, &mut positions).await;
                     }
                 }
                 Err(error) => self.damages.push(damage(pack.head().id, error.to_string())),
@@ -130,18 +137,20 @@ impl Scan {
     }
 
     /// Adds the undamaged blocks of a row. A gap between two blocks splits them into two pieces.
-    async fn take_row(&mut self, whole: &BufferedObject, pack: &Pack, row: &Row) {
+    async fn take_row(&mut self, whole: &BufferedObject, pack: &Pack, row: &Row, positions: &mut BlockPage) {
         let mut reached = row.start;
         for page in row.pages() {
-            let blocks = match pack.blocks_in(whole, row, page).await {
-                Ok(blocks) => blocks,
-                Err(error) => {
-                    self.damages.push(damage(pack.head().id, error.to_string()));
-                    continue;
+            if positions.number != Some(page) {
+                match pack.places(whole, page).await {
+                    Ok(blocks) => *positions = BlockPage { number: Some(page), blocks },
+                    Err(error) => {
+                        self.damages.push(damage(pack.head().id, error.to_string()));
+                        continue;
+                    }
                 }
-            };
-            for block in blocks {
-                let records = match pack.block(whole, &block).await {
+            }
+            for block in row.own(page, &positions.blocks) {
+                let records = match pack.block(whole, block).await {
                     Ok(records) => records,
                     Err(error) => {
                         self.damages.push(damage(pack.head().id, error.to_string()));
@@ -178,26 +187,21 @@ impl Scan {
 #[derive(Debug, Default)]
 pub struct Tracker {
     /// The end of the last piece of each stream.
-    reached: Scratch,
+    reached: PlaceMap<1>,
     lost: BTreeMap<(GroupId, StreamId), Vec<Range<Offset>>>,
 }
 
 impl Tracker {
-    /// Checks the next piece of a stream. Returns the part that belongs to the restored stream, and that stream.
+    /// Checks the next piece of a stream. Returns the part that belongs to the restored stream.
     ///
     /// # Errors
     /// If a temporary file fails.
-    pub fn take(
-        &mut self,
-        backup: &Backup,
-        group: GroupId,
-        mut piece: Piece,
-    ) -> Result<Option<(Piece, StreamMetadata)>, BackupError> {
+    pub fn take(&mut self, backup: &Backup, group: GroupId, mut piece: Piece) -> Result<Option<Piece>, BackupError> {
         let place = (group, piece.stream);
-        let Some(image) = backup.stream(place)? else { return Ok(None) };
-        let reached = self.reached.number(0, &place_key(place))?.map_or(image.start(), Offset);
+        let Some(summary) = backup.summary(place)? else { return Ok(None) };
+        let reached = self.reached.get(place)?.map_or(summary.offsets.start, |[end]| Offset(end));
         // A pack can have records after the tail of the newest stream record, and before a trim.
-        while piece.end > image.tail().max(piece.start) {
+        while piece.end > summary.offsets.end.max(piece.start) {
             let Some(last) = piece.records.pop() else { return Ok(None) };
             piece.end = Offset(piece.end.0 - last.data.len() as u64);
         }
@@ -207,8 +211,8 @@ impl Tracker {
         if piece.start > reached {
             self.lost.entry(place).or_default().push(reached..piece.start);
         }
-        self.reached.put(0, &place_key(place), &piece.end.0.to_be_bytes())?;
-        Ok(Some((piece, image)))
+        self.reached.put(place, [piece.end.0])?;
+        Ok(Some(piece))
     }
 
     /// Returns all gaps, also those after the last pieces.
@@ -217,13 +221,16 @@ impl Tracker {
     /// If a temporary file fails.
     pub fn finish(mut self, backup: &Backup) -> Result<Vec<MissingBytes>, BackupError> {
         let mut all = Vec::new();
-        for stream in backup.all() {
-            let (group, image) = stream?;
-            let (id, place) = (image.id(), (group, image.id()));
-            let reached = self.reached.number(0, &place_key(place))?.map_or(image.start(), Offset);
+        for stream in backup.summaries() {
+            let (place @ (group, id), summary) = stream?;
+            let reached = self.reached.get(place)?.map_or(summary.offsets.start, |[end]| Offset(end));
             let mut ranges = self.lost.remove(&place).unwrap_or_default();
-            ranges.extend((reached < image.tail()).then_some(reached..image.tail()));
-            all.extend((!ranges.is_empty()).then(|| MissingBytes { group, key: image.key().clone(), id, ranges }));
+            if reached < summary.offsets.end {
+                ranges.push(reached..summary.offsets.end);
+            }
+            if !ranges.is_empty() {
+                all.push(MissingBytes { group, key: backup.key(&summary)?, id, ranges });
+            }
         }
         Ok(all)
     }

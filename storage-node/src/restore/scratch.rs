@@ -26,9 +26,25 @@ pub(super) struct Scratch(Mutex<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    buffer: BTreeMap<Vec<u8>, Vec<u8>>,
+    buffer: BTreeMap<Key, Vec<u8>>,
     buffer_bytes: usize,
     tables: Tables,
+}
+
+/// A key with its kind, in the order of its bytes.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Key {
+    /// The first bytes. They decide most comparisons without a cache miss.
+    head: u64,
+    bytes: Vec<u8>,
+}
+
+impl Key {
+    fn new(kind: u8, key: &[u8]) -> Key {
+        let bytes = [&[FILTERED, kind], key].concat();
+        let head = std::array::from_fn(|at| bytes.get(at).copied().unwrap_or(0));
+        Key { head: u64::from_be_bytes(head), bytes }
+    }
 }
 
 impl Default for Scratch {
@@ -43,29 +59,31 @@ impl Default for Scratch {
 
 impl Scratch {
     pub(super) fn get(&self, kind: u8, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
-        let (inner, key) = (self.0.lock(), full_key(kind, key));
-        inner.buffer.get(&key).map_or_else(|| inner.tables.get(&key), |value| Ok(Some(value.clone())))
+        let key = Key::new(kind, key);
+        let inner = self.0.lock();
+        inner.buffer.get(&key).map_or_else(|| inner.tables.get(&key.bytes), |value| Ok(Some(value.clone())))
     }
 
     pub(super) fn has(&self, kind: u8, key: &[u8]) -> io::Result<bool> {
         Ok(self.get(kind, key)?.is_some())
     }
 
-    /// A value that is a number.
-    pub(super) fn number(&self, kind: u8, key: &[u8]) -> io::Result<Option<u64>> {
-        Ok(self.get(kind, key)?.and_then(|value| value.try_into().ok()).map(u64::from_be_bytes))
-    }
-
     pub(super) fn put(&self, kind: u8, key: &[u8], value: &[u8]) -> io::Result<()> {
         let mut inner = self.0.lock();
         inner.buffer_bytes += ENTRY_BYTES + key.len() + value.len();
-        inner.buffer.insert(full_key(kind, key), value.to_vec());
+        inner.buffer.insert(Key::new(kind, key), value.to_vec());
         if inner.buffer_bytes < BUFFER_BYTES { Ok(()) } else { inner.flush() }
+    }
+
+    /// Frees the memory of the newest entries.
+    pub(super) fn flush(&self) -> io::Result<()> {
+        self.0.lock().flush()
     }
 
     /// The entries whose keys have a prefix, as they are now: the rest of each key, and its value. Ends after an error.
     pub(super) fn scan(&self, kind: u8, prefix: &[u8]) -> impl Iterator<Item = io::Result<(Vec<u8>, Vec<u8>)>> + use<> {
-        let (mut inner, prefix) = (self.0.lock(), full_key(kind, prefix));
+        let prefix = Key::new(kind, prefix).bytes;
+        let mut inner = self.0.lock();
         let flushed = inner.flush();
         let mut cursor = Tables::cursor(&inner.tables, &prefix, Millis(0));
         let mut moved = Some(flushed.and_then(|()| cursor.seek(&prefix)));
@@ -83,7 +101,7 @@ impl Scratch {
 impl Inner {
     fn flush(&mut self) -> io::Result<()> {
         let entries = std::mem::take(&mut self.buffer).into_iter().map(|(key, value)| Change {
-            key,
+            key: key.bytes,
             value: Some(value),
             is_new: false,
         });
@@ -106,8 +124,4 @@ pub(super) fn place_of(key: &[u8]) -> io::Result<Place> {
     let (group, stream) = key.split_first_chunk().ok_or(io::ErrorKind::InvalidData)?;
     let stream = stream.try_into().map_err(io::Error::other)?;
     Ok((GroupId(u32::from_be_bytes(*group)), StreamId(u64::from_be_bytes(stream))))
-}
-
-fn full_key(kind: u8, key: &[u8]) -> Vec<u8> {
-    [&[FILTERED, kind], key].concat()
 }

@@ -2,40 +2,93 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 
 use ursula_common::verb::{ForkLink, SnapshotInfo};
-use ursula_common::{GroupId, StreamKey};
+use ursula_common::{GroupId, Offset, StreamKey};
 use ursula_stream_core::{PackMetadata, StreamMetadata};
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::Backup;
-use super::scratch::{Place, place_key, place_of};
+use super::place_map::PlaceMap;
+use super::scratch::{Place, Scratch, place_key, place_of};
+use super::spool::Spool;
 
-/// Kinds of keys: a stream, with an empty value if it was removed or its name was used again; and the place of a name.
-const STREAM: u8 = 0;
-const NAME: u8 = 1;
+/// The only kind of keys.
+const NAME: u8 = 0;
+/// In the place of a [`Summary`]: the stream was removed, or its name was used again.
+const GONE: [u64; 5] = [0; 5];
+
+/// The temporary files with the streams of a backup.
+#[derive(Debug, Default)]
+pub(super) struct Catalogue {
+    summaries: PlaceMap<5>,
+    records: Spool,
+    /// The place of each name.
+    names: Scratch,
+}
+
+/// What most steps need to know about a stream, so that they do not decode its record.
+#[derive(Debug)]
+pub(super) struct Summary {
+    /// Where its record is.
+    record: Range<u64>,
+    /// The offsets whose bytes packs must have.
+    pub(super) offsets: Range<Offset>,
+    /// Whether it is live, is neither a fork nor an upload, and has no snapshots.
+    pub(super) is_independent: bool,
+}
+
+impl Summary {
+    fn encode(&self) -> [u64; 5] {
+        let Summary { record, offsets, is_independent } = self;
+        [record.start, record.end, offsets.start.0, offsets.end.0, u64::from(*is_independent)]
+    }
+
+    fn decode(numbers: [u64; 5]) -> Option<Summary> {
+        let [at, end, start, tail, is_independent] = numbers;
+        let offsets = Offset(start)..Offset(tail);
+        (numbers != GONE).then_some(Summary { record: at..end, offsets, is_independent: is_independent == 1 })
+    }
+}
+
+impl Catalogue {
+    fn put(&self, place: Place, image: &StreamMetadata) -> io::Result<()> {
+        let needs_others = image.fork().is_some() || image.snapshots().next().is_some();
+        let summary = Summary {
+            record: self.records.push(&image.encode())?,
+            offsets: image.start()..image.tail(),
+            is_independent: image.is_live() && !needs_others && !image.key().name.is_companion(),
+        };
+        self.summaries.put(place, summary.encode())
+    }
+}
 
 impl Backup {
     /// Adds the streams of a pack that no later one has.
-    pub(super) fn add_streams(&mut self, images: PackMetadata) -> io::Result<()> {
+    pub(super) fn add_streams(&mut self, mut images: PackMetadata) -> io::Result<()> {
         let group = images.group;
         // A stream and its deletion are never in the same pack.
         for id in images.removed {
             if !self.knows((group, id))? {
-                self.scratch.put(STREAM, &place_key((group, id)), &[])?;
+                self.catalogue.summaries.put((group, id), GONE)?;
             }
         }
+        // Later steps read the records in this order.
+        images.streams.sort_by_cached_key(StreamMetadata::id);
         for image in images.streams {
-            let (place, name) = (place_key((group, image.id())), name_key(image.key()));
-            if self.scratch.has(STREAM, &place)? {
+            let place = (group, image.id());
+            if self.knows(place)? {
                 continue;
             }
+            let name = name_key(image.key());
             // A reused name belongs to the stream in the later pack. The deletion of the other one is in no pack yet.
-            if self.scratch.has(NAME, &name)? {
-                self.scratch.put(STREAM, &place, &[])?;
+            if self.catalogue.names.has(NAME, &name)? {
+                self.catalogue.summaries.put(place, GONE)?;
                 continue;
             }
-            self.scratch.put(STREAM, &place, &image.encode())?;
-            self.scratch.put(NAME, &name, &place)?;
+            self.catalogue.put(place, &image)?;
+            self.catalogue.names.put(NAME, &name, &place_key(place))?;
             self.groups.entry(group).or_default().streams += 1;
         }
         Ok(())
@@ -43,17 +96,43 @@ impl Backup {
 
     /// Whether packs have a record or the deletion of a stream.
     pub(super) fn knows(&self, place: Place) -> io::Result<bool> {
-        self.scratch.has(STREAM, &place_key(place))
+        Ok(self.catalogue.summaries.get(place)?.is_some())
+    }
+
+    /// The summary of the stream at a place.
+    pub(super) fn summary(&self, place: Place) -> io::Result<Option<Summary>> {
+        Ok(self.catalogue.summaries.get(place)?.and_then(Summary::decode))
+    }
+
+    /// The summaries of all streams, in the order of their places.
+    pub(super) fn summaries(&self) -> impl Iterator<Item = io::Result<(Place, Summary)>> + use<> {
+        let decode = |(place, numbers)| Some((place, Summary::decode(numbers)?));
+        self.catalogue.summaries.scan(None).filter_map(move |entry| entry.map(decode).transpose())
+    }
+
+    /// The whole record of a stream.
+    pub(super) fn record(&self, summary: &Summary) -> io::Result<StreamMetadata> {
+        let bytes = self.catalogue.records.get(&summary.record)?;
+        StreamMetadata::decode(&bytes).ok_or(io::ErrorKind::InvalidData.into())
+    }
+
+    /// The stored name of a stream.
+    pub(super) fn key(&self, summary: &Summary) -> io::Result<StreamKey> {
+        let bytes = self.catalogue.records.get(&summary.record)?;
+        StreamMetadata::decode_key(&bytes).ok_or(io::ErrorKind::InvalidData.into())
     }
 
     /// The stream at a place.
-    pub(super) fn stream(&self, place: Place) -> io::Result<Option<StreamMetadata>> {
-        self.scratch.get(STREAM, &place_key(place))?.map_or(Ok(None), |value| decode(&value))
+    ///
+    /// # Errors
+    /// If a temporary file fails.
+    pub fn stream(&self, place: Place) -> io::Result<Option<StreamMetadata>> {
+        self.summary(place)?.map(|summary| self.record(&summary)).transpose()
     }
 
     /// The stream with a stored name, and its group.
     pub(super) fn named(&self, key: &StreamKey) -> io::Result<Option<(GroupId, StreamMetadata)>> {
-        let Some(place) = self.scratch.get(NAME, &name_key(key))? else { return Ok(None) };
+        let Some(place) = self.catalogue.names.get(NAME, &name_key(key))? else { return Ok(None) };
         let place = place_of(&place)?;
         Ok(self.stream(place)?.map(|image| (place.0, image)))
     }
@@ -75,25 +154,24 @@ impl Backup {
     }
 
     /// All streams with their groups, in the order of their places.
-    pub fn all(&self) -> impl Iterator<Item = io::Result<(GroupId, StreamMetadata)>> + use<> {
-        let decode = |(place, value): (Vec<u8>, Vec<u8>)| {
-            decode(&value)?.map(|image| Ok((place_of(&place)?.0, image))).transpose()
-        };
-        self.scratch.scan(STREAM, &[]).filter_map(move |entry| entry.and_then(decode).transpose())
+    pub fn all(&self) -> impl Iterator<Item = io::Result<(GroupId, StreamMetadata)>> {
+        self.summaries().map(|entry| {
+            let ((group, _), summary) = entry?;
+            Ok((group, self.record(&summary)?))
+        })
     }
 
     /// Makes it as if packs lacked a stream.
     #[cfg(test)]
     pub(super) fn forget(&self, key: &StreamKey) {
         let (group, image) = self.named(key).expect("read").expect("a stream");
-        self.scratch.put(STREAM, &place_key((group, image.id())), &[]).expect("written");
+        self.catalogue.summaries.put((group, image.id()), GONE).expect("written");
     }
 }
 
+/// It begins with a hash, because names with long common prefixes are slow to compare.
 fn name_key(key: &StreamKey) -> Vec<u8> {
-    [key.bucket.as_str().as_bytes(), &[0], key.name.as_str().as_bytes()].concat()
-}
-
-fn decode(value: &[u8]) -> io::Result<Option<StreamMetadata>> {
-    (!value.is_empty()).then(|| StreamMetadata::decode(value).ok_or(io::ErrorKind::InvalidData.into())).transpose()
+    let name = key.name.as_str().as_bytes();
+    let hash = xxh3_64(name) as u32;
+    [&hash.to_be_bytes(), key.bucket.as_str().as_bytes(), &[0], name].concat()
 }

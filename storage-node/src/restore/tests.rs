@@ -3,6 +3,7 @@
 mod extract;
 mod points;
 mod random;
+mod temporary;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -230,7 +231,8 @@ async fn contents(store: &Arc<dyn Store>, backup: &Backup) -> BTreeMap<StreamKey
         let scan = scan.expect("it can be read");
         assert_eq!(scan.damages, []);
         for piece in scan.pieces {
-            if let Some((piece, image)) = tracker.take(backup, scan.group, piece).expect("read") {
+            if let Some(piece) = tracker.take(backup, scan.group, piece).expect("read") {
+                let image = backup.stream((scan.group, piece.stream)).expect("read").expect("a stream");
                 found.entry(image.key().clone()).or_default().extend(piece.records);
             }
         }

@@ -58,9 +58,8 @@ async fn restorable(dir: &Path) -> Option<Streams> {
     while let Some(scan) = scans.next().await {
         let Scan { group, pieces, damages, .. } = scan.ok()?;
         is_whole &= damages.is_empty();
-        for (piece, stream) in
-            pieces.into_iter().filter_map(|piece| tracker.take(&backup, group, piece).expect("taken"))
-        {
+        for piece in pieces.into_iter().filter_map(|piece| tracker.take(&backup, group, piece).expect("taken")) {
+            let stream = backup.stream((group, piece.stream)).expect("read").expect("a stream");
             let trimmed = stream.start().0.saturating_sub(piece.start.0) as usize;
             let bytes = piece.records.iter().flat_map(|record| record.data.iter().copied());
             streams.get_mut(stream.key())?.extend(bytes.skip(trimmed));

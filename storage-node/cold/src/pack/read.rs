@@ -219,7 +219,7 @@ impl Pack {
     ///
     /// # Errors
     /// If the store cannot give it, or it is damaged.
-    pub(crate) async fn places(&self, store: &dyn Store, page: usize) -> Result<Vec<Block>, StoreError> {
+    pub async fn places(&self, store: &dyn Store, page: usize) -> Result<Vec<Block>, StoreError> {
         let trailer = &self.0.trailer;
         let (version, row_bytes) = (trailer.version, trailer.version.block_row_bytes());
         let bytes = self.page(store, trailer.blocks_at(), trailer.blocks, row_bytes, page).await?;
@@ -323,7 +323,7 @@ impl Row {
     }
 
     /// Its own blocks in a page of block positions.
-    pub(crate) fn own<'a>(&self, page: usize, places: &'a [Block]) -> &'a [Block] {
+    pub fn own<'a>(&self, page: usize, places: &'a [Block]) -> &'a [Block] {
         let within = |block: u32| (block as usize).saturating_sub(page * PAGE_ROWS).min(places.len());
         &places[within(self.first_block)..within(self.first_block + self.blocks)]
     }
