@@ -66,6 +66,11 @@ impl StoppedServer {
         Ok(StoppedServer { cluster, pending_erasures, groups, path: path.to_owned(), dir })
     }
 
+    /// The cluster that a data directory belongs to, if that can be read.
+    pub fn cluster_in(path: &Path) -> Option<ClusterId> {
+        stored_cluster(path).ok().flatten()
+    }
+
     /// The data directory of `cluster` that contains a folder, if there is one and it has a log.
     pub fn around(folder: &Path, cluster: ClusterId) -> Option<PathBuf> {
         let resolved = folder.canonicalize().ok();

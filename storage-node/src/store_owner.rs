@@ -41,9 +41,10 @@ impl StoreOwner {
         match (owner, stored_cluster(dir)) {
             (Some(owner), Ok(own)) if own != Some(owner) && !is_damaged => StoreOwner::Other(format!(
                 "the object store {url} belongs to cluster {owner}, and the data directory {} does not: start with the \
-                 directory of that cluster. If it is lost, `ursula restore --from {url}` brings the streams into a new \
-                 cluster. To begin without them, choose another `store`, or move this one away",
-                dir.display()
+                 directory of that cluster, unless it is lost. {}. To begin without its streams, choose another `store`, \
+                 or move this one away",
+                dir.display(),
+                config.restore_advice()
             )),
             _ => StoreOwner::ThisServer,
         }

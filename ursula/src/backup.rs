@@ -9,7 +9,7 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 use ursula_common::clock::{Clock as _, SystemClock};
-use ursula_common::{GroupId, Millis, StreamId};
+use ursula_common::{ClusterId, GroupId, Millis, StreamId};
 use ursula_storage_node::restore::{
     self, Backup, Damage, LocationOptions, MissingBytes, Progress, Scan, Tracker, mebibytes,
 };
@@ -94,12 +94,20 @@ pub(crate) struct Found {
 }
 
 impl Source {
-    /// Reads everything except the bytes of streams.
-    pub(crate) async fn read(&self, output: &Output) -> Result<Found, Failure> {
+    /// Opens the store, and finds the cluster that it belongs to.
+    pub(crate) async fn open(&self) -> Result<(Store, ClusterId), Failure> {
         let store = self.options.open(&self.from).await?;
         let owner = restore::owner(&*store).await.map_err(failed)?;
-        let nothing = || format!("{} has no data of a cluster", self.from);
-        let cluster = owner.ok_or_else(|| Failure::refused(nothing()))?;
+        Ok((store, owner.ok_or_else(|| Failure::refused(self.no_data()))?))
+    }
+
+    fn no_data(&self) -> String {
+        format!("{} has no data of a cluster", self.from)
+    }
+
+    /// Reads everything except the bytes of streams.
+    pub(crate) async fn read(&self, output: &Output) -> Result<Found, Failure> {
+        let (store, cluster) = self.open().await?;
         output.progress(&format!("reading the packs of cluster {cluster} in {}", self.from));
         let backup = Backup::read(&store, cluster, self.at).await.map_err(failed)?;
         if let (Some(at), Some(earliest)) = (self.at, backup.earliest_point(&store).await.map_err(failed)?) {
@@ -114,11 +122,11 @@ impl Source {
         if !backup.groups.is_empty() {
             return Ok(Found { store, backup });
         }
-        let Some(at) = self.at else { return Err(Failure::refused(nothing())) };
+        let Some(at) = self.at else { return Err(Failure::refused(self.no_data())) };
         let all = Backup::read(&store, cluster, None).await.map_err(failed)?;
         let made = all.groups.values().filter_map(|group| Some(group.history.objects.first()?.head.made)).min();
         Err(Failure::refused(match made {
-            None => nothing(),
+            None => self.no_data(),
             Some(made) => format!(
                 "{} has no data from before {}: its oldest pack was made at {}",
                 self.from,
@@ -286,7 +294,7 @@ fn duration_text(seconds: u64) -> String {
     }
 }
 
-fn text_of(time: Millis) -> String {
+pub(crate) fn text_of(time: Millis) -> String {
     let Ok(time) = OffsetDateTime::from_unix_timestamp_nanos(i128::from(time.0) * 1_000_000) else {
         return format!("{} ms after 1970", time.0);
     };

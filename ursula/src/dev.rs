@@ -17,6 +17,7 @@ use ursula_common::open_files;
 use ursula_gateway::{Gateway, GatewayConfig, Seed};
 use ursula_storage_node::{Formation, Node, NodeConfig, StoreOwner};
 
+use crate::unfinished_dir;
 use certificate::LocalCertificate;
 
 /// Settings of both tiers.
@@ -28,7 +29,7 @@ struct DevConfig {
 }
 
 /// Default of `disk_reserve_bytes`, smaller than that of a storage node: `ursula dev` may run on a small disk.
-const DISK_RESERVE_BYTES: u64 = 128 << 20;
+pub(crate) const DISK_RESERVE_BYTES: u64 = 128 << 20;
 /// The longest time for the last offload before the process ends.
 const OFFLOAD_TIMEOUT: Duration = Duration::from_secs(30);
 /// The longest wait for the object store to name its owner, and the pause before it is asked again.
@@ -153,6 +154,10 @@ async fn serve(settings: DevConfig, flags: &DevFlags) -> Result<(), Failure> {
     let gateway_operations = cli::listen("gateway.operations_listen", gateway_settings.operations_listen).await?;
     let node_operations = cli::listen("node.operations_listen", node_settings.operations_listen).await?;
     let stop = cli::stop_signal()?;
+    if let Some(dir) = node_settings.data_dir.as_ref().filter(|dir| unfinished_dir::is_unfinished(dir)) {
+        let dir = dir.display();
+        return Err(format!("the restore into {dir} has not finished: wait for it, or run it again").into());
+    }
     let owner = store_owner(&node_settings).await;
     if let StoreOwner::Other(why) = owner {
         return Err(why.into());

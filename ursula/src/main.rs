@@ -16,6 +16,7 @@ mod stream;
 mod subscription;
 mod time_flag;
 mod token;
+mod unfinished_dir;
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -60,7 +61,7 @@ enum Command {
     Token(token::TokenArguments),
     /// Verify the data of a cluster in an object store.
     Backup(backup::BackupArguments),
-    /// Restore the data of a cluster from an object store into a new cluster, which may have other nodes and groups.
+    /// Restore the data in an object store into a new cluster of any size, or into a new directory for `ursula dev`.
     Restore(Box<restore::RestoreFlags>),
     /// Create certificates for HTTPS, and for connections between gateways and storage nodes.
     Certificate(certificate::CertificateArguments),

@@ -2,6 +2,7 @@
 //! store is only read. Each step can be repeated, so an interrupted run is simply started again.
 
 mod data_dir;
+mod single_server;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -13,7 +14,7 @@ use clap::builder::ArgPredicate;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 use ursula_common::clock::SystemClock;
-use ursula_common::{ClusterId, FeatureLevel};
+use ursula_common::{ClusterId, FeatureLevel, GroupId, Millis, StreamId};
 use ursula_proto::admin::v1::ConditionRequest;
 use ursula_storage_node::NodeConfig;
 use ursula_storage_node::restore::{Backup, Damage, Guide, Plan, Restore, SkippedStream, is_owner};
@@ -46,8 +47,13 @@ pub(crate) struct RestoreFlags {
     /// had an object store outside of this directory.
     #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["at", "without_damaged"])]
     from_data_dir: Option<PathBuf>,
-    /// Object store of the new cluster, as in the setting `store` of its nodes: another bucket or another prefix.
-    #[arg(long, value_name = "URL")]
+    /// Restore into this new or empty directory for `ursula dev`, instead of into a cluster.
+    #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["address", "keep_offsets"])]
+    to_data_dir: Option<PathBuf>,
+    /// Object store of the new cluster, as in the setting `store` of its nodes: another bucket or another prefix. With
+    /// --to-data-dir, the default is the folder `store` in that directory.
+    #[arg(long, value_name = "URL", required = false, required_unless_present = "to_data_dir")]
+    #[arg(default_value_if("to_data_dir", ArgPredicate::IsPresent, NodeConfig::STORE_LOCAL))]
     store: String,
     /// gRPC address of any storage node of the new cluster.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:4438")]
@@ -75,6 +81,9 @@ pub(crate) struct RestoreFlags {
 pub(crate) fn run(flags: &RestoreFlags) -> ExitCode {
     on_runtime(flags.output, async |output| {
         let begun = Instant::now();
+        if let Some(dir) = &flags.to_data_dir {
+            return single_server::restore(dir, flags, output, begun).await;
+        }
         if let Some(dir) = &flags.from_data_dir {
             return data_dir::move_server(dir, flags, output, begun).await;
         }
@@ -99,21 +108,9 @@ async fn restore(found: &Found, flags: &RestoreFlags, output: &Output, begun: In
              stop-writes` in the old cluster, or omit --keep-offsets. --from-data-dir moves `ursula dev` with its offsets"
         )));
     }
-    let mut damages = found.backup.damages.clone();
-    let mut damaged = BTreeSet::new();
-    if flags.without_damaged {
-        let (all, lost) = found.scan(output).await?;
-        (damages, damaged) = (all, lost_places(&lost));
-    } else if !damages.is_empty() {
-        let what = damages_text(&damages, &[]);
-        return Err(Failure::refused(format!(
-            "the object store is damaged, and nothing was restored: {}; `ursula backup verify` lists the affected streams, and \
-             --without-damaged restores the others",
-            what.trim_end()
-        )));
-    }
+    let (damages, damaged) = accepted_damage(found, flags, output).await?;
     let worker = flags.worker(output)?;
-    let (view, target) = new_cluster(&worker, flags, found.backup.cluster).await?;
+    let (view, target) = new_cluster(&worker, flags, found.backup.cluster, found.backup.feature_level()).await?;
     wait_for_clocks(&worker, &view, &found.backup).await?;
     let mut plan = Plan::new(&found.backup, &damaged, &view.cluster).map_err(failed)?;
     if !keeps_offsets {
@@ -137,11 +134,43 @@ async fn restore(found: &Found, flags: &RestoreFlags, output: &Output, begun: In
     Ok(ExitCode::SUCCESS)
 }
 
+/// The damage in the store, and the streams that it affects. Refuses damage unless the flags accept it.
+async fn accepted_damage(
+    found: &Found,
+    flags: &RestoreFlags,
+    output: &Output,
+) -> Result<(Vec<Damage>, BTreeSet<(GroupId, StreamId)>), Failure> {
+    if flags.without_damaged {
+        let (damages, lost) = found.scan(output).await?;
+        return Ok((damages, lost_places(&lost)));
+    }
+    if found.backup.damages.is_empty() {
+        return Ok(Default::default());
+    }
+    Err(Failure::refused(format!(
+        "the object store is damaged, and nothing was restored: {}; `ursula backup verify` lists the affected streams, \
+         and --without-damaged restores the others",
+        damages_text(&found.backup.damages, &[]).trim_end()
+    )))
+}
+
 /// The new cluster and its store, if it can take the streams of the cluster `from`. Changes nothing.
-async fn new_cluster(worker: &Worker<'_>, flags: &RestoreFlags, from: ClusterId) -> Result<(View, Store), Failure> {
+async fn new_cluster(
+    worker: &Worker<'_>,
+    flags: &RestoreFlags,
+    from: ClusterId,
+    level: FeatureLevel,
+) -> Result<(View, Store), Failure> {
     let view = look_with_level(worker, &flags.address).await?;
     if view.cluster.id == from {
         return Err(Failure::refused("the store belongs to this cluster: restore into a new cluster".to_owned()));
+    }
+    if view.cluster.feature_level < level {
+        return Err(Failure::refused(format!(
+            "the settings of a bucket need feature level {}, and nothing was restored: run all nodes with the version \
+             of this command and without `feature_level_max`",
+            level.0
+        )));
     }
     // That group would refuse, too, but the groups before it would have stopped serving by then.
     let mut replicas = view.nodes.values().flatten().flat_map(|node| &node.hosted);
@@ -159,7 +188,7 @@ async fn new_cluster(worker: &Worker<'_>, flags: &RestoreFlags, from: ClusterId)
 /// Waits until the clocks of the new nodes have passed the backup. Subscriptions tell new records from processed ones
 /// by their commit times, so these must not go back.
 async fn wait_for_clocks(worker: &Worker<'_>, view: &View, backup: &Backup) -> Result<(), Failure> {
-    let Some(latest) = backup.groups.values().filter_map(|cut| cut.history.made()).max() else { return Ok(()) };
+    let Some(latest) = newest_pack_time(backup) else { return Ok(()) };
     for (id, node) in view.cluster.nodes.iter().filter(|(id, _)| view.answers(**id)) {
         let mut admin = client(&worker.dialer, &node.address).map_err(Failure::refused)?;
         loop {
@@ -176,15 +205,23 @@ async fn wait_for_clocks(worker: &Worker<'_>, view: &View, backup: &Backup) -> R
             );
             // The clock of the old cluster may have been the wrong one, and that must not prevent a restore.
             if Duration::from_millis(behind_ms) > CLOCK_WAIT_MAX {
-                worker.output.warning(&format!(
-                    "{problem}. Correct it before clients write, or create subscriptions again: they may skip events until then"
-                ));
+                warn_of_clock(worker.output, &problem);
                 break;
             }
             worker.pause(&problem).await?;
         }
     }
     Ok(())
+}
+
+fn newest_pack_time(backup: &Backup) -> Option<Millis> {
+    backup.groups.values().filter_map(|cut| cut.history.made()).max()
+}
+
+fn warn_of_clock(output: &Output, problem: &str) {
+    output.warning(&format!(
+        "{problem}. Correct it before clients write, or create subscriptions again: they may skip events until then"
+    ));
 }
 
 /// Looks at the new cluster once it has a feature level, which it gets soon after it is formed.

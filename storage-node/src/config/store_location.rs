@@ -90,6 +90,55 @@ impl StoreLocation {
     }
 }
 
+impl NodeConfig {
+    /// Sentences that tell the operator of a single server what to do about a damaged or lost data directory.
+    pub(crate) fn restore_advice(&self) -> String {
+        let source = match StoreLocation::of(self) {
+            Ok(Some(StoreLocation::Directory(path))) => {
+                shell_word(&format!("file://{}", std::path::absolute(&path).unwrap_or(path).display()))
+            }
+            Ok(Some(StoreLocation::S3(_))) => self.s3_arguments(),
+            Ok(None) | Err(_) => {
+                return "This server has no object store, so only a copy of its whole directory helps: start and stop \
+                        `ursula dev --data-dir COPY --store local` without clients, run `ursula restore --from \
+                        file:///COPY/store --to-data-dir NEW_DIRECTORY`, and start the server there"
+                    .to_owned();
+            }
+        };
+        let is_local = self.store.as_deref() == Some(NodeConfig::STORE_LOCAL);
+        let new_store = if is_local { "" } else { " --store NEW_STORE" };
+        format!(
+            "To restore the server from its object store, stop it, run `ursula restore --from {source} --to-data-dir \
+             NEW_DIRECTORY{new_store}`, and start it there. Appends that the store lacks are missing then"
+        )
+    }
+
+    /// The URL of the store, and the flags with which a command reaches it.
+    fn s3_arguments(&self) -> String {
+        let mut text = shell_word(self.store.as_deref().unwrap_or_default());
+        // The text is logged, and an endpoint may have a password.
+        let endpoint = self.store_endpoint.as_deref().map(|url| if url.contains('@') { "URL" } else { url });
+        let flags = [
+            ("endpoint", endpoint),
+            ("region", self.store_region.as_deref()),
+            ("path-style", self.store_path_style.then_some("true")),
+            ("encryption", self.store_encryption.as_deref()),
+        ];
+        for (flag, value) in flags {
+            if let Some(value) = value {
+                text += &format!(" --store-{flag} {}", shell_word(value));
+            }
+        }
+        text
+    }
+}
+
+/// Quotes a text if a shell would split or expand it.
+fn shell_word(text: &str) -> String {
+    let is_plain = text.chars().all(|letter| letter.is_alphanumeric() || "/:._-".contains(letter));
+    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}
+
 fn encryption(text: Option<&str>) -> Result<Encryption, String> {
     match text {
         None => Ok(Encryption::OfBucket),

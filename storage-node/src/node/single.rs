@@ -1,11 +1,14 @@
 //! Steps for all groups of a node that is a cluster of its own, and so leads them. No operator can reach such a node.
 
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
 use tokio::time::sleep;
+use ursula_cold::store::{Store, StoreError};
 use ursula_common::Error;
+use ursula_common::cluster::Cluster;
 use ursula_common::verb::Op;
 
 use super::Node;
@@ -44,6 +47,31 @@ impl Node {
     /// Whether every group accepts the writes of clients.
     pub async fn accepts_writes(&self) -> bool {
         self.all_groups(|group| !group.state.borrow().streams().are_writes_stopped()).await
+    }
+
+    /// The cluster that this node is.
+    pub fn cluster(&self) -> Option<Arc<Cluster>> {
+        self.0.signals.cluster.borrow().clone()
+    }
+
+    /// Returns a sentence when a group has found damage in its files.
+    pub async fn damaged(&self) -> String {
+        let mut refused = self.0.signals.refused.subscribe();
+        // The node owns the sender, so the channel stays open.
+        let found = refused.wait_for(|refused| !refused.is_empty()).await.ok();
+        found.and_then(|refused| Some(refused.values().next()?.as_ref().to_owned())).unwrap_or_default()
+    }
+
+    /// Claims the store for a restore into this node. Both write through one handle, as a directory requires.
+    ///
+    /// # Errors
+    /// If the node has no store, or the store fails or belongs to another cluster.
+    pub async fn claim_store(&self) -> Result<Arc<dyn Store>, StoreError> {
+        let Some((object_store, cluster)) = self.0.object_store.as_ref().zip(self.cluster()) else {
+            return Err(StoreError::Unavailable("the node has no store".to_owned()));
+        };
+        object_store.claim(cluster.id, false).await?;
+        object_store.ask(|store| async move { Ok(store as Arc<dyn Store>) }).await
     }
 
     /// Calls `holds` for each group, and returns whether it is true for all.

@@ -1,5 +1,7 @@
 //! Moves `ursula dev` to a cluster with the commands of the manual. The cluster must answer as the server did.
 
+mod new_directory;
+
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::Command;
@@ -92,7 +94,17 @@ impl Machine {
     /// Runs a restore into `cluster`. Returns its output, which is an error if it ends with 1.
     fn restore(&self, line: &str, cluster: &Cluster) -> Result<String, String> {
         let line = line.replace("node-1.example:4438", &cluster.node_address(1));
-        let output = self.command(&line).args(&self.s3.flags("main")[2..]).output().expect("it runs");
+        self.run(&self.with_s3(&line))
+    }
+
+    /// Adds the flags with which a command reaches the S3 server.
+    fn with_s3(&self, line: &str) -> String {
+        format!("{line} {}", self.s3.flags("main")[2..].join(" "))
+    }
+
+    /// Returns the output of a command, which is an error if it ends with 1.
+    fn run(&self, line: &str) -> Result<String, String> {
+        let output = self.command(line).output().expect("it runs");
         let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         match output.status.code() {
             Some(0) => Ok(text),

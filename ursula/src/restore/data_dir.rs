@@ -1,7 +1,8 @@
 //! Restores from the data directory of a single server, whose log may have more than its object store. See
 //! `docs/adr/0052-single-servers-move-by-restore.md`.
 
-use std::path::Path;
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use serde_json::json;
 use tokio::time::{Instant, timeout};
 use ursula_common::clock::SystemClock;
 use ursula_common::logs::{self, LogFormat};
-use ursula_common::{Error, open_files};
+use ursula_common::{Error, FeatureLevel, open_files};
 use ursula_storage_node::restore::{Backup, owner};
 use ursula_storage_node::{Formation, Node, NodeConfig, StoppedServer};
 
@@ -24,24 +25,46 @@ use crate::output::Output;
 /// A wait for the offload begins again after this time, so that the command can give up.
 const STEP_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The data directory that contains the store, and may have later changes.
+pub(super) fn around(from: &Source, backup: &Backup) -> Option<PathBuf> {
+    // A restore point promises no later change.
+    let folder = from.from.strip_prefix("file://").filter(|_| from.at.is_none())?;
+    StoppedServer::around(Path::new(folder), backup.cluster)
+}
+
 /// Refuses a store that lacks changes of the data directory around it. The server cannot start while the result exists.
 pub(super) fn check_around(from: &Source, backup: &Backup) -> Result<Option<StoppedServer>, Failure> {
-    // A restore point promises no later change.
-    let folder = from.from.strip_prefix("file://").filter(|_| from.at.is_none());
-    let Some(dir) = folder.and_then(|folder| StoppedServer::around(Path::new(folder), backup.cluster)) else {
-        return Ok(None);
-    };
+    let Some(dir) = around(from, backup) else { return Ok(None) };
     let why = match StoppedServer::read(&dir) {
         Ok(server) if !server.is_ahead_of(backup) => return Ok(Some(server)),
         Ok(_) => "lacks the last changes of the data directory around it".to_owned(),
         Err(why) => format!("may lack changes of the data directory around it ({why})"),
     };
     Err(Failure::refused(format!(
-        "{} {why}, and nothing was restored: add `--from-data-dir {}` to move everything, or `--at 0s` to restore only what \
-         the store has",
+        "{} {why}, and nothing was restored: add `--from-data-dir {}` to move everything from an undamaged directory, \
+         or `--at 0s` to restore only what the store has",
         from.from,
         dir.display()
     )))
+}
+
+/// The URL of the store of the server in `dir`.
+pub(super) fn store_url(dir: &Path, from: &Source) -> Result<String, Failure> {
+    if from.from != NodeConfig::STORE_LOCAL {
+        return Ok(from.from.clone());
+    }
+    let dir = dir.canonicalize().or_else(|_| std::path::absolute(dir)).map_err(failed)?;
+    Ok(format!("file://{}", dir.join("store").display()))
+}
+
+/// A move needs the whole directory. The store alone lacks the last appends, so the operator must ask for that.
+fn unusable(why: impl Display, from: &Source) -> Failure {
+    let is_absent = from.from.strip_prefix("file://").is_some_and(|folder| !Path::new(folder).exists());
+    let store = if is_absent { "ITS_STORE" } else { &from.from };
+    Failure::refused(format!(
+        "{why}. If the directory is damaged, `--from {store} --at 0s` instead of --from-data-dir gives the cluster \
+         what the store has, with new offsets"
+    ))
 }
 
 /// Makes the store of a stopped server final, and restores it. All checks come before the first change.
@@ -51,14 +74,12 @@ pub(super) async fn move_server(
     output: &Output,
     begun: Instant,
 ) -> Result<ExitCode, Failure> {
-    let mut server = StoppedServer::read(dir).map_err(Failure::refused)?;
-    let mut from = flags.from.clone();
-    if from.from == NodeConfig::STORE_LOCAL {
-        from.from = format!("file://{}", dir.canonicalize().map_err(failed)?.join("store").display());
-    }
+    let from = Source { from: store_url(dir, &flags.from)?, ..flags.from.clone() };
+    let mut server = StoppedServer::read(dir).map_err(|why| unusable(why, &from))?;
     let stored = read_store(&server, dir, &from).await?;
     let worker = flags.worker(output)?;
-    let (view, _) = new_cluster(&worker, flags, server.cluster).await?;
+    let level = stored.as_ref().map_or(FeatureLevel::FIRST, |found| found.backup.feature_level());
+    let (view, _) = new_cluster(&worker, flags, server.cluster, level).await?;
     // New packs would make it another restore than the one that an earlier run has begun.
     let found = match stored.filter(|found| server.is_final_in(&found.backup)) {
         Some(found) => found,
@@ -77,8 +98,8 @@ pub(super) async fn move_server(
         }
         None => {
             output.progress(&format!("stopping the writes of {}, and offloading to {}", dir.display(), from.from));
-            stop_writes(&server.into_config(&from.from, &from.options.location()), &worker).await?;
-            server = StoppedServer::read(dir).map_err(Failure::refused)?;
+            stop_writes(&server.into_config(&from.from, &from.options.location()), &from, &worker).await?;
+            server = StoppedServer::read(dir).map_err(|why| unusable(why, &from))?;
             let found = from.read(output).await?;
             if server.has_packs_beyond(&found.backup) {
                 return Err(lacks_history(dir, &from));
@@ -144,12 +165,15 @@ fn lacks_history(dir: &Path, from: &Source) -> Failure {
 }
 
 /// Runs the storage node of the server, without any listener, until its writes are stopped and its store has everything.
-async fn stop_writes(config: &NodeConfig, worker: &Worker<'_>) -> Result<(), Failure> {
+async fn stop_writes(config: &NodeConfig, from: &Source, worker: &Worker<'_>) -> Result<(), Failure> {
     // The node says why the store fails.
     logs::start(LOG_FILTER, LogFormat::Text);
     open_files::raise_limit();
-    let node = Node::start(config, Formation::Alone, Arc::new(SystemClock)).await.map_err(failed)?;
-    let stopped = stop_and_offload(&node, worker).await;
+    let node = Node::start(config, Formation::Alone, Arc::new(SystemClock)).await.map_err(|why| unusable(why, from))?;
+    let stopped = tokio::select! {
+        stopped = stop_and_offload(&node, worker) => stopped,
+        why = node.damaged() => Err(unusable(why, from)),
+    };
     node.stop().await.map_err(failed)?;
     stopped
 }
