@@ -892,8 +892,8 @@ paths:
       operationId: erase
       tags: [Deletions]
       summary: Remove streams for good
-      description: A request has exactly one of `stream`, `prefix` and `all`. It can be repeated safely.
-      parameters:
+      description: A request has exactly one of `stream`, `prefix`, `all` and `matching`. It can be repeated safely.
+      parameters: &selector
         - name: stream
           in: query
           description: Erases the streams that have or had this name.
@@ -906,6 +906,30 @@ paths:
           in: query
           description: Erases all streams of the bucket.
           schema: { type: boolean, default: false }
+        - name: matching
+          in: query
+          description: Erases the streams that meet `where` and `before`. Needs at least one of them.
+          schema: { type: boolean, default: false }
+        - name: within
+          in: query
+          description: With `matching`, only streams whose names begin with this text.
+          schema: { type: string, minLength: 1 }
+        - name: where
+          in: query
+          description: With `matching`, conditions on the attributes, such as `/user=ada`. All must hold.
+          schema: { type: array, maxItems: 16, items: { type: string } }
+        - name: before
+          in: query
+          description: With `matching`, the last append is before this time, in RFC 3339 or milliseconds since 1970.
+          schema: { type: string }
+        - name: limit
+          in: query
+          description: The request ends after so many streams or about 5 s, and has `next` unless it is complete.
+          schema: { type: integer, minimum: 1, maximum: 10000 }
+        - name: after
+          in: query
+          description: The `next` of the response before.
+          schema: { type: string }
         - name: forks
           in: query
           description: Also erases their forks and the forks of those, in any bucket.
@@ -920,6 +944,27 @@ paths:
         "409": { $ref: "#/components/responses/Conflict" }
         4XX: { $ref: "#/components/responses/InvalidRequest" }
         5XX: { $ref: "#/components/responses/Failure" }
+    get:
+      operationId: previewErasure
+      tags: [Deletions]
+      summary: List what an erasure would remove
+      description: Erases nothing. A page can be empty before the end.
+      parameters: *selector
+      responses: &selected
+        "200":
+          description: A page of the selected streams.
+          headers:
+            Cache-Control: { $ref: "#/components/headers/Cache-Control" }
+          content: { application/json: { schema: { $ref: "#/components/schemas/ErasurePreview" } } }
+        "404": { $ref: "#/components/responses/NotFound" }
+        4XX: { $ref: "#/components/responses/InvalidRequest" }
+        5XX: { $ref: "#/components/responses/Failure" }
+    head:
+      operationId: checkErasurePreview
+      tags: [Deletions]
+      summary: The same without a body
+      parameters: *selector
+      responses: *selected
 
   /{bucket}/__ds/erasures/{erasure}:
     parameters:
@@ -962,6 +1007,7 @@ paths:
           schema: { type: string, enum: [quorum, offloaded], default: quorum }
         - $ref: "#/components/parameters/Bucket-Public"
         - $ref: "#/components/parameters/Bucket-Keep-Deleted"
+        - $ref: "#/components/parameters/Bucket-Default-TTL"
         - $ref: "#/components/parameters/Bucket-Max-Streams"
         - $ref: "#/components/parameters/Bucket-Max-Bytes"
         - $ref: "#/components/parameters/Bucket-Max-Requests-Per-Second"
@@ -975,6 +1021,7 @@ paths:
             Bucket-Ack: { $ref: "#/components/headers/Bucket-Ack" }
             Bucket-Public: { $ref: "#/components/headers/Bucket-Public" }
             Bucket-Keep-Deleted: { $ref: "#/components/headers/Bucket-Keep-Deleted" }
+            Bucket-Default-TTL: { $ref: "#/components/headers/Bucket-Default-TTL" }
             Bucket-Max-Streams: { $ref: "#/components/headers/Bucket-Max-Streams" }
             Bucket-Max-Bytes: { $ref: "#/components/headers/Bucket-Max-Bytes" }
             Bucket-Max-Requests-Per-Second: { $ref: "#/components/headers/Bucket-Max-Requests-Per-Second" }
@@ -988,6 +1035,7 @@ paths:
             Bucket-Ack: { $ref: "#/components/headers/Bucket-Ack" }
             Bucket-Public: { $ref: "#/components/headers/Bucket-Public" }
             Bucket-Keep-Deleted: { $ref: "#/components/headers/Bucket-Keep-Deleted" }
+            Bucket-Default-TTL: { $ref: "#/components/headers/Bucket-Default-TTL" }
             Bucket-Max-Streams: { $ref: "#/components/headers/Bucket-Max-Streams" }
             Bucket-Max-Bytes: { $ref: "#/components/headers/Bucket-Max-Bytes" }
             Bucket-Max-Requests-Per-Second: { $ref: "#/components/headers/Bucket-Max-Requests-Per-Second" }
@@ -1006,6 +1054,7 @@ paths:
       parameters:
         - $ref: "#/components/parameters/Bucket-Public"
         - $ref: "#/components/parameters/Bucket-Keep-Deleted"
+        - $ref: "#/components/parameters/Bucket-Default-TTL"
         - $ref: "#/components/parameters/Bucket-Max-Streams"
         - $ref: "#/components/parameters/Bucket-Max-Bytes"
         - $ref: "#/components/parameters/Bucket-Max-Requests-Per-Second"
@@ -1094,6 +1143,7 @@ paths:
             Bucket-Ack: { $ref: "#/components/headers/Bucket-Ack" }
             Bucket-Public: { $ref: "#/components/headers/Bucket-Public" }
             Bucket-Keep-Deleted: { $ref: "#/components/headers/Bucket-Keep-Deleted" }
+            Bucket-Default-TTL: { $ref: "#/components/headers/Bucket-Default-TTL" }
             Bucket-Max-Streams: { $ref: "#/components/headers/Bucket-Max-Streams" }
             Bucket-Max-Bytes: { $ref: "#/components/headers/Bucket-Max-Bytes" }
             Bucket-Max-Requests-Per-Second: { $ref: "#/components/headers/Bucket-Max-Requests-Per-Second" }
@@ -1658,8 +1708,8 @@ components:
     Stream-TTL:
       name: Stream-TTL
       in: header
-      description: A new stream expires after this time in seconds without a read or an append.
-      schema: { type: integer, minimum: 1, maximum: 3162240000 }
+      description: A new stream expires after this time in seconds without a read or an append. With `none`, never.
+      schema: { oneOf: [{ type: integer, minimum: 1, maximum: 3162240000 }, { const: none }] }
     Stream-Expires-At:
       name: Stream-Expires-At
       in: header
@@ -1737,6 +1787,11 @@ components:
       in: header
       description: Whether everyone can read the streams of the bucket, also without a token.
       schema: { type: string, enum: ["true", "false"] }
+    Bucket-Default-TTL:
+      name: Bucket-Default-TTL
+      in: header
+      description: The `Stream-TTL` of new streams that name no lifetime, except forks.
+      schema: { oneOf: [{ type: integer, minimum: 1, maximum: 3162240000 }, { const: none }] }
     Bucket-Keep-Deleted:
       name: Bucket-Keep-Deleted
       in: header
@@ -1800,6 +1855,7 @@ components:
     Accept-Encoding: { description: The codings that the server knows, schema: { type: string } }
     Allow: { description: The methods that the path supports, schema: { type: string } }
     Bucket-Ack: { description: When changes in the bucket are acknowledged, schema: { type: string, enum: [quorum, offloaded] } }
+    Bucket-Default-TTL: { description: The default lifetime of new streams in seconds, schema: { type: integer } }
     Bucket-Keep-Deleted: { description: For how many seconds deleted streams can be undeleted, schema: { type: integer } }
     Bucket-Max-Bytes: { description: How many stored bytes the bucket can have, schema: { type: integer } }
     Bucket-Max-Bytes-Per-Second: { description: How many bytes in requests each gateway accepts in a second, schema: { type: integer } }
@@ -1932,6 +1988,7 @@ components:
         ack: { enum: [quorum, offloaded] }
         public: { type: boolean, description: Absent if it is false. }
         keep_deleted: { type: integer, description: Seconds. Absent if deleted streams are not kept. }
+        default_ttl: { type: integer, description: Seconds. Absent if new streams have no default lifetime. }
         max_streams: { type: integer, description: "Absent, like every quota, if there is none." }
         max_bytes: { type: integer }
         max_requests_per_second: { type: integer }
@@ -1952,6 +2009,7 @@ components:
               ack: { enum: [quorum, offloaded] }
               public: { type: boolean }
               keep_deleted: { type: integer }
+              default_ttl: { type: integer }
               max_streams: { type: integer }
               max_bytes: { type: integer }
               max_requests_per_second: { type: integer }
@@ -2067,6 +2125,21 @@ components:
         requested_at: { type: string, format: date-time }
         deadline: { type: string, format: date-time }
         streams: { type: integer, description: How many streams were removed. Only in the response to the request. }
+        next: { type: string, description: The `after` of the next piece. Absent if the erasure is complete. }
+    ErasurePreview:
+      type: object
+      required: [streams]
+      properties:
+        streams:
+          type: array
+          items:
+            type: object
+            required: [name, deleted]
+            properties:
+              name: { type: string }
+              deleted: { type: boolean }
+              bucket: { type: string, description: Only for a fork in another bucket. }
+        next: { type: string, description: The `after` of the next page. Absent at the end. }
     NewSubscription:
       description: Needs `pattern`, `streams` or both; `wake_stream` or `webhook`, depending on the type.
       type: object

@@ -1,6 +1,9 @@
 //! Erasures: when one is done, no file of a node, no object, no response and no report has the content or the name, and all other
 //! streams are unchanged.
 
+mod default_ttl;
+mod pieces;
+
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;

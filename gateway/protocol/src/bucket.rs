@@ -4,13 +4,13 @@ pub(crate) mod response;
 
 use http::{HeaderMap, HeaderName};
 use ursula_common::BucketName;
-use ursula_common::limits::{BUCKET_LIMIT_MAX, KEEP_DELETED_SECONDS_MAX};
+use ursula_common::limits::{BUCKET_LIMIT_MAX, KEEP_DELETED_SECONDS_MAX, TTL_SECONDS_MAX};
 use ursula_common::verb::{Ack, BucketChange};
 
 use crate::ProtocolError;
 use crate::headers::{
-    self, BUCKET_ACK, BUCKET_KEEP_DELETED, BUCKET_MAX_BYTES, BUCKET_MAX_BYTES_PER_SECOND, BUCKET_MAX_READERS,
-    BUCKET_MAX_REQUESTS_PER_SECOND, BUCKET_MAX_STREAMS, BUCKET_PUBLIC,
+    self, BUCKET_ACK, BUCKET_DEFAULT_TTL, BUCKET_KEEP_DELETED, BUCKET_MAX_BYTES, BUCKET_MAX_BYTES_PER_SECOND,
+    BUCKET_MAX_READERS, BUCKET_MAX_REQUESTS_PER_SECOND, BUCKET_MAX_STREAMS, BUCKET_PUBLIC,
 };
 
 /// The head of a request that creates a bucket.
@@ -62,6 +62,7 @@ fn settings(headers: &HeaderMap) -> Result<BucketChange, ProtocolError> {
     };
     let rate = |name| small(name, u32::MAX, "must be a whole number from 1 to 4294967295, or none");
     let seconds = "must be a whole number of seconds from 1 to 316224000 (10 years), or none";
+    let ttl = "must be a whole number of seconds from 1 to 3162240000 (100 years), or none";
     let bytes_per_second = "must be a whole number from 1 to 2^53 - 1, or none";
     Ok(BucketChange {
         is_public,
@@ -71,6 +72,7 @@ fn settings(headers: &HeaderMap) -> Result<BucketChange, ProtocolError> {
         bytes_per_second: limit(headers, BUCKET_MAX_BYTES_PER_SECOND, 1..=BUCKET_LIMIT_MAX, bytes_per_second)?,
         readers: rate(BUCKET_MAX_READERS)?,
         keep_deleted: small(BUCKET_KEEP_DELETED, KEEP_DELETED_SECONDS_MAX, seconds)?,
+        default_ttl: small(BUCKET_DEFAULT_TTL, TTL_SECONDS_MAX as u32, ttl)?,
     })
 }
 

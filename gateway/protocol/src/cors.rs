@@ -19,7 +19,7 @@ const ALLOWED_HEADERS: HeaderValue = HeaderValue::from_static(
      stream-expected-offset, stream-forked-from, stream-fork-offset, stream-fork-sub-offset, producer-id, \
      producer-epoch, producer-seq, content-digest, repr-digest, bucket-ack, bucket-public, bucket-max-streams, \
      bucket-max-bytes, bucket-max-requests-per-second, bucket-max-bytes-per-second, bucket-max-readers, traceparent, \
-     x-request-id",
+     bucket-keep-deleted, bucket-default-ttl, x-request-id",
 );
 const MAX_AGE_SECONDS: u32 = 86_400;
 

@@ -137,8 +137,9 @@ fn lifetime(headers: &HeaderMap) -> Result<Lifetime, ProtocolError> {
         (Some(_), Some(_)) => {
             Err(headers::invalid(STREAM_TTL, "cannot be combined with Stream-Expires-At: send one of them"))
         }
+        (Some("none"), None) => Ok(Lifetime::NoDefault),
         (Some(text), None) => {
-            let problem = "must be a whole number of seconds without leading zeros, from 1 to 100 years; omit it \
+            let problem = "must be a whole number of seconds without leading zeros, from 1 to 100 years, or none \
                            for a stream that does not expire";
             let seconds = headers::canonical_digits(text).filter(|seconds| (1..=TTL_SECONDS_MAX).contains(seconds));
             seconds.map(Lifetime::Ttl).ok_or_else(|| headers::invalid(STREAM_TTL, problem))

@@ -48,7 +48,7 @@ pub fn head(info: &StreamInfo, group: GroupId, uri: &Uri, sent: &HeaderMap) -> R
         headers.insert(STREAM_SNAPSHOT_OFFSET, offset(snapshot.at));
     }
     match &info.lifetime {
-        Lifetime::Forever => {}
+        Lifetime::Forever | Lifetime::NoDefault => {}
         Lifetime::Ttl(seconds) => {
             headers.insert(STREAM_TTL, (*seconds).into());
         }

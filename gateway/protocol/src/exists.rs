@@ -80,6 +80,10 @@ fn differences(create: &Create, found: &StreamInfo) -> Vec<Difference> {
         compare("Stream-Retention-Max-Snapshots", text(there.snapshots()), text(wanted.snapshots()));
     }
     compare("Stream-Closed", text(found.closed), text(create.closed));
+    // A TTL may be a default of the bucket, which matches. Only without another cause is it certainly none.
+    if create.lifetime == Lifetime::Forever && found.fork.is_none() && differences.len() > 1 {
+        differences.retain(|difference| difference.name != "Stream-TTL");
+    }
     differences
 }
 
@@ -90,7 +94,7 @@ fn text(value: impl ToString) -> Option<String> {
 /// `Stream-TTL` and `Stream-Expires-At`.
 fn lifetime(lifetime: &Lifetime) -> (Option<String>, Option<String>) {
     match lifetime {
-        Lifetime::Forever => (None, None),
+        Lifetime::Forever | Lifetime::NoDefault => (None, None),
         Lifetime::Ttl(seconds) => (text(seconds), None),
         Lifetime::ExpiresAt { text, .. } => (None, Some(text.to_string())),
     }

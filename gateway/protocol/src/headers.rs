@@ -98,6 +98,7 @@ names! {
     both {
         ACCEPT_ENCODING = "accept-encoding";
         BUCKET_ACK = "bucket-ack";
+        BUCKET_DEFAULT_TTL = "bucket-default-ttl";
         BUCKET_KEEP_DELETED = "bucket-keep-deleted";
         BUCKET_MAX_BYTES = "bucket-max-bytes";
         BUCKET_MAX_BYTES_PER_SECOND = "bucket-max-bytes-per-second";

@@ -27,6 +27,7 @@ pub mod cursor;
 pub mod deletion;
 mod describe;
 mod encoding;
+pub mod erasure;
 mod etag;
 mod exists;
 mod filter;

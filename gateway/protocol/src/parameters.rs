@@ -122,7 +122,9 @@ impl Request {
                 "lastEventId"
             ),
             Request::Undelete(_) => only!("id", "as"),
-            Request::Erase(_) => only!("stream", "prefix", "all", "forks"),
+            Request::Erase(_) | Request::PreviewErasure(_) => {
+                only!("stream", "prefix", "all", "matching", "within", "where", "before", "forks", "limit", "after")
+            }
             Request::HeadSnapshot(parts) | Request::ReadSnapshot(parts) => match parts.wanted {
                 WantedSnapshot::At(_) => NONE,
                 WantedSnapshot::Newest | WantedSnapshot::Before(_) | WantedSnapshot::AsOf(_) => {

@@ -71,7 +71,7 @@ pub const ROUTES: [(&str, &str); 35] = [
     ("/{bucket}/__ds/state/{stream}", "GET, HEAD, OPTIONS"),
     ("/{bucket}/__ds/deleted", "GET, HEAD, OPTIONS"),
     ("/{bucket}/__ds/undelete/{stream}", "POST, OPTIONS"),
-    ("/{bucket}/__ds/erasures", "POST, OPTIONS"),
+    ("/{bucket}/__ds/erasures", "GET, HEAD, POST, OPTIONS"),
     ("/{bucket}/__ds/erasures/{erasure}", "GET, HEAD, OPTIONS"),
     ("/{bucket}/__ds/attributes/{stream}", "GET, HEAD, PATCH, OPTIONS"),
     ("/{bucket}/__ds/jwks.json", "GET, HEAD, OPTIONS"),

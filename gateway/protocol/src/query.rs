@@ -8,7 +8,7 @@ use ursula_common::limits::LIST_ITEMS_MAX;
 use crate::{ProtocolError, headers, query};
 
 /// The query parameters that the server reads. It ignores all others.
-pub const PARAMETERS: [&str; 35] = [
+pub const PARAMETERS: [&str; 37] = [
     ACCESS_TOKEN,
     "after",
     "all",
@@ -32,6 +32,7 @@ pub const PARAMETERS: [&str; 35] = [
     "limit",
     "list",
     "live",
+    "matching",
     "missing",
     "offset",
     "opt-in",
@@ -44,6 +45,7 @@ pub const PARAMETERS: [&str; 35] = [
     "until",
     "wait",
     "where",
+    "within",
 ];
 
 /// Replaces the header `Authorization`; the name is that of RFC 6750.

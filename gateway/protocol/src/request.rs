@@ -5,7 +5,8 @@ use ursula_common::{BucketName, StreamKey};
 
 use crate::attributes::PatchParts;
 use crate::console::ConsoleParts;
-use crate::deletion::{DeletedParts, EraseParts, UndeleteParts};
+use crate::deletion::{DeletedParts, UndeleteParts};
+use crate::erasure::EraseParts;
 use crate::fold::{PreviewParts, PushFoldParts, StateParts};
 use crate::fold_name::FoldName;
 use crate::follow::events::EventChoice;
@@ -70,6 +71,8 @@ pub enum Request {
     Undelete(UndeleteParts),
     /// Remove streams for good.
     Erase(EraseParts),
+    /// List what an erasure would remove.
+    PreviewErasure(EraseParts),
     /// Ask whether an erasure is done.
     DescribeErasure(BucketName, ErasureId),
     /// Remove the beginning of a stream.
@@ -130,7 +133,7 @@ impl Request {
             Request::ListSnapshots(key) | Request::Bootstrap(key, _) => Some(&key.bucket),
             Request::ListDeleted(parts) => Some(&parts.bucket),
             Request::Undelete(parts) => Some(&parts.key.bucket),
-            Request::Erase(parts) => Some(&parts.bucket),
+            Request::Erase(parts) | Request::PreviewErasure(parts) => Some(&parts.bucket),
             Request::DescribeErasure(bucket, _) => Some(bucket),
             Request::Trim(trim) => Some(&trim.key.bucket),
             Request::Read(parts) => Some(&parts.key.bucket),

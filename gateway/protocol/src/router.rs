@@ -6,7 +6,8 @@ use ursula_common::{BucketName, StreamKey};
 
 use crate::attributes::PatchParts;
 use crate::console::ConsoleParts;
-use crate::deletion::{self, DeletedParts, EraseParts};
+use crate::deletion::{self, DeletedParts};
+use crate::erasure::EraseParts;
 use crate::fold::{PreviewParts, PushFoldParts, StateParts};
 use crate::headers::{self, CONTENT_RANGE, HOST, IF_MATCH, IF_NONE_MATCH, TRANSFER_ENCODING};
 use crate::list::DetailsParts;
@@ -112,6 +113,9 @@ fn parse_leniently(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Re
                 deletion::undelete(&bucket, &name, uri.query()).map(Request::Undelete)
             }
             (DeletionRoute::Erasures, true) => EraseParts::parse(bucket, uri.query()).map(Request::Erase),
+            (DeletionRoute::Erasures, _) if is_read => {
+                EraseParts::parse(bucket, uri.query()).map(Request::PreviewErasure)
+            }
             (DeletionRoute::Erasure(id), _) if is_read => Ok(Request::DescribeErasure(bucket, id)),
             _ => unsupported,
         },

@@ -8,7 +8,9 @@ use tokio::time::Instant;
 use ursula_common::limits::LIST_ITEMS_MAX;
 use ursula_common::selection::Part;
 use ursula_common::verb::{Incarnation, StreamInfo};
-use ursula_common::{BucketName, Error, FeatureLevel, GroupId, Millis, StreamId, StreamKey, StreamKind, StreamName};
+use ursula_common::{
+    BucketName, Condition, Error, FeatureLevel, GroupId, Millis, StreamId, StreamKey, StreamKind, StreamName,
+};
 use ursula_proto::{from_status, v1};
 
 use super::{Cluster, ReadCandidate, UpgradeWait};
@@ -35,6 +37,25 @@ pub(crate) struct StoredQuery<'a> {
     pub(crate) limit: u32,
     /// Streams without an append since this time may be left out.
     pub(crate) since: Millis,
+    /// Streams with an append at this time or later may be left out.
+    pub(crate) before: Option<Millis>,
+    /// Streams whose attributes do not meet these may be left out.
+    pub(crate) conditions: &'a [Condition],
+}
+
+impl<'a> StoredQuery<'a> {
+    /// All kept streams that had these names.
+    pub(crate) fn kept(bucket: &'a BucketName, part: &'a Part) -> StoredQuery<'a> {
+        StoredQuery {
+            bucket,
+            part,
+            kind: StreamKind::Kept,
+            limit: LIST_ITEMS_MAX,
+            since: Millis(0),
+            before: None,
+            conditions: &[],
+        }
+    }
 }
 
 /// Streams in the order of their stored names, and the name after which the next page begins.
@@ -54,8 +75,13 @@ impl Cluster {
         query: StoredQuery<'_>,
         after: Option<&StreamName>,
     ) -> Result<StoredPage, Error> {
+        self.list_stored_after(query, after.map_or("", StreamName::as_str)).await
+    }
+
+    /// The same after any text.
+    pub(crate) async fn list_stored_after(&self, query: StoredQuery<'_>, after: &str) -> Result<StoredPage, Error> {
         self.await_level().await?;
-        let StoredQuery { bucket, part, kind, limit, since } = query;
+        let StoredQuery { bucket, part, kind, limit, since, before, conditions } = query;
         let kept = kind == StreamKind::Kept;
         let groups: Vec<GroupId> = match part.is_name {
             true => vec![
@@ -63,12 +89,13 @@ impl Cluster {
             ],
             false => self.view(self.deadline()).await?.groups().filter(|group| *group != GroupId::META).collect(),
         };
-        let after = after.map(ToString::to_string).unwrap_or_default();
         let request = |group| v1::ListStoredRequest {
             kept,
-            after: after.clone(),
+            after: after.to_owned(),
             limit,
             since_ms: since.0,
+            before_ms: before.map(|time| time.0),
+            conditions: conditions.iter().map(|condition| condition.as_str().to_owned()).collect(),
             ..request(group, bucket, part)
         };
         let pages = try_join_all(groups.into_iter().map(|group| self.ask_stored(request(group)))).await?;
@@ -78,6 +105,29 @@ impl Cluster {
         streams.retain(|stream| next.as_ref().is_none_or(|next| stream.name <= *next));
         streams.sort_unstable_by(|a, b| a.name.cmp(&b.name));
         Ok((streams, next))
+    }
+
+    /// The first streams of a list: at least as many as the limit, unless it has fewer.
+    pub(crate) async fn first_stored(&self, query: StoredQuery<'_>) -> Result<Vec<StoredStream>, Error> {
+        let mut found = Vec::new();
+        let mut after = None;
+        loop {
+            let (streams, next) = self.list_stored(query, after.as_ref()).await?;
+            found.extend(streams);
+            if next.is_none() || found.len() >= query.limit as usize {
+                return Ok(found);
+            }
+            after = next;
+        }
+    }
+
+    /// The stream that has this name now.
+    pub(crate) async fn live_id(&self, key: &StreamKey) -> Result<Option<StreamId>, Error> {
+        match self.describe(key).await {
+            Ok(info) => Ok(Some(info.id)),
+            Err(Error::StreamNotFound | Error::StreamGone) => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 
     /// One stream, whether it is live, kept, or only needed by forks.
@@ -93,8 +143,7 @@ impl Cluster {
     /// Of the streams of a name that can be undeleted, the one that was deleted last.
     pub(crate) async fn last_kept(&self, key: &StreamKey) -> Result<Option<StreamId>, Error> {
         let part = &Part::name(key.name.as_str());
-        let query =
-            StoredQuery { bucket: &key.bucket, part, kind: StreamKind::Kept, limit: LIST_ITEMS_MAX, since: Millis(0) };
+        let query = StoredQuery::kept(&key.bucket, part);
         let (mut last, mut after) = (None, None);
         loop {
             let streams;
@@ -112,8 +161,9 @@ impl Cluster {
         if self.view(self.deadline()).await?.feature_level < FeatureLevel::FIRST {
             return Ok(false);
         }
-        let query = StoredQuery { bucket, part: &Part::prefix(""), kind: StreamKind::Kept, limit: 1, since: Millis(0) };
-        Ok(!self.list_stored(query, None).await?.0.is_empty())
+        let all = Part::prefix("");
+        let query = StoredQuery { limit: 1, ..StoredQuery::kept(bucket, &all) };
+        Ok(!self.first_stored(query).await?.is_empty())
     }
 
     pub(crate) async fn purges(&self) -> Result<PurgeStatus, Error> {
@@ -131,8 +181,13 @@ impl Cluster {
     }
 
     pub(super) async fn await_level(&self) -> Result<(), Error> {
+        self.await_level_of(FeatureLevel::FIRST).await
+    }
+
+    /// Waits a moment for a feature level.
+    pub(crate) async fn await_level_of(&self, level: FeatureLevel) -> Result<(), Error> {
         let mut wait = UpgradeWait::since(Instant::now());
-        while self.view(self.deadline()).await?.feature_level < FeatureLevel::FIRST {
+        while self.view(self.deadline()).await?.feature_level < level {
             wait.pause().await?;
         }
         Ok(())

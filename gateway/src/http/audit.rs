@@ -7,7 +7,7 @@ use http::HeaderMap;
 use tokio::sync::Semaphore;
 use tracing::info;
 use ursula_common::{BucketName, Error, Offset, StreamKey};
-use ursula_protocol::deletion::{EraseParts, ErasureId};
+use ursula_protocol::erasure::{EraseParts, ErasureId};
 use ursula_protocol::{ControlAction, ControlParts, Refusal, Request, headers};
 use ursula_subscriptions::SubscriptionId;
 
@@ -17,7 +17,7 @@ use crate::http::failures::RequestInfo;
 /// Changes that go on when their clients leave. The outcome of a further one is unknown then.
 const TASKS_MAX: u32 = 4096;
 
-/// Finishes audited changes.
+/// Finishes audited changes, and pieces of erasures.
 pub(crate) struct AuditLog(Arc<Semaphore>);
 
 impl AuditLog {
@@ -34,19 +34,28 @@ impl AuditLog {
         effect_of: fn(&Result<T, E>) -> Effect,
     ) -> Result<T, E> {
         let Some(mut line) = line else { return change.await };
-        let place = self.0.clone().try_acquire_owned();
-        let has_task = place.is_ok();
         let recorded = async move {
             line.effect = Effect::Unknown;
             let result = change.await;
             line.effect = effect_of(&result);
-            drop((line, place));
+            drop(line);
             result
         };
-        if !has_task {
-            return recorded.await;
-        }
-        tokio::spawn(recorded).await.unwrap_or_else(|_| Err(Error::OutcomeUnknown.into()))
+        self.finish(recorded).await
+    }
+
+    /// Runs a change to its end, even if its client leaves or the gateway begins to stop.
+    pub(crate) async fn finish<T: Send + 'static, E: From<Error> + Send + 'static>(
+        &self,
+        change: impl Future<Output = Result<T, E>> + Send + 'static,
+    ) -> Result<T, E> {
+        let Ok(permit) = self.0.clone().try_acquire_owned() else { return change.await };
+        let task = tokio::spawn(async move {
+            let result = change.await;
+            drop(permit);
+            result
+        });
+        task.await.unwrap_or_else(|_| Err(Error::OutcomeUnknown.into()))
     }
 
     /// The changes that run in tasks.
@@ -95,7 +104,7 @@ struct Change {
     fold: Option<String>,
     /// The streams of a fold or of an erasure.
     prefix: Option<String>,
-    /// The settings of a bucket, as in the headers of the request; whether an erasure includes forks.
+    /// The settings of a bucket, as in the headers of the request; the options of an erasure.
     settings: Option<String>,
     /// The source of a fork, or the name of an undeleted stream before.
     source: Option<String>,
@@ -174,10 +183,10 @@ impl Change {
                 let source = (parts.key != parts.target).then(|| parts.key.to_string());
                 Change { source, ..on_stream("undelete", &parts.target) }
             }
-            Request::Erase(EraseParts { bucket, part, with_forks }) => {
+            Request::Erase(parts @ EraseParts { bucket, part, .. }) => {
                 let (stream, prefix) =
                     (part.is_name.then(|| part.text.clone()), (!part.is_name).then(|| part.text.clone()));
-                let settings = with_forks.then(|| "forks: true".to_owned());
+                let settings = erasure_settings(parts);
                 Change { stream, prefix, settings, ..on_bucket("erase", bucket) }
             }
             Request::Trim(trim) => at("trim", &trim.key, trim.to),
@@ -221,6 +230,7 @@ impl Change {
             | Request::Attributes(_)
             | Request::PatchAttributes(_)
             | Request::ListDeleted(_)
+            | Request::PreviewErasure(_)
             | Request::DescribeErasure(..)
             | Request::Follow(_)
             | Request::Append(_)
@@ -241,6 +251,21 @@ impl Change {
     }
 }
 
+/// Only counts the conditions, because they quote attributes that are to be erased.
+fn erasure_settings(parts: &EraseParts) -> Option<String> {
+    let mut settings = Vec::new();
+    if !parts.conditions.is_empty() {
+        settings.push(format!("conditions: {}", parts.conditions.len()));
+    }
+    if let Some(before) = parts.before {
+        settings.push(format!("before: {}", ursula_protocol::in_seconds(before)));
+    }
+    if parts.with_forks {
+        settings.push("forks: true".to_owned());
+    }
+    Some(settings.join(", ")).filter(|text| !text.is_empty())
+}
+
 /// The settings of a bucket that a request names.
 fn settings(request: &HeaderMap) -> Option<String> {
     let names = [
@@ -252,6 +277,7 @@ fn settings(request: &HeaderMap) -> Option<String> {
         headers::BUCKET_MAX_BYTES_PER_SECOND,
         headers::BUCKET_MAX_READERS,
         headers::BUCKET_KEEP_DELETED,
+        headers::BUCKET_DEFAULT_TTL,
     ];
     let named = names.iter().filter_map(|name| Some(format!("{name}: {}", request.get(name)?.to_str().ok()?)));
     Some(named.collect::<Vec<_>>().join(", ")).filter(|text| !text.is_empty())

@@ -9,6 +9,7 @@ pub(crate) mod console;
 mod deletions;
 mod dispatch;
 mod encoding;
+mod erasures;
 mod event_stream;
 mod find;
 mod folds;

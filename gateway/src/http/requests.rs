@@ -117,7 +117,7 @@ impl Operation {
             Ok(Request::Trim(_)) => Operation::Trim,
             Ok(Request::Delete(_)) => Operation::Delete,
             Ok(Request::Undelete(_)) => Operation::Undelete,
-            Ok(Request::Erase(_) | Request::DescribeErasure(..)) => Operation::Erasure,
+            Ok(Request::Erase(_) | Request::PreviewErasure(_) | Request::DescribeErasure(..)) => Operation::Erasure,
             Ok(Request::Head(_)) => Operation::Head,
             Ok(Request::Read(parts)) => match parts.live {
                 Live::No if !parts.filter.is_empty() => Operation::Search,

@@ -29,6 +29,7 @@ mod waker;
 mod webhooks;
 mod workers;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +39,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::time::timeout;
 use ursula_common::backoff::Temporary;
 use ursula_common::limits::LIST_ITEMS_MAX;
-use ursula_common::{BucketName, Clock, Error, Millis, Selection, StreamKey};
+use ursula_common::{BucketName, Clock, Error, Millis, StreamKey};
 use ursula_protocol::in_seconds;
 use ursula_subscriptions::{
     AddBody, Config, Kind, Linked, Listed, Patch, ReplayBody, Replayed, Sizes, State, SubscriptionError,
@@ -48,7 +49,7 @@ use ursula_subscriptions::{
 use crate::cluster::Cluster;
 use crate::metrics::Metrics;
 use election::Election;
-pub(crate) use store::SubscriptionKey;
+pub(crate) use store::{Cleanup, SubscriptionKey};
 use store::{Decided, KIND, Needs, Store};
 use waiters::Waiters;
 use waker::Waker;
@@ -328,10 +329,22 @@ impl Subscriptions {
         self.store.delete_log(key).await
     }
 
-    /// Removes the names of erased streams from all subscriptions of their bucket.
-    pub(crate) async fn erase(&self, erased: &Selection) -> Result<(), Error> {
-        let keys = registry::search(&self.cluster, erased.bucket()).await?;
-        let erase = |key| async move { self.store.erase(&key, erased).await };
+    /// Marks the links by name to streams that conditions have selected. A repeated erasure would not find their names.
+    pub(crate) async fn mark_for_erasure(&self, bucket: &BucketName, names: &[&str]) -> Result<(), Error> {
+        let keys = registry::search(&self.cluster, bucket).await?;
+        let mark = |key| async move { self.store.mark_for_erasure(&key, names).await };
+        stream::iter(keys).map(mark).buffer_unordered(ERASED_AT_ONCE).try_collect().await
+    }
+
+    /// Removes those of these names that no live or kept stream has from all subscriptions of a bucket.
+    pub(crate) async fn erase(
+        &self,
+        bucket: &BucketName,
+        names: &BTreeSet<Arc<str>>,
+        cleanup: Cleanup<'_>,
+    ) -> Result<(), Error> {
+        let keys = registry::search(&self.cluster, bucket).await?;
+        let erase = |key| async move { self.store.erase(&key, names, cleanup).await };
         stream::iter(keys).map(erase).buffer_unordered(ERASED_AT_ONCE).try_collect().await
     }
 

@@ -32,6 +32,9 @@ pub struct State {
     /// Streams that are linked by name.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) explicit: Arc<BTreeSet<Arc<str>>>,
+    /// Links by name whose streams an erasure with conditions is about to remove. Earlier versions drop this.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) erasing: Arc<BTreeSet<Arc<str>>>,
     /// How far streams were processed. For a stream without a cursor, the horizons tell.
     #[serde(default, skip_serializing_if = "ByName::is_empty")]
     pub(crate) cursors: ByName<Cursor>,
@@ -101,6 +104,7 @@ impl State {
             sweep: None,
             replays: ByName::default(),
             replayed: None,
+            erasing: Arc::default(),
         }
     }
 
@@ -167,6 +171,19 @@ impl State {
     /// The names at which the horizon changes. An erasure must replace those of its streams.
     pub fn boundaries(&self) -> impl Iterator<Item = &Arc<str>> {
         self.sweep.iter().flat_map(|sweep| sweep.boundaries())
+    }
+
+    /// All names of streams that an erasure can remove, with repetitions.
+    pub fn names(&self) -> impl Iterator<Item = &Arc<str>> {
+        let links = self.explicit.iter().chain(&self.config.streams);
+        let progress = self.cursors.names().chain(self.replays.names()).chain(self.stalls.streams.names());
+        let woken = self.wakes().flat_map(|(_, wake)| wake.snapshot.keys().chain([&wake.stream]));
+        links.chain(progress).chain(woken).chain(self.boundaries())
+    }
+
+    /// The links by name that an erasure must remove if their streams are gone.
+    pub fn marked_for_erasure(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.erasing.iter()
     }
 
     /// The number of dead letters that wait to be handled again.

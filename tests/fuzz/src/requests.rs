@@ -39,6 +39,8 @@ pub(crate) const HEADS: Target = Target {
         b"GET /shop?contains=a&until=2030-01-02T03:04:05Z&last=1",
         b"PUT /shop/a\nstream-attributes:{\"a\":[1,{\"b\":\"\\u00fc\"}],\"c\":null}",
         b"PATCH /shop/__ds/attributes/a\nif-match:\"0123456789abcdef\"",
+b"POST /shop/__ds/erasures?matching=true&within=a&where=%22/a=%22!=b&before=5&limit=9&after=AgE",
+b"PATCH /shop\nbucket-default-ttl:60",
         b"POST /shop/__ds/append?wait=100",
         b"GET /shop/a/bootstrap?format=json",
         b"GET /shop/a/snapshot?at=1900000000000",

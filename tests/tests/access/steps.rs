@@ -229,6 +229,9 @@ impl Tenant {
                 let needs = [on(&["delete"]), reads, vec![Need(&["create"], bucket, Scope::Name(new))]].concat();
                 Step { method: "POST", path, needs, effect, ..get }
             }
+            32 if dice.pick(&[true, false, false]) => {
+                Step { path: format!("/{bucket}/__ds/erasures?stream={name}"), needs: on(&["erase"]), ..get }
+            }
             32 => {
                 let (path, effect) =
                     (format!("/{bucket}/__ds/erasures?stream={name}"), Effect::Erases(bucket, name.clone()));

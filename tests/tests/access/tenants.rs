@@ -162,6 +162,32 @@ fn an_erasure_needs_its_permission_on_every_stream_and_is_audited() {
 }
 
 #[test]
+fn conditions_previews_and_continuations_of_erasures_grant_nothing() {
+    let server = Guarded::start("");
+    for name in ["own/1", "own/2", "other/1"] {
+        server.must("PUT", &format!("/default/{name}"), &[("Stream-Attributes", r#"{"user":"lovelace"}"#)], "");
+    }
+    let token = bearer(json!({ "bucket": "default", "prefix": "own/", "permissions": ["erase"] }));
+    let path = "/default/__ds/erasures?matching=true&where=/user=lovelace&forks=true&limit=1";
+    let ask = |method, query: &str| server.ask(&token, method, &format!("{path}{query}"), &[], "");
+    let first: Value = serde_json::from_slice(&ask("POST", "&within=own/").body).expect("JSON");
+    let next = first["next"].as_str().expect("a second piece");
+    let line = server.server.gateway().line_with(r#"action="erase""#);
+    assert!(line.contains("conditions: 1") && !line.contains("lovelace"), "{line}");
+
+    // The continuation is past the check of forks.
+    server.must("PUT", "/default/other/copy", &[("Stream-Forked-From", "/default/own/2")], "");
+    for within in ["", "&within=o", "&within=other/", "&within=own/"] {
+        for refused in [ask("GET", within), ask("POST", within), ask("POST", &format!("{within}&after={next}"))] {
+            assert!(refused.has_code("forbidden") && !refused.text().contains("copy"), "{}", refused.text());
+        }
+    }
+    for name in ["own/2", "other/1", "other/copy"] {
+        server.must("GET", &format!("/default/{name}"), &[], "");
+    }
+}
+
+#[test]
 fn a_token_for_other_streams_is_named_as_the_cause_whether_the_stream_exists_or_not() {
     let server = Guarded::start("");
     let token = bearer(json!({ "bucket": "default", "prefix": "own/", "permissions": ["read", "create"] }));

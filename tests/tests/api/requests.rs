@@ -112,6 +112,7 @@ fn buckets() -> Vec<Request> {
         request("createBucket", "/limited", 201)
             .with("Bucket-Public: false")
             .with("Bucket-Keep-Deleted: 60")
+            .with("Bucket-Default-TTL: 6000")
             .with("Bucket-Max-Streams: 10")
             .with("Bucket-Max-Bytes: 1000")
             .with("Bucket-Max-Requests-Per-Second: 1000")
@@ -120,6 +121,7 @@ fn buckets() -> Vec<Request> {
         request("changeBucket", "/limited", 200)
             .with("Bucket-Public: true")
             .with("Bucket-Keep-Deleted: 600")
+            .with("Bucket-Default-TTL: 7000")
             .with("Bucket-Max-Streams: none")
             .with("Bucket-Max-Bytes: 2000")
             .with("Bucket-Max-Requests-Per-Second: none")
@@ -455,7 +457,7 @@ fn deletes() -> Vec<Request> {
 fn deletions() -> Vec<Request> {
     let undelete = |rest: &str, status| request("undeleteStream", &format!("/limited/__ds/undelete/{rest}"), status);
     let erase = |query: &str, status| request("erase", &format!("/limited/__ds/erasures?{query}"), status);
-    vec![
+    let mut requests = vec![
         request("createStream", "/limited/a", 201).with(TEXT).with("Stream-Closed: true"),
         request("createStream", "/limited/b", 201).with(TEXT),
         request("deleteStream", "/limited/a", 204),
@@ -471,11 +473,21 @@ fn deletions() -> Vec<Request> {
         undelete("missing", 404),
         erase("stream=a", 409),
         erase("prefix=a&forks=true", 202),
+        erase("matching=true&within=a&where=/a&before=5&limit=1", 202),
+        erase("all=true&after=x", 400),
         erase("all=true", 202),
         request("erase", "/missing/__ds/erasures?all=true", 404),
         request("describeErasure", "/limited/__ds/erasures/<id>", 200),
         request("checkErasure", "/limited/__ds/erasures/<id>", 200),
         request("describeErasure", "/limited/__ds/erasures/0", 404),
         request("checkErasure", "/limited/__ds/erasures/0", 404),
-    ]
+    ];
+    for preview in ["previewErasure", "checkErasurePreview"] {
+        requests.extend([
+            request(preview, "/default/__ds/erasures?all=true&forks=true&limit=1", 200),
+            request(preview, "/default/__ds/erasures?stream=a&prefix=a&after=x", 400),
+            request(preview, "/missing/__ds/erasures?matching=true&within=a&where=/a&before=5", 404),
+        ]);
+    }
+    requests
 }

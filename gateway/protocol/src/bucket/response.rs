@@ -7,8 +7,9 @@ use ursula_common::verb::{BucketLimits, BucketSettings};
 use ursula_common::{BucketName, StreamName};
 
 use crate::headers::{
-    ACCESS_CONTROL_EXPOSE_HEADERS, BUCKET_ACK, BUCKET_KEEP_DELETED, BUCKET_MAX_BYTES, BUCKET_MAX_BYTES_PER_SECOND,
-    BUCKET_MAX_READERS, BUCKET_MAX_REQUESTS_PER_SECOND, BUCKET_MAX_STREAMS, BUCKET_PUBLIC, LOCATION,
+    ACCESS_CONTROL_EXPOSE_HEADERS, BUCKET_ACK, BUCKET_DEFAULT_TTL, BUCKET_KEEP_DELETED, BUCKET_MAX_BYTES,
+    BUCKET_MAX_BYTES_PER_SECOND, BUCKET_MAX_READERS, BUCKET_MAX_REQUESTS_PER_SECOND, BUCKET_MAX_STREAMS, BUCKET_PUBLIC,
+    LOCATION,
 };
 use crate::response::{TRUE, json};
 use crate::status;
@@ -16,7 +17,8 @@ use crate::status;
 /// Other responses do not have these headers, and should not become longer.
 const EXPOSED: HeaderValue = HeaderValue::from_static(
     "bucket-ack, bucket-public, bucket-max-streams, bucket-max-bytes, bucket-max-requests-per-second, \
-     bucket-max-bytes-per-second, bucket-max-readers, bucket-keep-deleted, content-type, location, x-request-id",
+     bucket-max-bytes-per-second, bucket-max-readers, bucket-keep-deleted, bucket-default-ttl, content-type, \
+     location, x-request-id",
 );
 
 /// Settings with their default value are left out, except the acknowledgement.
@@ -38,11 +40,13 @@ struct Bucket<'a> {
     max_readers: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     keep_deleted: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    default_ttl: Option<u32>,
 }
 
 impl Bucket<'_> {
     fn new(bucket: &BucketName, settings: BucketSettings) -> Bucket<'_> {
-        let BucketSettings { ack, is_public, limits, keep_deleted } = settings;
+        let BucketSettings { ack, is_public, limits, keep_deleted, default_ttl } = settings;
         let BucketLimits { streams, bytes, requests_per_second, bytes_per_second, readers } = limits;
         Bucket {
             bucket: bucket.as_str(),
@@ -54,6 +58,7 @@ impl Bucket<'_> {
             max_bytes_per_second: bytes_per_second,
             max_readers: readers,
             keep_deleted,
+            default_ttl,
         }
     }
 }
@@ -125,7 +130,7 @@ pub fn bucket(bucket: &BucketName, settings: BucketSettings) -> Response<Bytes> 
 }
 
 fn configured(status: StatusCode, bucket: &BucketName, settings: BucketSettings) -> Response<Bytes> {
-    let BucketSettings { ack, is_public, limits, keep_deleted } = settings;
+    let BucketSettings { ack, is_public, limits, keep_deleted, default_ttl } = settings;
     let BucketLimits { streams, bytes, requests_per_second, bytes_per_second, readers } = limits;
     let mut response = json(status, &Bucket::new(bucket, settings));
     let headers = response.headers_mut();
@@ -134,13 +139,14 @@ fn configured(status: StatusCode, bucket: &BucketName, settings: BucketSettings)
     if is_public {
         headers.insert(BUCKET_PUBLIC, TRUE);
     }
-    let limits: [(HeaderName, Option<u64>); 6] = [
+    let limits: [(HeaderName, Option<u64>); 7] = [
         (BUCKET_MAX_STREAMS, streams),
         (BUCKET_MAX_BYTES, bytes),
         (BUCKET_MAX_REQUESTS_PER_SECOND, requests_per_second.map(u64::from)),
         (BUCKET_MAX_BYTES_PER_SECOND, bytes_per_second),
         (BUCKET_MAX_READERS, readers.map(u64::from)),
         (BUCKET_KEEP_DELETED, keep_deleted.map(u64::from)),
+        (BUCKET_DEFAULT_TTL, default_ttl.map(u64::from)),
     ];
     headers.extend(limits.into_iter().filter_map(|(name, limit)| Some((name, HeaderValue::from(limit?)))));
     response

@@ -28,6 +28,7 @@ fn parses_all_settings() {
         ("bucket-max-requests-per-second", "4294967295"),
         ("bucket-max-bytes-per-second", "1"),
         ("bucket-max-readers", "none"),
+        ("bucket-default-ttl", "3162240000"),
     ];
     let settings = BucketChange {
         is_public: Some(true),
@@ -37,6 +38,7 @@ fn parses_all_settings() {
         bytes_per_second: Some(Some(1)),
         readers: Some(None),
         keep_deleted: None,
+        default_ttl: Some(Some(3_162_240_000)),
     };
     assert_eq!(change(&headers(&lines)), Ok(settings));
     let offloaded = [&[("bucket-ack", "offloaded")][..], &lines].concat();

@@ -76,6 +76,7 @@ fn parses_stream_ttl() {
     for (text, seconds) in [("1", 1), ("3600", 3600), (&max, TTL_SECONDS_MAX)] {
         assert_eq!(lifetime(text), Ok(Lifetime::Ttl(seconds)), "{text}");
     }
+    assert_eq!(lifetime("none"), Ok(Lifetime::NoDefault));
     let over = (TTL_SECONDS_MAX + 1).to_string();
     for text in ["", "0", "abc", "-1", "+60", "60.5", "1e3", "00060", "00", &over, "99999999999999999999"] {
         assert!(lifetime(text).is_err(), "{text}");

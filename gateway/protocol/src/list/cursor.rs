@@ -47,7 +47,7 @@ pub struct StreamRest {
 
 /// Identifies a query in one cluster.
 #[derive(Debug, Clone, Copy)]
-pub struct QueryId(u64);
+pub struct QueryId(pub(crate) u64);
 
 impl QueryId {
     /// `query` has everything that must stay the same from page to page.

@@ -19,7 +19,7 @@ const FORMS: [(&str, &str, &[&str]); 8] = [
     ("PUT", "/{bucket}/__ds/folds/{fold}", &["prefix=x", "opt-in=true"]),
     ("GET HEAD", "/{bucket}/__ds/state/{stream}", &["", "live=sse"]),
     ("GET HEAD", "/{bucket}/__ds/preview/{stream}", &["fold=merge"]),
-    ("POST", "/{bucket}/__ds/erasures", &["stream=x", "prefix=x", "all=true"]),
+    ("GET HEAD POST", "/{bucket}/__ds/erasures", &["stream=x", "prefix=x", "all=true", "matching=true&where=/x"]),
     ("GET HEAD", "/{bucket}/__ds/deleted", &["", "prefix=x"]),
 ];
 
@@ -30,9 +30,11 @@ fn values(name: &str) -> &'static [&'static str] {
         "all" | "attributes" | "forks" | "ignore-case" | "opt-in" | "patch" | "pending_only" | "skip-refused" => {
             &["true"]
         }
-        "as" | "contains" | "missing" | "prefix" | "stream" => &["wait"],
+        "as" | "contains" | "missing" | "prefix" | "stream" | "within" => &["wait"],
         "at" | "cursor" | "id" | "last" | "limit" | "until" | "wait" => &["7"],
-        "before" | "offset" => &[OFFSET],
+        "before" => &[OFFSET, "7"],
+        "matching" => &["true"],
+        "offset" => &[OFFSET],
         "delimiter" => &["/"],
         "fold" => &["count"],
         "format" => &["json", "records"],

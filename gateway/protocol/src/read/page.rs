@@ -118,7 +118,7 @@ fn seconds(head: &PageHead, now: Millis) -> u64 {
         return 0;
     }
     let left = match &head.lifetime {
-        Lifetime::Forever => SECONDS_MAX,
+        Lifetime::Forever | Lifetime::NoDefault => SECONDS_MAX,
         // Reads renew the time to live, but reads from a cache do not.
         Lifetime::Ttl(seconds) => seconds / 2,
         Lifetime::ExpiresAt { at, .. } => at.0.saturating_sub(now.0) / 1000,

@@ -323,7 +323,7 @@ fn renders_the_settings_of_a_bucket() {
         bytes_per_second: Some(6),
         readers: Some(7),
     };
-    let settings = BucketSettings { ack: Ack::Quorum, is_public: true, limits, keep_deleted: None };
+    let settings = BucketSettings { ack: Ack::Quorum, is_public: true, limits, keep_deleted: None, default_ttl: None };
     let response = bucket(&BucketName::parse("logs").expect("a bucket name"), settings);
     let headers = [
         "bucket-ack: quorum",

@@ -71,7 +71,7 @@ pub(super) fn needs(request: &Request) -> [Option<Need<'_>>; 2] {
             [Some(on_stream(Permission::Delete, &parts.key)), Some(on_stream(Permission::Create, &parts.target))]
         }
         // The handler checks the prefix and the forks.
-        Request::Erase(parts) => [any_in(&parts.bucket), None],
+        Request::Erase(parts) | Request::PreviewErasure(parts) => [any_in(&parts.bucket), None],
         Request::DescribeErasure(bucket, _) => [any_in(bucket), None],
         Request::Trim(trim) => [Some(on_stream(Permission::Delete, &trim.key)), None],
         Request::Head(key) | Request::Attributes(key) | Request::ListSnapshots(key) | Request::Bootstrap(key, _) => {

@@ -77,6 +77,8 @@ const RULES: &[(&str, &str, &str)] = &[
     // `tests/tests/otlp.rs` checks the streams.
     ("POST", "/{bucket}/__ds/otlp/v1/{signal}", "any"),
     ("POST", "/{bucket}/__ds/otlp/{folder}/v1/{signal}", "any"),
+    ("GET", "/{bucket}/__ds/erasures", "erase"),
+    ("HEAD", "/{bucket}/__ds/erasures", "erase"),
     ("POST", "/{bucket}/__ds/erasures", "erase"),
     ("GET", "/{bucket}/__ds/erasures/{erasure}", "any"),
     ("HEAD", "/{bucket}/__ds/erasures/{erasure}", "any"),

@@ -1,11 +1,11 @@
-//! Handlers of deleted streams: list and undelete those that a bucket keeps, and erase streams for good.
+//! Handlers of deleted streams: list and undelete those that a bucket keeps.
 
 use bytes::Bytes;
 use ursula_common::selection::Part;
 use ursula_common::verb::{Create, Created, ForkFrom, Incarnation, Lifetime, Op, Reply, Retention};
-use ursula_common::{Error, Millis, StreamKey, StreamKind};
-use ursula_protocol::deletion::{self, DeletedParts, DeletedStream, EraseParts, ErasureId, UndeleteParts};
-use ursula_protocol::{ProtocolError, respond};
+use ursula_common::{Error, StreamKey};
+use ursula_protocol::deletion::{self, DeletedParts, DeletedStream, UndeleteParts};
+use ursula_protocol::respond;
 use ursula_tokens::Permission;
 
 use super::answer::{Answer, changed_if};
@@ -13,7 +13,6 @@ use crate::app::App;
 use crate::cluster::companions;
 use crate::cluster::stored::{StoredQuery, StoredStream};
 use crate::http::access::{Caller, Readable};
-use crate::services::erasure::{Erasure, ErasureError};
 
 /// Lists the deleted streams that the caller could read.
 pub(super) async fn list(gateway: &App, parts: DeletedParts, caller: &Caller) -> Answer {
@@ -24,13 +23,7 @@ pub(super) async fn list(gateway: &App, parts: DeletedParts, caller: &Caller) ->
         let (part, mut after) = (Part { text, is_name }, after.clone());
         // One more than the page, to know whether another one follows.
         while found.len() <= limit as usize {
-            let query = StoredQuery {
-                bucket: &bucket,
-                part: &part,
-                kind: StreamKind::Kept,
-                limit: limit + 1,
-                since: Millis(0),
-            };
+            let query = StoredQuery { limit: limit + 1, ..StoredQuery::kept(&bucket, &part) };
             let streams;
             (streams, after) = gateway.cluster.list_stored(query, after.as_ref()).await?;
             found.extend(streams.into_iter().filter_map(deleted));
@@ -110,32 +103,4 @@ fn created(reply: Reply) -> Result<Created, Error> {
         Reply::Created(created) => Ok(created),
         _ => Err(Error::OutcomeUnknown),
     }
-}
-
-pub(super) async fn erase(gateway: &App, parts: EraseParts, caller: &Caller) -> Answer {
-    caller.permit_on_part(Permission::Erase, &parts.bucket, &parts.part)?;
-    let deadline = gateway.cluster.purges().await?.deadline;
-    let may_erase = |key: &StreamKey| caller.permit_on(Permission::Erase, &key.bucket, key.name.as_str()).is_ok();
-    match Erasure::new(&gateway.cluster, &gateway.subscriptions, &parts, &may_erase).run().await {
-        Ok((erased, number)) => {
-            let id = ErasureId::new(gateway.cluster.id().ok_or(Error::OutcomeUnknown)?, number);
-            Ok(deletion::erasure(id, number.after(deadline), false, Some(erased)))
-        }
-        Err(ErasureError::Forks(mut forks)) => {
-            forks.retain(|fork| caller.may_read(fork) || may_erase(fork));
-            Err(deletion::has_forks(&forks).into())
-        }
-        Err(ErasureError::Forbidden) => Err(ProtocolError::ForkForbidden.into()),
-        Err(ErasureError::Cluster(error)) => Err(error.into()),
-    }
-}
-
-/// An erasure is known by its time alone, so it can be asked for after its bucket is deleted.
-pub(super) async fn describe(gateway: &App, id: ErasureId) -> Answer {
-    let purges = gateway.cluster.purges().await?;
-    let is_known = gateway.cluster.id().is_some_and(|cluster| ErasureId::new(cluster, id.number) == id);
-    if !is_known || id.number > purges.last {
-        return Err(ProtocolError::ErasureNotFound.into());
-    }
-    Ok(deletion::erasure(id, id.number.after(purges.deadline), id.number <= purges.done, None))
 }

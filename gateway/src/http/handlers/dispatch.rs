@@ -9,7 +9,7 @@ use ursula_protocol::{self as protocol, ProtocolError, Request};
 
 use super::answer::{Answer, closing, respond_with};
 use super::{
-    attributes, buckets, deletions, find, folds, follow, multi_append, otlp, read, snapshots, state, streams,
+    attributes, buckets, deletions, erasures, find, folds, follow, multi_append, otlp, read, snapshots, state, streams,
     subscriptions, upload,
 };
 use crate::app::App;
@@ -82,8 +82,9 @@ async fn handle_any(
         Ok(Request::Delete(key)) => respond_with(streams::delete(gateway, key).await),
         Ok(Request::ListDeleted(parts)) => respond_with(deletions::list(gateway, parts, caller).await),
         Ok(Request::Undelete(parts)) => respond_with(Box::pin(deletions::undelete(gateway, parts, caller)).await),
-        Ok(Request::Erase(parts)) => respond_with(Box::pin(deletions::erase(gateway, parts, caller)).await),
-        Ok(Request::DescribeErasure(_, id)) => respond_with(deletions::describe(gateway, id).await),
+        Ok(Request::Erase(parts)) => respond_with(Box::pin(erasures::erase(gateway, parts, caller)).await),
+        Ok(Request::PreviewErasure(parts)) => respond_with(Box::pin(erasures::preview(gateway, &parts, caller)).await),
+        Ok(Request::DescribeErasure(_, id)) => respond_with(erasures::describe(gateway, id).await),
         Ok(Request::PublishSnapshot(parts)) => respond_with(snapshots::publish(gateway, parts, &head, body).await),
         Ok(Request::ReadSnapshot(parts)) => respond_with(snapshots::read(gateway, &parts, &head).await),
         Ok(Request::HeadSnapshot(parts)) => respond_with(snapshots::head(gateway, &parts, &head).await),

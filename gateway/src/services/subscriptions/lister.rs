@@ -8,10 +8,9 @@ use futures_util::future::try_join_all;
 use tokio::time::timeout;
 use tracing::warn;
 use ursula_common::backoff::Backoff;
-use ursula_common::limits::LIST_ITEMS_MAX;
 use ursula_common::selection::Part;
 use ursula_common::verb::{ReadFrom, Sieve};
-use ursula_common::{BucketName, Error, GroupId, Millis, Offset, Selection, StreamId, StreamKind, StreamName};
+use ursula_common::{BucketName, Error, GroupId, Millis, Offset, Selection, StreamId, StreamName};
 use ursula_subscriptions::{Linked, State, Tail, Tails, Window};
 
 use crate::cluster::Cluster;
@@ -90,10 +89,10 @@ impl Lister<'_> {
             for name in names {
                 lookups.push(async move {
                     let part = Part::name(&**name);
-                    self.cluster.list_stored(self.kept_query(&part, Millis(0)), None).await
+                    self.cluster.first_stored(self.kept_query(&part, Millis(0))).await
                 });
             }
-            for (streams, _) in try_join_all(lookups).await? {
+            for streams in try_join_all(lookups).await? {
                 dropped += self.keep(tails, streams);
             }
         }
@@ -117,7 +116,7 @@ impl Lister<'_> {
     }
 
     fn kept_query<'q>(&'q self, part: &'q Part, since: Millis) -> StoredQuery<'q> {
-        StoredQuery { bucket: self.bucket, part, kind: StreamKind::Kept, limit: LIST_ITEMS_MAX, since }
+        StoredQuery { since, ..StoredQuery::kept(self.bucket, part) }
     }
 
     /// Returns the number of streams for which there was no room.

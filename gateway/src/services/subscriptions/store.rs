@@ -22,6 +22,7 @@ use crate::services::internal_log::InternalLog;
 use crate::services::register::unless_conflict;
 use decision::Tracked;
 pub(super) use decision::{Decided, Needs};
+pub(crate) use erasure::Cleanup;
 
 /// The kind of the internal streams with logs of subscriptions.
 pub(super) const KIND: InternalKind = InternalKind::Subscription;

@@ -87,6 +87,21 @@ impl<'a> Transition<'a> {
         processed.filter(|(name, tail)| after.is_behind_horizon(name, tail)).map(|(name, _)| name.clone()).collect()
     }
 
+    /// Marks the links by name to streams that are about to be erased. After a crash, nothing else would tell them from
+    /// links that wait for their streams.
+    pub fn mark_for_erasure(&mut self, names: &[&str]) {
+        let state = &mut self.state;
+        let marked = state.erasing.len();
+        for name in names.iter().copied() {
+            if state.explicit.contains(name) || state.config.streams.contains(name) {
+                Arc::make_mut(&mut state.erasing).insert(name.into());
+            }
+        }
+        if state.erasing.len() > marked {
+            self.events.push(Event::whole(state));
+        }
+    }
+
     /// Removes the names of erased streams, also from the links. Ends with the whole state, so that everything before it can be
     /// trimmed.
     ///
@@ -104,6 +119,7 @@ impl<'a> Transition<'a> {
         let is_gone = |name: &str| erased.contains(name) || unkept.contains(name) && gone.contains(name);
         Arc::make_mut(&mut state.explicit).retain(|name| !erased.contains(name));
         Arc::make_mut(&mut state.config).streams.retain(|name| !erased.contains(name));
+        state.erasing = Arc::default();
         state.cursors.remove_if(is_gone);
         state.replays.remove_if(is_gone);
         let stalled: Vec<Arc<str>> = state.stalls.streams.names().filter(|name| is_gone(name)).cloned().collect();

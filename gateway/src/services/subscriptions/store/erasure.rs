@@ -4,23 +4,70 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use ursula_common::selection::Part;
 use ursula_common::{BucketName, Error, Offset, Selection, StreamKey};
 
 use super::{Needs, Store, SubscriptionKey};
 use crate::services::subscriptions::RequestError;
 
-/// Deleted streams that an erasure looks up at once for one subscription.
+/// Names that an erasure looks up at once for one subscription.
 const LOOKUPS_AT_ONCE: usize = 16;
 
+/// How much of an erasure is done.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Cleanup<'a> {
+    /// More pieces follow. The last one replaces the logs of all subscriptions.
+    Partial,
+    /// All pieces. An interrupted one may have left any name.
+    Last,
+    /// Like `Last`, and all streams with these names were erased.
+    AllOf(&'a Part),
+}
+
 impl Store {
-    /// Replaces the log by a state without the names of erased streams.
-    pub(crate) async fn erase(&self, key: &SubscriptionKey, erased: &Selection) -> Result<(), Error> {
+    /// See [`ursula_subscriptions::Transition::mark_for_erasure`].
+    pub(crate) async fn mark_for_erasure(&self, key: &SubscriptionKey, names: &[&str]) -> Result<(), Error> {
+        match self.update(key, Needs::Nothing, |transition| transition.mark_for_erasure(names)).await {
+            Ok(_) | Err(RequestError::Refused(_)) => Ok(()),
+            Err(RequestError::Cluster(error)) => Err(error),
+        }
+    }
+
+    /// Replaces the log by a state without the names of erased streams. `removed` may have names that are still in use.
+    pub(crate) async fn erase(
+        &self,
+        key: &SubscriptionKey,
+        removed: &BTreeSet<Arc<str>>,
+        cleanup: Cleanup<'_>,
+    ) -> Result<(), Error> {
         let erase = async {
-            let decided = self.update(key, Needs::Tails, |_| {}).await?;
+            let needs = if cleanup == Cleanup::Partial { Needs::Nothing } else { Needs::Tails };
+            let decided = self.update(key, needs, |_| {}).await?;
             let state = decided.known.state.clone();
-            let deleted = decided.tails().map(|tails| tails.deleted(&state).cloned().collect()).unwrap_or_default();
+            let mut names: BTreeSet<_> = state.names().filter(|name| removed.contains(*name)).cloned().collect();
+            if cleanup == Cleanup::Partial && names.is_empty() {
+                return Ok(None);
+            }
+            names.extend(state.marked_for_erasure().cloned());
+            let mut deleted = BTreeSet::new();
+            if let Some(tails) = decided.tails() {
+                deleted.extend(tails.deleted(&state).cloned());
+                // A link by name may wait for its stream.
+                let linked = state.linked();
+                let is_link = |name: &str| linked.is_explicit(name) || state.config.streams.contains(name);
+                let untracked = state.names().filter(|name| tails.get(name).is_none() && !deleted.contains(*name));
+                names.extend(untracked.filter(|name| !is_link(name)).cloned());
+            }
             drop(decided);
-            let unkept = self.unkept(&key.bucket, deleted).await?;
+            let mut parts = Vec::new();
+            if let Cleanup::AllOf(part) = cleanup {
+                names.retain(|name| !part.contains(name));
+                deleted.retain(|name| !part.contains(name));
+                parts.push(part.clone());
+            }
+            let unkept = self.unused(&key.bucket, &names | &deleted).await?;
+            parts.extend(names.intersection(&unkept).map(|name| Part::name(&**name)));
+            let erased = &Selection::new(key.bucket.clone(), parts);
             let mut successors = BTreeMap::new();
             for boundary in state.boundaries() {
                 if erased.contains(boundary) {
@@ -28,11 +75,11 @@ impl Store {
                     successors.insert(boundary.clone(), names.first().map(|name| name.as_str().into()));
                 }
             }
-            self.update(key, Needs::Tails, |transition| transition.erase(erased, &unkept, &successors)).await
+            self.update(key, Needs::Tails, |transition| transition.erase(erased, &unkept, &successors)).await.map(Some)
         };
         let known = match erase.await {
-            Ok(decided) => decided.known,
-            Err(RequestError::Refused(_)) => return Ok(()),
+            Ok(Some(decided)) => decided.known,
+            Ok(None) | Err(RequestError::Refused(_)) => return Ok(()),
             Err(RequestError::Cluster(error)) => return Err(error),
         };
         // A trim ends at the start of the record that has its offset.
@@ -42,13 +89,15 @@ impl Store {
         }
     }
 
-    /// Those of these deleted streams that cannot be undeleted.
-    async fn unkept(&self, bucket: &BucketName, deleted: Vec<Arc<str>>) -> Result<BTreeSet<Arc<str>>, Error> {
+    /// Those of these names that no live or kept stream has.
+    async fn unused(&self, bucket: &BucketName, names: BTreeSet<Arc<str>>) -> Result<BTreeSet<Arc<str>>, Error> {
         let look_up = |name: Arc<str>| async move {
-            let key = StreamKey::parse(bucket.as_str(), &name).map_err(|_| Error::Malformed)?;
-            Ok::<_, Error>(self.cluster.last_kept(&key).await?.is_none().then_some(name))
+            // A boundary can be the name of an internal stream.
+            let Ok(key) = StreamKey::parse(bucket.as_str(), &name) else { return Ok(None) };
+            let is_used = self.cluster.live_id(&key).await?.is_some() || self.cluster.last_kept(&key).await?.is_some();
+            Ok::<_, Error>((!is_used).then_some(name))
         };
-        let names: Vec<_> = stream::iter(deleted).map(look_up).buffer_unordered(LOOKUPS_AT_ONCE).try_collect().await?;
+        let names: Vec<_> = stream::iter(names).map(look_up).buffer_unordered(LOOKUPS_AT_ONCE).try_collect().await?;
         Ok(names.into_iter().flatten().collect())
     }
 }
