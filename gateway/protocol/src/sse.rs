@@ -8,7 +8,7 @@
 mod heartbeat;
 
 use std::borrow::Cow;
-use std::fmt::Write;
+use std::fmt::{Display, Write};
 use std::time::Duration;
 
 use base64::Engine;
@@ -86,8 +86,8 @@ pub fn refused(rejection: &ProtocolError) -> Bytes {
 
 /// The response to an `EventSource` whose request is refused for a while. After a refusal with another status it would never
 /// come back; after this one it connects again when `pause` is over.
-pub fn come_back(pause: Duration, rejection: &ProtocolError) -> Response<Bytes> {
-    response(DataKind::Text, Format::Content).map(|()| format!("{}:{rejection}\n", retry(pause)).into())
+pub fn come_back(pause: Duration, reason: &impl Display) -> Response<Bytes> {
+    response(DataKind::Text, Format::Content).map(|()| format!("{}:{reason}\n", retry(pause)).into())
 }
 
 /// The response to a client that reconnects after the last event. 204 stops an `EventSource`. A polyfill, which sends

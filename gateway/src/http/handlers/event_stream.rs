@@ -52,8 +52,7 @@ pub(super) fn turn_away(gateway: &App, heartbeat: Option<Heartbeat>, reconnect: 
     }
     // It gives up after any status but 200, also after the 502 of a load balancer that cuts a waiting request.
     if reconnect == Reconnect::EventSourceClient {
-        let body = format!("{}:{}\n", sse::retry(rand::random_range(COME_BACK)), Error::Unavailable);
-        return Some(Ok(sse::response(DataKind::Text, Format::Content).map(|()| Body::from(body))));
+        return Some(Ok(sse::come_back(rand::random_range(COME_BACK), &Error::Unavailable).map(Body::from)));
     }
     None
 }

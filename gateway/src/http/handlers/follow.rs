@@ -72,11 +72,11 @@ fn refuse(error: Error, reconnect: Reconnect) -> Result<Response<Body>, Error> {
     if reconnect != Reconnect::EventSourceClient {
         return Err(error);
     }
-    let body = match error.retry() {
-        Retry::Later => format!("{}:{error}\n", sse::retry(reconnect_delay())).into(),
-        _ => sse::error(&error),
+    let response = match error.retry() {
+        Retry::Later => sse::come_back(reconnect_delay(), &error),
+        _ => sse::response(DataKind::Text, Format::Records).map(|()| sse::error(&error)),
     };
-    Ok(sse::response(DataKind::Text, Format::Records).map(|()| Body::from(body)))
+    Ok(response.map(Body::from))
 }
 
 /// Where the reader begins; `None` if the position of the client is unknown here.
