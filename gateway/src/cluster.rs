@@ -70,8 +70,6 @@ struct Inner {
     lanes: Lanes,
     settings: SettingsCache,
     contact: Arc<ContactWatch>,
-    /// Whether every group has had a leader at the same moment since the gateway started.
-    had_all_leaders: AtomicBool,
     follower: JoinHandle<()>,
     routes: JoinHandle<()>,
     op_timeout: Duration,
@@ -124,19 +122,7 @@ impl Cluster {
         let routes = spawn(Routes { views: views.clone(), contact: contact.clone(), metrics: metrics.clone() }.run());
         let lanes = Lanes::start(views.clone(), op_bytes_max, leaderless, jitter.clone(), metrics.clone());
         let settings = SettingsCache::new();
-        let had_all_leaders = AtomicBool::new(false);
-        Cluster(Arc::new(Inner {
-            views,
-            lanes,
-            settings,
-            contact,
-            had_all_leaders,
-            follower,
-            routes,
-            op_timeout,
-            jitter,
-            metrics,
-        }))
+        Cluster(Arc::new(Inner { views, lanes, settings, contact, follower, routes, op_timeout, jitter, metrics }))
     }
 
     /// Whether the gateway reaches a node with a quorum, and every group has had a leader.
@@ -144,18 +130,14 @@ impl Cluster {
     /// A group that loses its leader later does not make gateways unready: all of them would be unready at once, and
     /// the other groups would be unreachable too.
     pub(crate) fn is_ready(&self) -> bool {
-        let view = self.0.views.get();
-        if view.is_known() && view.leaderless() == 0 {
-            self.0.had_all_leaders.store(true, Ordering::Relaxed);
-        }
-        !self.is_disconnected() && self.0.had_all_leaders.load(Ordering::Relaxed)
+        !self.is_disconnected() && self.known().had_all_leaders
     }
 
     /// Whether the gateway has found its cluster, and now reaches none of its nodes, or no longer a quorum.
     pub(crate) fn is_disconnected(&self) -> bool {
         match self.contact() {
             Contact::Quorum => false,
-            Contact::Minority => self.0.had_all_leaders.load(Ordering::Relaxed),
+            Contact::Minority => self.known().had_all_leaders,
             Contact::Lost => true,
         }
     }

@@ -16,6 +16,8 @@ use crate::cluster::link::NodeLink;
 pub(crate) struct View {
     version: u64,
     pub(crate) feature_level: FeatureLevel,
+    /// Whether every group has had a leader at the same moment since the gateway started.
+    pub(crate) had_all_leaders: bool,
     /// `None` before the first topology.
     cluster: Option<ClusterId>,
     slots: Option<Arc<SlotTable>>,
@@ -65,7 +67,10 @@ impl SharedView {
         // Under the lock, so that it overwrites no new route or leader.
         self.current.send_if_modified(|view| {
             match view.merged(message, sender, &*self.connect) {
-                Ok(merged) => *view = Arc::new(merged),
+                Ok(mut merged) => {
+                    merged.note_leaders();
+                    *view = Arc::new(merged);
+                }
                 Err(error) => result = Err(error),
             }
             result.is_ok()
@@ -141,7 +146,9 @@ impl SharedView {
             placement.leader.take_if(|leader| !view.nodes.contains_key(leader));
             let changed = placement != *before;
             if changed {
-                Arc::make_mut(view).groups.insert(group, placement);
+                let view = Arc::make_mut(view);
+                view.groups.insert(group, placement);
+                view.note_leaders();
             }
             changed
         });
@@ -175,6 +182,10 @@ impl View {
     /// The number of groups without a known leader.
     pub(crate) fn leaderless(&self) -> usize {
         self.groups.values().filter(|placement| placement.leader.is_none()).count()
+    }
+
+    fn note_leaders(&mut self) {
+        self.had_all_leaders |= self.leaderless() == 0;
     }
 
     pub(crate) fn placement(&self, group: GroupId) -> Option<&Placement> {
@@ -227,6 +238,7 @@ impl View {
         let received = View {
             version: message.version,
             feature_level: FeatureLevel(message.feature_level),
+            had_all_leaders: self.had_all_leaders,
             cluster,
             nodes: message.nodes.iter().map(|node| links.to(node)).collect::<Result<_, _>>()?,
             groups: BTreeMap::new(),
