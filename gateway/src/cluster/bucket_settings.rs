@@ -11,7 +11,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, timeout};
 use ursula_common::name::DEFAULT_BUCKET;
 use ursula_common::task::spawn;
-use ursula_common::verb::{Ack, BucketLimits, BucketSettings, ConfigureBucket, Op, OpResult};
+use ursula_common::verb::{Ack, BucketChange, BucketLimits, BucketSettings, ConfigureBucket, Op, OpResult};
 use ursula_common::{BucketName, Error};
 
 use super::Cluster;
@@ -19,6 +19,9 @@ use crate::cluster::lanes::SessionClass;
 use crate::cluster::link::NewFeature;
 use crate::cluster::upgrade::UpgradeWait;
 
+/// How long the creation of a bucket waits for the object store, and the pause between its attempts.
+const STORE_WAIT: Duration = Duration::from_secs(5);
+const STORE_PAUSE: Duration = Duration::from_millis(100);
 /// Older settings are looked up again when they are needed.
 const AGE_MAX: Duration = Duration::from_secs(10);
 /// The same for a public bucket: after this time no gateway admits readers without a token to one that became private.
@@ -251,6 +254,23 @@ impl Cluster {
                 SessionClass::Limited
             }
             Some(_) | None => SessionClass::Local,
+        }
+    }
+
+    /// Creates a bucket. In a new cluster, [`Ack::Offloaded`] waits a moment for the first answer of the store.
+    pub(crate) async fn create_bucket(&self, bucket: &BucketName, ack: Ack, change: BucketChange) -> OpResult {
+        let deadline = self.deadline().min(Instant::now() + STORE_WAIT);
+        loop {
+            let answer = if change == BucketChange::default() {
+                // Storage nodes of earlier versions know this op.
+                self.submit(&Op::CreateBucket(bucket.clone(), ack)).await
+            } else {
+                self.configure_bucket(ConfigureBucket { bucket: bucket.clone(), create: Some(ack), change }).await
+            };
+            if answer != Err(Error::StoreUnavailable) || Instant::now() + STORE_PAUSE >= deadline {
+                return answer;
+            }
+            tokio::time::sleep(STORE_PAUSE).await;
         }
     }
 

@@ -143,6 +143,29 @@ async fn reattempts_an_op_while_its_group_has_no_leader() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_creation_of_a_bucket_waits_for_the_store_within_the_timeout() {
+    for (away, expected) in [(TIMEOUT / 2, Ok(Reply::Bucket(true))), (TIMEOUT * 2, Err(Error::StoreUnavailable))] {
+        let mut world = World::new(FakeNode::new());
+        let mut lane = world.node.lane(10).await;
+        let started = Instant::now();
+        let node = async {
+            loop {
+                let sent = op(&mut lane).await;
+                let is_away = started.elapsed() < away;
+                lane.answer_op(&sent, if is_away { Err(Error::StoreUnavailable) } else { Ok(Reply::Bucket(true)) });
+            }
+        };
+        let bucket = bucket();
+        let creation = world.cluster.create_bucket(&bucket, Ack::Offloaded, Default::default());
+        tokio::select! {
+            answer = creation => assert_eq!(answer, expected),
+            () = node => {}
+        }
+        assert!(started.elapsed() <= TIMEOUT);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn returns_other_refusals_to_the_caller() {
     let mut world = World::new(FakeNode::new());
     let mut lane = world.node.lane(10).await;
@@ -171,6 +194,19 @@ async fn waits_for_the_first_topology() {
     quiet().await;
     world.node.announce(topology(1));
     assert_eq!(describe.await.expect("no panic"), stored.info().try_into());
+    assert!(world.cluster.is_ready());
+}
+
+#[tokio::test(start_paused = true)]
+async fn has_started_once_all_groups_had_leaders_even_without_a_probe() {
+    let world = World::new(FakeNode::new());
+    quiet().await;
+    let mut leaderless = topology(2);
+    leaderless.groups[1].leader = None;
+    leaderless.groups[1].term += 1;
+    world.node.announce(leaderless);
+    quiet().await;
+    assert_eq!(world.cluster.known().leaderless(), 1);
     assert!(world.cluster.is_ready());
 }
 

@@ -17,14 +17,7 @@ const WITHDRAWAL_TIME: Duration = PUBLIC_AGE_MAX.saturating_add(Duration::from_m
 
 pub(super) async fn create(gateway: &App, parts: CreateBucketParts, head: &http::request::Parts) -> Answer {
     let CreateBucketParts { bucket, ack, settings: change } = parts;
-    let created = match change == BucketChange::default() {
-        // Storage nodes of earlier versions know this op.
-        true => gateway.cluster.submit(&Op::CreateBucket(bucket.clone(), ack)).await,
-        false => {
-            let configure = ConfigureBucket { bucket: bucket.clone(), create: Some(ack), change };
-            gateway.cluster.configure_bucket(configure).await
-        }
-    };
+    let created = gateway.cluster.create_bucket(&bucket, ack, change).await;
     let Reply::Bucket(new) = created? else { return Err(HandlerError::unexpected_reply()) };
     let settings = match new {
         true => BucketSettings::new(ack).changed(change),
@@ -39,9 +32,14 @@ pub(super) async fn change(gateway: &App, bucket: BucketName, change: BucketChan
     let configure = ConfigureBucket { bucket: bucket.clone(), create: None, change };
     let mut reply = gateway.cluster.configure_bucket(configure).await?;
     // If both change, the reply waits only for the quotas. The second op changes nothing, and its reply waits until every group
-    // knows how long it keeps deleted streams.
-    if change.keep_deleted.is_some() && (change.streams.is_some() || change.bytes.is_some()) {
-        let change = BucketChange { keep_deleted: change.keep_deleted, ..BucketChange::default() };
+    // knows how long it keeps deleted streams, and the default lifetime.
+    let has_times = change.keep_deleted.is_some() || change.default_ttl.is_some();
+    if has_times && (change.streams.is_some() || change.bytes.is_some()) {
+        let change = BucketChange {
+            keep_deleted: change.keep_deleted,
+            default_ttl: change.default_ttl,
+            ..BucketChange::default()
+        };
         let again = gateway.cluster.configure_bucket(ConfigureBucket { bucket: bucket.clone(), create: None, change });
         reply = again.await.map_err(|_| Error::OutcomeUnknown)?;
     }
