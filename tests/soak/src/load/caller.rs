@@ -64,6 +64,11 @@ impl Caller {
         }
     }
 
+    /// Sends a `GET` once, whatever becomes of it.
+    pub(super) async fn try_get(&mut self, path: &str) -> Option<Response> {
+        self.client.request(&Request::new("GET", path), PATIENCE).await.ok()
+    }
+
     pub(super) async fn get(&mut self, path: &str, statuses: &[u16]) -> Result<Response, Violation> {
         Ok(self.send(&Request::new("GET", path), statuses).await?.0)
     }

@@ -21,7 +21,7 @@ use crate::load::features::parse;
 use crate::load::{OUTAGE_MAX, Shared};
 use crate::model::{Person, Step, fail};
 use crate::violation::{Violation, ViolationKind};
-use owner::Owner;
+use owner::{Owner, Selector};
 
 const BUCKET: &str = "/persons";
 /// A year, so that no jump of a clock ends a kept stream.
@@ -75,7 +75,7 @@ impl Shared {
                 owners.spawn(async move { shared.findings.check("owner of persons", shared.own_persons(index).await) });
             }
             // A person without streams: the first purge begins with the first faults.
-            self.erase(&mut owner, self.new_person(), false).await?;
+            self.erase(&mut owner, self.new_person(), Selector::Prefix).await?;
             while !owners.is_empty() {
                 self.watch_erasures(&mut owner).await?;
                 sleep(WATCH_PAUSE).await;
@@ -97,7 +97,7 @@ impl Shared {
         };
         let mut owner = Owner::new(self, 0);
         for number in unknown {
-            self.erase(&mut owner, Person::new(number), false).await?;
+            self.erase(&mut owner, Person::new(number), Selector::Prefix).await?;
         }
         self.await_erasures(&mut owner).await?;
         self.check_persons(&mut owner, true).await
@@ -121,7 +121,8 @@ impl Shared {
             }
             if own.len() > PERSONS_MAX || random.random_ratio(1, 2) {
                 let person = self.take_person(own.swap_remove(random.random_range(0..own.len())));
-                self.erase(&mut owner, person, random.random()).await?;
+                let selector = [Selector::Prefix, Selector::Name, Selector::Attribute][random.random_range(0..3)];
+                self.erase(&mut owner, person, selector).await?;
             }
         }
         Ok(())
@@ -131,8 +132,8 @@ impl Shared {
         self.persons().intact.remove(&number).expect("only its owner takes a person")
     }
 
-    async fn erase(&self, owner: &mut Owner, mut person: Person, by_name: bool) -> Result<(), Violation> {
-        let id = owner.erase(&mut person, by_name).await?;
+    async fn erase(&self, owner: &mut Owner, mut person: Person, selector: Selector) -> Result<(), Violation> {
+        let id = owner.erase(&mut person, selector).await?;
         self.persons().pending.push((id, person));
         Ok(())
     }
@@ -160,7 +161,7 @@ impl Shared {
             let late: Vec<_> = self.persons().pending.extract_if(.., |(_, person)| person.has_late_copies()).collect();
             for (_, mut person) in late {
                 person.thaw();
-                self.erase(owner, person, false).await?;
+                self.erase(owner, person, Selector::Prefix).await?;
             }
             self.watch_erasures(owner).await?;
             let Some((id, _)) = self.persons().pending.first().cloned() else { return Ok(()) };

@@ -152,6 +152,17 @@ impl Person {
         }
     }
 
+    /// Checks the names in the preview of an erasure of the person, each with whether its stream is deleted.
+    pub(crate) fn check_preview(&self, mut listed: Vec<(String, bool)>) -> Result<(), Violation> {
+        let mut expected: Vec<_> = self.streams.iter().map(|stream| (stream.name.clone(), stream.is_kept)).collect();
+        expected.sort_unstable();
+        listed.sort_unstable();
+        if listed != expected {
+            return fail(ViolationKind::Unexpected, format!("an erasure selects {listed:?}, not {expected:?}"));
+        }
+        Ok(())
+    }
+
     /// Checks the names and lengths in the list of deleted streams.
     pub(crate) fn check_deleted(&self, mut listed: Vec<(String, usize)>) -> Result<(), Violation> {
         for stream in self.streams.iter().filter(|stream| stream.is_kept) {

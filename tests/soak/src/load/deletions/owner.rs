@@ -9,19 +9,31 @@ use super::BUCKET;
 use crate::client::Request;
 use crate::load::Shared;
 use crate::load::caller::Caller;
-use crate::load::features::parse;
+use crate::load::features::{expect, parse};
 use crate::model::{Owned, Person, Step, fail};
 use crate::violation::{Violation, ViolationKind};
 
 const TEXT: (&str, &str) = ("Content-Type", "text/plain");
 
+/// How an erasure selects the streams of a person.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Selector {
+    Prefix,
+    /// The first name with its forks.
+    Name,
+    /// An attribute, in the whole bucket. Like `Prefix` if the servers cannot do that.
+    Attribute,
+}
+
 pub(super) struct Owner {
     pub(super) caller: Caller,
+    /// Whether a gateway or the feature level was too old for conditions.
+    has_old_servers: bool,
 }
 
 impl Owner {
     pub(super) fn new(shared: &Arc<Shared>, at: usize) -> Owner {
-        Owner { caller: Caller::new(shared, at) }
+        Owner { caller: Caller::new(shared, at), has_old_servers: false }
     }
 
     /// Takes a step, and checks its stream at another gateway.
@@ -47,6 +59,10 @@ impl Owner {
     async fn send(&mut self, before: &Person, step: Step, stream: &Owned) -> Result<bool, Violation> {
         let (own, text): (String, String);
         let (mut path, mut body, mut headers) = (format!("{BUCKET}/{}", stream.name), "", vec![TEXT]);
+        let attributes = format!(r#"{{"person":"{}"}}"#, before.prefix());
+        if matches!(step, Step::Create | Step::Fork(_)) {
+            headers.push(("Stream-Attributes", &attributes));
+        }
         // The status of the first copy that is applied, and that of a later one.
         let (method, statuses) = match step {
             Step::Create => {
@@ -102,28 +118,76 @@ impl Owner {
         Ok(format!("{BUCKET}/__ds/undelete/{name}?id={id}"))
     }
 
-    /// Erases a person by the prefix, or by the first name with its forks. Returns the id of the erasure.
-    pub(super) async fn erase(&mut self, person: &mut Person, by_name: bool) -> Result<String, Violation> {
-        let mut path = match by_name {
-            true => format!("{BUCKET}/__ds/erasures?stream={}", person.first_name()),
-            false => format!("{BUCKET}/__ds/erasures?prefix={}", person.prefix()),
+    /// Erases a person, often in pieces. Returns the id of the erasure.
+    pub(super) async fn erase(&mut self, person: &mut Person, selector: Selector) -> Result<String, Violation> {
+        let matching = format!("{BUCKET}/__ds/erasures?matching=true&where=/person={}", person.prefix());
+        let has_pieces = !person.streams.is_empty() && self.preview(person, &matching).await?;
+        let mut path = match selector {
+            Selector::Name => format!("{BUCKET}/__ds/erasures?stream={}", person.first_name()),
+            Selector::Attribute if has_pieces => matching,
+            Selector::Prefix | Selector::Attribute => format!("{BUCKET}/__ds/erasures?prefix={}", person.prefix()),
         };
-        if by_name && person.has_forks() {
-            if !self.caller.send(&Request::new("POST", &path), &[409]).await?.1 {
-                person.freeze(&person.first_name());
-            }
+        if has_pieces {
+            path += ["&limit=1", "&limit=2", ""][person.number as usize % 3];
+        }
+        if selector == Selector::Name && person.has_forks() {
+            self.send_pieces(person, &path, 409).await?;
             self.list(person).await?;
             path += "&forks=true";
         }
-        let (response, is_clean) = self.caller.send(&Request::new("POST", &path), &[202]).await?;
-        if !is_clean {
-            person.freeze(&person.first_name());
-        }
+        let last = self.send_pieces(person, &path, 202).await?;
+        person.streams.clear();
         if !person.has_late_copies() {
             self.caller.turn();
             self.check_erased(person).await?;
         }
-        Ok(parse(&response.text())?["id"].as_str().unwrap_or_default().to_owned())
+        Ok(last["id"].as_str().unwrap_or_default().to_owned())
+    }
+
+    /// Sends each piece of an erasure to another gateway. Returns the last response, which must have this status.
+    async fn send_pieces(&mut self, person: &mut Person, first: &str, status: u16) -> Result<Value, Violation> {
+        let mut path = first.to_owned();
+        loop {
+            let (response, is_clean) = self.caller.send(&Request::new("POST", &path), &[202, status]).await?;
+            if !is_clean {
+                person.freeze(&person.first_name());
+            }
+            let piece = parse(&response.text())?;
+            let Some(next) = piece["next"].as_str() else { return expect(&response, &[status]).map(|()| piece) };
+            let next = format!("{first}&after={next}");
+            // A piece makes progress, and erases nothing before a refusal.
+            let is_right = if piece["streams"] == 0 { next != path } else { status == 202 };
+            if !is_right {
+                return fail(ViolationKind::Unexpected, format!("{piece} for POST {path}"));
+            }
+            self.caller.shared.checked.count("erasure_pieces");
+            self.caller.turn();
+            path = next;
+        }
+    }
+
+    /// Checks the preview of an erasure with conditions. Returns whether there was one.
+    async fn preview(&mut self, person: &Person, path: &str) -> Result<bool, Violation> {
+        if self.has_old_servers {
+            return Ok(false);
+        }
+        let Some(response) = self.caller.try_get(path).await else { return Ok(false) };
+        expect(&response, &[200, 405, 408, 429, 503, 504])?;
+        if response.status != 200 {
+            self.has_old_servers = response.status == 405 || response.has_code("upgrade_pending");
+            return Ok(false);
+        }
+        let mut page = parse(&response.text())?;
+        let mut listed = Vec::new();
+        loop {
+            for stream in page["streams"].as_array().into_iter().flatten() {
+                listed.push((stream["name"].as_str().unwrap_or_default().to_owned(), stream["deleted"] == true));
+            }
+            let Some(next) = page["next"].as_str() else { break };
+            page = parse(&self.caller.get(&format!("{path}&after={next}"), &[200]).await?.text())?;
+        }
+        self.caller.shared.checked.count("erasure_previews");
+        person.check_preview(listed).map(|()| true)
     }
 
     /// Checks that no stream of the person exists or is kept. Sends nothing that a node would store.
