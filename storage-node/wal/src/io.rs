@@ -10,12 +10,15 @@ pub mod fault;
 mod paced_writer;
 mod read_only;
 mod system;
+mod unreadable;
 
 #[cfg(any(test, feature = "fault"))]
 pub use fault::FaultIo;
 pub use paced_writer::PacedWriter;
 pub use read_only::ReadOnlyIo;
 pub use system::SystemIo;
+pub use unreadable::is_shortage;
+pub(crate) use unreadable::is_unreadable;
 
 /// A disk. Only [`Io::sync_dir`] makes names durable, and only [`File::sync_data`] makes bytes durable.
 pub trait Io: Send + Sync + fmt::Debug {
@@ -42,7 +45,8 @@ pub trait Io: Send + Sync + fmt::Debug {
 
 /// An open file.
 pub trait File: Send + Sync {
-    /// Fills `buf` from position `at`. Returns an error of kind `UnexpectedEof` if the file is too short.
+    /// Fills `buf` from position `at`. Returns an error of kind `UnexpectedEof` if the file is too short, and
+    /// of kind `InvalidData` if the bytes stay unreadable.
     fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<()>;
     /// Writes all of `buf` at position `at`, and extends the file if needed.
     fn write_at(&self, buf: &[u8], at: u64) -> io::Result<()>;

@@ -27,6 +27,7 @@ mod record;
 mod recover;
 mod redact;
 mod remove;
+mod salvage;
 mod scan;
 mod scrub;
 mod segment;

@@ -1,5 +1,5 @@
 //! Opens a log directory: locks it, lists its files, reads and checks them, and only then writes. Errors are
-//! for the operator, and say what to do.
+//! for the operator, and say what to do, unless data is lost: only the caller knows where a copy is.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use ursula_common::GroupId;
 
 use crate::dir::{Claim, Shared};
-use crate::io::{File, Io, Lock};
+use crate::io::{File, Io, Lock, is_unreadable};
 use crate::options::{Options, OptionsError};
 use crate::recover::{Gap, Outcome, Recovered, Replay};
 use crate::scan::{self, End, Scan};
@@ -68,10 +68,7 @@ pub enum OpenError {
         segment: SegmentId,
     },
     /// Shorter than it was written.
-    #[error(
-        "{path} has {len} bytes of {expected}: it was cut off. Restore the file, or replace this \
-         replica: remove its directory and add the node again under another id"
-    )]
+    #[error("{path} has {len} bytes of {expected}: it was cut off")]
     Truncated {
         /// The file.
         path: PathBuf,
@@ -81,19 +78,13 @@ pub enum OpenError {
         expected: u64,
     },
     /// Both copies of the header are damaged.
-    #[error(
-        "the header of {path} is damaged. Restore the file, or replace this replica: remove its directory and add \
-         the node again under another id"
-    )]
+    #[error("the header of {path} is damaged")]
     Header {
         /// The file.
         path: PathBuf,
     },
     /// A segment is missing.
-    #[error(
-        "{path}: entry {index} of group {group} should be here, and is in none of the files: a segment is missing. \
-         Restore it, or replace this replica: remove its directory and add the node again under another id"
-    )]
+    #[error("{path}: entry {index} of group {group} should be here, and is in none of the files: a segment is missing")]
     Gap {
         /// The directory.
         path: PathBuf,
@@ -107,7 +98,7 @@ pub enum OpenError {
     Unfit {
         /// The directory.
         path: PathBuf,
-        /// The reason, and what to do.
+        /// What is lost.
         reason: String,
     },
     /// Invalid settings.
@@ -121,6 +112,25 @@ pub enum OpenError {
         /// The error.
         error: io::Error,
     },
+}
+
+impl OpenError {
+    /// Whether files are damaged or missing.
+    pub fn is_damage(&self) -> bool {
+        match self {
+            OpenError::Truncated { .. }
+            | OpenError::Header { .. }
+            | OpenError::Gap { .. }
+            | OpenError::Unfit { .. } => true,
+            OpenError::Io { error, .. } => is_unreadable(error),
+            OpenError::Locked { .. }
+            | OpenError::Foreign { .. }
+            | OpenError::Newer { .. }
+            | OpenError::Identity { .. }
+            | OpenError::Misnamed { .. }
+            | OpenError::Options(_) => false,
+        }
+    }
 }
 
 /// The result of a replay, the end of each segment, and the segments with a summary.

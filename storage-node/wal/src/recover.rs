@@ -187,10 +187,11 @@ impl Replay {
     /// Ends the replay.
     pub(crate) fn finish(self) -> Result<Outcome, Gap> {
         let mut recovered = Recovered { damage: self.damage, ..Recovered::default() };
+        let lost = recovered.damage.iter().copied().find(|damage| damage.group.is_none());
         let mut logs = BTreeMap::new();
         for (id, group) in self.groups.into_iter().filter(|(_, group)| !group.forgotten) {
             logs.insert(id, group.log());
-            recovered.groups.insert(id, group.finish().map_err(|index| Gap { group: id, index })?);
+            recovered.groups.insert(id, group.finish(lost).map_err(|index| Gap { group: id, index })?);
         }
         Ok(Outcome { recovered, logs, notes: self.notes })
     }

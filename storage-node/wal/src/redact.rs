@@ -14,6 +14,7 @@ use ursula_common::{GroupId, Millis, StreamId};
 use crate::dir::LogDir;
 use crate::index::{Extent, RowRef};
 use crate::record::{self, Header, Kind};
+use crate::salvage;
 use crate::scan::{Item, Scan};
 use crate::segment::{self, SegmentId};
 
@@ -69,8 +70,13 @@ impl LogDir {
     /// Wipes the spare files and begins a redaction; blocks for long. Later segments have nothing of earlier ones.
     ///
     /// # Errors
-    /// If the disk fails.
+    /// If the disk fails, or has no room for new segments. Repeated attempts would use up the reserve of the log.
     pub fn begin_redaction(&self) -> io::Result<Redaction> {
+        let space = self.space()?;
+        if u64::from(space.spares) + space.free / self.segment_bytes() < self.shared.options.reserve.into() {
+            let advice = "the disk has no room for new log files: free some space, or enlarge it";
+            return Err(io::Error::new(io::ErrorKind::StorageFull, advice));
+        }
         self.shared.pool().redactions += 1;
         let (groups, rows) = Default::default();
         let mut redaction =
@@ -177,14 +183,18 @@ impl Redaction {
         })?;
         // After its end, a segment has the records of the one that had the file before.
         let mut bytes = vec![0; u64::from(end.at).next_multiple_of(segment::HEADER_BYTES.into()).min(len) as usize];
-        file.read_at(&mut bytes, 0)?;
+        let holes = salvage::read(&*file, &mut bytes, 0)?;
+        if holes.first().is_some_and(|hole| hole.start == 0) {
+            bytes[range(0, segment::HEADER_BYTES)].copy_from_slice(&header.encode());
+        }
         let is_damaged = |extent: &Extent| bytes.get(range(extent.at, extent.len)).map(crc32c) != Some(extent.crc);
         if let Some(index) = extents.iter().position(is_damaged) {
             return Err(damage(owners[index], format!("bytes of segment {id} at {} are damaged", extents[index].at)));
         }
         let has_changed = redact(&mut bytes, &records, extents, record::seed(header.salt, id), stamp);
         let new_len = bytes.len() as u64;
-        if !has_changed && new_len == file.len()? {
+        // Unreadable sectors may hold erased data.
+        if holes.is_empty() && !has_changed && new_len == file.len()? {
             shared.table().segments.entry(id).and_modify(|segment| segment.redacted = kept);
             return Ok(());
         }

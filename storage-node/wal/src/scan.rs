@@ -4,11 +4,13 @@
 //! Reads in chunks, so memory does not depend on the size of records. Does not know what records mean.
 
 use std::io;
+use std::ops::Range;
 
 use crc32c::{crc32c, crc32c_append};
 
 use crate::io::File;
 use crate::record::{self, Header, Kind};
+use crate::salvage;
 use crate::segment;
 use crate::state::STATE_BYTES_MAX;
 
@@ -62,7 +64,7 @@ pub(crate) struct Scan<'a> {
 impl<'a> Scan<'a> {
     /// A scan of the first `len` bytes of a file.
     pub(crate) fn new(file: &'a dyn File, header: &segment::Header, len: u32, complete: bool) -> Scan<'a> {
-        let window = Window { file, bytes: Vec::new(), start: 0, end: len };
+        let window = Window { file, bytes: Vec::new(), start: 0, end: len, holes: Vec::new() };
         Scan { window, seed: record::seed(header.salt, header.id), size: len, complete, synced_until: None }
     }
 
@@ -92,7 +94,9 @@ impl<'a> Scan<'a> {
                     continue;
                 }
             }
-            if !self.was_synced(at)? {
+            // A crash leaves no unreadable bytes, and these may hide the proof of their own sync.
+            let bytes = header.map_or(record::HEADER_BYTES, |header| header.record_bytes());
+            if !self.window.has_hole(at..at + bytes) && !self.was_synced(at)? {
                 return Ok(End { at, batch, sealed: false, damaged: false });
             }
             match header {
@@ -189,9 +193,15 @@ struct Window<'a> {
     bytes: Vec<u8>,
     start: u32,
     end: u32,
+    /// The unreadable parts that were met so far. They read as zeros.
+    holes: Vec<Range<u32>>,
 }
 
 impl Window<'_> {
+    fn has_hole(&self, within: Range<u32>) -> bool {
+        self.holes.iter().any(|hole| hole.start < within.end && within.start < hole.end)
+    }
+
     /// Bytes before the end, at most a chunk of them.
     fn get(&mut self, at: u32, len: u32) -> io::Result<&[u8]> {
         let have = self.start + self.bytes.len() as u32;
@@ -199,7 +209,7 @@ impl Window<'_> {
             self.start = at;
             let most = (self.end - at).min(CHUNK_BYTES as u32);
             self.bytes.resize(most as usize, 0);
-            self.file.read_at(&mut self.bytes, u64::from(at))?;
+            self.holes.extend(salvage::read(self.file, &mut self.bytes, at)?);
         }
         let from = (at - self.start) as usize;
         Ok(&self.bytes[from..from + len as usize])
@@ -224,12 +234,15 @@ pub(crate) fn seal(file: &dyn File, header: &segment::Header, end: End) -> io::R
     let mut bytes = vec![0; CHUNK_BYTES];
     while at < end.at {
         let part = &mut bytes[..(end.at - at).min(CHUNK_BYTES as u32) as usize];
-        file.read_at(part, u64::from(at))?;
+        // Unreadable bytes stay so: the next process could take zeros for the end of the log.
+        let hole = salvage::read(file, part, at)?.into_iter().next();
+        let part = &part[..hole.as_ref().map_or(part.len(), |hole| (hole.start - at) as usize)];
         file.write_at(part, u64::from(at))?;
-        at += part.len() as u32;
+        at += (part.len() + hole.map_or(0, |hole| hole.len())) as u32;
     }
     file.sync_data()?;
-    if end.sealed {
+    // Damage that reaches to the end leaves no place for a seal.
+    if end.sealed || end.damaged {
         return Ok(());
     }
     // Only after the sync, because a seal says that everything before it is durable.

@@ -6,6 +6,7 @@ use std::io;
 use ursula_common::GroupId;
 
 use crate::dir::LogDir;
+use crate::io::is_unreadable;
 use crate::record::Kind;
 use crate::scan::{Item, Scan};
 use crate::segment::{self, SegmentId};
@@ -17,11 +18,11 @@ impl LogDir {
     /// Reads a complete segment; blocks for long. Finds nothing in a segment that is being written or was removed.
     ///
     /// # Errors
-    /// If the file exists and cannot be opened, which says nothing about its content.
+    /// If a call fails for a reason that says nothing about the content of the file.
     pub fn scrub(&self, segment: SegmentId) -> io::Result<DamagedGroups> {
         let mut damaged = self.find_damage(segment)?;
         if !damaged.is_empty() {
-            // A read may fail once, and the file of a removed segment is used again.
+            // The file of a removed segment is used again.
             damaged = self.find_damage(segment)?;
         }
         Ok(if self.is_complete(segment) { damaged } else { DamagedGroups::new() })
@@ -40,7 +41,7 @@ impl LogDir {
             }
         };
         let file = match self.shared.io.open(&self.shared.path.join(segment::file_name(id))) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            Err(error) if error.kind() == io::ErrorKind::NotFound || is_unreadable(&error) => {
                 lose(&mut damaged, &groups, 0);
                 return Ok(damaged);
             }
@@ -61,9 +62,10 @@ impl LogDir {
             Item::BadPayload { .. } => {}
             Item::Lost { at } => lose(&mut damaged, &groups, at),
         });
-        // An unreadable sector, or a file that was cut off.
-        if scanned.is_err() {
-            lose(&mut damaged, &groups, reached);
+        match scanned {
+            Ok(_) => {}
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => lose(&mut damaged, &groups, reached),
+            Err(error) => return Err(error),
         }
         Ok(damaged)
     }

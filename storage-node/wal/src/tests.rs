@@ -19,6 +19,7 @@ mod reads;
 mod redact;
 mod refuse;
 mod scrub;
+mod unreadable;
 mod world;
 
 /// The log directory of the tests.

@@ -1,5 +1,5 @@
 //! A disk in memory with the faults of real ones: it loses sectors and names that were not synced, fails, is
-//! slow, runs full and flips bits. Its seed determines everything that it does.
+//! slow, runs full, flips bits and has unreadable sectors. Its seed determines everything that it does.
 
 use std::fmt;
 use std::io::{self, ErrorKind};
@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 
-use super::{File, Io, Lock};
+use super::{File, Io, Lock, unreadable};
 use disk::{Disk, FileId};
 
 mod disk;
@@ -188,6 +188,16 @@ impl FaultIo {
         self.disk().flip(path, bit);
     }
 
+    /// Makes reads of the sector with this byte fail with EIO, until the sector is written again.
+    pub fn break_sector(&self, path: &Path, byte: u64) {
+        self.disk().break_sector(path, byte);
+    }
+
+    /// Makes every `interval`th read fail with EIO, or none if that is 0.
+    pub fn fail_reads(&self, interval: u64) {
+        self.disk().failing_reads = interval;
+    }
+
     /// Removes a file durably.
     pub fn lose(&self, path: &Path) {
         self.disk().lose(path);
@@ -301,7 +311,7 @@ impl FaultFile {
 
 impl File for FaultFile {
     fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<()> {
-        self.call(Call::Read, |disk| disk.read(self.id, buf, at))
+        unreadable::read(&self.path, at, || self.call(Call::Read, |disk| disk.read(self.id, buf, at)))
     }
 
     fn write_at(&self, buf: &[u8], at: u64) -> io::Result<()> {

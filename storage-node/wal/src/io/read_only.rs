@@ -26,7 +26,7 @@ impl Io for ReadOnlyIo {
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        Ok(Arc::new(SystemFile(fs::File::open(path)?)))
+        SystemFile::open(path, fs::OpenOptions::new().read(true))
     }
 
     fn create(&self, _: &Path) -> io::Result<Arc<dyn File>> {

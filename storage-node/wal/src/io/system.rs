@@ -3,16 +3,27 @@
 use std::fs::{self, OpenOptions, TryLockError};
 use std::io;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::{File, Io, Lock};
+use super::{File, Io, Lock, unreadable};
 
 /// Files through the standard library.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct SystemIo;
 
-pub(super) struct SystemFile(pub(super) fs::File);
+pub(super) struct SystemFile {
+    file: fs::File,
+    path: PathBuf,
+}
+
+impl SystemFile {
+    /// Opens an existing file.
+    pub(super) fn open(path: &Path, options: &OpenOptions) -> io::Result<Arc<dyn File>> {
+        let file = unreadable::open(path, || options.open(path))?;
+        Ok(Arc::new(SystemFile { file, path: path.to_owned() }))
+    }
+}
 
 /// The lock belongs to the open file and ends with it, even if the process is killed.
 struct SystemLock(#[expect(dead_code, reason = "held, not used")] fs::File);
@@ -44,11 +55,12 @@ impl Io for SystemIo {
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        Ok(Arc::new(SystemFile(OpenOptions::new().read(true).write(true).open(path)?)))
+        SystemFile::open(path, OpenOptions::new().read(true).write(true))
     }
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        Ok(Arc::new(SystemFile(OpenOptions::new().read(true).write(true).create_new(true).open(path)?)))
+        let file = OpenOptions::new().read(true).write(true).create_new(true).open(path)?;
+        Ok(Arc::new(SystemFile { file, path: path.to_owned() }))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -80,22 +92,22 @@ impl Io for SystemIo {
 
 impl File for SystemFile {
     fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<()> {
-        self.0.read_exact_at(buf, at)
+        unreadable::read(&self.path, at, || self.file.read_exact_at(buf, at))
     }
 
     fn write_at(&self, buf: &[u8], at: u64) -> io::Result<()> {
-        self.0.write_all_at(buf, at)
+        self.file.write_all_at(buf, at)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(len)
+        self.file.set_len(len)
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
+        self.file.sync_data()
     }
 
     fn len(&self) -> io::Result<u64> {
-        Ok(self.0.metadata()?.len())
+        Ok(self.file.metadata()?.len())
     }
 }

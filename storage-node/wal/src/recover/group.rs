@@ -140,14 +140,17 @@ impl Group {
         GroupLog { since: self.since, first: self.first, next: self.next(), last, metadata: self.metadata.clone() }
     }
 
+    /// `lost_anywhere` explains missing entries: it may have taken all that an earlier process wrote of the group.
+    ///
     /// # Errors
     /// The index of an entry that is missing without any damage that explains it.
-    pub(super) fn finish(self) -> Result<RecoveredGroup, u64> {
+    pub(super) fn finish(self, lost_anywhere: Option<Damage>) -> Result<RecoveredGroup, u64> {
         let bad = self.bad.first().map(|(_, damage)| *damage);
         let bad_value = self.bad_metadata.first().map(|(_, damage)| *damage);
         let damage = self.lost.or(bad).or(bad_value);
         let indexed = (self.first..).zip(self.entries);
         let hole = indexed.clone().find(|(_, entry)| *entry == HOLE).map(|(index, _)| index);
+        let damage = damage.or(hole.and(lost_anywhere));
         if let (Some(index), None) = (hole, damage) {
             return Err(index);
         }

@@ -174,3 +174,25 @@ fn a_damaged_or_missing_index_names_its_group() {
         assert_eq!(GroupDamage::of(&redact(&log, &written).unwrap_err()).unwrap().group, G);
     }
 }
+
+#[test]
+fn unreadable_bytes_are_damage_only_while_they_are_needed() {
+    let io = FaultIo::new(1 << 30);
+    let mut written = write(&io, &mut Rng(1));
+    let log = reopen(&io, 2, &written);
+    let needed = written.records.iter().filter(|(.., data)| data.is_some());
+    let (segment, extent, _) = needed.clone().nth(needed.count() / 2).unwrap().clone();
+    let path = Path::new(DIR).join(segment::file_name(segment));
+    io.break_sector(&path, 0);
+    redact(&log, &written).unwrap();
+    assert_eq!(files_with_secret(&io), [""; 0]);
+    drop(log);
+
+    let log = reopen(&io, 4, &written);
+    io.break_sector(&path, extent.at.into());
+    let error = redact(&log, &written).unwrap_err();
+    assert_eq!(GroupDamage::of(&error).map(|damage| damage.group), Some(G));
+    drop(log);
+    written.needed.clear();
+    redact(&open(&io, 6).unwrap().0, &written).unwrap();
+}

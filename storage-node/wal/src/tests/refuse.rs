@@ -102,9 +102,6 @@ fn a_renamed_segment() {
     );
 }
 
-const REPLACE: &str =
-    "Restore the file, or replace this replica: remove its directory and add the node again under another id";
-
 #[test]
 fn a_truncated_segment() {
     for (len, expected) in [(0, 4096), (4095, 4096), (4096, 16384), (12288, 16384)] {
@@ -112,7 +109,8 @@ fn a_truncated_segment() {
         let bytes = io.contents(&path("0000000000000002.log")).unwrap();
         io.plant(&path("0000000000000002.log"), &bytes[..len]);
         let what = format!("/log/0000000000000002.log has {len} bytes of {expected}");
-        refused(&io, &format!("{what}: it was cut off. {REPLACE}"));
+        refused(&io, &format!("{what}: it was cut off"));
+        assert!(open(&io, 2).unwrap_err().is_damage());
     }
     // Bytes after the seal are not needed.
     let io = written();
@@ -134,7 +132,8 @@ fn a_damaged_header() {
             bytes[..4096].fill(0);
         }
         io.plant(&path("0000000000000002.log"), &bytes);
-        refused(&io, &format!("the header of /log/0000000000000002.log is damaged. {REPLACE}"));
+        refused(&io, "the header of /log/0000000000000002.log is damaged");
+        assert!(open(&io, 2).unwrap_err().is_damage());
     }
 }
 

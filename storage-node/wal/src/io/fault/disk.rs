@@ -2,8 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+
+use rustix::io::Errno;
 
 use super::Watcher;
 
@@ -43,6 +46,8 @@ struct Inode {
     pending: BTreeSet<usize>,
     /// The length has changed since the last sync.
     resized: bool,
+    /// Sectors that cannot be read.
+    broken: BTreeSet<usize>,
 }
 
 /// A change of the name of a file. A new file has no `from`, a removed one no `to`.
@@ -60,6 +65,9 @@ pub(super) struct Disk {
     pub(super) crashed: bool,
     pub(super) watch: Option<Watcher>,
     pub(super) locks: BTreeSet<PathBuf>,
+    /// See [`FaultIo::fail_reads`](super::FaultIo::fail_reads).
+    pub(super) failing_reads: u64,
+    reads: u64,
     dirs: BTreeSet<PathBuf>,
     inodes: BTreeMap<FileId, Inode>,
     seen: BTreeMap<PathBuf, FileId>,
@@ -77,6 +85,8 @@ impl Disk {
             crashed: false,
             watch: None,
             locks: BTreeSet::new(),
+            failing_reads: 0,
+            reads: 0,
             dirs: BTreeSet::new(),
             inodes: BTreeMap::new(),
             seen: BTreeMap::new(),
@@ -94,6 +104,8 @@ impl Disk {
             crashed: self.crashed,
             watch: None,
             locks: BTreeSet::new(),
+            failing_reads: self.failing_reads,
+            reads: self.reads,
             dirs: self.dirs.clone(),
             inodes: self.inodes.clone(),
             seen: self.seen.clone(),
@@ -223,7 +235,14 @@ impl Disk {
     }
 
     pub(super) fn read(&mut self, id: FileId, buf: &mut [u8], at: u64) -> io::Result<()> {
-        let seen = &self.inode(id)?.seen;
+        self.reads += 1;
+        if self.reads.is_multiple_of(self.failing_reads) {
+            return Err(Errno::IO.into());
+        }
+        let Inode { seen, broken, .. } = self.inode(id)?;
+        if broken.range(sectors(at, buf.len())).next().is_some() {
+            return Err(Errno::IO.into());
+        }
         let part = seen.get(at as usize..).and_then(|rest| rest.get(..buf.len()));
         buf.copy_from_slice(part.ok_or(ErrorKind::UnexpectedEof)?);
         Ok(())
@@ -244,7 +263,9 @@ impl Disk {
         }
         seen[at as usize..end].copy_from_slice(buf);
         if !buf.is_empty() {
-            inode.pending.extend(at as usize / SECTOR_BYTES..end.div_ceil(SECTOR_BYTES));
+            let written = sectors(at, buf.len());
+            inode.broken.retain(|sector| !written.contains(sector));
+            inode.pending.extend(written);
         }
         Ok(())
     }
@@ -303,6 +324,12 @@ impl Disk {
         }
     }
 
+    pub(super) fn break_sector(&mut self, path: &Path, byte: u64) {
+        if let Some(inode) = self.seen.get(path).and_then(|id| self.inodes.get_mut(id)) {
+            inode.broken.insert(byte as usize / SECTOR_BYTES);
+        }
+    }
+
     pub(super) fn lose(&mut self, path: &Path) {
         self.seen.remove(path);
         self.durable.remove(path);
@@ -340,6 +367,10 @@ impl Inode {
         }
         self.resized = false;
     }
+}
+
+fn sectors(at: u64, len: usize) -> Range<usize> {
+    at as usize / SECTOR_BYTES..(at as usize + len).div_ceil(SECTOR_BYTES)
 }
 
 fn apply(names: &mut BTreeMap<PathBuf, FileId>, change: &Change) {
