@@ -3,6 +3,7 @@
 
 pub mod erasures;
 mod problems;
+mod quorum;
 pub mod zones;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,6 +13,7 @@ use ursula_common::{Error, GroupId, NodeId};
 
 use crate::admin::v1::{GroupStatus, NodeStatus, Role};
 pub use problems::{Problem, Runbook};
+pub use quorum::{Need, RECOVERS};
 
 /// The cluster, and the status of each node.
 #[derive(Debug, Clone)]
@@ -109,46 +111,6 @@ impl Survey {
         let Some((group, what)) = missing.first() else { return Ok(()) };
         let done = groups().count() - missing.len();
         Err(format!("{done} of {} groups are in place; group {group}: {what}", groups().count()))
-    }
-
-    /// `Ok` if each of these groups has a leader and a majority of voters that answer, as changes of members need. The node
-    /// `without` does not count.
-    ///
-    /// # Errors
-    /// The first group that has not, and what to do.
-    pub fn majorities<'a>(
-        &self,
-        groups: impl IntoIterator<Item = &'a GroupId>,
-        without: Option<NodeId>,
-    ) -> Result<(), String> {
-        let down = || {
-            let down: Vec<String> =
-                self.nodes.iter().filter(|(_, answer)| answer.is_err()).map(|(node, _)| node.to_string()).collect();
-            if down.is_empty() { String::new() } else { format!("; nodes that do not answer: {}", down.join(", ")) }
-        };
-        for group in groups {
-            let Some((_, leader)) = self.leader(*group) else {
-                return Err(format!(
-                    "group {group} has no leader: wait for an election, or start the nodes that are down{}",
-                    down()
-                ));
-            };
-            let serves =
-                |node: NodeId| Some(node) != without && self.answers(node) && self.refusal(node, *group).is_none();
-            for config in &leader.voters {
-                let up = config.nodes.iter().filter(|node| serves(NodeId(**node))).count();
-                if up <= config.nodes.len() / 2 {
-                    return Err(format!(
-                        "group {group} has only {up} of {} voters{}, which is no majority: first start the nodes that \
-                         are down and repair damaged replicas{}",
-                        config.nodes.len(),
-                        without.map(|node| format!(" without node {node}")).unwrap_or_default(),
-                        down()
-                    ));
-                }
-            }
-        }
-        Ok(())
     }
 
     /// The groups that a node leads.

@@ -9,7 +9,7 @@ use super::{Survey, erasures};
 use crate::admin::v1::NodeStatus;
 
 /// A leader has lost a member that has not replied for this long.
-const SILENT_MS: u64 = 2000;
+pub(super) const SILENT_MS: u64 = 2000;
 
 /// Something that is wrong.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use ursula_common::cluster::NodeState;
 use ursula_common::{GroupId, NodeId};
 use ursula_proto::admin::v1::NodeStatus;
+use ursula_proto::survey::Need;
 use ursula_proto::{PROTOCOL, PROTOCOL_MIN};
 
 use super::NodeAt;
@@ -97,23 +98,28 @@ pub(super) fn enough_nodes(view: &View, after: &BTreeSet<NodeId>) -> Result<(), 
     )))
 }
 
-/// Whether every group has a leader and a majority of voters that answer, as changes of members need.
+/// Whether every group has a leader, a quorum and an undamaged replica, as changes of members need.
 pub(super) fn groups_can_change(view: &View) -> Result<(), Failure> {
     view.majorities(view.cluster.groups.keys(), None).map_err(Failure::refused)
 }
 
-/// Whether each group has a majority without `node`.
-pub(super) fn have_majority_without_node(view: &View, node: NodeId) -> Result<(), Failure> {
-    have_majority_without(view, view.cluster.groups.keys(), node)
+/// Whether every group can commit entries.
+pub(super) fn groups_can_commit(view: &View) -> Result<(), Failure> {
+    all_have(view, Need::Quorum, None)
 }
 
-/// Whether each of these groups has a majority without `node`.
-pub(super) fn have_majority_without<'a>(
-    view: &View,
-    groups: impl IntoIterator<Item = &'a GroupId>,
-    node: NodeId,
-) -> Result<(), Failure> {
-    view.majorities(groups, Some(node)).map_err(Failure::refused)
+/// Whether each group has a majority of undamaged voters without `node`.
+pub(super) fn have_majority_without_node(view: &View, node: NodeId) -> Result<(), Failure> {
+    all_have(view, Need::WholeQuorum, Some(node))
+}
+
+/// Whether the replica of a group at `node` can be deleted and copied again.
+pub(super) fn can_rebuild(view: &View, group: GroupId, node: NodeId) -> Result<(), Failure> {
+    view.check(group, Need::QuorumAndCopy, Some(node)).map_err(Failure::refused)
+}
+
+fn all_have(view: &View, need: Need, without: Option<NodeId>) -> Result<(), Failure> {
+    view.cluster.groups.keys().try_for_each(|group| view.check(*group, need, without)).map_err(Failure::refused)
 }
 
 /// Whether a node has no replica of any group any more.

@@ -22,24 +22,42 @@ pub(super) async fn repair(worker: &Worker<'_>, address: &str, node: NodeId) -> 
             )));
         }
     };
-    let groups: Vec<GroupId> = status.refused.iter().map(|refused| GroupId(refused.group)).collect();
-    let names: Vec<String> = groups.iter().map(GroupId::to_string).collect();
-    let names = names.join(", ");
-    if groups.is_empty() {
+    if status.refused.is_empty() {
         worker.until(view, all_in_place).await?;
         return done(worker, &format!("node {node} has no damaged replica: there is nothing to repair"), node);
     }
-    checks::have_majority_without(&view, &groups, node)?;
-    if worker.dry_run {
-        let what = format!("dry run: node {node} deletes and rebuilds its replicas of groups {names}");
-        return done(worker, &what, node);
+    // One group must not hold up the others: two nodes could each wait for the repair of the other.
+    let mut groups = Vec::new();
+    let mut obstacle = Ok(());
+    for group in status.refused.iter().map(|refused| GroupId(refused.group)) {
+        match checks::can_rebuild(&view, group, node) {
+            Ok(()) => groups.push(group),
+            Err(failure) => obstacle = obstacle.and(Err(failure)),
+        }
     }
-    let mut view = view;
-    for group in groups {
-        view = rebuild(worker, view, node, group).await?;
+    if groups.is_empty() {
+        return obstacle;
     }
-    worker.until(view, all_in_place).await?;
-    done(worker, &format!("node {node} has rebuilt its replicas of groups {names}"), node)
+    let names: Vec<String> = groups.iter().map(GroupId::to_string).collect();
+    let names = names.join(", ");
+    let what = if worker.dry_run {
+        format!("dry run: node {node} deletes and rebuilds its replicas of groups {names}")
+    } else {
+        let mut view = view;
+        for group in &groups {
+            view = rebuild(worker, view, node, *group).await?;
+        }
+        worker.until(view, |view| are_in_place(view, &groups)).await?;
+        format!("node {node} has rebuilt its replicas of groups {names}")
+    };
+    match obstacle {
+        Ok(()) => done(worker, &what, node),
+        Err(failure) => Err(Failure::refused(format!("{what}, but {}", failure.text))),
+    }
+}
+
+fn are_in_place(view: &View, groups: &[GroupId]) -> Result<(), String> {
+    groups.iter().try_for_each(|group| view.in_place(*group).map_err(|what| format!("group {group}: {what}")))
 }
 
 async fn rebuild(worker: &Worker<'_>, mut view: View, node: NodeId, group: GroupId) -> Result<View, Failure> {
@@ -61,6 +79,10 @@ async fn rebuild(worker: &Worker<'_>, mut view: View, node: NodeId, group: Group
         if view.answers(node) && view.refusal(node, group).is_none() {
             // The replica is being rebuilt; the reply to `forget` was lost.
             return Ok(view);
+        }
+        // More damage may have come to light. A missing leader is only an election.
+        if view.leader(group).is_some_and(|(leader, _)| view.refusal(leader, group).is_some()) {
+            checks::can_rebuild(&view, group, node)?;
         }
     }
 }

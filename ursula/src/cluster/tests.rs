@@ -1,5 +1,6 @@
 //! Checks before changes, and the output of `ursula cluster status`.
 
+mod damage;
 mod zones;
 
 use std::collections::BTreeMap;

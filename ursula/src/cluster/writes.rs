@@ -53,7 +53,7 @@ async fn look(worker: &Worker<'_>, address: &str) -> Result<View, Failure> {
             "a cluster without a feature level cannot stop writes: finish the upgrade of all nodes".to_owned(),
         ));
     }
-    checks::groups_can_change(&view)?;
+    checks::groups_can_commit(&view)?;
     Ok(view)
 }
 
