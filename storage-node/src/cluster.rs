@@ -176,7 +176,9 @@ impl ClusterController {
             return refuse(format!("node {me} does not refuse group {group}: there is nothing to repair"));
         }
         let Some(forgotten) = retire::fenced(self, group, retire::confirmed_by_quorum(self, group)).await else {
-            return refuse(format!("the leader of group {group} has not removed node {me} yet: try again"));
+            return refuse(format!(
+                "the leader of group {group} has not removed node {me} yet, or is damaged: try again"
+            ));
         };
         retire::forget(self, forgotten).await?;
         hosting.host(group).await

@@ -9,6 +9,8 @@ mod identity;
 mod maintenance;
 mod peers;
 mod read_only;
+mod remedies;
+mod scrub;
 mod starts;
 
 use std::collections::BTreeMap;
@@ -20,7 +22,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32};
 use parking_lot::Mutex;
 use ursula_common::GroupId;
 use ursula_wal::io::Lock;
-use ursula_wal::{DiskSpace, Io, LogDir, OpenError, Options, RecoveredGroup, SegmentId};
+use ursula_wal::{Damage, DiskSpace, Io, LogDir, OpenError, Options, RecoveredGroup, SegmentId};
 
 use crate::config::{Formation, NodeConfig};
 use crate::platform::{Platform, Sizes};
@@ -32,6 +34,8 @@ pub(crate) use identity::{Standing, Tombstone};
 pub(crate) use maintenance::LogNeeds;
 pub(crate) use peers::Peer;
 pub(crate) use read_only::{ReadOnlyDir, stored_cluster};
+pub(crate) use remedies::replica_remedy;
+pub(crate) use scrub::{ScrubPosition, Scrubbed};
 pub(crate) use starts::StartComparison;
 
 const LOCK: &str = "lock";
@@ -51,6 +55,8 @@ struct Inner {
     /// Held while `starts.toml` is written.
     writes_starts: Mutex<()>,
     log: LogDir,
+    /// Lost records of unknown groups, as found at the start.
+    lost_records: Option<Damage>,
     /// For each core, once the core has reported it.
     needs: Mutex<Vec<Option<LogNeeds>>>,
     full: AtomicBool,
@@ -71,15 +77,9 @@ pub(crate) enum DataDirError {
         "{0} is not empty and has no identity.toml, so it is not a data directory: choose an empty one, or the right one"
     )]
     Foreign(String),
-    #[error(
-        "{0} holds the data of a node, but no identity.toml: restore that from a copy, or put a new node in the place of \
-         this one (`ursula cluster replace-node`)"
-    )]
+    #[error("{0} holds the data of a node, but no identity.toml")]
     NoIdentity(String),
-    #[error(
-        "{path}/identity.toml cannot be understood ({reason}): restore it from a copy, or put a new node in \
-             the place of this one (`ursula cluster replace-node`)"
-    )]
+    #[error("{path}/identity.toml cannot be understood ({reason})")]
     Identity { path: String, reason: String },
     #[error("the data directory {path} has format {found}, this version knows {FORMAT}: use the version that wrote it")]
     Format { path: String, found: u32 },
@@ -109,12 +109,9 @@ pub(crate) enum DataDirError {
         "{path} has format {found}, which this version does not know: use the version that wrote it, or a later one"
     )]
     NewerCheckpoint { path: String, found: u8 },
-    #[error(
-        "{path} is not there, and it held everything that the node had acknowledged: restore it, or put a new node in the \
-         place of this one (`ursula cluster replace-node`)"
-    )]
+    #[error("{path} is not there, and it held everything that the node had acknowledged")]
     NoLog { path: String },
-    #[error("{path} is damaged ({reason}): restore the file; there is no other copy")]
+    #[error("{path} is damaged ({reason})")]
     Checkpoint { path: String, reason: String },
     #[error("{path} cannot be understood ({reason}): delete it; the cluster sends its content again")]
     Peers { path: String, reason: String },
@@ -145,8 +142,9 @@ impl DataDir {
         io.create_dir(path).map_err(failed)?;
         let stored = files::read(&*io, &path.join(identity::FILE)).map_err(failed)?;
         let is_new = stored.is_none();
+        let has_folders = || [LOG, checkpoints::DIR].iter().all(|folder| io.list(&path.join(folder)).is_ok());
         if is_new && !io.list(path).map_err(failed)?.iter().all(|file| is_ours_half_made(file)) {
-            return Err(DataDirError::Foreign(name()));
+            return Err(if has_folders() { DataDirError::NoIdentity(name()) } else { DataDirError::Foreign(name()) });
         }
         // The identity is written before these folders are created.
         if is_new && [LOG, checkpoints::DIR].iter().any(|folder| io.list(&path.join(folder)).is_ok()) {
@@ -202,6 +200,7 @@ impl DataDir {
             starts: Mutex::new(starts),
             writes_starts: Mutex::new(()),
             log,
+            lost_records: checks::lost_records(&recovered),
             needs,
             full,
             rounds: AtomicU32::new(0),
@@ -220,6 +219,12 @@ impl DataDir {
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
         self.0.runtime.blocking(work).await
+    }
+
+    /// Damage that may have taken all records of a group of which the log has none. An empty replica would vote as if
+    /// it had acknowledged nothing. A repair leaves a tombstone, which ends the doubt.
+    pub(crate) fn damage_that_may_hide(&self, group: GroupId) -> Option<Damage> {
+        self.0.lost_records.filter(|_| self.forgotten(group).is_none())
     }
 
     /// Sizes of the log.

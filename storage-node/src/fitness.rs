@@ -36,11 +36,19 @@ pub(crate) enum Reason {
     ClockWrong,
     /// The node cannot read the packs of a group, and could not add to them.
     HistoryUnreachable,
+    /// A replica cannot apply entries, for example for lack of descriptors or memory.
+    TablesFail,
 }
 
 impl Reason {
-    pub(crate) const ALL: [Reason; 5] =
-        [Reason::DiskHangs, Reason::DiskSlow, Reason::DiskFull, Reason::ClockWrong, Reason::HistoryUnreachable];
+    pub(crate) const ALL: [Reason; 6] = [
+        Reason::DiskHangs,
+        Reason::DiskSlow,
+        Reason::DiskFull,
+        Reason::ClockWrong,
+        Reason::HistoryUnreachable,
+        Reason::TablesFail,
+    ];
 
     /// The label in metrics.
     pub(crate) fn name(self) -> &'static str {
@@ -50,6 +58,7 @@ impl Reason {
             Reason::DiskFull => "disk_full",
             Reason::ClockWrong => "clock_wrong",
             Reason::HistoryUnreachable => "history_unreachable",
+            Reason::TablesFail => "tables_fail",
         }
     }
 }

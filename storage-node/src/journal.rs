@@ -4,6 +4,7 @@
 //! is final: every waiter gets the error, and nothing more is written.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
 use std::time::Duration;
@@ -30,7 +31,11 @@ pub(crate) const SYNC_MAX: Duration = Duration::from_secs(180);
 
 /// The log of one core. Clones share it.
 #[derive(Clone)]
-pub(crate) struct Journal(Rc<Inner>);
+pub(crate) struct Journal {
+    inner: Rc<Inner>,
+    /// The number of removals when this handle was [pinned](Journal::pinned).
+    pinned_at: Option<u64>,
+}
 
 struct Inner {
     appender: RefCell<Appender>,
@@ -51,6 +56,10 @@ struct Inner {
     /// Set once, when a write fails.
     failed: watch::Sender<bool>,
     on_damage: OnDamage,
+    /// Counts the removals of replicas.
+    removals: Cell<u64>,
+    /// That count after the last removal in each group.
+    removed_at: RefCell<BTreeMap<GroupId, u64>>,
     sync_seconds: Histogram,
 }
 
@@ -76,7 +85,7 @@ impl Journal {
     ) -> io::Result<Journal> {
         let (appender, writer) = dir.writer(index);
         let writer = runtime.spawn_log_writer(format!("log-{index}"), writer)?;
-        let journal = Journal(Rc::new(Inner {
+        let inner = Rc::new(Inner {
             appender: RefCell::new(appender),
             dir,
             runtime,
@@ -91,38 +100,51 @@ impl Journal {
             unmarked: Cell::new(false),
             failed,
             on_damage,
+            removals: Cell::new(0),
+            removed_at: RefCell::default(),
             sync_seconds,
-        }));
+        });
+        let journal = Journal { inner, pinned_at: None };
         spawn_local(journal.clone().run(writer));
         Ok(journal)
     }
 
+    /// A handle whose reports of damage concern the replicas that exist now. Work can outlast its replica, and must not
+    /// blame the next one of its group.
+    #[must_use]
+    pub(crate) fn pinned(&self) -> Journal {
+        Journal { inner: self.inner.clone(), pinned_at: self.pinned_at.or(Some(self.inner.removals.get())) }
+    }
+
     /// Appends an entry of a group to the next batch.
     pub(crate) fn append(&self, group: GroupId, index: u64, payload: &[&[u8]]) -> Location {
-        self.appended(self.0.appender.borrow_mut().append_parts(group, index, payload))
+        self.appended(self.inner.appender.borrow_mut().append_parts(group, index, payload))
     }
 
     /// Appends bytes of a stream that arrived with a snapshot.
     pub(crate) fn slice(&self, group: GroupId, stream: StreamId, at: Offset, bytes: &[u8]) -> Location {
-        self.appended(self.0.appender.borrow_mut().slice(group, stream, at, bytes))
+        self.appended(self.inner.appender.borrow_mut().slice(group, stream, at, bytes))
     }
 
     /// Appends the newest value of a fact about a group, such as its vote, to the next batch.
     pub(crate) fn put(&self, group: GroupId, fact: Metadata, payload: &[u8]) {
-        self.0.appender.borrow_mut().put(group, fact, payload);
-        self.0.unmarked.set(true);
+        self.inner.appender.borrow_mut().put(group, fact, payload);
+        self.inner.unmarked.set(true);
     }
 
     /// Voids the entries of a group after `index`. Entries appended later are valid.
     pub(crate) fn truncate_after(&self, group: GroupId, index: Option<u64>) {
-        self.0.appender.borrow_mut().truncate_after(group, index);
-        self.0.unmarked.set(true);
+        self.inner.appender.borrow_mut().truncate_after(group, index);
+        self.inner.unmarked.set(true);
     }
 
-    /// Voids all records of a group.
+    /// Voids all records of a group, and later reports about their replica.
     pub(crate) fn forget_group(&self, group: GroupId) {
-        self.0.appender.borrow_mut().forget_group(group);
-        self.0.unmarked.set(true);
+        let removals = self.inner.removals.get() + 1;
+        self.inner.removals.set(removals);
+        self.inner.removed_at.borrow_mut().insert(group, removals);
+        self.inner.appender.borrow_mut().forget_group(group);
+        self.inner.unmarked.set(true);
     }
 
     /// Makes later records go to a segment from this one on, and waits until the earlier ones are complete.
@@ -130,31 +152,31 @@ impl Journal {
     /// # Errors
     /// If the log has failed.
     pub(crate) async fn seal_before(&self, segment: SegmentId) -> io::Result<()> {
-        self.0.appender.borrow_mut().seal_before(segment);
-        self.0.unmarked.set(true);
+        self.inner.appender.borrow_mut().seal_before(segment);
+        self.inner.unmarked.set(true);
         self.sync().await
     }
 
     /// Calls `done` when everything appended so far is on disk.
     pub(crate) fn when_synced(&self, done: impl FnOnce(io::Result<()>) + 'static) {
-        if *self.0.failed.borrow() {
+        if *self.inner.failed.borrow() {
             return done(Err(failed()));
         }
-        self.0.waiting.borrow_mut().push(Box::new(done));
-        self.0.wake.notify_one();
+        self.inner.waiting.borrow_mut().push(Box::new(done));
+        self.inner.wake.notify_one();
     }
 
     /// Waits until no batch is being written: an entry appended earlier would be in the next batch anyway. If other
     /// replicas can commit the entry, a slow disk ends the wait; see [`IDLE_WAIT_MAX`].
     pub(crate) async fn wait_idle(&self, is_replicated: bool) {
-        while let Some(began) = self.0.writing.get() {
+        while let Some(began) = self.inner.writing.get() {
             if !is_replicated || self.pending_bytes() >= IDLE_PENDING_MAX {
-                self.0.idle.notified().await;
+                self.inner.idle.notified().await;
             } else if began.elapsed() >= IDLE_WAIT_MAX {
                 return;
             } else {
                 // The next round finds out which came first.
-                let _ = timeout_at(began + IDLE_WAIT_MAX, self.0.idle.notified()).await;
+                let _ = timeout_at(began + IDLE_WAIT_MAX, self.inner.idle.notified()).await;
             }
         }
     }
@@ -175,8 +197,8 @@ impl Journal {
     /// If the log has failed.
     pub(crate) async fn wait_readable(&self, at: Location) -> io::Result<()> {
         let place = |at: Location| (at.segment, at.at);
-        let old = self.0.first.get().is_none_or(|first| place(at) < place(first));
-        let synced = self.0.synced.get().is_some_and(|synced| place(at) <= place(synced));
+        let old = self.inner.first.get().is_none_or(|first| place(at) < place(first));
+        let synced = self.inner.synced.get().is_some_and(|synced| place(at) <= place(synced));
         if old || synced { Ok(()) } else { self.sync().await }
     }
 
@@ -187,7 +209,7 @@ impl Journal {
     pub(crate) async fn read_all(&self, group: GroupId, places: Vec<Location>) -> io::Result<Vec<Bytes>> {
         let Some(last) = places.last() else { return Ok(Vec::new()) };
         self.wait_readable(*last).await?;
-        let dir = self.0.dir.clone();
+        let dir = self.inner.dir.clone();
         let read = move || places.into_iter().map(|at| dir.read(at).map_err(io::Error::other)).collect();
         self.blocking_read(group, read).await
     }
@@ -201,19 +223,22 @@ impl Journal {
         group: GroupId,
         read: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
-        self.0.runtime.blocking_as(Work::Read, read).await.inspect_err(|error| self.report_damage(group, error))
+        let journal = self.pinned();
+        self.inner.runtime.blocking_as(Work::Read, read).await.inspect_err(|error| journal.report_damage(group, error))
     }
 
     /// Tells the node if an error means that files of a group are damaged.
     pub(crate) fn report_damage(&self, group: GroupId, error: &io::Error) {
-        if is_damage(error) {
-            (self.0.on_damage)(group, error);
+        let removed_at = self.inner.removed_at.borrow().get(&group).copied().unwrap_or_default();
+        let is_outdated = self.pinned_at.is_some_and(|pinned_at| pinned_at < removed_at);
+        if is_damage(error) && !is_outdated {
+            (self.inner.on_damage)(group, error);
         }
     }
 
     /// Runs blocking calls.
     pub(crate) fn runtime(&self) -> &Runtime {
-        &self.0.runtime
+        &self.inner.runtime
     }
 
     /// Runs `work` on a thread that may block.
@@ -224,50 +249,50 @@ impl Journal {
         &self,
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
-        self.0.runtime.blocking(work).await
+        self.inner.runtime.blocking(work).await
     }
 
     /// The directory of the log.
     pub(crate) fn dir(&self) -> &LogDir {
-        &self.0.dir
+        &self.inner.dir
     }
 
     /// The oldest segment that can still get new records.
     pub(crate) fn current_segment(&self) -> SegmentId {
-        self.0.appender.borrow().current_segment()
+        self.inner.appender.borrow().current_segment()
     }
 
     /// How long the write of the current batch has taken so far. The only sign of a disk that hangs.
     pub(crate) fn sync_age(&self) -> Duration {
-        self.0.writing.get().map_or(Duration::ZERO, |begin| begin.elapsed())
+        self.inner.writing.get().map_or(Duration::ZERO, |begin| begin.elapsed())
     }
 
     /// How long the write of a batch usually takes now; `None` while the log is idle.
     pub(crate) fn usual_sync(&self) -> Option<Duration> {
-        self.0.recent_syncs.borrow().usual(Instant::now())
+        self.inner.recent_syncs.borrow().usual(Instant::now())
     }
 
     /// Bytes that are appended and not written yet.
     pub(crate) fn pending_bytes(&self) -> usize {
-        self.0.appender.borrow().pending_bytes()
+        self.inner.appender.borrow().pending_bytes()
     }
 
     /// Writes a mark if the log is idle. The mark proves to a later reader that everything before it was on disk.
     pub(crate) fn mark_if_idle(&self) {
-        let idle = self.0.waiting.borrow().is_empty() && !*self.0.failed.borrow();
-        if idle && self.0.unmarked.get() {
-            let marked = self.0.appender.borrow_mut().mark_idle();
-            self.0.unmarked.set(!marked && self.pending_bytes() > 0);
+        let idle = self.inner.waiting.borrow().is_empty() && !*self.inner.failed.borrow();
+        if idle && self.inner.unmarked.get() {
+            let marked = self.inner.appender.borrow_mut().mark_idle();
+            self.inner.unmarked.set(!marked && self.pending_bytes() > 0);
             self.when_synced(drop);
         }
     }
 
     fn appended(&self, at: Location) -> Location {
-        if self.0.first.get().is_none() {
-            self.0.first.set(Some(at));
+        if self.inner.first.get().is_none() {
+            self.inner.first.set(Some(at));
         }
-        self.0.last.set(Some(at));
-        self.0.unmarked.set(true);
+        self.inner.last.set(Some(at));
+        self.inner.unmarked.set(true);
         at
     }
 
@@ -276,43 +301,49 @@ impl Journal {
         loop {
             // Lets other tasks of this core append to this batch first.
             yield_now().await;
-            let waiting = std::mem::take(&mut *self.0.waiting.borrow_mut());
+            let waiting = std::mem::take(&mut *self.inner.waiting.borrow_mut());
             if waiting.is_empty() {
                 // Records without a waiter go with the next batch: a write of their own would only delay that.
-                self.0.wake.notified().await;
+                self.inner.wake.notified().await;
                 continue;
             }
-            let (last, batch) = (self.0.last.get(), self.0.appender.borrow_mut().take());
+            let (last, batch) = (self.inner.last.get(), self.inner.appender.borrow_mut().take());
             if let Some(batch) = batch {
                 let begin = Instant::now();
-                self.0.writing.set(Some(begin));
+                self.inner.writing.set(Some(begin));
                 let written = writer.write(batch).await;
-                self.0.sync_seconds.record(begin.elapsed().as_secs_f64());
-                self.0.recent_syncs.borrow_mut().record(begin, Instant::now());
-                self.0.writing.set(None);
-                self.0.idle.notify_waiters();
+                self.inner.sync_seconds.record(begin.elapsed().as_secs_f64());
+                self.inner.recent_syncs.borrow_mut().record(begin, Instant::now());
+                self.inner.writing.set(None);
+                self.inner.idle.notify_waiters();
                 if let Err(error) = written {
                     error!(%error, "the log cannot be written: this node stops");
-                    self.0.failed.send_replace(true);
+                    self.inner.failed.send_replace(true);
                 }
-                self.0.synced.set(last.filter(|_| !*self.0.failed.borrow()).or(self.0.synced.get()));
+                self.inner.synced.set(last.filter(|_| !*self.inner.failed.borrow()).or(self.inner.synced.get()));
             }
-            let result = || if *self.0.failed.borrow() { Err(failed()) } else { Ok(()) };
+            let result = || if *self.inner.failed.borrow() { Err(failed()) } else { Ok(()) };
             waiting.into_iter().for_each(|done| done(result()));
-            if *self.0.failed.borrow() {
+            if *self.inner.failed.borrow() {
                 return self.fail_waiting();
             }
         }
     }
 
     fn fail_waiting(&self) {
-        let waiting = std::mem::take(&mut *self.0.waiting.borrow_mut());
+        let waiting = std::mem::take(&mut *self.inner.waiting.borrow_mut());
         waiting.into_iter().for_each(|done| done(Err(failed())));
     }
 }
 
-fn is_damage(error: &io::Error) -> bool {
-    error.kind() == io::ErrorKind::InvalidData || matches!(read_error(error), Some(ReadError::Damaged { .. }))
+/// Whether an error means that a file has wrong bytes, unreadable ones or too few.
+pub(crate) fn is_damage(error: &io::Error) -> bool {
+    match read_error(error) {
+        Some(ReadError::Damaged { .. }) => true,
+        Some(ReadError::Gone(_)) => false,
+        Some(ReadError::Io { error, .. }) => is_damage(error),
+        None => matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof),
+    }
 }
 
 /// The reason if a segment could not be read.
@@ -323,3 +354,6 @@ pub(crate) fn read_error(error: &io::Error) -> Option<&ReadError> {
 fn failed() -> io::Error {
     io::Error::other("the log of this node has failed; see its messages")
 }
+
+#[cfg(test)]
+mod tests;

@@ -134,7 +134,8 @@ impl Node {
         let workers = Workers::new(places.iter().filter_map(CoreRuntime::handle).collect());
         let belongs_to = cluster.map(|cluster| cluster.0);
         let peers = Peers::new(identity.node, identity.incarnation, belongs_to, workers.clone(), metrics.clone());
-        let signals = NodeSignals::new(cluster, Fitness::new(platform.clock.clone(), &metrics.registry));
+        let remedy = crate::data_dir::replica_remedy(config, formation).into();
+        let signals = NodeSignals::new(cluster, Fitness::new(platform.clock.clone(), &metrics.registry), remedy);
         let network = platform.runtime.network();
         let store = platform.store.map(|store| metrics.object_store.latencies.measure(store));
         let object_store = store.map(|store| ObjectStore::new(store, config, signals.belongs_to.subscribe(), network));
@@ -447,7 +448,10 @@ type Opened = (DataDir, BTreeMap<GroupId, RecoveredGroup>);
 async fn open(config: &NodeConfig, formation: Formation, platform: &Platform) -> io::Result<Option<Opened>> {
     let Some(path) = config.data_dir.clone() else { return Ok(None) };
     let (config, beneath) = (config.clone(), platform.clone());
-    let open = move || DataDir::open(&beneath, &path, &config, formation, runtime::random).map_err(io::Error::other);
+    let open = move || {
+        DataDir::open(&beneath, &path, &config, formation, runtime::random)
+            .map_err(|error| error.with_remedy(&config, formation))
+    };
     platform.runtime.blocking(open).await.map(Some)
 }
 

@@ -14,6 +14,8 @@ const TEXT: (&str, &str) = ("Content-Type", "text/plain");
 const SMALL: &str = "segment_bytes = 25165824\ndisk_reserve_bytes = 0\n";
 /// Enough for every group.
 const STREAMS: usize = 40;
+/// The remedy of a single server.
+const RESTORE: &str = "--to-data-dir NEW_DIRECTORY";
 const HEADER_COPIES: [u64; 2] = [0, 2048];
 
 fn stream(index: usize) -> String {
@@ -159,7 +161,7 @@ fn rejects_a_truncated_segment() {
             let copy = segment.with_extension("whole");
             tree::copy(&segment, &copy);
             fs::OpenOptions::new().write(true).open(&segment).and_then(|file| file.set_len(left)).expect("it is cut");
-            assert_refused(&dir, &[file_name(&segment), "cut off", "Restore"]);
+            assert_refused(&dir, &[file_name(&segment), "cut off", RESTORE]);
             fs::rename(&copy, &segment).expect("it is back");
         }
     }
@@ -171,13 +173,13 @@ fn rejects_a_truncated_segment() {
 fn rejects_a_missing_segment() {
     let (_folder, dir) = spoiled();
     fs::remove_file(&segments(&dir)[0]).expect("it was there");
-    assert_refused(&dir, &["a segment is missing", "Restore"]);
+    assert_refused(&dir, &["a segment is missing", RESTORE]);
     for segment in segments(&dir) {
         fs::remove_file(segment).expect("it was there");
     }
-    assert_refused(&dir, &["nothing of the meta group", "files are missing", "Restore"]);
+    assert_refused(&dir, &["nothing of the meta group", "files are missing", RESTORE]);
     fs::remove_dir_all(dir.join("log")).expect("it was there");
-    assert_refused(&dir, &["log is not there", "restore it"]);
+    assert_refused(&dir, &["log is not there", RESTORE]);
 }
 
 #[test]
@@ -198,12 +200,12 @@ fn rejects_a_flipped_bit_in_an_entry() {
     let place = format!("at byte {at}");
     for byte in [0, bytes / 2, bytes - 1] {
         tree::flip(&segment, at + RECORD_HEADER_BYTES + byte, 3);
-        assert_refused(&dir, &[file_name(&segment), &place, &group, "restore the file"]);
+        assert_refused(&dir, &[file_name(&segment), &place, &group, RESTORE]);
         tree::flip(&segment, at + RECORD_HEADER_BYTES + byte, 3);
     }
     // Without the header, the owner of the record is unknown.
     tree::flip(&segment, at + 17, 0);
-    assert_refused(&dir, &[file_name(&segment), &place, "restore the file"]);
+    assert_refused(&dir, &[file_name(&segment), &place, RESTORE]);
     tree::flip(&segment, at + 17, 0);
     assert_holds(&serve(&dir, ""), 2);
 }
@@ -216,7 +218,7 @@ fn rejects_a_flipped_bit_in_the_header_of_a_segment() {
     for copy in HEADER_COPIES {
         tree::flip(segment, copy + 20, 1);
     }
-    assert_refused(&dir, &["the header of", file_name(segment), "is damaged", "Restore"]);
+    assert_refused(&dir, &["the header of", file_name(segment), "is damaged", RESTORE]);
     // A single copy of the header is enough.
     tree::flip(segment, HEADER_COPIES[1] + 20, 1);
     assert_holds(&serve(&dir, ""), 2);
@@ -231,12 +233,12 @@ fn rejects_a_damaged_identity() {
     let groups = text.find("groups = 8").expect("it is there") + "groups = ".len();
     tree::flip(&identity, groups as u64, 0);
     assert!(fs::read_to_string(&identity).expect("a file").contains("groups = 9"));
-    assert_refused(&dir, &["identity.toml", "its checksum is wrong", "restore it"]);
+    assert_refused(&dir, &["identity.toml", "its checksum is wrong", RESTORE]);
     assert_refused_with(&dir, "groups = 9\n", &["its checksum is wrong"]);
     fs::write(&identity, "").expect("it is emptied");
     assert_refused(&dir, &["identity.toml", "cannot be understood"]);
     fs::remove_file(&identity).expect("it is removed");
-    assert_refused(&dir, &["holds the data of a node, but no identity.toml", "restore that"]);
+    assert_refused(&dir, &["holds the data of a node, but no identity.toml", RESTORE]);
 }
 
 #[test]
@@ -260,7 +262,7 @@ fn rejects_a_damaged_or_missing_checkpoint() {
     let len = fs::metadata(&checkpoint).expect("a file").len();
     for byte in [9, len / 2, len - 1] {
         tree::flip(&checkpoint, byte, 5);
-        assert_refused(&dir, &[text(&checkpoint), "is damaged", "restore the file"]);
+        assert_refused(&dir, &[text(&checkpoint), "is damaged", RESTORE]);
         tree::flip(&checkpoint, byte, 5);
     }
     let version = fs::read(&checkpoint).expect("a file")[7];

@@ -1,6 +1,7 @@
 //! Nodes of a cluster that return damaged, emptied or with a foreign directory, or that receive invalid messages. The
 //! other nodes continue, the node reports the problem, and can be repaired.
 
+mod advice;
 mod world;
 
 use std::collections::BTreeSet;

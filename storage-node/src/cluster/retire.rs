@@ -68,6 +68,10 @@ pub(super) async fn confirmed_by_quorum(controller: &ClusterController, group: G
     let own = controller.hosting().status(group).await.map_or(0, |own| own.lead.term);
     for peer in controller.hosting().remembered() {
         let Some(answer) = ask(controller, peer.node).await else { continue };
+        // This replica may have the last copy of what a damaged leader has lost.
+        if answer.refused.iter().any(|refused| refused.group == group.0) {
+            continue;
+        }
         let confirms_removal = |status: &&admin::GroupStatus| confirms_removal(status, group, own, controller.me());
         if let Some(status) =
             answer.hosted.iter().filter(confirms_removal).find(|status| is_followed(status, peer.node, controller.me()))

@@ -12,7 +12,7 @@ use tracing::debug;
 use super::{Core, Hosted, Log};
 use crate::fitness::Reason;
 use crate::fitness::muting::{LEADERLESS_MAX, SLOW_SYNC, SLOW_SYNC_FOR_VOTE, should_mute};
-use crate::journal::{Journal, SYNC_MAX};
+use crate::journal::{Journal, SYNC_MAX, is_damage};
 
 /// A disk hangs sooner if those of the other nodes are fast. Its groups stand still whenever they must read from it.
 const LONE_SLOW_SYNC: Duration = Duration::from_secs(2);
@@ -41,6 +41,7 @@ impl Core {
             let why = || "the disk of its `data_dir` has less than `disk_reserve_bytes` free".into();
             fitness.set_reason(Reason::DiskFull, 0, dir.is_disk_full().then(why));
         }
+        fitness.set_reason(Reason::TablesFail, self.index, hosted.iter().find_map(failure_of_tables).map(Into::into));
         for Hosted { group, led_at, .. } in hosted {
             let replica = &group.replica;
             if replica.is_led() {
@@ -61,7 +62,8 @@ impl Core {
             replica.mute(should_mute(replica.leads(), sync_age, leaderless, fitness.is_fit(), can_be_spared));
             // A leader applies what a quorum of others has. A follower may be waiting to store a vote.
             let waits_for_disk = !replica.leads() && sync_age >= SLOW_SYNC_FOR_VOTE;
-            group.set_stalled(leaderless >= STALLED_AFTER || waits_for_disk);
+            let waits_for_table = !replica.leads() && group.state.borrow().apply_failure().is_some();
+            group.set_stalled(leaderless >= STALLED_AFTER || waits_for_disk || waits_for_table);
         }
         if sync_age >= SYNC_MAX {
             self.signals.must_exit.send_if_modified(|must_exit| !std::mem::replace(must_exit, true));
@@ -82,4 +84,11 @@ impl Core {
         let why = || "its disk is ten times slower than those of other nodes, or was a moment ago".into();
         fitness.set_reason(Reason::DiskSlow, self.index, is_slow.then(why));
     }
+}
+
+/// Why a replica cannot apply entries. Damage is left out, because it says nothing about the other groups of the node.
+fn failure_of_tables(Hosted { group, .. }: &Hosted) -> Option<String> {
+    let state = group.state.borrow();
+    let error = state.apply_failure().filter(|error| !is_damage(error))?;
+    Some(format!("the tables of group {} fail: {error}", group.id))
 }

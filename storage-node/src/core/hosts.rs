@@ -15,6 +15,7 @@ use ursula_common::cluster::Cluster;
 use ursula_common::task::spawn_local;
 use ursula_common::verb::Op;
 use ursula_common::{ClusterId, Error, FeatureLevel, GroupId};
+use ursula_wal::Damage;
 
 use super::outbox::OutboxDispatcher;
 use super::{Core, Hosted, Log};
@@ -25,7 +26,8 @@ use crate::group::compactor::Compactor;
 use crate::group::offloader::Offloader;
 use crate::group::state::GroupState;
 use crate::group::store_check::watch_store;
-use crate::raft::{Replica, Storage};
+use crate::journal::is_damage;
+use crate::raft::{Replica, Storage, damaged};
 use crate::replicas::{Leads, Refusals};
 use crate::tables::{TableStore, Tables};
 
@@ -56,13 +58,17 @@ pub(crate) struct NodeSignals {
     pub(crate) must_exit: watch::Sender<bool>,
     /// Set when the node has started and begins to serve.
     pub(crate) started: watch::Sender<bool>,
+    /// What an operator does about a damaged replica.
+    remedy: Arc<str>,
+    /// Counts the removals of replicas.
+    removals: Arc<Mutex<u64>>,
     hosted: Arc<Mutex<BTreeSet<GroupId>>>,
     /// Groups without a leader, and since when.
     lost: Arc<Mutex<BTreeMap<GroupId, Instant>>>,
 }
 
 impl NodeSignals {
-    pub(crate) fn new(belongs_to: Option<ClusterId>, fitness: Fitness) -> NodeSignals {
+    pub(crate) fn new(belongs_to: Option<ClusterId>, fitness: Fitness, remedy: Arc<str>) -> NodeSignals {
         NodeSignals {
             belongs_to: watch::channel(belongs_to).0,
             cluster: watch::channel(None).0,
@@ -73,6 +79,8 @@ impl NodeSignals {
             fitness,
             must_exit: watch::channel(false).0,
             started: watch::channel(false).0,
+            remedy,
+            removals: Arc::default(),
             hosted: Arc::default(),
             lost: Arc::default(),
         }
@@ -121,15 +129,34 @@ impl NodeSignals {
 
     /// Records why a replica cannot start.
     fn refuse(&self, group: GroupId, why: &io::Error) -> Error {
-        let sentence: Arc<str> = format!("group {group} is not served by this node: {why}").into();
+        let mut sentence = format!("group {group} is not served by this node: {why}");
+        // An error that has passed through Raft has lost its kind, but was reported on its way.
+        let was_reported = self.refused.borrow().get(&group).is_some_and(|said| said.ends_with(&*self.remedy));
+        if is_damage(why) || was_reported {
+            sentence = format!("{sentence}. {}", self.remedy);
+        }
+        let sentence: Arc<str> = sentence.into();
         self.note(group, sentence.clone());
         Error::ClusterRefused { reason: sentence }
     }
 
     /// Records that a replica has lost data. The replica continues with the rest, but should not lead.
     pub(crate) fn report_damage(&self, group: GroupId, what: &io::Error) {
-        let what = crate::raft::damaged(&what.to_string());
-        self.note(group, format!("group {group} has lost something on this node: {what}").into());
+        self.note(group, format!("group {group} has lost something on this node: {what}. {}", self.remedy).into());
+    }
+
+    /// How many replicas were removed so far.
+    pub(crate) fn removals(&self) -> u64 {
+        *self.removals.lock()
+    }
+
+    /// Reports the result of a check that began after `seen` removals, unless it may concern a removed replica. The
+    /// caller repeats its check anyway.
+    pub(crate) fn report_damage_since(&self, seen: u64, group: GroupId, what: &io::Error) {
+        let removals = self.removals.lock();
+        if *removals == seen {
+            self.report_damage(group, what);
+        }
     }
 
     /// Logs a sentence only when it changes.
@@ -157,10 +184,12 @@ impl NodeSignals {
 impl Core {
     pub(super) async fn host(self: &Rc<Self>, group: GroupId) -> Result<(), Error> {
         self.begin_change(group).await;
-        let started = match self.group(group) {
-            Some(_) => Ok(()),
-            None => self.start_replica(group).await,
-        };
+        if self.group(group).is_some() {
+            // Reports about the running replica stay.
+            self.end_change(group);
+            return Ok(());
+        }
+        let started = self.start_replica(group).await;
         self.end_change(group);
         match started {
             Ok(()) => {
@@ -196,6 +225,9 @@ impl Core {
             Some(Log { dir, journal, record_index }) => {
                 let found = self.found.borrow().get(&id).cloned();
                 if found.is_none() {
+                    if let Some(Damage { segment, at, .. }) = dir.damage_that_may_hide(id) {
+                        return Err(damaged(&format!("its log is damaged in file {segment}.log at byte {at}")));
+                    }
                     // A process that ended while it removed the replica may have left the checkpoint.
                     let files = dir.clone();
                     dir.blocking(move || files.remove_checkpoint(id)).await?;
@@ -203,7 +235,7 @@ impl Core {
                 let had_state = found.is_some();
                 let found = found.unwrap_or_default();
                 self.peers.check_recovered(id, &found).await?;
-                let (dir, journal, record_index) = (dir.clone(), journal.clone(), record_index.clone());
+                let (dir, journal, record_index) = (dir.clone(), journal.pinned(), record_index.clone());
                 let (files, shared) = (dir.clone(), self.tables.clone());
                 let tables = Tables::new(Arc::new(dir.blocking(move || files.table_store(shared, id)).await?));
                 let mut state =
@@ -280,6 +312,7 @@ impl Core {
         let stopped = self.stop_replica(group, forgotten).await;
         self.end_change(group);
         if stopped.is_ok() {
+            *self.signals.removals.lock() += 1;
             self.signals.clear_refusal(group);
         }
         stopped.map_err(|error| {
@@ -296,6 +329,7 @@ impl Core {
         let store = hosted.as_ref().map(|hosted| hosted.group.state.borrow().tables().store().clone());
         if let Some(Hosted { group, tasks, .. }) = hosted {
             self.signals.remove(id);
+            group.state.borrow_mut().begin_removal();
             group.replica.stop().await;
             group.close();
             tasks.iter().for_each(|task| task.abort());

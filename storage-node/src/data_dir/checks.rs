@@ -23,23 +23,37 @@ pub(super) fn checkpoint_files(io: &dyn Io, path: &Path, formation: Formation) -
     // Names with a dot are temporary files.
     for name in names.into_iter().filter(|name| !name.contains('.')) {
         let path = dir.join(&name);
-        let file = io.open(&path).map_err(failed)?;
-        let mut magic = [0; 8];
-        let begins = file.len().map_err(failed)? >= magic.len() as u64;
-        if begins {
-            file.read_at(&mut magic, 0).map_err(failed)?;
-        }
+        let magic = match read_magic(io, &path) {
+            // The replica reports this when it starts.
+            Err(error) if error.kind() == io::ErrorKind::InvalidData && formation == Formation::Member => continue,
+            magic => magic.map_err(failed)?,
+        };
         let path = || path.display().to_string();
         if let Some(found) = checkpoint::other_version(magic) {
             return Err(DataDirError::NewerCheckpoint { path: path(), found });
         }
         if formation == Formation::Alone {
-            let bytes = read_all(&*file).map_err(failed)?;
+            let bytes = io.open(&dir.join(&name)).and_then(|file| read_all(&*file)).map_err(failed)?;
             let damaged = |error: io::Error| DataDirError::Checkpoint { path: path(), reason: error.to_string() };
             checkpoint::check(bytes.into()).map_err(damaged)?;
         }
     }
     Ok(())
+}
+
+/// The first bytes of a file; zeros if it is shorter.
+fn read_magic(io: &dyn Io, path: &Path) -> io::Result<[u8; 8]> {
+    let file = io.open(path)?;
+    let mut magic = [0; 8];
+    if file.len()? >= magic.len() as u64 {
+        file.read_at(&mut magic, 0)?;
+    }
+    Ok(magic)
+}
+
+/// The first place where the log has lost records of unknown groups.
+pub(super) fn lost_records(found: &Recovered) -> Option<Damage> {
+    found.damage.iter().copied().find(|damage| damage.group.is_none())
 }
 
 /// Checks that the log of a member exists.
@@ -57,20 +71,23 @@ pub(super) fn log_is_there(io: &dyn Io, path: &Path, identity: &Identity) -> Res
 pub(super) fn log(identity: &Identity, formation: Formation, found: &Recovered) -> Option<String> {
     let is_there = |group: &RecoveredGroup| group.vote.is_some() || group.purged.is_some() || !group.entries.is_empty();
     let meta = found.groups.get(&GroupId::META);
-    let has_meta = meta.is_some_and(|meta| is_there(meta) || meta.damage.is_some());
+    let has_meta = match meta {
+        Some(meta) => is_there(meta) || meta.damage.is_some(),
+        // The replica is refused then, and can be repaired.
+        None => formation == Formation::Member && lost_records(found).is_some(),
+    };
     // A repair deletes the replica before the cluster adds it again, and the process may end in between.
     if identity.standing == Standing::Member && !has_meta && !identity.has_tombstone(GroupId::META) {
         let cluster = identity.cluster.as_deref().unwrap_or_default();
         return Some(format!(
-            "it holds nothing of the meta group, although the node is a member of cluster {cluster}: files are missing. \
-             Restore them, or put a new node in the place of this one (`ursula cluster replace-node`)"
+            "it holds nothing of the meta group, although the node is a member of cluster {cluster}: files are missing"
         ));
     }
     let damaged = |(group, found): (&GroupId, &RecoveredGroup)| found.damage.map(|damage| (*group, damage));
     let (group, Damage { segment, at, .. }) = found.groups.iter().find_map(damaged)?;
     (formation == Formation::Alone).then(|| {
         format!(
-            "{segment}.log is damaged at byte {at}, and group {group} needs it: restore the file. There is no other copy; \
+            "{segment}.log is damaged at byte {at}, and group {group} needs it; \
              `ursula log dump` shows what can still be read"
         )
     })

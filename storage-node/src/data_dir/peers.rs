@@ -43,8 +43,13 @@ impl DataDir {
 pub(super) fn stored(io: &dyn Io, path: &Path) -> Result<Vec<Peer>, DataDirError> {
     let path = path.join(FILE);
     let failed = |error| DataDirError::Io { path: path.display().to_string(), error };
-    let Some(bytes) = files::read(io, &path).map_err(failed)? else { return Ok(Vec::new()) };
     let unclear = |reason: String| DataDirError::Peers { path: path.display().to_string(), reason };
+    let bytes = match files::read(io, &path) {
+        Ok(Some(bytes)) => bytes,
+        Ok(None) => return Ok(Vec::new()),
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => return Err(unclear(error.to_string())),
+        Err(error) => return Err(failed(error)),
+    };
     let text = String::from_utf8(bytes).map_err(|error| unclear(error.to_string()))?;
     let book: AddressBook = toml::from_str(&text).map_err(|error| unclear(error.message().to_owned()))?;
     Ok(book.nodes.into_iter().map(Peer::from).collect())

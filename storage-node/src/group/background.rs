@@ -36,13 +36,10 @@ impl Background {
         self.shared.runtime.blocking(write).await.inspect_err(|error| self.failed(error))
     }
 
-    /// Tells the node if an error means that files of the group are damaged.
-    pub(super) fn report_damage(&self, error: &io::Error) {
-        self.journal.iter().for_each(|journal| journal.report_damage(self.group, error));
-    }
-
     fn failed(&self, error: &io::Error) {
         self.shared.count(|metrics| &metrics.failures, 1);
-        self.report_damage(error);
+        if let Some(journal) = &self.journal {
+            journal.report_damage(self.group, error);
+        }
     }
 }

@@ -21,6 +21,7 @@ use ursula_stream_core::{Evicted, Loaded, Message, State};
 use super::background::Background;
 use crate::changes::RecentChanges;
 use crate::hot::{Ends, HotBuffer, Range};
+use crate::journal::Journal;
 use crate::record_index::{GroupIndex, LoggedEntry, RecordIndex, TimeHit};
 use crate::tables::Tables;
 use crate::tails::{TailPage, TailWaiter, Tails};
@@ -38,6 +39,10 @@ pub(crate) struct GroupState {
     hot: Rc<RefCell<HotBuffer>>,
     /// Index of records in the log, if there is a log on disk.
     record_index: Option<RecordIndex>,
+    /// Takes the reports of damage of this replica.
+    journal: Option<Journal>,
+    /// Why the next entry cannot be applied, after several attempts.
+    apply_failure: Option<std::io::Error>,
     tails: Tails,
     /// Index of the last applied entry; 0 if it is not known. In memory, entries are counted here.
     applied: u64,
@@ -103,6 +108,8 @@ impl GroupState {
             group,
             streams,
             hot,
+            journal: record_index.as_ref().map(|index| index.journal().pinned()),
+            apply_failure: None,
             record_index,
             tails,
             applied,
@@ -126,6 +133,16 @@ impl GroupState {
     /// Whether applied state certainly includes all acknowledged ops.
     pub(crate) fn leadership_is_confirmed(&self) -> bool {
         (self.proof)().is_ok()
+    }
+
+    /// Why the next entry cannot be applied, after several attempts.
+    pub(crate) fn apply_failure(&self) -> Option<&std::io::Error> {
+        self.apply_failure.as_ref()
+    }
+
+    /// Lets an entry that waits for a table fail. The stop of the replica may wait for it.
+    pub(crate) fn begin_removal(&mut self) {
+        self.phase = Phase::Removed;
     }
 
     /// Publishes cluster changes to `listener`.
@@ -196,7 +213,7 @@ impl GroupState {
 
     /// Runs calls for its tables that block.
     pub(crate) fn background(&self) -> Background {
-        let journal = self.record_index.as_ref().map(|record_index| record_index.journal().clone());
+        let journal = self.journal.clone();
         Background { group: self.group, shared: self.tables().store().shared.clone(), journal }
     }
 

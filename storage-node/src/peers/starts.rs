@@ -20,6 +20,7 @@ use tonic::metadata::MetadataMap;
 use tracing::{error, warn};
 use ursula_common::{GroupId, NodeId};
 use ursula_proto::admin::v1::{DescribeRequest, GroupStatus, NodeStatus, Role};
+use ursula_proto::survey::RECOVERS;
 use ursula_proto::{Handshake, Start, Starts, admin_client, refusal};
 use ursula_wal::RecoveredGroup;
 
@@ -237,7 +238,7 @@ impl Peers {
             dir.clone().blocking(move || dir.write_tombstone(until)).await?;
             warn!(%group, %leader, "the replica is outdated ({doubt}): it has no vote until it has recovered");
             let message = format!(
-                "group {group} recovers on this node: the data directory {} is an outdated copy ({doubt})",
+                "group {group} {RECOVERS}: the data directory {} is an outdated copy ({doubt})",
                 detector.dir.name()
             );
             detector.recoveries().insert(group, Recovery { until, message: message.into() });

@@ -21,12 +21,14 @@ const PAUSE_MAX: Duration = Duration::from_secs(600);
 /// Runs until the disk is clean.
 pub(super) async fn clean(purger: Purger, dir: DataDir, purge: Millis) {
     let mut pause = PAUSE_MIN;
-    while let Err(error) = attempt(&purger, &dir, purge).await {
+    loop {
+        let removals = purger.0.parts.signals.removals();
+        let Err(error) = attempt(&purger, &dir, purge).await else { break };
         warn!(%error, "cannot remove deleted data from the disk; retrying");
         // Only a repair lets the purge go on, and `repair` recreates only replicas that are reported.
         if let Some(damage) = GroupDamage::of(&error) {
             debug!(situation = "damage_in_purges", group = %damage.group, "the purge waits for a repair");
-            purger.0.parts.signals.report_damage(damage.group, &error);
+            purger.0.parts.signals.report_damage_since(removals, damage.group, &error);
         }
         purger.progress().disk_status = format!("it cannot clean its disk: {error}");
         sleep(pause).await;

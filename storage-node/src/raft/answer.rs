@@ -4,8 +4,9 @@ use std::io;
 use std::rc::Rc;
 use std::task::{Context, Waker};
 
-use openraft::Snapshot;
 use openraft::alias::VoteOf;
+use openraft::async_runtime::WatchReceiver;
+use openraft::{LogIdOptionExt, Snapshot};
 use tokio::time::Instant;
 use ursula_common::task::spawn_local;
 use ursula_proto::peer::v1::message::Body;
@@ -23,6 +24,9 @@ use crate::transfer::{IncomingFile, SnapshotData};
 
 /// Requests that a replica may process at a time. The sender retries refused ones.
 const REQUESTS_MAX: usize = 256;
+/// With a longer backlog a follower ignores the commit index, which every heartbeat repeats. Otherwise a damaged table
+/// would fill the queue of its state machine, and it would stop storing entries, which the repair of others needs.
+pub(super) const APPLY_BACKLOG_MAX: u64 = 1024;
 /// The reply to a deposed leader.
 const DEPOSED: &str = "a later leader has removed the replica here";
 
@@ -63,7 +67,7 @@ impl<M: StateMachine> Replica<M> {
     }
 
     fn append(&self, append: Append, reply: Responder) {
-        let request = match append_from_wire(append) {
+        let mut request = match append_from_wire(append) {
             Ok(request) => request,
             Err(error) => return reply.refuse(Reason::Unknown, error.to_string()),
         };
@@ -78,6 +82,9 @@ impl<M: StateMachine> Replica<M> {
                 self.catch_up.set(self.catch_up.get().heard(Commit { index: commit.index, heard_at }));
             }
         }
+        if self.apply_backlog() > APPLY_BACKLOG_MAX {
+            request.leader_commit = None;
+        }
         let raft = self.raft.clone();
         self.spawn_in_order(async move {
             match raft.append_entries(request).await {
@@ -85,6 +92,13 @@ impl<M: StateMachine> Replica<M> {
                 Err(error) => reply.refuse(Reason::Unavailable, error.to_string()),
             }
         });
+    }
+
+    /// Entries that are known to be committed, and are not applied.
+    pub(super) fn apply_backlog(&self) -> u64 {
+        let metrics = self.raft.data_metrics();
+        let metrics = metrics.borrow_watched();
+        metrics.local_committed.next_index().saturating_sub(metrics.last_applied.next_index())
     }
 
     fn vote(&self, ballot: Ballot, reply: Responder, is_pre_vote: bool) {

@@ -12,6 +12,7 @@ use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot, StoredMembership};
 use tokio::time::sleep;
 use tracing::error;
+use ursula_wal::io::is_shortage;
 
 use super::StateMachine;
 use super::checkpoints::Disk;
@@ -44,7 +45,8 @@ impl<M: StateMachine> Machine<M> {
     /// # Errors
     /// If the checkpoint cannot be read or is older than the log.
     pub(super) async fn open(state: Rc<RefCell<M>>, disk: Disk) -> io::Result<Machine<M>> {
-        let checkpoint = disk.read_checkpoint::<M>().await.map_err(|error| damaged(&error.to_string()))?;
+        let classify = |error: io::Error| if is_shortage(&error) { error } else { damaged(&error.to_string()) };
+        let checkpoint = disk.read_checkpoint::<M>().await.map_err(classify)?;
         let mut machine = Machine { disk: Some(disk), ..Machine::in_memory(state) };
         if let Some((meta, state, places)) = checkpoint {
             machine.state.borrow_mut().restore(state, places);
@@ -132,14 +134,15 @@ impl<M: StateMachine> RaftStateMachine<TypeConfig> for Machine<M> {
         snapshot: SnapshotData,
     ) -> Result<(), io::Error> {
         let disk = self.disk.as_ref().ok_or(io::ErrorKind::Unsupported)?;
+        let report = damage_reporter(disk);
         // Holds the bytes that arrived until the state refers to them.
         let Installed { state, tables, arrived } =
-            transfer::install(disk.group, &disk.record_index, &disk.tables, snapshot).await?;
+            transfer::install(disk.group, &disk.record_index, &disk.tables, snapshot).await.inspect_err(&report)?;
         let (places, bytes, own) =
             (arrived.places(disk.group), state.clone(), tables.clone().unwrap_or_else(|| disk.tables.clone()));
-        let decoded = disk.dir.blocking(move || M::decode(bytes, own)).await?;
+        let decoded = disk.dir.blocking(move || M::decode(bytes, own)).await.inspect_err(&report)?;
         let parts: StateParts = Box::new(move |put| state.chunks(SECTION_BYTES).try_for_each(put));
-        disk.write_checkpoint(meta, (parts, tables), places.clone()).await?;
+        disk.write_checkpoint(meta, (parts, tables), places.clone()).await.inspect_err(&report)?;
         self.state.borrow_mut().restore(decoded, places);
         drop(arrived);
         self.continue_after(meta.clone());
@@ -148,10 +151,9 @@ impl<M: StateMachine> RaftStateMachine<TypeConfig> for Machine<M> {
 
     async fn get_current_snapshot(&mut self) -> Result<Option<SnapshotOf<TypeConfig, SnapshotData>>, io::Error> {
         let Some(disk) = &self.disk else { return Ok(None) };
-        Ok(disk
-            .outgoing::<M>()
-            .await?
-            .map(|(meta, outgoing)| Snapshot { meta, snapshot: SnapshotData::Outgoing(outgoing) }))
+        let report = damage_reporter(disk);
+        let outgoing = disk.outgoing::<M>().await.inspect_err(report)?;
+        Ok(outgoing.map(|(meta, outgoing)| Snapshot { meta, snapshot: SnapshotData::Outgoing(outgoing) }))
     }
 }
 
@@ -171,12 +173,14 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<TypeConfig, SnapshotData>, io::Error> {
         let Builder { meta, disk, content } = self;
         if let Some((state, places)) = content.take() {
+            let report = damage_reporter(disk);
             // The checkpoint refers to bytes that may not be on disk yet.
             disk.log.sync().await?;
             // An error would stop the replica, which still has its log. It ignores a snapshot without entries.
             if let Err(error) = async { disk.write_checkpoint(meta, state.await?, places).await }.await {
                 error!(group = %disk.group, %error, "cannot write a checkpoint; retrying");
                 disk.tables.store().shared.count(|metrics| &metrics.failures, 1);
+                report(&error);
                 sleep(FAILED_PAUSE).await;
                 return Ok(Snapshot { meta: Default::default(), snapshot: SnapshotData::Omitted });
             }
@@ -185,13 +189,14 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
     }
 }
 
-/// The error for damaged files of a group, with the remedies.
+/// Reports those errors of this replica that mean damage.
+fn damage_reporter(disk: &Disk) -> impl Fn(&io::Error) + use<> {
+    let journal = disk.record_index.journal().pinned();
+    let group = disk.group;
+    move |error| journal.report_damage(group, error)
+}
+
+/// The error for damaged files of a group. The node adds the remedy.
 pub(crate) fn damaged(what: &str) -> io::Error {
-    io::Error::new(
-        io::ErrorKind::InvalidData,
-        format!(
-            "{what}. Restore the file and start the node again. In a cluster the other nodes have all data: `ursula cluster \
-             repair` recreates this replica, `ursula cluster replace-node` replaces this node"
-        ),
-    )
+    io::Error::new(io::ErrorKind::InvalidData, what)
 }

@@ -5,6 +5,8 @@ mod faults;
 mod leases;
 mod members;
 mod pipeline;
+mod recorder;
+mod retention;
 mod world;
 
 use std::rc::Rc;

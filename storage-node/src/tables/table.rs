@@ -141,6 +141,11 @@ impl Table {
         self.parts.partition_point(|part| *part.last < *key)
     }
 
+    /// The end of the part, or of the root, that has a position. A section begins there, unless the table ends.
+    pub(crate) fn part_end(&self, at: u64) -> u64 {
+        self.parts.iter().map(|part| part.filter.at + part.filter.bytes).find(|end| *end > at).unwrap_or(self.bytes())
+    }
+
     /// Whether a key with this beginning may have this hash. Does not block.
     pub(super) fn may_have(&self, key: &[u8], hash: u64) -> bool {
         let Some(part) = self.parts.get(self.part_of(key)).filter(|part| part.has_filter()) else { return false };
@@ -230,7 +235,9 @@ impl Table {
         self.store.shared.count(|metrics| &metrics.reads, 1);
         let mut bytes = vec![0; span.bytes as usize];
         match file.file.read_at(&mut bytes, span.at) {
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Err(self.damage(span.at)),
+            Err(error) if matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::NotFound) => {
+                Err(self.damage(span.at))
+            }
             read => read.map(|()| bytes.into()),
         }
     }

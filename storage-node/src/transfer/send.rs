@@ -10,6 +10,7 @@ use ursula_common::{GroupId, Offset, Record, StreamId};
 use ursula_stream_core::StreamRange;
 
 use super::kind;
+use crate::journal::Journal;
 use crate::record_index::{Hold, READ_STREAMS_MAX, RecordIndex};
 use crate::sections;
 use crate::tables::{Table, Tables};
@@ -30,6 +31,8 @@ pub(crate) struct Source {
 pub(crate) struct Outgoing {
     group: GroupId,
     record_index: RecordIndex,
+    /// Takes the reports of damage.
+    journal: Journal,
     _hold: Hold,
     section_bytes: usize,
     /// Whether the receiver knows commit times.
@@ -58,6 +61,7 @@ impl Outgoing {
     ) -> Outgoing {
         Outgoing {
             group,
+            journal: record_index.journal().pinned(),
             record_index,
             _hold: hold,
             section_bytes,
@@ -135,7 +139,7 @@ impl Outgoing {
     }
 
     async fn read<T: Send + 'static>(&self, read: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
-        self.record_index.journal().blocking_read(self.group, read).await
+        self.journal.blocking_read(self.group, read).await
     }
 }
 

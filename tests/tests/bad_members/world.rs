@@ -27,7 +27,11 @@ impl World {
     /// Starts the cluster with additional flags for nodes.
     pub(crate) fn with(flags: &[&str]) -> World {
         let node_flags = SMALL.iter().chain(flags).map(|flag| (*flag).to_owned()).collect();
-        let cluster = Cluster::start(Options { gateways: 1, node_flags, ..Options::default() });
+        World::on(Cluster::start(Options { gateways: 1, node_flags, ..Options::default() }))
+    }
+
+    /// Creates the streams in a cluster.
+    pub(crate) fn on(cluster: Cluster) -> World {
         let mut world = World { cluster, expected: String::new() };
         let mut http = world.connect();
         for index in 0..STREAMS {

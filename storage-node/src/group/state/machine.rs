@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use tokio::time::sleep;
 use tracing::{debug, error};
-use ursula_common::verb::Op;
+use ursula_common::verb::{EraseUnchanged, Op};
 use ursula_common::{Error, Millis, Offset, StreamId, StreamKey};
 use ursula_stream_core::{Answer, Command, Effect, Needs, State};
 
@@ -25,7 +25,7 @@ use crate::transfer::Ranges;
 
 /// Pause after a table has failed.
 const FAILED_PAUSE: Duration = Duration::from_secs(1);
-/// After this many failures in a row the replica counts as damaged, so that another one leads.
+/// After this many failures in a row other replicas take over, also if the reason is no damage.
 const FAILURES_MAX: u32 = 3;
 
 /// An entry that was decided on a copy of the state.
@@ -75,11 +75,14 @@ impl StateMachine for GroupState {
                 Op::Append(append) if self.changes.is_some() => Some(append.key.clone()),
                 _ => None,
             };
-            if let (Op::Erase(stream), Some(changes)) = (&command.op, &mut self.changes) {
+            if let (Op::Erase(stream) | Op::EraseUnchanged(EraseUnchanged { stream, .. }), Some(changes)) =
+                (&command.op, &mut self.changes)
+            {
                 changes.note_erasure(&stream.key);
             }
-            let expected =
-                self.twin.as_mut().map(|twin| decide(twin, command.clone()).expect("invariant: a twin has no tables"));
+            let expected = self.twin.as_mut().map(|twin| {
+                decide(twin, State::apply_checked, command.clone()).expect("invariant: a twin has no tables")
+            });
             let (answer, time);
             match results.as_mut().and_then(Iterator::next) {
                 Some(result) => (answer, effects, time) = result,
@@ -191,15 +194,18 @@ impl GroupState {
 async fn read_tables(this: &RefCell<GroupState>, commands: &[Command]) -> io::Result<Option<Decided>> {
     for failures in 1.. {
         let result = try_tables(this, commands).await;
-        let (phase, background) = (this.borrow().phase, this.borrow().background());
+        let GroupState { phase, group, .. } = *this.borrow();
+        this.borrow_mut().apply_failure = None;
         let error = match (result, phase) {
             (_, Phase::Removed) => break,
             (Err(error), Phase::Running) => error,
             (result, Phase::Starting | Phase::Running) => return result,
         };
         if failures == FAILURES_MAX {
-            error!(group = %background.group, %error, "cannot apply an entry, because a table fails; retrying");
-            background.report_damage(&io::Error::new(io::ErrorKind::InvalidData, error.to_string()));
+            error!(%group, %error, "cannot apply an entry, because a table fails; retrying");
+        }
+        if failures >= FAILURES_MAX {
+            this.borrow_mut().apply_failure = Some(error);
         }
         sleep(FAILED_PAUSE).await;
     }
@@ -226,15 +232,19 @@ async fn try_tables(this: &RefCell<GroupState>, commands: &[Command]) -> io::Res
         streams.spill()?;
         let mut results = Vec::with_capacity(commands.len());
         for command in commands {
-            results.push(decide(&mut streams, command)?);
+            results.push(decide(&mut streams, State::apply, command)?);
         }
         Ok(Some(Decided { streams, results: results.into_iter() }))
     };
     background.read(decide_all).await
 }
 
-fn decide(streams: &mut State, command: Command) -> io::Result<(Answer, Vec<Effect>, Millis)> {
+fn decide(
+    streams: &mut State,
+    apply: fn(&mut State, Command, &mut Vec<Effect>) -> io::Result<Answer>,
+    command: Command,
+) -> io::Result<(Answer, Vec<Effect>, Millis)> {
     let mut effects = Vec::new();
-    let answer = streams.apply(command, &mut effects)?;
+    let answer = apply(streams, command, &mut effects)?;
     Ok((answer, effects, streams.now()))
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
+use super::super::answer::APPLY_BACKLOG_MAX;
 use super::world::{Mode, command, with_voters};
 
 #[tokio::test(start_paused = true)]
@@ -49,6 +50,25 @@ async fn later_entries_carry_the_commit_index() {
         // This includes heartbeats.
         assert!(updates() - before < 10, "{} requests without entries", updates() - before);
         assert_eq!(world.agreed(&[1, 2, 3], 50).await.len(), 50, "without later entries it is sent alone");
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "slow"]
+async fn a_follower_that_cannot_apply_stores_entries_without_queueing_them() {
+    with_voters(2, 1, async |world| {
+        let follower = 3 - world.leader().await;
+        let gate = world.nodes[&follower].machines[0].borrow().gate.clone();
+        let closed = gate.lock().await;
+        let last = APPLY_BACKLOG_MAX + 100;
+        for at in 1..=last {
+            world.append(at).await;
+        }
+        let backlog = world.replica(follower).apply_backlog();
+        assert!(backlog.abs_diff(APPLY_BACKLOG_MAX) < 10, "{backlog}");
+        drop(closed);
+        assert_eq!(world.agreed(&[1, 2], last).await, Vec::from_iter(1..=last));
     })
     .await;
 }

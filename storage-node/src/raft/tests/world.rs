@@ -6,7 +6,6 @@ use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use futures_util::future::LocalBoxFuture;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt, StreamExt};
 use metrics::Histogram;
@@ -27,6 +26,7 @@ use ursula_wal::FaultIo;
 use ursula_wal::io::fault::{Keep, Part};
 
 use super::super::*;
+use super::recorder::Recorder;
 use crate::config::{Formation, NodeConfig};
 use crate::directory::{self, Directory};
 use crate::metrics::Metrics;
@@ -35,7 +35,6 @@ use crate::platform::{Platform, Sizes};
 use crate::runtime::{Runtime, random};
 use crate::service::PeerService;
 use crate::tables::Tables;
-use crate::transfer::Ranges;
 
 pub(super) const CLUSTER: u128 = 0xC1;
 /// The group of tests with a single one.
@@ -44,45 +43,6 @@ const DISK_BYTES: u64 = 64 << 20;
 const UPKEEP_INTERVAL: Duration = Duration::from_millis(100);
 /// Longest wait for anything that should happen.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
-
-/// Records the time stamps of all commands.
-#[derive(Default)]
-pub(super) struct Recorder(pub(super) Vec<u64>);
-
-impl StateMachine for Recorder {
-    type Prepared = ();
-    type Decoded = Vec<u64>;
-
-    async fn prepare(_: &RefCell<Self>, _: &[Command]) -> io::Result<()> {
-        Ok(())
-    }
-
-    fn apply(&mut self, commands: Vec<Command>, (): (), _entry: Option<&LoggedEntry>) -> Vec<Answer> {
-        let answer = |command: Command| {
-            self.0.push(command.at.0);
-            Answer::Done(Err(Error::StaleEpoch { current: self.0.len() as u64 }))
-        };
-        commands.into_iter().map(answer).collect()
-    }
-
-    fn freeze(this: &Rc<RefCell<Self>>) -> LocalBoxFuture<'static, io::Result<(StateParts, Option<Tables>)>> {
-        let state: Vec<u8> = this.borrow().0.iter().flat_map(|at| at.to_be_bytes()).collect();
-        let parts: StateParts = Box::new(move |put| put(&state));
-        Box::pin(async { Ok((parts, None)) })
-    }
-
-    fn decode(state: Bytes, _: Tables) -> io::Result<Vec<u64>> {
-        Ok(state.chunks(8).map(|at| u64::from_be_bytes(at.try_into().expect("eight bytes"))).collect())
-    }
-
-    fn unoffloaded_ranges(_: &Vec<u64>) -> Ranges {
-        Box::new(std::iter::empty())
-    }
-
-    fn restore(&mut self, state: Vec<u64>, _places: GroupIndex) {
-        self.0 = state;
-    }
-}
 
 pub(super) fn command(at: u64) -> Command {
     Command { at: Millis(at), origin: None, op: Op::Expire }
@@ -277,6 +237,8 @@ pub(super) const SIZES: Sizes = Sizes {
     section_bytes: 64 << 10,
     block_bytes: 4 << 10,
     changed_bytes_min: 0,
+    piece_streams: 128,
+    page_streams: 1000,
     has_twin: false,
 };
 
@@ -442,7 +404,7 @@ impl World {
     }
 
     pub(super) fn journal(&self, node: u64) -> Vec<u64> {
-        self.nodes[&node].machines[0].borrow().0.clone()
+        self.nodes[&node].machines[0].borrow().stamps.clone()
     }
 
     /// Waits for a leader of the first group with a proven quorum.
