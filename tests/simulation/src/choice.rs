@@ -20,6 +20,8 @@ const TIMES_DIGITS: Range<u64> = 56..59;
 const ERASURE_DIGITS: Range<u64> = 65..95;
 /// Seeds with these last two digits start with [`AccidentKind::LastingFault`].
 const LASTING_DIGITS: Range<u64> = 30..34;
+/// Seeds with these last two digits start with [`AccidentKind::UnreadableTables`].
+const UNREADABLE_DIGITS: Range<u64> = 20..22;
 
 /// Every 200th seed starts with an accident.
 const ACCIDENT_EVERY: u64 = 200;
@@ -97,6 +99,8 @@ pub(crate) enum AccidentKind {
     LaggingFollower,
     /// One fault stays in place, and tokens must go on flowing.
     LastingFault,
+    /// The tables of one node become unreadable, with odd seeds those of two, and an operator repairs them.
+    UnreadableTables,
 }
 
 /// A single fault that stays in place. Its node is the one that leads most groups.
@@ -153,6 +157,9 @@ impl Choice {
         let loads = loads.into_iter().filter_map(|(load, is_chosen)| is_chosen.then_some(load));
         if LASTING_DIGITS.contains(&(seed % 100)) {
             return (loads.collect(), Some(AccidentKind::LastingFault));
+        }
+        if UNREADABLE_DIGITS.contains(&(seed % 100)) {
+            return (loads.collect(), Some(AccidentKind::UnreadableTables));
         }
         (loads.collect(), (seed % ACCIDENT_EVERY == ACCIDENT_FIRST).then_some(accident))
     }

@@ -18,7 +18,7 @@ use ursula_wal::io::fault::{Keep, Part};
 use crate::clock::SimulatedClock;
 use crate::network;
 use crate::objects::Objects;
-use crate::plan::Plan;
+use crate::plan::{Accident, Plan};
 
 /// Limits records of the log to 240 KiB.
 const SECTION_BYTES: usize = 64 << 10;
@@ -27,6 +27,8 @@ pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(500);
 const UNPACKED: &str = "ursula_node_unpacked_streams{";
 /// Capacity of its disk.
 const DISK_BYTES: u64 = 256 << 20;
+/// One of this many reads fails once, which no node may take for damage.
+const READS_PER_PASSING_ERROR: u64 = 17;
 /// Duration of a slow call, in milliseconds: enough to offload a segment and to remove it.
 const SLOW_CALL_MS: Range<u64> = 1000..8000;
 
@@ -123,6 +125,9 @@ impl Machine {
         if let Some(erasures) = plan.erasures {
             config.erase_deadline_ms = erasures.deadline_ms;
         }
+        if matches!(plan.accident, Some(Accident::UnreadableTables)) {
+            config.log_scrub_bytes_per_second = 1 << 20;
+        }
         let mut sizes = Sizes {
             checkpoint_log_bytes: plan.checkpoint_log_bytes,
             entries_kept: plan.entries_kept,
@@ -133,6 +138,8 @@ impl Machine {
         };
         if plan.has_tiny_tables {
             (config.table_cache_bytes, sizes.changed_bytes_min, sizes.block_bytes) = (0, 1500, 100);
+            sizes.piece_streams = 2;
+            sizes.page_streams = 40;
         }
         let is_steady = plan.load.lifetimes > 0 || plan.load.features.is_some_and(|features| features.steady_clocks);
         let clock = if is_steady { SimulatedClock::steady() } else { SimulatedClock::default() };
@@ -151,6 +158,7 @@ impl Machine {
             holds_level: AtomicBool::new(plan.converts && id == 1),
         };
         machine.set_disk_max(plan.disk_max);
+        machine.disk.fail_reads(READS_PER_PASSING_ERROR);
         Arc::new(machine)
     }
 

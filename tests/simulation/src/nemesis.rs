@@ -9,6 +9,7 @@ mod island;
 mod kind;
 mod laggard;
 mod lasting;
+mod sectors;
 mod zone;
 
 use std::collections::BTreeMap;
@@ -178,6 +179,9 @@ impl Nemesis {
         if now >= self.next {
             self.next = now + self.paced(REST_MS);
             self.strike(world);
+            if self.plan.faults.is_empty() && self.plan.seed % 11 == 6 {
+                self.break_some_sectors(world);
+            }
         }
     }
 
@@ -347,6 +351,7 @@ impl Nemesis {
                 let index = self.random.random_range(0..world.machines.len());
                 self.slow_disk(world, index);
             }
+            Kind::UnreadableSectors => self.break_some_sectors(world),
             Kind::SlowCalls => self.slow_calls(world),
             Kind::FullDisk => {
                 let index = self.random.random_range(0..world.machines.len());

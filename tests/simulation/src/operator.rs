@@ -1,6 +1,8 @@
 //! The operator of a cluster: forms it, drains, adds and removes nodes. Executes orders in sequence, and retries each
 //! until it succeeds.
 
+mod repair;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -12,9 +14,7 @@ use tokio::time::{sleep, timeout};
 use ursula_common::cluster::{Cluster, ClusterChange, ClusterOp, Form, NewNode, NodeState, Placement};
 use ursula_common::placement::{SlotTable, plan::plan};
 use ursula_common::{ClusterId, FeatureLevel, GroupId, NodeId, Zones};
-use ursula_proto::admin::v1::{
-    DescribeRequest, ForgetRequest, GroupStatus, JoinRequest, NodeStatus, Peer, Role, SetAsideRequest,
-};
+use ursula_proto::admin::v1::{DescribeRequest, GroupStatus, JoinRequest, NodeStatus, Peer, Role};
 use ursula_proto::{AdminClient, admin_client, cluster_id_bytes};
 
 use crate::{network, replicas};
@@ -41,6 +41,10 @@ pub(crate) enum Order {
     Heal(u64),
     /// Repairs replicas for a moment, and notes what erasures wait for.
     Tend,
+    /// Waits until a node reports a damaged replica.
+    AwaitDamage(u64),
+    /// Repairs each damaged replica of a node once, and waits until it votes again.
+    Rebuild(u64),
     /// Finds the leader.
     Look,
     /// Waits until every node hosts its groups, and all replicas have the same bytes.
@@ -124,6 +128,8 @@ impl Operator {
                 Order::Drain(node) => self.drain(NodeId(node)).await,
                 Order::Add(node) => self.add(node).await,
                 Order::Tend => self.tend().await,
+                Order::AwaitDamage(node) => self.await_damage(node).await,
+                Order::Rebuild(node) => self.rebuild(node).await,
                 Order::Look => self.look().await,
                 Order::Heal(node) => self.heal(node).await,
                 Order::Remove(node) => self.remove(NodeId(node)).await,
@@ -385,24 +391,6 @@ impl Operator {
             }
         }
         true
-    }
-
-    /// Recreates refused replicas, as `ursula cluster repair` does. Each call takes one step for each replica.
-    async fn repair(&self, all: &[NodeStatus]) {
-        let refusals = all.iter().flat_map(|status| status.refused.iter().map(|refused| (status.node, refused.group)));
-        for (node, group) in refusals {
-            let Some((leader, led)) = leader_of(all, group) else { continue };
-            let request = SetAsideRequest { group, node };
-            let aside = timeout(PATIENCE, self.client(leader).set_aside(request)).await;
-            let is_member = match &led.voters[..] {
-                [only] => only.nodes.contains(&node) || led.learners.contains(&node),
-                _ => true,
-            };
-            if matches!(aside, Ok(Ok(_))) && !is_member {
-                // The next status shows the result.
-                drop(timeout(PATIENCE, self.client(node).forget(ForgetRequest { group })).await);
-            }
-        }
     }
 
     /// Waits until every group has a leader, and its voters on the planned nodes.

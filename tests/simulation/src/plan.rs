@@ -117,6 +117,8 @@ pub enum Accident {
     LaggingFollower,
     /// One fault stays in place, and tokens must go on flowing.
     Lasting(LastingFault),
+    /// The tables of one node or two become unreadable, and an operator repairs them.
+    UnreadableTables,
 }
 
 /// A selection of disks.
@@ -275,6 +277,7 @@ impl Plan {
                 AccidentKind::DamagedLeader => Accident::DamagedLeader,
                 AccidentKind::DamagedRecords => Accident::DamagedRecords,
                 AccidentKind::LaggingFollower => Accident::LaggingFollower,
+                AccidentKind::UnreadableTables => Accident::UnreadableTables,
                 AccidentKind::LastingFault => Accident::Lasting(choice.lasting_fault(seed)),
             });
             plan.loss = None;
@@ -333,6 +336,12 @@ impl Plan {
             // A follower soon needs a snapshot, whose bytes only the log has.
             plan = Plan { nodes: 3, groups: 1, checkpoint_log_bytes: 8 << 10, entries_kept: 4, packs: None, ..plan };
             plan.load.offloaded = false;
+        }
+        if accident == Some(AccidentKind::UnreadableTables) {
+            // Tables are in files soon, and the whole replica needs no snapshot from a damaged one.
+            plan = Plan { has_tiny_tables: true, converts: false, checkpoint_log_bytes: 8 << 10, ..plan };
+            plan = Plan { nodes: 3, groups: 1, entries_kept: 1000, ..plan };
+            plan.load = LoadOptions { rate: Some(10.0), probes: 1, lifetimes: 0, ..plan.load };
         }
         if accident == Some(AccidentKind::LastingFault) {
             plan.gateways = 3;

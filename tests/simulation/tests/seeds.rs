@@ -212,6 +212,12 @@ fn passes_when_zones_lose_their_power_and_their_network() {
     pinned("--load zones", 5, &["zones_without_power", "zones_without_network"]);
 }
 
+#[test]
+#[ignore = "slow"]
+fn erasures_end_although_sectors_are_unreadable() {
+    pinned("--load erasures --faults unreadable-sectors,kill", 1, &["unreadable_sectors", "erasures"]);
+}
+
 #[derive(Parser)]
 struct Flags {
     #[command(flatten)]

@@ -43,6 +43,7 @@ impl Nemesis {
             Accident::Failovers => self.kill_leaders(world, desk),
             Accident::UnfitSurvivor => self.leave_unfit_survivor(world, desk),
             Accident::LaggingFollower => self.leave_followers_behind(world, desk),
+            Accident::UnreadableTables => self.break_and_repair_tables(world, desk),
             Accident::Lasting(fault) => return self.leave_fault(world, desk, fault),
             // The cluster cannot lose another node until the replica is repaired.
             Accident::DamagedLeader => return self.damage_leader(world, desk),

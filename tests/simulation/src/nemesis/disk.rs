@@ -45,9 +45,9 @@ const CALLS: [(Call, u32); 7] = [
     (Call::Create, 5),
 ];
 /// The directory of the log.
-const LOG: &str = "log";
+pub(super) const LOG: &str = "log";
 /// The directory of the tables.
-const TABLES: &str = "tables";
+pub(super) const TABLES: &str = "tables";
 /// Maximum number of flipped bits.
 const FLIPS_MAX: u32 = 8;
 /// How long a node lags before its leader's bytes are damaged.
@@ -242,12 +242,12 @@ impl Nemesis {
     }
 }
 
-fn is_log(file: &Path) -> bool {
+pub(super) fn is_log(file: &Path) -> bool {
     file.extension().is_some_and(|extension| extension == "log")
 }
 
 /// The number of bits up to the last byte that is not zero.
-fn used_bits(disk: &FaultIo, file: &Path) -> u64 {
+pub(super) fn used_bits(disk: &FaultIo, file: &Path) -> u64 {
     let contents = disk.contents(file).unwrap_or_default();
     let mut used = &contents[..];
     // Most of a preallocated file is empty, and whole blocks are compared much faster than bytes.

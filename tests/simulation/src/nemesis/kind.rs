@@ -39,6 +39,8 @@ pub(crate) enum Kind {
     LoseZone,
     /// Unless it is named: only with the load `times`, and there always.
     SlowCalls,
+    /// Unless it is named: only in every eleventh seed, and there beside each other fault.
+    UnreadableSectors,
 }
 
 impl Kind {
