@@ -110,7 +110,9 @@ impl State {
                     Some(stream) => self.add_changed(&key, stream.clone()),
                     None => drop(self.streams.changed.set(&key, None)),
                 }
-                self.streams.post(&key);
+                if !self.is_importing() {
+                    self.streams.post(&key);
+                }
             }
         }
         assert!(flushed.next().is_none(), "invariant: a name stays among the changed ones until it is flushed");

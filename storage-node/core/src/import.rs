@@ -116,9 +116,11 @@ pub(crate) fn import(state: &mut State, more: More) -> Result<Reply, Error> {
         return Err(Error::Malformed);
     }
     state.importing(run)?.packs.extend(new);
+    // `fits` has found exactly the streams with lower ids.
+    let first_new = state.next_stream;
     for StreamMetadata { key, stream } in images {
         state.next_stream = state.next_stream.max(stream.id.0 + 1);
-        if state.stream(&key).is_none() {
+        if stream.id.0 >= first_new {
             let mut stream = Arc::unwrap_or_clone(stream);
             // No client could read the stream, so its sliding time to live starts again. An absolute time
             // stays, and so does the time of a snapshot.
@@ -173,6 +175,10 @@ pub(crate) fn end(state: &mut State, end: EndImport) -> Result<Reply, Error> {
         }
     }
     state.next_stream = state.next_stream.max(next_stream.0);
+    let unflushed: Vec<_> = state.changed_streams().map(|(key, _)| key).collect();
+    for key in &unflushed {
+        state.streams.post(key);
+    }
     state.mark_group_changed();
     Ok(Reply::Done)
 }

@@ -314,7 +314,10 @@ impl State {
             self.last_stamp = self.last_stamp.max(stream.appended);
             self.stream_count += 1;
             self.add_changed(key, Arc::new(stream));
-            self.streams.post(key);
+            // No client lists during an import, whose end catches up.
+            if !self.is_importing() {
+                self.streams.post(key);
+            }
         }
     }
 
