@@ -66,6 +66,7 @@ fn append() -> Append {
 }
 
 fn ops() -> Vec<Op> {
+    let change = |order, ack| BucketStep { bucket: bucket(), order, ack, keep_deleted: None, default_ttl: None };
     let expires = Lifetime::ExpiresAt { text: "2030-01-01T00:00:00Z".into(), at: Millis(1_893_456_000_000) };
     let plain =
         Create { content_type: None, lifetime: expires, closed: false, body: Bytes::new(), fork: None, ..create() };
@@ -101,20 +102,8 @@ fn ops() -> Vec<Op> {
         Op::Trim(Trim { key: key("a"), to: Offset(300), cut }),
         Op::CreateBucket(bucket(), Ack::Quorum),
         Op::DeleteBucket(bucket()),
-        Op::InstallBucket(BucketStep {
-            bucket: bucket(),
-            order: 4,
-            ack: Ack::Quorum,
-            keep_deleted: None,
-            default_ttl: None,
-        }),
-        Op::DropBucket(BucketStep {
-            bucket: bucket(),
-            order: 5,
-            ack: Ack::Quorum,
-            keep_deleted: None,
-            default_ttl: None,
-        }),
+        Op::InstallBucket(change(4, Ack::Quorum)),
+        Op::DropBucket(change(5, Ack::Quorum)),
         Op::AcquireFork(acquire),
         Op::ReleaseFork(fork_ref()),
         Op::Expire,
@@ -129,13 +118,7 @@ fn ops() -> Vec<Op> {
     .chain([Op::CommitPack(Box::new(naming))])
     .chain([
         Op::CreateBucket(bucket(), Ack::Offloaded),
-        Op::InstallBucket(BucketStep {
-            bucket: bucket(),
-            order: 4,
-            ack: Ack::Offloaded,
-            keep_deleted: None,
-            default_ttl: None,
-        }),
+        Op::InstallBucket(change(4, Ack::Offloaded)),
         Op::EvictProducers,
         Op::EnableBucketSettings,
     ])
@@ -421,13 +404,7 @@ fn refuses_values_that_break_a_limit_or_a_rule() {
         op::Kind::Delete(any_key("bk", &long)),
         op::Kind::CreateBucket("health".into()),
         op::Kind::CreateBucketWith(super::BucketConfig { bucket: "bk".into(), ack: 2 }),
-        op::Kind::InstallBucket(super::BucketStep {
-            bucket: "bk".into(),
-            order: 1,
-            ack: 2,
-            keep_deleted: None,
-            default_ttl: None,
-        }),
+        op::Kind::InstallBucket(super::BucketStep { bucket: "bk".into(), order: 1, ack: 2, ..Default::default() }),
         append(|a| (a.body, a.close) = (Bytes::new(), false)),
         append(|a| a.body = vec![0; crate::limits::APPEND_BYTES_MAX + 1].into()),
         append(|a| a.expected_offset = Some(u64::MAX)),

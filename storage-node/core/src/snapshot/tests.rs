@@ -62,6 +62,8 @@ fn apply(state: &mut State, ops: impl IntoIterator<Item = Op>) -> Vec<crate::Eff
 
 /// A group with something of everything that it can hold.
 fn rich() -> State {
+    let other =
+        |order| BucketStep { bucket: bucket("other"), order, ack: Ack::Quorum, keep_deleted: None, default_ttl: None };
     let mut state = State::new(GroupId(1), 2);
     let fork = |name: &str, source: &str| {
         let fork = Some(ForkFrom { source: key(source), offset: None, sub_offset: 0 });
@@ -77,20 +79,8 @@ fn rich() -> State {
             Op::Append(Append { close: true, ..append("b") }),
             fork("c", "a"),
             fork("d", "elsewhere"),
-            Op::InstallBucket(BucketStep {
-                bucket: bucket("other"),
-                order: 4,
-                ack: Ack::Quorum,
-                keep_deleted: None,
-                default_ttl: None,
-            }),
-            Op::DropBucket(BucketStep {
-                bucket: bucket("other"),
-                order: 5,
-                ack: Ack::Quorum,
-                keep_deleted: None,
-                default_ttl: None,
-            }),
+            Op::InstallBucket(other(4)),
+            Op::DropBucket(other(5)),
         ],
     );
     // The source of `c` is here: its request comes back, and the source is deleted.
