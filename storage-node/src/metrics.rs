@@ -111,6 +111,8 @@ ursula_common::metrics! {
         pub(crate) recent_changes: Gauge = "ursula_node_recent_changes",
             "Changes remembered for clients that follow many streams; limit 16384 per group";
         pub(crate) streams: Gauge = "ursula_node_streams", "Streams in the groups of this node";
+        pub(crate) upkeep_jobs: Gauge = "ursula_node_upkeep_jobs",
+            "Unfinished jobs that the groups of this node do in pieces, such as counting for a quota";
         pub(crate) sessions: Gauge = "ursula_node_sessions", "Gateway sessions; limit 4096 per group";
         pub(crate) log_sync_age_seconds: Gauge = "ursula_node_log_sync_age_seconds",
             "Age of the log write in progress, 0 if there is none";
