@@ -67,7 +67,8 @@ cluster_settings! {
         segment_bytes: u64 = 64 << 20, flag "BYTES";
         /// Free disk space below which appends are refused with `disk_full`.
         ///
-        /// Spare log files do not count as free space. Reads, deletes and elections continue.
+        /// Room for merges of [tables](servers.md#many-streams) comes on top: the size of those of the largest group,
+        /// and an eighth of all. Spare log files do not count as free space. Reads, deletes and elections continue.
         disk_reserve_bytes: u64 = 1 << 30, flag "BYTES";
         /// Log bytes after which a group writes a checkpoint, at least 65536.
         ///
@@ -75,11 +76,14 @@ cluster_settings! {
         checkpoint_bytes: u64 = Sizes::default().checkpoint_log_bytes, flag "BYTES";
         /// Log entries that each group keeps for lagging replicas, at least 1.
         ///
-        /// A replica that lags further behind gets a snapshot. Each entry costs 16 bytes of memory.
+        /// Fewer if they exceed eight times `checkpoint_bytes`. For an absent replica the leader keeps up to 32 times
+        /// as many, while they are smaller than a snapshot. Purges, `log_retain_bytes` and a nearly full disk remove
+        /// them sooner. A replica that lags further behind gets a snapshot. Each entry costs 16 bytes of memory.
         log_retain_entries | entries_kept: u64 = Sizes::default().entries_kept, flag "LOG_RETAIN_ENTRIES";
         /// Average rate at which complete log files, and the tables of each group, are read in the background to find damage; 0 turns that off.
         ///
         /// A whole log file is read at a time. At the default, a pass over 4 GiB takes about 70 minutes.
+        /// A restart continues the pass.
         log_scrub_bytes_per_second: u64 = 1 << 20, flag "BYTES";
     }
 
@@ -256,6 +260,11 @@ impl NodeConfig {
             }
         }
         Ok(())
+    }
+
+    /// Whether the store is a directory, which may be on the disk of `data_dir`.
+    pub(crate) fn has_directory_store(&self) -> bool {
+        self.has_local_store() || self.store.as_deref().is_some_and(|url| url.starts_with("file://"))
     }
 
     fn has_local_store(&self) -> bool {

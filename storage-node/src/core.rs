@@ -7,6 +7,7 @@ mod hosts;
 mod log_retention;
 mod maintenance;
 mod outbox;
+mod reclaim;
 mod scrub;
 
 use std::cell::{Cell, RefCell};
@@ -66,7 +67,7 @@ pub(crate) struct CoreDisk {
     pub(crate) found: BTreeMap<GroupId, RecoveredGroup>,
     /// Set when the log cannot be written any more.
     pub(crate) failed: watch::Sender<bool>,
-    /// The rate at which the first core checks the log; 0 for never.
+    /// The rate at which the first core checks the log, and each replica its tables; 0 for never.
     pub(crate) scrub_bytes_per_second: u64,
 }
 
@@ -145,7 +146,7 @@ impl Core {
             found: RefCell::new(found),
             hot: Rc::new(RefCell::new(hot)),
             tables,
-            scrub_bytes_per_second: scrub.as_ref().map_or(0, |(_, rate)| rate.div_ceil(data_groups.into())),
+            scrub_bytes_per_second: scrub.as_ref().map_or(0, |(_, rate)| *rate),
             log,
             hung_at: Cell::default(),
             slowness: RefCell::default(),
@@ -158,6 +159,9 @@ impl Core {
             object_store,
         });
         spawn_local(core.clone().maintain_log());
+        if let Some(log) = core.log.as_ref().filter(|_| index == 0) {
+            spawn_local(core.clone().reclaim_log(log.dir.clone()));
+        }
         if let Some((dir, bytes_per_second @ 1..)) = scrub.filter(|_| index == 0) {
             spawn_local(core.clone().scrub_log(dir, bytes_per_second));
         }
@@ -186,7 +190,10 @@ impl Core {
             tokio::select! {
                 biased;
                 _ = &mut stopped => break,
-                _ = maintenance.tick() => self.run_maintenance(mailbox.len()),
+                _ = maintenance.tick() => {
+                    self.run_maintenance(mailbox.len());
+                    self.reserve_room();
+                }
                 request = mailbox.recv() => match request {
                     Some(request) => self.serve(request),
                     None => break,
@@ -242,6 +249,9 @@ impl Core {
         match &proposal.op {
             Op::AcquireFork(acquire) if acquire.offset.is_some() || acquire.sub_offset > 0 => {}
             Op::Trim(_) | Op::PublishSnapshot(_) => {}
+            Op::Delete(_) | Op::Erase(_) | Op::EraseUnchanged(_) | Op::CollectAllotment(_) => {
+                return group.load_and_enqueue(proposal);
+            }
             _ => return group.enqueue(proposal),
         }
         let directory = self.directory.clone();

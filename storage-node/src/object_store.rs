@@ -83,6 +83,8 @@ pub(crate) struct CompactionOptions {
     pub(crate) scrub: Option<Duration>,
     /// The timing of garbage collection.
     pub(crate) purge: PurgePlan,
+    /// Whether garbage in the store may take space on the disk of the node.
+    pub(crate) may_share_disk: bool,
 }
 
 impl ObjectStore {
@@ -107,6 +109,7 @@ impl ObjectStore {
             },
             compaction: CompactionOptions {
                 object_bytes: config.store_object_bytes,
+                may_share_disk: config.has_directory_store(),
                 scrub: (config.scrub_interval_ms > 0).then(|| Duration::from_millis(config.scrub_interval_ms)),
                 grace: Duration::from_millis(config.gc_grace_ms()),
                 erasure_grace: Duration::from_millis(config.gc_grace_ms().min(config.erase_deadline_ms / 4)),

@@ -203,7 +203,7 @@ impl RecordIndex {
         self.0.groups.borrow().get(&group).map(|index| index.chains.clone())
     }
 
-    /// Takes the result of [`Chains::due_merge`], unless the index was replaced since.
+    /// Takes the result of [`Chains::next_merge`], unless the index was replaced since.
     pub(crate) fn merged(&self, group: GroupId, merged: &Merged) {
         let mut groups = self.0.groups.borrow_mut();
         let Some(Chains { tables, .. }) = groups.get_mut(&group).map(|index| &mut index.chains) else { return };

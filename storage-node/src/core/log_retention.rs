@@ -14,6 +14,7 @@ use ursula_stream_core::State;
 use ursula_wal::SegmentId;
 
 use super::{Core, Hosted, Log};
+use crate::journal::is_damage;
 use crate::object_store::ObjectStore;
 
 /// Above this percentage of the retained size the core requests checkpoints. Below it, regular checkpoints suffice.
@@ -102,6 +103,7 @@ impl LogPurger {
     }
 
     async fn look(&mut self, log: &Log, hosted: &[Hosted], upto: SegmentId) -> io::Result<()> {
+        let journal = log.journal.pinned();
         let oldest = log.record_index.oldest();
         let mut open: BTreeMap<GroupId, Candidate> = BTreeMap::new();
         for Hosted { group, .. } in hosted.iter().filter(|hosted| !self.ready.contains_key(&hosted.group.id)) {
@@ -125,8 +127,16 @@ impl LogPurger {
                 break;
             }
             let failures;
-            (open, failures) = log.dir.blocking(move || Ok(without_needs(open, &dir.index_ends(segment)?))).await?;
-            failures.iter().for_each(|(group, error)| log.journal.report_damage(*group, error));
+            (open, failures) = match log.dir.blocking(move || dir.index_ends(segment)).await {
+                Ok(ends) => log.dir.blocking(move || Ok(without_needs(open, &ends))).await?,
+                Err(error) if is_damage(&error) => {
+                    without_users(open, &error, |group| oldest.get(&group).is_some_and(|oldest| *oldest <= segment))
+                }
+                Err(error) => return Err(error),
+            };
+            for (group, error) in failures {
+                journal.report_damage(group, &error);
+            }
             let ready = |candidate: &Candidate| Ready { upto: segment, as_of: candidate.as_of };
             self.ready.extend(open.iter().map(|(group, candidate)| (*group, ready(candidate))));
         }
@@ -151,6 +161,23 @@ fn without_needs(
     (open, failures)
 }
 
+/// The candidates that can do without a damaged index, and its error for each of the others.
+fn without_users(
+    mut open: BTreeMap<GroupId, Candidate>,
+    damage: &io::Error,
+    may_have_rows: impl Fn(GroupId) -> bool,
+) -> (BTreeMap<GroupId, Candidate>, Vec<(GroupId, io::Error)>) {
+    let mut failures = Vec::new();
+    open.retain(|group, candidate| {
+        let needs_index = candidate.streams.is_some() && may_have_rows(*group);
+        if needs_index {
+            failures.push((*group, io::Error::new(io::ErrorKind::InvalidData, damage.to_string())));
+        }
+        !needs_index
+    });
+    (open, failures)
+}
+
 /// How many segments the disk can retain without refusing appends; any number before its space is known.
 fn fitting_segments(log: &Log) -> u64 {
     let Some(space) = log.dir.space() else { return u64::MAX };
@@ -160,8 +187,21 @@ fn fitting_segments(log: &Log) -> u64 {
 }
 
 impl Core {
-    /// Removes the log segments that are no longer needed. Does nothing without an object store.
+    /// Adapts the reserve of the disk to the size of the tables.
+    pub(super) fn reserve_room(&self) {
+        if let Some(log) = &self.log {
+            self.tables.reserve_room(log.dir.log());
+        }
+    }
+
+    /// Removes the log segments that are no longer needed. Without an object store it only tells the replicas what
+    /// their snapshots cost.
     pub(super) async fn trim(&self, purger: &mut LogPurger, hosted: &[Hosted]) -> io::Result<()> {
+        for Hosted { group, .. } in hosted.iter().filter(|hosted| hosted.group.id != GroupId::META) {
+            // Without a store, a snapshot has every byte of every stream. Entries then always count as cheaper.
+            let lag = group.state.borrow().streams().offload_lag();
+            group.replica.set_unoffloaded_bytes(lag.map_or(u64::MAX, |lag| lag.bytes));
+        }
         match (&self.log, &self.object_store) {
             (Some(log), Some(object_store)) => purger.trim(log, hosted, object_store).await,
             _ => Ok(()),

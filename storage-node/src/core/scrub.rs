@@ -10,7 +10,7 @@ use tracing::warn;
 use ursula_wal::SegmentId;
 
 use super::Core;
-use crate::data_dir::DataDir;
+use crate::data_dir::{DataDir, ScrubPosition, Scrubbed};
 use crate::group::Group;
 
 /// The shortest pause, whatever the rate is.
@@ -24,24 +24,28 @@ impl Core {
         if self.signals.started.subscribe().wait_for(|started| *started).await.is_err() {
             return;
         }
+        let mut first = SegmentId(dir.scrub_position(Scrubbed::Log).await.file);
         loop {
             tokio::time::sleep(pause).await;
             // A pass has a fixed list, so that it ends although the log grows.
             for (segment, _) in dir.log().segments() {
-                if !dir.is_full(segment) {
+                if segment < first || !dir.is_full(segment) {
                     continue;
                 }
                 if let Err(error) = self.scrub_segment(&dir, segment).await {
                     warn!(%error, %segment, "cannot check a log segment; retrying in the next pass");
                 }
+                dir.save_scrub_position(Scrubbed::Log, ScrubPosition { file: segment.0 + 1, at: 0 }).await;
                 tokio::time::sleep(pause).await;
             }
+            first = SegmentId(0);
             self.metrics.log_scrub_passes.increment(1);
         }
     }
 
     async fn scrub_segment(&self, dir: &DataDir, segment: SegmentId) -> io::Result<()> {
         let log = dir.log().clone();
+        let seen = self.signals.removals();
         let damaged = dir.blocking(move || log.scrub(segment)).await?;
         self.metrics.log_scrubbed_segments.increment(1);
         for (id, at) in damaged {
@@ -49,7 +53,7 @@ impl Core {
             let needs = async move |group: Rc<Group>| group.replica.needs_segment(segment);
             if self.directory.on(id, needs).await == Ok(Some(true)) {
                 let what = io::Error::other(format!("its log is damaged in file {segment}.log at byte {at}"));
-                self.signals.report_damage(id, &what);
+                self.signals.report_damage_since(seen, id, &what);
             }
         }
         Ok(())

@@ -27,7 +27,7 @@ use ursula_common::packs::{Catalogue, PackRef};
 use ursula_common::verb::{MergePacks, Op};
 
 use super::Group;
-use crate::compaction::{Kept, Merge, MergeError, small_run, weight};
+use crate::compaction::{Kept, Merge, MergeError, Usage, small_run, weight};
 use crate::object_store::ObjectStore;
 use crate::runtime;
 use check::Checks;
@@ -43,6 +43,10 @@ const FAILED_PAUSE_MAX: Duration = Duration::from_secs(600);
 const OBJECTS_AT_ONCE: usize = 32;
 /// Limit of remembered orphans; others wait for the next round.
 const ORPHANS_MAX: usize = 10_000;
+
+/// In a store on a full disk, rounds have this interval, and rewrite objects of which this part is garbage.
+const FULL_DISK_INTERVAL: Duration = Duration::from_secs(10);
+const FULL_DISK_GARBAGE_PART: u64 = 16;
 
 /// A round of deletions ends when the store retains this many objects. The oldest are tried first.
 const KEPT_MAX: usize = 32;
@@ -292,6 +296,9 @@ impl Compactor {
         let now = Instant::now();
         let compaction = self.object_store.compaction();
         let due = *self.next_round.get_or_insert(now + compaction.purge.interval.min(compaction.grace));
+        if self.is_on_full_disk() {
+            self.next_round = Some(due.min(now + FULL_DISK_INTERVAL));
+        }
         if now < due || !self.left.is_empty() {
             return Ok(());
         }
@@ -383,7 +390,7 @@ impl Compactor {
                 // The next round checks an object that replaced this one.
                 Ok(usage) if usage.has_garbage() && self.counts(&object) => {
                     self.group.pack_health.found_garbage(object.nonce, usage.garbage_bytes);
-                    let is_due = self.object_store.compaction().purge.is_due(&usage, self.group.now());
+                    let is_due = self.is_rewrite_due(&object, &usage).await;
                     if is_due && !self.refused.contains(&object.nonce) {
                         self.merge(cluster, vec![object]).await?;
                     }
@@ -394,6 +401,22 @@ impl Compactor {
             }
         }
         Ok(())
+    }
+
+    async fn is_rewrite_due(&self, object: &PackRef, usage: &Usage) -> bool {
+        let is_due = self.object_store.compaction().purge.is_due(usage, self.group.now());
+        let Some(dir) = self.group.dir.as_ref().filter(|_| self.is_on_full_disk()) else { return is_due };
+        if !is_due && usage.garbage_bytes * FULL_DISK_GARBAGE_PART <= usage.bytes {
+            return false;
+        }
+        // The old object stays for its grace period, and packs and checkpoints need room meanwhile.
+        let log = dir.log().clone();
+        let needed = object.bytes.saturating_sub(usage.garbage_bytes) + log.segment_bytes() / 4;
+        dir.blocking(move || log.space()).await.is_ok_and(|space| needed <= space.free)
+    }
+
+    fn is_on_full_disk(&self) -> bool {
+        self.object_store.compaction().may_share_disk && self.group.disk_is_full()
     }
 
     fn counts(&self, object: &PackRef) -> bool {

@@ -15,6 +15,8 @@ use crate::tables::{LiveCursor, Merge, Table, Tables};
 /// The first byte of the keys by stream, and of those by descending segment of the newest row.
 const BY_STREAM: u8 = b'c';
 const BY_SEGMENT: u8 = b'e';
+/// On a tight disk all tables are merged when obsolete entries add this part to the others.
+const TIGHT_GARBAGE_PART: u64 = 16;
 
 /// The chains of a group. Cheap to clone.
 #[derive(Debug, Clone, Default)]
@@ -103,12 +105,16 @@ impl Chains {
         }
     }
 
-    /// The next merge of its tables, which drops released chains.
-    pub(crate) fn due_merge(&self) -> Option<Merge> {
+    /// The next merge of its tables, which drops released chains. See [`Tables::next_merge`].
+    pub(crate) fn next_merge(&self, deferred: usize, is_tight: bool) -> Option<Merge> {
         let first = self.spans.first;
         let is_released =
             move |_: &[u8], value: &[u8]| ChainRecord::decode(value).is_ok_and(|chain| chain.segment < first);
-        self.tables.due_merge().map(|merge| merge.without(is_released))
+        // A release writes no tombstones, but each chain that counts has exactly two entries.
+        let live = 2 * self.spans.ends.values().sum::<u64>();
+        let has_garbage = self.tables.entries() > live + live / TIGHT_GARBAGE_PART;
+        let full = if is_tight && has_garbage && deferred == 0 { self.tables.full_merge() } else { None };
+        full.or_else(|| self.tables.next_merge(deferred, is_tight)).map(|merge| merge.without(is_released))
     }
 
     /// All chains, by descending segment of their newest rows and then by stream. Blocks, and ends after an error.

@@ -33,7 +33,8 @@ impl RecordIndex {
             Some(Job { group: *group, version: self.version(*group), chains: index.chains.clone(), records })
         };
         let jobs: Vec<Job> = self.0.groups.borrow().iter().filter_map(job).collect();
-        let (journal, dir) = (&self.0.journal, self.0.journal.dir().clone());
+        let journal = self.0.journal.pinned();
+        let dir = journal.dir().clone();
         let done = journal.blocking(move || write(&dir, segment, jobs)).await?;
         let (mut failure, mut garbage) = (Ok(true), Vec::new());
         for (job, edited) in done {

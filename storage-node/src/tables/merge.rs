@@ -1,7 +1,8 @@
 //! Chooses adjacent tables, and merges them into one in steps. Must not decide when.
 //!
 //! A merge makes a table four times as large as its oldest part, so a byte is written once for each factor of four between a flush
-//! and all tables. Deletions cause a merge of all tables once they are a quarter of the entries.
+//! and all tables. Deletions cause a merge of all tables once they are a quarter of the entries, or
+//! much sooner if the disk is tight.
 
 use std::io;
 use std::ops::Range;
@@ -16,15 +17,19 @@ use super::{Table, Tables};
 const GROWTH: u64 = 3;
 /// All tables are merged when this part of their entries are tombstones.
 const TOMBSTONE_PART: u64 = 4;
+/// The same on a tight disk.
+const TIGHT_TOMBSTONE_PART: u64 = 32;
 /// Of more tables, the newer half is merged whatever their sizes.
 pub(super) const TABLES_MAX: usize = 24;
 
 /// Whether an entry is obsolete although nothing has replaced it.
-type IsObsolete = Box<dyn Fn(&[u8], &[u8]) -> bool + Send>;
+type IsObsolete = Arc<dyn Fn(&[u8], &[u8]) -> bool + Send + Sync>;
 
 /// A merge in progress.
 pub(crate) struct Merge {
     inputs: Inputs,
+    /// The position of the oldest input in its stack.
+    oldest: usize,
     /// Whether no table is older, so that tombstones hide nothing.
     is_bottom: bool,
     is_obsolete: IsObsolete,
@@ -51,16 +56,37 @@ impl Drop for Inputs {
 }
 
 impl Tables {
-    /// The next merge, among the tables that are newer than those of running merges.
+    /// The next merge if space is plenty.
     pub(crate) fn due_merge(&self) -> Option<Merge> {
-        let first =
-            self.stack.iter().rposition(|table| table.is_merging.load(Ordering::Relaxed)).map_or(0, |last| last + 1);
-        let (free, end) = (&self.stack[first..], self.stack.len());
-        let sum = |tables: &[Arc<Table>], of: fn(&Table) -> u64| tables.iter().map(|table| of(table)).sum::<u64>();
-        let has_garbage = sum(free, |table| table.tombstones) * TOMBSTONE_PART >= sum(free, |table| table.entries);
-        let is_outgrown = |at: &usize| self.stack[*at].bytes() * GROWTH <= sum(&self.stack[at + 1..], Table::bytes);
-        let start = (first == 0 && end > 1 && has_garbage).then_some(0).or_else(|| (first..end).find(is_outgrown));
-        start.or((free.len() > TABLES_MAX).then(|| end - TABLES_MAX / 2)).map(|start| self.merge(start..end))
+        self.next_merge(0, false)
+    }
+
+    /// The next merge, among the tables that are newer than the first `deferred` and than those of running merges.
+    pub(crate) fn next_merge(&self, deferred: usize, is_tight: bool) -> Option<Merge> {
+        let end = self.stack.len();
+        let last_merging = self.stack.iter().rposition(|table| table.is_merging.load(Ordering::Relaxed));
+        let first = last_merging.map_or(0, |last| last + 1).max(deferred);
+        // Only a merge of all tables is sure to drop the values that tombstones hide.
+        let tombstones: u64 = self.stack.iter().map(|table| table.tombstones).sum();
+        let part = if is_tight { TIGHT_TOMBSTONE_PART } else { TOMBSTONE_PART };
+        if first == 0 && end > 1 && tombstones * part >= self.entries() {
+            return Some(self.merge(0..end));
+        }
+        // Sizes that fall by a factor keep both the tables and the rewrites of a byte few.
+        let newer_bytes = |at: usize| self.stack[at + 1..].iter().map(|table| table.bytes()).sum::<u64>();
+        if let Some(start) = (first..end).find(|at| self.stack[*at].bytes() * GROWTH <= newer_bytes(*at)) {
+            return Some(self.merge(start..end));
+        }
+        // Each table slows lookups down.
+        if end > first + TABLES_MAX {
+            return Some(self.merge(end - TABLES_MAX / 2..end));
+        }
+        None
+    }
+
+    /// The entries of all tables, with tombstones and replaced values.
+    pub(crate) fn entries(&self) -> u64 {
+        self.stack.iter().map(|table| table.entries).sum()
     }
 
     /// The merge of all tables, after which no replaced or removed value is left. `None` while another merge runs.
@@ -81,12 +107,14 @@ impl Tables {
     }
 
     fn merge(&self, run: Range<usize>) -> Merge {
-        let (is_bottom, inputs) = (run.start == 0, &self.stack[run]);
+        let oldest = run.start;
+        let inputs = &self.stack[run];
         inputs.iter().for_each(|table| table.is_merging.store(true, Ordering::Relaxed));
         Merge {
             inputs: Inputs(inputs.to_vec()),
-            is_bottom,
-            is_obsolete: Box::new(|_, _| false),
+            oldest,
+            is_bottom: oldest == 0,
+            is_obsolete: Arc::new(|_, _| false),
             cursor: MergedCursor::new(inputs),
             has_begun: false,
             writer: Writer::new(self.store.clone(), inputs.iter().map(|table| table.time()).max().unwrap_or_default()),
@@ -98,8 +126,30 @@ impl Tables {
 impl Merge {
     /// Leaves out more entries. Older values of their keys must be obsolete, too.
     #[must_use]
-    pub(crate) fn without(self, is_obsolete: impl Fn(&[u8], &[u8]) -> bool + Send + 'static) -> Merge {
-        Merge { is_obsolete: Box::new(is_obsolete), ..self }
+    pub(crate) fn without(self, is_obsolete: impl Fn(&[u8], &[u8]) -> bool + Send + Sync + 'static) -> Merge {
+        Merge { is_obsolete: Arc::new(is_obsolete), ..self }
+    }
+
+    /// The same merge, whose steps write nothing and only count [`Merge::written_bytes`]. It must not be finished.
+    pub(crate) fn dry_run(&self) -> Merge {
+        Merge {
+            inputs: Inputs(Vec::new()),
+            is_obsolete: self.is_obsolete.clone(),
+            cursor: MergedCursor::new(&self.inputs.0),
+            has_begun: false,
+            writer: self.writer.dry_run(),
+            ..*self
+        }
+    }
+
+    /// About the size of the result so far.
+    pub(crate) fn written_bytes(&self) -> u64 {
+        self.writer.bytes()
+    }
+
+    /// The position of the oldest merged table in its stack.
+    pub(crate) fn oldest(&self) -> usize {
+        self.oldest
     }
 
     /// The size of the merged tables.

@@ -1,5 +1,7 @@
-//! What the tables of all groups of a node share: the cache of their filters and indexes, the turns of merges, and metrics.
+//! What the tables of all groups of a node share: the cache of their filters and indexes, the permits of
+//! merges, the room for them on disk, and metrics.
 
+use std::collections::BTreeMap;
 use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -9,7 +11,9 @@ use parking_lot::Mutex;
 use quick_cache::sync::{Cache, DefaultLifecycle};
 use quick_cache::{OptionsBuilder, Weighter};
 use tokio::sync::{Semaphore, SemaphorePermit};
+use ursula_common::GroupId;
 use ursula_common::metrics::Registry;
+use ursula_wal::LogDir;
 
 use crate::platform::Sizes;
 use crate::runtime::Runtime;
@@ -19,6 +23,8 @@ const PARTS: usize = 4;
 /// Merges of a node that run at the same time. A large one takes long, and must not keep new tables from being merged.
 const SMALL_MERGES_MAX: usize = 2;
 const LARGE_MERGES_MAX: usize = 1;
+/// This part of the size of all tables stays free for tombstones.
+const TOMBSTONE_ROOM_PART: u64 = 8;
 /// Memory of an entry of the cache beside its bytes.
 const BLOCK_OVERHEAD_BYTES: u64 = 96;
 
@@ -51,7 +57,16 @@ pub(crate) struct SharedTables {
     pub(super) creating_folder: Mutex<()>,
     small_merges: Semaphore,
     large_merges: Semaphore,
+    disk_usage: Mutex<BTreeMap<GroupId, DiskUsage>>,
     pub(crate) metrics: Option<TableMetrics>,
+}
+
+/// The size of the files of a replica's tables.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct DiskUsage {
+    pub(super) live_bytes: u64,
+    /// Of files that are being written, or wait for their deletion.
+    pub(super) transient_bytes: u64,
 }
 
 #[derive(Clone)]
@@ -85,6 +100,7 @@ impl SharedTables {
             creating_folder: Mutex::default(),
             small_merges: Semaphore::new(SMALL_MERGES_MAX),
             large_merges: Semaphore::new(LARGE_MERGES_MAX),
+            disk_usage: Mutex::default(),
             metrics: registry.map(TableMetrics::register),
         }
     }
@@ -94,10 +110,26 @@ impl SharedTables {
         64 * self.sizes.section_bytes as u64
     }
 
-    /// Waits until a merge of this size may run.
-    pub(crate) async fn merge_turn(&self, bytes: u64) -> Option<SemaphorePermit<'_>> {
-        let turns = if bytes < self.large_bytes() { &self.small_merges } else { &self.large_merges };
-        turns.acquire().await.ok()
+    /// Waits until a merge of this size may run. On a full disk, small ones do not compete for the same room.
+    pub(crate) async fn merge_permit(&self, bytes: u64, is_disk_full: bool) -> Option<SemaphorePermit<'_>> {
+        if bytes >= self.large_bytes() {
+            return self.large_merges.acquire().await.ok();
+        }
+        let permits = if is_disk_full { SMALL_MERGES_MAX } else { 1 };
+        self.small_merges.acquire_many(permits as u32).await.ok()
+    }
+
+    pub(super) fn set_disk_usage(&self, group: GroupId, usage: DiskUsage) {
+        self.disk_usage.lock().insert(group, usage);
+    }
+
+    /// Lets the log keep the room free that deletions need before they free any: for their tombstones, and for the
+    /// result of the largest merge.
+    pub(crate) fn reserve_room(&self, log: &LogDir) {
+        let groups = self.disk_usage.lock();
+        let live = groups.values().map(|usage| usage.live_bytes);
+        let bytes = live.clone().max().unwrap_or_default() + live.sum::<u64>() / TOMBSTONE_ROOM_PART;
+        log.reserve_for_upkeep(bytes, groups.values().map(|usage| usage.transient_bytes).sum());
     }
 
     /// Adds to one of the metrics.

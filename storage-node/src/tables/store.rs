@@ -12,7 +12,8 @@ use parking_lot::Mutex;
 use ursula_common::GroupId;
 use ursula_wal::{File, Io};
 
-use super::{SharedTables, TableRef, damaged};
+use super::shared::DiskUsage;
+use super::{SharedTables, Table, TableRef, damaged};
 
 /// Where the tables of a replica are.
 #[derive(Default)]
@@ -38,6 +39,8 @@ struct Files {
     known: BTreeMap<u64, Weak<TableFile>>,
     /// The sizes of those that a checkpoint may name. `None` until the checkpoint was read.
     durable: Option<BTreeMap<u64, u64>>,
+    /// The sizes of those that this process has written or used.
+    bytes: BTreeMap<u64, u64>,
     /// The last number of a file.
     last: u64,
 }
@@ -77,7 +80,8 @@ impl TableStore {
         let prefix = format!("{:08x}-", group.0);
         let numbers = names.iter().filter_map(|name| u64::from_str_radix(name.strip_prefix(&prefix)?, 16).ok());
         let known: BTreeMap<_, _> = numbers.map(|number| (number, Weak::new())).collect();
-        let files = Files { last: known.keys().next_back().copied().unwrap_or_default(), known, durable: None }.into();
+        let last = known.keys().next_back().copied().unwrap_or_default();
+        let files = Files { last, known, ..Files::default() }.into();
         Ok(TableStore {
             folder: Some(Folder { io, path: path.to_owned(), group }),
             files,
@@ -115,6 +119,27 @@ impl TableStore {
         self.files.lock().durable = Some(sizes(files).collect());
     }
 
+    /// The size of the files that the checkpoint names.
+    pub(crate) fn durable_bytes(&self) -> u64 {
+        self.files.lock().durable.iter().flat_map(BTreeMap::values).sum()
+    }
+
+    /// Tells the node how much of the disk these tables take, and how much all other files of the replica.
+    pub(crate) fn report_usage(&self, live: &[Arc<Table>]) {
+        let Some(folder) = &self.folder else { return };
+        let live: BTreeMap<u64, u64> = live.iter().filter_map(|table| Some((table.number()?, table.bytes()))).collect();
+        let live_bytes = live.values().sum();
+        let mut files = self.files.lock();
+        files.bytes.extend(live);
+        let transient_bytes = files.bytes.values().sum::<u64>() - live_bytes;
+        self.shared.set_disk_usage(folder.group, DiskUsage { live_bytes, transient_bytes });
+    }
+
+    /// Notes the size of a file that is being written.
+    pub(super) fn set_written(&self, file: &TableFile, bytes: u64) {
+        self.files.lock().bytes.insert(file.number, bytes);
+    }
+
     /// The size of the files that only the checkpoint still needs.
     pub(crate) fn replaced_bytes(&self) -> u64 {
         let files = self.files.lock();
@@ -148,6 +173,9 @@ impl TableStore {
     pub(crate) fn close(&self) -> io::Result<()> {
         let mut is_closed = self.is_closed.lock();
         *is_closed = true;
+        if let Some(folder) = &self.folder {
+            self.shared.set_disk_usage(folder.group, DiskUsage::default());
+        }
         self.delete(self.numbers())
     }
 
@@ -219,15 +247,10 @@ impl TableStore {
         }
         // A purge relies on it: a file that comes back after a crash has erased names.
         folder.io.sync_dir(&folder.path)?;
-        self.files.lock().known.retain(|number, _| !numbers.contains(number));
+        let mut files = self.files.lock();
+        files.known.retain(|number, _| !numbers.contains(number));
+        files.bytes.retain(|number, _| !numbers.contains(number));
         Ok(())
-    }
-
-    /// Whether the disk has this many free bytes. Blocks.
-    pub(crate) fn has_room(&self, bytes: u64) -> bool {
-        let free =
-            self.folder.as_ref().filter(|_| self.uses_files()).and_then(|folder| folder.io.free(&folder.path).ok());
-        free.is_none_or(|free| free > bytes)
     }
 }
 

@@ -95,7 +95,8 @@ fn tables_match_the_model() {
         for time in 1..150 {
             match random.random_range(0..20) {
                 0..8 => tables = change(&tables, &mut model, &mut random, time),
-                8..12 => merges.extend(tables.due_merge()),
+                8..11 => merges.extend(tables.due_merge()),
+                11 => merges.extend(tables.next_merge(random.random_range(0..3), true)),
                 12..16 if !merges.is_empty() => {
                     let merge = merges.swap_remove(random.random_range(0..merges.len()));
                     tables = tables.merged(&merge.finish().expect("merged")).expect("its tables are there");

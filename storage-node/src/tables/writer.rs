@@ -37,6 +37,8 @@ pub(crate) struct TableOutput {
     flushed: u64,
     pieces: Vec<(u64, Bytes)>,
     file: Option<(Arc<TableFile>, PacedWriter)>,
+    /// The bytes are only counted.
+    is_dry_run: bool,
 }
 
 impl Writer {
@@ -53,6 +55,19 @@ impl Writer {
             entries: 0,
             tombstones: 0,
         }
+    }
+
+    /// A new writer that only counts bytes. It must not be finished.
+    pub(super) fn dry_run(&self) -> Writer {
+        let mut writer = Writer::new(self.output.store.clone(), self.time);
+        writer.output.is_dry_run = true;
+        writer
+    }
+
+    /// The size of the table so far, without its last filter.
+    pub(super) fn bytes(&self) -> u64 {
+        let pending = [&self.output.buffer, &self.data.bytes, &self.index.bytes, &self.root.bytes];
+        self.output.flushed + pending.iter().map(|bytes| bytes.len() as u64).sum::<u64>()
     }
 
     /// Keys must ascend.
@@ -104,7 +119,7 @@ impl Writer {
 
 impl TableOutput {
     pub(crate) fn new(store: Arc<TableStore>) -> TableOutput {
-        TableOutput { store, buffer: Vec::new(), flushed: 0, pieces: Vec::new(), file: None }
+        TableOutput { store, buffer: Vec::new(), flushed: 0, pieces: Vec::new(), file: None, is_dry_run: false }
     }
 
     /// Adds what [`Table::verified`] has returned on another node. Blocks.
@@ -139,7 +154,7 @@ impl TableOutput {
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        if self.file.is_none() && self.pieces.is_empty() && self.store.uses_files() {
+        if self.file.is_none() && self.pieces.is_empty() && self.store.uses_files() && !self.is_dry_run {
             let file = self.store.create_file()?;
             self.file = Some((file.clone(), PacedWriter::new(file.file.clone())));
         }
@@ -148,10 +163,12 @@ impl TableOutput {
 
     fn store_buffer(&mut self) -> io::Result<()> {
         match &mut self.file {
-            Some((_, writer)) => {
+            Some((file, writer)) => {
                 writer.put(&self.buffer)?;
+                self.store.set_written(file, self.flushed + self.buffer.len() as u64);
                 self.store.shared.count(|metrics| &metrics.written_bytes, self.buffer.len() as u64);
             }
+            None if self.is_dry_run => {}
             None => self.pieces.push((self.flushed, Bytes::copy_from_slice(&self.buffer))),
         }
         self.flushed += self.buffer.len() as u64;

@@ -23,6 +23,9 @@ use crate::state::GroupLog;
 use crate::table::Table;
 use crate::writer::Writer;
 
+/// A disk is tight with room for fewer segments than this before its high-water mark.
+const TIGHT_SEGMENTS: u64 = 4;
+
 /// The log directory of a node, with the segments of all its cores. Cheap to clone. The lock is released with
 /// the last clone and the last writer, or by [`LogDir::unlock`].
 #[derive(Clone)]
@@ -41,6 +44,10 @@ pub struct DiskSpace {
     pub spares: u32,
     /// The disk is almost full: appends should be refused, so that votes and truncations can still be written.
     pub high_water: bool,
+    /// The disk is at or near that mark, so space is worth more than the work of freeing it.
+    pub is_tight: bool,
+    /// The bytes that upkeep may write: those that appends can do without, or all while appends are refused anyway.
+    pub upkeep_room: u64,
 }
 
 pub(crate) struct Shared {
@@ -181,8 +188,21 @@ impl LogDir {
         self.shared.options.segment_bytes.into()
     }
 
+    /// Keeps `bytes` more free for upkeep: work that writes before it frees space. It occupies `used_bytes` already.
+    pub fn reserve_for_upkeep(&self, bytes: u64, used_bytes: u64) {
+        let mut pool = self.shared.pool();
+        pool.upkeep_bytes = bytes;
+        pool.upkeep_used_bytes = used_bytes;
+    }
+
     /// Free space and spare files below which the disk is at its [high water](DiskSpace::high_water) mark.
     pub fn reserved_bytes(&self) -> u64 {
+        let pool = self.shared.pool();
+        self.own_reserve_bytes().saturating_add(pool.upkeep_bytes.saturating_sub(pool.upkeep_used_bytes))
+    }
+
+    /// The reserve without the room for upkeep.
+    fn own_reserve_bytes(&self) -> u64 {
         let Options { reserve, free_bytes_min, .. } = self.shared.options;
         (u64::from(reserve) * self.segment_bytes()).saturating_add(free_bytes_min)
     }
@@ -193,8 +213,12 @@ impl LogDir {
         let spares = self.shared.pool().ready.len() as u32;
         let spare_bytes = u64::from(spares) * self.segment_bytes();
         let segments: u64 = self.shared.table().segments.values().map(|segment| segment.len).sum();
-        let high_water = free.saturating_add(spare_bytes) < self.reserved_bytes();
-        Ok(DiskSpace { used: segments + spare_bytes, free, spares, high_water })
+        let available = free.saturating_add(spare_bytes);
+        let high_water = available < self.reserved_bytes();
+        let slack = available.saturating_sub(self.own_reserve_bytes());
+        let is_tight = slack < self.shared.pool().upkeep_bytes + TIGHT_SEGMENTS * self.segment_bytes();
+        let upkeep_room = if high_water { free } else { free.min(slack) };
+        Ok(DiskSpace { used: segments + spare_bytes, free, spares, high_water, is_tight, upkeep_room })
     }
 }
 

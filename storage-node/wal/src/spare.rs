@@ -22,6 +22,9 @@ pub(crate) struct Pool {
     blank: Vec<u64>,
     /// While this is not 0, removed segments do not become spare files.
     pub(crate) redactions: u32,
+    /// See [`LogDir::reserve_for_upkeep`](crate::LogDir::reserve_for_upkeep).
+    pub(crate) upkeep_bytes: u64,
+    pub(crate) upkeep_used_bytes: u64,
 }
 
 impl Pool {
@@ -30,21 +33,29 @@ impl Pool {
         Pool { next, ..Pool::default() }
     }
 
+    fn take(&mut self) -> Option<u64> {
+        let number = self.ready.pop()?;
+        self.blank.retain(|other| *other != number);
+        Some(number)
+    }
+
     pub(crate) fn wants(&self, spares: u32) -> bool {
         (self.ready.len() as u64) + u64::from(self.making) < u64::from(spares)
     }
 }
 
 impl Shared {
-    /// Makes a spare file if another one is wanted and the disk keeps enough free space.
+    /// Makes a spare file if another one is wanted and the disk keeps enough free space. On a full disk it deletes
+    /// one beyond the reserve instead, so that the checkpoints and merges which free space have room.
     pub(crate) fn prepare_spare(&self) -> io::Result<bool> {
         let size = u64::from(self.options.segment_bytes);
-        let needed = if self.pool().ready.len() < self.options.reserve as usize {
-            size
-        } else {
-            size.saturating_add(self.options.free_bytes_min)
-        };
+        let free_min = self.options.free_bytes_min.saturating_add(self.pool().upkeep_bytes);
+        let needed =
+            if self.pool().ready.len() < self.options.reserve as usize { size } else { size.saturating_add(free_min) };
         let free = self.io.free(&self.path)?;
+        if free < free_min {
+            self.delete_surplus_spare()?;
+        }
         {
             let mut pool = self.pool();
             if !pool.wants(self.options.spares) || free < needed {
@@ -59,6 +70,18 @@ impl Shared {
         pool.ready.push(number);
         pool.blank.push(number);
         Ok(true)
+    }
+
+    fn delete_surplus_spare(&self) -> io::Result<()> {
+        // A redaction must not overlook the file, which may have old records.
+        let _turn = self.maintenance();
+        let surplus = {
+            let mut pool = self.pool();
+            if pool.redactions == 0 && pool.ready.len() > self.options.reserve as usize { pool.take() } else { None }
+        };
+        let Some(number) = surplus else { return Ok(()) };
+        self.io.remove(&self.path.join(segment::spare_name(number)))?;
+        self.io.sync_dir(&self.path)
     }
 
     /// Overwrites the records that spare files have from their time as segments. In place, because the files are the reserve
@@ -118,10 +141,7 @@ impl Shared {
 
     /// Creates the file of a new segment, with an empty header.
     pub(crate) fn begin_segment(&self, id: SegmentId) -> io::Result<Arc<dyn File>> {
-        let ready = {
-            let Pool { ready, blank, .. } = &mut *self.pool();
-            ready.pop().inspect(|number| blank.retain(|other| other != number))
-        };
+        let ready = self.pool().take();
         let number = match ready {
             Some(number) => number,
             None => self.make_spare()?,

@@ -101,7 +101,9 @@ fn a_full_disk_accepts_votes_and_truncations() {
     while log.prepare_spare().unwrap() {}
     assert!(!log.space().unwrap().high_water);
     let used = 2 * 16384;
-    assert_eq!(log.space().unwrap(), DiskSpace { used, free: (1 << 30) - used, spares: 2, high_water: false });
+    let free = (1 << 30) - used;
+    let expected = DiskSpace { used, free, spares: 2, high_water: false, is_tight: false, upkeep_room: free };
+    assert_eq!(log.space().unwrap(), expected);
     io.set_capacity(used);
     let mut index = 0;
     while !log.space().unwrap().high_water {

@@ -1,0 +1,143 @@
+//! Runs the merges of a replica within the room of its disk. A merge that fails does not hold up those of newer tables.
+
+use std::cell::Cell;
+use std::io;
+use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+use tracing::{debug, warn};
+use ursula_common::task::spawn_local;
+
+use super::FAILED_PAUSE;
+use crate::data_dir::DataDir;
+use crate::group::Group;
+use crate::group::state::GroupState;
+use crate::tables::{Merge, Merged};
+
+/// The pause after a failed merge is this many times as long as the attempt, up to a limit.
+const BACKOFF_FACTOR: u32 = 4;
+const BACKOFF_MAX: Duration = Duration::from_secs(300);
+/// A merge leaves this part of its result free, for checkpoints and other merges.
+const MARGIN_PART: u64 = 16;
+
+/// The oldest tables of a stack, which merges leave out for a while after a failure.
+#[derive(Default)]
+pub(super) struct Deferral {
+    tables: Cell<usize>,
+    until: Cell<Option<Instant>>,
+}
+
+impl Deferral {
+    fn tables(&self) -> usize {
+        if self.until.get().is_some_and(|until| Instant::now() < until) { self.tables.get() } else { 0 }
+    }
+
+    fn extend(&self, tables: usize, until: Instant) {
+        self.tables.set(self.tables().max(tables));
+        self.until.set(self.until.get().max(Some(until)));
+    }
+}
+
+impl Group {
+    /// Starts the merges that are due.
+    pub(super) fn start_merges(self: &Rc<Self>, is_tight: bool) {
+        let state = self.state.borrow();
+        if !self.tables.is_rewriting.get()
+            && let Some(merge) = state.tables().next_merge(self.tables.deferred_streams.tables(), is_tight)
+        {
+            let group = self.clone();
+            spawn_local(async move {
+                if let Some(merged) = group.merge_or_defer(merge, &group.tables.deferred_streams).await {
+                    group.take_merged(merged).await;
+                }
+            });
+        }
+        if let Some(index) = state.record_index().cloned()
+            && let Some(chains) = index.chains(self.id)
+            && let Some(merge) = chains.next_merge(self.tables.deferred_chains.tables(), is_tight)
+        {
+            let group = self.clone();
+            spawn_local(async move {
+                if let Some(merged) = group.merge_or_defer(merge, &group.tables.deferred_chains).await {
+                    index.merged(group.id, &merged);
+                }
+            });
+        }
+    }
+
+    async fn merge_or_defer(&self, merge: Merge, deferral: &Deferral) -> Option<Merged> {
+        let began = Instant::now();
+        let oldest = merge.oldest();
+        match self.merge(merge).await {
+            Ok(merged) => Some(merged),
+            Err(_) if self.closed.get() => None,
+            Err(error) => {
+                warn!(group = %self.id, %error, "cannot merge tables; retrying");
+                deferral.extend(oldest + 1, retry_at(began));
+                None
+            }
+        }
+    }
+
+    /// Returns whether the state has taken the result.
+    pub(super) async fn take_merged(&self, merged: Merged) -> bool {
+        let is_taken = GroupState::take_merged(&self.state, &merged).await;
+        self.state.borrow().background().shared.runtime.discard(merged);
+        is_taken
+    }
+
+    /// # Errors
+    /// Of the kind `StorageFull` if the disk has no room for the result.
+    pub(super) async fn merge(&self, merge: Merge) -> io::Result<Merged> {
+        let background = self.state.borrow().background();
+        let _permit = background.shared.merge_permit(merge.bytes(), self.disk_is_full()).await;
+        let uses_files = self.state.borrow().tables().store().uses_files();
+        // A smaller result stays in memory.
+        let writes_file = uses_files && merge.bytes() >= background.shared.sizes.section_bytes as u64;
+        if let Some(dir) = self.dir.as_ref().filter(|_| writes_file) {
+            self.check_room(dir, &merge).await?;
+        }
+        debug!(situation = "merges_of_tables", group = %self.id, bytes = merge.bytes(), "tables are merged");
+        let merge = self.run_steps(merge).await?;
+        background.write(move || merge.finish()).await
+    }
+
+    /// If the inputs would not fit once more, a dry run finds the size of the result.
+    async fn check_room(&self, dir: &DataDir, merge: &Merge) -> io::Result<()> {
+        let with_margin = |bytes: u64| bytes + bytes / MARGIN_PART;
+        if with_margin(merge.bytes()) <= upkeep_room(dir).await? {
+            return Ok(());
+        }
+        let needed = with_margin(self.run_steps(merge.dry_run()).await?.written_bytes());
+        let room = upkeep_room(dir).await?;
+        if needed <= room {
+            return Ok(());
+        }
+        self.state.borrow().background().shared.count(|metrics| &metrics.failures, 1);
+        let advice = format!("a merge needs {needed} bytes, and the disk has {room}: enlarge it, or delete streams");
+        Err(io::Error::new(io::ErrorKind::StorageFull, advice))
+    }
+
+    async fn run_steps(&self, mut merge: Merge) -> io::Result<Merge> {
+        let background = self.state.borrow().background();
+        let mut has_more = true;
+        while has_more {
+            if self.closed.get() {
+                return Err(io::Error::other("the replica was removed"));
+            }
+            (has_more, merge) = background.write(move || Ok((merge.step()?, merge))).await?;
+        }
+        Ok(merge)
+    }
+}
+
+/// When to repeat a merge that has just failed.
+pub(super) fn retry_at(began: Instant) -> Instant {
+    Instant::now() + (BACKOFF_FACTOR * began.elapsed()).clamp(FAILED_PAUSE, BACKOFF_MAX)
+}
+
+async fn upkeep_room(dir: &DataDir) -> io::Result<u64> {
+    let log = dir.log().clone();
+    dir.blocking(move || Ok(log.space()?.upkeep_room)).await
+}
