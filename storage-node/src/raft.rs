@@ -18,6 +18,7 @@ mod members;
 mod messages;
 mod network;
 mod orders;
+mod retention;
 mod runtime;
 mod storage;
 mod types;
@@ -121,6 +122,8 @@ pub(crate) struct Replica<M: StateMachine> {
     requests: Rc<()>,
     /// The references count snapshots that are being received, plus one.
     installing: Rc<()>,
+    /// See [`Replica::set_unoffloaded_bytes`].
+    unoffloaded_bytes: Cell<u64>,
 }
 
 /// Where a replica keeps its log.
@@ -203,6 +206,7 @@ impl<M: StateMachine> Replica<M> {
             fenced,
             requests,
             installing,
+            unoffloaded_bytes: Cell::default(),
         })
     }
 
@@ -345,15 +349,17 @@ impl<M: StateMachine> Replica<M> {
     /// Starts a checkpoint if one is due, and purges the log as far as the last checkpoint allows. Does nothing in
     /// memory.
     pub(crate) async fn run_maintenance(&self) {
-        let Some(Disk { group, log, record_index, .. }) = &self.disk else { return };
+        let Some(disk @ Disk { group, log, record_index, .. }) = &self.disk else { return };
         // The receiver of a snapshot needs the entries after it, however long the transfer takes.
         let checkpointed = self.checkpointed().filter(|_| !record_index.is_held(*group));
         if log.checkpoint_due() {
             self.checkpoint().await;
         }
-        // Fails only if the replica has stopped.
-        if let Some(upto) = checkpointed.and_then(|index| log.purgeable(index)) {
-            let _ = self.raft.trigger().purge_log(upto).await;
+        let Some(checkpointed) = checkpointed.filter(|index| *index >= log.first()) else { return };
+        let first_kept = self.first_kept(disk).min(checkpointed + 1);
+        if first_kept > log.first() {
+            // Fails only if the replica has stopped.
+            let _ = self.raft.trigger().purge_log(first_kept - 1).await;
         }
     }
 

@@ -59,8 +59,13 @@ impl Disk {
         let found = found
             .map(|(meta, state, places)| Ok::<_, io::Error>((codec::decode_snapshot_meta(meta)?, state, places)))
             .transpose()?;
+        let covered = found.as_ref().and_then(|(meta, ..)| meta.last_log_id).map(|id| id.index);
+        if let Some(index) = covered {
+            // Entries that are kept for other members make no checkpoint due.
+            self.log.checkpointed(index, 0);
+        }
         // Without the checkpoint that the log needs, the tables stay for an operator who restores it.
-        if found.as_ref().and_then(|(meta, ..)| meta.last_log_id).map(|id| id.index) >= self.log.purged() {
+        if covered >= self.log.purged() {
             self.tables.store().set_durable(&files);
         }
         Ok(found)

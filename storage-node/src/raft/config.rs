@@ -56,7 +56,8 @@ pub(super) fn config(group: GroupId) -> Config {
         allow_log_reversion: Some(true),
         backoff: Some("20ms 50ms 100ms 200ms ...400ms".to_owned()),
         snapshot_policy: SnapshotPolicy::Never,
-        max_in_snapshot_log_to_keep: 0,
+        // Otherwise openraft purges after each checkpoint, whatever `retention.rs` wants to keep.
+        max_in_snapshot_log_to_keep: u64::MAX,
         purge_batch_size: 1,
         // A group has one proposal in flight, so its queues are short. The default of `log_stage_capacity` would
         // reserve memory for each group.

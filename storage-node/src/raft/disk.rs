@@ -42,6 +42,8 @@ struct Inner {
     first: u64,
     /// The position of each entry.
     places: VecDeque<Location>,
+    /// The size of those entries.
+    bytes: u64,
     recent: BTreeMap<u64, EntryOf<TypeConfig>>,
     recent_bytes: usize,
     /// Entries before this index are on disk.
@@ -81,7 +83,8 @@ impl DiskLog {
         inner.first = found.entries.first().map_or_else(|| next_index(inner.purged), |(index, _)| *index);
         inner.places = found.entries.into_iter().map(|(_, place)| place).collect();
         inner.synced = inner.end();
-        inner.appended_bytes = inner.places.iter().map(|place| u64::from(place.len)).sum();
+        inner.bytes = inner.places.iter().map(|place| u64::from(place.len)).sum();
+        inner.appended_bytes = inner.bytes;
         inner.last = match inner.places.back() {
             Some(place) => {
                 let last = journal.read_all(group, vec![*place]).await?.into_iter().next();
@@ -141,11 +144,39 @@ impl DiskLog {
         bytes > self.sizes.checkpoint_log_bytes.max(CHECKPOINT_FACTOR * inner.checkpoint_bytes)
     }
 
-    /// The last entry that may be purged, with a checkpoint up to `index`. Some entries stay for lagging replicas.
-    pub(super) fn purgeable(&self, index: u64) -> Option<u64> {
+    /// The size of the last checkpoint that this process wrote, without its tables.
+    pub(super) fn checkpoint_bytes(&self) -> u64 {
+        self.inner.borrow().checkpoint_bytes
+    }
+
+    /// The index at which the log begins.
+    pub(super) fn first(&self) -> u64 {
+        self.inner.borrow().first
+    }
+
+    /// The first of the newest entries that together stay within both limits.
+    pub(super) fn first_within(&self, entries_max: u64, bytes_max: u64) -> u64 {
         let inner = self.inner.borrow();
-        let upto = index.min(inner.end().saturating_sub(self.sizes.entries_kept));
-        (upto > inner.first).then_some(upto)
+        if inner.bytes <= bytes_max {
+            return inner.end().saturating_sub(entries_max);
+        }
+        let mut first = inner.end();
+        let mut bytes = 0;
+        for place in inner.places.iter().rev().take(entries_max as usize) {
+            bytes += u64::from(place.len);
+            if bytes > bytes_max {
+                break;
+            }
+            first -= 1;
+        }
+        first
+    }
+
+    /// The index after the entries in complete segments.
+    pub(super) fn first_in_current_segment(&self) -> u64 {
+        let current = self.journal.current_segment();
+        let inner = self.inner.borrow();
+        inner.first + inner.places.partition_point(|place| place.segment < current) as u64
     }
 
     /// The last entry up to the end of a segment, if there is one.
@@ -215,6 +246,7 @@ impl Inner {
         }
         assert_eq!(entry.log_id.index, self.end(), "invariant: the log of a group has no gap");
         self.places.push_back(place);
+        self.bytes += u64::from(place.len);
         self.appended_bytes += u64::from(place.len);
         self.recent_bytes += place.len as usize;
         self.last = Some(entry.log_id);
@@ -227,6 +259,14 @@ impl Inner {
             let Some(oldest) = self.recent.first_entry().filter(|entry| *entry.key() < self.synced) else { return };
             let (index, _) = oldest.remove_entry();
             self.recent_bytes -= self.place(index).map_or(0, |place| place.len as usize);
+        }
+    }
+
+    fn drop_places(&mut self, range: impl RangeBounds<usize>) {
+        self.bytes -= self.places.drain(range).map(|place| u64::from(place.len)).sum::<u64>();
+        // The entries for an absent member can take many times the usual memory.
+        if self.places.capacity() > 4 * self.places.len() {
+            self.places.shrink_to(2 * self.places.len());
         }
     }
 
@@ -340,7 +380,8 @@ impl RaftLogStorage<TypeConfig> for DiskLog {
         let mut inner = self.inner.borrow_mut();
         inner.drop_recent(end..);
         let keep = end.saturating_sub(inner.first) as usize;
-        inner.places.truncate(keep);
+        let keep = keep.min(inner.places.len());
+        inner.drop_places(keep..);
         inner.synced = inner.synced.min(end);
         inner.last = last.or(inner.purged);
         self.journal.truncate_after(self.group, last.map(|id| id.index));
@@ -352,7 +393,7 @@ impl RaftLogStorage<TypeConfig> for DiskLog {
         inner.drop_recent(..=upto.index);
         let gone = (upto.index + 1).saturating_sub(inner.first) as usize;
         let gone = gone.min(inner.places.len());
-        inner.places.drain(..gone);
+        inner.drop_places(..gone);
         inner.first = upto.index + 1;
         inner.synced = inner.synced.max(upto.index + 1);
         inner.purged = Some(upto);
