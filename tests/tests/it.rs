@@ -25,6 +25,7 @@ mod fold_modules;
 mod folds;
 mod follow;
 mod forwarding;
+mod full_disks;
 mod health;
 mod history;
 mod https;

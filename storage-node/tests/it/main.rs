@@ -3,6 +3,7 @@
 mod basics;
 mod changes;
 mod cluster;
+mod disk_upkeep;
 mod durable;
 mod forks;
 mod gate;
