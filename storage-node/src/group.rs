@@ -223,7 +223,7 @@ impl Group {
             refused.increment(1);
             return Err((proposal.reply, error));
         }
-        if bytes > 0 && self.disk_is_full() {
+        if (bytes > 0 && self.disk_is_full()) || self.creates_on_full_disk(&proposal.op) {
             self.state.borrow().release(bytes);
             self.metrics.refused_disk.increment(1);
             return Err((proposal.reply, Error::DiskFull));
@@ -239,6 +239,16 @@ impl Group {
         let (reply, answer) = oneshot::channel();
         self.enqueue(Proposal { group: self.id, origin: None, op, encoded: None, reply: ReplyTo::Task(reply) });
         matches!(answer.await, Ok(Ok(_)))
+    }
+
+    /// New streams would use up the reserve even without content. A repeated creation still gets its answer.
+    fn creates_on_full_disk(&self, op: &Op) -> bool {
+        let Op::Create(create) = op else { return false };
+        if !create.key.name.kind().is_visible() || !self.disk_is_full() {
+            return false;
+        }
+        let known = self.state.borrow().streams().attempt(|streams| streams.info(&create.key, self.now()));
+        matches!(known, Ok(Err(Error::StreamNotFound)))
     }
 
     fn disk_is_full(&self) -> bool {

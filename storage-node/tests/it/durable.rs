@@ -8,7 +8,7 @@ use ursula_common::clock::SystemClock;
 use ursula_common::{Error, Offset, StreamKey};
 use ursula_storage_node::{Formation, Node, NodeConfig};
 
-use crate::world::{BINARY, CORES, GROUPS, Range, World, append, created, eventually, fork, key, within};
+use crate::world::{BINARY, CORES, GROUPS, Range, World, append, create, created, eventually, fork, key, within};
 
 /// The smallest segment that holds every entry.
 const SEGMENT_BYTES: u64 = 24 << 20;
@@ -154,6 +154,8 @@ async fn refuses_appends_on_a_nearly_full_disk() {
         answer = world.submit(append(&stream, BINARY, &b"more"[..])).await;
     }
     assert_eq!(answer, Err(Error::DiskFull));
+    assert_eq!(world.submit(create(&key("new"), BINARY)).await, Err(Error::DiskFull));
+    assert!(!world.create(&stream, BINARY).await.new);
     let got = world.read(&stream, Range::from(0)).await.expect("reads go on");
     assert!(got.bytes().starts_with(&contents[0]));
     world.delete(&stream).await;
