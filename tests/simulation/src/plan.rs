@@ -216,7 +216,7 @@ impl Plan {
             // A snapshot stores up to 1 MiB of a stream in one record.
             segment_bytes: if load.doublings > 0 { 1 << 20 } else { choose(&[256 << 10, 512 << 10]) },
             checkpoint_log_bytes: choose(&[8 << 10, 32 << 10, 1 << 20]),
-            entries_kept: choose(&[4, 32, 1000]),
+            entries_kept: choose(&[1, 32, 1000]),
             recent_bytes: choose(&[0, 0, 4 << 10, 1 << 20]) as usize,
             has_tiny_tables: seed % 2 == 1,
             converts: seed % 7 == 3,
@@ -334,7 +334,7 @@ impl Plan {
         }
         if accident == Some(AccidentKind::DamagedLeader) {
             // A follower soon needs a snapshot, whose bytes only the log has.
-            plan = Plan { nodes: 3, groups: 1, checkpoint_log_bytes: 8 << 10, entries_kept: 4, packs: None, ..plan };
+            plan = Plan { nodes: 3, groups: 1, checkpoint_log_bytes: 8 << 10, entries_kept: 1, packs: None, ..plan };
             plan.load.offloaded = false;
         }
         if accident == Some(AccidentKind::UnreadableTables) {
@@ -366,7 +366,7 @@ impl Plan {
         self.op_timeout_ms = 2000;
         // Offloaded records soon leave the log, if the load fills its segments.
         self.checkpoint_log_bytes = 32 << 10;
-        self.entries_kept = 4;
+        self.entries_kept = 1;
         self.load.lifetimes = 0;
         self.load.offloaded = false;
         if let Some(features) = &mut self.load.features {
