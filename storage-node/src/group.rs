@@ -29,7 +29,7 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::Instant;
 use ursula_common::cluster::Cluster;
 use ursula_common::verb::{Lifetime, Op, StreamInfo};
-use ursula_common::{Clock, Error, FeatureLevel, GroupId, Millis, SagaId, StreamKey};
+use ursula_common::{Clock, Error, FeatureLevel, GroupId, InternalKind, Millis, SagaId, StreamKey};
 use ursula_stream_core::{Answer, Command, Proposed, View};
 
 use crate::data_dir::DataDir;
@@ -223,7 +223,7 @@ impl Group {
             refused.increment(1);
             return Err((proposal.reply, error));
         }
-        if (bytes > 0 && self.disk_is_full()) || self.creates_on_full_disk(&proposal.op) {
+        if self.disk_is_full() && self.needs_disk_space(&proposal.op) {
             self.state.borrow().release(bytes);
             self.metrics.refused_disk.increment(1);
             return Err((proposal.reply, Error::DiskFull));
@@ -241,14 +241,18 @@ impl Group {
         matches!(answer.await, Ok(Ok(_)))
     }
 
-    /// New streams would use up the reserve even without content. A repeated creation still gets its answer.
-    fn creates_on_full_disk(&self, op: &Op) -> bool {
-        let Op::Create(create) = op else { return false };
-        if !create.key.name.kind().is_visible() || !self.disk_is_full() {
-            return false;
+    /// Whether an op is refused on a full disk.
+    fn needs_disk_space(&self, op: &Op) -> bool {
+        match op {
+            // An erasure must remove names from subscriptions.
+            Op::Append(append) if InternalKind::of(&append.key.name) == Some(InternalKind::Subscription) => false,
+            // New streams would use up the reserve even without content. A repeated creation still gets its answer.
+            Op::Create(create) if create.body.is_empty() && create.key.name.kind().is_visible() => {
+                let known = self.state.borrow().streams().attempt(|streams| streams.info(&create.key, self.now()));
+                matches!(known, Ok(Err(Error::StreamNotFound)))
+            }
+            _ => op.body_bytes() > 0,
         }
-        let known = self.state.borrow().streams().attempt(|streams| streams.info(&create.key, self.now()));
-        matches!(known, Ok(Err(Error::StreamNotFound)))
     }
 
     fn disk_is_full(&self) -> bool {

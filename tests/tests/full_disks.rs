@@ -34,6 +34,10 @@ fn follow_the_advice(store: Option<&S3>) {
     let cluster = start(store);
     let mut http = connect(&cluster, 0);
     add_runs(&mut http);
+    // Erasures must change its log.
+    let subscription = r#"{"type":"pull-wake","streams":["user/1/7","user/2/7"],"wake_stream":"steady"}"#;
+    let subscribed = ask(&mut http, "PUT", "__ds/subscriptions/jobs", subscription);
+    assert!(subscribed.status < 300, "{}", subscribed.text());
     if store.is_some() {
         cluster.wait_until_offloaded();
     }
