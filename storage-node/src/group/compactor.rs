@@ -206,7 +206,8 @@ impl Compactor {
     }
 
     async fn merge_small(&mut self, cluster: ClusterId, newest: u64) -> Result<(), Failed> {
-        if self.merged_at == newest {
+        // Such a merge frees nothing, and needs its room twice for the grace period.
+        if self.merged_at == newest || self.is_on_full_disk() {
             return Ok(());
         }
         let Some(packs) = self.group.state.borrow().streams().catalogue().cloned() else { return Ok(()) };
@@ -215,7 +216,7 @@ impl Compactor {
         {
             let Some(&object) = run.iter().find(|object| !self.weights.contains_key(&object.nonce)) else {
                 self.weights.retain(|nonce, _| run.iter().all(|object| object.nonce != *nonce));
-                return self.merge(cluster, run).await;
+                return self.merge(cluster, run, 0).await;
             };
             let id = PackId::of(self.group.id, &object);
             let metadata_bytes = match self
@@ -234,8 +235,8 @@ impl Compactor {
         Ok(())
     }
 
-    /// Merges these objects into one.
-    async fn merge(&mut self, cluster: ClusterId, run: Vec<PackRef>) -> Result<(), Failed> {
+    /// Merges these objects into one, which is smaller by `garbage_bytes`. Does nothing if there is no room for it.
+    async fn merge(&mut self, cluster: ClusterId, run: Vec<PackRef>, garbage_bytes: u64) -> Result<(), Failed> {
         let (Some(first), Some(last)) = (run.first(), run.last()) else { return Ok(()) };
         // At the limit of replaced objects the merge would be refused, and leave an orphan.
         let op = self.group.state.borrow().streams().merge_op(run.len(), self.group.feature_level());
@@ -245,6 +246,10 @@ impl Compactor {
         let kept = self.kept().await?;
         let version = self.group.pack_version();
         let one = self.object_store.compaction_permit().await;
+        let run_bytes: u64 = run.iter().map(|object| object.bytes).sum();
+        if !self.has_room(run_bytes.saturating_sub(garbage_bytes)).await {
+            return Ok(());
+        }
         let made = {
             let run = run.clone();
             let make = |store: Arc<RetryingStore>| async move {
@@ -390,9 +395,9 @@ impl Compactor {
                 // The next round checks an object that replaced this one.
                 Ok(usage) if usage.has_garbage() && self.counts(&object) => {
                     self.group.pack_health.found_garbage(object.nonce, usage.garbage_bytes);
-                    let is_due = self.is_rewrite_due(&object, &usage).await;
+                    let is_due = self.is_rewrite_due(&usage);
                     if is_due && !self.refused.contains(&object.nonce) {
-                        self.merge(cluster, vec![object]).await?;
+                        self.merge(cluster, vec![object], usage.garbage_bytes).await?;
                     }
                 }
                 Ok(_) => {}
@@ -403,15 +408,18 @@ impl Compactor {
         Ok(())
     }
 
-    async fn is_rewrite_due(&self, object: &PackRef, usage: &Usage) -> bool {
-        let is_due = self.object_store.compaction().purge.is_due(usage, self.group.now());
-        let Some(dir) = self.group.dir.as_ref().filter(|_| self.is_on_full_disk()) else { return is_due };
-        if !is_due && usage.garbage_bytes * FULL_DISK_GARBAGE_PART <= usage.bytes {
-            return false;
-        }
-        // The old object stays for its grace period, and packs and checkpoints need room meanwhile.
+    fn is_rewrite_due(&self, usage: &Usage) -> bool {
+        let frees_disk = self.is_on_full_disk() && usage.garbage_bytes * FULL_DISK_GARBAGE_PART > usage.bytes;
+        frees_disk || self.object_store.compaction().purge.is_due(usage, self.group.now())
+    }
+
+    /// Whether a new object leaves room for packs and checkpoints. Replaced objects are deleted only after another
+    /// pack, so a store that has filled its disk would never shrink.
+    async fn has_room(&self, bytes: u64) -> bool {
+        let may_share_disk = self.object_store.compaction().may_share_disk;
+        let Some(dir) = self.group.dir.as_ref().filter(|_| may_share_disk) else { return true };
         let log = dir.log().clone();
-        let needed = object.bytes.saturating_sub(usage.garbage_bytes) + log.segment_bytes() / 4;
+        let needed = bytes + log.segment_bytes() / 4;
         dir.blocking(move || log.space()).await.is_ok_and(|space| needed <= space.free)
     }
 

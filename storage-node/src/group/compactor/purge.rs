@@ -86,7 +86,7 @@ impl Compactor {
             };
             let id = PackId::of(self.group.id, first);
             self.pause_purge(format!(
-                "object {id} cannot be rewritten: it is damaged or cannot be read, or compaction pauses"
+                "object {id} cannot be rewritten: it is damaged or cannot be read, or compaction pauses or lacks room"
             ));
         }
         self.purge.left = Some(left);
@@ -111,7 +111,7 @@ impl Compactor {
         if self.counts(&object) {
             match self.object_store.ask(|store| async move { kept.usage(&*store, group, &object).await }).await {
                 Ok(usage) if !usage.has_garbage() => return Ok(true),
-                Ok(_) => self.merge(cluster, vec![object]).await?,
+                Ok(usage) => self.merge(cluster, vec![object], usage.garbage_bytes).await?,
                 Err(error) if error.defective().is_some() => self.suspect(&object),
                 Err(error) => return Err(self.failed(error)),
             }

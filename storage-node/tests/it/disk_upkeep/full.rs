@@ -169,3 +169,29 @@ async fn a_local_store_drops_a_small_share_of_deleted_bytes_once_the_disk_is_ful
     };
     LocalSet::new().run_until(test).await;
 }
+
+#[tokio::test(start_paused = true)]
+#[ignore = "slow"]
+async fn a_local_store_writes_no_merged_object_without_room_for_it() {
+    let test = async {
+        let mut machine = Machine::new();
+        machine.platform.store = Some(Gate::new());
+        machine.config.store = Some("local".to_owned());
+        let mut world = machine.start().await;
+        for number in 0..8 {
+            world.create(&run(&world, number), BINARY).await;
+            world.append(&run(&world, number), BINARY, vec![7; 50_000]).await;
+        }
+        leave_free(&machine, &mut world, 200 << 10).await;
+        world.delete(&run(&world, 4)).await;
+        world.submit(Op::RequestPurge).await.expect("accepted on a full disk");
+        for _ in 0..3 {
+            settle().await;
+        }
+        let merged = "ursula_node_store_merged_total";
+        assert_eq!(world.metric(merged), 0.0);
+        machine.disk.set_capacity(DISK_BYTES);
+        eventually("the rewrite", async || world.metric(merged) > 0.0).await;
+    };
+    LocalSet::new().run_until(test).await;
+}
