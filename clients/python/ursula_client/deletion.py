@@ -117,7 +117,7 @@ def selector_of(
     for name in conditions.keys() - EraseConditions.__annotations__.keys():
         raise TypeError(f"an erasure has no option {name!r}")
     if [stream is not None, prefix is not None, all, bool(conditions)].count(True) != 1:
-        choices = "stream, prefix, all=True and conditions (where, before, within)"
+        choices = "stream, prefix, all=True and conditions (where, before, and within for their prefix)"
         raise TypeError(f"exactly one of {choices} must say what to erase")
     if "" in (stream, prefix):
         raise ValueError("the stream or prefix is empty: all=True erases a whole bucket")

@@ -17,6 +17,7 @@ const PIECE_STREAMS = 10_000
 const PAGE_STREAMS = 1000
 /** An older gateway refuses this selector. Beside `prefix` or `all`, it could ignore the conditions. */
 const MATCHING = "matching=true"
+const OPTIONS_OF_NAMES = ["stream", "prefix", "all", "forks", "onProgress", "signal"]
 const OPTIONS_OF_MATCHING = ["where", "before", "within", "forks", "onProgress", "signal"]
 
 /** A deleted stream that its bucket keeps. */
@@ -140,12 +141,15 @@ export function selectorOf(options: EraseOptions): string {
   if (["where", "before", "within"].some((name) => name in options)) return matching(options)
   const { stream, prefix, all, forks } = options
   if (!(stream || prefix || all)) throw new TypeError("erase needs a stream, a prefix, all: true, where or before")
+  // It may be meant to erase less, or nothing.
+  const other = Object.keys(options).find((name) => !OPTIONS_OF_NAMES.includes(name))
+  if (other) throw new TypeError(`erase has no option \`${other}\``)
   return query({ stream, prefix, all, forks })
 }
 
 function matching(options: EraseOptions): string {
   const other = Object.keys(options).find((name) => !OPTIONS_OF_MATCHING.includes(name))
-  if (other) throw new TypeError(`\`${other}\` cannot be combined with where, before or within`)
+  if (other) throw new TypeError(`\`${other}\` cannot be combined with where or before; within takes a prefix`)
   const { where, before, within, forks = false } = options
   const conditions = filterQuery({ where })
   const hasEmptyValue = Object.values(where ?? {}).some((value) => value === null || value === "")

@@ -138,6 +138,7 @@ suite("deletion", () => {
     for (const change of [...empty, ...unset, { all: true }, { prefix: undefined }, { wehre: "/a" }]) {
       await assert.rejects(u.erase({ ...valid, ...change } as never), TypeError)
     }
+    await assert.rejects(u.erase({ prefix: "a/", dryRun: true } as never), /no option `dryRun`/)
     for (const options of [{ where: "user" }, { within: "a/" }, { before: new Date(NaN) }]) {
       await assert.rejects(u.erase(options as never), { code: "invalid_query" })
     }

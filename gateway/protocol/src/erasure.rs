@@ -2,6 +2,8 @@
 
 mod position;
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use http::Response;
 use serde::Serialize;
@@ -20,6 +22,8 @@ pub use position::{Pass, Phase, Position};
 pub const NAMED_FORKS_MAX: usize = 100;
 /// The most streams of a piece.
 pub const PIECE_STREAMS_MAX: usize = 10_000;
+/// How far the clock of a client may be ahead.
+const AHEAD_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// Removes streams for good, or asks which ones that would be.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,6 +51,10 @@ impl EraseParts {
             let problem = "needs matching=true in place of stream, prefix or all; within then takes a prefix";
             query::refuse(text, &["where", "before", "within"], problem)?;
         }
+        if query::unknown(text).any(|(name, value)| is_matching || is_meant_to_limit(name, value)) {
+            let problem = "and before are the only conditions, and GET is the dry run: remove the unknown parameter";
+            return Err(invalid("where", problem));
+        }
         let parts = EraseParts {
             part: part(&bucket, text, is_matching)?,
             bucket,
@@ -71,12 +79,28 @@ impl EraseParts {
         !self.conditions.is_empty() || self.before.is_some()
     }
 
+    /// Refuses a time far in the future, which has the wrong unit, and would select every stream.
+    ///
+    /// # Errors
+    /// [`ProtocolError::InvalidQuery`].
+    pub fn check_time(&self, now: Millis) -> Result<(), ProtocolError> {
+        if self.before > Some(now.after(AHEAD_MAX)) {
+            return Err(invalid("before", "must not be in the future: a number means milliseconds since 1970"));
+        }
+        Ok(())
+    }
+
     /// What its positions belong to. After a restore, the streams before a position may be back.
     pub fn id(&self, cluster: Option<ClusterId>) -> QueryId {
         let conditions: Vec<&str> = self.conditions.iter().map(Condition::as_str).collect();
         let before = self.before.map(|time| time.0);
         QueryId::new(cluster, ("erasure", self.bucket.as_str(), &self.part, conditions, before, self.with_forks))
     }
+}
+
+/// Whether an unknown parameter looks like a condition or a dry run. Programs for earlier versions may send others.
+fn is_meant_to_limit(name: &str, encoded_value: &str) -> bool {
+    name.starts_with("dry") || ["/", "%2F", "%2f"].iter().any(|slash| encoded_value.starts_with(slash))
 }
 
 /// Refuses empty prefixes: a variable that is not set must not erase a bucket.

@@ -104,6 +104,13 @@ pub(crate) fn count(query: Option<&str>, name: &'static str) -> Result<Option<u6
     single(query, name)?.map(|text| parse(text).ok_or(invalid(name, "must be a number from 1 to 100000"))).transpose()
 }
 
+/// The parameters that no request takes, as they were sent.
+pub(crate) fn unknown(query: Option<&str>) -> impl Iterator<Item = (&str, &str)> {
+    let pairs = query.unwrap_or_default().split('&').filter(|pair| !pair.is_empty());
+    let unknown = pairs.filter(|pair| encoded_pairs(Some(pair)).next().is_none());
+    unknown.map(|pair| pair.split_once('=').unwrap_or((pair, "")))
+}
+
 /// Refuses the first of these parameters that a query has. To ignore it would give the client a wrong result.
 ///
 /// # Errors

@@ -77,3 +77,16 @@ fn a_position_belongs_to_one_selection_method_and_cluster() {
         assert!(Position::parse(&text[..end], id("all=true", 1), &[Phase::Remove]).is_err());
     }
 }
+
+#[test]
+fn a_misspelt_condition_or_a_time_in_another_unit_selects_nothing() {
+    for wrong in ["prefix=a&wher=/user=ada", "all=true&dry-run", "matching=true&where=/a&older=5"] {
+        assert_eq!(parts(wrong), Err("invalid_query"), "{wrong}");
+    }
+    assert!(parts("prefix=a&tenant=7").is_ok());
+    assert!(parts("matching=true&where=/a&access_token=t&").is_ok());
+    let now = Millis(1_800_000_000_000);
+    let check = |before: u64| parts(&format!("matching=true&before={before}")).unwrap().check_time(now);
+    assert!(check(now.0 + 60_000).is_ok());
+    assert!(check(now.0 * 1000).is_err());
+}

@@ -83,7 +83,10 @@ fn each_parameter_is_honoured_or_refused_on_our_routes() {
             let others: &[&str] = if IGNORING.contains(&path) { &[] } else { &[""] };
             for form in forms.map_or(others, |(.., forms)| forms) {
                 let plain = ask(method, path, form).unwrap_or_else(|error| panic!("{method} {path}?{form}: {error}"));
-                assert_eq!(ask(method, path, &format!("{form}&colour=red&access_token=a")), Ok(plain.clone()));
+                assert_eq!(ask(method, path, &format!("{form}&access_token=a")), Ok(plain.clone()));
+                // Only an erasure by conditions refuses an unknown name.
+                let expected = (!form.contains("matching=true")).then(|| plain.clone());
+                assert_eq!(ask(method, path, &format!("{form}&colour=red")).ok(), expected);
                 let names = PARAMETERS.into_iter().filter(|name| *name != ACCESS_TOKEN);
                 for pair in names.flat_map(|name| values(name).iter().map(move |value| format!("{name}={value}"))) {
                     // In both orders, so that neither of two values is lost.

@@ -70,6 +70,7 @@ pub(super) async fn describe(gateway: &App, id: ErasureId) -> Answer {
 /// Checks a request that has these phases, and returns where it begins.
 async fn admit(gateway: &App, parts: &EraseParts, caller: &Caller, phases: &[Phase]) -> Result<Position, HandlerError> {
     caller.permit_on_part(Permission::Erase, &parts.bucket, &parts.part)?;
+    parts.check_time(gateway.clock.now())?;
     let level = if parts.is_conditional() { FeatureLevel::UPKEEP } else { FeatureLevel::FIRST };
     gateway.cluster.await_level_of(level).await?;
     match &parts.after {
