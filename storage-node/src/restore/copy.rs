@@ -30,9 +30,8 @@ const RECORD_BYTES: u64 = 128;
 const PACK_BYTES: usize = 64 << 20;
 /// Groups whose packs are built and stored concurrently.
 const GROUPS_MAX: usize = 4;
-/// The size and the number of stream records in one step of an import. A node copies most of its memtable for each step,
-/// so small steps are expensive.
-const STEP_BYTES: usize = 2 << 20;
+/// The stream records in one step of an import. A node copies most of its memtable for each step, so small steps are
+/// expensive.
 const STEP_STREAMS: usize = 4096;
 /// The stream records in a pack.
 const PACK_STREAMS: usize = 16 << 10;
@@ -171,7 +170,7 @@ impl<'a> Copier<'a> {
         for (group, packs) in &mut self.groups {
             for some in images(self.plan, *group, packs.newest.clone()) {
                 let some = some?;
-                for step in some.chunks(STEP_STREAMS).flat_map(|step| encode_steps(*group, data_groups, step)) {
+                for step in some.chunks(STEP_STREAMS).flat_map(|step| encode_steps(self.plan, *group, step)) {
                     packs.steps.push(self.steps.push(&step)?);
                 }
                 let records = encode_stream_metadata(*group, data_groups, next_stream, &some);
@@ -191,14 +190,14 @@ impl<'a> Copier<'a> {
 }
 
 /// Splits stream records into steps of limited size.
-fn encode_steps(group: GroupId, data_groups: u32, images: &[StreamMetadata]) -> Vec<Bytes> {
+fn encode_steps(plan: &Plan, group: GroupId, images: &[StreamMetadata]) -> Vec<Bytes> {
     let next = images.last().map_or(StreamId(1), |last| StreamId(last.id().0 + 1));
-    let records = encode_stream_metadata(group, data_groups, next, images);
-    if records.len() <= STEP_BYTES || images.len() == 1 {
+    let records = encode_stream_metadata(group, plan.data_groups, next, images);
+    if records.len() <= plan.step_bytes || images.len() == 1 {
         return vec![records.into()];
     }
     let (first, second) = images.split_at(images.len() / 2);
-    [encode_steps(group, data_groups, first), encode_steps(group, data_groups, second)].concat()
+    [encode_steps(plan, group, first), encode_steps(plan, group, second)].concat()
 }
 
 /// The streams of a new group with their newest packs, as many at a time as fit into a pack.

@@ -42,6 +42,8 @@ pub struct Plan {
     pub next_stream: StreamId,
     /// Streams that cannot be restored.
     pub skipped: Vec<SkippedStream>,
+    /// The size of a step of the import. It must fit into a record of the log.
+    pub step_bytes: usize,
     /// The buckets with restored streams.
     pub(super) buckets: BTreeSet<BucketName>,
     backup: Backup,
@@ -84,6 +86,7 @@ impl Plan {
             groups: (1..=target.data_groups()).map(|group| (GroupId(group), 0)).collect(),
             next_stream: StreamId(backup.next_stream.0 + LOST_IDS),
             skipped: Vec::new(),
+            step_bytes: 2 << 20,
             buckets: BTreeSet::new(),
             backup: backup.clone(),
             damaged: damaged.clone(),

@@ -263,6 +263,8 @@ impl Job {
         }
         let mut plan = restore::Plan::new(&backup, &BTreeSet::new(), &cluster).map_err(|error| error.to_string())?;
         plan.renumber();
+        // Simulated segments are far smaller than real ones can be.
+        plan.step_bytes = 64 << 10;
         plan.skipped.iter().for_each(|out| LogGuide.progress(&format!("left out: {out:?}")));
         let restore = Restore { guide: &LogGuide, node, from: &from, backup: &backup, plan: &plan };
         while !restore.owns(&*to).await? {
