@@ -633,7 +633,10 @@ paths:
           headers:
             Cache-Control: { $ref: "#/components/headers/Cache-Control" }
             ETag: { $ref: "#/components/headers/ETag" }
+            Stream-Closed: { $ref: "#/components/headers/Stream-Closed" }
+            Stream-Earliest-Offset: { $ref: "#/components/headers/Stream-Earliest-Offset" }
             Stream-Fold: { $ref: "#/components/headers/Stream-Fold" }
+            Stream-Fold-Error: { $ref: "#/components/headers/Stream-Fold-Error" }
             Stream-Fold-Skipped: { $ref: "#/components/headers/Stream-Fold-Skipped" }
             Stream-Fold-Start: { $ref: "#/components/headers/Stream-Fold-Start" }
             Stream-Fold-Version: { $ref: "#/components/headers/Stream-Fold-Version" }

@@ -369,8 +369,8 @@ fn folds() -> Vec<Request> {
         requests.push(request(operation, "/shop/__ds/folds/none", 404));
     }
     for operation in ["readState", "describeState"] {
-        requests.push(request(operation, "/shop/__ds/state/kept", 200));
-        requests.push(request(operation, "/shop/__ds/state/kept", 304).with("If-None-Match: <etag>"));
+        requests.push(request(operation, "/shop/__ds/state/kept-closed", 200));
+        requests.push(request(operation, "/shop/__ds/state/kept-closed", 304).with("If-None-Match: <etag>"));
         requests.push(request(operation, "/shop/__ds/state/kept-wrong?offset=now", 200));
         requests.push(request(operation, "/shop/__ds/state/kept?at=2100-01-31T12:00:00Z", 200));
         requests.push(request(operation, "/shop/__ds/state/missing", 404));
@@ -379,8 +379,7 @@ fn folds() -> Vec<Request> {
         let preview = |rest: &str, status| request(operation, &format!("/shop/__ds/preview/{rest}"), status);
         requests.extend([
             preview("kept-closed?fold=count", 200),
-            preview("kept?fold=count", 200),
-            preview("kept?fold=count", 304).with("If-None-Match: <etag>"),
+            preview("kept-closed?fold=count", 304).with("If-None-Match: <etag>"),
             preview("kept-wrong?fold=sum&offset=now", 200),
             preview("kept-wrong?fold=sum&skip-refused=true&at=2100-01-31T12:00:00Z", 200),
             preview("kept?fold=average", 400),
