@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ursula_common::clock::ManualClock;
+use ursula_common::selection::Part;
 use ursula_common::verb::{Create, Lifetime, Op, ReadFrom};
-use ursula_common::{Clock, Error, FeatureLevel, Millis, StreamKey};
-use ursula_proto::admin::v1::DescribeRequest;
-use ursula_proto::admin_client;
+use ursula_common::{Clock, Error, Millis, Selection, StreamKey};
+use ursula_proto::node_client;
+use ursula_proto::v1::ListChangedRequest;
 
 use super::world::{BINARY, Range, World, append, appended, create, created, eventually, fork};
 
@@ -17,14 +18,6 @@ const MOST: Duration = Duration::from_secs(60);
 async fn world() -> (World, Arc<ManualClock>) {
     let clock = Arc::new(ManualClock::at(Millis(1_000_000)));
     let world = World::with_clock(clock.clone()).await;
-    // When all groups have begun and the cluster has its feature level, further ops come from the test alone.
-    eventually("a settled cluster", async || {
-        let status = admin_client(world.node.channel()).describe(DescribeRequest {}).await.expect("a status");
-        ursula_common::wire::cluster::decode(status.into_inner().state).is_ok_and(|cluster| {
-            cluster.feature_level == FeatureLevel::LATEST && cluster.groups.values().all(|group| group.begun)
-        })
-    })
-    .await;
     (world, clock)
 }
 
@@ -39,9 +32,16 @@ async fn sliding(world: &mut World, group: u32, name: &str) -> StreamKey {
     key
 }
 
-/// Number of ops in the logs of all groups.
-fn ops(world: &World) -> f64 {
-    world.metric("ursula_node_batch_ops_sum")
+/// Waits until the time to live of a stream in group 1 was renewed at this time.
+async fn await_renewal(world: &World, key: &StreamKey, now: Millis) {
+    let selection = Selection::new(key.bucket.clone(), vec![Part::name(key.name.as_str())]);
+    let request =
+        ListChangedRequest { group: 1, selection: Some((&selection).into()), since_ms: now.0, ..Default::default() };
+    eventually("the access is noted", async || {
+        let changed = node_client(world.node.channel()).list_changed(request.clone()).await.expect("a list");
+        !changed.into_inner().items.is_empty()
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -82,18 +82,14 @@ async fn expiry_frees_the_memory_of_streams() {
 async fn appends_and_reads_renew_a_sliding_time_to_live() {
     let (mut world, clock) = world().await;
     let key = sliding(&mut world, 1, "used").await;
-    let neighbour = world.key_in(1, "neighbour");
     // Three times the unused lifetime.
     for _ in 0..3 {
         clock.advance(MOST);
         appended(world.submit(append(&key, BINARY, "x")).await);
         clock.advance(MOST);
-        let before = ops(&world);
         let read = Range { touch: true, ..Range::at(ReadFrom::Start) };
         world.read(&key, read).await.expect("a page");
-        eventually("the access is noted", async || ops(&world) > before).await;
-        // That may have been an expiry op. A later op of the group proves that the renewal has its time.
-        world.create(&neighbour, BINARY).await;
+        await_renewal(&world, &key, clock.now()).await;
     }
     clock.advance(TTL);
     assert_eq!(world.describe(&key).await, Err(Error::StreamNotFound));
@@ -117,12 +113,9 @@ async fn a_waiting_reader_keeps_its_stream_alive() {
     let mut tail = world.tail(&tailed, 0).await;
     let unread = tokio::spawn(async move { (tail.event().await, tail) });
     eventually("the reader waits", async || world.metric("ursula_node_waiting_tails") == 1.0).await;
-    // The first renewal is one op. Later an expiry op precedes it, because the deadline was extended after it was
-    // noted.
-    for ops_due in [1.0, 2.0, 2.0, 2.0, 2.0] {
-        let before = ops(&world);
+    for _ in 0..5 {
         clock.advance(MOST);
-        eventually("the access is noted", async || ops(&world) >= before + ops_due).await;
+        await_renewal(&world, &tailed, clock.now()).await;
         world.describe(&tailed).await.expect("it lives on");
     }
     world.append(&tailed, BINARY, "at last").await;
