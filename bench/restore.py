@@ -10,6 +10,7 @@ import resource
 import subprocess
 import tempfile
 import time
+from functools import partial
 from pathlib import Path
 
 import server
@@ -39,9 +40,13 @@ def write_backup(program: Path, folder: Path, store: Path, runs: int) -> None:
     with serve_alone(program, "--data-dir", str(folder), "--store", store.as_uri()) as old:
         client = Client(old.gateway)
         headers = {"Content-Type": "application/x-ndjson"}
+
+        def is_stored(body: str) -> bool:
+            return b'"error"' not in client.send("POST", "/default/__ds/append", body, headers).body
+
         for first in range(0, runs, LINES):
             body = "\n".join(map(line, range(first, min(first + LINES, runs))))
-            wait_for("runs", lambda: b'"error"' not in client.send("POST", "/default/__ds/append", body, headers).body)
+            wait_for("runs", partial(is_stored, body))
 
 
 def ended_seconds() -> float:
