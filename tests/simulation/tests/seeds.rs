@@ -190,7 +190,7 @@ fn reports_what_the_models_have_checked() {
 #[test]
 #[ignore = "slow"]
 fn checks_lines_and_the_leases_of_single_streams() {
-    pinned("--load features,parallel", 1, &["lines", "late_lines", "stream_leases"]);
+    pinned("--load features,parallel", 2, &["lines", "late_lines", "stream_leases"]);
 }
 
 #[test]
@@ -203,7 +203,7 @@ fn compares_each_way_to_find_things_with_a_full_scan() {
 #[test]
 #[ignore = "slow"]
 fn checks_erasures_and_subscriptions_through_a_restore() {
-    pinned("--load erasures", 78, &["erasures", "undeletes", "former_offsets", "restored_subscriptions"]);
+    pinned("--load erasures", 92, &["erasures", "undeletes", "former_offsets", "restored_subscriptions"]);
 }
 
 #[test]
