@@ -131,27 +131,47 @@ pub(crate) fn on_source_reply(state: &mut State, id: SagaId, outcome: Result<Rep
         Err(error) => Err(error),
     };
     let Some(Saga::Fork(saga)) = state.sagas.end(id) else { return };
-    let Some(from) = saga.create.fork.clone() else { return };
-    let (caller, fork_id, key) = (saga.caller, saga.id, saga.create.key.clone());
-    let outcome = point.and_then(|point| complete(state, *saga, point, effects));
+    let outcome = point.and_then(|point| complete(state, &saga, point, effects));
+    let exists = outcome.is_ok();
+    finish(state, id, &saga, outcome, effects);
+    // Replicas of earlier releases let the others wait.
+    if exists && state.works_in_pieces() {
+        finish_waiting(state, &saga.create.key, effects);
+    }
+}
+
+/// Answers the client of an ended saga, and releases the reference unless a new fork has it.
+fn finish(state: &mut State, id: SagaId, saga: &ForkSaga, outcome: Result<Reply, Error>, effects: &mut Vec<Effect>) {
+    let Some(from) = &saga.create.fork else { return };
     if !matches!(outcome, Ok(Reply::Created(Created { new: true, .. }))) {
         // After an error too: a delayed copy of the request might still be granted.
-        let fork_ref = ForkRef { source: from.source, fork: key, fork_id };
+        let fork_ref = ForkRef { source: from.source.clone(), fork: saga.create.key.clone(), fork_id: saga.id };
         state.send(Saga::Release(fork_ref), effects);
     }
-    state.finish_saga(id, caller, outcome, effects);
+    state.finish_saga(id, saga.caller, outcome, effects);
+}
+
+/// Answers the other requests that wait for the name of a fork, such as an attempt that has timed out. A late answer
+/// of its source would otherwise create the fork again after a deletion.
+fn finish_waiting(state: &mut State, key: &StreamKey, effects: &mut Vec<Effect>) {
+    for (id, saga) in state.sagas.forks_named(key) {
+        if let Some(outcome) = create::existing_reply(state, &saga.create, effects) {
+            state.sagas.end(id);
+            finish(state, id, &saga, outcome, effects);
+        }
+    }
 }
 
 /// Creates the fork, unless its name was taken while the source was asked.
-fn complete(state: &mut State, saga: ForkSaga, point: ForkPoint, effects: &mut Vec<Effect>) -> Result<Reply, Error> {
+fn complete(state: &mut State, saga: &ForkSaga, point: ForkPoint, effects: &mut Vec<Effect>) -> Result<Reply, Error> {
     let ForkSaga { create, id, caller: _ } = saga;
     if state.writes_stopped {
         return Err(Error::WritesStopped);
     }
-    if let Some(done) = create::existing_reply(state, &create, effects) {
+    if let Some(done) = create::existing_reply(state, create, effects) {
         return done;
     }
-    create::check_quotas(state, &create)?;
+    create::check_quotas(state, create)?;
     let from = create.fork.as_ref().ok_or(Error::Malformed)?;
     if point.at > Offset::MAX || point.earliest > point.at {
         return Err(Error::Malformed);
@@ -164,6 +184,6 @@ fn complete(state: &mut State, saga: ForkSaga, point: ForkPoint, effects: &mut V
         at: point.at,
         depth: point.depth,
     };
-    let stream = create::forked_stream(id, &create, link, point);
-    create::add(state, &create.key, stream, create.body, create.closed, effects).map(Reply::Created)
+    let stream = create::forked_stream(*id, create, link, point);
+    create::add(state, &create.key, stream, create.body.clone(), create.closed, effects).map(Reply::Created)
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ursula_common::error::{Outcome, Retry};
 use ursula_common::verb::{Ack, AcquireFork, BucketStep, Create, ForkRef, Op, Reply, SagaStep};
-use ursula_common::{BucketName, Error, GroupId, SagaId, StreamId};
+use ursula_common::{BucketName, Error, GroupId, SagaId, StreamId, StreamKey};
 
 use crate::quota::pool::{self, CollectSaga};
 use crate::state::Caller;
@@ -117,6 +117,16 @@ impl Sagas {
         self.waiting -= waiting;
         self.waiting_bytes -= bytes;
         Some(saga)
+    }
+
+    /// The forks of this name that wait for their sources.
+    pub(crate) fn forks_named(&self, key: &StreamKey) -> Vec<(SagaId, ForkSaga)> {
+        let waiting = self.running.iter().rev().filter(|(_, saga)| !matches!(saga, Saga::Release(_)));
+        let named = waiting.take(self.waiting).filter_map(|(id, saga)| match saga {
+            Saga::Fork(fork) if fork.create.key == *key => Some((*id, (**fork).clone())),
+            _ => None,
+        });
+        named.collect()
     }
 
     /// The messages of a saga that are not answered yet.

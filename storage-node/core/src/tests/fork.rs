@@ -348,3 +348,23 @@ fn limits_the_number_of_pending_forks() {
     }
     assert_eq!(ask("b".into(), Vec::new()), Answer::Done(Err(Error::Overloaded)), "by number");
 }
+
+#[test]
+fn a_late_answer_to_an_earlier_attempt_does_not_bring_a_deleted_fork_back() {
+    let mut world = world();
+    let group = home(&key("b"));
+    world.apply(group, Op::Upkeep(64), None);
+    let (Answer::Pending(first_attempt), request) = start(&mut world, fork("b", "a")) else { unreachable!() };
+    world.deliver(request);
+    let late_answer = world.in_flight.remove(0);
+
+    assert_eq!(world.run(fork("b", "a")), created(true, 10));
+    world.run(delete("a")).expect("deleted");
+    world.run(delete("b")).expect("deleted");
+    world.deliver(late_answer);
+    world.settle();
+
+    assert_eq!(world.info("b"), Err(Error::StreamNotFound));
+    assert_eq!(world.finished[&(group, first_attempt)], created(false, 10));
+    assert_eq!(streams(&world), [0, 0]);
+}
