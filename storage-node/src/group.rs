@@ -53,6 +53,8 @@ const QUEUE_BYTES_MAX: usize = 64 << 20;
 const BATCH_OPS_MAX: usize = 1024;
 /// An entry is closed when its bodies reach this size.
 const BATCH_BYTES_MAX: usize = 4 << 20;
+/// Or this part of a segment of the log, which is less only with the tiny segments of tests.
+const BATCH_SEGMENT_PART: u64 = 6;
 
 /// Receiver of the result of a saga, and what the result is about.
 type SagaWaiter = (ReplyTo, Option<Subject>);
@@ -331,10 +333,12 @@ impl Group {
     }
 
     fn take_batch(&self) -> Vec<Proposal> {
+        let segment_part = self.dir.as_ref().map(|dir| dir.log().segment_bytes() / BATCH_SEGMENT_PART);
+        let bytes_max = segment_part.map_or(BATCH_BYTES_MAX, |part| BATCH_BYTES_MAX.min(part as usize));
         let mut queue = self.queue.borrow_mut();
         let mut bytes = 0;
         let take = queue.proposals.iter().take(BATCH_OPS_MAX).take_while(|proposal| {
-            let fits = bytes < BATCH_BYTES_MAX;
+            let fits = bytes < bytes_max;
             bytes += proposal.op.body_bytes();
             fits
         });
