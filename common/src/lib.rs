@@ -11,6 +11,7 @@ pub mod cli;
 pub mod clock;
 pub mod cluster;
 pub mod commit;
+pub mod compression;
 pub mod condition;
 #[cfg(feature = "config")]
 pub mod config;
@@ -39,6 +40,7 @@ pub mod placement;
 pub mod process;
 pub mod record;
 pub mod selection;
+mod shared_map;
 mod stamp;
 #[cfg(feature = "cli")]
 pub mod task;
@@ -67,5 +69,6 @@ pub use name::{BucketName, InternalKind, StreamKey, StreamKind, StreamName};
 pub use offset::{Former, Offset};
 pub use record::{Record, RecordEnd};
 pub use selection::Selection;
+pub use shared_map::SharedMap;
 pub use stamp::Stamp;
 pub use zone::{Zone, Zones};

@@ -1,8 +1,8 @@
 //! The packs of a group: objects in the object store with records of its streams.
 
-use std::collections::BTreeMap;
+use std::ops::Bound;
 
-use crate::Offset;
+use crate::{Offset, SharedMap};
 
 /// An object in the store, and the range of pack numbers that it covers. Packs of a group are numbered from 1.
 /// Compaction replaces several objects by one that covers their range.
@@ -29,11 +29,12 @@ pub struct OffloadWatermark {
     pub pack: u64,
 }
 
-/// The committed objects of a group. Their ranges follow each other without a gap, from pack 1 on.
+/// The committed objects of a group. Their ranges follow each other without a gap, from pack 1 on. Copies share most
+/// of their memory, so a reader that holds one does not slow a change.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Catalogue {
     /// By the last pack number of each object.
-    objects: BTreeMap<u64, PackRef>,
+    objects: SharedMap<u64, PackRef>,
     /// Total size of the objects.
     bytes: u64,
 }
@@ -46,12 +47,12 @@ impl Catalogue {
 
     /// The object with the newest pack.
     pub fn newest(&self) -> Option<&PackRef> {
-        self.objects.last_key_value().map(|(_, object)| object)
+        self.iter().next_back()
     }
 
     /// The object that covers a pack.
     pub fn find(&self, pack: u64) -> Option<&PackRef> {
-        self.objects.range(pack..).next().map(|(_, object)| object).filter(|object| object.first <= pack)
+        self.iter_from(pack).next().filter(|object| object.first <= pack)
     }
 
     /// Adds an object if its range continues the newest one. Returns whether it does.
@@ -67,7 +68,7 @@ impl Catalogue {
     /// Whether `object` may replace `run`: these must be all objects in its range, in order, without the newest object,
     /// because the next pack names that one as its predecessor.
     pub fn can_replace(&self, run: &[PackRef], object: &PackRef) -> bool {
-        let mut here = self.objects.range(object.first..=object.last).map(|(_, object)| object);
+        let mut here = self.iter_from(object.first).take_while(|known| known.last <= object.last);
         run.first().is_some_and(|first| first.first == object.first)
             && run.iter().all(|replaced| here.next() == Some(replaced))
             && here.next().is_none()
@@ -89,8 +90,18 @@ impl Catalogue {
     }
 
     /// All objects, in the order of their packs.
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = &PackRef> {
-        self.objects.values()
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &PackRef> {
+        self.objects.iter().map(|(_, object)| object)
+    }
+
+    /// The object that covers a pack, and all later ones.
+    pub fn iter_from(&self, pack: u64) -> impl Iterator<Item = &PackRef> {
+        self.objects.iter_from(Bound::Included(&pack)).map(|(_, object)| object)
+    }
+
+    /// The number of objects.
+    pub fn count(&self) -> usize {
+        self.objects.len()
     }
 
     /// Total size of the objects.

@@ -36,7 +36,6 @@ mod renumber;
 mod retained;
 mod saga;
 mod session;
-mod shared_map;
 mod snapshot;
 mod state;
 mod stored_list;
@@ -66,12 +65,12 @@ pub use pack_metadata::{PackMetadata, StreamMetadata, encode_stream_metadata};
 pub use purge::{GroupPurge, Purge, Purges, Requests, StorePurge};
 pub use query::{ChangedQuery, ChangedStreams, ListedStreams, Stats, StreamRange};
 pub use quota::share::MissingAllotment;
-pub use shared_map::SharedMap;
 pub use snapshot::snapshot_time;
 pub use state::State;
 pub use stored_list::{StoredPage, StoredQuery, StoredStream};
 pub use streams::Evicted;
 pub use tables::{Change, Changes, Cursor, Tables};
+pub use ursula_common::SharedMap;
 pub use view::View;
 
 #[cfg(test)]

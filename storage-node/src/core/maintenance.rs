@@ -119,7 +119,7 @@ impl Core {
         gauges.unpacked_streams.set(packing.iter().map(|packing| packing.streams).sum::<usize>() as f64);
         let catalogues: Vec<_> =
             led.clone().filter_map(|hosted| hosted.group.state.borrow().streams().catalogue().cloned()).collect();
-        gauges.store_objects.set(catalogues.iter().map(|packs| packs.iter().len()).sum::<usize>() as f64);
+        gauges.store_objects.set(catalogues.iter().map(|packs| packs.count()).sum::<usize>() as f64);
         let garbage = hosted.iter().map(|hosted| hosted.group.pack_health.garbage());
         gauges.garbage_objects.set(garbage.clone().map(|garbage| garbage.objects).sum::<usize>() as f64);
         gauges.garbage_bytes.set(garbage.clone().map(|garbage| garbage.bytes).sum::<u64>() as f64);

@@ -204,5 +204,7 @@ impl<K: Ord + Clone, V: Clone + PartialEq> PartialEq for SharedMap<K, V> {
     }
 }
 
+impl<K: Ord + Clone, V: Clone + Eq> Eq for SharedMap<K, V> {}
+
 #[cfg(test)]
 mod tests;
