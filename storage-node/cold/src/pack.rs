@@ -2,13 +2,14 @@
 //! format. Must not decide what goes into a pack, or which packs count.
 //!
 //! A block contains whole records of a stream. A row for each stream names its blocks, and rows are sorted by stream.
-//! So a reader fetches the end of a pack (once), a page of rows, a page of block positions, and a block. Every part
-//! has a checksum, which is verified before the part is used.
+//! So a reader fetches the end of a pack (once), a page of rows, a page of block positions unless the row has the
+//! position itself, and a block. Every part has a checksum, which is verified before the part is used.
 
 mod block;
 mod build;
 mod format;
 mod read;
+mod references;
 
 #[cfg(test)]
 mod tests;
@@ -23,6 +24,7 @@ use crate::store::{Name, Store, StoreError, list_all};
 
 pub use build::{Builder, Packed};
 pub use read::Pack;
+pub use references::{Continuation, Reference, References, collect_references};
 
 /// The identity of an object: its group, the packs that it contains, and a nonce. Packs of a group are numbered from
 /// 1; compaction replaces several packs by one object.
@@ -135,10 +137,12 @@ pub enum Version {
     V1,
     /// Records have their own commit times.
     V2,
+    /// Blocks are compressed, and rows have [`References`]. Needs feature level 3.
+    V3,
 }
 
 /// The part of a stream that a pack contains.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Row {
     /// The stream.
     pub stream: StreamId,
@@ -148,8 +152,12 @@ pub struct Row {
     pub end: Offset,
     /// The previous pack with bytes of the stream.
     pub prev: Option<u64>,
+    /// Hints at earlier packs of the stream.
+    pub references: References,
     first_block: u32,
     blocks: u32,
+    /// From version 3 on. Most rows have only this one, so it saves a read.
+    last_block: Option<Block>,
 }
 
 /// Whole records of a stream that are stored and fetched together.
@@ -161,6 +169,8 @@ pub struct Block {
     pub time: Millis,
     at: u32,
     bytes: u32,
+    /// Its size after decompression; equal to `bytes` if it is not compressed.
+    decoded_bytes: u32,
     /// The number of records in a block of version 1. Other blocks contain it.
     records: Option<u32>,
     crc: u32,

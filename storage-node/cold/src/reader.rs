@@ -1,14 +1,15 @@
 //! Reads records of streams from packs. Must not decide which packs count, and must not use parts with a wrong
 //! checksum or of another cluster.
 //!
-//! A read finds the pack with an offset (`trail.rs`), fetches adjacent blocks with one GET (`blocks.rs`), and caches
-//! them (`cache.rs`). Sequential readers get read-ahead (`ahead.rs`). Buckets share the store fairly (`gate.rs`,
-//! `share.rs`). `times.rs` finds records by their commit time.
+//! A read finds the objects with its range (`trail.rs`), fetches adjacent blocks with one GET (`blocks.rs`), and caches
+//! them (`cache.rs`). Sequential readers get read-ahead (`ahead.rs`), and readers of neighbouring streams share GETs
+//! (`regions.rs`). Buckets share the store fairly (`gate.rs`, `share.rs`). `times.rs` finds records by their commit time.
 
 mod ahead;
 mod blocks;
 mod cache;
 mod gate;
+mod regions;
 mod share;
 mod times;
 mod trail;
@@ -18,6 +19,7 @@ mod tests;
 
 use std::sync::Arc;
 
+use futures_util::stream::{self, StreamExt as _};
 use ursula_common::packs::Catalogue;
 use ursula_common::record::end_of;
 use ursula_common::{BucketName, ClusterId, GroupId, Offset, Record, StreamId};
@@ -27,12 +29,15 @@ use ahead::Ahead;
 use blocks::Fetched;
 use cache::Cache;
 use gate::SharedStore;
+use regions::Regions;
 use trail::Step;
 
 pub use gate::Counters;
 
 /// The most packs for one read: a stream with few bytes in each pack is read in small pages.
-const PACKS_MAX: usize = 16;
+const PACKS_MAX: usize = 256;
+/// The objects that one read fetches concurrently. More would only wait before other readers of the bucket.
+const OBJECTS_AT_ONCE: usize = 32;
 
 /// Limits of a reader.
 #[derive(Debug, Clone, Copy)]
@@ -54,6 +59,7 @@ struct Inner {
     cluster: ClusterId,
     store: SharedStore,
     cache: Cache,
+    regions: Option<Regions>,
     ahead: Ahead,
 }
 
@@ -97,6 +103,17 @@ pub struct ReadError {
     pub until: Option<Offset>,
 }
 
+impl ReadError {
+    fn resuming_at(error: StoreError, until: Option<Offset>) -> ReadError {
+        let until = until.filter(|_| is_permanent(&error));
+        ReadError { error, until }
+    }
+}
+
+fn is_permanent(error: &StoreError) -> bool {
+    matches!(error, StoreError::NotFound(_) | StoreError::Damaged { .. })
+}
+
 impl From<StoreError> for ReadError {
     fn from(error: StoreError) -> ReadError {
         ReadError { error, until: None }
@@ -121,10 +138,14 @@ pub struct Usage {
 impl Reader {
     /// A reader of the packs of a cluster.
     pub fn new(store: Arc<dyn Store>, cluster: ClusterId, options: ReaderOptions) -> Reader {
+        let regions = Regions::within(options.cache_bytes);
+        let cache_bytes = options.cache_bytes - regions.as_ref().map_or(0, Regions::bytes_max) as usize;
+        let options = ReaderOptions { cache_bytes, ..options };
         Reader(Arc::new(Inner {
             cluster,
             store: SharedStore::new(store, options.gets_max),
-            cache: Cache::new(options.cache_bytes),
+            cache: Cache::new(cache_bytes),
+            regions,
             ahead: Ahead::new(&options),
         }))
     }
@@ -137,29 +158,40 @@ impl Reader {
     /// If the first bytes cannot be fetched or are damaged, or packs are inconsistent.
     pub async fn read(&self, wanted: Wanted) -> Result<Found, ReadError> {
         let goal = wanted.until.min(Offset(wanted.from.0.saturating_add(wanted.bytes_max.max(1) as u64)));
-        let mut page = Page { start: None, end: wanted.from, records: Vec::new() };
-        for _ in 0..PACKS_MAX {
-            if page.end >= goal {
-                break;
-            }
-            match self.0.take(&wanted, goal, &mut page).await {
-                Ok(()) => {}
-                Err(error) if page.records.is_empty() => {
-                    let for_good = matches!(error, StoreError::NotFound(_) | StoreError::Damaged { .. });
-                    let until = if for_good { self.0.resumes(&wanted, wanted.from).await } else { None };
-                    return Err(ReadError { error, until });
-                }
-                // The next read reports the error.
-                Err(_) => break,
-            }
+        let mut found = Found { start: wanted.from, records: Vec::new() };
+        if wanted.from >= goal {
+            return Ok(found);
         }
-        self.read_ahead(&wanted, page.end);
-        Ok(Found { start: page.start.unwrap_or(wanted.from), records: page.records })
+        let steps = self.0.find(&wanted, wanted.from..goal, OBJECTS_AT_ONCE).await?;
+        let takes = stream::iter(0..steps.len()).map(|index| self.0.take(&wanted, &steps[index], goal));
+        let mut takes = takes.buffered(OBJECTS_AT_ONCE);
+        let mut failure = None;
+        while failure.is_none()
+            && let Some((page, result)) = takes.next().await
+        {
+            if found.records.is_empty() {
+                found.start = page.start.unwrap_or(wanted.from);
+            }
+            found.records.extend(page.records);
+            failure = result.err();
+        }
+        // Unfinished reads hold turns at the store.
+        drop(takes);
+        // After some records, the next read reports the error.
+        if let Some(error) = failure.filter(|_| found.records.is_empty()) {
+            return Err(self.0.explain(&wanted, &steps[0], error).await);
+        }
+        self.read_ahead(&wanted, end_of(found.start, &found.records));
+        Ok(found)
     }
 
     /// Its current use.
     pub fn usage(&self) -> Usage {
-        let (cache_bytes, cache_bytes_max) = self.0.cache.bytes();
+        let (mut cache_bytes, mut cache_bytes_max) = self.0.cache.bytes();
+        if let Some(regions) = &self.0.regions {
+            cache_bytes += regions.bytes();
+            cache_bytes_max += regions.bytes_max();
+        }
         let (gets, gets_waiting) = self.0.store.count();
         Usage { cache_bytes, cache_bytes_max, ahead_bytes: self.0.ahead.reserved_bytes(), gets, gets_waiting }
     }
@@ -167,6 +199,9 @@ impl Reader {
     /// Drops all cached blocks.
     pub fn clear_cache(&self) {
         self.0.cache.clear();
+        if let Some(regions) = &self.0.regions {
+            regions.clear();
+        }
     }
 
     /// Its counters.
@@ -175,7 +210,7 @@ impl Reader {
     }
 }
 
-/// The result under construction.
+/// The records of one object.
 struct Page {
     /// The offset of the first record.
     start: Option<Offset>,
@@ -185,17 +220,27 @@ struct Page {
 }
 
 impl Inner {
-    /// Adds records from the pack with the next one, up to the first that ends at or after `goal`.
-    async fn take(&self, wanted: &Wanted, goal: Offset, page: &mut Page) -> Result<(), StoreError> {
-        let step = self.find(wanted, page.end).await?;
-        self.take_of(wanted, &step, goal, page).await
+    /// The wanted records of an object, up to the first that ends at or after `goal`, or up to an error.
+    async fn take(&self, wanted: &Wanted, step: &Step, goal: Offset) -> (Page, Result<(), StoreError>) {
+        let start = Some(step.row.start).filter(|start| *start > wanted.from);
+        let mut page = Page { start, end: start.unwrap_or(wanted.from), records: Vec::new() };
+        let result = self.fill(wanted, step, goal, &mut page).await;
+        (page, result)
     }
 
-    /// Adds records from a known pack.
-    async fn take_of(&self, wanted: &Wanted, step: &Step, goal: Offset, page: &mut Page) -> Result<(), StoreError> {
+    /// The error for the first block of a read. After damage a reader can go on at the next block.
+    async fn explain(&self, wanted: &Wanted, step: &Step, error: StoreError) -> ReadError {
+        if !is_permanent(&error) {
+            return error.into();
+        }
+        let until = self.block_after(wanted, step, wanted.from).await.unwrap_or(step.row.end);
+        ReadError::resuming_at(error, Some(until))
+    }
+
+    async fn fill(&self, wanted: &Wanted, step: &Step, goal: Offset, page: &mut Page) -> Result<(), StoreError> {
         while page.end < goal.min(step.row.end) {
             for Fetched { block, bytes, end } in self.blocks(wanted, step, page.end..goal).await? {
-                let fits = block.split(&bytes).is_some_and(|records| page.add(block.start, end, goal, records));
+                let fits = block.decode(&bytes).is_some_and(|records| page.add(block.start, end, goal, records));
                 if !fits {
                     return Err(step.damaged(wanted, &format!("its block at {} does not fit there", block.start)));
                 }

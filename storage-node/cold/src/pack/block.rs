@@ -1,14 +1,15 @@
-//! The content of a block: whole records of one stream, and in version 2 their commit times.
+//! The content of a block: whole records of one stream, and from version 2 on their commit times.
 //!
 //! Persisted: bytes that were ever written keep their meaning.
 
 use bytes::Bytes;
+use ursula_common::compression::decompress;
 use ursula_common::times::{ascend, put_gaps, put_number, take_number, take_times};
 use ursula_common::{Millis, Record};
 
-use super::{Block, Version};
+use super::{BLOCK_BYTES, Block, Version};
 
-/// Appends a block of a pack that is made at `made`. Returns its time for the table of blocks.
+/// Appends an uncompressed block of a pack that is made at `made`. Returns its time for the table of blocks.
 pub(super) fn put(version: Version, records: &[Record], made: Millis, out: &mut Vec<u8>) -> Millis {
     let put_lengths = |out: &mut Vec<u8>| records.iter().for_each(|record| put_number(record.data.len() as u64, out));
     let time = match version {
@@ -16,7 +17,7 @@ pub(super) fn put(version: Version, records: &[Record], made: Millis, out: &mut 
             put_lengths(out);
             made
         }
-        Version::V2 => {
+        Version::V2 | Version::V3 => {
             put_number(records.len() as u64, out);
             put_lengths(out);
             let mut times: Vec<Millis> = records.iter().map(|record| record.time).collect();
@@ -35,15 +36,36 @@ impl Block {
         self.records.is_none()
     }
 
-    /// Splits its bytes into records.
-    pub(crate) fn split(&self, bytes: &Bytes) -> Option<Vec<Record>> {
+    /// Its size after decompression.
+    pub fn decoded_bytes(&self) -> usize {
+        self.decoded_bytes as usize
+    }
+
+    /// Whether it would compress clearly better together with its neighbours.
+    pub fn is_small(&self) -> bool {
+        self.decoded_bytes() < BLOCK_BYTES / 2
+    }
+
+    /// The records in its stored bytes; `None` if these are invalid.
+    pub(crate) fn decode(&self, stored: &Bytes) -> Option<Vec<Record>> {
+        if self.decoded_bytes == self.bytes {
+            return self.split(stored);
+        }
+        let content = decompress(stored, self.decoded_bytes())?;
+        self.split(&content.into())
+    }
+
+    fn split(&self, bytes: &Bytes) -> Option<Vec<Record>> {
         let mut at = 0;
         let count = match self.records {
             Some(count) => count as usize,
             None => usize::try_from(take_number(bytes, &mut at)?).ok()?,
         };
-        // A length has at least one byte, so a wrong count cannot claim much memory.
-        let mut lengths = Vec::with_capacity(count.min(bytes.len()));
+        // A record has at least one byte. A wrong count must not claim much memory.
+        if count > BLOCK_BYTES {
+            return None;
+        }
+        let mut lengths = Vec::with_capacity(count);
         for _ in 0..count {
             lengths.push(take_number(bytes, &mut at)?);
         }

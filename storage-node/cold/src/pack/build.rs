@@ -2,11 +2,12 @@
 
 use bytes::Bytes;
 use crc32c::crc32c;
+use ursula_common::compression::compress;
 use ursula_common::record::end_of;
 use ursula_common::{Millis, Offset, Record, StreamId};
 
-use super::format::{MAGIC, PAGE_ROWS, START_BYTES, Trailer, encode_blocks, encode_row, encode_table};
-use super::{BLOCK_BYTES, Block, Hash, Head, Row, Version, block, hash};
+use super::format::{MAGIC, START_BYTES, Trailer, encode_blocks, encode_root, encode_rows};
+use super::{BLOCK_BYTES, Block, Hash, Head, References, Row, Version, block, hash};
 
 /// A pack under construction, in memory.
 #[derive(Debug)]
@@ -17,6 +18,9 @@ pub struct Builder {
     body: Vec<u8>,
     rows: Vec<Row>,
     blocks: Vec<Block>,
+    /// Records of the last row that are in no block yet, and their size.
+    pending: Vec<Record>,
+    pending_bytes: usize,
 }
 
 /// A complete pack.
@@ -31,7 +35,7 @@ pub struct Packed {
 }
 
 impl Builder {
-    /// The most payload of one pack: positions in it have 32 bits.
+    /// The most stored bytes of one pack: positions in it have 32 bits.
     pub const BYTES_MAX: usize = 1 << 30;
 
     /// An empty pack.
@@ -40,7 +44,16 @@ impl Builder {
         body.extend_from_slice(&MAGIC);
         body.extend_from_slice(&version.number().to_le_bytes());
         body.resize(START_BYTES, 0);
-        Builder { version, head, rewritten: None, body, rows: Vec::new(), blocks: Vec::new() }
+        Builder {
+            version,
+            head,
+            rewritten: None,
+            body,
+            rows: Vec::new(),
+            blocks: Vec::new(),
+            pending: Vec::new(),
+            pending_bytes: 0,
+        }
     }
 
     /// Marks the object as written by compaction at this time; see [`Pack::written`](super::Pack::written).
@@ -59,40 +72,112 @@ impl Builder {
     /// # Panics
     /// If the streams are not in ascending order, or a stream has no bytes.
     pub fn add(&mut self, stream: StreamId, start: Offset, prev: Option<u64>, records: &[Record]) {
-        assert!(self.rows.last().is_none_or(|last| last.stream < stream), "invariant: streams are in ascending order");
-        let first_block = self.blocks.len() as u32;
-        let (mut rest, mut at) = (records, start);
-        while !rest.is_empty() {
-            let (block, after) = rest.split_at(block_records(rest));
-            at = self.add_block(at, block);
-            rest = after;
+        self.begin_row(stream, start, prev, References::default());
+        for record in records {
+            self.push(record.clone());
         }
-        assert!(at > start, "invariant: a stream in a pack has bytes");
-        let blocks = self.blocks.len() as u32 - first_block;
-        self.rows.push(Row { stream, start, end: at, prev, first_block, blocks });
+        self.end_row();
     }
 
-    /// Adds a block and returns the offset after it.
-    fn add_block(&mut self, start: Offset, records: &[Record]) -> Offset {
+    /// Begins a row whose records are added in pieces, so that only one block of them is in memory uncompressed.
+    ///
+    /// # Panics
+    /// If the streams are not in ascending order, or the version has no references.
+    pub fn begin_row(&mut self, stream: StreamId, start: Offset, prev: Option<u64>, references: References) {
+        assert!(self.rows.last().is_none_or(|last| last.stream < stream), "invariant: streams are in ascending order");
+        assert!(self.pending.is_empty(), "invariant: the last row has ended");
+        assert!(self.version >= Version::V3 || references.is_empty(), "invariant: references need version 3");
+        let first_block = self.blocks.len() as u32;
+        self.rows.push(Row { stream, start, end: start, prev, references, first_block, blocks: 0, last_block: None });
+    }
+
+    /// Adds the next record to the row.
+    pub fn push(&mut self, record: Record) {
+        self.pending_bytes += record.data.len();
+        self.pending.push(record);
+        if self.pending_bytes >= BLOCK_BYTES {
+            self.end_block();
+        }
+    }
+
+    /// Adds a block of another pack of this version to the row, as it is stored. Its records end at `end`.
+    ///
+    /// # Panics
+    /// If the block does not continue the row.
+    pub fn copy_block(&mut self, block: &Block, stored: &[u8], end: Offset) {
+        self.end_block();
+        assert_eq!(block.start, self.row().end, "invariant: a row has no gap");
+        let at = self.body.len() as u32;
+        self.body.extend_from_slice(stored);
+        self.list_block(Block { at, ..*block }, end);
+    }
+
+    /// Ends the row.
+    ///
+    /// # Panics
+    /// If it has no bytes.
+    pub fn end_row(&mut self) {
+        self.end_block();
+        let row = self.row();
+        assert!(row.end > row.start, "invariant: a stream in a pack has bytes");
+    }
+
+    fn row(&mut self) -> &mut Row {
+        self.rows.last_mut().expect("invariant: a row has begun")
+    }
+
+    /// Turns the pending records into a block.
+    fn end_block(&mut self) {
+        if self.pending.is_empty() {
+            return;
+        }
         let at = self.body.len();
-        let time = block::put(self.version, records, self.head.made, &mut self.body);
-        let bytes = &self.body[at..];
-        let (crc, bytes) = (crc32c(bytes), bytes.len() as u32);
-        let count = (self.version == Version::V1).then_some(records.len() as u32);
-        self.blocks.push(Block { start, time, at: at as u32, bytes, records: count, crc });
-        end_of(start, records)
+        let time = block::put(self.version, &self.pending, self.head.made, &mut self.body);
+        let decoded_bytes = (self.body.len() - at) as u32;
+        if self.version >= Version::V3
+            && let Some(frame) = compress(&self.body[at..])
+        {
+            self.body.truncate(at);
+            self.body.extend_from_slice(&frame);
+        }
+        let block = Block {
+            start: self.row().end,
+            time,
+            at: at as u32,
+            bytes: (self.body.len() - at) as u32,
+            decoded_bytes,
+            records: (self.version == Version::V1).then_some(self.pending.len() as u32),
+            crc: crc32c(&self.body[at..]),
+        };
+        self.list_block(block, end_of(block.start, &self.pending));
+        self.pending.clear();
+        self.pending_bytes = 0;
+    }
+
+    fn list_block(&mut self, block: Block, end: Offset) {
+        self.blocks.push(block);
+        let last_block = (self.version >= Version::V3).then_some(block);
+        let row = self.row();
+        row.end = end;
+        row.blocks += 1;
+        row.last_block = last_block;
     }
 
     /// Completes the pack with the encoded state of its streams, which is opaque here.
+    ///
+    /// # Panics
+    /// If a row has not ended.
     pub fn finish(self, records: &[u8]) -> Packed {
-        let Builder { version, head, rewritten, mut body, rows, blocks } = self;
+        let Builder { version, head, rewritten, mut body, rows, blocks, pending, .. } = self;
+        assert!(pending.is_empty(), "invariant: the last row has ended");
         let records_at = body.len() as u32;
         body.extend_from_slice(records);
         encode_blocks(version, &blocks, &mut body);
-        encode_table(&rows, encode_row, &mut body);
+        encode_rows(version, &rows, &mut body);
         let root_at = body.len();
-        let firsts = rows.chunks(PAGE_ROWS).filter_map(|page| page.first());
-        firsts.for_each(|row| body.extend_from_slice(&row.stream.0.to_le_bytes()));
+        encode_root(version, &rows, &mut body);
+        let continues_streams = rows.iter().any(|row| row.prev.is_some());
+        let lacks_references = version >= Version::V3 && continues_streams && rewritten.is_none();
         let trailer = Trailer {
             version,
             head,
@@ -102,20 +187,12 @@ impl Builder {
             records_at,
             records_bytes: records.len() as u32,
             records_crc: crc32c(records),
+            references_bytes: rows.iter().map(|row| row.references.encoded().len() as u32).sum(),
+            lacks_references,
             root_crc: crc32c(&body[root_at..]),
         };
         body.extend_from_slice(&trailer.encode());
         let hash = hash(&body);
         Packed { body: body.into(), hash, rows }
     }
-}
-
-/// The number of records in the next block; at least one.
-fn block_records(records: &[Record]) -> usize {
-    let mut bytes = 0;
-    let full = records.iter().position(|record| {
-        bytes += record.data.len();
-        bytes >= BLOCK_BYTES
-    });
-    full.map_or(records.len(), |last| last + 1)
 }

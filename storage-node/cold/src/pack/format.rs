@@ -5,21 +5,16 @@
 use crc32c::crc32c;
 use ursula_common::{ClusterId, GroupId, Millis, Offset, StreamId};
 
-use super::{Block, Hash, Head, Link, PackId, Row, Version};
+use super::{Block, Hash, Head, Link, PackId, References, Row, Version};
 
 pub(super) const MAGIC: [u8; 8] = *b"ursulapk";
 
 pub(super) const START_BYTES: usize = 16;
-pub(super) const ROW_BYTES: usize = 40;
-/// The size of a block entry in each version.
-const BLOCK_ROW_BYTES: [usize; 2] = [24, 26];
 pub(super) const TRAILER_BYTES: usize = 256;
 /// The size of the checksum after each page of a table.
 pub(super) const CRC_BYTES: usize = 4;
 /// The rows in a page of either table; the last page may have fewer.
 pub(super) const PAGE_ROWS: usize = 100;
-/// The size of the entry for each page of rows.
-pub(super) const ROOT_ENTRY_BYTES: usize = 8;
 
 impl Version {
     /// The number in the object.
@@ -27,19 +22,45 @@ impl Version {
         match self {
             Version::V1 => 1,
             Version::V2 => 2,
+            Version::V3 => 3,
         }
     }
 
     fn of(number: u32) -> Option<Version> {
-        [Version::V1, Version::V2].into_iter().find(|version| version.number() == number)
+        [Version::V1, Version::V2, Version::V3].into_iter().find(|version| version.number() == number)
     }
 
+    /// The size of a block entry.
     pub(super) fn block_row_bytes(self) -> usize {
         match self {
-            Version::V1 => BLOCK_ROW_BYTES[0],
-            Version::V2 => BLOCK_ROW_BYTES[1],
+            Version::V1 => 24,
+            Version::V2 => 26,
+            Version::V3 => 30,
         }
     }
+
+    /// The size of a row, without its references.
+    pub(super) fn row_bytes(self) -> usize {
+        match self {
+            Version::V1 | Version::V2 => 40,
+            Version::V3 => 72,
+        }
+    }
+
+    fn root_entry_bytes(self) -> usize {
+        match self {
+            Version::V1 | Version::V2 => 8,
+            Version::V3 => 12,
+        }
+    }
+}
+
+/// What the list of pages has of a page of rows.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct RootEntry {
+    pub(super) first: StreamId,
+    /// The size of the references in all earlier pages.
+    pub(super) references_before: u32,
 }
 
 /// The end of a pack, with the positions of its parts.
@@ -56,6 +77,9 @@ pub(super) struct Trailer {
     pub(super) records_bytes: u32,
     pub(super) records_crc: u32,
     pub(super) root_crc: u32,
+    /// The size of the references of all rows.
+    pub(super) references_bytes: u32,
+    pub(super) lacks_references: bool,
 }
 
 impl Trailer {
@@ -80,6 +104,8 @@ impl Trailer {
         }
         bytes[200..208].copy_from_slice(&as_of.to_le_bytes());
         bytes[208..216].copy_from_slice(&self.rewritten.unwrap_or_default().0.to_le_bytes());
+        bytes[216..220].copy_from_slice(&self.references_bytes.to_le_bytes());
+        bytes[220] = self.lacks_references.into();
         let numbers = [self.rows, self.blocks, self.records_at, self.records_bytes, self.records_crc, self.root_crc];
         for (number, place) in numbers.iter().zip(bytes[120..144].chunks_exact_mut(4)) {
             place.copy_from_slice(&number.to_le_bytes());
@@ -99,7 +125,7 @@ impl Trailer {
         }
         let number = number32(bytes, 8);
         let version = Version::of(number).ok_or_else(|| {
-            format!("it has format {number}, and this build reads formats up to {}", Version::V2.number())
+            format!("it has format {number}, and this build reads formats up to {}", Version::V3.number())
         })?;
         let body = checked(bytes).ok_or("its last part is damaged")?;
         let group = GroupId(number32(body, 12));
@@ -132,6 +158,8 @@ impl Trailer {
             records_bytes: number32(body, 132),
             records_crc: number32(body, 136),
             root_crc: number32(body, 140),
+            references_bytes: number32(body, 216),
+            lacks_references: body[220] == 1,
         })
     }
 
@@ -144,11 +172,11 @@ impl Trailer {
     }
 
     pub(super) fn root_at(&self) -> u64 {
-        self.rows_at() + table_bytes(self.rows, ROW_BYTES)
+        self.rows_at() + table_bytes(self.rows, self.version.row_bytes()) + u64::from(self.references_bytes)
     }
 
     pub(super) fn bytes(&self) -> u64 {
-        self.root_at() + (pages(self.rows) * ROOT_ENTRY_BYTES + TRAILER_BYTES) as u64
+        self.root_at() + (pages(self.rows) * self.version.root_entry_bytes() + TRAILER_BYTES) as u64
     }
 }
 
@@ -163,14 +191,10 @@ fn table_bytes(rows: u32, row_bytes: usize) -> u64 {
 }
 
 /// Appends a table in pages, each followed by its checksum.
-pub(super) fn encode_table<'a, R: 'a, const BYTES: usize>(
-    rows: &'a [R],
-    encode: impl Fn(&'a R) -> [u8; BYTES],
-    out: &mut Vec<u8>,
-) {
+fn encode_table<R>(rows: &[R], out: &mut Vec<u8>, encode_page: impl Fn(&[R], &mut Vec<u8>)) {
     for page in rows.chunks(PAGE_ROWS) {
         let start = out.len();
-        page.iter().for_each(|row| out.extend_from_slice(&encode(row)));
+        encode_page(page, out);
         let crc = crc32c(&out[start..]);
         out.extend_from_slice(&crc.to_le_bytes());
     }
@@ -182,74 +206,134 @@ pub(super) fn checked(part: &[u8]) -> Option<&[u8]> {
     (crc32c(body) == u32::from_le_bytes(*crc)).then_some(body)
 }
 
-pub(super) fn encode_row(row: &Row) -> [u8; ROW_BYTES] {
-    let mut bytes = [0; ROW_BYTES];
-    bytes[..8].copy_from_slice(&row.stream.0.to_le_bytes());
-    bytes[8..16].copy_from_slice(&row.start.0.to_le_bytes());
-    bytes[16..24].copy_from_slice(&row.end.0.to_le_bytes());
-    bytes[24..32].copy_from_slice(&row.prev.unwrap_or_default().to_le_bytes());
-    bytes[32..36].copy_from_slice(&row.first_block.to_le_bytes());
-    bytes[36..40].copy_from_slice(&row.blocks.to_le_bytes());
-    bytes
+/// Appends the table of rows. The references of a page follow its rows.
+pub(super) fn encode_rows(version: Version, rows: &[Row], out: &mut Vec<u8>) {
+    encode_table(rows, out, |page, out| {
+        for row in page {
+            encode_row(version, row, out);
+        }
+        for row in page {
+            out.extend_from_slice(row.references.encoded());
+        }
+    });
 }
 
-pub(super) fn decode_row(bytes: &[u8]) -> Row {
-    Row {
-        stream: StreamId(number64(bytes, 0)),
-        start: Offset(number64(bytes, 8)),
-        end: Offset(number64(bytes, 16)),
-        prev: Some(number64(bytes, 24)).filter(|prev| *prev > 0),
-        first_block: number32(bytes, 32),
-        blocks: number32(bytes, 36),
+fn encode_row(version: Version, row: &Row, out: &mut Vec<u8>) {
+    out.extend_from_slice(&row.stream.0.to_le_bytes());
+    out.extend_from_slice(&row.start.0.to_le_bytes());
+    out.extend_from_slice(&row.end.0.to_le_bytes());
+    out.extend_from_slice(&row.prev.unwrap_or_default().to_le_bytes());
+    out.extend_from_slice(&row.first_block.to_le_bytes());
+    out.extend_from_slice(&row.blocks.to_le_bytes());
+    if let Some(block) = &row.last_block {
+        encode_block_row(version, block, out);
+        out.extend_from_slice(&(row.references.encoded().len() as u16).to_le_bytes());
     }
+}
+
+/// Decodes a page of `count` rows; `None` if its length does not fit them.
+pub(super) fn decode_rows(trailer: &Trailer, count: usize, page: &[u8]) -> Option<Vec<Row>> {
+    let version = trailer.version;
+    let (entries, mut references) = page.split_at_checked(count * version.row_bytes())?;
+    let mut rows = Vec::with_capacity(count);
+    for bytes in entries.chunks_exact(version.row_bytes()) {
+        let mut row = Row {
+            stream: StreamId(number64(bytes, 0)),
+            start: Offset(number64(bytes, 8)),
+            end: Offset(number64(bytes, 16)),
+            prev: Some(number64(bytes, 24)).filter(|prev| *prev > 0),
+            references: References::default(),
+            first_block: number32(bytes, 32),
+            blocks: number32(bytes, 36),
+            last_block: None,
+        };
+        if version >= Version::V3 {
+            row.last_block = Some(decode_block_row(version, trailer.head.made, &bytes[40..70]));
+            let length = u16::from_le_bytes([bytes[70], bytes[71]]);
+            let (own, others) = references.split_at_checked(length.into())?;
+            row.references = References::from_encoded(own);
+            references = others;
+        }
+        rows.push(row);
+    }
+    references.is_empty().then_some(rows)
+}
+
+/// Appends the list of pages.
+pub(super) fn encode_root(version: Version, rows: &[Row], out: &mut Vec<u8>) {
+    let mut references_before = 0u32;
+    for page in rows.chunks(PAGE_ROWS) {
+        out.extend_from_slice(&page[0].stream.0.to_le_bytes());
+        if version >= Version::V3 {
+            out.extend_from_slice(&references_before.to_le_bytes());
+        }
+        references_before += page.iter().map(|row| row.references.encoded().len() as u32).sum::<u32>();
+    }
+}
+
+/// Decodes the list of pages; `None` unless the pages follow each other within their table.
+pub(super) fn decode_root(trailer: &Trailer, bytes: &[u8]) -> Option<Vec<RootEntry>> {
+    let decode = |entry: &[u8]| RootEntry {
+        first: StreamId(number64(entry, 0)),
+        references_before: if trailer.version >= Version::V3 { number32(entry, 8) } else { 0 },
+    };
+    let root: Vec<RootEntry> = bytes.chunks_exact(trailer.version.root_entry_bytes()).map(decode).collect();
+    let positions = root.iter().map(|entry| entry.references_before).chain([trailer.references_bytes]);
+    positions.is_sorted().then_some(root)
 }
 
 /// Appends the table of blocks.
 pub(super) fn encode_blocks(version: Version, blocks: &[Block], out: &mut Vec<u8>) {
-    match version {
-        Version::V1 => encode_table(blocks, encode_block_row_v1, out),
-        Version::V2 => encode_table(blocks, encode_block_row_v2, out),
+    encode_table(blocks, out, |page, out| {
+        for block in page {
+            encode_block_row(version, block, out);
+        }
+    });
+}
+
+fn encode_block_row(version: Version, block: &Block, out: &mut Vec<u8>) {
+    out.extend_from_slice(&block.start.0.to_le_bytes());
+    out.extend_from_slice(&block.at.to_le_bytes());
+    out.extend_from_slice(&block.bytes.to_le_bytes());
+    if version == Version::V1 {
+        out.extend_from_slice(&block.records.unwrap_or_default().to_le_bytes());
     }
-}
-
-fn encode_block_row_v1(block: &Block) -> [u8; BLOCK_ROW_BYTES[0]] {
-    let mut bytes = [0; BLOCK_ROW_BYTES[0]];
-    bytes[..8].copy_from_slice(&block.start.0.to_le_bytes());
-    bytes[8..12].copy_from_slice(&block.at.to_le_bytes());
-    bytes[12..16].copy_from_slice(&block.bytes.to_le_bytes());
-    bytes[16..20].copy_from_slice(&block.records.unwrap_or_default().to_le_bytes());
-    bytes[20..24].copy_from_slice(&block.crc.to_le_bytes());
-    bytes
-}
-
-fn encode_block_row_v2(block: &Block) -> [u8; BLOCK_ROW_BYTES[1]] {
-    let mut bytes = [0; BLOCK_ROW_BYTES[1]];
-    bytes[..8].copy_from_slice(&block.start.0.to_le_bytes());
-    bytes[8..12].copy_from_slice(&block.at.to_le_bytes());
-    bytes[12..16].copy_from_slice(&block.bytes.to_le_bytes());
-    bytes[16..20].copy_from_slice(&block.crc.to_le_bytes());
-    // Six bytes are enough for 8900 years.
-    bytes[20..26].copy_from_slice(&block.time.0.to_le_bytes()[..6]);
-    bytes
+    out.extend_from_slice(&block.crc.to_le_bytes());
+    if version >= Version::V2 {
+        // Six bytes are enough for 8900 years.
+        out.extend_from_slice(&block.time.0.to_le_bytes()[..6]);
+    }
+    if version >= Version::V3 {
+        out.extend_from_slice(&block.decoded_bytes.to_le_bytes());
+    }
 }
 
 /// Decodes a block entry of a pack that was made at `made`.
 pub(super) fn decode_block_row(version: Version, made: Millis, bytes: &[u8]) -> Block {
-    let (start, at, length) = (Offset(number64(bytes, 0)), number32(bytes, 8), number32(bytes, 12));
+    let length = number32(bytes, 12);
     let (time, records, crc) = match version {
         Version::V1 => (made, Some(number32(bytes, 16)), number32(bytes, 20)),
-        Version::V2 => {
+        Version::V2 | Version::V3 => {
             let time = u64::from(number32(bytes, 20)) | u64::from(bytes[24]) << 32 | u64::from(bytes[25]) << 40;
             (Millis(time), None, number32(bytes, 16))
         }
     };
-    Block { start, time, at, bytes: length, records, crc }
+    let decoded_bytes = if version >= Version::V3 { number32(bytes, 26) } else { length };
+    Block {
+        start: Offset(number64(bytes, 0)),
+        time,
+        at: number32(bytes, 8),
+        bytes: length,
+        decoded_bytes,
+        records,
+        crc,
+    }
 }
 
-pub(super) fn number32(bytes: &[u8], at: usize) -> u32 {
+fn number32(bytes: &[u8], at: usize) -> u32 {
     u32::from_le_bytes(bytes[at..at + 4].try_into().expect("invariant: four bytes"))
 }
 
-pub(super) fn number64(bytes: &[u8], at: usize) -> u64 {
+fn number64(bytes: &[u8], at: usize) -> u64 {
     u64::from_le_bytes(bytes[at..at + 8].try_into().expect("invariant: eight bytes"))
 }

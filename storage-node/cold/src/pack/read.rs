@@ -9,8 +9,8 @@ use ursula_common::limits::APPEND_BYTES_MAX;
 use ursula_common::{Millis, Offset, Record, StreamId};
 
 use super::format::{
-    CRC_BYTES, PAGE_ROWS, ROOT_ENTRY_BYTES, ROW_BYTES, START_BYTES, TRAILER_BYTES, Trailer, checked, decode_block_row,
-    decode_row, number64, pages,
+    CRC_BYTES, PAGE_ROWS, RootEntry, START_BYTES, TRAILER_BYTES, Trailer, checked, decode_block_row, decode_root,
+    decode_rows, pages,
 };
 use super::{BLOCK_BYTES, Block, Head, PackId, Row, Version};
 use crate::store::{Body, Name, Store, StoreError};
@@ -31,8 +31,7 @@ pub struct Pack(Arc<Inner>);
 struct Inner {
     name: Name,
     trailer: Trailer,
-    /// The first stream of each page of rows.
-    root: Vec<StreamId>,
+    root: Vec<RootEntry>,
     /// The end of the object, not verified yet.
     tail: Bytes,
 }
@@ -71,7 +70,8 @@ impl Pack {
         if crc32c(&root) != trailer.root_crc {
             return Err(damaged(&pack.name, "the list of its pages is damaged"));
         }
-        pack.root = root.chunks_exact(ROOT_ENTRY_BYTES).map(|entry| StreamId(number64(entry, 0))).collect();
+        pack.root =
+            decode_root(&trailer, &root).ok_or_else(|| damaged(&pack.name, "the list of its pages is invalid"))?;
         Ok(Pack(Arc::new(pack)))
     }
 
@@ -88,6 +88,16 @@ impl Pack {
     /// Its format.
     pub fn version(&self) -> Version {
         self.0.trailer.version
+    }
+
+    /// Whether a merge would add [`References`](super::References) to rows of a pack of version 3.
+    pub fn lacks_references(&self) -> bool {
+        self.0.trailer.lacks_references
+    }
+
+    /// The position after its last block.
+    pub(crate) fn blocks_end(&self) -> u64 {
+        self.0.trailer.records_at.into()
     }
 
     /// Its size in memory.
@@ -135,7 +145,7 @@ impl Pack {
 
     /// The page of rows that can contain a stream.
     pub(crate) fn page_of(&self, stream: StreamId) -> Option<usize> {
-        self.0.root.partition_point(|first| *first <= stream).checked_sub(1)
+        self.0.root.partition_point(|entry| entry.first <= stream).checked_sub(1)
     }
 
     /// The number of pages of rows, for [`Pack::rows`].
@@ -148,9 +158,17 @@ impl Pack {
     /// # Errors
     /// If the store cannot give it, or it is damaged.
     pub async fn rows(&self, store: &dyn Store, page: usize) -> Result<Vec<Row>, StoreError> {
-        let trailer = &self.0.trailer;
-        let bytes = self.page(store, trailer.rows_at(), trailer.rows, ROW_BYTES, page).await?;
-        self.rows_of(&bytes)
+        let bytes = self.page(store, self.rows_range(page)).await?;
+        self.rows_of(page, &bytes)
+    }
+
+    /// Where a page of rows is.
+    fn rows_range(&self, page: usize) -> Range<u64> {
+        let Inner { trailer, root, .. } = &*self.0;
+        let references_before =
+            |page: usize| u64::from(root.get(page).map_or(trailer.references_bytes, |entry| entry.references_before));
+        let rows = page_range(trailer.rows_at(), trailer.rows, trailer.version.row_bytes(), page);
+        rows.start + references_before(page)..rows.end + references_before(page + 1)
     }
 
     /// All rows: one read.
@@ -162,26 +180,32 @@ impl Pack {
         let mut rows = Vec::with_capacity(trailer.rows as usize);
         if trailer.rows > 0 {
             let table = self.0.part(store, trailer.rows_at()..trailer.root_at()).await?;
-            for page in table.chunks(PAGE_ROWS * ROW_BYTES + CRC_BYTES) {
-                let page = checked(page).ok_or_else(|| self.damaged("a page of its rows is damaged"))?;
-                rows.extend(self.rows_of(page)?);
+            for page in 0..self.pages() {
+                let Range { start, end } = self.rows_range(page);
+                let bytes = table.get((start - trailer.rows_at()) as usize..(end - trailer.rows_at()) as usize);
+                let bytes = bytes.and_then(checked).ok_or_else(|| self.damaged("a page of its rows is damaged"))?;
+                rows.extend(self.rows_of(page, bytes)?);
             }
         }
         Ok(rows)
     }
 
-    fn rows_of(&self, page: &[u8]) -> Result<Vec<Row>, StoreError> {
+    fn rows_of(&self, page: usize, bytes: &[u8]) -> Result<Vec<Row>, StoreError> {
         let trailer = &self.0.trailer;
-        let rows: Vec<Row> = page.chunks_exact(ROW_BYTES).map(decode_row).collect();
         let is_sound = |row: &Row| {
             let end = row.first_block.checked_add(row.blocks);
-            row.start < row.end && row.blocks > 0 && end.is_some_and(|end| end <= trailer.blocks)
+            let has_blocks = row.blocks > 0 && end.is_some_and(|end| end <= trailer.blocks);
+            row.start < row.end && has_blocks && row.last_block.is_none_or(|block| self.is_sound(&block))
         };
-        let in_order = rows.windows(2).all(|pair| pair[0].stream < pair[1].stream);
-        match in_order && rows.iter().all(is_sound) {
-            true => Ok(rows),
-            false => Err(self.damaged("its rows are invalid")),
-        }
+        decode_rows(trailer, page_rows(trailer.rows, page), bytes)
+            .filter(|rows| rows.is_sorted_by(|row, next| row.stream < next.stream))
+            .filter(|rows| rows.iter().all(is_sound))
+            .ok_or_else(|| self.damaged("its rows are invalid"))
+    }
+
+    fn is_sound(&self, block: &Block) -> bool {
+        let has_valid_size = block.bytes <= block.decoded_bytes && block.decoded_bytes() <= BLOCK_BYTES_MAX;
+        has_valid_size && block.range().end <= self.blocks_end()
     }
 
     /// The blocks of a row that begin with the one at `from`, at most those in one page: one read. Empty past the
@@ -204,7 +228,7 @@ impl Pack {
                 false => high = middle - 1,
             }
         }
-        Ok(row.own(low, &places)[row.position(low, &places, from)..].to_vec())
+        Ok(Block::from_offset(row.own(low, &places), from).to_vec())
     }
 
     /// All blocks of a row in one of its pages of block positions: one read.
@@ -222,14 +246,10 @@ impl Pack {
     pub async fn places(&self, store: &dyn Store, page: usize) -> Result<Vec<Block>, StoreError> {
         let trailer = &self.0.trailer;
         let (version, row_bytes) = (trailer.version, trailer.version.block_row_bytes());
-        let bytes = self.page(store, trailer.blocks_at(), trailer.blocks, row_bytes, page).await?;
+        let bytes = self.page(store, page_range(trailer.blocks_at(), trailer.blocks, row_bytes, page)).await?;
         let decode = |row| decode_block_row(version, trailer.head.made, row);
         let blocks: Vec<Block> = bytes.chunks_exact(row_bytes).map(decode).collect();
-        let is_sound = |block: &Block| {
-            let range = block.range();
-            block.bytes as usize <= BLOCK_BYTES_MAX && range.end <= u64::from(trailer.records_at)
-        };
-        match blocks.iter().all(is_sound) {
+        match blocks.iter().all(|block| self.is_sound(block)) {
             true => Ok(blocks),
             false => Err(self.damaged("the positions of its blocks are invalid")),
         }
@@ -240,12 +260,21 @@ impl Pack {
     /// # Errors
     /// If the store cannot give them, or they are damaged.
     pub async fn block(&self, store: &dyn Store, block: &Block) -> Result<Vec<Record>, StoreError> {
+        let bytes = self.stored_block(store, block).await?;
+        block.decode(&bytes).ok_or_else(|| self.damaged(&format!("the block at {} is invalid", block.at)))
+    }
+
+    /// The verified bytes of a block, as they are stored: one read.
+    ///
+    /// # Errors
+    /// If the store cannot give them, or they are damaged.
+    pub async fn stored_block(&self, store: &dyn Store, block: &Block) -> Result<Bytes, StoreError> {
         let Range { start, end } = block.range();
         let bytes = self.get(store, start..end).await?;
         if !block.is(&bytes) {
             return Err(self.damaged(&format!("its bytes from {start} to {end} have a wrong checksum")));
         }
-        block.split(&bytes).ok_or_else(|| self.damaged(&format!("the block at {start} is invalid")))
+        Ok(bytes)
     }
 
     /// Unverified bytes of the object.
@@ -264,17 +293,8 @@ impl Pack {
         store.stream(&self.0.name, range).await
     }
 
-    async fn page(
-        &self,
-        store: &dyn Store,
-        table_at: u64,
-        rows: u32,
-        row_bytes: usize,
-        page: usize,
-    ) -> Result<Bytes, StoreError> {
-        let own = (rows as usize).saturating_sub(page * PAGE_ROWS).min(PAGE_ROWS);
-        let at = table_at + (page * (PAGE_ROWS * row_bytes + CRC_BYTES)) as u64;
-        let range = at..at + (own * row_bytes + CRC_BYTES) as u64;
+    async fn page(&self, store: &dyn Store, range: Range<u64>) -> Result<Bytes, StoreError> {
+        let at = range.start;
         // The bytes that came with the trailer may have been damaged in transit.
         let near = self.0.near(&range);
         if let Some(bytes) = near.as_ref().filter(|bytes| checked(bytes).is_some()) {
@@ -314,7 +334,26 @@ impl Inner {
 impl Row {
     /// The row of a stream in a page of rows.
     pub(crate) fn of(rows: &[Row], stream: StreamId) -> Option<Row> {
-        rows.binary_search_by_key(&stream, |row| row.stream).ok().map(|at| rows[at])
+        rows.binary_search_by_key(&stream, |row| row.stream).ok().map(|at| rows[at].clone())
+    }
+
+    /// Its last block, if the row itself has the position.
+    pub(crate) fn last_block(&self) -> Option<Block> {
+        self.last_block
+    }
+
+    /// The same, unless it has other blocks.
+    pub(crate) fn only_block(&self) -> Option<Block> {
+        self.last_block.filter(|_| self.blocks == 1)
+    }
+
+    /// The size of its records in the object. `before` is the row before it there.
+    pub fn stored_bytes(&self, before: Option<&Row>) -> u64 {
+        let blocks_end = |row: &Row| Some(row.last_block?.range().end);
+        match blocks_end(self) {
+            Some(end) => end.saturating_sub(before.and_then(blocks_end).unwrap_or(START_BYTES as u64)),
+            None => self.end.0 - self.start.0,
+        }
     }
 
     /// The pages with the positions of its blocks.
@@ -327,14 +366,14 @@ impl Row {
         let within = |block: u32| (block as usize).saturating_sub(page * PAGE_ROWS).min(places.len());
         &places[within(self.first_block)..within(self.first_block + self.blocks)]
     }
-
-    /// The index of its own block in a page that contains an offset.
-    pub(crate) fn position(&self, page: usize, places: &[Block], at: Offset) -> usize {
-        self.own(page, places).partition_point(|block| block.start <= at).saturating_sub(1)
-    }
 }
 
 impl Block {
+    /// Of consecutive blocks, the one that contains an offset and all later ones.
+    pub(crate) fn from_offset(blocks: &[Block], at: Offset) -> &[Block] {
+        &blocks[blocks.partition_point(|block| block.start <= at).saturating_sub(1)..]
+    }
+
     /// Its range in the object.
     pub(crate) fn range(&self) -> Range<u64> {
         u64::from(self.at)..u64::from(self.at) + u64::from(self.bytes)
@@ -344,6 +383,17 @@ impl Block {
     pub(crate) fn is(&self, bytes: &[u8]) -> bool {
         bytes.len() == self.bytes as usize && crc32c(bytes) == self.crc
     }
+}
+
+/// The entries in one page of a table with `rows` of them.
+fn page_rows(rows: u32, page: usize) -> usize {
+    (rows as usize).saturating_sub(page * PAGE_ROWS).min(PAGE_ROWS)
+}
+
+/// Where a page is in a table whose entries have the same size.
+fn page_range(table_at: u64, rows: u32, row_bytes: usize, page: usize) -> Range<u64> {
+    let at = table_at + (page * (PAGE_ROWS * row_bytes + CRC_BYTES)) as u64;
+    at..at + (page_rows(rows, page) * row_bytes + CRC_BYTES) as u64
 }
 
 fn damaged(name: &Name, reason: &str) -> StoreError {

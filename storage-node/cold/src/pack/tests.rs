@@ -1,5 +1,7 @@
 //! Packs return what was stored, and detect damage.
 
+mod version_3;
+
 use bytes::Bytes;
 use proptest::prelude::*;
 use ursula_common::record::end_of;
@@ -23,7 +25,7 @@ fn head(id: PackId) -> Head {
 
 type Streams = Vec<(StreamId, Offset, Vec<Record>)>;
 
-const VERSIONS: [Version; 2] = [Version::V1, Version::V2];
+const VERSIONS: [Version; 3] = [Version::V1, Version::V2, Version::V3];
 
 fn pack(version: Version, id: PackId, streams: &Streams, records: &[u8]) -> Packed {
     let mut builder = Builder::new(version, head(id));
@@ -159,7 +161,7 @@ fn commit_times_cost_at_most_3_percent() {
         Record { time, data: record(number as usize, 100).data }
     };
     let streams = vec![(StreamId(2), Offset(0), (0..20_000).map(event).collect())];
-    let [plain, timed] = VERSIONS.map(|version| pack(version, id(7, 7), &streams, &[]).body.len());
+    let [plain, timed, _] = VERSIONS.map(|version| pack(version, id(7, 7), &streams, &[]).body.len());
     assert!(timed * 100 <= plain * 103, "{timed} bytes with times, {plain} without");
 }
 
@@ -187,6 +189,7 @@ async fn detects_flipped_bits(version: Version) {
     let tiny = vec![
         (StreamId(2), Offset(10), vec![record(1, 40), record(2, 3)]),
         (StreamId(4), Offset(0), vec![record(3, 9)]),
+        (StreamId(5), Offset(0), vec![record(4, 9); 30]),
     ];
     let packed = pack(version, id(7, 7), &tiny, b"records");
     for bit in 0..packed.body.len() * 8 {
@@ -219,10 +222,10 @@ async fn refuses_other_objects_with_a_reason() {
     };
     let at = packed.body.len() - TRAILER_BYTES + 8;
     let mut newer = packed.body.to_vec();
-    newer[at] = 3;
+    newer[at] = 4;
     let say = |name: PackId, what: &str| format!("object {name} is damaged: {what}");
     let own = id(7, 7);
-    let newer_says = "it has format 3, and this build reads formats up to 2";
+    let newer_says = "it has format 4, and this build reads formats up to 3";
     assert_eq!(reason(newer.into(), own).await, say(own, newer_says));
     assert_eq!(reason(Bytes::from_static(b"short"), own).await, say(own, "it is too short"));
     assert_eq!(reason(vec![0; 5000].into(), own).await, say(own, "it does not end like a pack"));
@@ -248,7 +251,7 @@ proptest! {
     fn returns_any_streams(
         lengths in proptest::collection::btree_map(0u64..50, proptest::collection::vec(1usize..3000, 1..60), 0..20),
         records in proptest::collection::vec(any::<u8>(), 0..500),
-        version in prop_oneof![Just(Version::V1), Just(Version::V2)],
+        version in prop_oneof![Just(Version::V1), Just(Version::V2), Just(Version::V3)],
     ) {
         let streams: Streams = lengths
             .iter()

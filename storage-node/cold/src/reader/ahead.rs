@@ -2,23 +2,19 @@
 //! then. Must not read ahead for random access, and must not use all GETs or the whole cache.
 
 use std::collections::BTreeMap;
-use std::iter::successors;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use futures_util::future::join_all;
-use futures_util::stream::{self, TryStreamExt as _};
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
-use ursula_common::packs::PackRef;
 use ursula_common::{GroupId, Offset, StreamId};
 
 use super::blocks::GET_BYTES;
 use super::trail::Step;
-use super::{Reader, ReaderOptions, Wanted};
-use crate::store::StoreError;
+use super::{ReadError, Reader, ReaderOptions, Wanted};
 
 /// The most remembered reads, and for how long each is remembered.
 const READERS_MAX: usize = 4096;
@@ -27,8 +23,8 @@ pub(super) const READER_IDLE: Duration = Duration::from_secs(10);
 const HITS: u32 = 2;
 /// Objects that a task reads concurrently.
 const STEPS_AT_ONCE: usize = 2;
-/// Objects that are opened in advance for a stream that is in every pack.
-const OPEN_AHEAD: usize = 4;
+/// Objects that it opens concurrently before that.
+const LOOKS_AT_ONCE: usize = 4;
 /// Read-ahead stays in the cache until its reader has passed, so all readers together get a third of the cache. With
 /// lengths of small records and allocator overhead it uses two and a half times as much.
 const CACHE_SHARE: usize = 3;
@@ -198,34 +194,14 @@ impl Reader {
     }
 
     /// Fetches a range into the cache.
-    async fn fetch_ahead(&self, Task { wanted, reader, .. }: &Task) -> Result<(), StoreError> {
-        let steps = stream::try_unfold(wanted.from, async |at| {
-            if at >= wanted.until {
-                return Ok(None);
-            }
-            let step = self.0.find(wanted, at).await?;
-            self.open_ahead(wanted, &step);
-            Ok(Some(((at, step), step.row.end)))
-        });
-        let take = |(at, step)| async move { self.0.blocks_ahead(wanted, &step, at..wanted.until, reader).await };
-        steps.try_for_each_concurrent(STEPS_AT_ONCE, take).await
-    }
-
-    /// Opens the next objects in the background, if the stream is in consecutive packs. To open an object can take as
-    /// long as to read it.
-    fn open_ahead(&self, wanted: &Wanted, step: &Step) {
-        let is_dense = step.row.prev.is_some_and(|prev| prev + 1 == step.object.first);
-        if !is_dense {
-            return;
-        }
-        let after = |object: &PackRef| wanted.after(object).copied();
-        let objects: Vec<_> = successors(after(&step.object), after).take(OPEN_AHEAD).collect();
-        let permits = self.0.ahead.permits.clone();
-        let Ok(permit) = permits.try_acquire_many_owned(objects.len() as u32) else { return };
-        let (reader, wanted) = (self.clone(), wanted.clone());
-        tokio::spawn(async move {
-            join_all(objects.iter().map(|object| reader.0.pack(&wanted, object))).await;
-            drop(permit);
-        });
+    async fn fetch_ahead(&self, Task { wanted, reader, .. }: &Task) -> Result<(), ReadError> {
+        // One page of objects at most: the small blocks of a sparse stream need far more room than their bytes.
+        let steps = self.0.find(wanted, wanted.from..wanted.until, LOOKS_AT_ONCE).await?;
+        let take = |step: Step| async move {
+            let range = step.row.start.max(wanted.from)..wanted.until;
+            self.0.blocks_ahead(wanted, &step, range, reader).await
+        };
+        stream::iter(steps).map(Ok).try_for_each_concurrent(STEPS_AT_ONCE, take).await?;
+        Ok(())
     }
 }

@@ -1,8 +1,8 @@
 //! Fetches blocks of one stream from one pack: adjacent blocks with one GET, each verified.
 
 use std::ops::Range;
+use std::sync::Weak;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use futures_util::StreamExt as _;
@@ -93,15 +93,18 @@ impl Inner {
     ) -> Result<Vec<Fetched>, StoreError> {
         let pack = self.pack(wanted, &step.object).await?;
         let (page, places) = self.page_with(wanted, &pack, step, range.start).await?;
-        let own = &step.row.own(page, &places)[step.row.position(page, &places, range.start)..];
+        let own = Block::from_offset(&places, range.start);
         let within = &own[..own.partition_point(|block| block.start < range.end).max(1).min(own.len())];
         if within.first().is_none_or(|first| first.start > range.start) {
             return Err(step.damaged(wanted, &format!("no block contains {}", range.start)));
         }
-        // All parts at the same time, so that a wait for one delays no other.
-        let parts = self.parts(&pack, within).into_iter().map(|part| self.part_of(wanted, &pack, part));
+        let parts = match self.blocks_of_region(wanted, &pack, within).await {
+            Some(bytes) => vec![Got { bytes, rest: Rest::Nothing }],
+            // All parts at the same time, so that a wait for one delays no other.
+            None => join_all(self.parts(&pack, within).into_iter().map(|part| self.part_of(wanted, &pack, part))).await,
+        };
         let mut found = Vec::with_capacity(within.len());
-        for part in join_all(parts).await {
+        for part in parts {
             for bytes in part.bytes {
                 let next = own.get(found.len() + 1).map(|next| next.start);
                 let end = next.or((page == *step.row.pages().end()).then_some(step.row.end));
@@ -133,10 +136,10 @@ impl Inner {
         let pack = self.pack(wanted, &step.object).await?;
         let (first, _) = self.page_with(wanted, &pack, step, range.start).await?;
         for page in first..=*step.row.pages().end() {
-            let places = self.places(wanted, &pack, page).await?;
-            let own = step.row.own(page, &places);
+            let places = self.places(wanted, &pack, &step.row, page).await?;
+            let own = Block::from_offset(&places, range.start);
             let begun = own.partition_point(|block| block.start < range.end);
-            let within = &own[step.row.position(page, &places, range.start).min(begun)..begun];
+            let within = &own[..begun];
             let parts = self.parts(&pack, within).into_iter().filter(|part| !part.turns.is_empty());
             let fetched = join_all(parts.map(|part| self.fetch(wanted, &pack, part, Some(reader)))).await;
             if begun < own.len() || !fetched.iter().all(|got| matches!(got.rest, Rest::Nothing)) {
@@ -189,17 +192,17 @@ impl Inner {
         pack: &Pack,
         step: &Step,
         at: Offset,
-    ) -> Result<(usize, Arc<[Block]>), StoreError> {
+    ) -> Result<(usize, Vec<Block>), StoreError> {
         let (mut low, mut high) = step.row.pages().into_inner();
         while low < high {
             let middle = (low + high).div_ceil(2);
-            let places = self.places(wanted, pack, middle).await?;
-            match step.row.own(middle, &places).first().is_some_and(|first| first.start <= at) {
+            let places = self.places(wanted, pack, &step.row, middle).await?;
+            match places.first().is_some_and(|first| first.start <= at) {
                 true => low = middle,
                 false => high = middle - 1,
             }
         }
-        Ok((low, self.places(wanted, pack, low).await?))
+        Ok((low, self.places(wanted, pack, &step.row, low).await?))
     }
 
     /// Fetches adjacent blocks with one GET. With `ahead_of` the blocks go into the cache only.
@@ -256,8 +259,8 @@ impl Inner {
         let pack = self.pack(wanted, &step.object).await?;
         let (page, _) = self.page_with(wanted, &pack, step, at).await?;
         for page in page..=*step.row.pages().end().min(&(page + 1)) {
-            let places = self.places(wanted, &pack, page).await?;
-            if let Some(next) = step.row.own(page, &places).iter().find(|next| next.start > at) {
+            let places = self.places(wanted, &pack, &step.row, page).await?;
+            if let Some(next) = places.iter().find(|next| next.start > at) {
                 return Ok(next.start);
             }
         }

@@ -86,13 +86,17 @@ impl Weighter<Key, Item> for Weights {
     fn weight(&self, _key: &Key, item: &Item) -> u64 {
         let bytes = match item {
             Item::Pack(pack) => pack.weight(),
-            Item::Rows(rows) => size_of_val(&**rows),
+            Item::Rows(rows) => size_of_val(&**rows) + references_bytes(rows.iter()),
             Item::Places(places) => size_of_val(&**places),
             Item::Block(bytes, _) => allocated_bytes(bytes.len()),
-            Item::Trail(steps) => size_of_val(&**steps),
+            Item::Trail(steps) => size_of_val(&**steps) + references_bytes(steps.iter().map(|step| &step.row)),
         };
         bytes as u64 + ENTRY_BYTES
     }
+}
+
+fn references_bytes<'a>(rows: impl Iterator<Item = &'a Row>) -> usize {
+    rows.map(|row| row.references.encoded().len()).sum()
 }
 
 /// The memory that the allocator uses for a size: it has four size classes between powers of two.
@@ -101,7 +105,7 @@ fn allocated_bytes(bytes: usize) -> usize {
 }
 
 /// A fixed hash: keys come from packs, not from clients, and every simulated run of a seed must be the same.
-type Hasher = BuildHasherDefault<DefaultHasher>;
+pub(super) type Hasher = BuildHasherDefault<DefaultHasher>;
 /// The exclusive right to fetch a part for all waiting readers.
 pub(super) type Turn<'a> = PlaceholderGuard<'a, Key, Item, Weights, Hasher, Pinning>;
 
@@ -144,6 +148,10 @@ impl Cache {
 
     pub(super) fn put_trail(&self, group: GroupId, stream: StreamId, steps: Vec<Step>) {
         self.0.insert(Key::Trail(group, stream), Item::Trail(steps.into()));
+    }
+
+    pub(super) fn has_block(&self, pack: PackId, at: u64) -> bool {
+        self.0.contains_key(&Key::Block(pack, at))
     }
 
     /// A block, or the right to fetch it if no other reader has that.
@@ -198,11 +206,20 @@ impl Inner {
         }
     }
 
-    /// A page of places of blocks.
-    pub(super) async fn places(&self, wanted: &Wanted, pack: &Pack, page: usize) -> Result<Arc<[Block]>, StoreError> {
+    /// The blocks of a row in one of its pages of places.
+    pub(super) async fn places(
+        &self,
+        wanted: &Wanted,
+        pack: &Pack,
+        row: &Row,
+        page: usize,
+    ) -> Result<Vec<Block>, StoreError> {
+        if let Some(block) = row.only_block() {
+            return Ok(vec![block]);
+        }
         let fetch = |store: StoreTurn| async move { Ok(Item::Places(pack.places(&store, page).await?.into())) };
         match self.part(wanted, Key::Places(pack.head().id, page), fetch).await? {
-            Item::Places(places) => Ok(places),
+            Item::Places(places) => Ok(row.own(page, &places).to_vec()),
             _ => unreachable!("invariant: the key of places has places"),
         }
     }

@@ -1,6 +1,8 @@
 //! Reads return the packed records with few GETs, and reject inconsistent packs.
 
 mod damage;
+mod neighbours;
+mod references;
 mod sharing;
 mod times;
 mod world;

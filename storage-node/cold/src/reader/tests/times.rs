@@ -116,7 +116,7 @@ async fn names_missing_packs() {
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(16))]
-    /// The same streams and packs as for reads: of both versions, and some of them merged.
+    /// The same streams and packs as for reads: of all versions, and some of them merged.
     #[test]
     fn finds_what_a_scan_finds(
         seed in any::<u64>(),

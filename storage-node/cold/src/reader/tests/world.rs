@@ -16,7 +16,7 @@ use ursula_common::record::end_of;
 use ursula_common::{BucketName, ClusterId, GroupId, Millis, Offset, Record, StreamId};
 
 use super::super::{Found, PACKS_MAX, Reader, ReaderOptions, Wanted};
-use crate::pack::{Builder, Head, Pack, PackId, Packed, Version};
+use crate::pack::{Builder, Continuation, Head, Pack, PackId, Packed, Version, collect_references};
 use crate::store::fault::FaultStore;
 use crate::store::{Answer, Body, Listed, MemoryStore, Name, Put, Store, StoreError};
 
@@ -138,7 +138,8 @@ impl World {
         let often: Vec<f64> = (0..streams).map(|_| random.random::<f64>().powi(3)).collect();
         let upgraded = random.random_range(0..=packs);
         for pack in 0..packs {
-            world.version = if pack < upgraded { Version::V1 } else { Version::V2 };
+            let upgrades = usize::from(pack >= upgraded / 2) + usize::from(pack >= upgraded);
+            world.version = [Version::V1, Version::V2, Version::V3][upgrades];
             let mut added = Vec::new();
             for (stream, often) in often.iter().enumerate() {
                 if random.random_bool(*often) {
@@ -155,7 +156,12 @@ impl World {
                 added.push((streams + 2, vec![record(1, 3)]));
             }
             world.pack(&added).await;
+            if world.version == Version::V3 && random.random_bool(0.7) {
+                world.compact(pack as u64 + 1, pack as u64 + 1).await;
+            }
         }
+        world.store.gets.store(0, Ordering::Relaxed);
+        world.store.most.store(0, Ordering::Relaxed);
         world
     }
 
@@ -223,7 +229,7 @@ impl World {
         self.objects[place] = object;
     }
 
-    /// Merges the objects of some packs and deletes them.
+    /// Merges the objects of some packs into one of version 3, and deletes them.
     pub(super) async fn compact(&mut self, first: u64, last: u64) {
         let within = |object: &&PackRef| object.first >= first && object.last <= last;
         let old: Vec<PackRef> = self.objects.iter().filter(within).copied().collect();
@@ -247,9 +253,19 @@ impl World {
                 }
             }
         }
-        let mut builder = Builder::new(Version::V2, self.head(CLUSTER, first, last));
-        for (stream, (start, prev, records)) in &merged {
-            builder.add(StreamId(*stream), *start, *prev, records);
+        let continued = merged.iter().filter_map(|(stream, (start, prev, _))| {
+            Some(Continuation { stream: StreamId(*stream), start: *start, prev: (*prev)?, floor: Offset::ZERO })
+        });
+        let references = collect_references(&*self.store, GROUP, &self.catalogue(), continued.collect()).await;
+        let mut references = references.expect("references");
+        let mut builder = Builder::new(Version::V3, self.head(CLUSTER, first, last));
+        for (stream, (start, prev, records)) in merged {
+            let stream = StreamId(stream);
+            builder.begin_row(stream, start, prev, references.remove(&stream).unwrap_or_default());
+            for record in records {
+                builder.push(record);
+            }
+            builder.end_row();
         }
         let object = self.put(builder, first, last).await;
         for PackRef { first, last, nonce, .. } in old {
