@@ -1,7 +1,10 @@
 //! Merges several objects into one. Must not decide when, or whether the result counts.
 //!
-//! The objects and the result are in memory meanwhile: twice the size of an object, once for each node.
+//! The objects and the result are in memory meanwhile: twice the size of an object, once for each node. Records are
+//! decompressed one block at a time.
 
+mod input;
+mod part;
 mod plan;
 mod purge;
 pub(crate) mod rebuild;
@@ -10,18 +13,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use ursula_cold::pack::{Builder, Head, Link, Pack, PackId, Packed, Row, Version, hash};
+use tracing::debug;
+use ursula_cold::pack::{Builder, Head, Link, PackId, Packed, Row, Version, collect_references};
 use ursula_cold::store::{Store, StoreError};
-use ursula_common::packs::PackRef;
-use ursula_common::{ClusterId, GroupId, Millis, Offset, Record, StreamId};
+use ursula_common::packs::{Catalogue, PackRef};
+use ursula_common::{ClusterId, GroupId, Millis, Offset, StreamId};
 use ursula_stream_core::{PackInventory, State, merge_metadata};
 
-use crate::restore::{BufferedObject, Piece, Scan};
 use crate::runtime::{Runtime, Work};
-pub(crate) use plan::{small_run, weight};
+use input::Input;
+use part::Part;
+pub(crate) use plan::{Facts, Planner, RUN_MAX};
 pub(crate) use purge::{PurgePlan, Usage};
 use rebuild::Tables;
 
@@ -39,6 +43,8 @@ pub(crate) struct Merge<'a> {
     pub(crate) version: Version,
     pub(crate) id: PackId,
     pub(crate) run: &'a [PackRef],
+    /// All objects of the group, for the references to earlier ones.
+    pub(crate) packs: &'a Catalogue,
     pub(crate) kept: &'a Kept,
     /// A time before `kept` was collected.
     pub(crate) now: Millis,
@@ -56,14 +62,6 @@ pub(crate) enum MergeError {
     /// Packs do not contain the trim yet that explains a gap between two objects.
     #[error("a stream has a gap that packs do not explain yet")]
     NotYet,
-}
-
-/// The part of a stream in the new object.
-struct Part {
-    start: Offset,
-    end: Offset,
-    prev: Option<u64>,
-    records: Vec<Record>,
 }
 
 impl Kept {
@@ -106,11 +104,19 @@ impl Kept {
         let Tables { pack, rows, inventory } = Tables::read(store, group, object).await?;
         let floors =
             self.floors(rows.iter().map(|row| row.stream).chain(inventory.streams.iter().copied()).collect()).await?;
-        let kept_from = |row: &Row| floors.get(&row.stream).map_or(row.end, |from| (*from).clamp(row.start, row.end));
+        let mut bytes = 0;
+        let mut garbage_bytes = 0;
+        let mut before = None;
+        for row in &rows {
+            let stored = row.stored_bytes(before);
+            bytes += stored;
+            garbage_bytes += garbage_of(row, stored, floors.get(&row.stream).copied());
+            before = Some(row);
+        }
         let has_removed = inventory.streams.iter().any(|stream| !floors.contains_key(stream));
         Ok(Usage {
-            bytes: rows.iter().map(|row| row.end.0 - row.start.0).sum(),
-            garbage_bytes: rows.iter().map(|row| kept_from(row).0 - row.start.0).sum(),
+            bytes,
+            garbage_bytes,
             has_deleted_names: has_removed || inventory.has_fork_names,
             written: pack.written(),
         })
@@ -123,105 +129,71 @@ impl Merge<'_> {
     /// # Errors
     /// See [`MergeError`].
     pub(crate) async fn make(&self, store: &dyn Store) -> Result<Packed, MergeError> {
-        let mut parts: BTreeMap<StreamId, Part> = BTreeMap::new();
-        let (mut heads, mut records, mut floors) = (Vec::new(), Vec::new(), Floors::new());
+        let mut inputs = Vec::new();
+        let mut floors = Floors::new();
         for object in self.run {
-            let (head, said, pieces) = self.read(store, object).await?;
+            let input = Input::read(store, self.cluster, self.id.group, object).await?;
             // A damaged inventory is reported when the metadata is merged.
-            let named = PackInventory::decode(said.clone()).unwrap_or_default().streams;
-            floors.extend(self.kept.floors(pieces.iter().map(|piece| piece.stream).chain(named).collect()).await?);
-            heads.push(head);
-            records.push(said);
-            for piece in pieces {
-                if let Some(from) = floors.get(&piece.stream) {
-                    self.add(&mut parts, piece, *from, object)?;
-                }
-            }
+            let named = PackInventory::decode(input.metadata.clone()).unwrap_or_default().streams;
+            let streams = input.rows.iter().map(|row| row.stream).chain(named).collect();
+            floors.extend(self.kept.floors(streams).await?);
+            inputs.push(input);
         }
-        let (Some(first), Some(last), Some(newest)) = (heads.first(), heads.last(), self.run.last()) else {
-            return Err(MergeError::NotYet);
-        };
-        let own = Link { id: PackId::of(self.id.group, newest), hash: newest.hash };
+        let (Some(first), Some(last)) = (inputs.first(), inputs.last()) else { return Err(MergeError::NotYet) };
+        let own = Link { id: last.pack.head().id, hash: last.object.hash };
         let head = Head {
             cluster: self.cluster,
             id: self.id,
             // A rebuilt object is younger than its successors.
-            made: heads.iter().map(|head| head.made).fold(last.made, Ord::max),
-            as_of: last.as_of,
-            prev: first.prev,
-            merged: Some(last.merged.unwrap_or(own)),
+            made: inputs.iter().map(|input| input.pack.head().made).max().unwrap_or_default(),
+            as_of: last.pack.head().as_of,
+            prev: first.pack.head().prev,
+            merged: Some(last.pack.head().merged.unwrap_or(own)),
         };
-        let is_wanted = |stream| floors.contains_key(&stream);
-        let records = merge_metadata(records, is_wanted, self.id.first > 1)
-            .map_err(|error| damaged(newest, format!("records of streams in packs of {}: {error}", self.id)))?;
-        let mut builder = Builder::new(self.version, head).rewritten_at(self.now);
-        for (stream, Part { start, prev, records, .. }) in parts {
-            builder.add(stream, start, prev, &records);
+        let metadata = inputs.iter().map(|input| input.metadata.clone()).collect();
+        let metadata = merge_metadata(metadata, |stream| floors.contains_key(&stream), self.id.first > 1)
+            .map_err(|error| damaged(&last.object, format!("records of streams in packs of {}: {error}", self.id)))?;
+        let version = self.version_for(&inputs);
+        let mut parts = Part::all(&inputs, &floors, self.id.first)?;
+        if version >= Version::V3 {
+            self.add_references(store, &mut parts).await?;
         }
-        Ok(builder.finish(&records))
+        let mut builder = Builder::new(version, head).rewritten_at(self.now);
+        for part in parts {
+            part.write(&mut builder).await?;
+        }
+        Ok(builder.finish(&metadata))
     }
 
-    /// Reads one of the objects, unless it is damaged.
-    async fn read(&self, store: &dyn Store, object: &PackRef) -> Result<(Head, Bytes, Vec<Piece>), MergeError> {
-        let id = PackId::of(self.id.group, object);
-        let told = |error: StoreError| match error.defective() {
-            Some(_) => damaged(object, error.to_string()),
-            None => MergeError::Store(error),
-        };
-        let body = store.get(&id.name(), 0..object.bytes).await.map_err(told)?;
-        if hash(&body) != object.hash {
-            return Err(damaged(object, format!("object {id} has another hash than the stored one")));
+    /// Never goes back from compressed blocks, although a new leader may not know the feature level yet.
+    fn version_for(&self, inputs: &[Input]) -> Version {
+        let compressed = inputs.iter().filter(|input| input.pack.version() >= Version::V3).count();
+        let version = if compressed > 0 { Version::V3 } else { self.version };
+        if version >= Version::V3 && compressed < inputs.len() {
+            debug!(situation = "converted_objects", object = %self.id, "a merge converts packs of an earlier version");
         }
-        let whole = BufferedObject::new(id.name(), body);
-        let pack = Pack::open_sized(&whole, id, object.bytes).await.map_err(told)?;
-        if pack.head().cluster != self.cluster {
-            return Err(damaged(object, format!("object {id} is of cluster {}", pack.head().cluster)));
-        }
-        let records = pack.records(&whole).await.map_err(told)?;
-        let scan = Scan::of_pack(&whole, &pack).await;
-        match scan.damages.into_iter().next() {
-            Some(damage) => Err(damaged(object, damage.what)),
-            None => Ok((*pack.head(), records, scan.pieces)),
-        }
+        version
     }
 
-    fn add(
-        &self,
-        parts: &mut BTreeMap<StreamId, Part>,
-        piece: Piece,
-        from: Offset,
-        object: &PackRef,
-    ) -> Result<(), MergeError> {
-        let Piece { stream, mut start, end, prev, records } = piece;
-        let mut prev = prev.filter(|prev| *prev < self.id.first);
-        let records: Vec<Record> = records
-            .into_iter()
-            .skip_while(|record| {
-                let goes = start.0 + record.data.len() as u64 <= from.0;
-                if goes {
-                    (start, prev) = (Offset(start.0 + record.data.len() as u64), None);
-                }
-                goes
-            })
-            .collect();
-        if records.is_empty() {
-            return Ok(());
+    async fn add_references(&self, store: &dyn Store, parts: &mut [Part<'_>]) -> Result<(), StoreError> {
+        let wanted = parts.iter().filter_map(Part::lacking_references).collect();
+        let mut collected = collect_references(store, self.id.group, self.packs, wanted).await?;
+        if !collected.is_empty() {
+            debug!(situation = "objects_given_references", object = %self.id, "a merge adds references");
         }
-        match parts.get_mut(&stream) {
-            None => drop(parts.insert(stream, Part { start, end, prev, records })),
-            Some(part) if part.end == start => {
-                part.end = end;
-                part.records.extend(records);
-            }
-            Some(part) if part.end < start => return Err(MergeError::NotYet),
-            Some(part) => {
-                let reason =
-                    format!("bytes of stream {stream} from {start} on are in packs before, up to {}", part.end);
-                return Err(damaged(object, reason));
-            }
+        for part in parts {
+            let references = collected.remove(&part.stream());
+            part.references = references.unwrap_or_else(|| part.references.pruned(self.packs, part.floor));
         }
         Ok(())
     }
+}
+
+/// Estimates how many of the `stored` bytes of a row lie before the floor of its stream; 0 only if none does.
+fn garbage_of(row: &Row, stored: u64, floor: Option<Offset>) -> u64 {
+    let kept_from = floor.map_or(row.end, |floor| floor.clamp(row.start, row.end));
+    let unneeded = u128::from(kept_from.0 - row.start.0);
+    (u128::from(stored) * unneeded).div_ceil(u128::from(row.end.0 - row.start.0)) as u64
 }
 
 fn damaged(object: &PackRef, reason: String) -> MergeError {

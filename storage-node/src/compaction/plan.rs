@@ -2,51 +2,57 @@
 //! the last one of its bytes. So a byte is rewritten at most once for each factor of [`GROWTH_MIN`], and once more.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::Range;
 
-use ursula_common::packs::{Catalogue, PackRef};
+use ursula_cold::pack::Pack;
+use ursula_common::packs::PackRef;
 
 /// The fewest objects of a merge that is not the last one of their bytes.
 const RUN_MIN: usize = 8;
 /// The most objects of one merge.
-const RUN_MAX: usize = 256;
+pub(crate) const RUN_MAX: usize = 256;
 /// Neighbours are of a similar size if together they are this many times as large as the largest.
 const GROWTH_MIN: u64 = 4;
 /// Decoded metadata takes about ten times its size, and a merge may use twice the weight of its result.
 const METADATA_FACTOR: u64 = 5;
 
-/// What an object counts for in a merge: its size, or the memory for its metadata if that is more. An object of small streams is mostly
-/// metadata.
-pub(crate) fn weight(object_bytes: u64, metadata_bytes: u64) -> u64 {
-    object_bytes.max(METADATA_FACTOR * metadata_bytes)
+/// What the plan needs from the trailer of an object.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Facts {
+    /// What it counts for in a merge: its stored size, or the memory for its metadata if that is more. An object of small
+    /// streams is mostly metadata.
+    pub(crate) weight: u64,
+    pub(crate) lacks_references: bool,
 }
 
-/// Returns neighbours to merge into an object that weighs at most `object_bytes`. Never the newest object, and none with a
-/// nonce in `refused`. `weights` has the known [`weight`] by nonce; others count with their size.
-pub(crate) fn small_run(
-    catalogue: &Catalogue,
-    object_bytes: u64,
-    refused: &BTreeSet<u64>,
-    weights: &BTreeMap<u64, u64>,
-) -> Option<Vec<PackRef>> {
-    let weighed =
-        |object: &PackRef| PackRef { bytes: weights.get(&object.nonce).copied().unwrap_or(object.bytes), ..*object };
-    let objects: Vec<PackRef> = catalogue.iter().map(weighed).collect();
-    let run = Planner { objects: &objects, object_bytes, refused }.run()?;
-    Some(catalogue.iter().take(run.end).skip(run.start).copied().collect())
+impl Facts {
+    pub(crate) fn of(pack: &Pack) -> Facts {
+        let weight = pack.bytes().max(METADATA_FACTOR * pack.metadata_bytes());
+        Facts { weight, lacks_references: pack.lacks_references() }
+    }
 }
 
-struct Planner<'a> {
-    /// In the order of their packs.
-    objects: &'a [PackRef],
-    object_bytes: u64,
-    refused: &'a BTreeSet<u64>,
+/// The plan for consecutive objects of a group.
+pub(crate) struct Planner<'a> {
+    /// In the order of their packs, with their weights as sizes. The last one is never merged.
+    pub(crate) objects: &'a [PackRef],
+    /// The most weight of a result.
+    pub(crate) object_bytes: u64,
+    /// The nonces of objects that cannot be merged.
+    pub(crate) refused: &'a BTreeSet<u64>,
+    /// The nonces of objects whose rows lack references. One that no neighbour can join is rewritten alone.
+    pub(crate) lacking_references: &'a BTreeSet<u64>,
 }
 
 impl Planner<'_> {
-    fn run(&self) -> Option<Range<usize>> {
-        self.similar_run().or_else(|| self.closed_run())
+    /// The objects of the next merge.
+    pub(crate) fn run(&self) -> Option<Range<usize>> {
+        match (self.similar_run(), self.closed_run()) {
+            // Older objects come first, because a row takes its references from the row before it.
+            (Some(similar), Some(closed)) if closed.end <= similar.start => Some(closed),
+            (similar, closed) => similar.or(closed),
+        }
     }
 
     /// Neighbours of a similar size: the smallest ones, and as many as possible.
@@ -68,12 +74,16 @@ impl Planner<'_> {
     /// Neighbours of any size that no further object can join. Their merge is large, or lies between large objects.
     fn closed_run(&self) -> Option<Range<usize>> {
         let mut start = 0;
-        while start < self.objects.len() {
+        while start + 1 < self.objects.len() {
             let end = self.end_of_run(start);
             let bytes: u64 = self.objects[start..=end].iter().map(|object| object.bytes).sum();
             let is_closed = end - start == RUN_MAX || bytes > self.object_bytes || self.is_large(&self.objects[end]);
             if is_closed && end - start > 1 {
                 return Some(start..end);
+            }
+            let nonce = &self.objects[start].nonce;
+            if is_closed && self.lacking_references.contains(nonce) && !self.refused.contains(nonce) {
+                return Some(start..start + 1);
             }
             start = end.max(start + 1);
         }

@@ -11,7 +11,7 @@ use ursula_common::Millis;
 /// What an object contains that is not needed any more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Usage {
-    /// Its bytes of streams, and those among them that are deleted or trimmed.
+    /// The stored size of its records, and those among them that are deleted or trimmed.
     pub(crate) bytes: u64,
     pub(crate) garbage_bytes: u64,
     /// Whether it has the name of a deleted stream, or may have.

@@ -1,11 +1,14 @@
 //! Merged objects contain everything that is still needed.
 
+mod random;
+
 use std::cell::Cell;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use ursula_cold::pack::{Builder, Head, Link, Pack, PackId, Version};
 use ursula_cold::store::{MemoryStore, Store};
-use ursula_common::packs::PackRef;
+use ursula_common::packs::{Catalogue, PackRef};
 use ursula_common::{ClusterId, GroupId, Millis, Offset, Record, StreamId};
 use ursula_stream_core::encode_stream_metadata;
 
@@ -19,7 +22,7 @@ type Given<'a> = (u64, u64, Option<u64>, &'a [&'a str]);
 
 /// A store with consecutive packs.
 struct World {
-    store: MemoryStore,
+    store: Arc<MemoryStore>,
     packs: Vec<PackRef>,
     /// The number of merges.
     merged: Cell<u64>,
@@ -29,7 +32,7 @@ struct World {
 
 impl World {
     async fn new(packs: &[&[Given<'_>]]) -> World {
-        let (store, merged, version) = (MemoryStore::default(), Cell::new(0), Version::V2);
+        let (store, merged, version) = (Arc::default(), Cell::new(0), Version::V2);
         let mut world = World { store, packs: Vec::new(), merged, version };
         for (number, given) in (1..).zip(packs) {
             world.add(number, given).await;
@@ -63,32 +66,35 @@ impl World {
         let (first, last) = (run[0].first, run[run.len() - 1].last);
         self.merged.set(self.merged.get() + 1);
         let id = PackId { group: GROUP, first, last, nonce: 500 + self.merged.get() };
+        let mut packs = Catalogue::default();
+        assert!(self.packs.iter().all(|object| packs.push(*object)));
         let merge = Merge {
             cluster: CLUSTER,
             version: self.version,
             id,
             run,
+            packs: &packs,
             kept: &Kept::new(kept),
             now: Millis(0x0102_0304_0506),
         };
-        let packed = merge.make(&self.store).await?;
+        let packed = merge.make(&*self.store).await?;
         let bytes = packed.body.len() as u64;
         self.store.put(&id.name(), packed.body).await.expect("stored");
         Ok(PackRef { first, last, nonce: id.nonce, bytes, hash: packed.hash })
     }
 
     async fn open(&self, object: &PackRef) -> Pack {
-        Pack::open_sized(&self.store, PackId::of(GROUP, object), object.bytes).await.expect("it is whole")
+        Pack::open_sized(&*self.store, PackId::of(GROUP, object), object.bytes).await.expect("it is whole")
     }
 
     /// Stream, start, end, pack before and bytes of each row.
     async fn rows(&self, object: &PackRef) -> Vec<(u64, u64, u64, Option<u64>, String)> {
         let pack = self.open(object).await;
         let mut found = Vec::new();
-        for row in pack.all_rows(&self.store).await.expect("rows") {
+        for row in pack.all_rows(&*self.store).await.expect("rows") {
             let mut text = String::new();
-            for block in pack.blocks(&self.store, &row, row.start).await.expect("places") {
-                for record in pack.block(&self.store, &block).await.expect("a block") {
+            for block in pack.blocks(&*self.store, &row, row.start).await.expect("places") {
+                for record in pack.block(&*self.store, &block).await.expect("a block") {
                     text.push_str(str::from_utf8(&record.data).expect("text"));
                 }
             }
@@ -100,10 +106,10 @@ impl World {
     /// The commit times of a stream in an object.
     async fn times(&self, object: &PackRef, stream: u64) -> Vec<u64> {
         let pack = self.open(object).await;
-        let row = pack.row(&self.store, StreamId(stream)).await.expect("rows").expect("the stream");
+        let row = pack.row(&*self.store, StreamId(stream)).await.expect("rows").expect("the stream");
         let mut times = Vec::new();
-        for block in pack.blocks(&self.store, &row, row.start).await.expect("places") {
-            let records = pack.block(&self.store, &block).await.expect("a block");
+        for block in pack.blocks(&*self.store, &row, row.start).await.expect("places") {
+            let records = pack.block(&*self.store, &block).await.expect("a block");
             times.extend(records.iter().map(|record| record.time.0));
         }
         times
@@ -191,7 +197,7 @@ async fn computes_the_used_share_from_rows() {
     let world = three().await;
     for (kept, share) in [(vec![], (6, 0)), (vec![(1, 0), (2, 0)], (6, 6)), (vec![(1, 2), (2, 9)], (6, 1))] {
         let kept = Kept::new(kept.into_iter().map(|(stream, from)| (StreamId(stream), Offset(from))).collect());
-        let usage = kept.usage(&world.store, GROUP, &world.packs[0]).await.expect("rows");
+        let usage = kept.usage(&*world.store, GROUP, &world.packs[0]).await.expect("rows");
         assert_eq!((usage.bytes, usage.bytes - usage.garbage_bytes), share);
     }
 }
@@ -231,4 +237,22 @@ async fn names_damaged_objects_and_keeps_them() {
     assert_eq!(named(world.merge(&world.packs[..3], &[]).await), 102, "it has another hash");
     world.store.delete(&PackId::of(GROUP, &world.packs[0]).name()).await.expect("deleted");
     assert_eq!(named(world.merge(&world.packs[..3], &[]).await), 101, "it is not there");
+}
+
+#[tokio::test]
+async fn counts_garbage_by_its_stored_size_and_never_expands_compressed_packs() {
+    let mut world = World::new(&[]).await;
+    world.version = Version::V3;
+    let text = "a".repeat(1 << 20);
+    world.add(1, &[(1, 0, None, &["b", &text]), (2, 0, None, &[&text])]).await;
+    let usage = async |floors: &[(u64, u64)]| {
+        let kept = Kept::new(floors.iter().map(|(stream, from)| (StreamId(*stream), Offset(*from))).collect());
+        kept.usage(&*world.store, GROUP, &world.packs[0]).await.expect("rows")
+    };
+    let deleted = usage(&[(1, 0)]).await;
+    assert!(deleted.bytes < world.packs[0].bytes && (1..deleted.bytes).contains(&deleted.garbage_bytes), "{deleted:?}");
+    assert_eq!(usage(&[(1, 1), (2, 0)]).await.garbage_bytes, 1, "a single trimmed byte counts");
+    world.version = Version::V2;
+    let merged = world.merge(&world.packs, &[]).await.expect("merged");
+    assert!(merged.bytes < 2000, "{merged:?}");
 }

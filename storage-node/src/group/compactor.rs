@@ -8,18 +8,21 @@
 
 mod check;
 mod grace;
+mod listing;
+mod planning;
 mod purge;
 mod repair;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use tracing::{error, warn};
-use ursula_cold::pack::{self, Pack, PackId, Packed};
+use ursula_cold::pack::{PackId, Packed};
 use ursula_cold::retry::RetryingStore;
 use ursula_cold::store::{Store, StoreError};
 use ursula_common::ClusterId;
@@ -27,11 +30,13 @@ use ursula_common::packs::{Catalogue, PackRef};
 use ursula_common::verb::{MergePacks, Op};
 
 use super::Group;
-use crate::compaction::{Kept, Merge, MergeError, Usage, small_run, weight};
+use crate::compaction::{Kept, Merge, MergeError, Usage};
 use crate::object_store::ObjectStore;
 use crate::runtime;
 use check::Checks;
 use grace::Sighting;
+use listing::Listing;
+use planning::Planning;
 use purge::PurgeWork;
 
 /// Interval between checks for work.
@@ -57,14 +62,11 @@ pub(crate) struct Compactor {
     object_store: ObjectStore,
     /// Nonces of objects that cannot be merged, until the next round.
     refused: BTreeSet<u64>,
-    /// The newest pack when there was last nothing to merge.
-    merged_at: u64,
+    planning: Planning,
     /// Start of the next round, which checks all objects.
     next_round: Option<Instant>,
-    /// Objects that this round still has to check, the last first.
-    left: Vec<PackRef>,
-    /// The [`weight`] of objects that were about to be merged, by nonce.
-    weights: BTreeMap<u64, u64>,
+    /// The packs whose objects this round still has to check.
+    left: Range<u64>,
     /// Orphans, and when each was first seen.
     orphans: BTreeMap<PackId, Instant>,
     sighting: Sighting,
@@ -91,10 +93,9 @@ impl Compactor {
             group,
             object_store,
             refused: BTreeSet::new(),
-            merged_at: 0,
+            planning: Planning::new(),
             next_round: None,
-            left: Vec::new(),
-            weights: BTreeMap::new(),
+            left: 0..0,
             orphans: BTreeMap::new(),
             sighting: Sighting::default(),
             is_kept_told: Cell::new(false),
@@ -110,14 +111,15 @@ impl Compactor {
             sleep(pause).await;
             pause = match self.object_store.cluster().filter(|_| self.group.replica.leads()) {
                 Some(cluster) => match self.step(cluster).await {
-                    Ok(()) => LOOK_INTERVAL,
+                    Ok(pause) => pause,
                     Err(Failed) => (2 * pause).clamp(FAILED_PAUSE_MIN, FAILED_PAUSE_MAX),
                 },
                 None => {
                     // Observations are valid only while leadership is uninterrupted.
                     self.orphans.clear();
                     self.sighting = Sighting::default();
-                    self.left.clear();
+                    self.planning = Planning::new();
+                    self.left = 0..0;
                     self.end_checks();
                     self.end_purge();
                     self.group.pack_health.forget_garbage(|_| true);
@@ -127,8 +129,9 @@ impl Compactor {
         }
     }
 
-    async fn step(&mut self, cluster: ClusterId) -> Result<(), Failed> {
-        let Some(newest) = self.newest() else { return Ok(()) };
+    /// Does some of each kind of work. Returns the pause before the next step.
+    async fn step(&mut self, cluster: ClusterId) -> Result<Duration, Failed> {
+        let Some(newest) = self.newest() else { return Ok(LOOK_INTERVAL) };
         // The prefix may belong to another cluster, whose objects must not be deleted.
         if !self.object_store.is_claimed(cluster, true).await {
             return Err(Failed);
@@ -136,10 +139,11 @@ impl Compactor {
         // A check that fails at one object must not stop the work on others.
         let checked = self.check(cluster).await;
         self.remove_replaced(newest).await?;
-        self.merge_small(cluster, newest).await?;
+        let has_merged = self.merge_small(cluster, newest).await?;
         self.look_around(newest).await?;
         self.renew(cluster).await?;
-        self.purge(cluster).await.and(checked)
+        self.purge(cluster).await.and(checked)?;
+        Ok(if has_merged { Duration::ZERO } else { LOOK_INTERVAL })
     }
 
     fn catalogue(&self) -> Arc<Catalogue> {
@@ -205,34 +209,16 @@ impl Compactor {
         }
     }
 
-    async fn merge_small(&mut self, cluster: ClusterId, newest: u64) -> Result<(), Failed> {
+    /// Does the next merge of the plan. Returns whether there was one.
+    async fn merge_small(&mut self, cluster: ClusterId, newest: u64) -> Result<bool, Failed> {
         // Such a merge frees nothing, and needs its room twice for the grace period.
-        if self.merged_at == newest || self.is_on_full_disk() {
-            return Ok(());
+        if self.is_on_full_disk() {
+            return Ok(false);
         }
-        let Some(packs) = self.group.state.borrow().streams().catalogue().cloned() else { return Ok(()) };
-        while let Some(run) =
-            small_run(&packs, self.object_store.compaction().object_bytes, &self.refused, &self.weights)
-        {
-            let Some(&object) = run.iter().find(|object| !self.weights.contains_key(&object.nonce)) else {
-                self.weights.retain(|nonce, _| run.iter().all(|object| object.nonce != *nonce));
-                return self.merge(cluster, run, 0).await;
-            };
-            let id = PackId::of(self.group.id, &object);
-            let metadata_bytes = match self
-                .object_store
-                .ask(|store| async move { Pack::open_sized(&*store, id, object.bytes).await })
-                .await
-            {
-                Ok(pack) => pack.metadata_bytes(),
-                // The merge reports the damage.
-                Err(error) if error.defective().is_some() => 0,
-                Err(error) => return Err(self.failed(error)),
-            };
-            self.weights.insert(object.nonce, weight(object.bytes, metadata_bytes));
-        }
-        self.merged_at = newest;
-        Ok(())
+        let Some(run) = self.next_run(newest).await? else { return Ok(false) };
+        let first = run[0];
+        self.merge(cluster, run, 0).await?;
+        Ok(!self.counts(&first))
     }
 
     /// Merges these objects into one, which is smaller by `garbage_bytes`. Does nothing if there is no room for it.
@@ -242,18 +228,19 @@ impl Compactor {
         let op = self.group.state.borrow().streams().merge_op(run.len(), self.group.feature_level());
         let Some(op) = op else { return Ok(()) };
         let id = PackId { group: self.group.id, first: first.first, last: last.last, nonce: runtime::random() };
-        let now = self.group.now();
-        let kept = self.kept().await?;
-        let version = self.group.pack_version();
         let one = self.object_store.compaction_permit().await;
         let run_bytes: u64 = run.iter().map(|object| object.bytes).sum();
         if !self.has_room(run_bytes.saturating_sub(garbage_bytes)).await {
             return Ok(());
         }
+        let now = self.group.now();
+        let kept = self.kept().await?;
+        let version = self.group.pack_version();
+        let packs = self.catalogue();
         let made = {
             let run = run.clone();
             let make = |store: Arc<RetryingStore>| async move {
-                Merge { cluster, version, id, run: &run, kept: &kept, now }.make(&*store).await
+                Merge { cluster, version, id, run: &run, packs: &packs, kept: &kept, now }.make(&*store).await
             };
             self.object_store.ask(make).await
         };
@@ -285,6 +272,10 @@ impl Compactor {
             return Err(Failed);
         }
         self.group.metrics.object_store.merged.increment(count);
+        if garbage_bytes > 0 {
+            // The object may fit to its neighbours now.
+            self.planning.revisit(first - 1);
+        }
         // An operator may have put a damaged object back.
         self.forget_damage(&run).await;
         Ok(())
@@ -308,23 +299,16 @@ impl Compactor {
             return Ok(());
         }
         let listed = self.list().await?;
-        self.compare_listing(&listed).await?;
+        self.compare_listing(&listed.differing).await?;
         // An object that was replaced, and that the listing lacks, is gone: its deletion may have had no answer.
-        let present: BTreeSet<u64> =
-            listed.iter().map(|(id, _)| id.nonce).chain(self.catalogue().iter().map(|object| object.nonce)).collect();
-        self.group.pack_health.forget_garbage(|nonce| !present.contains(&nonce));
-        self.remove_orphans(listed, newest).await?;
+        self.group.pack_health.forget_garbage(|nonce| !listed.nonces.contains(&nonce));
+        self.remove_orphans(listed.others, newest).await?;
         self.refused.clear();
         if self.orphans.is_empty() {
             self.is_kept_told.set(false);
         }
-        self.merged_at = 0;
-        let packs = self.group.state.borrow().streams().catalogue().cloned();
-        self.left =
-            packs.iter().flat_map(|packs| packs.iter()).filter(|object| object.last < newest).copied().collect();
-        self.left.reverse();
-        let counted: BTreeSet<u64> = self.left.iter().map(|object| object.nonce).collect();
-        self.weights.retain(|nonce, _| counted.contains(nonce));
+        self.planning.revisit(1);
+        self.left = 1..newest;
         let wait = if self.orphans.is_empty() {
             compaction.purge.interval
         } else {
@@ -334,13 +318,14 @@ impl Compactor {
         Ok(())
     }
 
-    async fn list(&self) -> Result<Vec<(PackId, u64)>, Failed> {
-        let folder = PackId::folder(self.group.id);
-        let listed = self.object_store.ask(|store| async move { pack::list(&*store, &folder).await }).await;
+    async fn list(&self) -> Result<Listing, Failed> {
+        let group = self.group.id;
+        let packs = self.catalogue();
+        let listed = self.object_store.ask(|store| async move { Listing::read(&*store, group, &packs).await }).await;
         listed.map_err(|error| self.failed(error))
     }
 
-    async fn remove_orphans(&mut self, listed: Vec<(PackId, u64)>, newest: u64) -> Result<(), Failed> {
+    async fn remove_orphans(&mut self, listed: Vec<PackId>, newest: u64) -> Result<(), Failed> {
         let group = self.group.id;
         // A confirmed leader knows all objects that count. No merge is in flight, because this task would run it.
         if !self.group.state.borrow().leadership_is_confirmed() {
@@ -353,7 +338,7 @@ impl Compactor {
             let state = self.group.state.borrow();
             let packs = state.streams().catalogue().cloned().unwrap_or_default();
             let replaced: BTreeSet<u64> = state.streams().replaced_objects().map(|known| known.object.nonce).collect();
-            for (id, _) in listed.into_iter().filter(|(id, _)| id.last < newest) {
+            for id in listed.into_iter().filter(|id| id.last < newest) {
                 let counts = packs.find(id.last).is_some_and(|object| PackId::of(group, object) == id);
                 if counts || replaced.contains(&id.nonce) {
                     continue;
@@ -389,7 +374,8 @@ impl Compactor {
         }
         let kept = Arc::new(self.kept().await?);
         for _ in 0..OBJECTS_AT_ONCE {
-            let Some(object) = self.left.pop() else { break };
+            let Some(object) = self.left.next().and_then(|pack| self.catalogue().find(pack).copied()) else { break };
+            self.left.start = object.last + 1;
             let (group, kept) = (self.group.id, kept.clone());
             match self.object_store.ask(|store| async move { kept.usage(&*store, group, &object).await }).await {
                 // The next round checks an object that replaced this one.

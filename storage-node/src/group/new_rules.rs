@@ -106,7 +106,13 @@ impl Group {
 
     /// The format of the next packs.
     pub(super) fn pack_version(&self) -> Version {
-        if self.state.borrow().streams().pack_times_enabled() { Version::V2 } else { Version::V1 }
+        if self.feature_level() >= FeatureLevel::UPKEEP {
+            Version::V3
+        } else if self.state.borrow().streams().pack_times_enabled() {
+            Version::V2
+        } else {
+            Version::V1
+        }
     }
 
     /// If a node does not answer, the next request for the rule triggers another attempt.

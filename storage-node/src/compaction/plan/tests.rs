@@ -2,30 +2,39 @@
 
 mod year;
 
-use std::collections::BTreeSet;
+use ursula_common::packs::PackRef;
 
-use ursula_common::packs::{Catalogue, PackRef};
-
-use super::small_run;
+use super::Planner;
 
 const LARGE: u64 = 64 << 20;
 const KIB: u64 = 1 << 10;
 const MIB: u64 = 1 << 20;
 
-/// Objects of these sizes with one pack each; the nonce is the number of the pack.
-fn catalogue(sizes: &[u64]) -> Catalogue {
-    let mut catalogue = Catalogue::default();
-    for (number, bytes) in (1..).zip(sizes) {
-        assert!(catalogue.push(PackRef { first: number, last: number, nonce: number, bytes: *bytes, hash: [0; 32] }));
-    }
-    catalogue
+/// The first and last pack of the planned merge. Each object has one pack, whose number is its nonce.
+fn plan_with(sizes: &[u64], refused: &[u64], lacking_references: &[u64]) -> Option<(usize, usize)> {
+    let object = |(number, &bytes)| PackRef { first: number, last: number, nonce: number, bytes, hash: [0; 32] };
+    let planner = Planner {
+        objects: &(1..).zip(sizes).map(object).collect::<Vec<_>>(),
+        object_bytes: LARGE,
+        refused: &refused.iter().copied().collect(),
+        lacking_references: &lacking_references.iter().copied().collect(),
+    };
+    planner.run().map(|run| (run.start + 1, run.end))
 }
 
-/// The first and last pack of the planned merge.
-fn plan(sizes: &[u64], refused: &[u64]) -> Option<(u64, u64)> {
-    let run =
-        small_run(&catalogue(sizes), LARGE, &refused.iter().copied().collect::<BTreeSet<_>>(), &Default::default())?;
-    Some((run.first()?.first, run.last()?.last))
+fn plan(sizes: &[u64], refused: &[u64]) -> Option<(usize, usize)> {
+    plan_with(sizes, refused, &[])
+}
+
+#[test]
+fn rewrites_a_pack_for_its_references_if_no_merge_will_meet_it() {
+    let sizes = [40 * MIB, KIB, 40 * MIB, KIB, KIB];
+    assert_eq!(plan_with(&sizes, &[], &[1, 2, 3, 4, 5]), Some((1, 1)));
+    assert_eq!(plan_with(&sizes, &[], &[2, 3, 4, 5]), Some((2, 2)));
+    assert_eq!(plan_with(&sizes, &[2], &[2, 3, 4, 5]), Some((3, 3)));
+    assert_eq!(plan_with(&sizes, &[], &[4, 5]), None, "more can follow");
+    assert_eq!(plan_with(&[40 * MIB], &[], &[1]), None, "the newest stays");
+    assert_eq!(plan_with(&[&[40 * MIB][..], &[KIB; 9]].concat(), &[], &[1]), Some((1, 1)), "before later merges");
 }
 
 #[test]

@@ -75,13 +75,9 @@ impl Compactor {
     }
 
     /// Suspects the objects that a listing lacks, or has with another size. The listing may be stale.
-    pub(super) async fn compare_listing(&self, listed: &[(PackId, u64)]) -> Result<(), Failed> {
-        let listed: BTreeMap<PackId, u64> = listed.iter().copied().collect();
-        for object in self.catalogue().iter() {
+    pub(super) async fn compare_listing(&self, differing: &[PackRef]) -> Result<(), Failed> {
+        for object in differing {
             let id = PackId::of(self.group.id, object);
-            if listed.get(&id) == Some(&object.bytes) {
-                continue;
-            }
             match self.object_store.ask(|store| async move { store.size(&id.name()).await }).await {
                 Ok(bytes) if bytes == object.bytes => {}
                 Err(error) if error.defective().is_none() => return Err(self.failed(error)),
@@ -146,7 +142,7 @@ impl Compactor {
             return Ok(());
         };
         let packs = self.catalogue();
-        let count = packs.iter().len().max(1);
+        let count = packs.count().max(1);
         let pause = interval.div_f64(count as f64);
         let object = match self.checks.scrubbed {
             Some((first, at)) if at.elapsed() >= pause => packs.find(first - 1).or(packs.newest()),

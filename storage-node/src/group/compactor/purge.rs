@@ -100,9 +100,9 @@ impl Compactor {
             let turn = self.group.state.borrow().streams().last_turn();
             self.await_offload(turn, self.newest().unwrap_or_default()).await.map_err(|_| Failed)?;
         }
-        let mut objects: Vec<PackRef> = self.catalogue().iter().copied().collect();
-        objects.pop();
-        Ok(objects)
+        // The oldest is taken first, so that converted rows find references in the rows before them.
+        let packs = self.catalogue();
+        self.object_store.build(move || packs.iter().rev().skip(1).copied().collect()).await.map_err(|_| Failed)
     }
 
     /// Returns whether the packs of an object are free of removed data. Any later merge makes them so.
@@ -129,7 +129,7 @@ impl Compactor {
             return Ok(());
         }
         let listed = self.list().await?;
-        self.remove_orphans(listed, self.newest().unwrap_or_default()).await?;
+        self.remove_orphans(listed.others, self.newest().unwrap_or_default()).await?;
         self.purge.has_listed = true;
         if has_replaced {
             return Ok(());

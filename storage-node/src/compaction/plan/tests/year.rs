@@ -34,8 +34,10 @@ impl Group {
         self.appended += bytes;
         self.offloaded += bytes + OVERHEAD;
         self.store(self.open.len(), bytes);
-        let refused = BTreeSet::new();
-        while let Some(run) = (Planner { objects: &self.open, object_bytes: LARGE, refused: &refused }).run() {
+        let none = BTreeSet::new();
+        while let Some(run) =
+            (Planner { objects: &self.open, object_bytes: LARGE, refused: &none, lacking_references: &none }).run()
+        {
             assert!(run.len() > 1 && run.end < self.open.len(), "{run:?}");
             let merged: u64 = self.open.drain(run.clone()).map(|object| object.bytes - OVERHEAD).sum();
             assert!(merged <= LARGE);
