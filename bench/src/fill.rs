@@ -1,5 +1,6 @@
 //! Writes a given number of bytes to many streams, as fast as the server accepts them.
 
+use std::hash::{DefaultHasher, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -77,7 +78,7 @@ impl Fill {
     /// One connection, which has streams of its own.
     async fn work(self, worker: usize) -> Result<(), Error> {
         let mut connection = self.target.connection();
-        let body = vec![b'x'; self.args.bytes];
+        let body = noise(self.args.bytes);
         let own = self.streams_of(worker);
         for turn in 0..self.appends_of(worker) {
             let place = worker + turn % own * self.args.connections;
@@ -129,6 +130,16 @@ impl Fill {
         let (appends, own) = (self.appends_of(worker), self.streams_of(worker));
         appends / own + usize::from(nth < appends % own)
     }
+}
+
+/// Bytes that do not shrink, so that a stream of large appends is as large as its objects.
+fn noise(bytes: usize) -> Vec<u8> {
+    let mut hasher = DefaultHasher::new();
+    let words = (0..).flat_map(|number| {
+        hasher.write_u64(number);
+        hasher.finish().to_le_bytes()
+    });
+    words.take(bytes).collect()
 }
 
 #[cfg(test)]
