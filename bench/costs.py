@@ -1,4 +1,4 @@
-"""Compares the cost of appends with that of another build: CPU time, and bytes in packs.
+"""Compares the CPU time of appends with that of another build.
 
 Both servers run at the same time on one processor with the same load, so a machine whose speed varies slows both alike. That shows
 differences of one percent, which runs in turn cannot.
@@ -17,10 +17,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from server import ANY_PORT, TARGET, URSULA, metric, wait_for
-
-# Streams, and bytes of a record.
-PACKED = [(500, 256), (1, 100), (1, 24)]
+from server import ANY_PORT, TARGET, URSULA, wait_for
 
 
 @dataclasses.dataclass(frozen=True)
@@ -29,8 +26,6 @@ class Dev:
 
     pid: int
     url: str
-    node_operations: str
-    folder: Path
 
 
 @contextlib.contextmanager
@@ -41,11 +36,11 @@ def dev(program: Path, flags: str) -> Iterator[Dev]:
         command = ["taskset", "-c", "0", str(program), "dev", *listen, *flags.format(dir=name).split()]
         with subprocess.Popen(command, stdout=output, stderr=output) as child:
             try:
-                banner = lambda: re.search(r"streams on (\S+).*http://(\S+)/metrics \(storage", log.read_text(), re.S)
+                banner = lambda: re.search(r"streams on (\S+).*http://\S+/metrics \(storage", log.read_text(), re.S)
                 wait_for(str(program), lambda: banner() or child.poll() is not None)
                 if not (found := banner()):
                     raise SystemExit(log.read_text())
-                yield Dev(child.pid, found[1], found[2], Path(name))
+                yield Dev(child.pid, found[1])
             finally:
                 child.kill()
 
@@ -73,20 +68,6 @@ def compare_cpu(programs: list[Path], name: str, flags: str, rounds: int) -> Non
     print(f"CPU for each append, {name}: {statistics.median(ratios):.3f} ({min(ratios):.3f} to {max(ratios):.3f})", flush=True)
 
 
-def offloaded_bytes(server: Dev) -> int:
-    # Earlier builds know only this name of the metric.
-    wait_for("the offload", lambda: metric(server.node_operations, "ursula_node_unpacked_streams") == 0)
-    return sum(file.stat().st_size for file in server.folder.glob("store/**/packs/*/*"))
-
-
-def compare_packs(programs: list[Path], streams: int, size: int) -> None:
-    with contextlib.ExitStack() as stack:
-        servers = [stack.enter_context(dev(program, "--data-dir {dir}/data --store file://{dir}/store")) for program in programs]
-        results = append(servers, f"--streams {streams} --bytes {size} --rate 2000 --warmup 0s --duration 8s")
-        ours, other = (offloaded_bytes(server) / result["appends"] for server, result in zip(servers, results))
-    print(f"bytes in packs, {streams} streams with records of {size} bytes: {ours / other:.3f} ({ours:.1f} for each record)", flush=True)
-
-
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("other", type=Path, help="the program `ursula` of the other build")
@@ -95,8 +76,6 @@ def main() -> None:
     programs = [URSULA, options.other]
     compare_cpu(programs, "in memory", "", options.rounds)
     compare_cpu(programs, "synced", "--data-dir {dir}/data --store none", options.rounds)
-    for streams, size in PACKED:
-        compare_packs(programs, streams, size)
 
 
 if __name__ == "__main__":

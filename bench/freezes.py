@@ -13,15 +13,13 @@ from pathlib import Path
 
 from faults import tables
 from faults.plan import Fault, Result, Setup, Trial
-from server import ROOT, TARGET, URSULA
+from server import ISOLATE, ROOT, TARGET, URSULA
 
 sys.path.insert(0, str(ROOT / "bench/peers"))
 from install import from_debian, install  # noqa: E402
 from servers import ETCD, ETCD_VERSION, NATS  # noqa: E402
 
 TOOLS = ("cc", "haproxy", "ip", "mount", "nft", "setpriv", "unshare")
-# A trial has only loopback, and all of its processes end with it or with this program.
-ISOLATE = ["setpriv", "--pdeathsig=KILL", "unshare", "--net", "--pid", "--mount-proc", "--kill-child"]
 # A cluster needs the most CPU time while it starts.
 STAGGER_SECONDS = 2
 

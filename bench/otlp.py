@@ -18,7 +18,7 @@ from contextlib import closing, suppress
 from http.client import HTTPConnection
 from pathlib import Path
 
-from server import JSON, TARGET, URSULA, WAIT_SECONDS, Client, metric, serve, serve_alone
+from server import JSON, TARGET, URSULA, WAIT_SECONDS, Client, cpu_seconds, metric, serve, serve_alone
 
 SENDERS = 4
 # The batch of the SDKs.
@@ -68,11 +68,6 @@ def as_lines(client: Client, body: bytes) -> bytes:
         line = {"stream": f"lines/{MARK.decode()}{len(lines)}", "data": data, "create": {"attributes": stream["attributes"]}}
         lines.append(json.dumps(line, separators=(",", ":")))
     return "\n".join(lines).encode()
-
-
-def cpu_seconds(pid: int) -> float:
-    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 def measure(is_otlp: bool, of_trace: int, requests: int) -> tuple[float, float]:

@@ -24,6 +24,8 @@ ANY_PORT = "127.0.0.1:0"
 WAIT_SECONDS = 180
 SEGMENT_BYTES = 24 << 20
 LOG_BYTES = 4 * SEGMENT_BYTES
+# A command after this has only loopback, and all of its processes end with it or with this program.
+ISOLATE = ["setpriv", "--pdeathsig=KILL", "unshare", "--net", "--pid", "--mount-proc", "--kill-child"]
 
 
 @dataclasses.dataclass(frozen=True)
@@ -103,6 +105,32 @@ def free_port() -> int:
         return listener.getsockname()[1]
 
 
+@dataclasses.dataclass(frozen=True)
+class Child:
+    process: subprocess.Popen[bytes]
+    log: Path
+
+    def wait_until_ready(self, address: str, path: str = "/ready") -> None:
+        def is_ready() -> bool:
+            if self.process.poll() is not None:
+                raise SystemExit(f"{self.log.stem} has ended: {self.log.read_text()}")
+            try:
+                return Client(address).attempt("GET", path).status == 200
+            except OSError:
+                return False
+
+        wait_for(self.log.stem, is_ready)
+
+
+@contextlib.contextmanager
+def running(command: list[str], log: Path) -> Iterator[Child]:
+    with log.open("w") as output, subprocess.Popen(command, stdout=output, stderr=output) as process:
+        try:
+            yield Child(process, log)
+        finally:
+            process.kill()
+
+
 @contextlib.contextmanager
 def process(address: str, *arguments: str) -> Iterator[tuple[str, str]]:
     """Runs one tier. Yields its address and its operations address."""
@@ -162,13 +190,15 @@ def evict(server: Server) -> None:
         wait_for("the offload", lambda: server.node_metric("ursula_node_offload_lag_bytes") == 0)
 
 
+def cpu_seconds(pid: int) -> float:
+    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
 def server_seconds() -> float:
     """The CPU time of the storage node and the gateway, which are the only children of this process."""
-    ticks = 0
-    for child in Path(f"/proc/self/task/{os.getpid()}/children").read_text().split():
-        fields = Path(f"/proc/{child}/stat").read_text().rpartition(")")[2].split()
-        ticks += int(fields[11]) + int(fields[12])
-    return ticks / os.sysconf("SC_CLK_TCK")
+    children = Path(f"/proc/self/task/{os.getpid()}/children").read_text().split()
+    return sum(cpu_seconds(int(child)) for child in children)
 
 
 def report(name: str, times_ms: list[float], goal_ms: float) -> bool:

@@ -13,7 +13,7 @@ from servers import LIBRARIES, NATS, PEERS, REDIS, ROOT, TARGET, VERSIONS
 def install(package):
     PEERS.mkdir(parents=True, exist_ok=True)
     if package == "redis-server":
-        from_conda_forge(package, VERSIONS[package])
+        from_conda_forge(package, VERSIONS[package], REDIS)
     elif package == "nats-server":
         from_debian(package, VERSIONS[package], NATS)
     else:
@@ -43,10 +43,10 @@ def from_crates(crate, version):
         run("cargo", "install", crate, "--version", version, "--locked", "--root", PEERS, "--target-dir", TARGET / "peers-build")
 
 
-def from_conda_forge(package, version):
-    if not REDIS.exists():
+def from_conda_forge(package: str, version: str, program: Path) -> None:
+    if not program.exists():
         channel = ("--override-channels", "--channel", "conda-forge")
-        run("micromamba", "create", "--quiet", "--yes", "--prefix", REDIS.parents[1], *channel, f"{package}=={version}")
+        run("micromamba", "create", "--quiet", "--yes", "--prefix", program.parents[1], *channel, f"{package}=={version}")
 
 
 def from_debian(package: str, version: str, program: Path) -> None:
