@@ -4,6 +4,7 @@ pub(crate) mod bucket_settings;
 mod changes;
 pub(crate) mod companions;
 mod contact;
+mod cuts;
 mod feed;
 mod hedged_read;
 pub(crate) mod jitter;
@@ -12,6 +13,7 @@ pub(crate) mod link;
 pub(crate) mod listing;
 mod outage;
 pub(crate) mod pages;
+mod progress;
 mod recent;
 mod routes;
 pub(crate) mod stored;
@@ -400,13 +402,29 @@ impl Cluster {
         self.ask(GroupId::META, ask).await
     }
 
-    async fn ask<'a, T, F>(&'a self, group: GroupId, call: impl Fn(ReadCandidate) -> F + Sync + 'a) -> Result<T, Error>
+    fn ask<'a, T, F>(
+        &'a self,
+        group: GroupId,
+        call: impl Fn(ReadCandidate) -> F + Sync + 'a,
+    ) -> impl Future<Output = Result<T, Error>>
+    where
+        F: Future<Output = Result<T, Error>> + Send + 'a,
+    {
+        self.ask_within(self.0.op_timeout, group, call)
+    }
+
+    async fn ask_within<'a, T, F>(
+        &'a self,
+        timeout: Duration,
+        group: GroupId,
+        call: impl Fn(ReadCandidate) -> F + Sync + 'a,
+    ) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>> + Send + 'a,
     {
         let Inner { views, jitter, metrics, .. } = &*self.0;
         let call = |candidate| call(candidate).boxed();
-        GroupRead { views, group, deadline: self.deadline(), jitter, metrics, call: &call }.answer().await
+        GroupRead { views, group, timeout, progress: Arc::default(), jitter, metrics, call: &call }.answer().await
     }
 
     /// Sends the activity of this gateway's folds to every node. Failures do not matter: the next report replaces this one.

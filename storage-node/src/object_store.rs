@@ -2,6 +2,7 @@
 
 mod metrics;
 mod outage_log;
+mod progress;
 mod reach;
 mod timed;
 
@@ -24,6 +25,7 @@ use crate::config::NodeConfig;
 use crate::runtime::{self, NetworkRuntime};
 pub(crate) use metrics::ObjectStoreMetrics;
 use outage_log::OutageLog;
+pub(crate) use progress::with_signs;
 
 /// The read-ahead of one sequential reader.
 const AHEAD_BYTES: usize = 16 << 20;
@@ -199,8 +201,7 @@ impl ObjectStore {
     /// # Errors
     /// Those of the reader.
     pub(crate) async fn read(&self, wanted: Wanted) -> Result<Found, ReadError> {
-        let reader = self.reader()?;
-        self.0.network.run(async move { reader.read(wanted).await }).await.map_err(unavailable)?
+        self.ask_reader(|reader| async move { reader.read(wanted).await }).await
     }
 
     /// Finds the first record of a stream at or after a commit time; see [`Reader::find`].
@@ -208,8 +209,19 @@ impl ObjectStore {
     /// # Errors
     /// Those of the reader.
     pub(crate) async fn find(&self, wanted: Wanted, time: Millis) -> Result<Option<Offset>, ReadError> {
+        self.ask_reader(|reader| async move { reader.find(&wanted, time).await }).await
+    }
+
+    /// Runs a read outside of the calling core, with signs of its progress.
+    async fn ask_reader<T, F>(&self, read: impl FnOnce(Reader) -> F) -> Result<T, ReadError>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, ReadError>> + Send + 'static,
+    {
         let reader = self.reader()?;
-        self.0.network.run(async move { reader.find(&wanted, time).await }).await.map_err(unavailable)?
+        // Boxed, because most reads need no packs, and their future would be larger.
+        let reading = self.0.network.run(Box::pin(read(reader.clone())));
+        progress::await_packs(&reader.counters().bytes, reading).await.map_err(unavailable)?
     }
 
     fn reader(&self) -> Result<Reader, StoreError> {

@@ -6,43 +6,35 @@ mod follow;
 mod forward;
 mod lane;
 mod peers;
+mod read;
 mod stored;
 mod tail;
 
-use std::iter;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use futures_util::{StreamExt, stream};
+use futures_util::StreamExt;
 use tonic::{Request, Response, Status, Streaming};
-use ursula_common::limits::{LIST_ITEMS_MAX, PAGE_BYTES_MAX};
+use ursula_common::limits::LIST_ITEMS_MAX;
 use ursula_common::traces::{Span, TRACEPARENT, Traces};
 use ursula_common::verb::StreamInfo;
 use ursula_common::wire::{encode_ack, encode_settings};
 use ursula_common::{
-    BucketName, Condition, Error, GroupId, Millis, Offset, RecordEnd, Selection, StreamId, StreamName, pieces,
+    BucketName, Condition, Error, GroupId, Millis, Offset, RecordEnd, Selection, StreamId, StreamName,
 };
 use ursula_proto::in_process::{self, Messages};
-use ursula_proto::{TargetRef, read_from, to_status, v1};
+use ursula_proto::{TargetRef, to_status, v1};
 use ursula_stream_core::{ChangedQuery, FindQuery};
 
 use crate::cluster::{self, ClusterController};
 use crate::core::NodeSignals;
 use crate::directory::{Directory, Request as CoreRequest};
 use crate::group::Group;
-use crate::hot::Ends;
 use crate::metrics::Metrics;
-use crate::reads::{self, Read, ReadDone};
+use crate::reads;
 pub(crate) use forward::next_hop;
 pub(crate) use peers::PeerService;
-
-/// Bytes in one message of a read. Each message is encoded and decoded in its own buffer. With its head the buffer
-/// stays below 64 KiB; above that, an allocator retains much more freed memory.
-const CHUNK_BYTES: usize = 60 << 10;
-/// Smaller pieces are joined, because each piece has a fixed memory cost at every hop.
-const PIECE_BYTES_MIN: usize = 4 << 10;
 
 /// The services of a node for gateways. Cheap to clone.
 #[derive(Clone)]
@@ -95,7 +87,11 @@ impl v1::node_server::Node for NodeService {
         let stays_here = in_process::is_accepted(&request);
         let frames = in_process::request_messages(request);
         let answers = lane::open(frames, self.directory.clone(), self.metrics.clone(), self.traces.clone());
-        Ok(in_process::response(stays_here, answers))
+        let mut response = in_process::response(stays_here, answers);
+        if !stays_here {
+            ursula_proto::compression::accept(response.metadata_mut());
+        }
+        Ok(response)
     }
 
     async fn describe(&self, request: Request<v1::DescribeRequest>) -> Result<Response<v1::StreamInfo>, Status> {
@@ -107,33 +103,8 @@ impl v1::node_server::Node for NodeService {
     }
 
     async fn read(&self, request: Request<v1::ReadRequest>) -> Result<Response<Self::ReadStream>, Status> {
-        let _span = self.part("read", &request);
         let stays_here = in_process::is_accepted(&request);
-        let v1::ReadRequest { target, from, bytes_max, until, touch, applied_is_enough, with_records, within_bytes } =
-            request.into_inner();
-        let TargetRef { group, key, inherited } = target.try_into().map_err(to_status)?;
-        let read = Read {
-            key,
-            inherited,
-            from: read_from(from).map_err(to_status)?,
-            until: until.map(Offset),
-            bytes_max: usize::try_from(bytes_max).unwrap_or(usize::MAX).min(PAGE_BYTES_MAX),
-            within_bytes,
-            touch,
-            applied_is_enough,
-            ends: if with_records { Ends::All } else { Ends::Last },
-        };
-        let done = self.ask(group, async move |group| reads::read(&group, &read).await).await?;
-        let ReadDone { info, start, range, proven } = done;
-        let head = v1::ReadHead { info: Some(info.into()), start: start.0, next: range.next.0, proven };
-        let (pieces, records) = (joined(range.pieces), records(if with_records { range.ends } else { Vec::new() }));
-        let messages = if stays_here {
-            let whole = v1::ReadChunk { head: Some(head), pieces: pieces.collect(), records: records.collect() };
-            stream::iter([Ok(whole)]).boxed()
-        } else {
-            stream::iter(chunks(head, pieces, records).map(Ok)).boxed()
-        };
-        Ok(in_process::response(stays_here, messages))
+        Ok(in_process::response(stays_here, read::answer(self, request).await?))
     }
 
     async fn tail(&self, request: Request<v1::TailRequest>) -> Result<Response<Self::TailStream>, Status> {
@@ -327,52 +298,6 @@ fn records(ends: Vec<RecordEnd>) -> impl Iterator<Item = v1::Record> {
 
 fn item((name, info): (StreamName, StreamInfo)) -> v1::ListItem {
     v1::ListItem { name: name.to_string(), info: Some(info.into()) }
-}
-
-/// Splits a read into messages of [`CHUNK_BYTES`]. Each message is created when it is sent, so that a page is in
-/// memory only once.
-fn chunks(
-    head: v1::ReadHead,
-    mut pieces: impl Iterator<Item = Bytes>,
-    records: impl Iterator<Item = v1::Record>,
-) -> impl Iterator<Item = v1::ReadChunk> {
-    let (mut next, mut records) = (head.start, records.peekable());
-    let (mut head, mut rest) = (Some(head), None);
-    iter::from_fn(move || {
-        let (mut part, mut room) = (Vec::new(), CHUNK_BYTES);
-        while room > 0
-            && let Some(mut piece) = rest.take().or_else(|| pieces.next())
-        {
-            if piece.len() > room {
-                rest = Some(piece.split_off(room));
-            }
-            room -= piece.len();
-            next += piece.len() as u64;
-            part.push(piece);
-        }
-        let head = head.take();
-        let ended = iter::from_fn(|| records.next_if(|record| record.end <= next)).collect();
-        (head.is_some() || !part.is_empty()).then_some(v1::ReadChunk { head, pieces: part, records: ended })
-    })
-}
-
-/// Joins small neighbouring pieces.
-fn joined(pieces: Vec<Bytes>) -> impl Iterator<Item = Bytes> {
-    let is_small = |piece: &Bytes| piece.len() < PIECE_BYTES_MIN;
-    let mut pieces = pieces.into_iter().peekable();
-    iter::from_fn(move || {
-        let first = pieces.next()?;
-        if !is_small(&first) {
-            return Some(first);
-        }
-        let mut bytes = first.len();
-        let mut group = vec![first];
-        while let Some(next) = pieces.next_if(|next| is_small(next) && bytes + next.len() <= CHUNK_BYTES) {
-            bytes += next.len();
-            group.push(next);
-        }
-        Some(pieces::join(&group))
-    })
 }
 
 /// Accepts calls for this node and calls without a target. A gateway that expects another node must not be served

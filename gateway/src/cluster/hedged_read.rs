@@ -1,20 +1,24 @@
 //! Hedged reads: requests that change nothing go to the leader first, and to other replicas when the leader fails, is
-//! silent or was deposed.
+//! silent or was deposed. A node that sends signs of progress is not silent, however long the read takes.
 //!
 //! A read may run on two nodes at once and may accept a replica that lags, so it needs neither the numbered session
 //! nor the leader probes of `lanes/session.rs`, which must apply each op exactly once.
 
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use ursula_common::verb::ReadFrom;
 use ursula_common::{Error, GroupId, NodeId};
 
 use crate::cluster::jitter::Jitter;
 use crate::cluster::link::{NodeLink, RangeRequest, ReadRange, ReportedInfo};
+use crate::cluster::progress::Progress;
 use crate::cluster::view::{SharedView, View};
 use crate::metrics::Metrics;
 
@@ -36,19 +40,25 @@ pub(crate) struct ReadCandidate {
     is_leader: bool,
     /// The believed leader, if it is another node.
     leader: Option<NodeLink>,
+    progress: Arc<Mutex<Progress>>,
 }
 
 impl ReadCandidate {
+    /// Records a sign of progress from the node.
+    pub(super) fn record_progress(&self) {
+        self.progress.lock().record_sign(self.node, Instant::now());
+    }
+
     /// Reads at the leader, or accepts what another replica has applied. Such a replica refuses a request that does
     /// not name the stream incarnation and the start offset; then the leader is asked for both, since it can answer
     /// that even if it cannot read its own bytes.
     pub(super) async fn read(self, mut request: RangeRequest) -> Result<ReadRange, Error> {
         request.applied_is_enough &= !self.is_leader;
-        let answer = self.link.read(request.clone()).await;
+        let answer = self.link.read(request.clone(), || self.record_progress()).await;
         let is_refused = request.applied_is_enough && matches!(answer, Err(Error::NotLeader { .. }));
         // Replicas cannot search for a time.
         let is_refused = is_refused && request.target.inherited.is_none() && !matches!(request.from, ReadFrom::Time(_));
-        let Some(leader) = self.leader.filter(|_| is_refused) else {
+        let Some(leader) = self.leader.as_ref().filter(|_| is_refused) else {
             return answer;
         };
         let Ok(Ok(info)) = timeout(HEDGE_DELAY, leader.describe(request.target.clone(), false)).await else {
@@ -57,7 +67,7 @@ impl ReadCandidate {
         // The replica may still have bytes that were trimmed.
         request.from = ReadFrom::At(info.start_of(request.from)?);
         request.target.inherited = Some(info.id);
-        let range = self.link.read(request).await?;
+        let range = self.link.read(request, || self.record_progress()).await?;
         let is_confirmed = range.info.confirmed().is_some();
         Ok(ReadRange { info: ReportedInfo::new(info, is_confirmed), ..range })
     }
@@ -67,7 +77,9 @@ impl ReadCandidate {
 pub(super) struct GroupRead<'a, T> {
     pub(super) views: &'a SharedView,
     pub(super) group: GroupId,
-    pub(super) deadline: Instant,
+    /// Counts from the start, and from each sign of progress.
+    pub(super) timeout: Duration,
+    pub(super) progress: Arc<Mutex<Progress>>,
     pub(super) jitter: &'a Jitter,
     pub(super) metrics: &'a Metrics,
     pub(super) call: &'a (dyn Fn(ReadCandidate) -> BoxFuture<'a, Result<T, Error>> + Sync),
@@ -81,8 +93,17 @@ impl<T> GroupRead<'_, T> {
     /// at the deadline [`Error::StoreUnavailable`] if a node reported that, else [`Error::Unavailable`].
     pub(super) async fn answer(&self) -> Result<T, Error> {
         let mut cause = Error::Unavailable;
-        let answer = timeout_at(self.deadline, self.ask(&mut cause)).await;
-        answer.unwrap_or(Err(cause))
+        {
+            let mut asking = pin!(self.ask(&mut cause));
+            let mut silent_since = Some(Instant::now());
+            while let Some(since) = silent_since {
+                if let Ok(answer) = timeout_at(since + self.timeout, &mut asking).await {
+                    return answer;
+                }
+                silent_since = self.progress.lock().last().filter(|sign| *sign > since);
+            }
+        }
+        Err(cause)
     }
 
     async fn ask(&self, cause: &mut Error) -> Result<T, Error> {
@@ -95,6 +116,7 @@ impl<T> GroupRead<'_, T> {
                 biased;
                 Some((node, answer)) = running.next(), if !running.is_empty() => {
                     round.running.retain(|other| *other != node);
+                    self.progress.lock().end_attempt(node);
                     next_at = match answer {
                         Err(Error::NotLeader { leader, term }) => {
                             self.metrics.reads_not_leader.increment(1);
@@ -126,8 +148,13 @@ impl<T> GroupRead<'_, T> {
                 }
                 () = reached(next_at), if running.len() < IN_FLIGHT_MAX => {
                     let now = Instant::now();
+                    let last_sign = self.progress.lock().last_of_running();
+                    if let Some(sign) = last_sign.filter(|sign| now < *sign + HEDGE_DELAY) {
+                        next_at = sign + HEDGE_DELAY;
+                        continue;
+                    }
                     let view = self.views.get();
-                    let Some(candidate) = round.next(&view, self.group)? else {
+                    let Some(candidate) = round.next(&view, self.group, &self.progress)? else {
                         if let Some(damaged) = round.damaged.take_if(|_| running.is_empty()) {
                             return Err(damaged);
                         }
@@ -198,7 +225,12 @@ impl Round {
     }
 
     /// The next replica that is not tried in this round, the leader first.
-    fn next(&mut self, view: &View, group: GroupId) -> Result<Option<ReadCandidate>, Error> {
+    fn next(
+        &mut self,
+        view: &View,
+        group: GroupId,
+        progress: &Arc<Mutex<Progress>>,
+    ) -> Result<Option<ReadCandidate>, Error> {
         let placement = view.placement(group).ok_or(Error::Unavailable)?;
         let order = placement.candidates(self.number).into_iter();
         let mut left = order.filter(|node| !self.running.contains(node) && !self.refused.contains(node));
@@ -207,7 +239,7 @@ impl Round {
             self.running.push(node);
             let leader = placement.leader.filter(|leader| *leader != node);
             let leader = leader.and_then(|leader| view.link(leader).cloned());
-            ReadCandidate { node, link, is_leader: placement.leader == Some(node), leader }
+            ReadCandidate { node, link, is_leader: placement.leader == Some(node), leader, progress: progress.clone() }
         }))
     }
 }

@@ -148,7 +148,8 @@ impl NodeLink {
         self.client().describe(traced(request)).await.map_err(|status| from_status(&status))?.into_inner().try_into()
     }
 
-    pub(crate) async fn read(&self, range: RangeRequest) -> Result<ReadRange, Error> {
+    /// Reads a range, and calls `on_progress` for each sign of progress before it.
+    pub(crate) async fn read(&self, range: RangeRequest, on_progress: impl Fn()) -> Result<ReadRange, Error> {
         let request = v1::ReadRequest {
             target: Some(range.target.into()),
             from: Some(range.from.into()),
@@ -158,12 +159,10 @@ impl NodeLink {
             applied_is_enough: range.applied_is_enough,
             with_records: range.with_records,
             within_bytes: range.within_bytes,
+            with_progress: true,
         };
-        let mut request = traced(request);
-        in_process::accept(&mut request);
-        let answer = self.client().read(request).await.map_err(|status| from_status(&status))?;
-        let mut chunks = in_process::response_messages(answer);
-        let v1::ReadChunk { head, mut pieces, mut records } = next(&mut chunks).await?.ok_or(Error::Unavailable)?;
+        let (first, mut chunks) = self.begin_read(request, on_progress).await?;
+        let v1::ReadChunk { head, mut pieces, mut records } = first;
         let head = head.ok_or(Error::Malformed)?;
         while let Some(chunk) = next(&mut chunks).await? {
             pieces.extend(chunk.pieces);
@@ -186,6 +185,45 @@ impl NodeLink {
             pieces,
             records: record_ends(records),
         })
+    }
+
+    /// Makes a leader read the record at an offset, and keeps none of its bytes.
+    pub(crate) async fn prefetch(
+        &self,
+        target: TargetRef,
+        at: Offset,
+        on_progress: impl Fn(),
+    ) -> Result<StreamInfo, Error> {
+        let request = v1::ReadRequest {
+            target: Some(target.into()),
+            from: Some(ReadFrom::At(at).into()),
+            bytes_max: 1,
+            until: Some(at.0.saturating_add(1)),
+            with_progress: true,
+            ..Default::default()
+        };
+        let (first, mut chunks) = self.begin_read(request, on_progress).await?;
+        while next(&mut chunks).await?.is_some() {}
+        first.head.and_then(|head| head.info).ok_or(Error::Malformed)?.try_into()
+    }
+
+    /// The first chunk of a read that is no sign of progress, and those after it.
+    async fn begin_read(
+        &self,
+        request: v1::ReadRequest,
+        on_progress: impl Fn(),
+    ) -> Result<(v1::ReadChunk, Messages<v1::ReadChunk>), Error> {
+        let mut request = traced(request);
+        in_process::accept(&mut request);
+        let answer = self.client().read(request).await.map_err(|status| from_status(&status))?;
+        let mut chunks = in_process::response_messages(answer);
+        loop {
+            let chunk = next(&mut chunks).await?.ok_or(Error::Unavailable)?;
+            if chunk != v1::ReadChunk::default() {
+                return Ok((chunk, chunks));
+            }
+            on_progress();
+        }
     }
 
     pub(crate) async fn tail(

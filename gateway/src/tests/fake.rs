@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
@@ -21,7 +21,7 @@ use ursula_proto::{NodeChannel, local, node_server, to_status, v1};
 use super::changes::{self, FakeChanges};
 use super::groups::FakeGroups;
 use super::lane::{FakeLane, LaneCall};
-use super::stored::{Stored, Tail};
+use super::stored::{self, Stored, Tail};
 use crate::cluster::Seed;
 use crate::cluster::link::NodeLink;
 use crate::cluster::view::Connect;
@@ -343,8 +343,12 @@ impl v1::node_server::Node for Service {
         let chunks = stored.read(&request, self.role()).map_err(|error| match error {
             Some(error) => to_status(error),
             None => self.refusal().expect("only a follower refuses"),
-        })?;
-        Ok(Response::new(stream::iter(chunks.into_iter().map(Ok)).boxed()))
+        });
+        let answer = chunks.map(|chunks| stream::iter(chunks.into_iter().map(Ok)));
+        Ok(Response::new(match stored.signs().filter(|_| request.with_progress) {
+            Some(signs) => self.guard(signs.chain(stream::iter([answer]).try_flatten()).boxed()),
+            None => answer?.boxed(),
+        }))
     }
 
     async fn tail(&self, request: Request<v1::TailRequest>) -> Result<Response<Self::TailStream>, Status> {
@@ -404,8 +408,8 @@ impl v1::node_server::Node for Service {
         Err(Status::unimplemented("a node of an earlier version"))
     }
 
-    async fn find(&self, _: Request<v1::FindRequest>) -> Result<Response<v1::FindReply>, Status> {
-        Err(Status::unimplemented("a node of an earlier version"))
+    async fn find(&self, request: Request<v1::FindRequest>) -> Result<Response<v1::FindReply>, Status> {
+        Ok(Response::new(stored::find(&self.0.streams.lock(), request.into_inner())))
     }
 
     async fn list_stored(&self, _: Request<v1::ListStoredRequest>) -> Result<Response<v1::ListStoredReply>, Status> {

@@ -1,14 +1,19 @@
 //! The streams of a fake node.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use tokio::time::sleep;
 use tonic::Status;
-use ursula_common::{Error, Offset};
+use ursula_common::{Error, Millis, Offset, Stamp};
+use ursula_proto::in_process::Messages;
 use ursula_proto::{to_status, v1};
 
 use super::fake::{Role, broken};
@@ -54,6 +59,8 @@ struct State {
     silent: bool,
     /// Set if the node cannot read its bytes.
     damaged: Option<Error>,
+    /// How long a read takes.
+    delay: Duration,
 }
 
 impl Stored {
@@ -139,6 +146,22 @@ impl Stored {
 
     pub(crate) fn fall_silent(&self, silent: bool) {
         self.state.send_modify(|state| state.silent = silent);
+    }
+
+    /// Makes each read wait this long for an object store that works.
+    pub(crate) fn slow_down(&self, delay: Duration) {
+        self.state.send_modify(|state| state.delay = delay);
+    }
+
+    /// The signs of progress before the answer to a read, if it is slow.
+    pub(super) fn signs(&self) -> Option<Messages<v1::ReadChunk>> {
+        let delay = self.state.borrow().delay;
+        let count = delay.as_millis().div_ceil(100) as u32;
+        let sign = move |_| async move {
+            sleep(delay / count).await;
+            Ok(v1::ReadChunk::default())
+        };
+        (count > 0).then(|| stream::iter(0..count).then(sign).boxed())
     }
 
     /// Makes the leader answer reads with this error.
@@ -330,4 +353,18 @@ impl Tail {
         self.ended = state.closed;
         Some((Ok(event), self))
     }
+}
+
+/// A list by recent appends, in which each stream is a second older than the one with the name before it.
+pub(super) fn find(streams: &BTreeMap<String, Arc<Stored>>, request: v1::FindRequest) -> v1::FindReply {
+    let after = request.after.unwrap_or_default().name;
+    let seconds = (1..=streams.len() as u64).rev();
+    let listed = streams.iter().zip(seconds).filter(|((name, _), _)| **name > after);
+    let mut listed = listed.map(|((name, stored), second)| v1::ListEntry {
+        position: Some(v1::ListPosition { stamp: Stamp::at(Millis(second * 1000)).0, name: name.clone() }),
+        info: Some(stored.info()),
+    });
+    let entries: Vec<_> = listed.by_ref().take(request.limit as usize).collect();
+    let next = listed.next().and(entries.last()).and_then(|last| last.position.clone());
+    v1::FindReply { entries, next, last_stamp: 0 }
 }

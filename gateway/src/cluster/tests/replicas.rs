@@ -311,3 +311,39 @@ async fn hedges_a_read_after_the_delay() {
     nodes.node(1).turn(Mode::Alive);
     page.await.expect("no panic").expect("a stream");
 }
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_read_with_progress_is_neither_hedged_nor_ended() {
+    let nodes = Nodes::new().await;
+    nodes.store_lagging(b"bytes", b"bytes").slow_down(MINUTE);
+    assert!(nodes.page(at(1)).await.expect("a page").up_to_date());
+    assert_eq!(nodes.counter("ursula_gateway_reads_hedged_total"), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_read_leaves_a_node_whose_progress_ends() {
+    for (mode, delay_ms) in [(Mode::Dead, 0), (Mode::Frozen, 500)] {
+        let nodes = Nodes::new().await;
+        nodes.store_lagging(b"bytes", b"bytes").slow_down(MINUTE);
+        let fail = async {
+            tokio::time::sleep(MINUTE / 2).await;
+            nodes.node(1).turn(mode);
+            Instant::now()
+        };
+        let (page, failed_at) = tokio::join!(nodes.page(at(1)), fail);
+        assert_eq!(page.expect("a page of a follower").pieces.concat(), b"ytes");
+        assert!(failed_at.elapsed() <= Duration::from_millis(delay_ms), "{mode:?}: {:?}", failed_at.elapsed());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_read_that_always_fails_after_some_progress_ends() {
+    let nodes = Nodes::new().await;
+    let stored = nodes.store_lagging(b"bytes", b"");
+    stored.slow_down(TIMEOUT / 2);
+    stored.damage(Error::StoreUnavailable);
+    let page = tokio::time::timeout(2 * TIMEOUT, nodes.page(at(1))).await.expect("an end");
+    assert_eq!(page.expect_err("no page"), Error::StoreUnavailable);
+}

@@ -67,6 +67,7 @@ async fn store_and_publish(gateway: &App, mut parts: PublishParts, upload: u64, 
         parts.accept_encoded_digest(&sent.digest());
     }
     let op = parts.into_op(upload, bytes, digest)?;
+    Box::pin(gateway.cluster.prefetch_cut(&op)).await;
     match gateway.cluster.submit(&op).await? {
         Reply::SnapshotPublished { new, at } => Ok(respond::published(new, at, &digest, location(gateway, head))),
         _ => Err(HandlerError::unexpected_reply()),

@@ -97,7 +97,10 @@ pub(super) async fn create(gateway: &App, mut parts: CreateParts, caller: &Calle
 /// Creates a stream. A fork gets the state of its source, too.
 async fn submit_create(gateway: &App, op: &Op) -> OpResult {
     let copy = match op {
-        Op::Create(create) if create.fork.is_some() => Box::pin(gateway.folds.before_fork(create)).await?,
+        Op::Create(create) if create.fork.is_some() => {
+            Box::pin(gateway.cluster.prefetch_cut(op)).await;
+            Box::pin(gateway.folds.before_fork(create)).await?
+        }
         _ => None,
     };
     let reply = gateway.cluster.submit(op).await;
@@ -114,8 +117,10 @@ pub(super) async fn delete(gateway: &App, key: StreamKey) -> Answer {
 }
 
 pub(super) async fn trim(gateway: &App, trim: Trim) -> Answer {
+    let op = Op::Trim(trim.clone());
+    Box::pin(gateway.cluster.prefetch_cut(&op)).await;
     Box::pin(gateway.folds.before_trim(&trim.key, trim.to)).await?;
-    match gateway.cluster.submit(&Op::Trim(trim)).await? {
+    match gateway.cluster.submit(&op).await? {
         Reply::Trimmed(earliest) => Ok(respond::trimmed(earliest)),
         _ => Err(HandlerError::unexpected_reply()),
     }
