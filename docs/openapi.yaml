@@ -1155,6 +1155,12 @@ paths:
             Cache-Control: { $ref: "#/components/headers/Cache-Control" }
             Stream-Has-More: { $ref: "#/components/headers/Stream-Has-More" }
             Stream-Next-Page: { description: The value of `after` that continues a search, schema: { type: string } }
+            Stream-Searched:
+              description: The number of streams that this response of a search has finished
+              schema: { type: integer, minimum: 0 }
+            Stream-Searched-To:
+              description: The time of the last append of the stream that an unfinished search has reached
+              schema: { type: string, format: date-time }
           content:
             application/json:
               schema:

@@ -83,6 +83,8 @@ names! {
         STREAM_HAS_MORE = "stream-has-more";
         STREAM_NEXT_OFFSET = "stream-next-offset";
         STREAM_NEXT_PAGE = "stream-next-page";
+        STREAM_SEARCHED = "stream-searched";
+        STREAM_SEARCHED_TO = "stream-searched-to";
         STREAM_SNAPSHOT_OFFSET = "stream-snapshot-offset";
         STREAM_SOURCE = "stream-source";
         STREAM_SOURCE_OFFSET = "stream-source-offset";

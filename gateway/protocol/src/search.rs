@@ -7,11 +7,11 @@ use http::{HeaderValue, Response};
 use ursula_common::{BucketName, ClusterId, Condition, Millis, Offset};
 
 use crate::content::DataKind;
-use crate::headers::{CACHE_CONTROL, CONTENT_TYPE, STREAM_NEXT_PAGE};
-use crate::list::QueryId;
+use crate::headers::{CACHE_CONTROL, CONTENT_TYPE, STREAM_NEXT_PAGE, STREAM_SEARCHED, STREAM_SEARCHED_TO};
+use crate::list::{Cursor, QueryId};
 use crate::read::scan::has_more;
 use crate::records::{self, Item};
-use crate::response::{self, NDJSON, NO_STORE};
+use crate::response::{self, NDJSON, NO_STORE, expose};
 use crate::{Filter, ProtocolError, at, filter, query, status};
 
 /// The matches in a response, unless the request has a limit.
@@ -36,7 +36,7 @@ pub struct SearchParts {
     pub last: Option<u64>,
     /// The most matches of the response.
     pub limit: u64,
-    /// The text of a [`Cursor`](crate::list::Cursor).
+    /// The text of a [`Cursor`].
     pub after: Option<String>,
 }
 
@@ -102,14 +102,22 @@ impl Line {
     }
 }
 
-/// The head of the response. `next` continues the search.
-pub fn response(next: Option<String>) -> Response<()> {
+/// The head of the response to a request that has finished `searched` streams. `next` continues the search.
+pub fn response(query: QueryId, next: Option<&Cursor>, searched: usize) -> Response<()> {
     let mut response = response::new(status::OK, ());
     let headers = response.headers_mut();
     headers.extend([(CONTENT_TYPE, NDJSON), (CACHE_CONTROL, NO_STORE)]);
     has_more(headers, next.is_some());
+    headers.insert(STREAM_SEARCHED, searched.into());
+    expose(headers, "stream-searched, stream-searched-to");
     if let Some(next) = next {
-        headers.insert(STREAM_NEXT_PAGE, HeaderValue::try_from(next).expect("a cursor is valid in a header"));
+        let text = next.text(query);
+        headers.insert(STREAM_NEXT_PAGE, HeaderValue::try_from(text).expect("a cursor is valid in a header"));
+        // The streams that have moved are listed by name.
+        let reached = next.after.as_ref().filter(|_| !next.is_in_moved);
+        if let Some(time) = reached.and_then(|position| at::in_millis(position.stamp.0.time())) {
+            headers.insert(STREAM_SEARCHED_TO, HeaderValue::try_from(time).expect("a time is valid in a header"));
+        }
     }
     response
 }

@@ -40,10 +40,15 @@ impl Shares {
 
     /// Waits for a place. The narrowest share comes first, so work that waits for it takes nothing from the wider ones.
     pub(crate) async fn acquire(&self, bucket: &BucketName, part: &str) -> Place {
+        self.acquire_many(bucket, part, 1).await
+    }
+
+    /// The same for work that takes several places, at most those of a part.
+    pub(crate) async fn acquire_many(&self, bucket: &BucketName, part: &str, places: u32) -> Place {
         let of_part = self.share((bucket.clone(), Some(part.to_owned())), self.places.part);
         let mut place = Vec::new();
         for semaphore in [of_part, self.share((bucket.clone(), None), self.places.bucket), self.all.clone()] {
-            place.push(semaphore.acquire_owned().await.expect("invariant: never closed"));
+            place.push(semaphore.acquire_many_owned(places).await.expect("invariant: never closed"));
         }
         place
     }

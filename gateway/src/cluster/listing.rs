@@ -7,6 +7,7 @@ use std::cmp::Reverse;
 use std::collections::HashSet;
 
 use futures_util::future::try_join_all;
+use ursula_common::limits::LIST_ITEMS_MAX;
 use ursula_common::verb::{ListEntry, ListOrder, ListPart, ListPosition};
 use ursula_common::{Condition, Error, GroupId, Millis, Selection, Stamp};
 use ursula_proto::{from_status, v1};
@@ -75,10 +76,19 @@ impl<'a> Listing<'a> {
     /// # Errors
     /// Those of the groups; [`Error::UpgradePending`].
     pub(crate) async fn next(&mut self, limit: usize) -> Result<Option<Batch>, Error> {
+        self.next_within(limit, limit).await
+    }
+
+    /// The same with a limit for each group. Few of the entries that the groups return have to be listed again.
+    pub(crate) async fn next_of_each_group(&mut self, group_limit: usize) -> Result<Option<Batch>, Error> {
+        self.next_within(group_limit, LIST_ITEMS_MAX as usize).await
+    }
+
+    async fn next_within(&mut self, group_limit: usize, limit: usize) -> Result<Option<Batch>, Error> {
         let Some(mut cursor) = self.cursor.clone() else { return Ok(None) };
         self.cluster.await_level().await?;
         let groups = self.cluster.data_groups().await?;
-        let parts = try_join_all((0..groups).map(|index| self.ask(index, &cursor, limit))).await?;
+        let parts = try_join_all((0..groups).map(|index| self.ask(index, &cursor, group_limit))).await?;
         let stamps: Vec<_> = parts.iter().map(|part| part.last_stamp).collect();
         if cursor.since.is_empty() {
             cursor.since.clone_from(&stamps);

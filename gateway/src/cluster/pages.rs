@@ -216,7 +216,11 @@ impl PageReader {
 
     /// Waits for the memory of a page. A single record may make a page larger; most do not.
     async fn reserve(&self) -> Result<Reservation, Error> {
-        timeout(self.timeout, self.budget.reserve(PAGE_BYTES_MAX)).await.map_err(|_| Error::Overloaded)
+        self.reserve_bytes(PAGE_BYTES_MAX).await
+    }
+
+    async fn reserve_bytes(&self, bytes: usize) -> Result<Reservation, Error> {
+        timeout(self.timeout, self.budget.reserve(bytes)).await.map_err(|_| Error::Overloaded)
     }
 }
 

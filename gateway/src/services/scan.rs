@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use ursula_common::limits::PAGE_BYTES_MAX;
 use ursula_common::work::Meter;
 use ursula_common::{Error, Offset};
 use ursula_protocol::records::{Item, Items};
@@ -16,7 +17,7 @@ use ursula_protocol::respond::Coverage;
 use ursula_protocol::{Filter, JOINED_BYTES_MAX, Joined};
 
 use crate::budget::Reservation;
-use crate::budget::shares::{Places, Shares};
+use crate::budget::shares::{Place, Places, Shares};
 use crate::cluster::pages::{LISTED_BYTES_MAX, Page, PageReader, Span};
 use crate::config::GatewayConfig;
 use crate::metrics::Metrics;
@@ -24,14 +25,19 @@ use crate::platform::Turns;
 pub(crate) use select::{Direction, Room};
 use select::{Selected, Selector};
 
-/// Pages that are read or filtered at the same time: for one stream, for one bucket, and in all.
-const PLACES: Places = Places { part: 8, bucket: 16, all: 64 };
+/// The memory of the pages that are read or filtered at the same time: for one stream, for one bucket, and in all.
+const PLACES: Places = Places { part: 8 * PAGE_BYTES_MAX, bucket: 16 * PAGE_BYTES_MAX, all: 64 * PAGE_BYTES_MAX };
+/// The least that a page counts there, which bounds the calls to storage nodes.
+const PLACE_BYTES_MIN: usize = PAGE_BYTES_MAX / 16;
+/// What one search takes of that at most, so that other scans of its bucket go on.
+const AHEAD_BYTES_MAX: usize = 12 * PAGE_BYTES_MAX;
 /// The [work](ursula_common::work) that a byte of a budget pays for: enough for a few conditions on ordinary messages.
 const WORK_PER_BYTE: usize = 8;
 /// The least that a page costs of a budget, because each is a call to a storage node.
 const PAGE_COST_MIN: usize = 16 << 10;
-/// The expected size of a message or record, before any is known.
-const ITEM_BYTES: u64 = 256;
+/// The expected size of a message or record, before any is known. In an old chat each message can be in another object.
+/// The objects of one page are fetched concurrently, so a second page costs more than a first one that is too large.
+const ITEM_BYTES: u64 = 512;
 /// The least that a scan for the last messages reads.
 const LAST_BYTES_MIN: u64 = 4 << 10;
 /// What a scan first reads before a page that begins within a streamed text: about a hundred deltas.
@@ -42,6 +48,7 @@ pub(crate) struct Scanner {
     pages: PageReader,
     turns: Turns,
     shares: Shares,
+    ahead_bytes_max: usize,
     bytes_max: usize,
     timeout: Duration,
     metrics: Arc<Metrics>,
@@ -86,7 +93,21 @@ pub(crate) struct Step {
     pub(crate) cost: usize,
 }
 
+impl Step {
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.items.iter().map(select::memory_bytes).sum()
+    }
+}
+
 impl ScanBudget {
+    pub(crate) fn deadline(&self) -> Instant {
+        self.deadline
+    }
+
+    pub(crate) fn left(&self) -> usize {
+        self.bytes_max.saturating_sub(self.used)
+    }
+
     pub(crate) fn is_spent(&self) -> bool {
         self.used >= self.bytes_max || Instant::now() >= self.deadline
     }
@@ -98,12 +119,17 @@ impl ScanBudget {
 
     /// The limits of the next page, if so many pages are scanned at the same time.
     pub(crate) fn next_page(&self, concurrent: usize) -> PageLimits {
-        let left = self.bytes_max.saturating_sub(self.used);
+        let left = self.left();
         PageLimits { bytes: left.clamp(1, LISTED_BYTES_MAX) as u64, cost: left / concurrent, deadline: self.deadline }
     }
 
     pub(crate) fn spend(&mut self, bytes: usize) {
-        self.used = self.used.saturating_add(bytes.max(PAGE_COST_MIN.min(self.bytes_max / 16)).max(1));
+        self.used = self.used.saturating_add(self.cost_of(bytes));
+    }
+
+    /// What a page of this size costs.
+    pub(crate) fn cost_of(&self, bytes: usize) -> usize {
+        bytes.max(PAGE_COST_MIN.min(self.bytes_max / 16)).max(1)
     }
 
     /// At most this many bytes.
@@ -115,12 +141,23 @@ impl ScanBudget {
 impl Scanner {
     pub(crate) fn new(config: &GatewayConfig, pages: PageReader, turns: Turns, metrics: Arc<Metrics>) -> Scanner {
         let (bytes_max, timeout) = (config.scan_bytes_max, config.scan_timeout());
-        Scanner { pages, turns, shares: Shares::new(PLACES), bytes_max, timeout, metrics }
+        let ahead_bytes_max = AHEAD_BYTES_MAX.min(config.page_bytes_max / 2);
+        Scanner { pages, turns, shares: Shares::new(PLACES), ahead_bytes_max, bytes_max, timeout, metrics }
+    }
+
+    /// The limit for the sum of the [`place_bytes`] of the streams that a search reads ahead.
+    pub(crate) fn ahead_bytes_max(&self) -> usize {
+        self.ahead_bytes_max
+    }
+
+    /// Waits until a page of a span may be read.
+    pub(crate) async fn place(&self, span: &Span) -> Place {
+        self.shares.acquire_many(&span.key.bucket, span.key.name.as_str(), place_bytes(span) as u32).await
     }
 
     /// Updates the metric of scans.
     pub(crate) fn report(&self) {
-        self.metrics.scans.set(self.shares.in_flight() as f64);
+        self.metrics.scans.set(self.shares.in_flight().div_ceil(PAGE_BYTES_MAX) as f64);
     }
 
     /// The budget of a request that begins now.
@@ -146,7 +183,9 @@ impl Scanner {
         while !span.is_empty() && !room.is_full() {
             let position = direction.first(&span);
             let is_first = position == origin;
-            if !is_first && budget.is_spent() {
+            // Without a filter the response bounds the work, and a slow store must not shorten it.
+            let is_spent = if filter.is_empty() { budget.left() == 0 } else { budget.is_spent() };
+            if !is_first && is_spent {
                 break;
             }
             // Without a filter, the messages so far tell how much the others need.
@@ -207,7 +246,7 @@ impl Scanner {
     ) -> Result<Step, Error> {
         let _place = match filter.is_empty() {
             true => None,
-            false => Some(self.shares.acquire(&span.key.bucket, span.key.name.as_str()).await),
+            false => Some(self.place(span).await),
         };
         let (mut page, start) = match direction {
             Direction::Forward => (self.pages.first_records(span, bytes as usize).await?, span.start),
@@ -297,4 +336,9 @@ impl Scanner {
             bytes = bytes.saturating_mul(4);
         }
     }
+}
+
+/// What a page of a span counts in [`PLACES`].
+pub(crate) fn place_bytes(span: &Span) -> usize {
+    span.page_memory_bytes().max(PLACE_BYTES_MIN)
 }

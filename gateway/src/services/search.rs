@@ -1,49 +1,43 @@
 //! Searches the streams of a prefix, beginning with the one that has the latest append. A request scans as many as its budget allows,
 //! and returns a cursor with its place in the list of streams and in the current stream.
 
+mod ahead;
+mod streams;
+
 use std::sync::Arc;
 
-use futures_util::future::join_all;
-use ursula_common::verb::{ListOrder, ListPosition, ReadFrom};
-use ursula_common::{Error, Offset, Selection, StreamKey};
-use ursula_protocol::Until;
-use ursula_protocol::list::{Cursor, Listed, StreamRest};
+use tokio::time::timeout_at;
+use ursula_common::verb::ListOrder;
+use ursula_common::{Error, Offset, Selection};
+use ursula_protocol::list::{Cursor, StreamRest};
 use ursula_protocol::search::{Finding, Line, SearchParts};
 
 use super::scan::{Direction, Room, ScanBudget, Scanner, Step};
 use crate::budget::Reservation;
 use crate::cluster::Cluster;
-use crate::cluster::listing::{Batch, Listing};
-use crate::cluster::pages::{PageReader, Span, SpanError};
+use crate::cluster::listing::Listing;
+use crate::cluster::pages::{PageReader, Span};
+use ahead::{Entry, ReadAhead};
+use streams::{StreamScan, Streams, is_gone};
 
-/// Streams that are listed at a time.
-const BATCH: usize = 64;
-/// Streams whose first pages are read at the same time. Most runs are short, and the object store takes long to answer.
-const CONCURRENT: usize = 8;
+/// The streams that are read at the same time: at first, and at most.
+const WIDTH_MIN: usize = 8;
+const WIDTH_MAX: usize = 192;
+/// By how many streams the window can grow with each scanned one.
+const WIDTH_GROWTH: usize = 16;
 
 /// A search during one request.
 pub(crate) struct Search<'a> {
-    cluster: &'a Cluster,
-    pages: &'a PageReader,
-    scanner: &'a Scanner,
-    parts: &'a SearchParts,
-    selection: Selection,
+    streams: Streams<'a>,
     direction: Direction,
     room: Room,
     pub(crate) budget: ScanBudget,
     pub(crate) lines: Vec<Line>,
     /// The memory of the lines.
     pub(crate) reserved: Reservation,
-}
-
-/// What is left to scan of one stream.
-struct StreamScan {
-    span: Span,
-    /// How many more of its matches are wanted.
-    wanted: u64,
-    maybe_repeated: bool,
-    /// The result for its next page, if that was read ahead.
-    ahead: Option<Result<Step, Error>>,
+    /// The finished streams that had to be read, and the others.
+    scanned: usize,
+    skipped: usize,
 }
 
 impl<'a> Search<'a> {
@@ -53,20 +47,24 @@ impl<'a> Search<'a> {
         pages: &'a PageReader,
         scanner: &'a Scanner,
         parts: &'a SearchParts,
-        selection: Selection,
+        selection: &'a Selection,
     ) -> Search<'a> {
+        let streams = Streams { cluster, pages, scanner, parts, selection };
         Search {
-            cluster,
-            pages,
-            scanner,
-            parts,
-            selection,
-            direction: if parts.last.is_some() { Direction::Backward } else { Direction::Forward },
+            streams,
+            direction: streams.direction(),
             room: Room::of_response(parts.limit),
             budget: scanner.budget(),
             lines: Vec::new(),
             reserved: pages.reservation(),
+            scanned: 0,
+            skipped: 0,
         }
+    }
+
+    /// The streams that this request has finished.
+    pub(crate) fn searched(&self) -> usize {
+        self.scanned + self.skipped
     }
 
     /// Searches from a cursor on, and returns the next one unless the search is complete.
@@ -74,88 +72,63 @@ impl<'a> Search<'a> {
     /// # Errors
     /// Those of listing and reading. The same cursor can be used again.
     pub(crate) async fn run(&mut self, mut cursor: Cursor) -> Result<Option<Cursor>, Error> {
-        if let (Some(rest), Some(after)) = (cursor.rest.take(), &cursor.after)
-            && let Some(scan) = self.resume(after, rest).await?
-            && let Some(rest) = self.finish(scan).await?
+        let Streams { cluster, parts, selection, .. } = self.streams;
+        let rest = cursor.rest.take();
+        let listing = Listing::new(cluster, selection.clone(), &parts.having, ListOrder::Recent, cursor.clone());
+        let mut ahead = ReadAhead::new(self.streams, listing.since(parts.at.unwrap_or_default()));
+        if let (Some(rest), Some(after)) = (rest, &cursor.after)
+            && let Some(scan) = self.streams.resume(after, rest).await?
+            && let Some(rest) = self.finish(scan, &mut ahead).await?
         {
             return Ok(Some(Cursor { rest: Some(rest), ..cursor }));
         }
-        let listing = Listing::new(self.cluster, self.selection.clone(), &self.parts.having, ListOrder::Recent, cursor);
-        let mut listing = listing.since(self.parts.at.unwrap_or_default());
-        while let Some(batch) = listing.next(BATCH).await? {
-            if let Some(stopped) = self.search_batch(batch).await? {
-                return Ok(Some(stopped));
-            }
-            // Lists without a stream to scan take work, too.
-            self.budget.spend(0);
-            if self.is_over() {
-                break;
-            }
-        }
-        Ok(listing.cursor().cloned())
-    }
-
-    /// Returns where the search continues if it stops within the batch.
-    async fn search_batch(&mut self, Batch { entries, cursor }: Batch) -> Result<Option<Cursor>, Error> {
-        for chunk in entries.chunks(CONCURRENT) {
-            let scans = join_all(chunk.iter().map(|listed| self.begin(listed))).await;
-            for (listed, scan) in chunk.iter().zip(scans) {
-                let Some(scan) = scan? else { continue };
-                if let Some(rest) = self.finish(scan).await? {
-                    return Ok(Some(Cursor { after: Some(listed.entry.position.clone()), rest: Some(rest), ..cursor }));
+        loop {
+            cursor = match ahead.next_entry().await? {
+                Entry::Stream(_) if self.is_over() => return Ok(Some(cursor)),
+                Entry::Stream(after) => {
+                    let scan = ahead.next_scan(self.width(), self.room, &self.budget);
+                    let Some(scan) = self.in_time(scan).await else { return Ok(Some(cursor)) };
+                    if let Some(rest) = self.finish(scan?, &mut ahead).await? {
+                        return Ok(Some(Cursor { rest: Some(rest), ..after }));
+                    }
+                    after
                 }
-            }
-        }
-        Ok(None)
-    }
-
-    /// Begins to scan a stream. `None` if nothing in it can match.
-    async fn begin(&self, Listed { entry, maybe_repeated }: &Listed) -> Result<Option<StreamScan>, Error> {
-        let SearchParts { filter, at, until, last, .. } = self.parts;
-        let (Some(info), Some(key)) = (&entry.info, self.key(&entry.position)) else { return Ok(None) };
-        let mut span = Span { key, info: info.clone(), start: info.earliest, end: info.tail, follows_trims: true };
-        // Inherited records have the times of another group.
-        let is_too_old = info.fork.is_none() && at.is_some_and(|at| info.appended.time() < at);
-        if span.is_empty() || !filter.applies_to(span.kind()) || is_too_old {
-            return Ok(None);
-        }
-        if at.is_some() || until.is_some() {
-            let (from, until) = (at.map_or(ReadFrom::Start, ReadFrom::Time), until.map(Until::Time));
-            span = match self.pages.span(&span.key, from, until, false).await {
-                Ok(found) if found.info.id == info.id => found,
-                Err(SpanError::Cluster(Error::HistoryDamaged { .. })) => {
-                    let ahead = Some(Err(Error::HistoryDamaged { from: span.start, until: span.end }));
-                    return Ok(Some(StreamScan { span, wanted: 1, maybe_repeated: *maybe_repeated, ahead }));
+                Entry::Skipped(after) => {
+                    self.skipped += 1;
+                    after
                 }
-                Err(SpanError::Cluster(Error::StreamNotFound | Error::StreamGone)) => return Ok(None),
-                Err(SpanError::Cluster(error)) => return Err(error),
-                Ok(_) | Err(SpanError::Refused(_)) => return Ok(None),
+                Entry::BatchEnd(next) => {
+                    // Lists without a stream to scan take work, too.
+                    self.budget.spend(0);
+                    match next {
+                        Some(next) if !self.is_over() => next,
+                        next => return Ok(next),
+                    }
+                }
             };
         }
-        let mut scan =
-            StreamScan { span, wanted: last.unwrap_or(u64::MAX), maybe_repeated: *maybe_repeated, ahead: None };
-        if !scan.span.is_empty() && !self.is_over() {
-            scan.ahead = Some(self.step(&scan, CONCURRENT).await);
-        }
-        Ok(Some(scan))
     }
 
-    /// Continues the scan of an earlier request. `None` if the stream is gone. A client can forge a cursor, so nothing in it may give
-    /// access.
-    async fn resume(&self, position: &ListPosition, rest: StreamRest) -> Result<Option<StreamScan>, Error> {
-        let Some(key) = self.key(position) else { return Ok(None) };
-        let info = match self.cluster.describe(&key).await {
-            Ok(info) if info.id == rest.stream => info,
-            Err(error) if !is_gone(&error) => return Err(error),
-            Ok(_) | Err(_) => return Ok(None),
-        };
-        let [start, end] = [rest.start, rest.end].map(|at| at.max(info.earliest).min(info.tail));
-        let span = Span { key, info, start, end: end.max(start), follows_trims: true };
-        Ok(Some(StreamScan { span, wanted: rest.wanted, maybe_repeated: rest.maybe_repeated, ahead: None }))
+    /// How many streams to read at the same time: as many as fill the response if matches stay as frequent.
+    fn width(&self) -> usize {
+        let needed = self.room.count as usize * self.scanned / (self.lines.len() + 1);
+        needed.min(self.scanned * WIDTH_GROWTH).clamp(WIDTH_MIN, WIDTH_MAX)
+    }
+
+    /// Waits for a page. `None` if the time is over first, and the request has some progress to report.
+    async fn in_time<T>(&self, page: impl Future<Output = T>) -> Option<T> {
+        if self.budget.used() == 0 {
+            return Some(page.await);
+        }
+        timeout_at(self.budget.deadline(), page).await.ok()
     }
 
     /// Scans a stream to its end. Returns what is left of it if the request is over first.
-    async fn finish(&mut self, mut scan: StreamScan) -> Result<Option<StreamRest>, Error> {
+    async fn finish(&mut self, mut scan: StreamScan, ahead: &mut ReadAhead<'a>) -> Result<Option<StreamRest>, Error> {
+        if scan.span.is_empty() {
+            // It took a call to find that out.
+            self.budget.spend(0);
+        }
         let stream: Arc<str> = scan.span.key.name.as_str().into();
         while !scan.span.is_empty() && scan.wanted > 0 {
             if self.is_over() {
@@ -163,9 +136,13 @@ impl<'a> Search<'a> {
                 return Ok(Some(StreamRest { stream: info.id, start, end, wanted, maybe_repeated }));
             }
             let step = match scan.ahead.take() {
-                Some(step) => step,
-                None => self.step(&scan, 1).await,
+                Some((step, _reserved)) => Some(step),
+                None => {
+                    let step = Box::pin(self.streams.step(&scan, self.room, self.budget.next_page(1)));
+                    self.in_time(ahead.during(step)).await
+                }
             };
+            let Some(step) = step else { continue };
             let findings = match step {
                 Ok(step) => self.take(&mut scan, step),
                 Err(Error::OffsetGone { earliest, .. }) if scan.span.trim(earliest) => continue,
@@ -176,13 +153,8 @@ impl<'a> Search<'a> {
             let line = |finding| Line { stream: stream.clone(), maybe_repeated: scan.maybe_repeated, finding };
             self.lines.extend(findings.into_iter().map(line));
         }
+        self.scanned += 1;
         Ok(None)
-    }
-
-    /// Scans the next page, as one of so many that share the budget.
-    async fn step(&self, StreamScan { span, wanted, .. }: &StreamScan, concurrent: usize) -> Result<Step, Error> {
-        let (room, limits) = (self.room.at_most(*wanted), self.budget.next_page(concurrent));
-        self.scanner.step(span, &self.parts.filter, self.direction, room, limits).await
     }
 
     /// Takes the matches of a page. A page that was read ahead can have more than fit by now.
@@ -219,14 +191,4 @@ impl<'a> Search<'a> {
         // A request that has scanned nothing goes on, so that each one makes progress.
         self.room.is_full() || (self.budget.used() > 0 && self.budget.is_spent())
     }
-
-    fn key(&self, position: &ListPosition) -> Option<StreamKey> {
-        let key = StreamKey::parse(self.parts.bucket.as_str(), &position.name).ok();
-        key.filter(|_| self.selection.contains(&position.name))
-    }
-}
-
-/// Whether a stream was deleted or replaced since it was listed.
-fn is_gone(error: &Error) -> bool {
-    matches!(error, Error::StreamNotFound | Error::StreamGone | Error::OffsetGone { .. })
 }

@@ -349,7 +349,8 @@ fn exposes_all_headers_of_the_protocol_to_browsers() {
     has_more(&mut found, true);
     let sent = HeaderMap::from_iter([(crate::headers::STREAM_ATTRIBUTES, HeaderValue::from_static("{}"))]);
     crate::attributes::confirm(&sent, true, &mut found);
-    let all = [&found, of_bucket.headers()]
+    let of_search = crate::search::response(crate::list::QueryId(0), None, 0);
+    let all = [&found, of_bucket.headers(), of_search.headers()]
         .map(|headers| headers[ACCESS_CONTROL_EXPOSE_HEADERS].to_str().expect("ASCII").to_owned());
     let exposed: Vec<&str> = all.iter().flat_map(|exposed| exposed.split(", ")).collect();
     let own = ["bucket-", "producer-", "stream-"];

@@ -2,7 +2,7 @@
 
 use ursula_common::limits::PAGE_BYTES_MAX;
 use ursula_common::verb::{ReadFrom, StreamInfo};
-use ursula_common::{Error, GroupId, Offset, StreamId, StreamKey};
+use ursula_common::{Error, GroupId, Millis, Offset, RecordEnd, StreamId, StreamKey};
 use ursula_protocol::sse::DataKind;
 use ursula_protocol::{Format, ProtocolError, Until};
 
@@ -48,6 +48,15 @@ impl Span {
             self.start = earliest.min(self.end);
         }
         is_later
+    }
+
+    /// The memory to reserve for a page with its list of records. A short stream needs less than the largest page.
+    pub(crate) fn page_memory_bytes(&self) -> usize {
+        // The first record can begin before the span.
+        let bytes = self.end.0.saturating_sub(self.info.earliest.0).min(PAGE_BYTES_MAX as u64) as usize;
+        // A message is stored with its separator.
+        let records_max = if self.info.content_type.is_json() { bytes / 2 } else { bytes };
+        (bytes + records_max * size_of::<RecordEnd>()).min(PAGE_BYTES_MAX)
     }
 
     pub(crate) fn kind(&self) -> DataKind {
@@ -120,6 +129,17 @@ impl PageReader {
         Ok((page.info.id(), page.start))
     }
 
+    /// The start of the first record of a span at or after a commit time, or the end of the span.
+    ///
+    /// # Errors
+    /// Those of [`PageReader::read`].
+    pub(crate) async fn find_time(&self, span: &Span, time: Millis) -> Result<Offset, Error> {
+        let extent = Extent { bytes_max: 1, ..Extent::of(Format::Content) };
+        let reserved = self.reserve_bytes(span.page_memory_bytes()).await?;
+        let page = assemble(&self.cluster, &span.key, ReadFrom::Time(time), false, extent, reserved).await?;
+        Ok(same_stream(span, page)?.start.clamp(span.start, span.end))
+    }
+
     /// The first page of a span.
     ///
     /// # Errors
@@ -148,7 +168,8 @@ impl PageReader {
     /// # Errors
     /// Those of [`PageReader::read`].
     pub(crate) async fn first_records(&self, span: &Span, bytes: usize) -> Result<Page, Error> {
-        let mut page = self.records(span, span.start, bytes, self.reserve().await?).await?;
+        let reserved = self.reserve_bytes(span.page_memory_bytes()).await?;
+        let mut page = self.records(span, span.start, bytes, reserved).await?;
         page.reserved.shrink_to(page.memory_bytes());
         Ok(page)
     }
@@ -158,7 +179,8 @@ impl PageReader {
     /// # Errors
     /// Those of [`PageReader::read`].
     pub(crate) async fn last_records(&self, span: &Span, from: Offset) -> Result<Page, Error> {
-        let mut page = self.records(span, from, PAGE_BYTES_MAX, self.reserve().await?).await?;
+        let reserved = self.reserve_bytes(span.page_memory_bytes()).await?;
+        let mut page = self.records(span, from, PAGE_BYTES_MAX, reserved).await?;
         while page.next < span.end {
             let more = self.records(span, page.next, PAGE_BYTES_MAX, self.reservation()).await?;
             if more.start != page.next {

@@ -66,11 +66,12 @@ pub(super) async fn search(gateway: &App, parts: SearchParts, caller: &Caller, h
     let id = parts.id(gateway.cluster.id());
     let cursor = cursor(gateway, parts.after.as_deref(), id).await?;
     let selection = caller.selection(&parts.bucket, &parts.prefix);
-    let mut search = Search::new(&gateway.cluster, &gateway.pages, &gateway.scanner, &parts, selection);
+    let mut search = Search::new(&gateway.cluster, &gateway.pages, &gateway.scanner, &parts, &selection);
     let next = search.run(cursor).await;
     quotas::count_scan(head.extensions.get(), search.budget.used());
+    let response = search::response(id, next?.as_ref(), search.searched());
     let lines = search.lines.into_iter().map(|line| Bytes::from(line.text()));
-    Ok(search::response(next?.map(|cursor| cursor.text(id))).map(|()| pages::lazy_body(lines, search.reserved)))
+    Ok(response.map(|()| pages::lazy_body(lines, search.reserved)))
 }
 
 async fn cursor(gateway: &App, after: Option<&str>, id: QueryId) -> Result<Cursor, HandlerError> {

@@ -1,5 +1,7 @@
 //! The memory that a request needs at its start.
 
+mod slow_store;
+
 use std::sync::Arc;
 
 use axum::body::Body;

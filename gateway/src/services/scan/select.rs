@@ -171,7 +171,7 @@ impl Selector {
     }
 }
 
-fn memory_bytes(item: &Item) -> usize {
+pub(super) fn memory_bytes(item: &Item) -> usize {
     item.data.len() + item.joined.as_deref().map_or(0, str::len) + size_of::<Item>()
 }
 
