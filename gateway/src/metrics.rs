@@ -81,6 +81,10 @@ ursula_common::metrics! {
         pub(crate) scanned_bytes: Counter = "ursula_gateway_scanned_bytes_total",
             "Stored bytes that were scanned for filters and for the last messages";
         pub(crate) frame_ops: Histogram = "ursula_gateway_frame_ops", "Ops in a frame to a storage node";
+        pub(crate) lane_frame_bytes: Counter = "ursula_gateway_lane_frame_bytes_total",
+            "Frames with ops to storage nodes, before compression";
+        pub(crate) lane_sent_bytes: Counter = "ursula_gateway_lane_sent_bytes_total",
+            "Frames with ops to storage nodes, as they were sent";
         pub(crate) window_ops: Gauge = "ursula_gateway_window_ops", "Ops in flight; limit 65536";
         pub(crate) window_bytes: Gauge = "ursula_gateway_window_bytes",
             "Memory used by ops in flight; limit ursula_gateway_window_budget_bytes";

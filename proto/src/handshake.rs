@@ -13,7 +13,7 @@ use crate::{NodeChannel, Start};
 pub type PeerClient = peer_client::PeerClient<NodeChannel>;
 
 /// A frame can have an entry with the largest body after an almost full batch.
-const MESSAGE_BYTES_MAX: usize = 32 << 20;
+pub(crate) const MESSAGE_BYTES_MAX: usize = 32 << 20;
 
 const VERSION: &str = "ursula-peer-version";
 const VERSION_MIN: &str = "ursula-peer-version-min";

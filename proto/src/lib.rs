@@ -4,6 +4,7 @@
 
 mod calls;
 mod channel;
+pub mod compression;
 mod connection;
 mod convert;
 mod dialer;

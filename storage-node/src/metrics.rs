@@ -77,6 +77,10 @@ ursula_common::metrics! {
             "Messages waiting to be sent to other nodes; limit 67108864 per node and priority";
         pub(crate) peer_frame_messages: Histogram = "ursula_node_peer_frame_messages",
             "Messages in a frame to another node";
+        pub(crate) peer_frame_bytes: Counter = "ursula_node_peer_frame_bytes_total",
+            "Raft requests to other nodes, before compression";
+        pub(crate) peer_sent_bytes: Counter = "ursula_node_peer_sent_bytes_total",
+            "Raft requests to other nodes, as they were sent";
     }
     with {
         pub(crate) object_store: ObjectStoreMetrics = ObjectStoreMetrics::register(&registry);

@@ -10,6 +10,7 @@ mod link;
 mod reach;
 mod snapshot;
 mod starts;
+mod zone;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,7 +22,7 @@ use tonic::metadata::MetadataMap;
 use tracing::warn;
 use ursula_common::logs::LoggedReasons;
 use ursula_common::workers::Workers;
-use ursula_common::{Error, NodeId};
+use ursula_common::{Error, NodeId, Zone};
 use ursula_proto::{Handshake, NodeChannel, PROTOCOL, PROTOCOL_MIN, PeerClient};
 
 use crate::metrics::Metrics;
@@ -55,6 +56,8 @@ struct Inner {
 #[derive(Default)]
 struct AddressBook {
     cluster: Option<u128>,
+    /// The zone of this node.
+    zone: Option<Zone>,
     /// Grows with each change.
     version: u64,
     peers: BTreeMap<NodeId, KnownPeer>,

@@ -364,7 +364,7 @@ impl Dispatcher {
 
     /// Reopens closed lanes that have waited long enough.
     fn open_lanes(&mut self, now: Instant) {
-        let opening = self.lanes.values_mut().filter_map(|lane| lane.open(now, &self.space));
+        let opening = self.lanes.values_mut().filter_map(|lane| lane.open(now, &self.space, &self.metrics));
         self.events.extend(opening);
     }
 

@@ -10,6 +10,7 @@ use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::StreamExt;
 use metrics::Gauge;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
@@ -19,6 +20,7 @@ use tracing::{info, warn};
 use ursula_common::backoff::Backoff;
 use ursula_common::metrics::OpenGauge;
 use ursula_common::{GroupId, NodeId};
+use ursula_proto::compression::{Traffic, compress};
 use ursula_proto::peer::v1::message::Body;
 use ursula_proto::peer::v1::{Frame, Message, Refused};
 use ursula_proto::{Start, explain, peer_client};
@@ -218,10 +220,15 @@ impl LinkTask {
         let gone = || "this node has stopped".to_owned();
         let peers = Peers(self.peers.upgrade().ok_or_else(gone)?);
         let (frames, outgoing) = mpsc::channel(FRAMES_MAX);
-        let mut request = Request::new(ReceiverStream::new(outgoing));
+        let metrics = &peers.0.metrics;
+        let traffic =
+            Traffic { frame_bytes: metrics.peer_frame_bytes.clone(), sent_bytes: metrics.peer_sent_bytes.clone() };
+        let (outgoing, negotiation) = compress(ReceiverStream::new(outgoing).boxed(), traffic);
+        let mut request = Request::new(outgoing);
         let introduction = peers.introduction(self.to, &self.address).map_err(|error| error.to_string())?;
         introduction.write(request.metadata_mut());
         peers.write_starts(request.metadata_mut());
+        peers.write_zone(request.metadata_mut());
         let channel = self.address.connect().ok_or_else(|| format!("{} is not an address", self.address))?;
         let mut client = peer_client(channel);
         let opened = timeout(OPEN_TIMEOUT, client.exchange(request)).await;
@@ -233,7 +240,10 @@ impl LinkTask {
         )?;
         // The start of the other node is stored before the first request: it identifies the process that replies.
         peers.merge_callee_starts(self.to, self.address.incarnation(), replies.metadata()).await?;
-        let open = OpenGauge::new(peers.0.metrics.peer_links.clone());
+        if self.priority == Priority::Bulk {
+            negotiation.conclude(replies.metadata());
+        }
+        let open = OpenGauge::new(metrics.peer_links.clone());
         Ok(Connection { frames, replies: replies.into_inner(), _open: open })
     }
 

@@ -13,8 +13,8 @@ use ursula_common::GroupId;
 use ursula_common::workers::Workers;
 use ursula_proto::peer::v1::message::Body;
 use ursula_proto::peer::v1::refused::Reason;
-use ursula_proto::peer::v1::{Ballot, Voted};
-use ursula_proto::raft::v1::Vote;
+use ursula_proto::peer::v1::{Append, Ballot, Voted};
+use ursula_proto::raft::v1::{Entry, Vote};
 use ursula_proto::{Start, Starts, local, peer_server};
 use ursula_wal::RecoveredGroup;
 
@@ -80,6 +80,55 @@ async fn delivers_requests_and_replies() {
         request.reply.send(granted());
     };
     assert_eq!(tokio::join!(ask(&one.peers, 2, ballot(5)), respond).0, Ok(granted()));
+}
+
+/// Sends an entry to node 2, and checks that it arrives. Returns whether it was compressed.
+async fn compresses(one: &World, two: &mut World) -> bool {
+    let sent_bytes = || -> usize {
+        let text = one.peers.0.metrics.registry.render();
+        let value = text.lines().find_map(|line| line.strip_prefix("ursula_node_peer_sent_bytes_total "));
+        value.expect("a metric").parse().expect("a number")
+    };
+    let before = sent_bytes();
+    let entry = Entry { batch: Some(vec![7; 1000].into()), ..Entry::default() };
+    let append = Body::Append(Append { entries: vec![entry], ..Append::default() });
+    let link = one.peers.link(NodeId(2), Priority::Bulk).expect("a link");
+    drop(link.send(GroupId(1), append.clone(), link.reserve(1000).await));
+    assert_eq!(two.requests().await[0].body, append);
+    sent_bytes() - before < 1000
+}
+
+#[tokio::test(start_paused = true)]
+async fn compresses_unless_both_nodes_name_the_same_zone() {
+    for (from, to, expected) in [("", "", true), ("a", "", true), ("", "a", true), ("a", "b", true), ("a", "a", false)]
+    {
+        let one = node(1, 10, Some(CLUSTER));
+        let mut two = node(2, 20, Some(CLUSTER));
+        one.peers.set_zone(from.parse().ok());
+        two.peers.set_zone(to.parse().ok());
+        one.peers.set(NodeId(2), two.address(20));
+        assert_eq!(compresses(&one, &mut two).await, expected, "from {from:?} to {to:?}");
+    }
+}
+
+/// A node in the same zone answers like one that has returned to an earlier release.
+#[tokio::test(start_paused = true)]
+async fn negotiates_compression_again_for_each_connection() {
+    let one = node(1, 10, Some(CLUSTER));
+    let mut two = node(2, 20, Some(CLUSTER));
+    one.peers.set_zone("a".parse().ok());
+    one.peers.set(NodeId(2), two.address(20));
+    assert!(compresses(&one, &mut two).await);
+    for (zone, expected) in [("a", false), ("b", true)] {
+        two.peers.set_zone(zone.parse().ok());
+        // A refusal ends the connection.
+        two.peers.join(CLUSTER + 1);
+        let link = one.peers.link(NodeId(2), Priority::Bulk).expect("a link");
+        assert!(link.send(GroupId(1), ballot(1), link.reserve(0).await).await.is_err());
+        two.peers.join(CLUSTER);
+        sleep(PATIENCE).await;
+        assert_eq!(compresses(&one, &mut two).await, expected);
+    }
 }
 
 #[tokio::test(start_paused = true)]

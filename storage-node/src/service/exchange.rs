@@ -10,6 +10,7 @@ use tonic::{Status, Streaming};
 use tracing::debug;
 use ursula_common::task::spawn;
 use ursula_common::{GroupId, NodeId};
+use ursula_proto::compression::Decompressor;
 use ursula_proto::in_process::Messages;
 use ursula_proto::peer::v1::{Frame, Message};
 use ursula_proto::{Handshake, Starts, refusal};
@@ -50,6 +51,7 @@ struct Receiver {
 impl Receiver {
     async fn run(self, mut frames: Streaming<Frame>) -> Result<(), Status> {
         let mut version = None;
+        let mut decompressor = Decompressor::default();
         loop {
             let next = tokio::select! {
                 next = frames.message() => next,
@@ -57,7 +59,7 @@ impl Receiver {
                 () = self.replies.closed() => return Ok(()),
             };
             let frame = match next {
-                Ok(Some(frame)) => frame,
+                Ok(Some(frame)) => decompressor.restore(frame).await?,
                 Ok(None) => return Ok(()),
                 Err(status) => {
                     debug!(%status, peer = self.caller.from, "a link was cut");

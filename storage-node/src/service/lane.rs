@@ -17,6 +17,7 @@ use ursula_common::traces::Traces;
 use ursula_common::verb::{Op, OpResult};
 use ursula_common::wire::{self, reply};
 use ursula_common::{Error, GroupId, SessionId};
+use ursula_proto::compression::Decompressor;
 use ursula_proto::{to_status, v1};
 use ursula_stream_core::Origin;
 
@@ -89,9 +90,10 @@ async fn take_frames(
     answers: Answers,
     in_flight: &InFlight,
 ) -> Result<(), Status> {
+    let mut decompressor = Decompressor::default();
     loop {
         let frame = match frames.next().await {
-            Some(Ok(frame)) => frame,
+            Some(Ok(frame)) => decompressor.restore(frame).await?,
             None => return Ok(()),
             Some(Err(status)) => {
                 debug!(%status, "a lane broke");

@@ -9,7 +9,7 @@ use ursula_common::{Error, GroupId, NodeId, Offset, StreamId, StreamKey, wire};
 use ursula_proto::in_process::Messages;
 use ursula_proto::peer::v1;
 use ursula_proto::peer::v1::snapshot_part;
-use ursula_proto::{Handshake, refusal, to_status};
+use ursula_proto::{Handshake, compression, refusal, to_status};
 
 use super::exchange;
 use crate::directory::Directory;
@@ -45,8 +45,12 @@ impl v1::peer_server::Peer for PeerService {
         let caller = self.peers.admit(request.metadata()).map_err(refusal)?;
         self.peers.merge_caller_starts(&caller, request.metadata()).await?;
         let (peers, directory) = (self.peers.clone(), self.directory.clone());
+        let shares_zone = self.peers.shares_zone(request.metadata());
         let mut answer = Response::new(exchange::open(request.into_inner(), caller, peers, directory));
         self.peers.write_starts(answer.metadata_mut());
+        if !shares_zone {
+            compression::accept(answer.metadata_mut());
+        }
         Ok(answer)
     }
 

@@ -14,6 +14,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tracing::{debug, warn};
 use ursula_common::limits::{FRAME_BYTES_MAX, FRAME_OPS_MAX};
 use ursula_common::{Error, NodeId};
+use ursula_proto::compression::{Traffic, compress};
 use ursula_proto::in_process::{self, Messages};
 use ursula_proto::{from_status, v1};
 
@@ -21,6 +22,7 @@ use super::session::Session;
 use super::window::{Attempt, LaneId};
 use super::{Event, Events};
 use crate::cluster::link::NodeLink;
+use crate::metrics::Metrics;
 
 /// Frames queued for the connection.
 const FRAMES_MAX: usize = 8;
@@ -122,7 +124,7 @@ impl Lane {
     }
 
     /// Opens a closed lane if its backoff has elapsed. Returns the events of the connection.
-    pub(super) fn open(&mut self, now: Instant, space: &Arc<QueueSpace>) -> Option<Events> {
+    pub(super) fn open(&mut self, now: Instant, space: &Arc<QueueSpace>, metrics: &Metrics) -> Option<Events> {
         if !matches!(self.state, Connection::Closed { reopen_at } if reopen_at <= now) {
             return None;
         }
@@ -130,11 +132,15 @@ impl Lane {
         let (frames, outgoing) = mpsc::channel(FRAMES_MAX);
         let space = space.clone();
         let outgoing = ReceiverStream::new(outgoing).inspect(move |_| space.frame_taken()).boxed();
+        let traffic =
+            Traffic { frame_bytes: metrics.lane_frame_bytes.clone(), sent_bytes: metrics.lane_sent_bytes.clone() };
+        let (outgoing, negotiation) = compress(outgoing, traffic);
         let mut client = self.link.client();
-        let connecting = async move { client.lane(in_process::request(outgoing)).await };
+        let connecting = async move { client.lane(in_process::request(outgoing.boxed())).await };
         let id = self.id;
         let answers = stream::once(connecting).flat_map(move |opened| match opened {
             Ok(answers) => {
+                negotiation.conclude(answers.metadata());
                 stream::iter([LaneEvent::Opened]).chain(reply_events(in_process::response_messages(answers))).boxed()
             }
             Err(status) => {
@@ -222,7 +228,7 @@ impl Lane {
         let op = session.window.send_oldest()?;
         self.in_flight.ops += 1;
         self.in_flight.bytes += op.op.len();
-        slot.send(v1::OpBatch { sessions: vec![session.frame(vec![op])] });
+        slot.send(v1::OpBatch { sessions: vec![session.frame(vec![op])], ..v1::OpBatch::default() });
         Some(self.id)
     }
 
