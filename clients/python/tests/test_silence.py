@@ -14,6 +14,7 @@ from unittest import mock
 
 from ursula_client import AsyncUrsula, ClosedError, UnavailableError, Ursula, dialer, live
 from ursula_client.hedging import heartbeats
+from ursula_client.retries import Failure
 from ursula_client.work import claims
 
 from .support import PATIENCE_SECONDS, ServerTest, data_of, eventually, in_background, set_hedge_delay, subscribe
@@ -283,3 +284,12 @@ class DeadGateway(ServerTest):
         self.assertEqual(await soon(seen.get()), 2)
         working.cancel()
         client._session.http.close()
+
+
+class SlowReads(Gateways):
+    async def test_a_read_gets_more_time_after_a_timeout(self) -> None:
+        session = self.client._session
+        for seconds in ("0.01", "0.04"):
+            failure = await session.exchange("GET", "/v1/stream/run", {}, b"", 0.01)
+            assert isinstance(failure, Failure)
+            self.assertIn(f"no response within {seconds} s", failure.message)

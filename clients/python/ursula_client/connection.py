@@ -19,6 +19,10 @@ class Lost(Exception):
     """The connection ended before the whole response."""
 
 
+class TimedOut(Lost):
+    """The time for the next part of the response is over."""
+
+
 class Interrupted(Lost):
     """The client has stopped waiting for a silent connection."""
 
@@ -67,13 +71,13 @@ class Connection:
             data = await (self.reader.readuntil(b"\r\n\r\n") if line else self.reader.read(PIECE_BYTES))
         except (OSError, EOFError, asyncio.LimitOverrunError) as error:
             if self._is_late:
-                raise Lost(f"no response within {seconds:g} s") from None
+                raise TimedOut(f"no response within {seconds:g} s") from None
             is_end = isinstance(error, EOFError)
             raise Lost("the server closed the connection" if is_end else reason(error)) from None
         finally:
             self._deadline = None
         if self._is_late:
-            raise Lost(f"no response within {seconds:g} s")
+            raise TimedOut(f"no response within {seconds:g} s")
         return data
 
     def _set_timer(self, at: float) -> None:

@@ -16,7 +16,7 @@ from urllib.parse import unquote
 from . import retries
 from .address import Address
 from .cohort import Cohort
-from .connection import Transfer
+from .connection import TimedOut, Transfer
 from .errors import NotFoundError, foreign, log
 from .events import media_type
 from .hedging.long_poll import is_long_poll, long_poll
@@ -34,6 +34,9 @@ from .tokens import Tokens
 FIRST_CONTACT_SECONDS = 5.0
 # A success within this time shows that some gateway works.
 RECENT_SUCCESS_SECONDS = 1.0
+# A read of old history can be slow. Reads that begin soon after the timeout of one get more time.
+AFTER_TIMEOUT_SECONDS = 10.0
+SLOW_READ_EXTRA_FACTOR = 3
 # Shorter disturbances are not worth a line in the log.
 SILENT_RETRIES = 4
 # The time for which the same line is not repeated.
@@ -139,6 +142,7 @@ class Session:
         self.timeout = timeout
         self.has_answered = False
         self.succeeded_at = -math.inf
+        self._read_timed_out_at = -math.inf
         self.warned = "", 0.0
         """The last warning about retries, and its time."""
         self._before_start = before_start
@@ -252,6 +256,8 @@ class Session:
                 return token
             headers = {**headers, "authorization": f"Bearer {token}"} if token else headers
         seconds = seconds or self.timeout
+        if method == "GET" and monotonic() - self._read_timed_out_at < AFTER_TIMEOUT_SECONDS:
+            seconds += min(SLOW_READ_EXTRA_FACTOR * seconds, self.retry_seconds)
         send = partial(self._transmit, method, target, headers, body, seconds)
         self.hedging.note_request()
         extra_seconds = allowance(method, target, headers, body)
@@ -286,6 +292,8 @@ class Session:
         except ProxyRefused as error:
             return Failure(f"cannot connect to {self.base_url}: {error}", "no", False, "proxy_refused")
         except Lost as error:
+            if method == "GET" and isinstance(error, TimedOut):
+                self._read_timed_out_at = monotonic()
             if not transfer.is_aborted:
                 self.http.fail_over(transfer)
             return retries.lost(f"no complete response from {self.base_url} ({error})")

@@ -13,7 +13,7 @@ use futures_util::stream::{BoxStream, StreamExt};
 pub(crate) use self::last::last;
 pub use self::last::{Last, LastOptions};
 pub use self::list::{Folder, List, StreamDetails};
-pub use self::search::Search;
+pub use self::search::{Search, SearchProgress};
 use crate::Error;
 use crate::reader::Batches;
 

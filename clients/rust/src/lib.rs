@@ -46,7 +46,7 @@ pub use erasure::{Erase, Erasure, SelectedStream};
 pub use error::{ConflictError, Error, ErrorKind};
 pub use event::{Event, EventData};
 pub use filter::Filter;
-pub use find::{Folder, Found, Last, LastOptions, List, Search, StreamDetails};
+pub use find::{Folder, Found, Last, LastOptions, List, Search, SearchProgress, StreamDetails};
 pub use many::{Follow, ManyEvents};
 pub use offset::{Offset, Position};
 pub use reader::{Content, ContentKind, Contents, Events};

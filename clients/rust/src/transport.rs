@@ -37,6 +37,8 @@ use crate::{Error, ErrorKind, tls};
 
 /// Timeout of a response, longer than that of a long poll at the server.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+/// A read of old history can be slow. After a timeout, its retry gets this much more time, or the patience if less.
+const SLOW_READ_EXTRA: Duration = Duration::from_secs(120);
 /// The largest response that is read as a whole: a page and one record, with an escape of JSON for each byte.
 const RESPONSE_BYTES_MAX: usize = 128 << 20;
 
@@ -217,7 +219,8 @@ impl Transport {
     }
 
     async fn persist<T>(&self, url: &str, request: &Request, take: Take<T>) -> Result<T, Error> {
-        let begin = Instant::now();
+        let mut begin = Instant::now();
+        let mut limit = RESPONSE_TIMEOUT;
         let mut retries = Retries::default();
         let mut uncertain = false;
         let mut refused = None;
@@ -230,9 +233,19 @@ impl Transport {
                         attempts += 1;
                         self.checked_attempt(route, url, request, token.as_deref())
                     };
-                    match self.once(request, self.route(needs_new_connection), send, take).await {
-                        Ok(taken) => return Ok(taken),
-                        Err(error) => (token, error),
+                    // The box keeps the futures of all callers small.
+                    let once = self.once(request, self.route(needs_new_connection), send, take).boxed();
+                    match timeout(limit, once).await {
+                        Ok(Ok(taken)) => return Ok(taken),
+                        Ok(Err(error)) => (token, error),
+                        Err(_) => {
+                            let error = AttemptError::Lost(format!("no response within {} s", limit.as_secs()));
+                            if request.method == Method::GET && limit == RESPONSE_TIMEOUT {
+                                limit += self.patience.min(SLOW_READ_EXTRA);
+                                begin = Instant::now();
+                            }
+                            (token, error)
+                        }
                     }
                 }
                 Err(why) => (None, AttemptError::NoToken(why)),
@@ -294,17 +307,12 @@ impl Transport {
         F: Future<Output = Result<http::Response<Incoming>, AttemptError>> + Send,
     {
         self.hedger().count_request();
-        let once = async {
-            let response = match self.mode {
-                Mode::Plain => send(route).await?,
-                Mode::LongPoll => self.hedger().long_poll(route, send).await?,
-                Mode::Hedged | Mode::Live { .. } => self.hedger().race(request, route, send).await?,
-            };
-            take(response).await
+        let response = match self.mode {
+            Mode::Plain => send(route).await?,
+            Mode::LongPoll => self.hedger().long_poll(route, send).await?,
+            Mode::Hedged | Mode::Live { .. } => self.hedger().race(request, route, send).await?,
         };
-        let late = || AttemptError::Lost(format!("no response within {} s", RESPONSE_TIMEOUT.as_secs()));
-        // The box keeps the futures of all callers small.
-        timeout(RESPONSE_TIMEOUT, once.boxed()).await.unwrap_or_else(|_| Err(late()))
+        take(response).await
     }
 
     /// An attempt for which an error response is an error.

@@ -39,8 +39,11 @@ export class Connection {
   }
 
   /** Ends the connection if `work` takes too long. */
-  async within<R>(ms: number, work: Promise<R>): Promise<R> {
-    const timer = setTimeout(() => this.abort(new Error(`nothing within ${ms / 1000} s`)), ms)
+  async within<R>(ms: number, work: Promise<R>, onTimeout?: () => void): Promise<R> {
+    const timer = setTimeout(() => {
+      onTimeout?.()
+      this.abort(new Error(`nothing within ${ms / 1000} s`))
+    }, ms)
     try {
       return await this.during(work)
     } finally {

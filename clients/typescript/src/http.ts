@@ -35,6 +35,9 @@ const PATIENCE_MS = 300_000
 const FIRST_PATIENCE_MS = 5000
 /** The time until the head of a response, longer than that of a long poll at the server. */
 const RESPONSE_MS = 60_000
+/** A read of old history can be slow. Reads that begin soon after the timeout of one get more time. */
+const AFTER_TIMEOUT_MS = 10_000
+const SLOW_READ_EXTRA_MS = 120_000
 /** Uploads may take longer: this is the least speed, in bytes. */
 const BYTES_PER_MS = 16
 /** An upload that is slower gets a copy. */
@@ -125,6 +128,7 @@ export class Http {
   readonly #tokens: Tokens
   readonly #node: NodeHttp | undefined
   #hasResponded = false
+  #readTimedOutAt = -Infinity
 
   constructor(
     url: string | URL,
@@ -288,7 +292,11 @@ export class Http {
       })
       return { result, cancel: () => attempt.end() }
     }
-    return connection.within(limitMs(request), this.#dispatch(request, send, connection.signal))
+    const response = this.#dispatch(request, send, connection.signal)
+    if (method !== "GET") return connection.within(limitMs(request), response)
+    const isSlow = performance.now() - this.#readTimedOutAt < AFTER_TIMEOUT_MS
+    const extraMs = isSlow ? Math.min(SLOW_READ_EXTRA_MS, this.options.patienceMs ?? PATIENCE_MS) : 0
+    return connection.within(RESPONSE_MS + extraMs, response, () => (this.#readTimedOutAt = performance.now()))
   }
 
   /** Hedges a request if it allows that. */

@@ -133,3 +133,17 @@ suite("responses", () => {
     await assert.rejects(mocked("http://host", () => response).follow().next(), { code: "malformed_response" })
   })
 })
+
+test("a read whose first byte takes 100 seconds succeeds", async (t) => {
+  t.mock.timers.enable({ apis: ["setTimeout"] })
+  const headers = { ...STORED.headers, "content-type": "application/x-ndjson", "stream-up-to-date": "true" }
+  const fetch = () => new Promise<Response>((done) => setTimeout(() => done(new Response("", { headers })), 100_000))
+  const results: unknown[] = []
+  const reader = ursula("http://host", { fetch }).stream("a").read()
+  void reader.then((events) => results.push(events))
+  for (let second = 0; second < 200; second++) {
+    await new Promise((resolve) => setImmediate(resolve))
+    t.mock.timers.tick(1000)
+  }
+  assert.deepEqual(results, [[]])
+})

@@ -25,17 +25,38 @@ pub struct List {
     at: Option<SystemTime>,
     until: Option<SystemTime>,
     limit: Option<u64>,
+    after: String,
+    has_repeats: bool,
 }
 
 impl List {
     /// All streams whose names begin with `prefix`, in the order of the bytes of their names.
     pub fn prefix(prefix: impl Into<String>) -> List {
-        List { prefix: prefix.into(), is_recent: false, filter: Filter::default(), at: None, until: None, limit: None }
+        List {
+            prefix: prefix.into(),
+            is_recent: false,
+            filter: Filter::default(),
+            at: None,
+            until: None,
+            limit: None,
+            after: String::new(),
+            has_repeats: false,
+        }
     }
 
     /// Begins with the stream that has the latest append.
     pub fn recent(self) -> List {
         List { is_recent: true, ..self }
+    }
+
+    /// Lets a list by activity repeat a stream that gets an append meanwhile. Then it need not remember all names.
+    pub fn with_repeats(self) -> List {
+        List { has_repeats: true, ..self }
+    }
+
+    /// Only streams whose names follow this one. Not for a list by activity.
+    pub fn after(self, name: impl Into<String>) -> List {
+        List { after: name.into(), ..self }
     }
 
     /// Only streams whose attributes match the conditions of this filter, and that have its texts in their name or attributes.
@@ -159,7 +180,8 @@ struct Marks {
 
 impl Pages {
     fn new(client: Client, list: List, delimiter: &'static str) -> Pages {
-        Pages { client, list, delimiter, after: Some(String::new()), listed: BTreeSet::new() }
+        let after = Some(list.after.clone());
+        Pages { client, list, delimiter, after, listed: BTreeSet::new() }
     }
 
     async fn next(&mut self) -> Result<Option<Folder>, Error> {
@@ -176,7 +198,7 @@ impl Pages {
             if tail.is_none() {
                 return Err(Error::unsupported("details in lists"));
             }
-            let is_new = !self.list.is_recent || self.listed.insert(name);
+            let is_new = !self.list.is_recent || self.list.has_repeats || self.listed.insert(name);
             if is_new || !maybe_repeated {
                 streams.push(parsed(entry.get().as_bytes())?);
             }
@@ -188,7 +210,7 @@ impl Pages {
     }
 
     fn query(&self, after: &str) -> String {
-        let List { prefix, is_recent, filter, at, until, limit } = &self.list;
+        let List { prefix, is_recent, filter, at, until, limit, .. } = &self.list;
         let bound =
             |(name, time): (&str, &Option<SystemTime>)| Some(format!("&{name}={}", time::milliseconds((*time)?)));
         let times: String = [("at", at), ("until", until)].into_iter().filter_map(bound).collect();

@@ -31,6 +31,19 @@ pub struct Search {
     until: Option<SystemTime>,
     last: Option<u64>,
     limit: Option<u64>,
+    after: String,
+}
+
+/// How far a search has come.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SearchProgress {
+    /// The streams that are searched; 0 with a server that does not tell.
+    pub streams: u64,
+    /// The streams with a later last append are searched.
+    pub time: Option<SystemTime>,
+    /// The position for [`Search::after`]. It is empty at the beginning.
+    pub next: String,
 }
 
 impl Search {
@@ -44,6 +57,7 @@ impl Search {
             until: None,
             last: None,
             limit: None,
+            after: String::new(),
         }
     }
 
@@ -72,6 +86,11 @@ impl Search {
         Search { limit: Some(matches), ..self }
     }
 
+    /// Continues the same search at a [`SearchProgress::next`]. A stream that has grown since can match again.
+    pub fn after(self, position: impl Into<String>) -> Search {
+        Search { after: position.into(), ..self }
+    }
+
     fn query(&self) -> String {
         let numbers = [
             ("at", self.at.map(time::milliseconds)),
@@ -89,8 +108,24 @@ impl Client {
     /// The matches of a search. The stream with the latest append comes first, and its matches are in their order. Damaged records
     /// are an error, which follows the matches before them.
     pub fn search(&self, search: Search) -> Found<Event> {
-        let (after, searched) = (Some(String::new()), BTreeSet::new());
-        let pages = Pages { client: self.clone(), search, after, searched, damage: None };
+        self.search_with_progress(search, |_| {})
+    }
+
+    /// Like [`Client::search`]. Calls `on_progress` before each request, when all earlier matches have been returned.
+    pub fn search_with_progress(
+        &self,
+        search: Search,
+        on_progress: impl FnMut(&SearchProgress) + Send + 'static,
+    ) -> Found<Event> {
+        let pages = Pages {
+            client: self.clone(),
+            after: Some(search.after.clone()),
+            search,
+            searched: BTreeSet::new(),
+            damage: None,
+            progress: SearchProgress::default(),
+            on_progress: Box::new(on_progress),
+        };
         let next = async |mut pages: Pages| Ok(pages.next().await?.map(|matches| (matches, pages)));
         Found::new(try_unfold(pages, next).boxed())
     }
@@ -106,6 +141,8 @@ struct Pages {
     searched: BTreeSet<Arc<str>>,
     /// The error after the last matches.
     damage: Option<Error>,
+    progress: SearchProgress,
+    on_progress: Box<dyn FnMut(&SearchProgress) + Send>,
 }
 
 /// The fields of a line that decide whether it is a match.
@@ -131,6 +168,8 @@ impl Pages {
             return Err(damage);
         }
         let Some(after) = self.after.take() else { return Ok(None) };
+        self.progress.next.clone_from(&after);
+        (self.on_progress)(&self.progress);
         let rest = if after.is_empty() { String::new() } else { format!("&after={}", encoded(&after)) };
         let path = format!("{}?{}{rest}", self.client.bucket_path().await?, self.search.query());
         let response = self.client.send(&Request::new(Method::GET, path, Repeat::Read)).await?;
@@ -138,6 +177,9 @@ impl Pages {
             let next = response.header("stream-next-page").filter(|next| *next != after);
             self.after = Some(next.ok_or_else(|| Error::malformed("the search does not advance"))?.to_owned());
         }
+        let streams = response.header("stream-searched").and_then(|count| count.parse().ok());
+        self.progress.streams = self.progress.streams.saturating_add(streams.unwrap_or(0));
+        self.progress.time = response.header("stream-searched-to").and_then(time::parse).or(self.progress.time);
         let mut matches = self.matches(&response.body)?;
         take_within(&mut self.search.limit, &mut matches);
         Ok(Some(matches))

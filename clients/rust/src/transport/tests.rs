@@ -189,3 +189,26 @@ async fn no_request_uses_a_connection_again_after_502_or_503() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_read_gets_more_time_after_a_timeout() {
+    let server = Scripted::start([then_silent(""), then_silent("")]).await;
+    let client = crate::Client::builder(server.client.url()).patience(RESPONSE_TIMEOUT).build().expect("a client");
+    let request = Request::new(Method::GET, "/v1/stream/a".to_owned(), Repeat::Read);
+    let pass_time = async {
+        for attempt in 1..=2 {
+            while server.requests().len() < attempt as usize {
+                sleep(Duration::from_millis(5)).await;
+            }
+            tokio::time::pause();
+            tokio::time::advance(RESPONSE_TIMEOUT * attempt).await;
+            tokio::time::resume();
+        }
+        std::future::pending().await
+    };
+    let sent = tokio::select! {
+        sent = client.send(&request) => sent,
+        never = pass_time => never,
+    };
+    assert!(sent.expect_err("a timeout").message().contains("no response within 120 s"));
+}
