@@ -63,3 +63,22 @@ for (const [name, request, count] of [
     assert.equal(server.trouble !== undefined, count > 1)
   })
 }
+
+for (const [name, query] of [
+  ["a read", {}],
+  ["a search", { contains: ["b"] }],
+]) {
+  test(`${name} whose first byte takes 100 seconds succeeds`, async (t) => {
+    const { server, signal, advance } = stage(t)
+    const slowly = (_, init) =>
+      new Promise((resolve, reject) => {
+        init.signal.addEventListener("abort", () => reject(init.signal.reason))
+        setTimeout(() => resolve(new Response("old")), 100_000)
+      })
+    fetch.mock.mockImplementation(slowly)
+    const texts = []
+    void server.send({ path: "a", query }, signal).then(({ text }) => texts.push(text))
+    for (let second = 0; second < 200; second++) await advance(1000)
+    assert.deepEqual(texts, ["old"])
+  })
+}

@@ -90,5 +90,10 @@ export async function searchStreams(server, request, signal) {
     joined: stringOf(line.get("joined")),
     isDamaged: line.has("error"),
   }))
-  return { matches, next: headers.get("stream-next-page") ?? undefined }
+  return {
+    matches,
+    next: headers.get("stream-next-page") ?? undefined,
+    searched: Number(headers.get("stream-searched")),
+    searchedTo: timeOf(headers.get("stream-searched-to") ?? undefined),
+  }
 }

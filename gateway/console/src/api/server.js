@@ -3,7 +3,7 @@
 import { join, shellWord } from "../lib/format.js"
 import { nextEvent, sleep } from "../lib/tasks.js"
 import { EventParser } from "./events.js"
-import { SILENCE_MAX_MS, Silence, setAlarm } from "./silence.js"
+import { SILENCE_MAX_MS, SLOW_READ_MS, Silence, setAlarm } from "./silence.js"
 
 /**
  * @typedef {Record<string, string | number | string[] | undefined>} Query
@@ -22,6 +22,8 @@ import { SILENCE_MAX_MS, Silence, setAlarm } from "./silence.js"
 const CONNECTIONS_MAX = 2
 const SILENT = "the server does not answer"
 const BACKOFF_MS = { first: 100, max: 2000 }
+/** Reads that begin this soon after a timeout get more time. */
+const AFTER_TIMEOUT_MS = 10_000
 const TEMPORARY = new Set([429, 502, 503, 504])
 
 /** The server has refused a request, or could not be reached (status 0). */
@@ -76,6 +78,7 @@ export class Server extends EventTarget {
   #connections = 0
   #clockAheadMs = 0
   #silence = new Silence()
+  #timedOutAt = -Infinity
 
   /** @param {URL} base Ends with a slash. */
   constructor(base) {
@@ -193,11 +196,16 @@ export class Server extends EventTarget {
       this.#report("trouble", SILENT)
       abort()
     }
-    let cancelAlarm = setAlarm(SILENCE_MAX_MS, abort)
+    const onTimeout = () => {
+      this.#timedOutAt = performance.now()
+      abort()
+    }
+    const isSlow = !request.method && performance.now() - this.#timedOutAt < AFTER_TIMEOUT_MS
+    let cancelAlarm = setAlarm(isSlow ? SLOW_READ_MS : SILENCE_MAX_MS, onTimeout)
     /** @param {number} unanswered */
     const onRepeat = (unanswered) => {
       cancelAlarm()
-      cancelAlarm = setAlarm(SILENCE_MAX_MS, abort)
+      cancelAlarm = setAlarm(SLOW_READ_MS, onTimeout)
       if (unanswered > 1) this.#report("trouble", SILENT)
     }
     signal.addEventListener("abort", abort)

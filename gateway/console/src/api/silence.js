@@ -2,6 +2,8 @@
 
 /** The limit while the server has announced no heartbeats. */
 export const SILENCE_MAX_MS = 45_000
+/** A read of old history can be slow. This is its limit after shorter attempts have had no response. */
+export const SLOW_READ_MS = 180_000
 const ACTIVE_INTERVAL_MAX_MS = 1000
 const MARGIN_MAX_MS = 5000
 const ALARM_MEMORY_MS = 60_000
@@ -69,11 +71,12 @@ export class Silence {
     for (let count = 0; ; count++) {
       const attempt = new AbortController()
       const sentAt = performance.now()
-      const limitMs = count < BROWSER_CONNECTIONS ? this.#headMs * growth ** count : SILENCE_MAX_MS
+      const isSlow = count >= BROWSER_CONNECTIONS
+      const limitMs = isSlow ? SLOW_READ_MS : this.#headMs * growth ** count
       const cancelAlarm = setAlarm(limitMs, () => attempt.abort())
       try {
         const response = await send(AbortSignal.any([signal, attempt.signal]))
-        this.#sample(performance.now() - sentAt)
+        if (!isSlow) this.#sample(performance.now() - sentAt)
         return response
       } catch (error) {
         if (!attempt.signal.aborted) throw error

@@ -1,14 +1,14 @@
 // The events of many streams that match a search, each with the text around its match.
 
-import { searchStreams } from "../api/bucket.js"
 import { count, dateTime, excerpt, oneLine, shortName, unescaped } from "../lib/format.js"
 import { fields, pick, plain } from "../lib/json.js"
 import { Stream } from "../api/stream.js"
 import { runOf } from "../run/formats.js"
 import { textOf } from "../run/model.js"
+import { SearchProgress } from "../table/progress.js"
 import { div, h, render, span } from "../ui/dom.js"
 import { filterOf, streamLink } from "../ui/links.js"
-import { badge, emptyState, loading, note, statusBadge, userText } from "../ui/parts.js"
+import { badge, emptyState, note, statusBadge, userText } from "../ui/parts.js"
 import { entrySummary } from "../ui/values.js"
 
 const MATCHES_MIN = 50
@@ -66,11 +66,12 @@ export async function showMatches({ server, route: { bucket, query }, signal }, 
   const filter = filterOf(query)
   /** @type {Map<string, { title: HTMLElement, card: HTMLElement }>} */
   const streams = new Map()
-  const [summary, cards] = [div("", loading("Searching…")), div("stack")]
-  content.replaceChildren(summary, cards)
+  const progress = new SearchProgress()
+  const cards = div("stack")
+  content.replaceChildren(progress.element, cards)
   let [found, next] = [0, /** @type {string | undefined} */ (query.get("after") ?? undefined)]
   do {
-    const page = await searchStreams(server, { ...request, query: { ...request.query, after: next } }, signal)
+    const page = await progress.page(server, { ...request, query: { ...request.query, after: next } }, signal)
     for (const { name, entry, joined, isDamaged } of page.matches) {
       if (!streams.has(name)) {
         const [title, all] = [h("h2", {}, userText(name)), h("a", { href: streamLink({ bucket, name }, filter) }, "All matches")]
@@ -82,10 +83,8 @@ export async function showMatches({ server, route: { bucket, query }, signal }, 
     }
     ;[found, next] = [found + page.matches.length, page.next]
   } while (next && found < MATCHES_MIN)
-  render(
-    summary,
-    found === 0 ? emptyState("No event matches") : note(`The last matches of ${count(streams.size, "stream")}, newest first.`),
-  )
+  const summary = `The last matches of ${count(streams.size, "stream")}, newest first.${progress.extent}`
+  render(progress.element, found === 0 ? emptyState("No event matches") : note(summary))
   const addTitles = async () => {
     for (const [name, { title }] of streams) {
       const attributes = await new Stream(server, bucket, name).attributes(signal)

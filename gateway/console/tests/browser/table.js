@@ -183,6 +183,27 @@ export function tableTests(stage) {
     await table.has([question(1)])
   })
 
+  test("a search shows how far it has come, stops and continues", async (t) => {
+    const { dev, tab, page } = await stage(t).start()
+    for (const run of range(6)) await dev.create(`run-${run}`, ['"needle"'])
+    // Short pages stand for a large bucket. The third request gets no response.
+    let requests = 0
+    await page.route(/last=5/, async (route) => {
+      requests += 1
+      if (requests !== 3) await route.continue({ url: route.request().url().replace(/limit=\d+/, "limit=2") })
+    })
+    await tab.go("?contains=needle")
+    await eventually(() => assert.equal(requests, 3))
+    await tab.sees(/Searching… [34] streams searched, back to \d{4}-/)
+    await tab.button("Stop").click()
+    await tab.sees("Stopped before the end.")
+    assert.deepEqual(await violations(page), [])
+    assert.equal(requests, 3)
+    await tab.button("Continue").click()
+    await tab.sees("The last matches of 6 streams, newest first. 6 streams searched.")
+    assert.equal(await page.locator("mark").count(), 6)
+  })
+
   test("a sorted table says that it covers only the latest streams, and sorts all on request", async (t) => {
     const { dev, tab, page } = await stage(t).start()
     const table = tableOf(tab)
