@@ -87,11 +87,12 @@ lost_store() {
 s3() {
   (. ./.env && curl -q -sf --aws-sigv4 aws:amz:garage:s3 --user "$URSULA_STORE_KEY:$URSULA_STORE_SECRET" "${@:2}" "http://$(address garage):3900/ursula$1")
 }
+# Damages the first block of each pack, which can be very short.
 damage_packs() {
   local key keys
   keys=$(s3 '?list-type=2&prefix=packs/' | grep -o '<Key>[^<]*' | cut -c 6-) && [ -n "$keys" ] || return 1
   for key in $keys; do
-    s3 "/$key" -o "$WORK/pack" && printf damaged | dd of="$WORK/pack" bs=1 seek=1000 conv=notrunc status=none && s3 "/$key" -T "$WORK/pack" || return 1
+    s3 "/$key" -o "$WORK/pack" && printf damaged | dd of="$WORK/pack" bs=1 seek=20 conv=notrunc status=none && s3 "/$key" -T "$WORK/pack" || return 1
   done
 }
 read_beginnings() {

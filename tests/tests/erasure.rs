@@ -10,7 +10,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 use ursula_test_s3::{Fault, S3};
-use ursula_tests::{Cluster, Http, Member, Options, Response, eventually, run, with_whole_keys};
+use ursula_tests::{Cluster, Http, Matches, Member, Options, Response, eventually, run, with_whole_keys};
 
 use super::restore::{NEW, OLD, command, connect, options, read, sum, target};
 
@@ -48,7 +48,9 @@ fn write(http: &mut Http) {
     eventually("a feature level", || (http.request("PUT", "/shop", &keeps, "").status == 201).then_some(()));
     must(http, "PUT", "/archive", &[], "");
     must(http, "PUT", "/shop/__ds/folds/all?prefix=users/", &[], "latest by /id");
-    let (own, message) = (|name: &str| format!("/shop/users/{NAME}/{name}"), json!({ "id": CONTENT }).to_string());
+    let own = |name: &str| format!("/shop/users/{NAME}/{name}");
+    // Even a block with a single message shrinks.
+    let message = json!({ "id": CONTENT, "text": NAME.repeat(20) }).to_string();
     for name in ["chat", "kept", "trimmed"] {
         must(http, "PUT", &own(name), &[("Stream-Attributes", &message)], &message);
         must(
@@ -109,10 +111,16 @@ fn others(http: &mut Http) -> Vec<Vec<(Value, Value)>> {
     (0..OTHERS).map(records).collect()
 }
 
-/// The files with a text. Packs, segments and checkpoints store names and records as they are, which each test shows first.
+/// The files with a text. Each test first shows that this finds names and records in every folder.
 fn files_with(text: &str, folders: &[PathBuf]) -> Vec<String> {
     let output = Command::new("grep").args(["-rlsF", text]).args(folders).output().expect("grep runs");
-    String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned).chain(tables_with(text, folders)).collect()
+    let stored = String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned).collect();
+    [stored, tables_with(text, folders), compressed_with(text, folders)].concat()
+}
+
+fn compressed_with(text: &str, folders: &[PathBuf]) -> Vec<String> {
+    let packs = folders.iter().flat_map(|folder| Matches::of(text, &folder.join("packs")).compressed);
+    packs.map(|pack| pack.display().to_string()).collect()
 }
 
 fn tables_with(text: &str, folders: &[PathBuf]) -> Vec<String> {
@@ -131,6 +139,13 @@ fn folders(cluster: &Cluster, store: Option<PathBuf>) -> Vec<PathBuf> {
 fn assert_everywhere(folders: &[PathBuf]) {
     for folder in folders.chunks(1) {
         assert!([NAME, CONTENT].iter().all(|text| !files_with(text, folder).is_empty()), "{folder:?} has it");
+    }
+}
+
+#[track_caller]
+fn assert_in_compressed_blocks(folders: &[PathBuf]) {
+    for text in [NAME, CONTENT] {
+        assert!(!compressed_with(text, folders).is_empty(), "a compressed block has {text}");
     }
 }
 
@@ -173,6 +188,7 @@ fn nothing_stays_on_a_node_that_was_down_in_the_store_or_after_a_restore() {
     old.wait_until_offloaded();
     let (before, places) = (others(&mut http), folders(&old, Some(s3.folder(OLD))));
     assert_everywhere(&places);
+    assert_in_compressed_blocks(&places);
 
     old.kill(Member::Node(3));
     let erasure = erase(&mut http);
@@ -214,6 +230,7 @@ fn an_erasure_outlasts_a_store_that_is_away_or_refuses_deletions_and_a_crash() {
     cluster.wait_until_offloaded();
     let (before, places) = (others(&mut http), folders(&cluster, Some(s3.folder(OLD))));
     assert_everywhere(&places);
+    assert_in_compressed_blocks(&places);
 
     s3.faults().plan(&[Fault::Away], 1);
     let erasure = erase(&mut http);

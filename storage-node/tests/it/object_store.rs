@@ -12,6 +12,7 @@ use ursula_common::{Error, Offset, StreamKey};
 use ursula_proto::admin::v1::DescribeRequest;
 use ursula_proto::admin_client;
 use ursula_storage_node::{Formation, Node, NodeConfig, Platform};
+use ursula_tests::noise;
 use ursula_wal::FaultIo;
 
 use crate::gate::{Gate, Mood};
@@ -45,10 +46,9 @@ async fn start(config: NodeConfig) -> World {
     World::configured(config, Arc::new(SystemClock)).await
 }
 
-/// Bytes that reveal their stream and position.
+/// Bytes that reveal their stream and position, and do not shrink.
 fn record(stream: usize, number: usize, len: usize) -> Vec<u8> {
-    let period: Vec<u8> = (0..256).map(|at| (at * 7 + number * 13 + stream * 101) as u8).collect();
-    period.repeat(len.div_ceil(period.len()))[..len].to_vec()
+    noise((stream as u64) << 40 | number as u64, len)
 }
 
 async fn fill(world: &mut World, keys: &[StreamKey], contents: &mut [Vec<u8>], count: usize, len: usize) {
@@ -114,8 +114,8 @@ async fn reads_offloaded_bytes_after_they_leave_the_log() {
     for key in &keys {
         world.create(key, BINARY).await;
     }
-    // Two blocks whose bytes occur only once.
-    let block: Vec<u8> = (0..100usize << 10).map(|at| (at * at % 251) as u8).collect();
+    // Two blocks whose bytes occur only once, and are stored as they are.
+    let block = noise(u64::MAX, 100 << 10);
     let damaged = key("damaged");
     world.create(&damaged, BINARY).await;
     // The test damages the first block of each pack, so both appends must be in one pack. Ops of one frame share a log entry.

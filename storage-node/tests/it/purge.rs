@@ -1,15 +1,17 @@
 //! Deleted and trimmed data leaves the object store by its deadline, also as a small part of an object in an idle group.
 
-use std::fs;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tempfile::TempDir;
 use ursula_common::clock::SystemClock;
+use ursula_common::compression::compress;
 use ursula_common::config::Settings as _;
 use ursula_common::verb::{Op, Trim};
 use ursula_storage_node::NodeConfig;
+use ursula_tests::{Matches, noise};
 
-use crate::repair::{Streams, await_backup, config, objects};
+use crate::repair::{Streams, await_backup, config};
 use crate::world::{BINARY, World, eventually, within};
 
 #[tokio::test]
@@ -21,7 +23,7 @@ async fn removes_deleted_bytes_and_names_by_the_deadline() {
     let mut world = start(NodeConfig { store: None, ..config(dir.path()) }).await;
     let [other, deleted, trimmed, empty] =
         ["other", "SECRET-name", "trimmed", "SECRET-empty"].map(|name| world.key_in(1, name));
-    let contents = [(&other, vec![7; 10_000]), (&deleted, b"SECRET-1".to_vec()), (&trimmed, b"SECRET-2".to_vec())];
+    let contents = [(&other, noise(7, 10_000)), (&deleted, b"SECRET-1".repeat(25)), (&trimmed, b"SECRET-2".repeat(25))];
     let mut streams: Streams = contents.map(|(key, content)| (key.clone(), content)).into();
     for (key, content) in &streams {
         world.create(key, BINARY).await;
@@ -34,6 +36,11 @@ async fn removes_deleted_bytes_and_names_by_the_deadline() {
     streams.insert(empty.clone(), Vec::new());
     await_backup(dir.path(), &streams, "a pack with only a name").await;
 
+    let search = |text| Matches::of(text, &dir.path().join("objects"));
+    for text in ["SECRET-1", "SECRET-2"] {
+        assert_eq!(search(text).compressed.len(), 1, "{text} is in a compressed block");
+    }
+
     for key in [&deleted, &empty] {
         world.delete(key).await;
         streams.remove(key);
@@ -42,12 +49,14 @@ async fn removes_deleted_bytes_and_names_by_the_deadline() {
     world.submit(Op::Trim(Trim { key: trimmed.clone(), to, cut: None })).await.expect("a trim");
     streams.insert(trimmed, Vec::new());
     let with_secrets = || {
-        let contents = objects(dir.path()).into_iter().filter_map(|object| fs::read(object).ok());
-        contents.filter(|content| content.windows(6).any(|part| part == b"SECRET")).count()
+        let Matches { stored, compressed } = search("SECRET");
+        stored.into_iter().chain(compressed).collect::<BTreeSet<_>>().len()
     };
     let pending =
         |world: &World| ["objects", "bytes"].map(|what| world.metric(&format!("ursula_node_store_garbage_{what}")));
-    eventually("pending garbage", async || pending(&world) == [2.0, 16.0]).await;
+    // A block begins with the number of its records and their lengths.
+    let block = compress(&[vec![1, 200, 1], b"SECRET-1".repeat(25)].concat()).expect("it shrinks");
+    eventually("pending garbage", async || pending(&world) == [2.0, 2.0 * block.len() as f64]).await;
     eventually("its age", async || world.metric("ursula_node_store_garbage_age_seconds") > 1.0).await;
     assert_eq!(with_secrets(), 2, "nothing is rewritten long before the deadline");
 

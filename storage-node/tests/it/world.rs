@@ -161,6 +161,7 @@ impl World {
             applied_is_enough: false,
             with_records: true,
             within_bytes: range.within_bytes,
+            with_progress: false,
         };
         let mut chunks =
             within(self.client.clone().read(request)).await.map_err(|status| from_status(&status))?.into_inner();
@@ -328,7 +329,7 @@ impl Lane {
             }
             sessions.last_mut().expect("the one of its group").ops.push(v1::SequencedOp { seq, op, traceparent: None });
         }
-        within(self.frames.send(v1::OpBatch { sessions })).await.expect("an open lane");
+        within(self.frames.send(v1::OpBatch { sessions, ..Default::default() })).await.expect("an open lane");
     }
 
     /// Sends one frame of ops.

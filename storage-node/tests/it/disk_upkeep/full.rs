@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::task::LocalSet;
 use ursula_common::Error;
 use ursula_common::verb::{Lifetime, Op, Trim};
+use ursula_tests::noise;
 use ursula_wal::Io;
 
 use super::{DISK_BYTES, Machine, SEGMENT_BYTES, add_runs, run, settle};
@@ -156,7 +157,7 @@ async fn a_local_store_drops_a_small_share_of_deleted_bytes_once_the_disk_is_ful
         let mut world = machine.start().await;
         for number in 0..8 {
             world.create(&run(&world, number), BINARY).await;
-            world.append(&run(&world, number), BINARY, vec![7; 5000]).await;
+            world.append(&run(&world, number), BINARY, noise(number as u64, 5000)).await;
         }
         settle().await;
         world.delete(&run(&world, 4)).await;
@@ -165,7 +166,7 @@ async fn a_local_store_drops_a_small_share_of_deleted_bytes_once_the_disk_is_ful
         assert_eq!(world.metric(deleted), 0.0);
         leave_free(&machine, &mut world, 200 << 10).await;
         eventually("the deletion of the old object", async || world.metric(deleted) == 1.0).await;
-        assert!(world.content(&run(&world, 5), 0).await == vec![7; 5000]);
+        assert!(world.content(&run(&world, 5), 0).await == noise(5, 5000));
     };
     LocalSet::new().run_until(test).await;
 }
@@ -180,7 +181,7 @@ async fn a_local_store_writes_no_merged_object_without_room_for_it() {
         let mut world = machine.start().await;
         for number in 0..8 {
             world.create(&run(&world, number), BINARY).await;
-            world.append(&run(&world, number), BINARY, vec![7; 50_000]).await;
+            world.append(&run(&world, number), BINARY, noise(number as u64, 50_000)).await;
         }
         leave_free(&machine, &mut world, 200 << 10).await;
         world.delete(&run(&world, 4)).await;
