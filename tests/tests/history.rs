@@ -1,11 +1,12 @@
 //! Offloading to S3 is invisible to the clients of a cluster.
 
+mod old_chats;
 mod unreadable;
 
 use std::fs;
 
 use ursula_test_s3::{Fault, S3};
-use ursula_tests::{Cluster, Garage, Http, Member, Metrics, Moto, Options, Response, eventually};
+use ursula_tests::{Cluster, Garage, Http, Member, Metrics, Moto, Options, Response, eventually, noise};
 
 const BINARY: (&str, &str) = ("Content-Type", "application/octet-stream");
 const STREAMS: usize = 8;
@@ -44,11 +45,9 @@ fn path(stream: usize) -> String {
     format!("/v1/stream/history/{stream}")
 }
 
-/// Content that identifies its stream and position. It is made in blocks, because tests are not optimised.
+/// Content that identifies its stream and position. It does not shrink, so packs are large.
 fn record(stream: usize, number: usize) -> Vec<u8> {
-    let noise: Vec<u8> = (0..4080).map(|at| (at * 7 + at / 251 + number * 13 + stream * 101) as u8).collect();
-    let blocks = (0..RECORD_BYTES / 4096).map(|block| format!("{stream:4}{number:5}{block:7}").into_bytes());
-    blocks.flat_map(|head| [head, noise.clone()]).collect::<Vec<_>>().concat()
+    noise((number * STREAMS + stream) as u64, RECORD_BYTES)
 }
 
 fn append(http: &mut Http, stream: usize, number: usize) {

@@ -21,6 +21,8 @@ pub enum Fault {
     FailsAfterwards,
     /// No response for a minute, and no effect.
     Silent,
+    /// No response for a minute to the PUT of an object that stands for several packs, although it is stored.
+    UnansweredMerge,
     /// The response to a GET ends in the middle.
     Truncated,
     /// The response to a GET has a wrong bit.
@@ -79,6 +81,8 @@ struct Inner {
     seen: u64,
     happened: HashMap<Fault, u64>,
     counts: Counts,
+    get_delay: Duration,
+    round_trips: u64,
     /// Earlier listings, by request.
     listings: HashMap<String, Bytes>,
 }
@@ -110,6 +114,27 @@ impl Faults {
         self.inner().counts
     }
 
+    /// Delays each GET of an object.
+    pub fn delay_gets(&self, delay: Duration) {
+        self.inner().get_delay = delay;
+    }
+
+    /// The longest chain of delayed GETs so far, of which each arrived after the delay of the one before.
+    pub fn round_trips(&self) -> u64 {
+        self.inner().round_trips
+    }
+
+    async fn delay_get(&self) {
+        let delay = self.inner().get_delay;
+        if delay.is_zero() {
+            return;
+        }
+        let earlier = self.round_trips();
+        tokio::time::sleep(delay).await;
+        let mut inner = self.inner();
+        inner.round_trips = inner.round_trips.max(earlier + 1);
+    }
+
     fn inner(&self) -> MutexGuard<'_, Inner> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -127,10 +152,16 @@ impl Faults {
         let listing = (method == Method::GET).then(|| request.uri().query().unwrap_or_default());
         let listing = listing.filter(|query| query.contains("list-type")).map(str::to_owned);
         let fault = self.next(&method, request.uri().path(), listing.as_deref(), &headers);
+        if method == Method::GET && listing.is_none() {
+            self.delay_get().await;
+        }
         match fault {
             None => self.remember(listing, store(request).await?).await,
             Some(Fault::Away) => Err(HttpError::new("the connection ends".into())),
-            Some(Fault::Silent) => {
+            Some(Fault::Silent | Fault::UnansweredMerge) => {
+                if fault == Some(Fault::UnansweredMerge) {
+                    store(request).await?;
+                }
                 tokio::time::sleep(Duration::from_secs(60)).await;
                 Err(HttpError::new("the connection ends".into()))
             }
@@ -184,6 +215,7 @@ impl Faults {
             Fault::Precondition | Fault::Conflict => *method == Method::PUT,
             Fault::Unconditional => *method == Method::PUT && headers.contains_key("if-none-match"),
             Fault::Undigested => *method == Method::PUT && !headers.contains_key("content-md5"),
+            Fault::UnansweredMerge => *method == Method::PUT && crate::is_merged(path),
             Fault::Retained => *method == Method::DELETE,
             _ => true,
         };

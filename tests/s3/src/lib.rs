@@ -120,6 +120,12 @@ pub fn env(credentials: [&str; 2]) -> Vec<(String, String)> {
     names.into_iter().zip(credentials).map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
 }
 
+/// Whether a path names an object that stands for several packs.
+pub fn is_merged(path: &str) -> bool {
+    let name = path.rsplit('/').next().unwrap_or_default();
+    matches!(name.split('-').collect::<Vec<_>>()[..], [first, last, _nonce] if first != last)
+}
+
 async fn accept(listener: std::net::TcpListener, service: S3Service, faults: Arc<Faults>) {
     let listener = TcpListener::from_std(listener).expect("a listener in a runtime");
     while let Ok((socket, _)) = listener.accept().await {
